@@ -8,6 +8,7 @@ use super::super::{formed, member_change};
 use super::*;
 use crate::error::Code;
 
+#[cfg(test)]
 #[path = "moves_away_tests.rs"]
 mod away;
 

@@ -51,6 +51,14 @@ pub enum ThreadKind {
     Bulk,
 }
 
+impl ThreadKind {
+    /// For work on whole states. What is urgent does not give way: where clients fill the processors, it would be left a
+    /// tenth of its share.
+    pub fn bulk_unless(is_urgent: bool) -> Self {
+        if is_urgent { ThreadKind::Backend } else { ThreadKind::Bulk }
+    }
+}
+
 /// Threads for work that must not run on the asynchronous ones.
 pub trait Threads: Send + Sync + 'static {
     /// Runs a job on a thread of its kind. The simulator runs it before it returns.

@@ -184,6 +184,10 @@ impl Housekeeper {
         let Some((better, node)) = Leading::of(&self.directory, hosted).better() else { return };
         // A parked group is looked at only when something has changed, and this may take several looks.
         hosted.group.rouse();
+        // Its clients would wait behind the copies there, and the copies behind them.
+        if self.hosting.parts.transfers.hurries_to(node) && !Leading::of(&self.directory, hosted).is_out_of_place() {
+            return;
+        }
         // One with a full disk or a wrong clock would give it back at once.
         let says = match fit.get(&node) {
             Some(known) => *known,

@@ -47,6 +47,7 @@ impl Throttle {
                 (resting(&view), repairs(&view))
             };
             transfers.rest(rests);
+            transfers.set_urgent(repairs_now);
             self.hosting.parts.memory.ease.set(self.haste(repairs_now, is_calm));
             if repairs_now {
                 // Until the next look the first copies would go at a calm peer's rate.
@@ -101,7 +102,7 @@ impl Throttle {
 /// Whether lost replicas are being created anew.
 fn repairs(view: &MetaView) -> bool {
     let repairs = |row: &PlacementRow| row.is_moving() && row.why.is_some_and(MoveReason::is_repair);
-    view.placement.values().any(|placed| repairs(&placed.row))
+    view.placement.values().any(|placed| repairs(&placed.row) && view.may_copy(&placed.row))
 }
 
 /// The groups whose copying is to rest.

@@ -76,7 +76,7 @@ impl Ease {
     }
 
     /// Whether there is to be no rest at all.
-    fn is_urgent(&self) -> bool {
+    pub(super) fn is_urgent(&self) -> bool {
         self.rests.iter().all(|rests| rests.load(Relaxed) == 0)
     }
 

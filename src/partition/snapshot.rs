@@ -90,10 +90,12 @@ impl Machine for ReplicaMachine {
     }
 
     async fn checkpoint(&self) -> Result<SnapshotMeta> {
-        let _leave = if self.0.writes_all() { self.0.leave_for_all().await } else { None };
+        let leave = if self.0.writes_all() { self.0.leave_for_all().await } else { None };
         let _one = self.0.writing.lock().await;
         let state = self.0.clone();
-        run_on(&self.0.threads, ThreadKind::Bulk, move || state.write_checkpoint(true)).await?
+        // States that have come wait for the leave, and a copy for its partition's first checkpoint.
+        let kind = ThreadKind::bulk_unless(leave.is_some() && self.0.memory.ease.is_urgent());
+        run_on(&self.0.threads, kind, move || state.write_checkpoint(true)).await?
     }
 
     fn snapshot(&self) -> Option<(SnapshotMeta, Arc<dyn SnapshotSource>)> {
@@ -114,7 +116,7 @@ impl Machine for ReplicaMachine {
         let _one = self.0.writing.lock().await;
         let state = self.0.clone();
         let install = move || state.write_installed(&mut pieces.in_order(), position);
-        run_on(&self.0.threads, ThreadKind::Bulk, install).await?
+        run_on(&self.0.threads, ThreadKind::bulk_unless(self.0.memory.ease.is_urgent()), install).await?
     }
 }
 

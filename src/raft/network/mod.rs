@@ -131,6 +131,8 @@ pub struct RaftNetworkConfig {
     pub snapshot_chunk_bytes: usize,
     /// Pieces of one snapshot that are on their way at once. Default 8.
     pub snapshot_in_flight: usize,
+    /// Up to so many while lost replicas are created anew, if they arrive quickly. Default 32.
+    pub snapshot_in_flight_urgent: usize,
 }
 
 impl Default for RaftNetworkConfig {
@@ -147,6 +149,7 @@ impl Default for RaftNetworkConfig {
             followed_patience: Duration::from_millis(20),
             snapshot_chunk_bytes: 256 << 10,
             snapshot_in_flight: 8,
+            snapshot_in_flight_urgent: 32,
         }
     }
 }

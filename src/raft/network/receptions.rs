@@ -4,7 +4,7 @@
 //! a file.
 
 use super::transfers::Transfers;
-use crate::clock::{Instant, ThreadKind, Threads, run_on};
+use crate::clock::{Instant, Threads, run_on};
 use crate::error::{Code, Error, Result};
 use crate::failpoint;
 use crate::raft::rpc_codec::SnapshotPart;
@@ -185,7 +185,7 @@ impl Receptions {
             failpoint::reach("receive-after-spool");
             Ok(stored)
         };
-        let written = run_on(&threads, ThreadKind::Bulk, write).await.and_then(|written| written);
+        let written = run_on(&threads, self.transfers.thread_kind(), write).await.and_then(|written| written);
         let mut groups = self.groups();
         let same = groups.get_mut(&group).filter(|reception| reception.id == Id::of(replica, part));
         let Some(reception) = same else { return Err(start_again("it was dropped")) };

@@ -8,9 +8,9 @@
 //! the trailer brings, however long the scan takes.
 
 use super::client::{Call, ReplicaClient};
-use super::transfers::{Turn, UnderWay};
-use super::{Shared, kind};
-use crate::clock::{self, Instant, ThreadKind, run_on};
+use super::transfers::{MOST_DELAY, Turn, UnderWay};
+use super::{RaftNetworkConfig, Shared, kind};
+use crate::clock::{self, Instant, run_on};
 use crate::error::{Code, Error, Result};
 use crate::failpoint;
 use crate::net::peer::{Lane, LongCall};
@@ -88,7 +88,7 @@ impl Origin {
                 Ok((Checked::of(rows), next.map(|cursor| (number + 1, Some(cursor)))))
             }
         };
-        run_on(&shared.threads, ThreadKind::Bulk, read).await?
+        run_on(&shared.threads, shared.transfers.thread_kind(), read).await?
     }
 
     async fn trailer(&self, shared: &Shared) -> Result<Bytes> {
@@ -96,7 +96,7 @@ impl Origin {
             Origin::Received { trailer, .. } => Ok(trailer.clone()),
             Origin::Scan(source) => {
                 let source = source.clone();
-                run_on(&shared.threads, ThreadKind::Bulk, move || source.trailer()).await
+                run_on(&shared.threads, shared.transfers.thread_kind(), move || source.trailer()).await
             }
         }
     }
@@ -132,10 +132,12 @@ pub(super) async fn send(
     let (first, next) = origin.piece(shared, 0, None).await.map_err(local)?;
     // From the first piece on the log is kept from the snapshot's start, however long this takes.
     let mut turn = shared.transfers.turn(client.node, origin.bytes()).await;
+    let begun = Instant::now();
     let theirs = transfer.piece(0, Some(snapshot.meta), first).await?;
     if theirs > vote {
         return Ok(theirs);
     }
+    let mut last_took = begun.elapsed();
     let mut rest = pin!(transfer.read(&origin, next));
     let (mut sent, mut count, mut ended) = (FuturesUnordered::new(), 1, false);
     while !(ended && sent.is_empty()) {
@@ -143,17 +145,23 @@ pub(super) async fn send(
             // The next one's pieces may go: before this one is taken in, or movement goes on.
             turn.iter_mut().for_each(Turn::has_sent);
         }
+        // Those without a turn may be many, and the lane's queue is bounded.
+        let window = match turn.is_some() && shared.transfers.is_urgent() {
+            true => urgent_window(&shared.config, count as usize - sent.len(), begun.elapsed(), last_took),
+            false => shared.config.snapshot_in_flight,
+        };
         tokio::select! {
             biased;
-            Some(theirs) = sent.next(), if !sent.is_empty() => {
+            Some((theirs, took)) = sent.next(), if !sent.is_empty() => {
+                last_took = took;
                 let theirs = theirs?;
                 if theirs > vote {
                     return Ok(theirs);
                 }
             }
-            rows = rest.next(), if !ended && sent.len() < shared.config.snapshot_in_flight => match rows {
+            rows = rest.next(), if !ended && sent.len() < window => match rows {
                 Some(rows) => {
-                    sent.push(transfer.piece(count, None, rows?));
+                    sent.push(timed(transfer.piece(count, None, rows?)));
                     count += 1;
                 }
                 None => ended = true,
@@ -165,6 +173,23 @@ pub(super) async fn send(
     failpoint::reach("snapshot-before-end");
     // `origin` lives until here: while the receiver installs, it keeps the log from the snapshot's start.
     transfer.end(count, trailer).await
+}
+
+async fn timed<T>(work: impl Future<Output = T>) -> (T, Duration) {
+    let begun = Instant::now();
+    (work.await, begun.elapsed())
+}
+
+/// How many pieces of an urgent copy may be unanswered, when so many were answered in this time. Between busy peers an
+/// answer takes tens of milliseconds, and the usual window bounds the rate. This one holds what arrives in a second: more
+/// would time out on a slow link.
+fn urgent_window(config: &RaftNetworkConfig, answered: usize, time: Duration, last_took: Duration) -> usize {
+    if last_took > MOST_DELAY / 2 {
+        // The receiver holds its answers back to get less, or the link has become slow.
+        return config.snapshot_in_flight;
+    }
+    let in_a_second = answered as f64 / time.as_secs_f64().max(1e-3);
+    (in_a_second as usize).min(config.snapshot_in_flight_urgent).max(config.snapshot_in_flight)
 }
 
 /// Whether a call's answer did not come, so that it is asked for again.

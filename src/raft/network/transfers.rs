@@ -2,11 +2,11 @@
 //! have come, a rate, groups whose copying is to rest. Out: the leave for each piece, and how far each
 //! transfer is. It never decides on a rate: see [`crate::node`]'s budget.
 
-use crate::clock::{self, Instant};
+use crate::clock::{self, Instant, ThreadKind};
 use crate::types::{GroupId, NodeId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 /// Whoever would wait no longer goes at once.
 const EARLY: Duration = Duration::from_millis(10);
 /// The answer to a piece that has come is held back no longer: its sender would give it up.
-const MOST_DELAY: Duration = Duration::from_secs(1);
+pub(super) const MOST_DELAY: Duration = Duration::from_secs(1);
 /// So many snapshots are on their way to one node at once, each until it is taken in there: others would wait in its RAM.
 const AT_ONCE: usize = 4;
 /// The pieces of so many of them go at once. One after the other, the first is there soon, and the receiver always has one
@@ -86,6 +86,8 @@ struct Transfer {
 #[derive(Debug)]
 pub struct Transfers {
     bucket: Mutex<Bucket>,
+    /// Lost replicas are being created anew.
+    is_urgent: AtomicBool,
     sent: AtomicU64,
     received: AtomicU64,
     under_way: Mutex<BTreeMap<(GroupId, ReplicaId), Arc<Transfer>>>,
@@ -132,6 +134,7 @@ impl Default for Transfers {
     fn default() -> Self {
         Transfers {
             bucket: Mutex::new(Bucket { rate: None, paid: Instant::now() }),
+            is_urgent: AtomicBool::new(false),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
             under_way: Mutex::default(),
@@ -278,6 +281,25 @@ impl Transfers {
         }
     }
 
+    /// Says whether lost replicas are being created anew: copies then do not give way to other work.
+    pub fn set_urgent(&self, is_urgent: bool) {
+        self.is_urgent.store(is_urgent, Relaxed);
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.is_urgent.load(Relaxed)
+    }
+
+    /// The threads that read and write pieces at the moment.
+    pub(super) fn thread_kind(&self) -> ThreadKind {
+        ThreadKind::bulk_unless(self.is_urgent())
+    }
+
+    /// Whether large copies are on their way to a node while lost replicas are created anew.
+    pub fn hurries_to(&self, node: NodeId) -> bool {
+        self.is_urgent() && self.under_way().values().any(|transfer| transfer.node == node && transfer.of >= SMALL)
+    }
+
     /// Bytes a second that may be sent and received together.
     pub fn rate(&self) -> Option<u64> {
         self.bucket().rate
@@ -303,96 +325,4 @@ impl Transfers {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn bytes_go_at_the_rate_that_is_set_and_no_debt_outlives_a_change() {
-        let transfers = Arc::new(Transfers::default());
-        let way = transfers.begin(GroupId(1), (2, NodeId(3)), 100);
-        let begun = Instant::now();
-        assert!(way.leave(1 << 30, Duration::ZERO).await && begun.elapsed().is_zero(), "no rate, no wait");
-        transfers.set_rate(Some(1000));
-        for _ in 0..5 {
-            assert!(way.leave(500, Duration::ZERO).await);
-        }
-        assert_eq!(begun.elapsed().as_millis(), 2000, "four pieces are paid for when the fifth goes");
-        transfers.set_rate(Some(1 << 30));
-        assert!(way.leave(1, Duration::ZERO).await && begun.elapsed().as_millis() == 2000);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn what_is_left_is_told_once_something_has_arrived() {
-        let transfers = Arc::new(Transfers::default());
-        let way = transfers.begin(GroupId(1), (2, NodeId(3)), 1000);
-        clock::sleep(Duration::from_secs(2)).await;
-        let left = || transfers.all().first().map(|one| (one.bytes_left(), one.seconds_left()));
-        assert_eq!(left(), Some((1000, None)), "nothing says how long it takes");
-        way.arrived(400);
-        assert_eq!(left(), Some((600, Some(3))));
-        way.arrived(700);
-        assert_eq!(left(), Some((0, Some(0))), "the size was an estimate");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn copying_rests_where_it_is_told_to_and_gives_up_at_last() {
-        let transfers = Arc::new(Transfers::default());
-        let ways = [1, 2].map(|group| transfers.begin(GroupId(group), (2, NodeId(3)), 100));
-        transfers.rest(BTreeSet::from([GroupId(1)]));
-        assert!(ways[1].leave(1, Duration::ZERO).await);
-        assert!(!ways[0].leave(1, Duration::from_secs(1)).await);
-        let (left, ()) = tokio::join!(ways[0].leave(1, Duration::from_secs(9)), async {
-            clock::sleep(Duration::from_secs(1)).await;
-            transfers.rest(BTreeSet::new());
-        });
-        assert!(left);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_few_are_on_their_way_to_a_node_and_nobody_waits_for_what_stands_still() {
-        let transfers = Arc::new(Transfers::default());
-        let (begun, mut turns) = (Instant::now(), Vec::new());
-        let turn = |node| transfers.turn(NodeId(node), SMALL);
-        for _ in 0..AT_ONCE {
-            turns.push(turn(1).await.expect("its turn"));
-            turns.iter_mut().for_each(Turn::has_sent);
-        }
-        assert!(transfers.turn(NodeId(1), SMALL - 1).await.is_none() && turn(2).await.is_some());
-        assert!(begun.elapsed().is_zero(), "small ones wait for nobody, nor does another node");
-        let way = transfers.begin(GroupId(1), (2, NodeId(1)), 100);
-        let (next, ()) = tokio::join!(turn(1), async {
-            for _ in 0..9 {
-                clock::sleep(STANDSTILL / 2).await;
-                way.arrived(1);
-            }
-            drop(turns.pop());
-        });
-        assert!(next.is_some() && begun.elapsed() == STANDSTILL / 2 * 9, "while the others get on it waits");
-        assert!(turn(1).await.is_none() && begun.elapsed() == STANDSTILL / 2 * 11, "the others stand still");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_next_one_is_sent_while_the_last_one_is_taken_in() {
-        let transfers = Arc::new(Transfers::default());
-        let turn = || transfers.turn(NodeId(1), SMALL);
-        let mut first = turn().await.expect("its turn");
-        assert!(clock::timeout(STANDSTILL / 4, turn()).await.is_err(), "the first one's pieces go");
-        first.has_sent();
-        assert!(clock::timeout(STANDSTILL / 4, turn()).await.is_ok_and(|turn| turn.is_some()));
-    }
-
-    #[test]
-    fn a_transfer_is_seen_until_it_ends() {
-        let transfers = Arc::new(Transfers::default());
-        let old = transfers.begin(GroupId(1), (2, NodeId(3)), 100);
-        let way = transfers.begin(GroupId(1), (2, NodeId(3)), 100);
-        drop(old);
-        way.arrived(40);
-        assert_eq!(
-            transfers.all().iter().map(|one| (one.replica, one.bytes, one.of)).collect::<Vec<_>>(),
-            [(2, 40, 100)]
-        );
-        drop(way);
-        assert_eq!((transfers.all().len(), transfers.bytes()), (0, (40, 0)));
-    }
-}
+mod tests;

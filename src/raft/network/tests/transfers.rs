@@ -268,20 +268,59 @@ async fn a_snapshot_is_sent_while_the_one_before_is_taken_in_or_rests() {
     for rests in [None, Some(GroupId(1))] {
         let full = Arc::new(Full { rests, ..Full::default() });
         full.transfers.set_rate(None);
-        let send = async |group| {
-            let (transport, config) = (full.clone(), RaftNetworkConfig::default());
-            let network = GroupNetwork::new(GroupId(group), 1, transport, Arc::new(Inline), config);
-            let mut network = network.counted(full.transfers.clone());
-            let mut client =
-                openraft::RaftNetworkFactory::new_client(&mut network, 2, &ReplicaNode { node: NodeId(2) }).await;
-            let snapshot = SnapshotData::Source(Arc::<Counted>::default());
-            let snapshot = openraft::Snapshot { meta: SnapshotMeta::default(), snapshot };
-            client.full_snapshot(VOTE, snapshot, std::future::pending(), option()).await
-        };
+        let send = |group| send_large(GroupId(group), full.clone(), full.transfers.clone());
         // Within half of the time after which nobody would wait any more.
         let both = clock::timeout(Duration::from_secs(1), futures::future::join(send(1), send(2))).await;
         assert!(both.is_err(), "neither is taken in");
         let came = full.came.lock().expect("lock").clone();
         assert_eq!(came.get(&GroupId(2)), Some(&100), "{rests:?}: {came:?}");
+    }
+}
+
+/// Sends a hundred pieces, as one of a node's transfers.
+async fn send_large(group: GroupId, transport: Arc<dyn RaftTransport>, transfers: Arc<Transfers>) {
+    let network = GroupNetwork::new(group, 1, transport, Arc::new(Inline), RaftNetworkConfig::default());
+    let mut network = network.counted(transfers);
+    let mut client = openraft::RaftNetworkFactory::new_client(&mut network, 2, &ReplicaNode { node: NodeId(2) }).await;
+    let snapshot = SnapshotData::Source(Arc::<Counted>::default());
+    let snapshot = openraft::Snapshot { meta: SnapshotMeta::default(), snapshot };
+    client.full_snapshot(VOTE, snapshot, std::future::pending(), option()).await.expect("sent");
+}
+
+/// Answers each call after a while; remembers at each how many waited.
+#[derive(Default)]
+struct Late {
+    /// Milliseconds for the first call, and for the others.
+    by: [u64; 2],
+    waiting: AtomicUsize,
+    seen: Mutex<Vec<usize>>,
+}
+
+#[async_trait::async_trait]
+impl RaftTransport for Late {
+    async fn call(&self, _: NodeId, _: Lane, _: GroupId, _: u8, _: Bytes, _: Duration) -> Result<Bytes> {
+        let by = {
+            let mut seen = self.seen.lock().expect("lock");
+            seen.push(self.waiting.fetch_add(1, SeqCst) + 1);
+            self.by[usize::from(seen.len() > 1)]
+        };
+        clock::sleep(Duration::from_millis(by)).await;
+        self.waiting.fetch_sub(1, SeqCst);
+        codec::encode_answer(&VOTE)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_pieces_of_an_urgent_copy_go_at_once_while_they_are_answered_soon() {
+    for (is_urgent, by, at_first, later) in
+        [(false, [10, 50], 8, 8), (true, [10, 50], 32, 32), (true, [10, 1000], 32, 8), (true, [400, 1000], 8, 8)]
+    {
+        let late = Arc::new(Late { by, ..Late::default() });
+        let transfers = Arc::<Transfers>::default();
+        transfers.set_urgent(is_urgent);
+        send_large(GroupId(1), late.clone(), transfers).await;
+        let seen = late.seen.lock().expect("lock");
+        let most = [&seen[..50], &seen[50..]].map(|half| half.iter().copied().max());
+        assert_eq!(most, [Some(at_first), Some(later)], "urgent: {is_urgent}, answers after {by:?} ms");
     }
 }

@@ -20,18 +20,24 @@ use std::ops::{Bound, RangeBounds};
 
 /// One read for replication takes at most so many bytes of entries, or a single entry.
 const READ_BYTES: usize = 1 << 20;
+/// ... and so many where it gets no further than the read before. Its replica is away then, or is asked where its log
+/// parts from this one: most likely the entries are read for nothing. etcd's Raft calls such an append a probe.
+/// Where they are taken after all, the rest comes a round trip later.
+const PROBE_BYTES: usize = 4 << 10;
 
 /// The log of one replica, as openraft wants it. A cheap clone; clones are readers.
 #[derive(Clone)]
 pub struct LogStore {
     log: GroupLog,
     watched: Watched,
+    /// Where the last read for replication began. openraft has a reader for each replica that it sends to.
+    last_read: Option<u64>,
 }
 
 impl LogStore {
     /// The store over a replica's log.
     pub fn new(log: GroupLog) -> Self {
-        LogStore { log, watched: Watched::default() }
+        LogStore { log, watched: Watched::default(), last_read: None }
     }
 
     /// The same under the eyes of a witness.
@@ -113,7 +119,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.entries(start, end, READ_BYTES).await
+        let gets_on = self.last_read.replace(start).is_some_and(|before| before < start);
+        self.entries(start, end, if gets_on { READ_BYTES } else { PROBE_BYTES }).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -200,7 +200,25 @@ async fn a_limited_read_takes_a_mebibyte_or_one_entry() {
     let mut store = LogStore::new(open(&dir).register(GroupId(1), 7).await.expect("registers"));
     append(&mut store, entries(1, 0..8, 300 << 10)).await;
     append(&mut store, entries(1, 8..9, 2 << 20)).await;
-    assert_eq!(store.limited_get_log_entries(0, 9).await.expect("reads").len(), 3);
+    assert_eq!(store.limited_get_log_entries(0, 9).await.expect("reads").len(), 1, "a probe");
+    assert_eq!(store.limited_get_log_entries(1, 9).await.expect("reads").len(), 3);
     assert_eq!(store.limited_get_log_entries(8, 9).await.expect("reads").len(), 1);
     assert_eq!(store.try_get_log_entries(0..9).await.expect("reads").len(), 9);
+}
+
+#[tokio::test]
+async fn little_is_read_for_a_replica_that_gets_no_further() {
+    let dir = tempfile::tempdir().expect("directory");
+    let mut store = LogStore::new(open(&dir).register(GroupId(1), 7).await.expect("registers"));
+    append(&mut store, entries(1, 0..100, 1500)).await;
+    let mut reader = store.get_log_reader().await;
+    for (start, count, why) in [
+        (50, 2, "nothing is known of it"),
+        (20, 2, "it lacks earlier ones"),
+        (22, 78, "it has taken them"),
+        (22, 2, "it is away"),
+        (24, 76, "it is back"),
+    ] {
+        assert_eq!(reader.limited_get_log_entries(start, 100).await.expect("reads").len(), count, "{why}");
+    }
 }

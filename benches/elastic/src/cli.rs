@@ -102,7 +102,7 @@ pub struct ElasticArgs {
     /// Partitions of the grid [default: the peers' own]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub partitions: Option<u32>,
-    /// Seconds of load before anything moves, to compare with
+    /// Seconds of load before anything moves, to compare with; of two such spans the calmer counts
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=3600))]
     pub calm_seconds: u32,
     /// Give up when joining, or draining, takes longer than so many seconds

@@ -67,9 +67,7 @@ pub async fn run(options: &Options, args: &ElasticArgs) -> Result<Report> {
     stage.until_written().await?;
     let watch = Watch::begin(stage.load.now());
     stage.load.look_closely_at((0..CLOSE.min(stage.load.partitions() as u16)).collect());
-    let calm = stage.load.now()..stage.load.now() + Duration::from_secs(args.calm_seconds.into());
-    clock::sleep(calm.end - calm.start).await;
-    let calm_p99 = answers::latency(&stage.load.answers_since(calm.start), &calm, 0.99);
+    let (calm, calm_p99) = calmest(&stage, Duration::from_secs(args.calm_seconds.into())).await;
     progress(format!("calm: p99 {:.1} ms; two peers join", ms(calm_p99)));
     let within = Duration::from_secs(args.within.into());
     let join = join(&mut stage, within).await?;
@@ -91,6 +89,21 @@ pub async fn run(options: &Options, args: &ElasticArgs) -> Result<Report> {
     figures(&mut report, &finished, calm_p99, [("join", &join), ("drain", &drain)], (partitions, &host));
     picture(&mut report, &finished.answers, [&join, &drain], end);
     Ok(report)
+}
+
+/// A span of this length in which nothing moves, and its p99: the calmer of two. What is left to do after the filling
+/// may reach into the first, and against a p99 that is too high any move would look good.
+async fn calmest(stage: &Stage, length: Duration) -> (Range<Duration>, Duration) {
+    let begin = stage.load.now();
+    // The slowest answers come after their span.
+    clock::sleep(length * 2 + SETTLE).await;
+    let answers = stage.load.answers_since(begin);
+    let [first, second] = [begin, begin + length].map(|from| {
+        let span = from..from + length;
+        let p99 = answers::latency(&answers, &span, 0.99);
+        (span, p99)
+    });
+    std::cmp::min_by_key(first, second, |(_, p99)| *p99)
 }
 
 fn seconds(span: &Range<Duration>) -> f64 {

@@ -181,6 +181,11 @@ impl Confirmer {
         Confirmer { transport, pairs: Arc::default(), awake: Awake::default() }
     }
 
+    /// Whether [`Confirmer::confirm`] would need to ask nobody just now. No proof itself.
+    pub fn is_free(&self, group: &Group) -> bool {
+        group.leads_by_lease(&self.awake).is_some()
+    }
+
     /// Proves that the group's replica here led after this call; gives the term.
     ///
     /// # Errors

@@ -29,6 +29,11 @@ impl Reads {
         self.next.push(Read { waiting, saw });
     }
 
+    /// How many are unanswered.
+    pub(super) fn waiting(&self) -> usize {
+        self.next.len() + self.asked.len() + self.confirmed.len()
+    }
+
     /// Whether a round should begin: reads wait and none is under way.
     pub(super) fn wants_round(&self) -> bool {
         self.round.is_none() && !self.next.is_empty()

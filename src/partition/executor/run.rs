@@ -69,7 +69,7 @@ pub(super) enum Ended {
 /// A run under way.
 pub(super) struct Run {
     pub(super) group: Arc<Group>,
-    confirmer: Arc<Confirmer>,
+    pub(super) confirmer: Arc<Confirmer>,
     pacer: Arc<Pacer>,
     _led: Led,
     /// For the next batch.
@@ -102,6 +102,8 @@ pub(super) struct Run {
     pub(super) time: HybridTime,
     pub(super) flights: VecDeque<Flight>,
     pub(super) verdicts: FuturesOrdered<BoxFuture<'static, Verdict>>,
+    /// Reads have made a batch beyond those that may be on their way, and writes have had no turn since.
+    overdrawn: bool,
     pub(super) reads: Reads,
     /// Commands of a turn that was given up; executed first in the next run.
     pub(super) unexecuted: VecDeque<Job>,
@@ -154,6 +156,7 @@ impl Run {
             time: HybridTime(number(PartitionRow::Time)?),
             flights: VecDeque::new(),
             verdicts: FuturesOrdered::new(),
+            overdrawn: false,
             reads: Reads::default(),
             unexecuted: VecDeque::new(),
             replica,
@@ -174,7 +177,7 @@ impl Run {
             let full = backlog.len() >= self.config.max_turn;
             let free = self.verdicts.len() < self.config.max_in_flight.max(1);
             let ready = free && (full || self.is_worth_a_turn(backlog)) && self.may_turn(backlog);
-            if free && !ready {
+            if self.may_overtake(free) && !ready {
                 let ahead = overtaking::take(backlog);
                 if !ahead.is_empty() {
                     if let Err(ended) = self.turn(ahead, backlog).await {
@@ -241,6 +244,14 @@ impl Run {
             backlog.push_front(job);
         }
         Ok(())
+    }
+
+    /// Whether reads may go ahead of what waits; `free`: another batch may be on its way. Where none may they still
+    /// do, since they make one only to delete what has expired. But after one such the writes come first, and reads
+    /// that wait for batches must not gather without a bound.
+    fn may_overtake(&mut self, free: bool) -> bool {
+        self.overdrawn = !free && (self.overdrawn || self.verdicts.len() > self.config.max_in_flight.max(1));
+        free || (!self.overdrawn && self.reads.waiting() < self.config.max_turn)
     }
 
     /// Whether the commands that wait are worth a turn.

@@ -31,6 +31,8 @@ struct Wire {
     cut: Mutex<BTreeSet<NodeId>>,
     /// Appends with entries, by who sent them, and to whom.
     appends: Mutex<BTreeMap<(NodeId, NodeId), usize>>,
+    /// Entries wait while this is locked, as for disks that stand still; heartbeats pass.
+    disks: tokio::sync::Mutex<()>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -48,6 +50,7 @@ impl RaftTransport for Seen {
         let there = there.ok_or_else(|| Error::new(Code::PeerUnreachable, "cut off"))?;
         if asked == kind::APPEND {
             *lock(&self.1.appends).entry((self.0, to)).or_default() += 1;
+            drop(self.1.disks.lock().await);
         }
         match asked {
             kind::CONFIRM => answer_questions(bytes, |_, _| there.saved_vote()),
@@ -254,78 +257,6 @@ async fn the_first_write_after_a_rest_is_not_refused_for_its_old_lease() {
     assert_eq!(three.stats.fenced.load(Ordering::Relaxed), refused, "a proposal was refused");
 }
 
-/// For a while nobody else can lead, and what is read is right; then it must ask, and nobody answers.
-#[tokio::test]
-async fn a_leader_that_is_cut_off_answers_reads_for_less_than_its_lease() {
-    let three = Three::start(ExecutorConfig::default()).await;
-    let lease = three.group(1).lease();
-    let is_read = async || {
-        let read = three.ask(get(), later()).expect("taken");
-        matches!(timeout(lease / 10, read).await, Ok(Ok(Ok(_))))
-    };
-    let mut number = 0;
-    // A machine that holds this test up for as long as the lease makes it try again.
-    let cut_off = loop {
-        number += 1;
-        answer(three.ask(put(number), later()).expect("taken")).await.expect("written");
-        three.cut(1, true);
-        let cut_off = Instant::now();
-        if is_read().await {
-            break cut_off;
-        }
-        three.cut(1, false);
-    };
-    loop {
-        let asked_after = cut_off.elapsed();
-        if !is_read().await {
-            return;
-        }
-        assert!(asked_after < lease, "another may lead by now");
-    }
-}
-
-/// However long the disks take for the others.
-#[tokio::test]
-async fn a_read_waits_for_writes_to_its_own_key_alone() {
-    let three = Three::start(ExecutorConfig::default()).await;
-    let lease = three.group(1).lease();
-    answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
-    // As above: a machine that takes too long makes it try again.
-    for number in 2.. {
-        three.cut(1, true);
-        let _flown = three.fly(number, later()).await;
-        let mut own = three.ask(get_of(number), later()).expect("taken");
-        let other = three.ask(get_of(1), later()).expect("taken");
-        let read = timeout(lease / 10, other).await;
-        let unanswered = own.try_recv();
-        three.cut(1, false);
-        if let Ok(Ok(Ok(Reply { body: ReplyBody::Entry(Some(_)), .. }))) = read {
-            assert!(matches!(unanswered, Err(oneshot::error::TryRecvError::Empty)), "{unanswered:?}");
-            answer(own).await.expect("read when the write is durable");
-            return;
-        }
-        let _ = answer(own).await;
-    }
-}
-
-/// Places are taken for as long as the disks stand still.
-#[tokio::test]
-async fn a_read_does_not_wait_with_a_write_to_another_key_for_its_place() {
-    let three = Three::start(ExecutorConfig { pace_patience: PATIENCE * 2, ..ExecutorConfig::default() }).await;
-    answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
-    let places: Vec<_> = std::iter::from_fn(|| three.pacer.try_place()).collect();
-    let mut write = three.ask(put(2), later()).expect("taken");
-    let mut own = three.ask(get_of(2), later()).expect("taken");
-    let other = answer(three.ask(get_of(1), later()).expect("taken")).await.expect("read");
-    assert!(matches!(other.body, ReplyBody::Entry(Some(_))), "{other:?}");
-    let empty = Err(oneshot::error::TryRecvError::Empty);
-    assert_eq!((write.try_recv(), own.try_recv()), (empty.clone(), empty), "the write has no place");
-    drop(places);
-    answer(write).await.expect("written");
-    let own = answer(own).await.expect("read");
-    assert!(matches!(own.body, ReplyBody::Entry(Some(_))), "what was asked for after the write shows it: {own:?}");
-}
-
 /// openraft looks for the place where logs part by bisection: with 300 entries some ten appends.
 #[tokio::test]
 async fn a_new_leader_does_not_search_for_what_the_votes_have_said() {
@@ -442,3 +373,7 @@ async fn who_waits_for_an_executor_that_stops_is_told_to_ask_elsewhere() {
     let expected = [(1, Code::OutcomeUnknown), (2, Code::ShuttingDown), (3, Code::ShuttingDown)];
     assert_eq!(codes, BTreeMap::from(expected));
 }
+
+#[cfg(test)]
+#[path = "reads_tests.rs"]
+mod reading;

@@ -18,6 +18,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Sessions that one turn ends at most.
 const EXPIRE_PER_TURN: usize = 64;
+/// Up to so many reads of a turn are looked at one by one. Where there are more the peer lacks processor time, and
+/// answers that leave together take less of it.
+const FEW_READS: usize = 16;
 
 /// What a turn has done so far.
 #[derive(Default)]
@@ -29,7 +32,7 @@ pub(super) struct Turn {
     pub(super) bytes: usize,
     /// Released by the verdict on the turn's batch.
     pub(super) waiting: Vec<Waiting>,
-    /// Reads; released by the batch's verdict if there is one, else by a round.
+    /// Reads; released by the batch's verdict or by a round.
     pub(super) reads: Vec<Waiting>,
 }
 
@@ -232,7 +235,8 @@ impl Run {
         let rows: Vec<Bytes> = writes.iter().map(|write| write.row.clone()).collect();
         let batch = PartitionEntry::Batch(Batch { term: self.term, run: self.run, number, writes }).encode();
         self.next += 1;
-        let mut waiting: Vec<Waiting> = turn.waiting.into_iter().chain(turn.reads).collect();
+        let mut waiting = turn.waiting;
+        waiting.extend(self.part_reads(turn.reads, number));
         let mut place = self.place.take();
         if let Some(place) = &mut place {
             place.begin();
@@ -256,6 +260,22 @@ impl Run {
                 Err(Ended::ProposalFailed)
             }
         }
+    }
+
+    /// Gives those of a turn's reads that wait for its batch, which has this number. The others have seen nothing of
+    /// it and go by a round, where a lease makes that free; without one the batch is the cheaper proof.
+    fn part_reads(&mut self, reads: Vec<Waiting>, number: u64) -> Vec<Waiting> {
+        if !(1..=FEW_READS).contains(&reads.len()) || !self.confirmer.is_free(&self.group) {
+            return reads;
+        }
+        let mut with_batch = Vec::new();
+        for read in reads {
+            match self.last_seen(&read) {
+                saw if saw < number => self.reads.push(read, saw),
+                _ => with_batch.push(read),
+            }
+        }
+        with_batch
     }
 
     /// The last batch that a read may have seen: one of a single key has seen that key's row alone, and waits for no

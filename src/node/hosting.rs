@@ -151,6 +151,11 @@ impl Hosting {
         &self.pacer.times
     }
 
+    /// Whether now is a good moment for a hand-over that can wait: commits take no longer than usual.
+    pub fn is_lull(&self) -> bool {
+        self.pacer.is_lull()
+    }
+
     /// The replica of a group, if this node holds one.
     pub fn get(&self, group: GroupId) -> Option<Arc<Hosted>> {
         self.hosted.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()

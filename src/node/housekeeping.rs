@@ -185,7 +185,8 @@ impl Housekeeper {
         // A parked group is looked at only when something has changed, and this may take several looks.
         hosted.group.rouse();
         // Its clients would wait behind the copies there, and the copies behind them.
-        if self.hosting.parts.transfers.hurries_to(node) && !Leading::of(&self.directory, hosted).is_out_of_place() {
+        let is_copied_to = self.hosting.parts.transfers.hurries_to(node);
+        if (is_copied_to || !self.hosting.is_lull()) && !Leading::of(&self.directory, hosted).is_out_of_place() {
             return;
         }
         // One with a full disk or a wrong clock would give it back at once.

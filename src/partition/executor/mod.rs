@@ -12,6 +12,7 @@ mod expiry;
 #[cfg(test)]
 mod fuzz;
 mod limits;
+mod lull;
 mod overtaking;
 mod pacer;
 mod prefetch;
@@ -53,7 +54,7 @@ pub struct ExecutorConfig {
     pub max_turn: usize,
     /// Bytes of one batch.
     pub max_batch_bytes: usize,
-    /// Batches on their way through the log.
+    /// Batches of writes on their way through the log; one more may delete what has expired.
     pub max_in_flight: usize,
     /// Batches of all partitions of the node on their way at once, at most; while a batch waits
     /// for its place among them, it gathers commands.

@@ -12,6 +12,7 @@
 //! A batch that gets no majority keeps its place, so nobody waits for one longer than `patience`:
 //! a group in trouble slows the others down by that much and stops none.
 
+use super::lull::Lull;
 use super::{ExecutorConfig, Times};
 use crate::clock::{self, Instant};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -36,6 +37,7 @@ struct Window {
     present: usize,
     /// The shortest time seen lately, in seconds; 0 before the first.
     shortest: f64,
+    lull: Lull,
 }
 
 /// The places of a node.
@@ -71,10 +73,15 @@ impl Pacer {
     pub fn new(config: &ExecutorConfig) -> Arc<Self> {
         let most = config.node_in_flight.max(FEWEST);
         let present = (FIRST as usize).min(most);
-        let window = Mutex::new(Window { wanted: present as f64, present, shortest: 0.0 });
+        let window = Mutex::new(Window { wanted: present as f64, present, shortest: 0.0, lull: Lull::default() });
         let places = Arc::new(Semaphore::new(present));
         let patience = config.pace_patience;
         Arc::new(Pacer { places, window, most, patience, runs: AtomicUsize::new(0), times: Times::default() })
+    }
+
+    /// Whether now is a good moment for a hand-over that can wait. Who is told no asks again soon.
+    pub fn is_lull(&self) -> bool {
+        self.window().lull.has_come(Instant::now())
     }
 
     /// A run begins.
@@ -110,9 +117,10 @@ impl Pacer {
     /// Takes in how long a batch took, from its turn to its verdict.
     fn took(&self, time: Duration) {
         self.times.note(time);
-        let time = time.as_secs_f64().max(1e-6);
         let all_taken = self.places.available_permits() == 0;
         let mut window = self.window();
+        window.lull.note(time, Instant::now());
+        let time = time.as_secs_f64().max(1e-6);
         window.shortest = match window.shortest {
             0.0 => time,
             shortest => (shortest * (1.0 + FORGET)).min(time),

@@ -64,16 +64,7 @@ impl PeerHandler for PeerCalls {
 
 impl PeerCalls {
     async fn answer(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
-        match frame.kind {
-            kind::HELLO => return wire::encode(&self.founding.hello()),
-            kind::RECORD => {
-                self.founding.acknowledge(FoundingRecord::decode(&frame.payload)?).await?;
-                return Ok(Bytes::new());
-            }
-            kind::JOIN => return wire::encode(&self.take_in(wire::decode(&frame.payload)?).await?),
-            _ => {}
-        }
-        if from.grid.is_none() {
+        if from.grid.is_none() && ![kind::HELLO, kind::RECORD, kind::JOIN].contains(&frame.kind) {
             return Err(Error::new(Code::ForeignGrid, "a peer without a grid may only found or join one"));
         }
         match frame.kind {
@@ -101,6 +92,20 @@ impl PeerCalls {
                 hosted.group.heard(raft);
                 answer
             }
+            // Their future is large, and would be allocated and copied for each of Raft's messages.
+            _ => Box::pin(self.answer_for_node(from, frame)).await,
+        }
+    }
+
+    /// Answers what is no message of Raft's.
+    async fn answer_for_node(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
+        match frame.kind {
+            kind::HELLO => wire::encode(&self.founding.hello()),
+            kind::RECORD => {
+                self.founding.acknowledge(FoundingRecord::decode(&frame.payload)?).await?;
+                Ok(Bytes::new())
+            }
+            kind::JOIN => wire::encode(&self.take_in(wire::decode(&frame.payload)?).await?),
             kind::FORWARD | kind::FORWARD_READ => {
                 let reply = self.router.execute_forwarded(frame.group, wire::decode(&frame.payload)?).await?;
                 wire::encode(&reply)

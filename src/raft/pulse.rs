@@ -12,6 +12,7 @@
 use super::group::Group;
 use crate::clock::{self, Instant};
 use futures::FutureExt;
+use openraft::async_runtime::WatchReceiver;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -23,22 +24,22 @@ pub const PULSE: Duration = Duration::from_millis(50);
 /// A leader's heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Beats {
-    /// When the last ones were due.
+    /// When the last ones were due, or entries went in their place.
     last: Mutex<Option<Instant>>,
     /// Some wait for room in the group's queue.
     sending: Arc<AtomicBool>,
 }
 
 impl Beats {
-    /// Whether the next ones are due; then they count as sent.
-    fn are_due(&self, every: Duration, now: Instant) -> bool {
+    /// Whether the next ones are due; then they count as sent. `reached` tells when that was sent which all others have
+    /// answered: entries are as good as heartbeats.
+    fn are_due(&self, every: Duration, now: Instant, reached: impl FnOnce() -> Option<Instant>) -> bool {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         // Never later than half a pulse, or each would be late by a whole one.
-        let due = last.is_none_or(|last| now.saturating_duration_since(last) + PULSE / 2 >= every);
-        if due {
-            *last = Some(now);
-        }
-        due
+        let is_recent = |at: &Instant| now.saturating_duration_since(*at) + PULSE / 2 < every;
+        let recent = last.filter(is_recent).or_else(|| reached().filter(is_recent));
+        *last = recent.or(Some(now));
+        recent.is_none()
     }
 }
 
@@ -52,9 +53,17 @@ impl Group {
         let is_heard = || self.standing().heard.is_some_and(|at| at.elapsed() < self.lease() / 2);
         let follows = !leadership.is_me && leadership.leader.is_some() && is_heard();
         self.keep_still(leadership.is_me || follows);
-        if leadership.is_me && self.beats.are_due(self.heartbeat, Instant::now()) {
+        if leadership.is_me && self.beats.are_due(self.heartbeat, Instant::now(), || self.reached_all()) {
             self.send_heartbeats();
         }
+    }
+
+    /// At the leader: each other replica has answered something that was sent at this time, or later.
+    fn reached_all(&self) -> Option<Instant> {
+        let metrics = self.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        let others = metrics.heartbeat.as_ref()?.iter().filter(|(id, _)| **id != self.replica());
+        others.map(|(_, sent)| sent.map(|sent| sent.into_inner())).min().flatten()
     }
 
     /// No more pulses come: openraft's own timers go.
@@ -92,7 +101,16 @@ mod tests {
         let every = Duration::from_millis(200);
         let at = |ms| begin + Duration::from_millis(ms);
         let due: Vec<u64> = [0, 52, 99, 151, 198, 251, 300, 352, 401, 640, 700].into();
-        let due: Vec<u64> = due.into_iter().filter(|ms| beats.are_due(every, at(*ms))).collect();
+        let due: Vec<u64> = due.into_iter().filter(|ms| beats.are_due(every, at(*ms), || None)).collect();
         assert_eq!(due, [0, 198, 401, 640]);
+    }
+
+    #[test]
+    fn entries_that_all_have_answered_go_in_place_of_heartbeats() {
+        let (beats, begin) = (Beats::default(), Instant::now());
+        let at = |ms| begin + Duration::from_millis(ms);
+        let reached = |now| [90, 260, 400].into_iter().rfind(|sent| *sent < now).map(at);
+        let are_due = |ms: &u64| beats.are_due(Duration::from_millis(200), at(*ms), || reached(*ms));
+        assert_eq!((0..900).step_by(50).filter(are_due).collect::<Vec<_>>(), [0, 600, 800]);
     }
 }

@@ -266,6 +266,30 @@ async fn a_peer_without_replicas_serves_watches() {
     }
 }
 
+/// Two of the three peers follow, and hear of a commit later than the writer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_begins_behind_what_was_acknowledged_on_every_peer() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_, peers) = start_three(dir.path(), 4).await;
+    let writer = client(&peers[0]).await;
+    writer.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
+    let put = async |text: &str| writer.put("m", "k", Value::utf8(text)).await.expect("puts");
+    for peer in &peers {
+        let through = client(peer).await;
+        put("there").await;
+        let mut snapshot = through.watch("m").snapshot().start();
+        assert_eq!(changes(&mut snapshot, 1).await[0].kind, WatchKind::Entry(Value::utf8("there")));
+        put("before").await;
+        let mut from_now = through.watch("m").start();
+        assert!(next(&mut from_now).await.events.is_empty());
+        put("after").await;
+        assert_eq!(changes(&mut from_now, 1).await[0].kind, WatchKind::Put(Value::utf8("after")));
+    }
+    for peer in peers {
+        peer.shutdown().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replicated_map_is_on_every_peer() {
     let dir = tempfile::tempdir().expect("a directory");

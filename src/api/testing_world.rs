@@ -225,7 +225,7 @@ fn apply(state: &mut State, op: &Op) -> Result<ReplyBody> {
         }
         Op::Task { name, payload, .. } if name == "echo" => ReplyBody::Task(payload.clone()),
         Op::Job { .. } => return Err(Error::new(Code::InvalidRequest, "clients send no such operation")),
-        Op::Barrier { .. } => ReplyBody::Entries(Vec::new()),
+        Op::Barrier { .. } => ReplyBody::Revision(0),
         Op::Task { name, .. } | Op::PartitionTask { name, .. } => {
             return Err(Error::new(Code::NoSuchTask, format!("there is no task \"{name}\"")));
         }

@@ -121,6 +121,7 @@ fn node_reply() {
         ReplyBody::CheckFailed { key: "k".into(), present: Some(stored) },
         ReplyBody::Size { entries: 1, bytes: u64::MAX },
         ReplyBody::Jobs(Vec::new()),
+        ReplyBody::Revision(7),
     ];
     let seeds = bodies.map(|body| wire::encode(&Reply { body, served: Served::default() }).expect("encodes"));
     Fuzz::new("node_reply", seeds).run(|input| match again::<Reply>(input) {

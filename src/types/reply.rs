@@ -100,6 +100,8 @@ pub enum ReplyBody {
     Job(Box<JobInfo>),
     /// A partition's job tasks, without payloads and long answers.
     Jobs(Vec<JobInfo>),
+    /// Of a barrier: the newest revision that the leader had applied. Between peers only.
+    Revision(u64),
 }
 
 /// A reply: what the operation gave and who says so.

@@ -8,6 +8,7 @@
 //! the token waits until it is not, and so nothing comes twice and nothing backwards.
 
 mod pulls;
+mod start;
 mod stream;
 
 pub use pulls::Pulls;
@@ -24,6 +25,7 @@ use crate::types::{
     MapDescriptor, PartitionId, Position, WatchKeys, WatchMessage, WatchRequest, WatchStart, affinity_of, slot_of,
 };
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryFutureExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +45,8 @@ pub struct WatchConfig {
     pub message_bytes: usize,
     /// A watch hears at least so often how far it has come.
     pub progress: Duration,
+    /// So long a new watch waits for the leaders to say where it begins.
+    pub begin_within: Duration,
     /// Pulls from other peers under way at once; further ones wait.
     pub max_pulls: usize,
     /// History per partition, in bytes.
@@ -61,6 +65,7 @@ impl From<&Limits> for WatchConfig {
             max_watches: limits.max_watches,
             message_bytes: limits.watch_message_bytes.min(limits.max_message_bytes / 2).max(1),
             progress: Duration::from_millis(u64::from(limits.watch_progress_ms.max(10))),
+            begin_within: Duration::from_millis(u64::from(limits.default_deadline_ms)),
             max_pulls: limits.max_watch_pulls.max(1),
             feed_per_partition: limits.feed_bytes_per_partition,
             feed_per_node: limits.feed_bytes_per_node,
@@ -128,7 +133,8 @@ impl Watching {
         self.config.max_watches.saturating_sub(self.room.available_permits())
     }
 
-    /// Begins a watch.
+    /// Begins a watch; without a token, behind all that was acknowledged before. Where a partition has no leader to
+    /// say what that is, the stream fails as a read would.
     ///
     /// # Errors
     /// `NoSuchMap`, `WrongCodec`, `InvalidToken`, `TooManyWatches`, `NotReady`.
@@ -139,7 +145,7 @@ impl Watching {
         self.begin(request, Some(permit)).await
     }
 
-    /// Begins a watch of this peer's own, which takes no client's place.
+    /// Begins a watch of this peer's own, which takes no client's place and begins where the nearest replica is.
     ///
     /// # Errors
     /// As [`Watching::watch`].
@@ -158,8 +164,16 @@ impl Watching {
         }
         let (followed, partitions) = self.followed(&request, &map)?;
         let positions = positions(&request, &map, &partitions)?;
-        let watcher = Watcher::new(self.clone(), map, followed, positions, request.resnapshot, permit);
-        Ok(watcher.into_stream())
+        let asks_leaders = permit.is_some() && !matches!(request.start, WatchStart::Token(_));
+        let watching = self.clone();
+        // Within the stream: a peer that waits for an election must not look as if it could not be reached.
+        let begun = async move {
+            let positions = if asks_leaders { watching.at_leaders(positions).await? } else { positions };
+            let mut watcher = Watcher::new(watching, map, followed, positions, request.resnapshot, permit);
+            let first = (request.start == WatchStart::Now && !watcher.is_starting()).then(|| Ok(watcher.message()));
+            Ok(futures::stream::iter(first).chain(watcher.into_stream()))
+        };
+        Ok(begun.try_flatten_stream().boxed())
     }
 
     async fn map(&self, name: &str) -> Result<MapDescriptor> {

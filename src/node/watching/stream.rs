@@ -152,11 +152,12 @@ impl Watcher {
     }
 
     /// Whether a partition has not said yet where it begins: no token could name it.
-    fn is_starting(&self) -> bool {
+    pub(super) fn is_starting(&self) -> bool {
         self.parts.values().any(|part| part.position == Position::Now)
     }
 
-    fn message(&mut self) -> WatchMessage {
+    /// The events that have come, and the token behind them.
+    pub(super) fn message(&mut self) -> WatchMessage {
         self.told = Some(Instant::now());
         let positions = self.parts.iter().map(|(partition, part)| (*partition, part.position.clone())).collect();
         let token = WatchToken { map: self.map.id, positions };

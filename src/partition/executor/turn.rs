@@ -187,7 +187,9 @@ impl Run {
             return;
         }
         if matches!(job.request.op, Op::Barrier { .. }) {
-            self.record(turn, job, Ok(ReplyBody::Entries(Vec::new())), Vec::new(), &[]);
+            // Not the run's own revision, which counts writes that may never take effect.
+            let applied = self.replica.read().revision();
+            self.record(turn, job, Ok(ReplyBody::Revision(applied)), Vec::new(), &[]);
             return;
         }
         let Some(map) = &job.map else {

@@ -116,7 +116,7 @@ pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Request, revis
         Op::Delete { key, condition, previous, .. } => entries::delete(&mut scope, key, condition, *previous),
         Op::Increment { key, delta, .. } => numbers::increment(&mut scope, key, *delta),
         Op::Transact { checks, writes, .. } => transact::transact(&mut scope, checks, writes),
-        Op::Barrier { .. } => Done::read(ReplyBody::Entries(Vec::new())),
+        Op::Barrier { .. } => Err(Error::internal("a barrier came as an operation on a map")),
         Op::Scan { prefix, from, until, limit, max_bytes, .. } => {
             let bounds = walks::Bounds { limit: *limit, bytes: *max_bytes };
             walks::scan(&scope, prefix, from.as_ref(), *until, bounds)

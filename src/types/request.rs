@@ -189,7 +189,7 @@ pub enum Op {
         id: u64,
     },
     /// Reads nothing, linearizably: answered when this partition's leader has applied everything
-    /// that was acknowledged before, with the revision that it has come to.
+    /// that was acknowledged before.
     Barrier {
         /// A slot of the partition.
         slot: Slot,

@@ -102,8 +102,7 @@ impl Pulls {
             let pulled = match pulled {
                 Step::On { events, position: behind, more } => {
                     room = room.saturating_sub(events.iter().map(size_of_event).sum());
-                    let is_live = |position: &Position| matches!(position, Position::Live { .. });
-                    look.telling |= more || !events.is_empty() || (is_live(&behind) && !is_live(position));
+                    look.telling |= more || !events.is_empty() || *position == Position::Now;
                     Pulled::On(events, behind)
                 }
                 Step::Compacted(floor) => {

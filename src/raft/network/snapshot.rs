@@ -10,7 +10,7 @@
 use super::client::{Call, ReplicaClient};
 use super::transfers::{MOST_DELAY, Turn, UnderWay};
 use super::{RaftNetworkConfig, Shared, kind};
-use crate::clock::{self, Instant, ThreadKind, run_on};
+use crate::clock::{self, Instant, run_on};
 use crate::error::{Code, Error, Result};
 use crate::failpoint;
 use crate::net::peer::{Lane, LongCall};
@@ -88,16 +88,7 @@ impl Origin {
                 Ok((Checked::of(rows), next.map(|cursor| (number + 1, Some(cursor)))))
             }
         };
-        run_on(&shared.threads, self.thread_kind(shared), read).await?
-    }
-
-    /// A scan holds the state's lock, and so must not give way: while it waited for a processor, the thread that
-    /// applies entries and answers clients would wait for it (priority inversion). The rate bounds what it takes.
-    fn thread_kind(&self, shared: &Shared) -> ThreadKind {
-        match self {
-            Origin::Received { .. } => shared.transfers.thread_kind(),
-            Origin::Scan(_) => ThreadKind::Backend,
-        }
+        run_on(&shared.threads, shared.transfers.thread_kind(), read).await?
     }
 
     async fn trailer(&self, shared: &Shared) -> Result<Bytes> {
@@ -105,7 +96,7 @@ impl Origin {
             Origin::Received { trailer, .. } => Ok(trailer.clone()),
             Origin::Scan(source) => {
                 let source = source.clone();
-                run_on(&shared.threads, self.thread_kind(shared), move || source.trailer()).await
+                run_on(&shared.threads, shared.transfers.thread_kind(), move || source.trailer()).await
             }
         }
     }

@@ -14,6 +14,10 @@ use std::sync::Arc;
 
 /// Neighbours in a segment are read together up to this many bytes.
 const WINDOW: u64 = 64 << 10;
+/// Reads of more entries from disk than this leave the asynchronous threads...
+const MANY: usize = 64;
+/// ... and so do those of more bytes.
+const LONG: u64 = 64 << 10;
 
 /// An entry to be read.
 pub(super) struct Wanted {
@@ -40,14 +44,18 @@ impl Wanted {
     }
 }
 
-/// Does the reads. However little comes from the disk, another thread waits for it: a disk may stand still, and
-/// with an asynchronous thread all partitions would.
+/// Does the reads.
 pub(super) async fn fetch(
     key: ReplicaKey,
     wanted: Vec<Wanted>,
     threads: &Arc<dyn Threads>,
 ) -> Result<Vec<(u64, Bytes)>> {
-    if !wanted.iter().any(|wanted| matches!(wanted.source, Source::Disk(..))) {
+    let cold = wanted.iter().filter_map(|wanted| match wanted.source {
+        Source::Disk(place, _) => Some(u64::from(place.length)),
+        _ => None,
+    });
+    let (count, bytes) = cold.fold((0, 0), |(count, bytes), length| (count + 1, bytes + length));
+    if count <= MANY && bytes <= LONG {
         return fetch_now(key, wanted);
     }
     run_on(threads, ThreadKind::Backend, move || fetch_now(key, wanted)).await?

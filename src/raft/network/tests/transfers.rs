@@ -156,7 +156,6 @@ struct Counted(AtomicUsize);
 
 impl SnapshotSource for Counted {
     fn chunk(&self, cursor: Option<&[u8]>, _max_bytes: usize) -> Result<Chunk> {
-        assert_ne!(std::thread::current().name(), Some("keystead-bulk"), "who holds a state's lock does not give way");
         self.0.fetch_add(1, SeqCst);
         let row = cursor.map_or(0, |cursor| cursor[0]);
         let next = (row < 99).then(|| Bytes::copy_from_slice(&[row + 1]));

@@ -2,7 +2,7 @@
 
 use super::faults::FaultyDisk;
 use super::*;
-use crate::clock::{Inline, ThreadKind, Threads};
+use crate::clock::Inline;
 
 #[tokio::test]
 async fn everything_is_there_after_a_restart() {
@@ -216,34 +216,6 @@ async fn only_the_latest_bytes_stay_in_ram() {
     assert_eq!(error.code, crate::error::Code::CorruptLog);
     assert!(error.place.contains("0000000000000001.log, offset "), "{error}");
     assert_eq!(one.read(200..201, 0).await.expect("reads").len(), 1);
-}
-
-/// Real threads, which tell of each job.
-struct Telling(std::sync::mpsc::Sender<ThreadKind>);
-
-impl Threads for Telling {
-    fn run(&self, kind: ThreadKind, job: Box<dyn FnOnce() + Send>) {
-        let _ = self.0.send(kind);
-        SystemThreads.run(kind, job);
-    }
-
-    fn inline(&self) -> bool {
-        false
-    }
-}
-
-#[tokio::test]
-async fn another_thread_waits_for_the_disk_even_for_one_small_entry() {
-    let dir = tempfile::tempdir().expect("directory");
-    let (tell, jobs) = std::sync::mpsc::channel();
-    let (log, _) = SharedLog::open(Arc::new(StdDisk), Arc::new(Telling(tell)), dir.path(), small()).expect("opens");
-    let one = group(&log, 1).await;
-    for index in 0..3 {
-        append(&one, entries(index..index + 1, "a")).await.expect("durable");
-    }
-    jobs.try_iter().for_each(drop);
-    assert_eq!(one.read(0..1, usize::MAX).await.expect("reads"), entries(0..1, "a"));
-    assert_eq!(jobs.try_recv(), Ok(ThreadKind::Backend));
 }
 
 /// As the simulator runs it: one thread, a paused clock; the same each time.

@@ -131,6 +131,10 @@ async fn small_history(dir: &Path) -> Grid {
         watch_message_bytes: 300,
         ..Default::default()
     };
+    alone(dir, limits).await
+}
+
+async fn alone(dir: &Path, limits: keystead::config::Limits) -> Grid {
     let config = keystead::config::NodeConfig { limits, ..Default::default() };
     let peer = Grid::builder().config(config).listen("127.0.0.1:0").partitions(2).data(dir);
     let peer = peer.start().await.expect("starts");
@@ -264,6 +268,18 @@ async fn a_peer_without_replicas_serves_watches() {
     for peer in peers {
         peer.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_end_of_a_snapshot_is_told_though_no_entry_comes_with_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // No report of progress comes to its help.
+    let limits = keystead::config::Limits { watch_progress_ms: 600_000, ..Default::default() };
+    let peer = alone(dir.path(), limits).await;
+    let client = client(&peer).await;
+    client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
+    assert!(next(&mut client.watch("m").snapshot().start()).await.live);
+    peer.shutdown().await;
 }
 
 /// Two of the three peers follow, and hear of a commit later than the writer.

@@ -179,14 +179,7 @@ impl JobGrid for LocalGrid {
     }
 
     async fn confirm(&self) -> Result<()> {
-        let request = Request {
-            affinity: None,
-            op: Op::Barrier { slot: self.jobs.slots(self.group).0 },
-            read: ReadLevel::Linearizable,
-            ack: AckLevel::default(),
-            stamp: None,
-            deadline_ms: COMMAND.as_millis() as u32,
-        };
+        let request = Request::barrier(self.jobs.slots(self.group).0, COMMAND);
         // One hop has been taken: it is answered here or not at all.
         let until = Instant::now() + COMMAND;
         self.jobs.router.execute_in(self.group, request, None, 1, until).await.map(drop)

@@ -12,7 +12,7 @@ use crate::compute::{PartitionScan, Registry};
 use crate::error::{Code, Error, Result};
 use crate::partition::View;
 use crate::ring;
-use crate::types::{AckLevel, Op, PartitionId, ReadLevel, Request, Slot, TaskPayload};
+use crate::types::{PartitionId, Request, Slot, TaskPayload};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -80,15 +80,7 @@ impl Mapper {
 
     /// Waits until everything that was acknowledged before is applied here, and this peer leads.
     async fn confirm(&self, partition: PartitionId, slot: Slot, expires: Instant) -> Result<()> {
-        let left = expires.saturating_duration_since(Instant::now());
-        let request = Request {
-            affinity: None,
-            op: Op::Barrier { slot },
-            read: ReadLevel::Linearizable,
-            ack: AckLevel::default(),
-            stamp: None,
-            deadline_ms: left.as_millis() as u32,
-        };
+        let request = Request::barrier(slot, expires.saturating_duration_since(Instant::now()));
         // One hop has been taken: it is answered here or not at all.
         self.router.execute_in(partition.group(), request, None, 1, expires).await.map(drop)
     }

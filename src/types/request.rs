@@ -189,7 +189,7 @@ pub enum Op {
         id: u64,
     },
     /// Reads nothing, linearizably: answered when this partition's leader has applied everything
-    /// that was acknowledged before.
+    /// that was acknowledged before, with the revision that it has come to.
     Barrier {
         /// A slot of the partition.
         slot: Slot,
@@ -255,6 +255,18 @@ pub struct Request {
 }
 
 impl Request {
+    /// An [`Op::Barrier`] for the partition of this slot, to be answered within so long.
+    pub(crate) fn barrier(slot: Slot, within: std::time::Duration) -> Self {
+        Request {
+            affinity: None,
+            op: Op::Barrier { slot },
+            read: ReadLevel::Linearizable,
+            ack: AckLevel::default(),
+            stamp: None,
+            deadline_ms: within.as_millis() as u32,
+        }
+    }
+
     /// The slots that it may write to.
     pub fn reach(&self) -> Reach {
         let slot =

@@ -36,6 +36,9 @@ use tokio_util::sync::CancellationToken;
 /// The messages of a watch; it ends behind its first error.
 pub type WatchStream = BoxStream<'static, Result<WatchMessage>>;
 
+/// Longer than a failover, and well below the silence at which a client gives a peer up.
+const LONGEST_BEGIN: Duration = Duration::from_secs(5);
+
 /// Bounds of a node's watches.
 #[derive(Clone, Debug)]
 pub struct WatchConfig {
@@ -65,7 +68,7 @@ impl From<&Limits> for WatchConfig {
             max_watches: limits.max_watches,
             message_bytes: limits.watch_message_bytes.min(limits.max_message_bytes / 2).max(1),
             progress: Duration::from_millis(u64::from(limits.watch_progress_ms.max(10))),
-            begin_within: Duration::from_millis(u64::from(limits.default_deadline_ms)),
+            begin_within: Duration::from_millis(u64::from(limits.default_deadline_ms)).min(LONGEST_BEGIN),
             max_pulls: limits.max_watch_pulls.max(1),
             feed_per_partition: limits.feed_bytes_per_partition,
             feed_per_node: limits.feed_bytes_per_node,

@@ -102,7 +102,8 @@ impl Pulls {
             let pulled = match pulled {
                 Step::On { events, position: behind, more } => {
                     room = room.saturating_sub(events.iter().map(size_of_event).sum());
-                    look.telling |= more || !events.is_empty() || *position == Position::Now;
+                    let is_live = |position: &Position| matches!(position, Position::Live { .. });
+                    look.telling |= more || !events.is_empty() || (is_live(&behind) && !is_live(position));
                     Pulled::On(events, behind)
                 }
                 Step::Compacted(floor) => {

@@ -9,7 +9,7 @@ use super::Watching;
 use crate::clock::Instant;
 use crate::error::{Code, Error, Result};
 use crate::ring;
-use crate::types::{AckLevel, Op, PartitionId, Position, ReadLevel, ReplyBody, Request, Slot};
+use crate::types::{PartitionId, Position, ReplyBody, Request, Slot};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use std::collections::BTreeMap;
@@ -42,14 +42,7 @@ impl Watching {
 
     async fn barrier(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
         let slots = ring::slot_range(partition, self.directory.view().partitions());
-        let request = Request {
-            affinity: None,
-            op: Op::Barrier { slot: Slot(*slots.start()) },
-            read: ReadLevel::Linearizable,
-            ack: AckLevel::default(),
-            stamp: None,
-            deadline_ms: expires.saturating_duration_since(Instant::now()).as_millis() as u32,
-        };
+        let request = Request::barrier(Slot(*slots.start()), expires.saturating_duration_since(Instant::now()));
         Ok(self.router.execute_in(partition.group(), request, None, 0, expires).await?.body)
     }
 }

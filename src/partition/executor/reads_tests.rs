@@ -124,3 +124,13 @@ async fn the_mailbox_bounds_reads_that_wait_for_the_log() {
         tokio::task::yield_now().await;
     }
 }
+
+/// That write may have been answered as accepted already.
+#[tokio::test]
+async fn a_barrier_names_the_revision_of_a_write_that_was_on_its_way() {
+    let three = Three::start(ExecutorConfig::default()).await;
+    let barrier = request(Op::Barrier { slot: crate::types::Slot(0) }, None);
+    let [write, barrier] = [put(1), barrier].map(|asked| three.ask(asked, later()).expect("taken"));
+    let ReplyBody::Written { revision, .. } = answer(write).await.expect("written").body else { panic!("no write") };
+    assert_eq!(answer(barrier).await.expect("passed").body, ReplyBody::Revision(revision));
+}

@@ -351,7 +351,11 @@ impl Run {
     pub(super) fn answer(&self, waiting: Waiting) {
         count(&self.stats.commands);
         self.heat.answered(&waiting.job.request);
-        let Waiting { job, body } = waiting;
+        let Waiting { job, mut body } = waiting;
+        if let Ok(ReplyBody::Revision(revision)) = &mut body {
+            // By now the batches before the barrier are applied, with the writes that were answered as accepted.
+            *revision = self.replica.read().revision();
+        }
         let ack = if job.request.op.is_read() { AckLevel::default() } else { job.request.ack };
         let served = Served {
             node: self.node,

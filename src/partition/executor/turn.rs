@@ -187,9 +187,8 @@ impl Run {
             return;
         }
         if matches!(job.request.op, Op::Barrier { .. }) {
-            // Not the run's own revision, which counts writes that may never take effect.
-            let applied = self.replica.read().revision();
-            self.record(turn, job, Ok(ReplyBody::Revision(applied)), Vec::new(), &[]);
+            // Which revision is known only when the answer leaves: see `Run::answer`.
+            self.record(turn, job, Ok(ReplyBody::Revision(0)), Vec::new(), &[]);
             return;
         }
         let Some(map) = &job.map else {

@@ -78,7 +78,7 @@ pub enum Command {
     Members(MembersArgs),
     /// List the partitions: leader, replicas, progress
     Partitions(PartitionsArgs),
-    /// Remove a member for good, dead or alive; what it holds moves away first
+    /// Remove a member for good, dead or alive; what it holds moves away first, if another peer can take it
     Remove(RemoveArgs),
     /// Empty a member, which stays one
     Drain(DrainArgs),

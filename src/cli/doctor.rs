@@ -62,7 +62,7 @@ fn headline(checkup: &Checkup, paint: Paint) -> String {
         grid += &format!(", {} partitions move", checkup.moving);
     }
     if checkup.under_replicated > 0 {
-        grid += &format!(", {} lack a living replica", checkup.under_replicated);
+        grid += &format!(", {} are under-replicated", checkup.under_replicated);
     }
     let verdict = match (critical, warnings) {
         (0, 0) => paint.paint(Colour::Green, "All is well."),

@@ -173,6 +173,9 @@ fn print(sight: &Sight, out: &mut (dyn Write + Send)) -> Result<()> {
     }
     if sight.missing > 0 {
         sentence.push_str(&format!("; {} replicas are missing or away", sight.missing));
+        if moves.is_empty() {
+            sentence.push_str(" (`keystead doctor` says what they wait for)");
+        }
     }
     if let Some(pause) = &sight.info.pause {
         sentence.push_str(&format!("; {}", pause_sentence(pause)));

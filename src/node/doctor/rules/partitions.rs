@@ -102,16 +102,21 @@ pub(super) fn too_few_replicas(facts: &GridFacts) -> Vec<Finding> {
     let what =
         format!("{} of {} have {fewest} of {wanted} replicas", count, counted(facts.partitions.len(), "partition"));
     let missing = wanted.saturating_sub(active);
-    // A grid that was never larger is what its owner wanted: he is told, not warned.
+    let start = format!("start {}", counted(missing, "more peer"));
     let found = match missing {
         0 => Finding::new(Severity::Warning, "too_few_replicas", what, "the grid creates the others by itself")
             .run("keystead rebalance status"),
-        _ => Finding::new(
-            Severity::Note,
-            "too_few_replicas",
-            what,
-            format!("start {}: what one peer alone holds is lost with its disk", counted(missing, "more peer")),
-        ),
+        // A grid of one is what its owner wanted: told, not warned. Two look safer, and stop twice as often.
+        _ if fewest == 1 => {
+            let remedy = format!("{start}: what one peer alone holds is lost with its disk");
+            Finding::new(Severity::Note, "too_few_replicas", what, remedy)
+        }
+        _ if fewest == 2 => {
+            let remedy =
+                format!("{start}: of two replicas both are needed, so the loss of either stops reads and writes");
+            Finding::new(Severity::Warning, "too_few_replicas", what, remedy)
+        }
+        _ => Finding::new(Severity::Note, "too_few_replicas", what, start),
     };
     vec![found.shown_by(format!("{} to hold them", counted(active, "peer")))]
 }

@@ -65,7 +65,7 @@ pub(super) fn silent(facts: &GridFacts) -> Vec<Finding> {
     let is_silent = |peer: &&PeerFacts| peer.alive && peer.report.is_none();
     let finding = |peer: &PeerFacts| {
         let what = format!("{} ({}) is there and does not answer", peer.name, peer.address);
-        let remedy = "it is overloaded, stopped or cut off: look at its machine and its log";
+        let remedy = "it has just died, or is overloaded, stopped or cut off: look at its machine and its log";
         Finding::new(Severity::Warning, "silent", what, remedy).shown_by(peer.silence.clone())
     };
     facts.peers.iter().filter(is_silent).map(finding).collect()

@@ -280,6 +280,16 @@ fn replicas_that_lag_or_are_missing() {
 }
 
 #[test]
+fn two_of_three_replicas_bear_no_loss() {
+    let two = |facts: &mut GridFacts| {
+        facts.peers.truncate(2);
+        facts.meta_voters.truncate(2);
+        facts.partitions.iter_mut().for_each(|partition| partition.nodes = vec![NodeId(1), NodeId(2)]);
+    };
+    check("a grid of two", two, &[(Warning, "too_few_replicas", &["start 1 more peer", "the loss of either"])]);
+}
+
+#[test]
 fn movement() {
     let stuck =
         |for_ms| move |facts: &mut GridFacts| report(facts, 1).stuck_moves = vec![Lasting { what: GroupId(4), for_ms }];

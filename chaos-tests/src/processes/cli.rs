@@ -137,8 +137,11 @@ async fn all_rounds(arguments: &ProcessesArgs, dir: &Path, run: &mut Run) -> any
         }
         if begun.elapsed().as_secs_f64() >= arguments.minutes * 60.0 {
             if arguments.moving {
-                let never = report.never_moving();
-                report.findings.extend(never.iter().map(|kind| format!("{kind}: it never struck while data moved")));
+                for kind in report.never_moving() {
+                    let finding = format!("{kind}: it never struck while data moved");
+                    eprintln!("{finding}; that is left to chance, so give it more --minutes");
+                    report.findings.push(finding);
+                }
             }
             return Ok(report);
         }

@@ -139,7 +139,7 @@ async fn all_rounds(arguments: &ProcessesArgs, dir: &Path, run: &mut Run) -> any
             if arguments.moving {
                 for kind in report.never_moving() {
                     let finding = format!("{kind}: it never struck while data moved");
-                    eprintln!("{finding}; that is left to chance, so give it more --minutes");
+                    eprintln!("{finding}; see chaos-tests/README.md");
                     report.findings.push(finding);
                 }
             }

@@ -30,6 +30,7 @@ pub mod planted;
 pub mod raft;
 pub mod ring;
 pub mod storage;
+pub mod stream;
 pub mod types;
 
 pub use grid::{Grid, GridBuilder};

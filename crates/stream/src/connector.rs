@@ -1,0 +1,116 @@
+//! The traits that a connector implements: a replayable [`Source`] and an idempotent [`Sink`].
+
+use crate::error::{Error, Result};
+use crate::time::Timestamp;
+use std::time::Duration;
+
+/// A replayable source of events, divided into splits that are read independently, each by one peer at a time.
+pub trait Source: Send + Sync + 'static {
+    /// What it produces.
+    type Event;
+
+    /// One line for the printed plan. It must not contain secrets.
+    fn describe(&self) -> String;
+
+    /// The number of splits, at least 1 and the same on every peer.
+    fn splits(&self) -> u32 {
+        1
+    }
+
+    /// Opens a split at its start, or at a [`SplitReader::checkpoint`]. May block.
+    fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<Self::Event>>>;
+}
+
+/// Reads one split.
+///
+/// Exactly-once processing rests on replay: a reader that is opened at a checkpoint must return the same sequence of
+/// [`Next::Event`] and [`Next::Bad`] as the reader that took the checkpoint did afterwards. A reader that makes a
+/// choice which a replay might make differently (it found a new file) returns [`Next::Commit`] before it acts on it.
+pub trait SplitReader<T>: Send {
+    /// The next event. `now` is the peer's clock. May block on I/O, but returns [`Next::Pending`] instead of waiting
+    /// for data. After an error the reader is dropped; kind `Unavailable` reopens it, any other stops the pipeline.
+    fn next(&mut self, now: Timestamp) -> Result<Next<T>>;
+
+    /// The position after the last item returned, at most 1 MiB. Called about once per MiB of events.
+    fn checkpoint(&self) -> Result<Vec<u8>>;
+
+    /// Where the last item came from, for error messages: a file and line.
+    fn location(&self) -> String {
+        String::new()
+    }
+
+    /// How far a bounded split has been read.
+    fn progress(&self) -> Option<Progress> {
+        None
+    }
+
+    /// Whether the last event must not advance the watermark, because input with unrelated event times (another
+    /// file) is still to come. Must be the same at every replay.
+    fn holds_watermark(&self) -> bool {
+        false
+    }
+}
+
+/// What a [`SplitReader`] has next.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Next<T> {
+    /// An event.
+    Event(T),
+    /// An item that is not a valid event. The error policy decides between stopping and a dead letter.
+    Bad {
+        /// What is wrong, and where.
+        error: Error,
+        /// The item as text, for the dead letter.
+        text: String,
+    },
+    /// Nothing at the moment. The reader is asked again after the commit interval.
+    Pending,
+    /// The reader's checkpoint must be committed before it is asked again.
+    Commit,
+    /// The end of bounded input.
+    End,
+}
+
+/// How far a bounded split has been read, in a unit of the source's choice.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Progress {
+    /// Units read.
+    pub done: u64,
+    /// Units in all.
+    pub total: u64,
+}
+
+/// Names one batch of a sink's input. A batch's content is committed before the sink sees it and never changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BatchId {
+    /// The pipeline's name.
+    pub pipeline: String,
+    /// A random number that tells launches under the same name apart.
+    pub launch: u64,
+    /// The sink's uid.
+    pub sink: String,
+    /// The partition that produced the batch.
+    pub partition: u32,
+    /// Counts the batches of this sink and partition, from 0.
+    pub number: u64,
+}
+
+/// Writes a pipeline's output to another system.
+///
+/// After a failover the last batch may be published again, also concurrently by two peers, with the same id and
+/// content. A sink that is idempotent per [`BatchId`] is therefore exactly-once; any other is at-least-once.
+pub trait Sink<T>: Send + Sync + 'static {
+    /// One line for the printed plan. It must not contain secrets.
+    fn describe(&self) -> String;
+
+    /// How long a partition gathers output before it closes a batch. A batch also closes at 512 KiB and at the end of
+    /// the input.
+    fn linger(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Writes a batch durably. May block. An error of kind `Unavailable` is retried with backoff; any other stops
+    /// the pipeline.
+    fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()>;
+}

@@ -1,0 +1,33 @@
+//! The untyped layer under the pipeline API: graphs, records as bytes, the [`Operator`] trait and its state.
+//!
+//! The typed API compiles to a [`Dataflow`]. Other front ends, and operators that need changelogs or ordered state,
+//! build on this layer directly. The grid drives each operator through a [`Stage`].
+
+mod cache;
+mod context;
+mod dataflow;
+mod graph;
+mod memory;
+mod metrics;
+mod operator;
+mod ordered;
+mod output;
+mod record;
+pub mod rows;
+mod stage;
+mod timers;
+pub mod varint;
+
+pub use crate::error::contain;
+pub use cache::{Cache, Named, StateCodec};
+pub use context::{Context, Host, MapValue, StateId, StoredRow};
+pub use dataflow::{Code, Dataflow, Factory, StateView};
+pub use graph::{DEAD_LETTERS, Edge, ErrorPolicy, Graph, MapCodec, Node, Role, Routing, StateSpec};
+pub use memory::MemoryHost;
+pub use metrics::Metrics;
+pub use operator::{Operator, Publisher, Read, Reader};
+pub use ordered::OrderedState;
+pub use output::{MAX_EVENT_BYTES, MAX_KEY_BYTES, Output, Port, Section};
+pub use record::{Cursor, Kind, Record, Scope};
+pub use stage::{Stage, StepIo};
+pub use timers::{TimeDomain, Timer};

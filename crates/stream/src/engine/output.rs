@@ -1,0 +1,277 @@
+//! Gathers the records that a source or stage emits, already divided by edge and receiving partition.
+
+use super::graph::Routing;
+use super::metrics::Metrics;
+use super::record::{Cursor, Kind, Record, SLOTS, Scope};
+use crate::error::{Error, ErrorKind, Result};
+use crate::time::Timestamp;
+use bytes::Bytes;
+
+/// The largest encoded event.
+pub const MAX_EVENT_BYTES: usize = 1 << 20;
+/// The largest encoded key.
+pub const MAX_KEY_BYTES: usize = 4 << 10;
+/// A dead letter keeps this much of its input and of its error.
+const DEAD_LETTER_TEXT: usize = 64 << 10;
+/// The low bits of a source's positions number the outputs of one input event.
+const INDEX_BITS: u32 = 16;
+
+/// One outgoing edge of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Port {
+    /// How records find their partition.
+    pub routing: Routing,
+    /// Overrides the slot of every key: all entries of a replicated map are in one slot.
+    pub fixed_slot: Option<u16>,
+    /// Whether this is the edge to the dead letters.
+    pub dead_letters: bool,
+}
+
+/// The records for one receiver on one edge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Section {
+    /// The index among the node's outgoing edges.
+    pub port: usize,
+    /// The receiving partition.
+    pub receiver: u32,
+    /// The position after the last record.
+    pub end: u64,
+    /// The number of records.
+    pub count: u32,
+    /// The records, to be read with a [`Cursor`].
+    pub records: Bytes,
+}
+
+#[derive(Default)]
+struct Buffer {
+    cursor: Cursor,
+    records: Vec<u8>,
+    end: u64,
+    count: u32,
+}
+
+/// What a source or stage has emitted since the output was last taken.
+pub struct Output {
+    ports: Vec<Port>,
+    partitions: u32,
+    own: u32,
+    /// Names the sender in the keys of dead letters.
+    origin: String,
+    /// By port, then by receiver; empty until a port is used.
+    buffers: Vec<Vec<Buffer>>,
+    position: u64,
+    /// Positions from here on belong to the source's next event.
+    position_limit: u64,
+    watermark: Timestamp,
+    bytes: usize,
+    emitted: u64,
+    rejected: u64,
+    metrics: Metrics,
+    key: Vec<u8>,
+    payload: Vec<u8>,
+}
+
+impl Output {
+    /// An empty output of a node in partition `own`. `origin` is unique to the sender within the grid.
+    pub fn new(ports: Vec<Port>, partitions: u32, own: u32, origin: String) -> Self {
+        Output {
+            buffers: ports.iter().map(|_| Vec::new()).collect(),
+            ports,
+            partitions: partitions.max(1),
+            own,
+            origin,
+            position: 0,
+            position_limit: u64::MAX,
+            watermark: Timestamp::MIN,
+            bytes: 0,
+            emitted: 0,
+            rejected: 0,
+            metrics: Metrics::default(),
+            key: Vec::new(),
+            payload: Vec::new(),
+        }
+    }
+
+    /// Emits a record on the node's `port`th outgoing edge. The key is empty unless the edge is keyed.
+    #[inline]
+    pub fn emit(&mut self, port: usize, kind: Kind, time: Timestamp, key: &[u8], payload: &[u8]) -> Result<()> {
+        self.route(port, kind, time, key, payload)?;
+        self.emitted += 1;
+        Ok(())
+    }
+
+    /// As [`Output::emit`], with key and payload written by `encode` into reused buffers.
+    #[inline]
+    pub fn emit_with(
+        &mut self,
+        port: usize,
+        kind: Kind,
+        time: Timestamp,
+        encode: impl FnOnce(&mut Vec<u8>, &mut Vec<u8>) -> Result<()>,
+    ) -> Result<()> {
+        let (mut key, mut payload) = (std::mem::take(&mut self.key), std::mem::take(&mut self.payload));
+        key.clear();
+        payload.clear();
+        let emitted = encode(&mut key, &mut payload).and_then(|()| self.emit(port, kind, time, &key, &payload));
+        (self.key, self.payload) = (key, payload);
+        emitted
+    }
+
+    /// Emits an update, given as the (key, payload) before and after. If the key changes, the two records may go to
+    /// different partitions, so they become a delete and an insert.
+    pub fn emit_update(
+        &mut self,
+        port: usize,
+        time: Timestamp,
+        old: (&[u8], &[u8]),
+        new: (&[u8], &[u8]),
+    ) -> Result<()> {
+        let spreads = self.ports.get(port).is_some_and(|port| port.routing == Routing::Spread);
+        let kinds = match old.0 == new.0 && !spreads {
+            true => (Kind::UpdateBefore, Kind::UpdateAfter),
+            false => (Kind::Delete, Kind::Insert),
+        };
+        self.emit(port, kinds.0, time, old.0, old.1)?;
+        self.emit(port, kinds.1, time, new.0, new.1)
+    }
+
+    /// Sets aside an input that cannot be processed and has changed no state. With the policy `DeadLetter` it
+    /// becomes a dead letter; otherwise, or if the error is not about one event, the error is returned.
+    pub fn reject(&mut self, error: Error, input: &str) -> Result<()> {
+        let port = self.ports.iter().position(|port| port.dead_letters).filter(|_| error.is_about_one_event());
+        let Some(port) = port else { return Err(error) };
+        let key = format!("{}/{:020}", self.origin, self.position);
+        let letter = serde_json::json!({
+            "error": cut(error.cause()),
+            "location": cut(error.location()),
+            "input": cut(input),
+            "truncated": input.len() > DEAD_LETTER_TEXT,
+        });
+        // An event that failed for having too many outputs still has room for its dead letter.
+        self.position_limit = self.position_limit.saturating_add(1);
+        self.route(port, Kind::Insert, Timestamp::MIN, key.as_bytes(), letter.to_string().as_bytes())?;
+        self.rejected += 1;
+        Ok(())
+    }
+
+    /// For sources: raises the watermark, which the records emitted afterwards carry. It never goes back, and only
+    /// the end of the input takes it to [`Timestamp::MAX`].
+    #[inline]
+    pub fn advance_watermark(&mut self, watermark: Timestamp) {
+        self.watermark = self.watermark.max(watermark.min(Timestamp::MAX.previous()));
+    }
+
+    /// For sources: the watermark.
+    #[inline]
+    pub fn watermark(&self) -> Timestamp {
+        self.watermark
+    }
+
+    /// The node's counters and gauges.
+    #[inline]
+    pub fn metrics(&mut self) -> &mut Metrics {
+        &mut self.metrics
+    }
+
+    /// For the runtime: what follows is the output of a split's event with this number.
+    #[inline]
+    pub fn begin_event(&mut self, number: u64) {
+        self.position = number << INDEX_BITS;
+        self.position_limit = self.position + (1 << INDEX_BITS) - 1;
+    }
+
+    /// For the runtime: the position of the next record.
+    pub fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// For the runtime: discards what was emitted and continues from a committed state.
+    pub fn reset(&mut self, position: u64, watermark: Timestamp, metrics: Metrics) {
+        self.buffers.iter_mut().for_each(Vec::clear);
+        (self.position, self.watermark, self.metrics) = (position, watermark, metrics);
+        (self.bytes, self.emitted, self.rejected) = (0, 0, 0);
+    }
+
+    /// The encoded size of what was emitted.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// For the runtime: takes the numbers of (emitted records, dead letters).
+    pub fn take_counts(&mut self) -> (u64, u64) {
+        (std::mem::take(&mut self.emitted), std::mem::take(&mut self.rejected))
+    }
+
+    /// For the runtime: takes the records, ordered by port and receiver.
+    pub fn take(&mut self) -> Vec<Section> {
+        self.bytes = 0;
+        let mut sections = Vec::new();
+        for (port, buffers) in self.buffers.iter_mut().enumerate() {
+            for (receiver, buffer) in (0..).zip(std::mem::take(buffers)).filter(|(_, buffer)| buffer.count > 0) {
+                let Buffer { records, end, count, .. } = buffer;
+                sections.push(Section { port, receiver, end, count, records: records.into() });
+            }
+        }
+        sections
+    }
+
+    #[inline]
+    fn route(&mut self, port: usize, kind: Kind, time: Timestamp, key: &[u8], payload: &[u8]) -> Result<()> {
+        let Some(&Port { routing, fixed_slot, .. }) = self.ports.get(port) else {
+            return Err(Error::new(ErrorKind::Fatal, format!("the operator has no outgoing edge {port}")));
+        };
+        if key.len() > MAX_KEY_BYTES || payload.len() > MAX_EVENT_BYTES || self.position >= self.position_limit {
+            return Err(too_large(key.len(), payload.len()));
+        }
+        let scope = match (routing, fixed_slot) {
+            (Routing::Keyed, None) => Scope::of(key),
+            (Routing::Keyed, Some(slot)) => Scope { slot, key },
+            _ => Scope { key, ..Scope::OPERATOR },
+        };
+        let only = |receiver: u32| receiver..receiver + 1;
+        let receivers = match routing {
+            Routing::Keyed => only(((u32::from(scope.slot) + 1) * self.partitions - 1) / u32::from(SLOTS)),
+            Routing::Forward => only(self.own),
+            Routing::Spread => only((spread(self.position) % u64::from(self.partitions)) as u32),
+            Routing::Broadcast => 0..self.partitions,
+        };
+        let record = Record { kind, position: self.position, scope, time, watermark: self.watermark, payload };
+        self.position += 1;
+        let buffers = &mut self.buffers[port];
+        if buffers.is_empty() {
+            buffers.resize_with(self.partitions as usize, Buffer::default);
+        }
+        for receiver in receivers {
+            let buffer = &mut buffers[receiver as usize];
+            let before = buffer.records.len();
+            buffer.cursor.write(&mut buffer.records, &record);
+            (buffer.end, buffer.count) = (self.position, buffer.count + 1);
+            self.bytes += buffer.records.len() - before;
+        }
+        Ok(())
+    }
+}
+
+/// Mixes a position, so that both a source's and a stage's positions spread evenly.
+#[inline]
+fn spread(position: u64) -> u64 {
+    position.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40
+}
+
+#[cold]
+fn too_large(key: usize, payload: usize) -> Error {
+    let cause = if key > MAX_KEY_BYTES {
+        format!("a key has {key} bytes; the limit is {MAX_KEY_BYTES}")
+    } else if payload > MAX_EVENT_BYTES {
+        format!("an event has {payload} bytes; the limit is {MAX_EVENT_BYTES}")
+    } else {
+        format!("one source event has more than {} outputs", (1 << INDEX_BITS) - 1)
+    };
+    Error::new(ErrorKind::TooLarge, cause).with_remedy("emit smaller or fewer events")
+}
+
+fn cut(text: &str) -> &str {
+    let end = (0..=text.len().min(DEAD_LETTER_TEXT)).rfind(|end| text.is_char_boundary(*end));
+    &text[..end.unwrap_or(0)]
+}

@@ -1,0 +1,149 @@
+//! The rows in which a partition stores a pipeline. The layout is persisted and never changes.
+//!
+//! A row key is: slot (2, big-endian) | table (1) | id (4, big-endian) | key length (varint) | key | sub-key. The ids
+//! are issued by the grid at the launch: one for each node, state and edge.
+
+use super::record::Scope;
+use super::varint;
+use smallvec::SmallVec;
+
+/// A row key; short ones need no allocation.
+pub type RowKey = SmallVec<[u8; 24]>;
+
+/// The kinds of rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+#[non_exhaustive]
+pub enum Table {
+    /// Keyed and operator state.
+    State = 6,
+    /// Timers; the sub-key is domain, time and tag, and the value is empty.
+    Timer = 7,
+    /// Output that its receivers have not acknowledged.
+    Outbox = 8,
+    /// The runtime's own progress: positions, watermarks, counts.
+    Progress = 10,
+}
+
+const HEAD: usize = 7;
+
+/// What all rows of an id in one slot start with.
+#[inline]
+pub fn prefix(slot: u16, table: Table, id: u32) -> [u8; HEAD] {
+    let ([a, b], [c, d, e, f]) = (slot.to_be_bytes(), id.to_be_bytes());
+    [a, b, table as u8, c, d, e, f]
+}
+
+/// A row key. With an empty sub-key it is the prefix of all rows of the scope.
+#[inline]
+pub fn key(table: Table, id: u32, scope: Scope<'_>, sub: &[u8]) -> RowKey {
+    let mut row = RowKey::with_capacity(HEAD + 1 + scope.key.len() + sub.len());
+    row.extend_from_slice(&prefix(scope.slot, table, id));
+    let mut length = scope.key.len();
+    while length >= 0x80 {
+        row.push(length as u8 | 0x80);
+        length >>= 7;
+    }
+    row.push(length as u8);
+    row.extend_from_slice(scope.key);
+    row.extend_from_slice(sub);
+    row
+}
+
+/// The scope and sub-key of a row; `None` if it is not a pipeline's row.
+#[inline]
+pub fn split(row: &[u8]) -> Option<(Scope<'_>, &[u8])> {
+    let (head, mut rest) = row.split_first_chunk::<HEAD>()?;
+    let key = varint::take_bytes(&mut rest)?;
+    Some((Scope { slot: u16::from_be_bytes([head[0], head[1]]), key }, rest))
+}
+
+/// The id of a pipeline's row; `None` for any other row.
+#[inline]
+pub fn id_of(row: &[u8]) -> Option<u32> {
+    let [_, _, 6 | 7 | 8 | 10, id @ ..] = *row.first_chunk::<HEAD>()? else { return None };
+    Some(u32::from_be_bytes(id))
+}
+
+/// The puts and deletes of one step, encoded as the writes of a partition's log entry: row length (4, little-endian)
+/// | row | 0 for a delete, or 1 | value length (4, little-endian) | value.
+#[derive(Clone, Debug, Default)]
+pub struct Writes {
+    bytes: Vec<u8>,
+    count: u32,
+}
+
+impl Writes {
+    /// Puts a row.
+    #[inline]
+    pub fn put(&mut self, row: &[u8], value: &[u8]) {
+        self.bytes.reserve(9 + row.len() + value.len());
+        self.begin(row, 1);
+        self.bytes.extend_from_slice(&(value.len() as u32).to_le_bytes());
+        self.bytes.extend_from_slice(value);
+    }
+
+    /// Deletes a row.
+    #[inline]
+    pub fn delete(&mut self, row: &[u8]) {
+        self.begin(row, 0);
+    }
+
+    #[inline]
+    fn begin(&mut self, row: &[u8], change: u8) {
+        self.bytes.extend_from_slice(&(row.len() as u32).to_le_bytes());
+        self.bytes.extend_from_slice(row);
+        self.bytes.push(change);
+        self.count += 1;
+    }
+
+    /// Appends other writes.
+    pub fn append(&mut self, other: Writes) {
+        if self.count == 0 {
+            *self = other;
+        } else {
+            self.bytes.extend_from_slice(&other.bytes);
+            self.count += other.count;
+        }
+    }
+
+    /// The number of writes.
+    pub fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// The encoded writes.
+    #[inline]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// The writes as (row, value); a delete has no value.
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+            let length = u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?);
+            rest.split_off(..length as usize)
+        }
+        let mut rest = &self.bytes[..];
+        std::iter::from_fn(move || {
+            let row = take(&mut rest)?;
+            Some((row, if *rest.split_off_first()? == 1 { take(&mut rest) } else { None }))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_have_golden_bytes() {
+        let scope = Scope { slot: 258, key: b"ab" };
+        let row = key(Table::State, 3, scope, b"s");
+        assert_eq!(&row[..], b"\x01\x02\x06\0\0\0\x03\x02abs");
+        assert_eq!((split(&row), id_of(&row)), (Some((scope, &b"s"[..])), Some(3)));
+        assert_eq!(id_of(b"\x01\x02\x01\0\0\0\x03a\0\0"), None, "a map's row");
+        let long = Scope { slot: 1, key: &[7; 300] };
+        assert_eq!(split(&key(Table::Timer, 3, long, b"")), Some((long, &b""[..])));
+    }
+}

@@ -1,9 +1,6 @@
 //! Watches and replicated maps on three peers in one process.
-#![allow(missing_docs)]
 
-mod common;
-
-use common::{PATIENCE, start_peer, start_three};
+use crate::common::{self, PATIENCE, start_peer, start_three};
 use keystead::client::{Client, TypedChange, Watch};
 use keystead::clock;
 use keystead::error::Code;

@@ -1,10 +1,8 @@
 //! Peers with a memory limit, through the client: states several times the limit, restarts, and
 //! what a peer says when nothing is left that could leave RAM.
-#![allow(missing_docs, clippy::disallowed_methods)]
+#![allow(clippy::disallowed_methods)]
 
-mod common;
-
-use common::{PATIENCE, addresses, free_ports};
+use crate::common::{PATIENCE, addresses, free_ports};
 use keystead::Grid;
 use keystead::client::{CallOptions, Client};
 use keystead::config::Backend;

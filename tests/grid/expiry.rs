@@ -1,10 +1,7 @@
 //! Time to live and limits of maps: by the partition's time, through failover, and with clocks
 //! that the test sets.
-#![allow(missing_docs)]
 
-mod common;
-
-use common::{PATIENCE, addresses, free_ports};
+use crate::common::{self, PATIENCE, addresses, free_ports};
 use keystead::Grid;
 use keystead::client::{CallOptions, Client};
 use keystead::clock::WallClock;

@@ -1,10 +1,7 @@
 //! The commands as processes against a peer in this one: `watch`, `get --local`, jobs, cancelling,
 //! `scan`, and what wrong usage is told.
-#![allow(missing_docs)]
 
-mod common;
-
-use common::PATIENCE;
+use crate::common::PATIENCE;
 use keystead::Grid;
 use keystead::clock;
 use keystead::compute::{Cursor, JobContext, PartitionScan, ResultMap, Scatter, TaskError};

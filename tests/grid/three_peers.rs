@@ -1,10 +1,7 @@
 //! Three peers in one process, over the machine's network and disk.
-#![allow(missing_docs)]
 
-mod common;
-
+use crate::common::{self, PATIENCE, start_peer, start_three, until};
 use bytes::Bytes;
-use common::{PATIENCE, start_peer, start_three, until};
 use keystead::Grid;
 use keystead::client::{CallOptions, Client};
 use keystead::clock::{self, SystemThreads};

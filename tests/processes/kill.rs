@@ -1,9 +1,6 @@
 //! Peers as processes, killed without warning: what was acknowledged is there afterwards.
-#![allow(missing_docs)]
 
-mod common;
-
-use common::{PATIENCE, addresses, free_ports};
+use crate::common::{self, PATIENCE, addresses, free_ports};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock;
 use keystead::types::{KeyCodec, Value, ValueCodec};

@@ -1,10 +1,7 @@
 //! Whole maps over three peers: pages of a scan while a leader goes, transactions, clearing,
 //! dropping.
-#![allow(missing_docs)]
 
-mod common;
-
-use common::{PATIENCE, addresses, free_ports, start_peer, start_three};
+use crate::common::{PATIENCE, addresses, free_ports, start_peer, start_three};
 use futures::TryStreamExt;
 use grid_proto::keystead::v1::{self, kv_client::KvClient};
 use keystead::Grid;

@@ -1,14 +1,10 @@
 //! Peers that join, leave and die while the grid is written to: every partition ends where it
 //! should be, and nothing that was acknowledged is lost.
-#![allow(missing_docs)]
 
-mod common;
-#[path = "join/deaths.rs"]
 mod deaths;
-#[path = "join/newcomer.rs"]
 mod newcomer;
 
-use common::{PATIENCE, addresses, free_ports};
+use crate::common::{self, PATIENCE, addresses, free_ports};
 use keystead::Grid;
 use keystead::client::{CallOptions, Client, ClientConfig};
 use keystead::clock;

@@ -1,0 +1,14 @@
+//! Grids whose peers all run in the test's own process.
+//!
+//! Tests that spawn a process belong in `tests/processes`: until it calls `exec`, a child holds this process's
+//! file locks and ports, so a peer that restarts at that moment could find them taken.
+#![allow(missing_docs)]
+
+#[path = "../common/mod.rs"]
+mod common;
+mod expiry;
+mod join;
+mod maps;
+mod memory;
+mod three_peers;
+mod watch;

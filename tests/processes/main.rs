@@ -1,0 +1,10 @@
+//! The `keystead` binary as child processes: its commands, and peers that are killed, restarted or lost.
+#![allow(missing_docs)]
+
+mod cli;
+#[path = "../common/mod.rs"]
+mod common;
+mod kill;
+mod power_cut;
+mod recover;
+mod restart;

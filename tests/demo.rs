@@ -58,6 +58,7 @@ fn alone() -> MutexGuard<'static, ()> {
 }
 
 #[test]
+#[ignore = "slow: run by .ci/nightly"]
 fn every_answer_agrees_though_a_peer_is_killed() {
     let _alone = alone();
     let temporary = tempfile::tempdir().expect("a directory");

@@ -14,6 +14,12 @@ fn assert_passes(arguments: &[&str], seeds: u32) {
 }
 
 #[test]
+fn four_grids_keep_their_promises() {
+    assert_passes(&["--seeds", "0..4"], 4);
+}
+
+#[test]
+#[ignore = "slow: run by .ci/nightly"]
 fn twenty_grids_keep_their_promises() {
     assert_passes(&["--seeds", "0..20"], 20);
 }

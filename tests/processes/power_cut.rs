@@ -21,6 +21,7 @@ async fn connect(endpoints: &[String]) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: run by .ci/nightly"]
 async fn a_grid_serves_soon_after_the_power_is_back_and_has_lost_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let partitions = setting("KEYSTEAD_CUT_PARTITIONS", 16) as u32;

@@ -1,0 +1,101 @@
+# Shared by run, quick and nightly, which source it: timed steps, and a table of their durations on exit.
+# shellcheck shell=bash
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+export CARGO_TERM_COLOR=never
+
+durations=$(mktemp)
+failures=()
+
+# record SECONDS LABEL: adds a row to the table.
+record() {
+  printf '%6d s  %s\n' "$1" "$2" >>"$durations"
+}
+
+# step COMMAND...: runs and times a command. A failure ends the script.
+step() {
+  local started=$SECONDS status=0
+  printf '\n== %s\n' "$*"
+  "$@" || status=$?
+  printf '== %d s\n' $((SECONDS - started))
+  record $((SECONDS - started)) "$*"
+  if ((status != 0)); then failures+=("$*"); fi
+  return "$status"
+}
+
+# check COMMAND...: a step whose failure fails the script at its end, so that one run shows every failure.
+check() {
+  step "$@" || true
+}
+
+# Copies the output of `cargo test` and records the duration of each test executable. A result that took long to
+# arrive is marked with the wait, which points to the slow tests: stable Rust does not time single tests.
+time_executables() {
+  local line executable='' started=0 previous=$SECONDS
+  local running='^ +(Running|Doc-tests) (.*)$' result='^test .* \.\.\. (ok|FAILED)$'
+  while IFS= read -r line || [[ -n $line ]]; do
+    if [[ $line =~ $running ]]; then
+      if [[ -n $executable ]]; then record $((SECONDS - started)) "    $executable"; fi
+      executable=${BASH_REMATCH[2]} started=$SECONDS previous=$SECONDS
+      if [[ ${BASH_REMATCH[1]} == Doc-tests ]]; then executable="doctests $executable"; fi
+    elif [[ $line =~ $result ]]; then
+      if ((SECONDS - previous >= 5)); then line+=" (+$((SECONDS - previous)) s)"; fi
+      previous=$SECONDS
+    fi
+    printf '%s\n' "$line"
+  done
+  if [[ -n $executable ]]; then record $((SECONDS - started)) "    $executable"; fi
+}
+
+# cargo_test ARGUMENTS...: `cargo test`, timed by executable.
+cargo_test() {
+  cargo test --no-fail-fast "$@" 2>&1 | time_executables
+}
+
+# For builds from nothing, which are quicker without incremental state and debug information. Panics still name
+# their file and line; backtraces name only functions.
+use_clean_build_settings() {
+  export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_RELEASE_DEBUG=false
+  cargo() {
+    case $1 in
+      build | clippy | test) command cargo "$1" --config "$PWD/.ci/clean-build.toml" "${@:2}" ;;
+      *) command cargo "$@" ;;
+    esac
+  }
+}
+
+install_rust_components() {
+  if ! cargo fmt --version || ! command cargo clippy --version; then rustup component add rustfmt clippy; fi
+}
+
+# tests/python.rs needs grpcio. Where it cannot be installed, that test reports that it was skipped.
+install_python_client() {
+  local venv=target/ci-python
+  if python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --timeout 20 --retries 1 \
+    grpcio grpcio-tools grpcio-reflection; then
+    export KEYSTEAD_PYTHON="$PWD/$venv/bin/python"
+  else
+    printf 'grpcio could not be installed: the test of the generated Python client is skipped.\n'
+  fi
+}
+
+report() {
+  local status=$?
+  printf '\n== Durations (test executables are indented, above their step)\n'
+  record "$SECONDS" total
+  cat "$durations"
+  rm -f "$durations"
+  if ((${#failures[@]} > 0)); then
+    printf '\n'
+    printf 'FAILED: %s\n' "${failures[@]}"
+    exit 1
+  fi
+  if ((status == 0)); then printf '\nAll checks passed.\n'; fi
+  exit "$status"
+}
+trap report EXIT
+# Without these, the report of an interrupted run would see the status of the last command that succeeded.
+trap 'exit 129' HUP
+trap 'exit 130' INT
+trap 'exit 143' TERM

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
+mod aggregate;
 mod collector;
 mod connector;
 pub mod engine;
@@ -13,6 +14,7 @@ mod error;
 mod key;
 mod time;
 
+pub use aggregate::*;
 pub use collector::{Collector, Data};
 pub use connector::{BatchId, Next, Progress, Sink, Source, SplitReader};
 pub use engine::Metrics;

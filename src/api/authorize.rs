@@ -30,7 +30,7 @@ pub enum Action {
     PauseMovement,
 }
 
-/// Whether `principal` may do `action` to `resource` (a map's name, or empty).
+/// Whether `principal` may do `action` to `resource` (the name of a map or pipeline, or empty).
 ///
 /// # Errors
 /// `Unauthorized`; never, as long as there is no policy.

@@ -19,10 +19,11 @@ const KNOWN: [&str; 4] = ["", "keystead.v1.Kv", "keystead.v1.Tasks", "keystead.v
 
 pub(super) struct ReadyHealth {
     service: Arc<dyn GridService>,
+    has_pipelines: bool,
 }
 
-pub(super) fn server(service: Arc<dyn GridService>) -> HealthServer<ReadyHealth> {
-    HealthServer::new(ReadyHealth { service })
+pub(super) fn server(service: Arc<dyn GridService>, has_pipelines: bool) -> HealthServer<ReadyHealth> {
+    HealthServer::new(ReadyHealth { service, has_pipelines })
 }
 
 fn current(service: &Arc<dyn GridService>) -> HealthCheckResponse {
@@ -30,8 +31,10 @@ fn current(service: &Arc<dyn GridService>) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
 }
 
-fn known(name: &str) -> bool {
-    KNOWN.contains(&name)
+impl ReadyHealth {
+    fn knows(&self, name: &str) -> bool {
+        KNOWN.contains(&name) || (self.has_pipelines && name == "keystead.v1.Pipelines")
+    }
 }
 
 #[tonic::async_trait]
@@ -39,7 +42,7 @@ impl Health for ReadyHealth {
     type WatchStream = ReceiverStream<Result<HealthCheckResponse, Status>>;
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
-        if !known(&request.get_ref().service) {
+        if !self.knows(&request.get_ref().service) {
             return Err(Status::not_found("there is no such service"));
         }
         Ok(Response::new(current(&self.service)))
@@ -48,7 +51,7 @@ impl Health for ReadyHealth {
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let (sender, receiver) = mpsc::channel(1);
         let service = self.service.clone();
-        let known = known(&request.get_ref().service);
+        let known = self.knows(&request.get_ref().service);
         let stopping = service.stopping();
         clock::spawn(async move {
             let mut told = None;

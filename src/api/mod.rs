@@ -12,6 +12,7 @@ mod guard;
 mod health;
 pub mod http;
 mod kv;
+mod pipelines;
 mod tasks;
 mod under_way;
 mod watch;
@@ -32,18 +33,21 @@ use crate::clock;
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::node::{GridService, StreamReply};
+use crate::stream::PipelineService;
 use crate::types::{GroupId, Reply, Request};
 use authorize::{Action, Principal, authorize};
 use axum::middleware::from_fn_with_state;
 use grid_proto::keystead::v1;
 pub use guard::GRID_METADATA;
 use guard::Guard;
+use pipelines::PipelineEdge;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tonic::service::Routes;
 use v1::cluster_server::ClusterServer;
 use v1::kv_server::KvServer;
+use v1::pipelines_server::PipelinesServer;
 use v1::tasks_server::TasksServer;
 use v1::watch_server::WatchServer;
 
@@ -111,6 +115,23 @@ impl Edge {
 /// # Errors
 /// `Internal` when the embedded descriptors are not readable.
 pub fn routes(service: Arc<dyn GridService>, limits: &Limits) -> Result<Routes> {
+    assemble(service, None, limits)
+}
+
+/// As [`routes`], with the `Pipelines` service.
+pub(crate) fn routes_with_pipelines(
+    service: Arc<dyn GridService>,
+    pipelines: Arc<dyn PipelineService>,
+    limits: &Limits,
+) -> Result<Routes> {
+    assemble(service, Some(pipelines), limits)
+}
+
+fn assemble(
+    service: Arc<dyn GridService>,
+    pipelines: Option<Arc<dyn PipelineService>>,
+    limits: &Limits,
+) -> Result<Routes> {
     let streams = Arc::new(Semaphore::new(limits.max_streams));
     let edge = Edge { service: service.clone(), limits: Arc::new(limits.clone()), streams };
     let bytes = limits.max_message_bytes;
@@ -127,14 +148,18 @@ pub fn routes(service: Arc<dyn GridService>, limits: &Limits) -> Result<Routes> 
     let kv = KvServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let tasks = TasksServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let watch = WatchServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
+    let pipelines = pipelines.map(|service| PipelinesServer::new(PipelineEdge { edge: edge.clone(), service }));
     let cluster = ClusterServer::new(edge).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
-    let all = Routes::new(kv)
+    let mut all = Routes::new(kv)
         .add_service(watch)
         .add_service(tasks)
         .add_service(cluster)
-        .add_service(health::server(service.clone()))
+        .add_service(health::server(service.clone(), pipelines.is_some()))
         .add_service(current)
         .add_service(older);
+    if let Some(pipelines) = pipelines {
+        all = all.add_service(pipelines.max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX));
+    }
     let guarded = from_fn_with_state(Guard::new(service, limits), guard::admit);
     Ok(all.into_axum_router().layer(guarded).into())
 }

@@ -21,6 +21,7 @@ mod lane;
 mod many;
 mod ops;
 mod peers;
+mod pipelines;
 mod recovery;
 mod results;
 mod transaction;
@@ -35,6 +36,8 @@ pub use crate::types::{Codec, Json, Msgpack, Plain, Schema};
 pub use compute::{OnProgress, Progress, SubmitOptions};
 pub use config::ClientConfig;
 pub use keys::{MapKey, shown_key};
+pub(crate) use pipelines::failure_of;
+pub use pipelines::{Pipelines, Pusher, RunningPipeline, StateQuery, StateScan, Subscriber, SubscriptionToken};
 pub use results::{
     CallOptions, Conditional, Deleted, Number, Page, Removed, Replaced, Size, TaskAnswer, Touched, Transacted, Written,
 };

@@ -123,6 +123,11 @@ impl Peers {
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
 
+    pub(super) async fn pipelines(&self, peer: &Peer) -> Result<v1::pipelines_client::PipelinesClient<Line>> {
+        let client = v1::pipelines_client::PipelinesClient::new(self.line(peer).await?);
+        Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
+    }
+
     /// One call to a peer's `Cluster` service, within this time and [`CALL_TIMEOUT`].
     pub(super) async fn cluster<T, F>(
         &self,

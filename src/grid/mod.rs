@@ -5,7 +5,7 @@ mod builder;
 
 pub use builder::GridBuilder;
 
-use crate::client::{Client, ClientConfig, Codec, MapKey, TypedMap, TypedOptions, WatchBuilder};
+use crate::client::{Client, ClientConfig, Codec, MapKey, RunningPipeline, TypedMap, TypedOptions, WatchBuilder};
 use crate::compute;
 use crate::error::Result;
 use crate::node::{Ended, GridService, LocalEntry, Node, Ports};
@@ -167,6 +167,37 @@ impl Grid {
         Out: DeserializeOwned,
     {
         self.own_client().await?.run_job(name, key, input, time).await
+    }
+
+    /// Launches a pipeline that is named after its kind. Every peer may do so: launching twice is launching once.
+    ///
+    /// # Errors
+    /// As [`Grid::launch_as`].
+    pub async fn launch(&self, kind: &str, arguments: &(impl Serialize + ?Sized)) -> Result<RunningPipeline> {
+        self.launch_as(kind, kind, arguments).await
+    }
+
+    /// Launches a pipeline under a name of its own.
+    ///
+    /// # Errors
+    /// As [`Pipelines::launch_as`](crate::client::Pipelines::launch_as) and [`Grid::client`].
+    pub async fn launch_as(
+        &self,
+        name: &str,
+        kind: &str,
+        arguments: &(impl Serialize + ?Sized),
+    ) -> Result<RunningPipeline> {
+        self.own_client().await?.pipelines().launch_as(name, kind, arguments).await
+    }
+
+    /// A pipeline that has been launched.
+    ///
+    /// # Errors
+    /// `NoSuchJob` if there is none of this name; as [`Grid::client`].
+    pub async fn pipeline(&self, name: &str) -> Result<RunningPipeline> {
+        let pipeline = self.own_client().await?.pipelines().get(name);
+        pipeline.info().await?;
+        Ok(pipeline)
     }
 
     /// Waits for the end of the peer's life, by failure or [`Grid::shutdown`].

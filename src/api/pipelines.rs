@@ -1,0 +1,252 @@
+//! The `Pipelines` service: checks requests against the limits and passes them to a [`PipelineService`].
+
+use super::authorize::{Action, Principal, authorize};
+use super::wire::pipelines as convert;
+use super::{DEADLINE_GRACE, Edge, guard, wire};
+use crate::clock;
+use crate::error::{Code, Error, Result};
+use crate::stream::{OutputPage, PipelineInfo, PipelineService, Push, StateKey, StatePage};
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use grid_proto::keystead::v1;
+use prost::Message;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::{Request, Response, Status};
+
+/// An idle subscription gets an empty page this often, so that its client can tell it from a dead peer.
+const HEARTBEAT: Duration = Duration::from_secs(2);
+const MAX_PUSH_BYTES: usize = 1 << 20;
+const MAX_PRODUCER_BYTES: usize = 128;
+
+type Call<T> = Result<Response<T>, Status>;
+
+#[derive(Clone)]
+pub(super) struct PipelineEdge {
+    pub(super) edge: Edge,
+    pub(super) service: Arc<dyn PipelineService>,
+}
+
+fn admit(action: Action, pipeline: &str) -> Result<()> {
+    wire::check_name("pipeline", pipeline)?;
+    authorize(&Principal::Anonymous, action, pipeline)
+}
+
+fn check_size(what: &str, bytes: usize, limit: usize, remedy: &str) -> Result<()> {
+    if bytes <= limit {
+        return Ok(());
+    }
+    Err(Error::new(Code::TooLarge, format!("{what} {bytes} bytes; the limit is {limit}")).remedy(remedy))
+}
+
+/// A state is named `uid` or `uid/name`.
+fn check_state(state: &str) -> Result<()> {
+    state.splitn(2, '/').try_for_each(|part| wire::check_name("state", part))
+}
+
+/// Bounds work that should have ended by itself within `timeout`.
+async fn within<T>(timeout: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+    clock::timeout(timeout + DEADLINE_GRACE, work).await.unwrap_or_else(|clock::Elapsed| {
+        Err(Error::new(Code::DeadlineExceeded, "no answer within the deadline").remedy("try again; a retry is safe"))
+    })
+}
+
+async fn answer<T>(timeout: Duration, work: impl Future<Output = Result<T>>) -> Call<T> {
+    within(timeout, work).await.map(Response::new).map_err(|error| wire::status(&error))
+}
+
+impl PipelineEdge {
+    fn timeout(&self, deadline_ms: u32) -> Duration {
+        let limits = &self.edge.limits;
+        let millis = if deadline_ms == 0 { limits.default_deadline_ms } else { deadline_ms };
+        Duration::from_millis(millis.min(limits.max_deadline_ms).into())
+    }
+
+    /// The bound of a call that names no deadline.
+    fn longest(&self) -> Duration {
+        self.timeout(u32::MAX)
+    }
+
+    async fn change(&self, name: &str, work: impl Future<Output = Result<PipelineInfo>>) -> Call<v1::PipelineReply> {
+        answer(self.longest(), async {
+            admit(Action::Write, name)?;
+            Ok(v1::PipelineReply { pipeline: Some(convert::info_to_wire(work.await?)) })
+        })
+        .await
+    }
+
+    fn state_reply(&self, page: StatePage) -> Result<v1::StatePage> {
+        let page = convert::state_to_wire(page);
+        self.edge.check_answer(page.encoded_len())?;
+        Ok(page)
+    }
+}
+
+#[tonic::async_trait]
+impl v1::pipelines_server::Pipelines for PipelineEdge {
+    async fn launch(&self, request: Request<v1::LaunchPipelineRequest>) -> Call<v1::PipelineReply> {
+        let v1::LaunchPipelineRequest { name, kind, arguments_json } = request.into_inner();
+        let name = if name.is_empty() { &kind } else { &name };
+        self.change(name, async {
+            wire::check_name("kind of pipeline", &kind)?;
+            let remedy = "pass large data through a map or a file";
+            check_size("the arguments have", arguments_json.len(), self.edge.limits.max_payload_bytes, remedy)?;
+            self.service.launch(name, &kind, convert::arguments_from_wire(&arguments_json)?).await
+        })
+        .await
+    }
+
+    async fn list(&self, _request: Request<v1::ListPipelinesRequest>) -> Call<v1::ListPipelinesReply> {
+        answer(self.longest(), async {
+            authorize(&Principal::Anonymous, Action::Inspect, "")?;
+            let pipelines = self.service.list().await?.into_iter().map(convert::info_to_wire).collect();
+            Ok(v1::ListPipelinesReply { pipelines, kinds: self.service.kinds() })
+        })
+        .await
+    }
+
+    async fn show(&self, request: Request<v1::PipelineRequest>) -> Call<v1::ShowPipelineReply> {
+        let name = request.into_inner().name;
+        answer(self.longest(), async {
+            admit(Action::Inspect, &name)?;
+            self.service.show(&name).await.map(convert::report_to_wire)
+        })
+        .await
+    }
+
+    async fn pause(&self, request: Request<v1::PipelineRequest>) -> Call<v1::PipelineReply> {
+        let name = request.into_inner().name;
+        self.change(&name, self.service.pause(&name)).await
+    }
+
+    async fn resume(&self, request: Request<v1::PipelineRequest>) -> Call<v1::PipelineReply> {
+        let name = request.into_inner().name;
+        self.change(&name, self.service.resume(&name)).await
+    }
+
+    async fn cancel(&self, request: Request<v1::PipelineRequest>) -> Call<v1::PipelineReply> {
+        let name = request.into_inner().name;
+        self.change(&name, self.service.cancel(&name)).await
+    }
+
+    async fn get_state(&self, request: Request<v1::GetStateRequest>) -> Call<v1::StatePage> {
+        let v1::GetStateRequest { pipeline, state, key, deadline_ms } = request.into_inner();
+        let timeout = self.timeout(deadline_ms);
+        answer(timeout, async {
+            admit(Action::Read, &pipeline)?;
+            check_state(&state)?;
+            let (bytes, key) = match key {
+                Some(v1::get_state_request::Key::KeyText(text)) => (text.len(), StateKey::Text(text)),
+                Some(v1::get_state_request::Key::KeyBytes(bytes)) => (bytes.len(), StateKey::Bytes(bytes)),
+                None => {
+                    let error = Error::new(Code::InvalidRequest, "the request names no key");
+                    return Err(error.remedy("set key_text or key_bytes"));
+                }
+            };
+            check_size("the key has", bytes, self.edge.limits.max_key_bytes, "use a shorter key")?;
+            self.state_reply(self.service.get_state(&pipeline, &state, key, timeout).await?)
+        })
+        .await
+    }
+
+    async fn scan_state(&self, request: Request<v1::ScanStateRequest>) -> Call<v1::StatePage> {
+        let v1::ScanStateRequest { pipeline, state, cursor, limit, deadline_ms } = request.into_inner();
+        let timeout = self.timeout(deadline_ms);
+        let most = self.edge.limits.max_page_entries;
+        let limit = if limit == 0 { most } else { most.min(limit as usize) };
+        answer(timeout, async {
+            admit(Action::Read, &pipeline)?;
+            check_state(&state)?;
+            self.state_reply(self.service.scan_state(&pipeline, &state, cursor, limit, timeout).await?)
+        })
+        .await
+    }
+
+    async fn push(&self, request: Request<v1::PushRequest>) -> Call<v1::PushReply> {
+        let v1::PushRequest { pipeline, source, producer, first, events_json, finish, deadline_ms } =
+            request.into_inner();
+        let timeout = self.timeout(deadline_ms);
+        answer(timeout, async {
+            admit(Action::Write, &pipeline)?;
+            wire::check_name("source", &source)?;
+            if !(1..=MAX_PRODUCER_BYTES).contains(&producer.len()) {
+                let what = format!("the producer's name has {} bytes", producer.len());
+                return Err(Error::new(Code::InvalidName, what).remedy(format!("use 1 to {MAX_PRODUCER_BYTES} bytes")));
+            }
+            // An empty event counts as a byte, so that their number is bounded too.
+            let bytes = events_json.iter().map(|event| event.len().max(1)).sum();
+            check_size("the events have", bytes, MAX_PUSH_BYTES, "push fewer or smaller events at once")?;
+            if first.checked_add(events_json.len() as u64).is_none() {
+                let error = Error::new(Code::InvalidRequest, "the events' numbers exceed 64 bits");
+                return Err(error.remedy("number a producer's events from 0"));
+            }
+            let push = Push { producer, first, events: events_json.into_iter().map(Bytes::from).collect(), finish };
+            Ok(v1::PushReply { next: self.service.push(&pipeline, &source, push, timeout).await? })
+        })
+        .await
+    }
+
+    type SubscribeStream = BoxStream<'static, Result<v1::OutputPage, Status>>;
+
+    async fn subscribe(&self, request: Request<v1::SubscribeRequest>) -> Call<Self::SubscribeStream> {
+        let request = request.into_inner();
+        let admitted = admit(Action::Read, &request.pipeline).and_then(|()| {
+            wire::check_name("sink", &request.sink)?;
+            let permit = self.edge.streams.clone().try_acquire_owned();
+            permit.map_err(|_| guard::overloaded(self.edge.limits.max_streams, "streams open"))
+        });
+        let permit = admitted.map_err(|error| wire::status(&error))?;
+        let feed = Feed { edge: self.clone(), request, wait: Duration::ZERO, _permit: permit };
+        // A page is read only when the connection has room for it.
+        let pages = futures::stream::unfold(Some(feed), |feed| async {
+            let mut feed = feed?;
+            Some(match feed.next().await {
+                Ok(page) => {
+                    let rest = (!page.is_last).then_some(feed);
+                    (Ok(convert::outputs_to_wire(page)), rest)
+                }
+                Err(error) => (Err(wire::status(&error)), None),
+            })
+        });
+        Ok(Response::new(pages.boxed()))
+    }
+
+    async fn acknowledge(&self, request: Request<v1::AcknowledgeRequest>) -> Call<v1::AcknowledgeReply> {
+        let v1::AcknowledgeRequest { pipeline, sink, token, deadline_ms } = request.into_inner();
+        let timeout = self.timeout(deadline_ms);
+        answer(timeout, async {
+            admit(Action::Write, &pipeline)?;
+            wire::check_name("sink", &sink)?;
+            self.service.acknowledge(&pipeline, &sink, token, timeout).await?;
+            Ok(v1::AcknowledgeReply {})
+        })
+        .await
+    }
+}
+
+/// An open `Subscribe` stream; its request holds the latest token.
+struct Feed {
+    edge: PipelineEdge,
+    request: v1::SubscribeRequest,
+    /// Zero at first, so that the client gets a token at once.
+    wait: Duration,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Feed {
+    async fn next(&mut self) -> Result<OutputPage> {
+        let v1::SubscribeRequest { pipeline, sink, token } = &mut self.request;
+        let wait = std::mem::replace(&mut self.wait, HEARTBEAT);
+        let stopping = self.edge.edge.service.stopping();
+        let poll = within(wait + self.edge.timeout(0), self.edge.service.poll(pipeline, sink, token.clone(), wait));
+        let page = tokio::select! {
+            biased;
+            () = stopping.cancelled() => Err(Error::new(Code::ShuttingDown, "the peer is shutting down")),
+            page = poll => page,
+        }?;
+        *token = Some(page.token.clone());
+        Ok(page)
+    }
+}

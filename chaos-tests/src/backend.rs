@@ -1,7 +1,7 @@
-//! The state backend of simulated nodes that would use sled.
+//! The database of simulated nodes: sled as their row cache, or one whose flushes sync, as fjall's do.
 //!
 //! In: the calls of `StateBackend`. Out: the same batches and flushes, in the same order, as the
-//! real one makes, on a model of sled that belongs to the machine's disk: the power may go at
+//! real one makes, on a model that belongs to the machine's disk: the power may go at
 //! any of them. It does not encode rows; the real backend's formats have tests of their own.
 
 use crate::disk::Mount;
@@ -21,7 +21,7 @@ const ROW: u8 = b'r';
 const META: Bytes = Bytes::from_static(b"meta");
 const AHEAD: Bytes = Bytes::from_static(b"ahead");
 
-/// Checkpoints in a model of sled.
+/// Checkpoints in a model of a database.
 pub struct SimBackend {
     mount: Mount,
 }
@@ -52,7 +52,7 @@ fn row_key(row: &[u8]) -> Bytes {
 }
 
 impl SimBackend {
-    /// The backend of a process on this disk.
+    /// The database that is on this disk; unless it was begun as sled, its flushes sync.
     ///
     /// # Errors
     /// `DiskFailed` when the disk is off.
@@ -60,6 +60,15 @@ impl SimBackend {
         let backend = SimBackend { mount };
         backend.drop_left_overs()?;
         Ok(backend)
+    }
+
+    /// An empty sled, as a node begins its row cache: a power loss may take any of its rows.
+    ///
+    /// # Errors
+    /// `DiskFailed` when the disk is off.
+    pub fn empty_sled(mount: Mount) -> Result<Self> {
+        mount.begin_sled().map_err(failed)?;
+        Ok(SimBackend { mount })
     }
 
     fn drop_left_overs(&self) -> Result<()> {
@@ -210,8 +219,11 @@ mod tests {
     use super::*;
     use crate::dice::Dice;
     use crate::disk::SimDisk;
+    use keystead::storage::backend::DurableBackend;
     use keystead::storage::backend::conformance::{self, Model};
     use std::collections::BTreeSet;
+    use std::path::Path;
+    use std::sync::Arc;
 
     #[test]
     fn it_passes_the_backends_suite() {
@@ -257,5 +269,49 @@ mod tests {
             }
         }
         assert!(seen.len() >= 5, "a crash strikes in many places: {seen:?}");
+    }
+
+    const KEY: ReplicaKey = ReplicaKey { group: GroupId(1), replica: 1 };
+
+    #[test]
+    fn flushed_rows_of_sled_survive_the_process_but_not_a_power_loss() {
+        let (disk, mut model) = (SimDisk::new(Dice::new(1, "disk")), Model::default());
+        let open = || SimBackend::open(disk.mount()).expect("opened");
+        let sled = SimBackend::empty_sled(disk.mount()).expect("opened");
+        model.checkpoint(&sled, KEY, &rows(0..50, "old"), &Bytes::new(), true).expect("written");
+        disk.kill();
+        assert_eq!(conformance::loaded(&open(), KEY), Ok(Some(model.clone())));
+        disk.crash();
+        assert_ne!(conformance::loaded(&open(), KEY), Ok(Some(model)));
+    }
+
+    fn durable(disk: &SimDisk) -> DurableBackend {
+        let runs = DurableBackend::open("test", Arc::new(disk.mount()), Path::new("/runs")).expect("opened");
+        runs.with_cache(Box::new(SimBackend::empty_sled(disk.mount()).expect("opened")))
+    }
+
+    /// The power goes at each change of a series of checkpoints, merges included.
+    #[test]
+    fn with_its_files_a_checkpoint_that_returned_survives_a_power_loss() {
+        let mut seen = BTreeSet::new();
+        for (seed, changes) in (0..5).flat_map(|seed| (1..150).map(move |changes| (seed, changes))) {
+            let disk = SimDisk::new(Dice::new(seed, "disk"));
+            let (backend, mut written) = (durable(&disk), Model::default());
+            written.checkpoint(&backend, KEY, &rows(0..50, "old"), &Bytes::new(), true).expect("written");
+            disk.power_off_after(changes);
+            let mut tried = written.clone();
+            for step in 0..6 {
+                let changes = rows(step * 10..step * 10 + 20, "new");
+                if tried.checkpoint(&backend, KEY, &changes, &step.to_string().into(), step == 4).is_err() {
+                    break;
+                }
+                written = tried.clone();
+            }
+            disk.crash();
+            let found = conformance::loaded(&durable(&disk), KEY).expect("readable").expect("there");
+            assert!(found == written || found == tried, "seed {seed}, change {changes}");
+            seen.insert(found.meta);
+        }
+        assert_eq!(seen.len(), 7, "the power goes in every checkpoint: {seen:?}");
     }
 }

@@ -6,15 +6,13 @@ use crate::config::Backend;
 use crate::error::Result;
 use crate::membership::{ChitchatMembership, Membership};
 use crate::net::{Network, TcpNetwork};
-use crate::storage::backend::{
-    LANDED, LandingBackend, MemoryBackend, ReopeningBackend, SledBackend, SledConfig, StateBackend,
-};
+use crate::storage::backend::{LANDED, LandingBackend, MemoryBackend, SledConfig, StateBackend, open_durable_sled};
 use crate::storage::disk::{Disk, StdDisk};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Beside sled a partition's state of no more bytes is kept as a file: written anew in some tens of milliseconds,
-/// where the rows that changed would take the database longer.
+/// With the sled backend and no memory limit, a partition of at most this size is kept as one file, which each
+/// checkpoint rewrites in some tens of milliseconds.
 const SMALL_STATE: u64 = 64 << 20;
 
 /// Opens a node's state backend in a directory below its data directory. Blocks.
@@ -56,12 +54,11 @@ impl Ports {
             }
             // Without the feature fjall the configuration's check has refused it.
             _ => {
-                let config = SledConfig::within(memory_limit);
+                let cache = memory_limit.map(|limit| SledConfig::within(Some(limit)));
                 let open = move |dir: &Path| -> Result<Arc<dyn StateBackend>> {
-                    let (landed, dir) = (dir.join(LANDED), dir.to_owned());
-                    let open = move || Ok(Box::new(SledBackend::open(&dir, config)?) as Box<dyn StateBackend>);
-                    let database = Arc::new(ReopeningBackend::open(open)?);
-                    let landing = LandingBackend::open(database, Arc::new(StdDisk), &landed)?.keeping(SMALL_STATE);
+                    let database = Arc::new(open_durable_sled(dir, cache)?);
+                    let landing =
+                        LandingBackend::open(database, Arc::new(StdDisk), &dir.join(LANDED))?.keeping(SMALL_STATE);
                     // Files serve no single rows, which a node with a limit needs.
                     if memory_limit.is_some() { landing.into_database() } else { Ok(Arc::new(landing)) }
                 };

@@ -169,6 +169,9 @@ async fn a_damaged_state_is_rebuilt(backend: Backend, whole: bool) {
     let data = dir.path().join("n2");
     if whole {
         ruin(&data.join("state"));
+        if backend == Backend::Sled {
+            add_ruined_database(&data.join("state"));
+        }
     } else {
         assert!(damage(&data.join("state"), "value-to-be-found-3.") > 0, "the row is in the state's files");
     }
@@ -183,6 +186,13 @@ async fn a_damaged_state_is_rebuilt(backend: Backend, whole: bool) {
     drop(back);
     for peer in peers {
         peer.shutdown().await;
+    }
+}
+
+/// Adds the files of a sled database in the old layout, unreadable.
+fn add_ruined_database(state: &Path) {
+    for name in ["conf", "db"] {
+        std::fs::write(state.join(name), [0xEE; 64]).expect("writes");
     }
 }
 
@@ -276,10 +286,6 @@ async fn another_backend_than_the_one_that_has_the_state_is_refused_and_harms_no
 async fn states_in_sound_files_outlive_a_ruined_database() {
     let dir = tempfile::tempdir().expect("a directory");
     lone_and_purged(dir.path()).await;
-    for path in files(&dir.path().join("state")) {
-        if !path.components().any(|part| part.as_os_str() == "landed") {
-            std::fs::write(&path, [0xEE; 64]).expect("writes");
-        }
-    }
+    add_ruined_database(&dir.path().join("state"));
     has_everything(dir.path()).await;
 }

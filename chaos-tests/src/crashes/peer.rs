@@ -10,7 +10,9 @@ use keystead::config::{Backend, NodeConfig};
 use keystead::error::Result;
 use keystead::failpoint;
 use keystead::node::{Ended, NodeSettings, Ports};
-use keystead::storage::backend::{LandingBackend, ReopeningBackend, SledBackend, SledConfig, StateBackend};
+use keystead::storage::backend::{
+    DurableBackend, LandingBackend, ReopeningBackend, SledBackend, SledConfig, StateBackend,
+};
 use keystead::storage::disk::StdDisk;
 use keystead::storage::log::LogConfig;
 use keystead::types::{GroupId, PartitionId};
@@ -140,9 +142,12 @@ fn ports(backend: Backend, lands: bool) -> Ports {
     if backend == Backend::Sled {
         let config = SledConfig { max_batch_rows: 4, cache_bytes: 4 << 20, ..SledConfig::default() };
         ports.backend = Arc::new(move |dir: &Path| -> Result<Arc<dyn StateBackend>> {
-            let (landed, dir) = (dir.join("landed"), dir.to_owned());
-            let open = move || Ok(Box::new(SledBackend::open(&dir, config)?) as Box<dyn StateBackend>);
-            let database = Arc::new(ReopeningBackend::open(open)?);
+            let (landed, cache) = (dir.join("landed"), dir.join("cache"));
+            // As in production the cache starts empty; on the first start there is none to remove.
+            drop(std::fs::remove_dir_all(&cache));
+            let open = move || Ok(Box::new(SledBackend::open(&cache, config)?) as Box<dyn StateBackend>);
+            let runs = DurableBackend::open("sled", Arc::new(StdDisk), &dir.join("runs"))?;
+            let database = Arc::new(runs.with_cache(Box::new(ReopeningBackend::open(open)?)));
             let landing = LandingBackend::open(database, Arc::new(StdDisk), &landed)?;
             if lands { Ok(Arc::new(landing)) } else { landing.into_database() }
         });

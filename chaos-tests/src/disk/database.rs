@@ -1,8 +1,8 @@
-//! A model of sled: trees of rows, changed by atomic batches.
+//! A model of a database: trees of rows, changed by atomic batches.
 //!
-//! What was flushed survives every end of the process; of the batches since then a prefix does,
-//! in their order, whether the machine lost power or only the process died (sled keeps them in
-//! its own memory).
+//! What was flushed survives the end of the process; of the batches since then a prefix does, in
+//! their order. The same holds after a power loss if a flush syncs, as fjall's does. sled's does
+//! not, and sled deletes old data before the new is durable: any of its rows may be gone then.
 
 use crate::dice::Dice;
 use bytes::Bytes;
@@ -43,9 +43,23 @@ pub(crate) struct Database {
     now: Trees,
     flushed: Trees,
     unflushed: Vec<Batch>,
+    is_sled: bool,
 }
 
 impl Database {
+    /// An empty one whose flushes do not sync.
+    pub(crate) fn sled() -> Self {
+        Database { is_sled: true, ..Database::default() }
+    }
+
+    /// What a power loss does beyond ending the process: `survives` decides for each row of sled.
+    pub(crate) fn lose_power(&mut self, mut survives: impl FnMut() -> bool) {
+        if self.is_sled {
+            self.flushed.values_mut().for_each(|tree| tree.retain(|_, _| survives()));
+            self.now = self.flushed.clone();
+        }
+    }
+
     pub(crate) fn trees(&self) -> &Trees {
         &self.now
     }

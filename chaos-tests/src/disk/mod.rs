@@ -129,6 +129,7 @@ impl SimDisk {
         state.files.crash(&mut state.dice);
         state.names.crash(&mut state.dice);
         state.database.crash(&mut state.dice);
+        state.database.lose_power(|| state.dice.per_mille(500));
         state.forget_orphans();
         state.end_life();
     }
@@ -139,6 +140,7 @@ impl SimDisk {
         state.files.forget_unsynced();
         state.names.forget_unsynced();
         state.database.forget_unflushed();
+        state.database.lose_power(|| false);
         state.forget_orphans();
         state.end_life();
     }

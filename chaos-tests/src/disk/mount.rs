@@ -1,6 +1,6 @@
 //! The disk port over a [`SimDisk`], for one life of a process.
 
-use super::database::{Batch, Trees};
+use super::database::{Batch, Database, Trees};
 use super::files::FileId;
 use super::{SimDisk, State};
 use keystead::storage::disk::{DirLock, Disk, DiskFile, OpenMode};
@@ -74,7 +74,15 @@ impl Mount {
         })
     }
 
-    /// Makes the model database's changes durable.
+    /// Replaces the model database with an empty one that behaves as sled does.
+    pub(crate) fn begin_sled(&self) -> io::Result<()> {
+        self.change(|state| {
+            state.database = Database::sled();
+            Ok(())
+        })
+    }
+
+    /// Flushes the model database's changes.
     pub(crate) fn flush_database(&self) -> io::Result<()> {
         self.change(|state| {
             state.database.flush();

@@ -10,6 +10,7 @@
 //! checkpoint".
 
 pub mod conformance;
+mod durable;
 #[cfg(feature = "fjall")]
 mod fjall_backend;
 #[cfg(test)]
@@ -21,12 +22,14 @@ mod reopening;
 mod row_value;
 mod sled_backend;
 
+pub use durable::DurableBackend;
 #[cfg(feature = "fjall")]
 pub use fjall_backend::{FjallBackend, FjallConfig};
 pub use landing::{LANDED, LandingBackend};
 pub use memory::MemoryBackend;
 pub use packed::{PackedRows, ROW_HEAD, put_row};
 pub use reopening::ReopeningBackend;
+pub(crate) use sled_backend::open_durable_sled;
 pub use sled_backend::{SledBackend, SledConfig};
 
 use crate::error::{Code, Error, Result};
@@ -56,8 +59,8 @@ impl fmt::Display for ReplicaKey {
 pub enum Rows<'a> {
     /// Every row, in key order (a fuzzy scan). Whatever an earlier checkpoint held is replaced.
     All(&'a mut dyn Iterator<Item = Result<(Bytes, Bytes)>>),
-    /// The rows that changed since the last successful checkpoint; `None` is a deleted row. If
-    /// the last one failed, what it was given must be given again.
+    /// The rows that changed since the last successful checkpoint, in key order; `None` is a deleted
+    /// row. If the last one failed, what it was given must be given again.
     Changed(&'a mut dyn Iterator<Item = Result<(Bytes, Option<Bytes>)>>),
 }
 

@@ -16,7 +16,7 @@ use keystead::error::{Code, Error};
 use keystead::membership::{ChitchatMembership, ChitchatOptions};
 use keystead::node::{Ended, NodeSettings, OpenBackend, Ports};
 use keystead::raft::{LeaderObserver, Witness};
-use keystead::storage::backend::{LandingBackend, MemoryBackend};
+use keystead::storage::backend::{DurableBackend, LandingBackend, MemoryBackend};
 use keystead::storage::disk::Disk;
 use keystead::storage::log::LogConfig;
 use keystead::types::Value;
@@ -119,7 +119,12 @@ fn ports(life: &Life, shape: &Shape) -> Ports {
     let backend: OpenBackend = match shape.sled {
         // As in production: where values may leave RAM, received snapshots go into the database at once.
         true => Arc::new(move |dir| {
-            let database = Arc::new(SimBackend::open(mount.clone())?);
+            let runs = DurableBackend::open("simulated sled", on.clone(), &dir.join("runs"))?;
+            let database = Arc::new(if limited {
+                runs.with_cache(Box::new(SimBackend::empty_sled(mount.clone())?))
+            } else {
+                runs
+            });
             let landing = LandingBackend::open(database, on.clone(), &dir.join("landed"))?.keeping(small);
             if limited { landing.into_database() } else { Ok(Arc::new(landing)) }
         }),

@@ -67,6 +67,8 @@ impl FjallBackend {
         let catalogue = keyspace(format::CATALOGUE, KeyspaceCreateOptions::default())?;
         let rows = keyspace(format::ROWS, config.rows())?;
         let backend = FjallBackend { db, catalogue, rows, config };
+        // A killed process may have left its last checkpoint unsynced; the log is about to be purged on its strength.
+        backend.sync()?;
         backend.drop_left_overs()?;
         Ok(backend)
     }

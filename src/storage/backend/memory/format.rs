@@ -48,8 +48,8 @@ fn frame_crc(kind: u8, payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Writes a snapshot file, block by block. Does not make it durable.
-pub(super) struct SnapshotWriter<'a> {
+/// Writes a snapshot file, block by block.
+pub(in super::super) struct SnapshotWriter<'a> {
     file: &'a mut dyn Appending,
     block: BytesMut,
     rows: u64,
@@ -57,7 +57,7 @@ pub(super) struct SnapshotWriter<'a> {
 }
 
 impl<'a> SnapshotWriter<'a> {
-    pub(super) fn begin(file: &'a mut dyn Appending, key: ReplicaKey) -> io::Result<Self> {
+    pub(in super::super) fn begin(file: &'a mut dyn Appending, key: ReplicaKey) -> io::Result<Self> {
         file.append(&header(key))?;
         Ok(SnapshotWriter { file, block: BytesMut::new(), rows: 0, crcs: Hasher::new() })
     }
@@ -83,7 +83,7 @@ impl<'a> SnapshotWriter<'a> {
         self.file.append(payload)
     }
 
-    pub(super) fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
+    pub(in super::super) fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         if key.len().max(value.len()) > u32::MAX as usize {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
@@ -94,7 +94,7 @@ impl<'a> SnapshotWriter<'a> {
     }
 
     /// Rows that are behind each other already are a block as they are.
-    pub(super) fn packed(&mut self, rows: &PackedRows) -> io::Result<()> {
+    pub(in super::super) fn packed(&mut self, rows: &PackedRows) -> io::Result<()> {
         self.end_block()?;
         self.rows += rows.len() as u64;
         if rows.is_empty() { Ok(()) } else { self.frame(ROWS, rows.bytes()) }
@@ -112,7 +112,17 @@ impl<'a> SnapshotWriter<'a> {
         Ok(())
     }
 
-    pub(super) fn finish(mut self, meta: &[u8]) -> io::Result<()> {
+    pub(in super::super) fn finish(mut self, meta: &[u8]) -> io::Result<()> {
+        self.trailer(meta)
+    }
+
+    /// Ends the file and syncs it.
+    pub(in super::super) fn finish_durably(mut self, meta: &[u8]) -> io::Result<()> {
+        self.trailer(meta)?;
+        self.file.finish()
+    }
+
+    fn trailer(&mut self, meta: &[u8]) -> io::Result<()> {
         self.end_block()?;
         let mut payload = BytesMut::with_capacity(12 + meta.len());
         payload.put_u64_le(self.rows);
@@ -123,7 +133,7 @@ impl<'a> SnapshotWriter<'a> {
 }
 
 /// Reads a snapshot file, block by block.
-pub(super) struct SnapshotReader<'a> {
+pub(in super::super) struct SnapshotReader<'a> {
     file: &'a dyn DiskFile,
     path: &'a Path,
     length: u64,
@@ -134,7 +144,7 @@ pub(super) struct SnapshotReader<'a> {
 }
 
 impl<'a> SnapshotReader<'a> {
-    pub(super) fn begin(file: &'a dyn DiskFile, path: &'a Path, key: ReplicaKey) -> Result<Self> {
+    pub(in super::super) fn begin(file: &'a dyn DiskFile, path: &'a Path, key: ReplicaKey) -> Result<Self> {
         let length = file.len().map_err(|error| io_error("a snapshot file cannot be read", path, &error))?;
         let mut reader =
             SnapshotReader { file, path, length, at: 0, rows: 0, crcs: Hasher::new(), trailer: Bytes::new() };
@@ -171,7 +181,7 @@ impl<'a> SnapshotReader<'a> {
     }
 
     /// The next block's rows; `None` when the trailer was met.
-    pub(super) fn next_rows(&mut self) -> Result<Option<PackedRows>> {
+    pub(in super::super) fn next_rows(&mut self) -> Result<Option<PackedRows>> {
         let mut frame = self.take(FRAME)?;
         let (kind, length, crc) = (frame.get_u8(), frame.get_u32_le(), frame.get_u32_le());
         let payload = self.take(length as usize)?;
@@ -194,7 +204,7 @@ impl<'a> SnapshotReader<'a> {
     }
 
     /// Checks the trailer against what was read; gives the meta.
-    pub(super) fn finish(mut self) -> Result<Bytes> {
+    pub(in super::super) fn finish(mut self) -> Result<Bytes> {
         if self.trailer.len() < 12 {
             return Err(self.corrupt("has a malformed trailer"));
         }

@@ -6,7 +6,7 @@
 //! never skips a damaged block. Memory used is one block and what the disk gathers
 //! of a large file, whatever the state's size.
 
-mod format;
+pub(super) mod format;
 
 use super::{Received, ReplicaKey, Rows, StateBackend, io_error};
 use crate::error::{Error, Result};
@@ -51,6 +51,8 @@ impl MemoryBackend {
                 backend.disk.remove(&backend.dir.join(name)).map_err(fail)?;
             }
         }
+        // A killed process may have renamed a file without syncing; the log is about to be purged on its strength.
+        backend.disk.sync_dir(&backend.dir).map_err(fail)?;
         Ok(backend)
     }
 

@@ -140,10 +140,10 @@ fn fails_at_any_change(write: impl Fn(&mut Model, &MemoryBackend) -> crate::erro
         model
             .checkpoint(&on(&disk), KEY, &[row("a", "old"), row("b", "old")], &Bytes::from_static(b"1"), true)
             .expect("written");
-        let old = model.clone();
+        let (old, backend) = (model.clone(), on(&disk));
         disk.fail_after(fail_after);
         let before = disk.changes();
-        let result = write(&mut model, &on(&disk));
+        let result = write(&mut model, &backend);
         assert_eq!(result.is_err(), disk.changes() - before > fail_after, "an error was swallowed at {fail_after}");
         disk.crash();
         let backend = on(&disk);

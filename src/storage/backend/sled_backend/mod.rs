@@ -1,4 +1,8 @@
-//! The backend for states that persist row by row: sled, one database per node.
+//! Rows in sled, one database per node.
+//!
+//! What sled has flushed survives the end of the process, but not a power loss. A node therefore
+//! uses it only as the row cache of a [`DurableBackend`](super::DurableBackend), and to read
+//! directories in which it was the only copy (see `directory`).
 //!
 //! In: the rows that changed since the last checkpoint (or all), and the meta. Out: the rows of
 //! the last checkpoint. It never flushes by itself between checkpoints, never runs in the
@@ -31,9 +35,11 @@
 //! row once per checkpoint, however often it changed.
 
 mod config;
+mod directory;
 mod format;
 
 pub use config::SledConfig;
+pub(crate) use directory::open_durable_sled;
 
 use super::row_value::{decode_value, encode_value};
 use super::{ReplicaKey, Rows, StateBackend};
@@ -47,7 +53,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Checkpoints in a sled database.
+/// Checkpoints in a sled database. They do not survive a power loss; see [`DurableBackend`](super::DurableBackend).
 pub struct SledBackend {
     db: Db,
     catalogue: Tree,

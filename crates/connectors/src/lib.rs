@@ -1,4 +1,15 @@
-//! Sources and sinks for Keystead pipelines.
+//! Sources and sinks for Keystead pipelines: [`Files`] reads CSV, JSON lines and text, and [`ToFiles`] writes files.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
+
+mod decimal;
+mod files;
+mod options;
+mod to_files;
+mod values;
+
+pub use decimal::{Decimal, ParseDecimalError};
+pub use files::Files;
+pub use options::{DateOrder, DecimalMark, FileFormat, FileOptions, TimeUnit};
+pub use to_files::ToFiles;

@@ -1,0 +1,124 @@
+//! Finds the files that a path names: one file, the files in a directory, or the matches of a glob.
+
+use super::errors::{io_error, shown};
+use super::limits::FILES;
+use super::position::too_many_files;
+use crate::options::invalid;
+use keystead_stream::{Error, Result};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, Metadata};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+const HIDDEN_PREFIXES: [&str; 3] = [".", "_", "~$"];
+const TEMPORARY_SUFFIXES: [&str; 8] = ["~", ".tmp", ".temp", ".part", ".partial", ".filepart", ".crdownload", ".swp"];
+
+/// What shows cheaply that a file may have changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Stamp {
+    pub(super) size: u64,
+    pub(super) modified_ns: u64,
+}
+
+impl Stamp {
+    pub(super) fn of(metadata: &Metadata) -> Stamp {
+        let modified = metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Stamp { size: metadata.len(), modified_ns: modified.map_or(0, |since| since.as_nanos() as u64) }
+    }
+}
+
+fn has_wildcard(path: &Path) -> bool {
+    path.to_string_lossy().contains(['*', '?', '['])
+}
+
+/// The directory to which the names in a checkpoint are relative. It depends on the path's text alone.
+pub(super) fn base(path: &Path) -> &Path {
+    path.ancestors().skip(1).find(|directory| !has_wildcard(directory)).unwrap_or(Path::new(""))
+}
+
+fn is_ignored(name: &OsStr) -> bool {
+    let name = name.to_string_lossy().to_ascii_lowercase();
+    HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || TEMPORARY_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+}
+
+/// The files by their names relative to [`base`]. An existing path is taken literally, whatever characters it has.
+pub(super) fn list(path: &Path) -> Result<BTreeMap<String, Stamp>> {
+    let mut found = Found { path, files: BTreeMap::new() };
+    match fs::metadata(path) {
+        Ok(metadata) if metadata.is_file() => found.add(path)?,
+        Ok(metadata) if metadata.is_dir() => {
+            for entry in fs::read_dir(path).map_err(|error| io_error(path, &error))? {
+                let entry = entry.map_err(|error| io_error(path, &error))?;
+                if !is_ignored(&entry.file_name()) {
+                    found.add(&entry.path())?;
+                }
+            }
+        }
+        Ok(_) => {
+            return Err(invalid("the input is a pipe or device, which cannot be read again after a failover")
+                .at(shown(path))
+                .with_remedy("save it to a file"));
+        }
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(path, &error)),
+        Err(_) => found.add_matches()?,
+    }
+    Ok(found.files)
+}
+
+pub(super) fn no_match(path: &Path) -> Error {
+    invalid(format!("no file matches {}", shown(path))).with_remedy(
+        "check the path, which every peer must see; hidden and temporary files and subdirectories are not read",
+    )
+}
+
+struct Found<'a> {
+    path: &'a Path,
+    files: BTreeMap<String, Stamp>,
+}
+
+impl Found<'_> {
+    fn add(&mut self, file: &Path) -> Result<()> {
+        let metadata = match fs::metadata(file) {
+            Ok(metadata) if metadata.is_file() => metadata,
+            Ok(_) => return Ok(()),
+            // It was removed after it was listed. A broken link is an error.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !file.is_symlink() => return Ok(()),
+            Err(error) => return Err(io_error(file, &error)),
+        };
+        let base = base(self.path);
+        // The glob crate drops a leading `./`.
+        let relative = file.strip_prefix(base).or_else(|_| file.strip_prefix(base.strip_prefix(".").unwrap_or(base)));
+        let name = relative.unwrap_or(file).to_str().ok_or_else(|| not_unicode(file))?;
+        self.files.insert(name.to_owned(), Stamp::of(&metadata));
+        if self.files.len() > FILES { Err(too_many_files(self.path)) } else { Ok(()) }
+    }
+
+    fn add_matches(&mut self) -> Result<()> {
+        let path = self.path;
+        let literal = path.ancestors().find(|directory| directory.is_dir()).unwrap_or(Path::new(""));
+        let rest = path.strip_prefix(literal).unwrap_or(path);
+        if !rest.iter().next().is_some_and(|first| has_wildcard(Path::new(first))) {
+            return Err(no_match(path));
+        }
+        let escaped = PathBuf::from(glob::Pattern::escape(literal.to_str().ok_or_else(|| not_unicode(path))?));
+        let pattern = escaped.join(rest);
+        let matches = glob::glob(pattern.to_str().ok_or_else(|| not_unicode(path))?)
+            .map_err(|error| invalid(format!("the path is not a valid glob: {}", error.msg)).at(shown(path)))?;
+        let depth = |path: &Path| path.iter().filter(|name| *name != ".").count();
+        for file in matches {
+            let file = file.map_err(|error| io_error(error.path(), error.error()))?;
+            if !file.iter().rev().take(depth(&file).saturating_sub(depth(literal))).any(is_ignored) {
+                self.add(&file)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn not_unicode(path: &Path) -> Error {
+    invalid("the file's name is not UTF-8").at(shown(path)).with_remedy("rename it")
+}

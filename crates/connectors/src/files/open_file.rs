@@ -1,0 +1,95 @@
+//! One file that is being read: its text, the parser for its format, and the check of a checkpoint against it.
+
+use super::errors::{Stop, fatal};
+use super::input::Input;
+use super::item::{Count, Item};
+use super::lines;
+use super::position::Mark;
+use super::table::Table;
+use crate::options::{FileFormat, FileOptions};
+use crate::values::Rules;
+use keystead_stream::Result;
+use serde::de::DeserializeOwned;
+use std::path::{Path, PathBuf};
+
+pub(super) struct OpenFile {
+    pub(super) path: PathBuf,
+    pub(super) input: Input,
+    parser: Parser,
+}
+
+enum Parser {
+    Csv(Box<Table>),
+    Json(Rules),
+    Lines(Rules),
+    Empty,
+}
+
+impl OpenFile {
+    /// Opens a file at a mark. The text before the mark must be what it was; the rest may have been corrected.
+    pub(super) fn open(path: PathBuf, mark: Mark, fields: &[&str], options: &FileOptions) -> Result<OpenFile> {
+        let input = Input::open(&path, options.named_encoding()?);
+        let mut input = input.map_err(|error| Stop::Io(error).in_file(&path))?;
+        let rules = Rules::new(options, input.known_encoding)?;
+        let format = options.format.unwrap_or_else(|| format_by_name(&path));
+        let parser = Parser::open(&mut input, format, fields, options, rules).map_err(|stop| stop.in_file(&path))?;
+        let mut file = OpenFile { path, input, parser };
+        if mark.offset > 0 {
+            file.input.skip_to(mark.offset).map_err(|error| Stop::Io(error).in_file(&file.path))?;
+            if file.mark() != mark {
+                let error = fatal(
+                    "the part of the file that has already been read has changed",
+                    "restore the file up to this line and resume the pipeline, or launch it again to start over",
+                );
+                return Err(Stop::At(file.input.line(), error).in_file(&file.path));
+            }
+        }
+        Ok(file)
+    }
+
+    pub(super) fn mark(&self) -> Mark {
+        Mark { offset: self.input.offset(), digest: self.input.digest() }
+    }
+
+    pub(super) fn next<T: DeserializeOwned>(&mut self, count: &mut Count, options: &FileOptions) -> Result<Item<T>> {
+        let input = &mut self.input;
+        let item = match &mut self.parser {
+            Parser::Csv(table) => table.next(input, count),
+            Parser::Json(rules) => lines::next(input, count, |line, row| lines::json(line, row, options, rules)),
+            Parser::Lines(rules) => lines::next(input, count, |line, _| lines::plain(line, rules)),
+            Parser::Empty => Ok(Item::End),
+        };
+        item.map_err(|stop| stop.in_file(&self.path))
+    }
+}
+
+impl Parser {
+    fn open(
+        input: &mut Input,
+        format: FileFormat,
+        fields: &[&str],
+        options: &FileOptions,
+        rules: Rules,
+    ) -> Result<Parser, Stop> {
+        while input.line() <= options.skip_lines.into() && input.next_line()?.is_some() {
+            input.skip_line()?;
+        }
+        Ok(match format {
+            FileFormat::Csv => {
+                Table::open(input, fields, options, rules)?.map_or(Parser::Empty, |table| Parser::Csv(Box::new(table)))
+            }
+            FileFormat::Json => {
+                lines::check_json(input, !fields.is_empty(), options)?;
+                Parser::Json(rules)
+            }
+            FileFormat::Lines => Parser::Lines(rules),
+        })
+    }
+}
+
+fn format_by_name(path: &Path) -> FileFormat {
+    let name = path.to_string_lossy().to_ascii_lowercase();
+    let name = name.strip_suffix(".gz").unwrap_or(&name);
+    let is_json = [".json", ".jsonl", ".ndjson"].iter().any(|extension| name.ends_with(extension));
+    if is_json { FileFormat::Json } else { FileFormat::Csv }
+}

@@ -1,0 +1,94 @@
+//! Lays events out as a CSV table. It works on their JSON text, which keeps the order of fields and every digit.
+
+use crate::values::number;
+use serde::de::IgnoredAny;
+use serde_json::Result;
+use std::collections::HashMap;
+
+/// One row for each JSON value, under a header with every column that any of them has.
+pub(super) fn table(values: &[String]) -> Result<String> {
+    let mut columns = Columns::default();
+    let mut rows = Vec::with_capacity(values.len());
+    for value in values {
+        let mut row = Vec::new();
+        if value.starts_with('[') {
+            for (item, number) in parts(value)?.into_iter().zip(1..) {
+                columns.flatten(format!("{number}"), item, &mut row)?;
+            }
+        } else {
+            columns.flatten(String::new(), value, &mut row)?;
+        }
+        rows.push(row);
+    }
+    let header = columns.names.iter().map(|name| text_cell(if name.is_empty() { "value" } else { name })).collect();
+    let mut table = String::new();
+    for mut row in std::iter::once(header).chain(rows) {
+        Vec::resize(&mut row, columns.names.len(), String::new());
+        let line = row.join(",");
+        // Readers skip an empty line.
+        table += if line.is_empty() { "\"\"" } else { &line };
+        table.push('\n');
+    }
+    Ok(table)
+}
+
+#[derive(Default)]
+struct Columns {
+    names: Vec<String>,
+    indexes: HashMap<String, usize>,
+}
+
+impl Columns {
+    fn flatten(&mut self, name: String, json: &str, row: &mut Vec<String>) -> Result<()> {
+        let cell = match json.as_bytes().first() {
+            Some(b'{') => {
+                for member in parts(json)?.chunks_exact(2) {
+                    let key: String = serde_json::from_str(member[0])?;
+                    self.flatten(if name.is_empty() { key } else { format!("{name}.{key}") }, member[1], row)?;
+                }
+                return Ok(());
+            }
+            Some(b'"') => text_cell(&serde_json::from_str::<String>(json)?),
+            Some(b'[') => text_cell(json),
+            Some(b'n') => String::new(),
+            _ => json.to_owned(),
+        };
+        let index = *self.indexes.entry(name).or_insert_with_key(|name| {
+            self.names.push(name.clone());
+            self.names.len() - 1
+        });
+        row.resize(row.len().max(index + 1), String::new());
+        if !row[index].is_empty() {
+            return Err(serde::ser::Error::custom(format!("two fields have the column name {:?}", self.names[index])));
+        }
+        row[index] = cell;
+        Ok(())
+    }
+}
+
+/// The items of a compact JSON array, or the keys and values of an object in turn.
+fn parts(json: &str) -> Result<Vec<&str>> {
+    let mut rest = json.get(1..json.len() - 1).unwrap_or_default();
+    let mut parts = Vec::new();
+    while !rest.is_empty() {
+        let mut values = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
+        values.next().transpose()?;
+        let (part, after) = rest.split_at(values.byte_offset());
+        parts.push(part);
+        rest = after.get(1..).unwrap_or_default();
+    }
+    Ok(parts)
+}
+
+/// Quotes text where needed, and keeps a spreadsheet from evaluating it. A `Decimal` such as `-4.95` is text in JSON
+/// and stays a number here.
+fn text_cell(text: &str) -> String {
+    let is_formula = text.starts_with(['\t', '\r', '\n'])
+        || text.trim_start().starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}']);
+    let guard = if is_formula && !number::is_plain(text) { "'" } else { "" };
+    if text.contains([',', ';', '\t', '|', '"', '\r', '\n']) || text.trim() != text {
+        format!("\"{guard}{}\"", text.replace('"', "\"\""))
+    } else {
+        format!("{guard}{text}")
+    }
+}

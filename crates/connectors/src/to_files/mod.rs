@@ -1,0 +1,178 @@
+//! The file sink. Each batch becomes a file whose name follows from the batch's id, so publishing twice is harmless.
+
+mod csv;
+mod names;
+mod publish;
+
+use crate::files::errors::shown;
+use chrono::{DateTime, Datelike, Timelike};
+use keystead_stream::{BatchId, Error, ErrorKind, Result, Sink, Timestamp};
+use names::BatchName;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+const DEFAULT_LINGER: Duration = Duration::from_secs(5);
+/// Even without a failover, one in this many batches looks for leftovers.
+const SWEEP_EVERY: u64 = 256;
+
+/// A sink that writes events to files in a directory, exactly once. A file is complete when it appears and never
+/// changes. Every peer must see the same directory under the same path.
+#[derive(Debug)]
+pub struct ToFiles {
+    directory: PathBuf,
+    format: Format,
+    layout: Layout,
+    linger: Duration,
+    /// For each partition, the launch and number of the batch that this peer published last.
+    published: Mutex<BTreeMap<u32, (u64, u64)>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Format {
+    Json,
+    Csv,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Layout {
+    Flat,
+    Days,
+    Hours,
+}
+
+impl ToFiles {
+    /// Writes `.jsonl` files, with one JSON value per line.
+    pub fn json(directory: impl AsRef<Path>) -> Self {
+        ToFiles::new(directory.as_ref(), Format::Json)
+    }
+
+    /// Writes `.csv` files with a header. Nested fields become columns such as `value.sum`. Text that a spreadsheet
+    /// would take for a formula gets a leading apostrophe.
+    pub fn csv(directory: impl AsRef<Path>) -> Self {
+        ToFiles::new(directory.as_ref(), Format::Csv)
+    }
+
+    fn new(directory: &Path, format: Format) -> Self {
+        let directory = directory.to_owned();
+        ToFiles { directory, format, layout: Layout::Flat, linger: DEFAULT_LINGER, published: Mutex::default() }
+    }
+
+    /// Writes into a subdirectory for each day of event time (UTC), such as `date=2024-01-31`.
+    #[must_use]
+    pub fn by_day(self) -> Self {
+        ToFiles { layout: Layout::Days, ..self }
+    }
+
+    /// Writes into a subdirectory for each hour of event time (UTC), such as `date=2024-01-31/hour=08`.
+    #[must_use]
+    pub fn by_hour(self) -> Self {
+        ToFiles { layout: Layout::Hours, ..self }
+    }
+
+    /// Sets how long a partition gathers events for one file. Default: 5 seconds.
+    #[must_use]
+    pub fn linger(self, linger: Duration) -> Self {
+        ToFiles { linger, ..self }
+    }
+
+    /// A writer that crashed leaves its batch to be published again, by a peer that did not publish the one before.
+    fn may_have_leftovers(&self, id: &BatchId) -> bool {
+        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = published.insert(id.partition, (id.launch, id.number));
+        last != Some((id.launch, id.number.wrapping_sub(1))) || id.number.is_multiple_of(SWEEP_EVERY)
+    }
+}
+
+impl Layout {
+    /// The day and hour that name an event's directory. `None` in a flat layout and for events without a time.
+    fn slot(self, time: Timestamp) -> Option<(chrono::NaiveDate, u32)> {
+        let time = DateTime::from_timestamp_millis(time.0).filter(|time| (0..=9999).contains(&time.year()))?;
+        match self {
+            Layout::Flat => None,
+            Layout::Days => Some((time.date_naive(), 0)),
+            Layout::Hours => Some((time.date_naive(), time.hour())),
+        }
+    }
+
+    fn subdirectories(self, slot: Option<(chrono::NaiveDate, u32)>) -> Vec<String> {
+        let date = slot.map_or("date=none".to_owned(), |(date, _)| format!("date={date}"));
+        let hour = slot.map_or("hour=none".to_owned(), |(_, hour)| format!("hour={hour:02}"));
+        match self {
+            Layout::Flat => vec![],
+            Layout::Days => vec![date],
+            Layout::Hours => vec![date, hour],
+        }
+    }
+}
+
+impl Format {
+    fn encode<T: Serialize>(self, events: &[T]) -> serde_json::Result<String> {
+        let values = events.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
+        match self {
+            Format::Json => Ok(values.join("\n") + "\n"),
+            Format::Csv => csv::table(&values),
+        }
+    }
+
+    fn extension(self) -> &'static str {
+        match self {
+            Format::Json => "jsonl",
+            Format::Csv => "csv",
+        }
+    }
+}
+
+impl<T: Serialize> Sink<T> for ToFiles {
+    fn describe(&self) -> String {
+        let layout = match self.layout {
+            Layout::Flat => "",
+            Layout::Days => ", by day",
+            Layout::Hours => ", by hour",
+        };
+        format!("{} files in {}{layout}", self.format.extension(), shown(&self.directory))
+    }
+
+    fn linger(&self) -> Duration {
+        self.linger
+    }
+
+    fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()> {
+        let mut slots = BTreeMap::<_, Vec<T>>::new();
+        for (time, event) in events {
+            slots.entry(self.layout.slot(time)).or_default().push(event);
+        }
+        let name = BatchName::new(id, self.format.extension());
+        let sweep = self.may_have_leftovers(id);
+        for (slot, events) in slots {
+            let content = self.format.encode(&events).map_err(|error| {
+                Error::new(ErrorKind::Fatal, format!("an event cannot be written: {error}"))
+                    .at(shown(&self.directory))
+                    .with_remedy("map the events to a type that JSON can represent")
+            })?;
+            let directory = publish::create_directories(&self.directory, &self.layout.subdirectories(slot))
+                .map_err(|error| write_error(&self.directory, &error))?;
+            publish::write_once(&directory, &name, content.as_bytes())
+                .map_err(|error| write_error(&directory, &error))?;
+            if sweep {
+                publish::remove_leftovers(&directory, &name);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A full disk or an absent file server is retried; a wrong path is not.
+fn write_error(directory: &Path, error: &io::Error) -> Error {
+    use io::ErrorKind::*;
+    let (kind, remedy) = match error.kind() {
+        PermissionDenied | NotADirectory | AlreadyExists | ReadOnlyFilesystem | InvalidFilename | InvalidInput => {
+            (ErrorKind::Fatal, "name a directory that every peer may write to")
+        }
+        _ => (ErrorKind::Unavailable, ""),
+    };
+    Error::new(kind, format!("the output cannot be written: {error}")).at(shown(directory)).with_remedy(remedy)
+}

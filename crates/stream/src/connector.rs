@@ -110,6 +110,11 @@ pub trait Sink<T>: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// Whether it uses the events' times. If so, a pipeline whose sources give none is refused.
+    fn needs_event_time(&self) -> bool {
+        false
+    }
+
     /// Writes a batch durably. May block. An error of kind `Unavailable` is retried with backoff; any other stops
     /// the pipeline.
     fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()>;

@@ -7,17 +7,31 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
 mod aggregate;
+mod chain;
 mod collector;
 mod connector;
 pub mod engine;
 mod error;
+mod event;
 mod key;
+mod map_value;
+mod pipeline;
+mod sink;
+mod source;
+mod stream;
 mod time;
+mod transform;
 
 pub use aggregate::*;
 pub use collector::{Collector, Data};
 pub use connector::{BatchId, Next, Progress, Sink, Source, SplitReader};
-pub use engine::Metrics;
+pub use engine::{ErrorPolicy, MapCodec, Metrics};
 pub use error::{Error, ErrorKind, Result};
+pub use event::{decode_event, describe_event};
 pub use key::{Key, KeyFormat};
+pub use pipeline::{Pipeline, factory};
+pub use sink::{IntoSink, Stdout, Subscription, ToMap, ToMapDeleting};
+pub use source::{Disorder, Generator, SourceStream, WatermarkGenerator};
+pub use stream::{KeySelector, KeyedStream, Stream};
 pub use time::{DAY, HOUR, MINUTE, SECOND, Timestamp};
+pub use transform::{CreateOperator, CreateSideOperator, SideStageSpec, StageSpec};

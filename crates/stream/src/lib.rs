@@ -19,6 +19,7 @@ mod pipeline;
 mod sink;
 mod source;
 mod stream;
+pub mod testing;
 mod time;
 mod transform;
 

@@ -117,7 +117,7 @@ impl<T: Data> Stream<T> {
     }
 }
 
-struct PassThrough<T>(Box<dyn Collector<T>>);
+pub(crate) struct PassThrough<T>(pub(crate) Box<dyn Collector<T>>);
 
 impl<T: Data> Operator for PassThrough<T> {
     fn on_record(&mut self, _: usize, record: &Record<'_>, cx: &mut Context<'_>) -> Result<()> {

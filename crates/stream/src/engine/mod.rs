@@ -27,6 +27,7 @@ pub use memory::MemoryHost;
 pub use metrics::Metrics;
 pub use operator::{Operator, Publisher, Read, Reader};
 pub use ordered::OrderedState;
+pub(crate) use output::partition_of;
 pub use output::{MAX_EVENT_BYTES, MAX_KEY_BYTES, Output, Port, Section};
 pub use record::{Cursor, Kind, Record, Scope};
 pub use stage::{Stage, StepIo};

@@ -231,7 +231,7 @@ impl Output {
         };
         let only = |receiver: u32| receiver..receiver + 1;
         let receivers = match routing {
-            Routing::Keyed => only(((u32::from(scope.slot) + 1) * self.partitions - 1) / u32::from(SLOTS)),
+            Routing::Keyed => only(partition_of(scope.slot, self.partitions)),
             Routing::Forward => only(self.own),
             Routing::Spread => only((spread(self.position) % u64::from(self.partitions)) as u32),
             Routing::Broadcast => 0..self.partitions,
@@ -251,6 +251,12 @@ impl Output {
         }
         Ok(())
     }
+}
+
+/// The partition that holds a slot.
+#[inline]
+pub(crate) fn partition_of(slot: u16, partitions: u32) -> u32 {
+    ((u32::from(slot) + 1) * partitions - 1) / u32::from(SLOTS)
 }
 
 /// Mixes a position, so that both a source's and a stage's positions spread evenly.

@@ -1,0 +1,160 @@
+//! The nodes of a harness, and how records and watermarks move between them.
+
+use super::Setup;
+use super::host::Maps;
+use super::instance::{Instance, Queued, Surroundings};
+use crate::connector::BatchId;
+use crate::engine::{Code, Dataflow, Kind, MapValue, Output, Reader, Role, Section};
+use crate::error::{Error, ErrorKind, Result, contain};
+use crate::pipeline::Pipeline;
+use crate::time::Timestamp;
+use bytes::Bytes;
+
+/// Runs a whole pipeline without a grid. Sources, stages and sinks are named by their uids.
+///
+/// The processing time starts at `Timestamp(0)`. A method returns an error where the pipeline would stop.
+pub struct Harness {
+    pub(super) dataflow: Dataflow,
+    pub(super) setup: Setup,
+    pub(super) now: Timestamp,
+    pub(super) nodes: Vec<Running>,
+    pub(super) maps: Maps,
+    /// The source whose events may be waiting for a batch.
+    pub(super) waiting: Option<usize>,
+}
+
+/// One node.
+#[derive(Default)]
+pub(super) struct Running {
+    /// The watermark of its output, once it has one.
+    pub(super) watermark: Option<Timestamp>,
+    /// A stage has one per partition, a push source one in all.
+    pub(super) instances: Vec<Instance>,
+    pub(super) splits: Vec<Split>,
+    /// What a sink or subscription has received.
+    pub(super) received: Vec<Queued>,
+    /// By partition: the batches that a sink has published.
+    batches: Vec<u64>,
+}
+
+impl Running {
+    pub(super) fn watermark(&self) -> Timestamp {
+        self.watermark.unwrap_or(Timestamp::MIN)
+    }
+}
+
+pub(super) struct Split {
+    /// `None` until it is opened at the checkpoint.
+    pub(super) reader: Option<Box<dyn Reader>>,
+    pub(super) checkpoint: Option<Vec<u8>>,
+    pub(super) out: Output,
+    pub(super) items: u64,
+    pub(super) has_ended: bool,
+}
+
+impl Harness {
+    /// [`Setup::pipeline`] with the default setup.
+    pub fn new(define: impl FnOnce(&Pipeline)) -> Result<Self> {
+        Setup::default().pipeline(define)
+    }
+
+    pub(super) fn start(dataflow: Dataflow, setup: Setup) -> Result<Self> {
+        let mut nodes = Vec::new();
+        for (at, (node, code)) in dataflow.graph().nodes.iter().zip(dataflow.code()).enumerate() {
+            let Setup { partitions, .. } = setup;
+            let output =
+                |part| Output::new(dataflow.ports(at), partitions, part % partitions, format!("{}/{part}", node.uid));
+            let mut running = Running { batches: vec![0; partitions as usize], ..Running::default() };
+            if let Role::Source { splits, .. } = node.role {
+                let split =
+                    |part| Split { reader: None, checkpoint: None, out: output(part), items: 0, has_ended: false };
+                running.splits = (0..splits).map(split).collect();
+            } else if let Code::Operator { create, .. } = code {
+                for part in 0..if node.role == Role::Operator { partitions } else { 1 } {
+                    running.instances.push(Instance::new(create.clone(), part, output(part))?);
+                }
+            }
+            nodes.push(running);
+        }
+        Ok(Harness { dataflow, setup, now: Timestamp(0), nodes, maps: Maps::default(), waiting: None })
+    }
+
+    /// Processes and commits whatever is waiting. The methods that read results do this themselves.
+    pub fn commit(&mut self) -> Result<()> {
+        self.waiting = None;
+        for at in 0..self.nodes.len() {
+            let graph = self.dataflow.graph();
+            let senders: Vec<usize> = graph.inputs(at).map(|edge| graph.edges[edge].from).collect();
+            let Some(watermark) = senders.iter().map(|from| self.nodes[*from].watermark()).min() else {
+                self.forward(at)?;
+                continue;
+            };
+            let is_split =
+                |from: usize| matches!(graph.nodes[from].role, Role::Source { splits: 1, .. } | Role::Push { .. });
+            let follows_split = matches!(senders[..], [from] if is_split(from));
+            self.run_node(at, watermark, follows_split)?;
+            self.nodes[at].watermark = Some(watermark);
+        }
+        Ok(())
+    }
+
+    /// Runs a node's instances, and passes on what they have committed even if one of them fails.
+    pub(super) fn run_node(&mut self, at: usize, watermark: Timestamp, follows_split: bool) -> Result<()> {
+        let around = Surroundings { setup: self.setup, maps: &self.maps, now: self.now, watermark, follows_split };
+        let result = self.nodes[at].instances.iter_mut().try_for_each(|instance| instance.run(&around));
+        self.forward(at)?;
+        result.map_err(|error| match error.location() {
+            "" => error.at(format!("stage {}", self.dataflow.graph().nodes[at].uid)),
+            _ => error,
+        })
+    }
+
+    /// Delivers a node's output.
+    fn forward(&mut self, at: usize) -> Result<()> {
+        let node = &mut self.nodes[at];
+        let mut sections: Vec<Section> = node.splits.iter_mut().flat_map(|split| split.out.take()).collect();
+        sections.extend(node.instances.iter_mut().flat_map(|instance| instance.sections.drain(..)));
+        sections.iter().try_for_each(|section| self.deliver(at, section))
+    }
+
+    fn deliver(&mut self, from: usize, section: &Section) -> Result<()> {
+        let graph = self.dataflow.graph();
+        let Some(edge) = graph.outputs(from).nth(section.port) else { return Ok(()) };
+        let to = graph.edges[edge].to;
+        let records = Queued::read_all(section, graph.inputs(to).take_while(|input| *input != edge).count())?;
+        let (receiver, partition) = (&mut self.nodes[to], section.receiver as usize);
+        match (&graph.nodes[to].role, &self.dataflow.code()[to]) {
+            (Role::Operator, _) => receiver.instances[partition].queue.extend(records),
+            (Role::MapSink { map, codec, .. }, _) => {
+                let entries = self.maps.entries.entry(map.clone()).or_default();
+                for record in records.iter().map(Queued::record) {
+                    let value = MapValue { codec: *codec, data: Bytes::copy_from_slice(record.payload) };
+                    match record.kind {
+                        Kind::Delete | Kind::UpdateBefore => entries.remove(record.scope.key),
+                        Kind::Insert | Kind::UpdateAfter => entries.insert(record.scope.key.to_vec(), value),
+                    };
+                }
+            }
+            (_, Code::Sink(publisher)) => {
+                let (pipeline, sink, number) =
+                    ("test".to_owned(), graph.nodes[to].uid.clone(), receiver.batches[partition]);
+                let id = BatchId { pipeline, launch: 1, sink, partition: section.receiver, number };
+                contain(|| publisher.publish(&id, &records.iter().map(Queued::record).collect::<Vec<_>>()))?;
+                receiver.batches[partition] += 1;
+                receiver.received.extend(records);
+            }
+            _ => receiver.received.extend(records),
+        }
+        Ok(())
+    }
+
+    /// The index of the node `uid`, which must be `what` the test takes it for.
+    pub(super) fn find(&self, uid: &str, what: &str, fits: impl Fn(&Role) -> bool) -> Result<usize> {
+        let graph = self.dataflow.graph();
+        graph.find(uid).filter(|at| fits(&graph.nodes[*at].role)).ok_or_else(|| {
+            let known: Vec<&str> = graph.nodes.iter().filter(|node| fits(&node.role)).map(|node| &*node.uid).collect();
+            Error::new(ErrorKind::Invalid, format!("the pipeline has no {what} {uid:?}"))
+                .with_remedy(format!("use one of {known:?}"))
+        })
+    }
+}

@@ -39,14 +39,16 @@ pub(super) fn configuration(args: StartArgs, variable: &dyn Fn(&str) -> Option<S
 /// Runs a peer.
 pub(super) async fn run(args: StartArgs) -> Result<()> {
     let (with_parent, from) = (args.exit_with_parent, args.connect_from);
-    let config = configuration(args, &|name| std::env::var(name).ok())?;
+    let variable = |name: &str| std::env::var(name).ok();
+    let log_limit = crate::config::gather_log_limit(None, args.config.as_deref(), &variable)?;
+    let config = configuration(args, &variable)?;
     log_to_stderr();
     #[cfg(feature = "failpoints")]
     crate::failpoint::arm_from_environment()?;
     if with_parent {
         exit_with_parent(&SystemThreads);
     }
-    serve(config, from).await
+    serve(config, from, log_limit).await
 }
 
 /// The log goes to standard error; `RUST_LOG` says how much of it, `info` by default.
@@ -72,12 +74,16 @@ const REPORT_AFTER: Duration = Duration::from_secs(10);
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
-async fn serve(config: NodeConfig, from: Option<IpAddr>) -> Result<()> {
+async fn serve(config: NodeConfig, from: Option<IpAddr>, log_limit: Option<u64>) -> Result<()> {
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
     if let Some(from) = from {
         ports.network = Arc::new(TcpFrom(from));
     }
-    let grid = Grid::builder().config(config.clone()).ports(ports).start().await?;
+    let mut builder = Grid::builder().config(config.clone()).ports(ports);
+    if let Some(bytes) = log_limit {
+        builder = builder.log_limit(bytes);
+    }
+    let grid = builder.start().await?;
     let http = grid.http_address().map_or_else(String::new, |http| format!(", http://{http}"));
     let address = match &config.advertise {
         Some(advertised) => format!("{}, reached at {advertised}", config.listen),

@@ -9,6 +9,7 @@ mod address;
 #[cfg(test)]
 mod fuzz;
 mod limits;
+mod log_limit;
 mod nearest;
 mod node;
 mod sources;
@@ -16,6 +17,7 @@ mod units;
 
 pub use address::{is_loopback, port_of};
 pub use limits::Limits;
+pub(crate) use log_limit::{check_log_limit, gather_log_limit};
 pub use node::{Backend, MAX_WEIGHT, NodeConfig};
 pub use sources::Options;
 pub use units::{parse_duration, parse_size};

@@ -43,7 +43,7 @@ pub struct Options {
     pub limits: Option<Limits>,
 }
 
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 15] = [
     "name",
     "listen",
     "advertise",
@@ -54,6 +54,7 @@ const NAMES: [&str; 14] = [
     "replicas",
     "backend",
     "memory_limit",
+    "log_limit",
     "zone",
     "weight",
     "insecure",

@@ -33,6 +33,7 @@ pub struct GridBuilder {
     ports: Option<Ports>,
     temporary: bool,
     adjust: Option<Adjust>,
+    log_limit: Option<u64>,
 }
 
 impl Default for GridBuilder {
@@ -44,6 +45,7 @@ impl Default for GridBuilder {
             ports: None,
             temporary: false,
             adjust: None,
+            log_limit: None,
         }
     }
 }
@@ -204,6 +206,14 @@ impl GridBuilder {
         self
     }
 
+    /// Disk space for the log, in bytes: at least 128 MiB, 2 GiB by default. The peer checkpoints and purges early
+    /// enough to stay below it, provided it holds about five seconds of writes.
+    #[must_use]
+    pub fn log_limit(mut self, bytes: u64) -> Self {
+        self.log_limit = Some(bytes);
+        self
+    }
+
     /// Starts the peer. It serves when this returns; whether its grid does, `wait_ready` tells.
     ///
     /// # Errors
@@ -227,6 +237,9 @@ impl GridBuilder {
         self.config.check()?;
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
         let mut settings = NodeSettings::from(&self.config);
+        if let Some(bytes) = self.log_limit {
+            settings.log.limit_to(crate::config::check_log_limit(bytes)?);
+        }
         // Log and database need files too: clients must not take them all.
         if let Some(files) = open_files_limit() {
             let connections = &mut settings.peer.grpc.max_connections;

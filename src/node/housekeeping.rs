@@ -5,6 +5,7 @@ use super::clock_watch::ClockWatch;
 use super::directory::Directory;
 use super::hosting::{Hosted, Hosting};
 use super::leading::Leading;
+use super::log_room::LogRoom;
 use crate::clock::{self, Instant};
 use crate::error::Code;
 use crate::storage::log::LogHealth;
@@ -74,6 +75,9 @@ impl Housekeeper {
         let mut health = self.hosting.parts.log.health();
         let mut led_since: BTreeMap<GroupId, Instant> = BTreeMap::new();
         let mut before = (self.directory.view(), self.directory.live());
+        let mut log_room = LogRoom::new();
+        // Each group's checkpoint as of the round that last looked at it.
+        let mut checkpoints: BTreeMap<GroupId, u64> = BTreeMap::new();
         loop {
             let now = health.borrow_and_update().clone();
             self.tell_room(now == LogHealth::DiskFull).await;
@@ -102,9 +106,10 @@ impl Housekeeper {
                     None => tracing::info!("this peer may lead again"),
                 }
             }
-            let pinning = self.hosting.parts.log.pinning();
             let mut fit: BTreeMap<NodeId, bool> = BTreeMap::new();
             let all = self.hosting.all();
+            let state_bytes = || all.iter().map(|(_, hosted)| hosted.state.size().1 as u64).sum();
+            let needs = log_room.needs(&self.hosting.parts.log, state_bytes);
             let due = self.config.checkpoint_bytes.max(self.config.replay_bytes / all.len().max(1) as u64);
             // Of a parked group nothing is to be done unless something has changed around it.
             let now = (self.directory.view(), self.directory.live());
@@ -112,7 +117,7 @@ impl Housekeeper {
             before = now;
             let mut wanting = Vec::new();
             for (group, hosted) in all {
-                let pinned = pinning.contains(&(group, hosted.group.replica()));
+                let pinned = needs.pinned.contains(&(group, hosted.group.replica()));
                 if hosted.group.is_parked() && !changed && !pinned && !hosted.group.has_stopped() {
                     continue;
                 }
@@ -124,11 +129,16 @@ impl Housekeeper {
                     continue;
                 }
                 let log_bytes = hosted.state.size().2;
-                let behind = hosted.group.status().applied > hosted.state.checkpoint_index().unwrap_or(0);
-                if log_bytes >= due || (pinned && behind) {
+                let checkpoint = hosted.state.checkpoint_index().unwrap_or(0);
+                // A checkpoint made for memory lets nothing be purged, and leaves `log_bytes` as it was.
+                let behind = hosted.group.status().applied > checkpoint || log_bytes > 0;
+                // The purge that follows a new checkpoint may be all that the log needs.
+                let is_new = checkpoints.insert(group, checkpoint).is_some_and(|before| before != checkpoint);
+                let needed = self.needed_by_others(&hosted, needs.lag_bytes.filter(|_| pinned));
+                if log_bytes >= due || (pinned && behind && !is_new && needed >= checkpoint) {
                     wanting.push((log_bytes, hosted.clone()));
                 }
-                self.forget(group, &hosted, pinned).await;
+                self.forget(group, &hosted, pinned, needed.min(checkpoint)).await;
                 if !hosted.leadership().is_me {
                     led_since.remove(&group);
                     continue;
@@ -146,7 +156,7 @@ impl Housekeeper {
                     self.prefer(group, &hosted, &mut fit).await;
                 }
             }
-            for hosted in of_this_round(wanting) {
+            for hosted in of_this_round(wanting, needs.all_at_once) {
                 // A group that has stopped is found in the next round.
                 let _ = hosted.group.checkpoint().await;
             }
@@ -158,21 +168,25 @@ impl Housekeeper {
         }
     }
 
-    /// Lets the log forget what a checkpoint has made unnecessary.
-    async fn forget(&self, group: GroupId, hosted: &Hosted, pinned: bool) {
+    /// The index after which the log is kept for replicas that lag or are receiving a snapshot. With `lag_bytes`,
+    /// those that lag by more than that are left to get a snapshot.
+    fn needed_by_others(&self, hosted: &Hosted, lag_bytes: Option<usize>) -> u64 {
         let status = hosted.group.status();
-        let Some(checkpoint) = hosted.state.checkpoint_index() else { return };
-        // For replicas that lag, and for those that are receiving a snapshot, the log is kept.
         let matched = status.matched.values().map(|at| at.unwrap_or(0));
-        let lagging = matched.filter(|at| at + self.config.max_lag_entries > status.last_log);
-        let needed = lagging.min().into_iter().chain(hosted.state.held_from()).fold(checkpoint, u64::min);
+        let lagging = matched.filter(|at| at + self.config.max_lag_entries > status.last_log).min();
+        let given_up = lag_bytes.map_or(0, |bytes| hosted.group.log().before_last(u64::MAX, bytes));
+        lagging.map(|at| at.max(given_up)).into_iter().chain(hosted.state.held_from()).fold(u64::MAX, u64::min)
+    }
+
+    /// Lets the log forget entries up to `needed`, which a checkpoint has made unnecessary.
+    async fn forget(&self, group: GroupId, hosted: &Hosted, pinned: bool, needed: u64) {
         let HousekeepingConfig { keep_entries, keep_bytes, .. } = self.config;
         let upto = |kept: u64| match pinned {
             true => needed,
             false => needed.min(hosted.group.log().before_last(keep_entries * kept, keep_bytes * kept as usize)),
         };
         // Twice as much may gather, so that the log is not cut all the time.
-        if upto(2) > status.purged {
+        if needed > 0 && upto(2) > hosted.group.status().purged {
             tracing::debug!(%group, upto = upto(1), "the log forgets");
             let _ = hosted.forget(upto(1)).await;
         }
@@ -230,8 +244,8 @@ impl Housekeeper {
 /// Those of the groups that are to be checkpointed whose turn it is. After much was written, or when the log has
 /// got too long, nearly all want to be at once, and clients would wait for the processor and the disk; an eighth
 /// a round brings them all within some ten seconds. The grid's own facts are small and first.
-fn of_this_round(mut wanting: Vec<(u64, Arc<Hosted>)>) -> impl Iterator<Item = Arc<Hosted>> {
-    let most = wanting.len().div_ceil(8) + 1;
+fn of_this_round(mut wanting: Vec<(u64, Arc<Hosted>)>, all: bool) -> impl Iterator<Item = Arc<Hosted>> {
+    let most = if all { wanting.len() } else { wanting.len().div_ceil(8) + 1 };
     wanting.sort_by_key(|(log_bytes, hosted)| (hosted.group.id() != GroupId::META, std::cmp::Reverse(*log_bytes)));
     wanting.into_iter().take(most).map(|(_, hosted)| hosted)
 }

@@ -27,6 +27,7 @@ mod job_run;
 mod jobs;
 mod leading;
 mod life;
+mod log_room;
 mod mapping;
 mod memory_keeper;
 mod metrics;

@@ -91,7 +91,7 @@ impl Throttle {
     fn haste(&self, repairs: bool, is_calm: bool) -> Haste {
         let log = &self.hosting.parts.log;
         match () {
-            () if repairs => Haste::Great,
+            () if repairs || log.share_near_limit().is_some() => Haste::Great,
             () if log.is_full() || !log.pinning().is_empty() => Haste::Some,
             () if is_calm => Haste::Little,
             () => Haste::None,

@@ -90,11 +90,12 @@ impl Machine for ReplicaMachine {
     }
 
     async fn checkpoint(&self) -> Result<SnapshotMeta> {
-        let leave = if self.0.writes_all() { self.0.leave_for_all().await } else { None };
+        let _leave = if self.0.writes_all() { self.0.leave_for_all().await } else { None };
         let _one = self.0.writing.lock().await;
         let state = self.0.clone();
-        // States that have come wait for the leave, and a copy for its partition's first checkpoint.
-        let kind = ThreadKind::bulk_unless(leave.is_some() && self.0.memory.ease.is_urgent());
+        // States that have come wait for the leave, and a copy for its partition's first checkpoint. A log near its
+        // limit waits for checkpoints of changes, too.
+        let kind = ThreadKind::bulk_unless(self.0.memory.ease.is_urgent());
         run_on(&self.0.threads, kind, move || state.write_checkpoint(true)).await?
     }
 

@@ -6,7 +6,7 @@
 //! In: bytes, one after the other. Out: a file. Nothing is durable before [`Appending::finish`].
 
 use super::disk::DiskFile;
-use super::reclaim::Held;
+use super::reclaim::{self, Held};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -119,6 +119,7 @@ impl PastCache {
 
 impl Appending for PastCache {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        reclaim::note_written(bytes.len());
         let first = (PIECE as u64).saturating_sub(self.at).min(bytes.len() as u64) as usize;
         let (first, mut rest) = bytes.split_at(first);
         self.file.file.write_all_at(first, self.at)?;

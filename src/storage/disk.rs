@@ -189,6 +189,7 @@ impl DiskFile for Held {
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        reclaim::note_written(bytes.len());
         std::os::unix::fs::FileExt::write_all_at(&self.file, bytes, offset)
     }
 

@@ -3,8 +3,9 @@
 //! A file system frees a large file in one go, and may tell the device of every block (`discard`). Syncs of all
 //! other files wait meanwhile: for 64 MiB some 50 ms on a quiet disk, and up to 900 ms were seen on a busy one, in
 //! which the log could write nothing. Smaller pieces let them through in between. Many pieces in a row do not: a
-//! virtual disk that was told of some 100 MB/s answered no sync for 100 to 500 ms afterwards. So room comes back slowly,
-//! about as fast as partitions move, unless the disk is getting full.
+//! virtual disk that was told of some 100 MB/s answered no sync for 100 to 500 ms afterwards. So room comes back slowly:
+//! 10 MiB/s faster than this process writes, unless the disk is getting full. While anything waits here, the disk
+//! space that the process holds therefore does not grow.
 //!
 //! In: files as they are opened, and files that are about to lose their name. Out: the same files, and room on the
 //! disk. A file shrinks only when it has no name any more and nobody in this process has it open; no other
@@ -14,12 +15,13 @@ use std::collections::BTreeMap;
 use std::fs::{File, Metadata, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// Room is given back in pieces of so many bytes; files that are no larger go at once.
+/// Room is given back in pieces of so many bytes, plus what was written since the last; files that are no larger go at once.
 const PIECE: u64 = 1 << 20;
 /// After each piece others have the disk for so long.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -37,12 +39,27 @@ fn inode(file: &Metadata) -> Inode {
     (file.dev(), file.ino())
 }
 
+/// Bytes written since the last piece was given back.
+static WRITTEN: AtomicU64 = AtomicU64::new(0);
+
+/// Counts bytes that were written, so that as many more are given back.
+pub(super) fn note_written(bytes: usize) {
+    WRITTEN.fetch_add(bytes as u64, Relaxed);
+}
+
+/// A file that has lost its name.
+struct Nameless {
+    /// A handle through which it can shrink.
+    file: File,
+    /// Where its name was.
+    dir: PathBuf,
+}
+
 /// Who has a file open, and what is left to do when nobody has.
 #[derive(Default)]
 struct Users {
     open: usize,
-    /// The file has lost its name: a handle through which it can shrink.
-    nameless: Option<File>,
+    nameless: Option<Nameless>,
 }
 
 static USERS: Mutex<BTreeMap<Inode, Users>> = Mutex::new(BTreeMap::new());
@@ -95,6 +112,8 @@ pub(super) fn without_name(path: &Path, unname: impl FnOnce() -> io::Result<()>)
     let large = known.and_then(|known| Some((inode(&known), OpenOptions::new().write(true).open(path).ok()?)));
     unname()?;
     let Some((inode, file)) = large else { return Ok(()) };
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let file = Nameless { file, dir: dir.to_owned() };
     match users().get_mut(&inode) {
         Some(of_this) => of_this.nameless = Some(file),
         None => shrink_later(file),
@@ -103,12 +122,12 @@ pub(super) fn without_name(path: &Path, unname: impl FnOnce() -> io::Result<()>)
 }
 
 /// Leaves the file to the thread that gives room back.
-fn shrink_later(file: File) {
-    static QUEUE: OnceLock<SyncSender<File>> = OnceLock::new();
+fn shrink_later(file: Nameless) {
+    static QUEUE: OnceLock<SyncSender<Nameless>> = OnceLock::new();
     let queue = QUEUE.get_or_init(|| {
         let (sender, files) = sync_channel(WAITING);
         let thread = std::thread::Builder::new().name("keystead-room".to_owned());
-        if let Err(error) = thread.spawn(move || files.iter().for_each(|file| shrink(&file))) {
+        if let Err(error) = thread.spawn(move || give_back(&files)) {
             tracing::debug!(%error, "the file system frees large files in one go");
         }
         sender
@@ -117,16 +136,42 @@ fn shrink_later(file: File) {
     drop(queue.try_send(file));
 }
 
-fn shrink(file: &File) {
-    let mut length = file.metadata().map_or(0, |known| known.len());
-    while length > 0 {
-        length = length.saturating_sub(PIECE);
-        if let Err(error) = file.set_len(length) {
-            tracing::debug!(%error, "a removed file cannot be shortened; the file system frees it");
-            return;
+fn give_back(files: &Receiver<Nameless>) {
+    while let Ok(first) = files.recv() {
+        // What was written while nothing waited is no reason to hurry.
+        WRITTEN.store(0, Relaxed);
+        let mut allowance = 0;
+        for nameless in std::iter::once(first).chain(files.try_iter()) {
+            let wait = || {
+                std::thread::sleep(pause(&nameless.file));
+                WRITTEN.swap(0, Relaxed)
+            };
+            if let Err(error) = shrink(&nameless, &mut allowance, wait) {
+                tracing::debug!(%error, "a removed file cannot be shortened; the file system frees it");
+            }
         }
-        std::thread::sleep(pause(file));
     }
+}
+
+/// Empties a file. `allowance` is what may be freed before the next `wait`, which gives the bytes written meanwhile.
+fn shrink(Nameless { file, dir }: &Nameless, allowance: &mut u64, mut wait: impl FnMut() -> u64) -> io::Result<()> {
+    let known = file.metadata()?;
+    // A hard link, as backups make them, still needs the bytes.
+    if known.nlink() > 0 {
+        return Ok(());
+    }
+    // Or a power loss could bring the name back, with a shortened file under it.
+    File::open(dir)?.sync_all()?;
+    let mut length = known.len();
+    while length > 0 {
+        if *allowance == 0 {
+            *allowance = PIECE + wait();
+        }
+        let piece = length.min(*allowance);
+        (length, *allowance) = (length - piece, *allowance - piece);
+        file.set_len(length)?;
+    }
+    Ok(())
 }
 
 /// How long others have the disk now.
@@ -183,5 +228,40 @@ mod tests {
         assert_eq!(std::fs::read(&old).expect("there"), vec![3; LENGTH]);
         let gone = StdDisk.remove(&new).expect_err("there is none");
         assert_eq!(gone.kind(), io::ErrorKind::NotFound);
+    }
+
+    /// A sparse file of 64 pieces that has lost the name `large`, and perhaps has another.
+    fn nameless(dir: &Path, link: Option<&str>) -> Nameless {
+        let file = File::create(dir.join("large")).expect("created");
+        file.set_len(64 * PIECE).expect("extended");
+        if let Some(link) = link {
+            std::fs::hard_link(dir.join("large"), dir.join(link)).expect("linked");
+        }
+        std::fs::remove_file(dir.join("large")).expect("removed");
+        Nameless { file, dir: dir.to_owned() }
+    }
+
+    #[test]
+    fn room_comes_back_faster_than_it_is_written() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (written, expected_pauses) in [(0, 128), (9 * PIECE, 13), (200 * PIECE, 1)] {
+            let (mut allowance, mut pauses) = (0, 0);
+            for nameless in [nameless(dir.path(), None), nameless(dir.path(), None)] {
+                let wait = || {
+                    pauses += 1;
+                    written
+                };
+                shrink(&nameless, &mut allowance, wait).expect("shrunk");
+                assert_eq!(nameless.file.metadata().expect("known").len(), 0);
+            }
+            assert_eq!(pauses, expected_pauses);
+        }
+    }
+
+    #[test]
+    fn a_file_with_another_link_stays_whole() {
+        let dir = tempfile::tempdir().expect("a directory");
+        shrink(&nameless(dir.path(), Some("backup")), &mut 0, || 0).expect("left alone");
+        assert_eq!(dir.path().join("backup").metadata().expect("known").len(), 64 * PIECE);
     }
 }

@@ -8,6 +8,7 @@
 mod common;
 mod expiry;
 mod join;
+mod log_limit;
 mod maps;
 mod memory;
 mod three_peers;

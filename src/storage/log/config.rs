@@ -16,13 +16,15 @@ pub struct LogConfig {
     /// So many of the latest bytes of entries are kept in RAM for reads. Default 64 MiB.
     pub cache_bytes: u64,
     /// So many zeros are written behind a batch that reaches the file's end, at most a segment's bytes;
-    /// 0 for none. Default 1 MiB.
+    /// 0 for none. None are written while batches are large. Default 1 MiB.
     pub prepare_bytes: u32,
     /// While several requests share each sync, syncs begin at least so far apart. Default 100 µs.
     pub sync_spacing: Duration,
     /// After so long without a write the tail is sealed. Default 100 ms.
     pub seal_after: Duration,
-    /// The files may hold twice the live bytes and this much more; at least four segments. Default 1 GiB.
+    /// The files may hold twice the live bytes and this much more; at least four segments. From 64 MiB
+    /// on, replicas with entries further back than this are also asked to purge them, which keeps the files under
+    /// twice this. Default 1 GiB.
     pub slack_bytes: u64,
     /// How many bytes of live entries one clean-up step moves, between two writes. Default 4 MiB.
     pub move_bytes: u64,
@@ -51,6 +53,18 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
+    /// Sizes segments and slack so that the files stay under `bytes`.
+    pub(crate) fn limit_to(&mut self, bytes: u64) {
+        self.slack_bytes = bytes / 2;
+        self.segment_bytes = self.segment_bytes.min(bytes / 32);
+    }
+
+    /// How far back from the log's end entries may lie before their replicas are asked to purge them. In a very
+    /// small log that would cost more checkpoints than the space is worth.
+    pub(super) fn reach(&self) -> u64 {
+        self.slack_bytes.max(64 << 20)
+    }
+
     /// Zeros to write ahead.
     pub(super) fn ahead(&self) -> u64 {
         u64::from(self.prepare_bytes).min(self.segment_bytes)

@@ -26,9 +26,19 @@ impl LogCore {
         let total = self.segments.total_bytes();
         let garbage = total.saturating_sub(live.saturating_mul(2));
         // The owners are told at half the slack, so that they can purge before the log must move.
-        let pinning = if garbage > self.config.slack_bytes / 2 { self.in_oldest() } else { Vec::new() };
-        self.shared.roster().pinning = pinning;
-        self.moving = garbage > self.config.slack_bytes && self.move_oldest();
+        let past_oldest = if garbage > self.config.slack_bytes / 2 { self.segments.oldest() + 1 } else { 0 };
+        let reach = self.config.reach();
+        let pinning = self.with_entries_before(past_oldest.max(self.segments.first_within(reach)));
+        let in_closed_segments = self.with_entries_before(self.segments.current());
+        let is_near_limit = total > reach.saturating_add(reach / 4);
+        // If all replicas keep their share, less than half of such a log is live, so moves can shorten it.
+        let share = reach / 2 / self.images.len().max(1) as u64;
+        {
+            let mut roster = self.shared.roster();
+            (roster.pinning, roster.in_closed_segments) = (pinning, in_closed_segments);
+            roster.share_near_limit = is_near_limit.then_some(share);
+        }
+        self.moving = (garbage > self.config.slack_bytes || is_near_limit && garbage > 0) && self.move_oldest();
         self.clean_up = false;
         self.note_sizes(live);
     }
@@ -56,10 +66,10 @@ impl LogCore {
         }
     }
 
-    fn in_oldest(&self) -> Vec<ReplicaKey> {
-        let oldest = self.segments.oldest();
-        let pins = |key: &&ReplicaKey| self.images[*key].runs.iter().any(|run| run.segment == oldest);
-        self.images.keys().filter(pins).copied().collect()
+    /// The replicas that have entries in segments before this one.
+    fn with_entries_before(&self, segment: u64) -> Vec<ReplicaKey> {
+        let pinning = self.images.iter().filter(|(_, image)| image.runs.iter().any(|run| run.segment < segment));
+        pinning.map(|(key, _)| *key).collect()
     }
 
     /// Moves some entries out of the oldest segment; `false` if none could be moved now.
@@ -68,7 +78,7 @@ impl LogCore {
         if oldest == self.segments.current() {
             return self.roll_away();
         }
-        let pinned = self.in_oldest();
+        let pinned = self.with_entries_before(oldest + 1);
         for key in pinned {
             let run = self.images[&key].runs.iter().find(|run| run.segment == oldest).cloned();
             let cell = self.shared.roster().cells.get(&key).cloned();

@@ -13,6 +13,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const SUFFIX: &str = ".log";
+/// From this average size of batches on, zeros ahead cost more than they save: they double the bytes written.
+const LARGE_BATCH: u64 = 32 << 10;
 
 /// The file name of a segment; names sort as the segments do.
 pub(super) fn segment_name(sequence: u64) -> String {
@@ -75,6 +77,8 @@ pub(super) struct Segments {
     prepared: u64,
     /// The disk had no room for zeros; asked again with the next segment.
     no_room: bool,
+    /// Moving average of the batches' bytes.
+    batch_bytes: u64,
 }
 
 impl Segments {
@@ -124,6 +128,7 @@ impl Segments {
             prepare,
             prepared: length,
             no_room: false,
+            batch_bytes: 0,
         })
     }
 
@@ -150,6 +155,7 @@ impl Segments {
             prepare,
             prepared,
             no_room: false,
+            batch_bytes: 0,
         })
     }
 
@@ -183,6 +189,16 @@ impl Segments {
         self.lengths.values().sum()
     }
 
+    /// The oldest segment that begins within so many bytes of the log's end; the current one at the latest.
+    pub(super) fn first_within(&self, bytes: u64) -> u64 {
+        let mut behind = 0;
+        let within = self.lengths.iter().rev().take_while(|(_, length)| {
+            behind += **length;
+            behind <= bytes
+        });
+        within.last().map_or(self.current, |(sequence, _)| *sequence)
+    }
+
     /// Writes a batch at the end and makes it durable.
     pub(super) fn write(&mut self, batch: &[u8]) -> Result<(), WriteError> {
         let end = self.end().offset;
@@ -193,6 +209,7 @@ impl Segments {
             self.cut().map_err(WriteError::Failed)?;
             return Err(WriteError::Full(error));
         }
+        self.batch_bytes = (self.batch_bytes * 7 + batch.len() as u64) / 8;
         self.prepare(end + batch.len() as u64)?;
         failpoint::reach("log-before-sync");
         // After a failed sync the kernel may have dropped the pages: no second try can help.
@@ -221,7 +238,7 @@ impl Segments {
     /// that halves its cost (`docs/PERFORMANCE.md`). The zeros become durable with the batch. Where
     /// there is no room for them the batch goes without.
     fn prepare(&mut self, upto: u64) -> Result<(), WriteError> {
-        if upto <= self.prepared || self.prepare == 0 || self.no_room {
+        if upto <= self.prepared || self.prepare == 0 || self.no_room || self.batch_bytes >= LARGE_BATCH {
             self.prepared = self.prepared.max(upto);
             return Ok(());
         }
@@ -324,4 +341,23 @@ fn new_segment(disk: &dyn Disk, dir: &Path, sequence: u64, start: &[u8]) -> Resu
     disk.sync_dir(dir).map_err(WriteError::Failed)?;
     failpoint::reach("roll-after-sync-dir");
     Ok(Arc::from(file))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::disk::StdDisk;
+
+    #[test]
+    fn zeros_are_written_ahead_of_small_batches_only() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut segments = Segments::create(Arc::new(StdDisk), dir.path(), 1, &[1; 100], 1 << 20).expect("created");
+        let mut zeros_after = |batches: usize, bytes: usize| {
+            (0..batches).for_each(|_| segments.write(&vec![1; bytes]).expect("written"));
+            segments.file.len().expect("known") - segments.end().offset
+        };
+        assert_eq!(zeros_after(1, 1000), 1 << 20);
+        assert_eq!(zeros_after(25, 50_000), 0);
+        assert!(zeros_after(8, 1000) > 0);
+    }
 }

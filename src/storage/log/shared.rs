@@ -21,8 +21,10 @@ pub(super) struct Roster {
     pub(super) cells: BTreeMap<ReplicaKey, Arc<GroupCell>>,
     pub(super) damaged: BTreeSet<ReplicaKey>,
     pub(super) tombstones: BTreeSet<ReplicaKey>,
-    /// Replicas in the oldest segment, while the files are near their bound.
+    /// See the methods of [`SharedLog`] with these names.
     pub(super) pinning: Vec<ReplicaKey>,
+    pub(super) in_closed_segments: Vec<ReplicaKey>,
+    pub(super) share_near_limit: Option<u64>,
 }
 
 /// Shared by handles and the log thread.
@@ -208,10 +210,20 @@ impl SharedLog {
         self.shared().roster().tombstones.iter().copied().collect()
     }
 
-    /// The replicas whose entries keep the oldest segment while the files are near their bound:
+    /// The replicas whose entries keep old segments while the files are near their bound:
     /// to be checkpointed and purged, before the log moves their entries itself.
     pub fn pinning(&self) -> Vec<(GroupId, ReplicaId)> {
         self.shared().roster().pinning.clone()
+    }
+
+    /// The replicas whose entries keep any segment but the one that is written to.
+    pub(crate) fn in_closed_segments(&self) -> Vec<ReplicaKey> {
+        self.shared().roster().in_closed_segments.clone()
+    }
+
+    /// While purges fall behind and the files near their limit: the bytes that each replica may keep.
+    pub(crate) fn share_near_limit(&self) -> Option<u64> {
+        self.shared().roster().share_near_limit
     }
 
     /// How the log is. After `Failed` the process must end.

@@ -195,6 +195,32 @@ async fn a_group_that_pins_the_oldest_segment_is_moved() {
     assert_eq!(all(&log.group(GroupId(1), 1).expect("is there")).await, entries(1..31, "pin"));
 }
 
+/// Entries kept for a dead follower are never purged, and twice their size must not come on top of the limit.
+#[tokio::test]
+async fn near_its_limit_the_log_says_so_and_moves_what_is_not_purged() {
+    const MIB: u64 = 1 << 20;
+    let dir = tempfile::tempdir().expect("directory");
+    let mut config = LogConfig::default();
+    config.limit_to(128 * MIB);
+    let (log, _) = open(dir.path(), config);
+    let (kept, busy) = (group(&log, 1).await, group(&log, 2).await);
+    let large = bytes(vec![7; MIB as usize]);
+    let old: Vec<_> = (1..=24).map(|index| (index, large.clone())).collect();
+    for entry in &old {
+        append(&kept, vec![entry.clone()]).await.expect("durable");
+    }
+    let (mut greatest, mut share) = (0, None);
+    for index in 1..90 {
+        append(&busy, vec![(index, large.clone())]).await.expect("durable");
+        busy.purge(index, bytes("id")).await.expect("is taken");
+        greatest = greatest.max(log.stats().disk_bytes);
+        share = share.or(log.share_near_limit());
+    }
+    assert_eq!(share, Some(16 * MIB));
+    assert!(greatest < 100 * MIB, "{} MiB", greatest / MIB);
+    assert!(log.stats().moved_bytes >= 24 * MIB && all(&kept).await == old);
+}
+
 #[tokio::test]
 async fn only_the_latest_bytes_stay_in_ram() {
     let dir = tempfile::tempdir().expect("directory");

@@ -4,6 +4,7 @@ use crate::engine::{Code, Dataflow, Edge, ErrorPolicy, Factory, Graph, Node, Rol
 use crate::error::{Error, ErrorKind, Result, contain};
 use serde::de::DeserializeOwned;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,8 @@ struct Definition {
     compile: Vec<Compile>,
     /// By node: whether its output has event times and a watermark.
     has_event_time: Vec<bool>,
+    /// The sources whose watermark never advances, and the nodes behind them.
+    without_watermarks: BTreeSet<usize>,
     refused: Option<Error>,
 }
 
@@ -100,6 +103,9 @@ impl Pipeline {
         let port = definition.graph.outputs(from).count();
         definition.graph.edges.push(Edge { from, to, routing });
         definition.has_event_time[to] &= definition.has_event_time[from];
+        if definition.without_watermarks.contains(&from) {
+            definition.without_watermarks.insert(to);
+        }
         port
     }
 
@@ -113,6 +119,14 @@ impl Pipeline {
 
     pub(crate) fn has_event_time(&self, node: usize) -> bool {
         self.0.borrow().has_event_time[node]
+    }
+
+    pub(crate) fn has_watermarks(&self, node: usize) -> bool {
+        self.has_event_time(node) && !self.0.borrow().without_watermarks.contains(&node)
+    }
+
+    pub(crate) fn withhold_watermarks(&self, node: usize) {
+        self.0.borrow_mut().without_watermarks.insert(node);
     }
 
     pub(crate) fn give_event_time(&self, node: usize) {

@@ -94,6 +94,11 @@ impl<T: Data> Stream<T> {
         self.taps.iter().all(|tap| self.pipeline.has_event_time(tap.node))
     }
 
+    /// Whether the stream's watermark can advance before the end of the input.
+    pub fn has_watermarks(&self) -> bool {
+        self.taps.iter().all(|tap| self.pipeline.has_watermarks(tap.node))
+    }
+
     /// Refuses the definition unless the stream [has event time](Stream::has_event_time). `what` names the thing in
     /// the stage `uid` that needs it, such as "a tumbling window".
     pub fn require_event_time(&self, uid: &str, what: &str) {

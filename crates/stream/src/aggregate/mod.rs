@@ -3,14 +3,18 @@
 mod basic;
 mod distinct;
 mod number;
+mod running;
 mod tuple;
 
 pub use basic::{Count, Extreme, Mean, Sum, count, max, mean, min, sum};
 pub use distinct::{DistinctCount, DistinctValues, distinct_count};
 pub use number::{Number, Total};
+pub(crate) use running::Reduce;
 
 use crate::collector::Data;
+use crate::engine::{StateSpec, StateView};
 use crate::error::{Error, ErrorKind, Result};
+use crate::key::Key;
 
 /// Folds events of type `T` into an accumulator, from which a result is computed.
 ///
@@ -109,4 +113,23 @@ fn take_optional<V: Data>(input: &mut &[u8]) -> Result<Option<V>> {
         Some(1) => take_named(input).map(Some),
         _ => Err(damaged()),
     }
+}
+
+/// The states of a stage that has one, keyed by `K`.
+pub(crate) fn keyed_state<K: Key>(name: &str, kind: String, view: StateView) -> Vec<(StateSpec, StateView)> {
+    vec![(StateSpec { name: name.to_owned(), kind, key: Some(K::FORMAT) }, view)]
+}
+
+/// A value as a [`StateView`] returns it.
+pub(crate) fn show<V: serde::Serialize>(value: &V) -> Result<Vec<u8>> {
+    Ok(rmp_serde::to_vec_named(value)?)
+}
+
+/// The key of a record or timer.
+#[inline]
+pub(crate) fn read_key<K: Key>(bytes: &[u8]) -> Result<K> {
+    K::read(bytes).ok_or_else(|| {
+        Error::new(ErrorKind::Fatal, format!("the key \"{}\" is not of the stream's key type", bytes.escape_ascii()))
+            .with_remedy("run code whose key type matches")
+    })
 }

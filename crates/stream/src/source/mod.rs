@@ -6,7 +6,7 @@ mod reader;
 mod watermark;
 
 pub use generator::Generator;
-pub use watermark::{Disorder, WatermarkGenerator};
+pub use watermark::{Disorder, NoWatermarks, WatermarkGenerator};
 
 use crate::chain::Tap;
 use crate::collector::Data;
@@ -89,6 +89,9 @@ impl<T: Data> SourceStream<T> {
         time: impl Fn(&T) -> Timestamp + Send + Sync + 'static,
         watermarks: impl WatermarkGenerator<T>,
     ) -> Self {
+        if !watermarks.advances() {
+            self.stream.pipeline().withhold_watermarks(self.node);
+        }
         self.set_timing(Timing::event(time, watermarks))
     }
 

@@ -18,6 +18,11 @@ pub trait WatermarkGenerator<T>: Send + Sync + 'static {
     /// The watermark after this event, or `None` to leave it as it is. It must depend only on its arguments.
     fn on_event(&self, state: &mut Self::State, event: &T, time: Timestamp) -> Option<Timestamp>;
 
+    /// Whether it ever gives a watermark. If not, rolling aggregates drop old buckets without waiting for one.
+    fn advances(&self) -> bool {
+        true
+    }
+
     /// A few words for the printed plan.
     fn describe(&self) -> String {
         "custom watermarks".to_owned()
@@ -50,6 +55,28 @@ impl<T> WatermarkGenerator<T> for Disorder {
 
     fn describe(&self) -> String {
         if self.0.is_zero() { "in order".to_owned() } else { format!("disorder up to {:?}", self.0) }
+    }
+}
+
+/// Event times without watermarks. Event-time windows and timers fire only at the end of the input, and a rolling
+/// aggregate drops a key's old buckets as its newer events arrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoWatermarks;
+
+impl<T> WatermarkGenerator<T> for NoWatermarks {
+    type State = ();
+
+    #[inline]
+    fn on_event(&self, (): &mut (), _: &T, _: Timestamp) -> Option<Timestamp> {
+        None
+    }
+
+    fn advances(&self) -> bool {
+        false
+    }
+
+    fn describe(&self) -> String {
+        "no watermarks".to_owned()
     }
 }
 

@@ -1,0 +1,82 @@
+//! Windows of keyed streams: assigners put events into windows, triggers fire them, and functions give the results.
+
+mod assigner;
+mod combine;
+mod function;
+mod operator;
+mod panes;
+pub(crate) mod span;
+mod state;
+mod stream;
+mod trigger;
+
+pub use assigner::{CountWindows, Global, Sessions, Sliding, Tumbling, WindowAssigner};
+pub use stream::WindowedStream;
+pub use trigger::{CountTrigger, EndTrigger, IntervalTrigger, PurgingTrigger, Trigger, TriggerAction, TriggerContext};
+
+use crate::engine::{Context, TimeDomain};
+use crate::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The span of time from `start` up to, but not including, `end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Window {
+    /// Its first millisecond.
+    pub start: Timestamp,
+    /// The millisecond after its last.
+    pub end: Timestamp,
+}
+
+impl Window {
+    /// The window that covers all time, and never expires.
+    pub const GLOBAL: Window = Window { start: Timestamp::MIN, end: Timestamp::MAX };
+
+    fn at(start: i64, length: i64) -> Window {
+        Window { start: Timestamp(start), end: Timestamp(start.saturating_add(length)) }
+    }
+
+    fn is_endless(self) -> bool {
+        self.end == Timestamp::MAX
+    }
+
+    fn result<K, V>(self, key: K, value: V) -> Windowed<K, V> {
+        Windowed { key, start: self.start, end: self.end, value }
+    }
+
+    fn open<V>(self, value: V) -> OpenWindow<V> {
+        OpenWindow { start: self.start, end: self.end, value }
+    }
+}
+
+/// The result of one firing of a window.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Windowed<K, V> {
+    /// The key.
+    pub key: K,
+    /// The window's first millisecond.
+    pub start: Timestamp,
+    /// The millisecond after its last.
+    pub end: Timestamp,
+    /// The result.
+    pub value: V,
+}
+
+/// A window that holds events and has not expired. A query of a window stage returns a key's list of them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OpenWindow<V> {
+    /// The window's first millisecond.
+    pub start: Timestamp,
+    /// The millisecond after its last.
+    pub end: Timestamp,
+    /// The result so far; for [`WindowedStream::process`], the number of events.
+    pub value: V,
+}
+
+/// How far time has come in a domain.
+#[inline]
+fn clock(cx: &Context<'_>, domain: TimeDomain) -> Timestamp {
+    match domain {
+        TimeDomain::Event => cx.watermark(),
+        TimeDomain::Processing => cx.now(),
+    }
+}

@@ -40,11 +40,19 @@ pub enum Bug {
     AppliedTooLow,
     /// A copy that is to go leaves its group before the one that takes its place has caught up.
     LeaveEarly,
+    /// A stage deletes its outbox rows before the receivers have acknowledged them.
+    TrimEarly,
+    /// A stage that starts on a new leader does not know which records it has processed.
+    ForgetMarks,
+    /// A watermark is promised although older records are still in flight.
+    UngatedWatermark,
+    /// A sink's batch is published before its content is committed.
+    PublishEarly,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 15] = [
+    pub const ALL: [Bug; 19] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -60,6 +68,10 @@ impl Bug {
         Bug::PromoteEarly,
         Bug::AppliedTooLow,
         Bug::LeaveEarly,
+        Bug::TrimEarly,
+        Bug::ForgetMarks,
+        Bug::UngatedWatermark,
+        Bug::PublishEarly,
     ];
 
     /// Its name on the command line.
@@ -80,6 +92,10 @@ impl Bug {
             Bug::PromoteEarly => "promote-early",
             Bug::AppliedTooLow => "applied-too-low",
             Bug::LeaveEarly => "leave-early",
+            Bug::TrimEarly => "trim-early",
+            Bug::ForgetMarks => "forget-marks",
+            Bug::UngatedWatermark => "ungated-watermark",
+            Bug::PublishEarly => "publish-early",
         }
     }
 

@@ -11,6 +11,8 @@ use crate::error::{Code, Error, Result};
 use crate::meta::TaskMark;
 use crate::net::open_files_limit;
 use crate::node::{Node, NodeSettings, Ports};
+use crate::stream::engine::Factory;
+use crate::stream::{self, Kinds, Pipeline};
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -30,6 +32,7 @@ pub struct GridBuilder {
     registry: Result<Registry>,
     /// What distinguishes the tasks of this program: versions given, and types seen.
     marks: BTreeMap<String, TaskMark>,
+    pipelines: Vec<(String, Factory)>,
     ports: Option<Ports>,
     temporary: bool,
     adjust: Option<Adjust>,
@@ -42,6 +45,7 @@ impl Default for GridBuilder {
             config: NodeConfig::default(),
             registry: Registry::with_builtins(),
             marks: BTreeMap::new(),
+            pipelines: Vec::new(),
             ports: None,
             temporary: false,
             adjust: None,
@@ -154,6 +158,24 @@ impl GridBuilder {
         self.register(|registry| registry.register_scatter(name, scatter))
     }
 
+    /// Registers a kind of pipeline. `define` describes it from the arguments of a launch; it runs on every peer, and
+    /// must describe the same stages and states on each.
+    #[must_use]
+    pub fn pipeline<A, F>(self, kind: &str, define: F) -> Self
+    where
+        A: DeserializeOwned + 'static,
+        F: Fn(&Pipeline, A) + Send + Sync + 'static,
+    {
+        self.dataflow(kind, stream::factory(define))
+    }
+
+    /// Registers a kind of pipeline that is built on the untyped [`engine`](crate::stream::engine) layer.
+    #[must_use]
+    pub fn dataflow(mut self, kind: &str, factory: Factory) -> Self {
+        self.pipelines.push((kind.to_owned(), factory));
+        self
+    }
+
     /// Gives a task an example of its payload, in JSON: callers whose payload is wrong are shown it.
     #[must_use]
     pub fn example(self, name: &str, json: &str) -> Self {
@@ -225,6 +247,7 @@ impl GridBuilder {
 
     async fn started(mut self) -> Result<Grid> {
         let registry = Arc::new(self.registry?);
+        let kinds = pipeline_kinds(self.pipelines)?;
         let directory = match self.temporary {
             true => Some(tempfile::tempdir().map_err(|error| {
                 Error::new(Code::DiskFailed, format!("no temporary directory could be made: {error}"))
@@ -256,7 +279,8 @@ impl GridBuilder {
         }
         let tasks = Arc::new(ThreadPoolRunner::new(registry.clone(), ports.threads.clone(), RunnerConfig::default()));
         let limits = self.config.limits.clone();
-        let node = Node::start(settings, ports.clone(), tasks, registry, |node| api::routes(node, &limits)).await?;
+        let routes = |node: Arc<Node>| api::routes_with_pipelines(node.clone(), node.pipelines.clone(), &limits);
+        let node = Node::start_with_pipelines(settings, ports.clone(), tasks, (registry, kinds), routes).await?;
         let stop_http = CancellationToken::new();
         let http = match &self.config.http {
             Some(address) => match serve_http(&ports, address, node.clone(), stop_http.clone()).await {
@@ -270,6 +294,19 @@ impl GridBuilder {
         };
         Ok(Grid { node, ports, http, stop_http, own_client: OnceCell::new(), _directory: directory })
     }
+}
+
+/// The built-in kinds of pipeline, and the program's own. A program's kind may take the name of a built-in one.
+fn pipeline_kinds(registered: Vec<(String, Factory)>) -> Result<Kinds> {
+    let mut kinds = Kinds::new();
+    for (kind, factory) in registered {
+        api::wire::check_name("pipeline kind", &kind)?;
+        if kinds.insert(kind.clone(), factory).is_some() {
+            let what = format!("the pipeline kind {kind:?} is registered twice");
+            return Err(Error::new(Code::InvalidConfig, what).remedy("rename one of the two"));
+        }
+    }
+    Ok(kinds)
 }
 
 async fn serve_http(ports: &Ports, address: &str, node: Arc<Node>, stop: CancellationToken) -> Result<String> {

@@ -18,6 +18,7 @@ mod keys;
 mod members;
 mod moves;
 mod pause;
+pub(crate) mod pipelines;
 mod planner;
 mod preview;
 mod recovery;
@@ -35,6 +36,7 @@ pub use keys::MetaKey;
 pub use members::{find_member, intend, removed};
 pub use moves::{MoveLimits, MovePlan, PlannedMove, Standing, moved, plan_moves, switching, switching_still};
 pub use pause::{MoveReason, PauseRow, pause, resume};
+pub use pipelines::Pipelines;
 pub use planner::{
     Learners, NewMap, Replacement, RowChange, formed, founding_rows, joined, member_change, missing_learners, new_map,
     replacement,

@@ -222,7 +222,8 @@ pub fn member_change(view: &MetaView, member: &MemberRow) -> Result<Vec<RowChang
         // An old copy may know neither that it came nor that it was removed since.
         return Ok(vec![RowChange::of(&key, None, member)?, RowChange::absent(&MetaKey::Removed(member.node))]);
     };
-    let changed = MemberRow { since: row.since, intent: row.intent, extra: row.extra.clone(), ..member.clone() };
+    let extra = row.extra.clone().into_iter().chain(member.extra.clone()).collect();
+    let changed = MemberRow { since: row.since, intent: row.intent, extra, ..member.clone() };
     if changed == *row || row.incarnation > member.incarnation {
         return Ok(Vec::new());
     }

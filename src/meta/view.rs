@@ -3,6 +3,7 @@
 use super::codec::Row;
 use super::keys::MetaKey;
 use super::pause::PauseRow;
+use super::pipelines::Pipelines;
 use super::rows::{
     DroppedRow, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, RemovedRow, ReplicaIdsRow,
 };
@@ -43,6 +44,8 @@ pub struct MetaView {
     pub map_ids: Option<Versioned<MapIdsRow>>,
     /// Somebody has paused movement.
     pub pause: Option<Versioned<PauseRow>>,
+    /// The pipelines.
+    pub pipelines: Pipelines,
 }
 
 impl MetaView {
@@ -64,7 +67,7 @@ impl MetaView {
     /// `CorruptRow`, naming the row; the view is then as before.
     pub fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
         match MetaKey::parse(key) {
-            None => {}
+            None => self.pipelines.set(key, revision, bytes)?,
             Some(MetaKey::Grid) => self.grid = read(key, revision, bytes)?,
             Some(MetaKey::ReplicaIds) => self.replica_ids = read(key, revision, bytes)?,
             Some(MetaKey::MapIds) => self.map_ids = read(key, revision, bytes)?,
@@ -148,21 +151,21 @@ impl MetaView {
         rows: impl Iterator<Item = &'a MemberRow>,
         counts: impl Fn(NodeId) -> bool,
     ) -> Vec<RingNode> {
-        let needed = self.needed_tasks(counts);
+        let needed = self.needed_tasks(&counts);
         let weight = |row: &MemberRow| if row.intent == MemberIntent::Active { row.weight } else { 0 };
         let node = |row: &MemberRow| RingNode {
             node: row.node,
             weight: weight(row),
             zone: row.zone.clone(),
-            leads: carries_all(row, &needed),
+            leads: carries_all(row, &needed) && self.runs_pipelines(row, &counts),
         };
         rows.map(node).collect()
     }
 
-    /// Whether a member carries every task that the grid needs: the others only follow. `counts` as in
+    /// Whether a member carries every task and pipeline that the grid needs: the others only follow. `counts` as in
     /// [`MetaView::needed_tasks`].
     pub fn may_lead(&self, member: &MemberRow, counts: impl Fn(NodeId) -> bool) -> bool {
-        carries_all(member, &self.needed_tasks(counts))
+        carries_all(member, &self.needed_tasks(&counts)) && self.runs_pipelines(member, counts)
     }
 
     /// The tasks that the grid needs, each in the highest version that a member carries. Only members
@@ -192,13 +195,13 @@ fn carries_all(member: &MemberRow, needed: &BTreeMap<&str, u32>) -> bool {
     needed.iter().all(|(name, version)| carries(name, *version))
 }
 
-fn read<R: Row>(key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<Option<Versioned<R>>> {
+pub(super) fn read<R: Row>(key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<Option<Versioned<R>>> {
     let Some(bytes) = bytes else { return Ok(None) };
     let row = R::decode(bytes).map_err(|error| error.at(format!("meta row {key}")))?;
     Ok(Some(Versioned { revision, row }))
 }
 
-fn put<K: Ord, R>(rows: &mut BTreeMap<K, R>, key: K, row: Option<R>) {
+pub(super) fn put<K: Ord, R>(rows: &mut BTreeMap<K, R>, key: K, row: Option<R>) {
     match row {
         Some(row) => drop(rows.insert(key, row)),
         None => drop(rows.remove(&key)),

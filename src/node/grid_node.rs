@@ -34,6 +34,7 @@ use crate::partition::{FeedPool, Memory, TaskRunner};
 use crate::raft::network::{Receptions, Transfers};
 use crate::storage::disk::DirLock;
 use crate::storage::log::{Recovery, SharedLog};
+use crate::stream::{Kinds, Runtime};
 use crate::types::{GroupId, NodeId, ReplicaId};
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -82,6 +83,7 @@ pub struct Node {
     pub(super) jobs: Arc<Jobs>,
     pub(super) elections: Arc<Elections>,
     pub(super) parking: Arc<Parking>,
+    pub(crate) pipelines: Arc<Runtime>,
     /// Itself, for what goes on after the call that began it.
     pub(super) myself: Weak<Node>,
     transport: Arc<PeerTransport>,
@@ -105,6 +107,17 @@ impl Node {
         ports: Ports,
         tasks: Arc<dyn TaskRunner>,
         registry: Arc<Registry>,
+        routes: impl FnOnce(Arc<Node>) -> Result<Routes>,
+    ) -> Result<Arc<Self>> {
+        Box::pin(Node::start_with_pipelines(settings, ports, tasks, (registry, Kinds::new()), routes)).await
+    }
+
+    /// As [`Node::start`], with the code of pipelines.
+    pub(crate) async fn start_with_pipelines(
+        settings: NodeSettings,
+        ports: Ports,
+        tasks: Arc<dyn TaskRunner>,
+        (registry, kinds): (Arc<Registry>, Kinds),
         routes: impl FnOnce(Arc<Node>) -> Result<Routes>,
     ) -> Result<Arc<Self>> {
         let lock = prepare_dir(&ports, &settings.data).await?;
@@ -221,6 +234,7 @@ impl Node {
             one: tokio::sync::Mutex::new(()),
             failed: Mutex::default(),
         });
+        let pipelines = Arc::new(super::pipelines::runtime(hosting.clone(), router.clone(), facts.clone(), kinds));
         let node = Arc::new_cyclic(|myself| Node {
             directory,
             hosting,
@@ -242,6 +256,7 @@ impl Node {
             jobs,
             elections,
             parking,
+            pipelines,
             registry,
             myself: myself.clone(),
             transport,
@@ -282,6 +297,7 @@ impl Node {
             doctor: self.doctor.clone(),
             parking: self.parking.clone(),
             recover: self.recover.clone(),
+            pipelines: self.pipelines.clone(),
         };
         let services = grpc::Services { routes, raw: Some(self.transport.service(Arc::new(calls))) };
         let (config, stop) = (self.settings.peer.grpc.clone(), self.stop.clone());

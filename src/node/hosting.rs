@@ -114,6 +114,8 @@ pub struct Hosting {
     pub confirmer: Arc<Confirmer>,
     /// How many requests of a client stream run at once.
     pub(super) congestion: Congestion,
+    /// Notified whenever an executor begins a run.
+    pub(super) run_began: Arc<Notify>,
     pacer: Arc<Pacer>,
     hosted: RwLock<BTreeMap<GroupId, Arc<Hosted>>>,
     changes: Changes,
@@ -134,6 +136,7 @@ impl Hosting {
             doubts: Doubts::default(),
             confirmer,
             congestion: Congestion::default(),
+            run_began: Arc::default(),
             pacer,
             hosted: RwLock::default(),
             changes,
@@ -229,7 +232,7 @@ impl Hosting {
         let machine = Arc::new(ReplicaMachine(state.clone()));
         let config = if group == GroupId::META { parts.group_config.unhurried() } else { parts.group_config.clone() };
         let started = Group::start(group, replica, &config, log, network, machine).await?;
-        let executor = Executor::start(ExecutorParts {
+        let executor = ExecutorParts {
             group: started.clone(),
             confirmer: self.confirmer.clone(),
             // The grid's own facts wait for nobody's data.
@@ -244,7 +247,8 @@ impl Hosting {
             config: parts.executor_config.clone(),
             stats: self.stats.clone(),
             heat: Arc::default(),
-        });
+        };
+        let executor = Executor::start_notifying(executor, self.run_began.clone());
         Ok(Hosted { group: started, state, executor })
     }
 

@@ -68,6 +68,10 @@ impl Node {
             status: self.status.clone(),
         };
         self.keep(clock::spawn(async move { catching_up.work().await }));
+        let pipelines = self.pipelines.clone();
+        self.keep(clock::spawn(async move { pipelines.work().await }));
+        let hosting = self.hosting.clone();
+        self.keep(clock::spawn(async move { super::pipelines::enforce_version(&hosting).await }));
         let drops = self.drops();
         self.keep(clock::spawn(async move { drops.work().await }));
         let status = self.status.clone();
@@ -158,17 +162,18 @@ impl Node {
         if view.wait_for(|view| view.grid.is_some()).await.is_err() {
             return;
         }
+        let incarnation = self.directory.identity().incarnation;
         let row = MemberRow {
             node: self.id(),
             name: settings.name.clone(),
             address: settings.address.clone(),
             zone: settings.zone.clone(),
             weight: settings.weight,
-            incarnation: self.directory.identity().incarnation,
+            incarnation,
             since: self.router.time().ms(),
             intent: Default::default(),
             tasks: self.settings.tasks.clone(),
-            extra: Default::default(),
+            extra: self.pipelines.capabilities(incarnation.0).to_extra(),
         };
         while let Err(error) = self.facts.change(|view| Ok(((), meta::member_change(view, &row)?))).await {
             if error.code == Code::MemberRemoved {

@@ -54,6 +54,7 @@ pub fn text(node: &Node) -> String {
     let mut registry = Registry::with_prefix("keystead");
     let frames = node.network_stats().iter().map(|stats| (stats.kind, stats.frames_out, stats.bytes_out)).collect();
     registry.register_collector(Box::new(Readings { plain, frames }));
+    registry.register_collector(Box::new(super::pipeline_metrics::PipelineMetrics(node.pipelines.totals())));
     let mut text = String::new();
     match prometheus_client::encoding::text::encode(&mut text, &registry) {
         Ok(()) => text,

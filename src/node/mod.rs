@@ -35,6 +35,8 @@ mod movement;
 mod opening;
 mod parking;
 mod peer_calls;
+mod pipeline_metrics;
+mod pipelines;
 mod ports;
 mod preview;
 mod rebalance;

@@ -16,6 +16,7 @@ use crate::error::{Code, Error, Result};
 use crate::meta::{self, FoundingRecord, MemberRow};
 use crate::net::peer::{IncomingFrame, PeerHandler, PeerIdentity};
 use crate::raft::{answer_questions, network};
+use crate::stream::Runtime;
 use crate::types::{GroupId, Incarnation};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -46,6 +47,8 @@ pub struct PeerCalls {
     pub parking: Arc<Parking>,
     /// What is lost, and founded anew.
     pub recover: Arc<Recover>,
+    /// Frames and queries of pipelines.
+    pub pipelines: Arc<Runtime>,
 }
 
 #[async_trait::async_trait]
@@ -119,6 +122,8 @@ impl PeerCalls {
             kind::REMAINS => wire::encode(&self.recover.testify().await?),
             kind::PROMISE => self.recover.promise(wire::decode(&frame.payload)?).await.map(|()| Bytes::new()),
             kind::RECOVER => self.recover.recover(true).await.map(|_| Bytes::new()),
+            kind::PIPELINE_FRAME => self.pipelines.receive_frame(from.node, &frame.payload).map(|()| Bytes::new()),
+            kind::PIPELINE_QUERY => self.pipelines.answer_query(&frame.payload).await,
             kind::CANCEL => {
                 self.hosting.cancelled.insert(wire::decode(&frame.payload)?);
                 Ok(Bytes::new())

@@ -8,6 +8,7 @@ use crate::error::{Code, Error, Result};
 pub use crate::types::RemovalCause;
 use crate::types::RunId;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use keystead_stream::engine::rows::Writes;
 
 const VERSION: u8 = 1;
 /// A batch in which entries of maps are removed.
@@ -102,6 +103,40 @@ pub fn encoded_len(write: &RowWrite) -> usize {
     14 + write.row.len() + write.value().map_or(0, Bytes::len)
 }
 
+impl Batch {
+    /// Encodes the batch with a pipeline's writes, which are encoded already, in front of its own.
+    pub(super) fn encode_after(&self, encoded: &Writes) -> Bytes {
+        let size: usize = self.writes.iter().map(encoded_len).sum();
+        let mut out = BytesMut::with_capacity(30 + encoded.as_bytes().len() + size);
+        let removes = |write: &RowWrite| matches!(write.change, Change::Remove { .. });
+        let version = if self.writes.iter().any(removes) { VERSION_REMOVALS } else { VERSION };
+        out.put_slice(&[version, KIND_BATCH]);
+        out.put_u64_le(self.term);
+        out.put_u64_le(self.run.0);
+        out.put_u64_le(self.number);
+        out.put_u32_le(encoded.count() + self.writes.len() as u32);
+        out.put_slice(encoded.as_bytes());
+        for write in &self.writes {
+            out.put_u32_le(write.row.len() as u32);
+            out.put_slice(&write.row);
+            match &write.change {
+                Change::Drop => out.put_u8(0),
+                Change::Put(value) => {
+                    out.put_u8(1);
+                    out.put_u32_le(value.len() as u32);
+                    out.put_slice(value);
+                }
+                Change::Remove { revision, cause } => {
+                    out.put_u8(2);
+                    out.put_u64_le(*revision);
+                    out.put_u8(*cause as u8);
+                }
+            }
+        }
+        out.freeze()
+    }
+}
+
 impl PartitionEntry {
     /// version (1) | kind (1) | term (8) | run (8), then for a batch: number (8) | count (4) |
     /// per write: row length (4) | row | then 0 for a row dropped; 1 | value length (4) | value; or,
@@ -115,35 +150,7 @@ impl PartitionEntry {
                 out.put_u64_le(marker.run.0);
                 out.freeze()
             }
-            PartitionEntry::Batch(batch) => {
-                let size: usize = batch.writes.iter().map(encoded_len).sum();
-                let mut out = BytesMut::with_capacity(30 + size);
-                let removes = |write: &RowWrite| matches!(write.change, Change::Remove { .. });
-                let version = if batch.writes.iter().any(removes) { VERSION_REMOVALS } else { VERSION };
-                out.put_slice(&[version, KIND_BATCH]);
-                out.put_u64_le(batch.term);
-                out.put_u64_le(batch.run.0);
-                out.put_u64_le(batch.number);
-                out.put_u32_le(batch.writes.len() as u32);
-                for write in &batch.writes {
-                    out.put_u32_le(write.row.len() as u32);
-                    out.put_slice(&write.row);
-                    match &write.change {
-                        Change::Drop => out.put_u8(0),
-                        Change::Put(value) => {
-                            out.put_u8(1);
-                            out.put_u32_le(value.len() as u32);
-                            out.put_slice(value);
-                        }
-                        Change::Remove { revision, cause } => {
-                            out.put_u8(2);
-                            out.put_u64_le(*revision);
-                            out.put_u8(*cause as u8);
-                        }
-                    }
-                }
-                out.freeze()
-            }
+            PartitionEntry::Batch(batch) => batch.encode_after(&Writes::default()),
         }
     }
 
@@ -229,6 +236,15 @@ mod tests {
             \x01\0\0\0e\x02\x02\x01\0\0\0\0\0\0\x02";
         assert_eq!(&removals().encode()[..], expected);
         assert_eq!(PartitionEntry::decode(&removals().encode()), Ok(removals()));
+    }
+
+    #[test]
+    fn the_writes_of_a_pipeline_are_encoded_like_any_other() {
+        let mut encoded = Writes::default();
+        encoded.put(b"r", b"vv");
+        encoded.delete(b"d");
+        let empty = Batch { term: 1, run: RunId(2), number: 3, writes: Vec::new() };
+        assert_eq!(empty.encode_after(&encoded), batch().encode());
     }
 
     #[test]

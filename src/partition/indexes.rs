@@ -7,6 +7,7 @@ use super::cells::Before;
 use super::expiry::ExpiryIndex;
 use super::rows;
 use crate::types::{HybridTime, MapId, StoredValue};
+use keystead_stream::engine::rows::id_of;
 use std::collections::BTreeMap;
 
 /// What a replica holds of a map.
@@ -38,6 +39,8 @@ impl MapSize {
 #[derive(Debug, Default)]
 pub(super) struct Indexes {
     maps: BTreeMap<MapId, MapSize>,
+    /// The rows of pipelines, by their id.
+    pub(super) pipelines: BTreeMap<u32, MapSize>,
     /// Rows that expire, by their time.
     pub(super) expiry: ExpiryIndex,
     /// The partition's time, in Unix milliseconds.
@@ -62,6 +65,9 @@ impl Indexes {
                     size.bytes += (row.len() + value.len()) as u64;
                 }
             }
+        } else if let Some(id) = id_of(row) {
+            let size = self.pipelines.entry(id).or_default();
+            *size = size.with(row.len(), before.map(|before| before.len), Some(value.len()));
         } else if rows::is_time_row(row) {
             self.time_ms = rows::decode_number(value).map_or(0, |time| HybridTime(time).ms());
         }
@@ -77,6 +83,13 @@ impl Indexes {
             size.bytes -= (row.len() + before.len) as u64;
             if size.entries == 0 {
                 self.maps.remove(&map);
+            }
+        } else if let Some(id) = id_of(row)
+            && let Some(size) = self.pipelines.get_mut(&id)
+        {
+            *size = size.with(row.len(), Some(before.len), None);
+            if size.entries == 0 {
+                self.pipelines.remove(&id);
             }
         }
     }

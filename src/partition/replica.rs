@@ -241,13 +241,18 @@ impl ReplicaState {
     /// # Errors
     /// As [`ReplicaState::get`].
     pub fn scan(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
+        self.scan_bounded(prefix, after.map_or(Bound::Included(prefix), Bound::Excluded), limit)
+    }
+
+    /// As [`ReplicaState::scan`], from a bound that is not below `prefix`.
+    pub(crate) fn scan_bounded(&self, prefix: &[u8], from: Bound<&[u8]>, limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
         let mut found = Vec::new();
-        let mut from = after.map(RowKey::new);
+        let mut last: Option<RowKey> = None;
         loop {
             let wanted = limit - found.len();
-            let taken = self.take(prefix, from.as_ref(), wanted);
+            let taken = self.take(prefix, last.as_ref().map_or(from, |last| Bound::Excluded(last.as_slice())), wanted);
             let full = taken.len() == wanted;
-            from = taken.last().map(|(row, _)| row.clone());
+            last = taken.last().map(|(row, _)| row.clone());
             found.extend(self.fill(taken)?);
             // Rows that were deleted while others were loaded leave room for more.
             if !full || found.len() == limit {
@@ -256,11 +261,7 @@ impl ReplicaState {
         }
     }
 
-    fn take(&self, prefix: &[u8], after: Option<&RowKey>, limit: usize) -> Vec<(RowKey, Option<Bytes>)> {
-        let from = match after {
-            Some(after) => Bound::Excluded(after.as_slice()),
-            None => Bound::Included(prefix),
-        };
+    fn take(&self, prefix: &[u8], from: Bound<&[u8]>, limit: usize) -> Vec<(RowKey, Option<Bytes>)> {
         let state = self.read();
         let range = state.rows.range(from);
         let range = range.take_while(|(row, _)| row.as_slice().starts_with(prefix)).take(limit);
@@ -274,7 +275,7 @@ impl ReplicaState {
 
     /// The rows that start with `prefix`, from `after` (exclusive) on, at most `limit`, with the
     /// lengths of their values; never reads the backend.
-    pub(super) fn lengths(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(Bytes, usize)> {
+    pub(crate) fn lengths(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(Bytes, usize)> {
         let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
         let state = self.read();
         let range = state.rows.range(from).take_while(|(row, _)| row.as_slice().starts_with(prefix));
@@ -309,6 +310,16 @@ impl ReplicaState {
     /// What there is of a map here; expired entries count until they are deleted.
     pub fn map_size(&self, map: MapId) -> MapSize {
         self.read().indexes.map_size(map)
+    }
+
+    /// The number and size of a pipeline's rows with this id.
+    pub(crate) fn pipeline_size(&self, id: u32) -> MapSize {
+        self.read().indexes.pipelines.get(&id).copied().unwrap_or_default()
+    }
+
+    /// The ids of pipelines' rows that occur here.
+    pub(crate) fn pipeline_ids(&self) -> Vec<u32> {
+        self.read().indexes.pipelines.keys().copied().collect()
     }
 
     /// The maps that have entries here, with their sizes.

@@ -8,7 +8,7 @@
 use crate::types::{JobId, MapId, SLOTS, SessionId, Slot};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// What kind of row it is.
+/// What kind of row it is. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum TableId {

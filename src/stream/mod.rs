@@ -1,10 +1,35 @@
 //! Stream processing: the API that describes pipelines, and the runtime that runs them beside their state.
 //!
-//! `docs/PIPELINES.md` is the guide.
+//! `docs/PIPELINES.md` is the guide. In the runtime, an *instance* is all of a pipeline's stages in one partition, and
+//! a *step* is one commit of an instance: state, timers, input positions and output in one log entry.
 
+mod cleanup;
+mod cluster;
+mod control;
+mod errors;
+mod exchange;
+mod host;
+mod instance;
+mod layout;
+mod metrics;
+mod pool;
+mod query;
 mod report;
+mod runtime;
 mod service;
+mod stored;
 
+pub(crate) use cluster::{Call, Cluster, PlanChange};
+pub use keystead_connectors::*;
 pub use keystead_stream::*;
+pub(crate) use metrics::StageTotals;
 pub use report::{Output, OutputPage, PipelineInfo, PipelineReport, PipelineState, StageReport, StateEntry, StatePage};
+pub(crate) use runtime::{Kinds, Runtime};
 pub(crate) use service::{PipelineService, Push, StateKey};
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// User code never runs under these locks, so a poisoned one holds nothing half done.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,38 +1,11 @@
 //! What callers learn about pipelines: their state, the figures of their stages, keyed state and output.
 
 use crate::error::Error;
+pub use crate::meta::pipelines::PipelineState;
 use bytes::Bytes;
 use keystead_stream::{KeyFormat, Progress, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// Whether a pipeline processes events.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum PipelineState {
-    /// It processes events.
-    #[default]
-    Running,
-    /// It was paused, and can be resumed.
-    Paused,
-    /// It stopped in front of an error, and can be resumed.
-    Failed,
-    /// Its bounded input has been processed. Its state and unacknowledged output stay until it is cancelled.
-    Finished,
-}
-
-impl PipelineState {
-    /// Its name, as commands print it.
-    pub fn name(self) -> &'static str {
-        match self {
-            PipelineState::Running => "running",
-            PipelineState::Paused => "paused",
-            PipelineState::Failed => "failed",
-            PipelineState::Finished => "finished",
-        }
-    }
-}
 
 /// A launched pipeline.
 #[derive(Clone, Debug, Default, PartialEq)]

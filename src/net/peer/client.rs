@@ -61,6 +61,8 @@ pub(super) struct Connection {
 pub(super) struct Opening {
     pub(super) io: GatedIo,
     pub(super) me: PeerIdentity,
+    /// The oldest protocol that the other side may speak.
+    pub(super) oldest: u32,
     pub(super) stats: Arc<Stats>,
     /// Called once when the connection ends without [`Connection::close`].
     pub(super) on_lost: Box<dyn FnOnce(&PeerIdentity) + Send>,
@@ -69,13 +71,13 @@ pub(super) struct Opening {
 impl Connection {
     /// Exchanges greetings on a new connection.
     pub(super) async fn open(opening: Opening, config: &PeerConfig) -> Result<Connection> {
-        let Opening { io, me, stats, on_lost } = opening;
+        let Opening { io, me, oldest, stats, on_lost } = opening;
         let (mut inbound, mut outbound) = halves::<ToCaller>(io, OPENING);
         let greeting = ToCallee { content: Some(to_callee::Content::Greeting(me.greeting())) };
         let failed = |error| Error::new(Code::PeerUnreachable, format!("no greeting could be sent: {error}"));
         outbound.send(&greeting).await.map_err(failed)?;
         let peer = match inbound.next().await.map(|first| first.content) {
-            Some(Some(to_caller::Content::Greeting(greeting))) => me.accept(&greeting)?,
+            Some(Some(to_caller::Content::Greeting(greeting))) => me.accept_from(&greeting, oldest)?,
             Some(Some(to_caller::Content::Refused(error))) => return Err(decode_error(&error)),
             Some(_) => return Err(Error::new(Code::ProtocolMismatch, "the peer did not greet")),
             None => return Err(Error::new(Code::PeerUnreachable, "the connection ended before a greeting came")),

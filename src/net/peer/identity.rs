@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 /// The oldest protocol that this version speaks.
 pub const PROTOCOL_MIN: u32 = 1;
-/// The newest protocol that this version speaks.
-pub const PROTOCOL_MAX: u32 = 1;
+/// The newest protocol that this version speaks. Protocol 2 adds the frames of pipelines.
+pub const PROTOCOL_MAX: u32 = 2;
 
 /// A peer, as it greets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +58,16 @@ impl PeerIdentity {
             name: greeting.name.as_str().into(),
         };
         self.same_grid(&peer)?;
+        Ok(peer)
+    }
+
+    /// As [`PeerIdentity::accept`], and refuses a peer that is older than the grid's active version.
+    pub(super) fn accept_from(&self, greeting: &Greeting, oldest: u32) -> Result<PeerIdentity> {
+        let peer = self.accept(greeting)?;
+        if greeting.protocol_max < oldest {
+            let what = format!("the grid uses format version {oldest}; this peer supports {}", greeting.protocol_max);
+            return Err(Error::new(Code::ProtocolMismatch, what).at(format!("peer {} ({})", peer.name, peer.node)));
+        }
         Ok(peer)
     }
 

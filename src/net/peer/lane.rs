@@ -259,10 +259,18 @@ impl LaneSlot {
             io.map_err(|error| Error::new(Code::PeerUnreachable, format!("no connection: {error}")).at(&*address))?;
         let context = self.context.clone();
         let on_lost = Box::new(move |peer: &PeerIdentity| context.notify(PeerEvent::Broke(peer.node)));
-        let connection =
-            Connection::open(Opening { io: GatedIo::new(io), me, stats: self.context.stats.clone(), on_lost }, config)
-                .await
-                .map_err(|error| if error.place.is_empty() { error.at(&*address) } else { error })?;
+        let connection = Connection::open(
+            Opening {
+                io: GatedIo::new(io),
+                me,
+                oldest: self.context.oldest(),
+                stats: self.context.stats.clone(),
+                on_lost,
+            },
+            config,
+        )
+        .await
+        .map_err(|error| if error.place.is_empty() { error.at(&*address) } else { error })?;
         match self.target {
             Target::Node(node) if node != connection.peer.node => {
                 connection.close();

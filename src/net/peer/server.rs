@@ -40,7 +40,9 @@ impl PeerService {
         }
         let first = clock::timeout(self.context.config.connect_timeout, inbound.next()).await;
         match first {
-            Ok(Some(ToCallee { content: Some(to_callee::Content::Greeting(greeting)) })) => me.accept(&greeting),
+            Ok(Some(ToCallee { content: Some(to_callee::Content::Greeting(greeting)) })) => {
+                me.accept_from(&greeting, self.context.oldest())
+            }
             _ => Err(Error::new(Code::ProtocolMismatch, "the caller did not greet")),
         }
     }

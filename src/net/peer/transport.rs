@@ -10,6 +10,7 @@ use crate::types::{GroupId, NodeId};
 use bytes::Bytes;
 use grid_proto::keystead::peer::v1::RequestFrame;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::broadcast;
@@ -27,9 +28,15 @@ pub(super) struct Context {
     pub(super) stats: Arc<Stats>,
     pub(super) stop: CancellationToken,
     events: broadcast::Sender<PeerEvent>,
+    oldest: AtomicU32,
 }
 
 impl Context {
+    /// The oldest protocol that other peers may speak.
+    pub(super) fn oldest(&self) -> u32 {
+        self.oldest.load(Ordering::Relaxed)
+    }
+
     pub(super) fn notify(&self, event: PeerEvent) {
         // Nobody may listen.
         drop(self.events.send(event));
@@ -59,7 +66,16 @@ impl PeerTransport {
     ) -> Arc<Self> {
         let (events, _) = broadcast::channel(EVENTS);
         let stats = Arc::new(Stats::new());
-        let context = Context { me, network, addresses, config, stats, stop: CancellationToken::new(), events };
+        let context = Context {
+            me,
+            network,
+            addresses,
+            config,
+            stats,
+            stop: CancellationToken::new(),
+            events,
+            oldest: super::PROTOCOL_MIN.into(),
+        };
         Arc::new(PeerTransport { context: Arc::new(context), slots: Mutex::default() })
     }
 
@@ -136,6 +152,11 @@ impl PeerTransport {
     /// What answers other peers' calls; served where clients are, too.
     pub fn service(&self, handler: Arc<dyn PeerHandler>) -> Arc<PeerService> {
         Arc::new(PeerService::new(self.context.clone(), handler))
+    }
+
+    /// From now on, refuses new connections with peers whose newest protocol is older than this.
+    pub(crate) fn require_protocol(&self, oldest: u32) {
+        self.context.oldest.fetch_max(oldest, Ordering::Relaxed);
     }
 
     /// Ends the pause after failed attempts: gossip says that the node is back.

@@ -15,6 +15,7 @@ mod limits;
 mod lull;
 mod overtaking;
 mod pacer;
+mod port;
 mod prefetch;
 mod reads;
 mod record;
@@ -36,6 +37,7 @@ use crate::error::{Code, Error, Result};
 use crate::raft::{Confirmer, Group, Leadership, Verdict};
 use crate::types::{MapDescriptor, NodeId, Request, RunId};
 pub use pacer::Pacer;
+pub(crate) use port::{Commit, MapWrite, RunPort};
 pub use reply::{Answer, Answered, ReplyTo, StreamReply};
 use run::{Ended, Run};
 use std::collections::VecDeque;
@@ -43,7 +45,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 pub use times::{Lately, Times};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 /// Bounds of an executor.
 #[derive(Clone, Debug)]
@@ -161,6 +163,7 @@ pub struct Executor {
     mailbox: mpsc::Sender<Job>,
     leads: watch::Receiver<bool>,
     unreadable: watch::Receiver<bool>,
+    port: watch::Receiver<Option<RunPort>>,
     heat: Arc<Heat>,
     task: clock::JoinHandle<()>,
 }
@@ -168,12 +171,23 @@ pub struct Executor {
 impl Executor {
     /// Starts an executor.
     pub fn start(parts: ExecutorParts) -> Self {
+        Executor::start_notifying(parts, Arc::default())
+    }
+
+    /// Starts an executor that notifies `began` whenever a run begins.
+    pub(crate) fn start_notifying(parts: ExecutorParts, began: Arc<Notify>) -> Self {
         let (mailbox, jobs) = mpsc::channel(parts.config.mailbox.max(1));
         let (leading, leads) = watch::channel(false);
         let (broken, unreadable) = watch::channel(false);
         let heat = parts.heat.clone();
-        let task = clock::spawn(Actor { parts, jobs, leading, broken, run: None, backlog: VecDeque::new() }.work());
-        Executor { mailbox, leads, unreadable, heat, task }
+        let (ports, port) = watch::channel(None);
+        let actor = Actor { parts, jobs, leading, broken, ports, began, run: None, backlog: VecDeque::new() };
+        Executor { mailbox, leads, unreadable, port, heat, task: clock::spawn(actor.work()) }
+    }
+
+    /// The port of the current run; `None` while this replica does not lead.
+    pub(crate) fn port(&self) -> Option<RunPort> {
+        self.port.borrow().clone().filter(|port| !port.has_ended())
     }
 
     /// Hands a command over.
@@ -234,6 +248,9 @@ struct Actor {
     leading: watch::Sender<bool>,
     /// The state of the replica that leads cannot be read.
     broken: watch::Sender<bool>,
+    /// The port of the latest run.
+    ports: watch::Sender<Option<RunPort>>,
+    began: Arc<Notify>,
     /// The run under way.
     run: Option<Run>,
     /// Commands of an ended run that are to be executed again, before any new one.
@@ -254,6 +271,8 @@ impl Actor {
             }
             let Some(run) = self.begin_run(now.term, &mut leadership).await else { continue };
             let run = self.run.insert(run);
+            self.ports.send_replace(Some(run.open_port()));
+            self.began.notify_one();
             self.leading.send_replace(true);
             let ended = run.drive(&mut self.jobs, &mut self.backlog, &mut leadership).await;
             self.leading.send_replace(false);

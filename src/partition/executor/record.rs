@@ -67,6 +67,16 @@ impl Run {
         Err(Error::new(Code::MemoryFull, what))
     }
 
+    /// The entries to evict so that the writes fit into memory and into their maps.
+    pub(super) fn room_for(&mut self, limited: &[MapDescriptor], writes: &[RowWrite]) -> Result<Vec<Bytes>> {
+        match self.check_memory(writes) {
+            Ok(()) => self.make_room(limited, writes, false),
+            // No memory is left: a map that evicts may exchange entries, and not grow.
+            Err(_) if all_evict(limited, writes) => self.make_room(limited, writes, true),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Notes what a command did: its rows, and its answer for retries. What wrote nothing and
     /// carries no session is a read. `limited` are the maps with limits that it writes to.
     pub(super) fn record(
@@ -77,13 +87,7 @@ impl Run {
         mut writes: Vec<RowWrite>,
         limited: &[MapDescriptor],
     ) -> Recorded {
-        let room = match self.check_memory(&writes) {
-            Ok(()) => self.make_room(limited, &writes, false),
-            // No memory is left: a map that evicts may exchange entries, and not grow.
-            Err(_) if all_evict(limited, &writes) => self.make_room(limited, &writes, true),
-            Err(error) => Err(error),
-        };
-        let victims = room.unwrap_or_else(|error| {
+        let victims = self.room_for(limited, &writes).unwrap_or_else(|error| {
             body = Err(error);
             writes.clear();
             Vec::new()

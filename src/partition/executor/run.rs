@@ -7,6 +7,7 @@ use super::super::sessions::Sessions;
 use super::expiry::sleep_until_due;
 use super::limits::Limits;
 use super::pacer::{Led, Pacer, Place};
+use super::port::{Commit, Waiter};
 use super::reads::Reads;
 use super::{ExecutorConfig, ExecutorParts, ExecutorStats, Job, answers, count, dropped, overtaking};
 use crate::clock::{Instant, Random, WallClock};
@@ -46,12 +47,14 @@ pub(super) struct Flight {
     /// How many of these write.
     writes: usize,
     pub(super) place: Option<Place>,
+    /// The pipeline whose commit it is.
+    pub(super) committer: Option<Waiter>,
 }
 
 impl Flight {
     pub(super) fn new(number: u64, rows: Vec<Bytes>, waiting: Vec<Waiting>, place: Option<Place>) -> Self {
         let writes = waiting.iter().filter(|waiting| !waiting.job.request.op.is_read()).count();
-        Flight { number, rows, waiting, writes, place }
+        Flight { number, rows, waiting, writes, place, committer: None }
     }
 }
 
@@ -107,6 +110,8 @@ pub(super) struct Run {
     pub(super) reads: Reads,
     /// Commands of a turn that was given up; executed first in the next run.
     pub(super) unexecuted: VecDeque<Job>,
+    /// What pipelines send through the run's port.
+    pub(super) commits: mpsc::UnboundedReceiver<(Commit, Waiter)>,
 }
 
 impl Run {
@@ -159,6 +164,7 @@ impl Run {
             overdrawn: false,
             reads: Reads::default(),
             unexecuted: VecDeque::new(),
+            commits: mpsc::unbounded_channel().1,
             replica,
         })
     }
@@ -170,6 +176,8 @@ impl Run {
         backlog: &mut VecDeque<Job>,
         leadership: &mut watch::Receiver<Leadership>,
     ) -> Ended {
+        // Commands and pipelines take turns when both are waiting.
+        let mut committed_last = false;
         loop {
             if self.reads.wants_round() {
                 self.begin_read_round(Duration::ZERO);
@@ -211,12 +219,19 @@ impl Run {
                     self.placing = None;
                     self.place = Some(place);
                 }
+                Some((commit, waiter)) = self.commits.recv(), if free && !(ready && committed_last) => {
+                    committed_last = true;
+                    if let Err(ended) = self.take_commit(commit, waiter).await {
+                        return ended;
+                    }
+                }
                 taken = take_jobs(jobs, backlog, most), if !full && !ready => {
                     if !taken {
                         return Ended::Closed;
                     }
                 }
                 () = std::future::ready(()), if ready => {
+                    committed_last = false;
                     // No more than a turn: the rest waits in the mailbox, whose bound callers see.
                     while backlog.len() < most
                         && let Ok(job) = jobs.try_recv()
@@ -329,6 +344,9 @@ impl Run {
             place.done();
         }
         self.view.settle(flight.number, &flight.rows);
+        if let Some(committer) = flight.committer {
+            drop(committer.send(Ok(())));
+        }
         for waiting in flight.waiting {
             self.answer(waiting);
         }

@@ -1,12 +1,13 @@
 //! One turn: commands in, one batch out.
 
-use super::super::entry::{self, Batch, Change, PartitionEntry, RowWrite};
+use super::super::entry::{self, Batch, Change, RowWrite};
 use super::super::jobs;
 use super::super::operations;
 use super::super::rows::{self, PartitionRow};
 use super::super::sessions::Admission;
 use super::Job;
 use super::answers;
+use super::port::Waiter;
 use super::run::{Ended, Flight, Run, Waiting};
 use super::tasks::{TaskGroup, cancelled};
 use crate::clock::Instant;
@@ -14,6 +15,7 @@ use crate::error::{Code, Error};
 use crate::failpoint;
 use crate::types::{AckLevel, MapDescriptor, Op, ReplyBody, Slot};
 use bytes::Bytes;
+use keystead_stream::engine::rows::Writes;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Sessions that one turn ends at most.
@@ -34,6 +36,8 @@ pub(super) struct Turn {
     pub(super) waiting: Vec<Waiting>,
     /// Reads; released by the batch's verdict or by a round.
     pub(super) reads: Vec<Waiting>,
+    /// A pipeline's own rows, which bypass the overlay, and who waits for them.
+    pub(super) commit: Option<(Writes, Waiter)>,
 }
 
 impl Run {
@@ -212,11 +216,11 @@ impl Run {
     }
 
     /// Hands the turn's batch to the log; without one its reads wait for a round.
-    async fn propose(&mut self, mut turn: Turn) -> std::result::Result<(), Ended> {
+    pub(super) async fn propose(&mut self, mut turn: Turn) -> std::result::Result<(), Ended> {
         for write in self.sessions.take_lots() {
             self.put(&mut turn, write);
         }
-        if turn.entries.is_empty() && turn.others.is_empty() {
+        if turn.entries.is_empty() && turn.others.is_empty() && turn.commit.is_none() {
             self.place = None;
             for waiting in turn.reads {
                 let saw = self.last_seen(&waiting);
@@ -234,11 +238,12 @@ impl Run {
         let mut writes = turn.entries;
         writes.extend(turn.others.into_iter().map(|(row, change)| RowWrite { row, change }));
         let rows: Vec<Bytes> = writes.iter().map(|write| write.row.clone()).collect();
-        let batch = PartitionEntry::Batch(Batch { term: self.term, run: self.run, number, writes }).encode();
+        let (encoded, committer) = turn.commit.unzip();
+        let batch = Batch { term: self.term, run: self.run, number, writes }.encode_after(&encoded.unwrap_or_default());
         self.next += 1;
         let mut waiting = turn.waiting;
         waiting.extend(self.part_reads(turn.reads, number));
-        let mut place = self.place.take();
+        let mut place = self.place.take_if(|_| committer.is_none());
         if let Some(place) = &mut place {
             place.begin();
         }
@@ -253,7 +258,9 @@ impl Run {
                 for accepted in waiting.extract_if(.., early).collect::<Vec<_>>() {
                     self.answer(accepted);
                 }
-                self.flights.push_back(Flight::new(number, rows, waiting, place));
+                let mut flight = Flight::new(number, rows, waiting, place);
+                flight.committer = committer;
+                self.flights.push_back(flight);
                 Ok(())
             }
             Err(_) => {

@@ -1,0 +1,107 @@
+//! Connects the runtime of pipelines to this peer's replicas, metadata and transport.
+
+use super::directory::Directory;
+use super::facts::Facts;
+use super::hosting::Hosting;
+use super::router::Router;
+use super::wire::kind;
+use crate::error::Result;
+use crate::meta::MetaView;
+use crate::net::peer::Lane;
+use crate::partition::MapDirectory;
+use crate::partition::executor::RunPort;
+use crate::stream::{Call, Cluster, Kinds, PlanChange, Runtime};
+use crate::types::{GroupId, Incarnation, NodeId, PartitionId};
+use bytes::Bytes;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+struct Peer {
+    directory: Arc<Directory>,
+    hosting: Arc<Hosting>,
+    router: Arc<Router>,
+    metadata: Arc<Facts>,
+}
+
+pub(super) fn runtime(hosting: Arc<Hosting>, router: Arc<Router>, metadata: Arc<Facts>, kinds: Kinds) -> Runtime {
+    let ports = &hosting.parts.ports;
+    let ports = (ports.clock.clone(), ports.random.clone(), ports.threads.clone());
+    Runtime::new(Arc::new(Peer { directory: metadata.directory().clone(), hosting, router, metadata }), kinds, ports)
+}
+
+/// Refuses peers that are older than the grid's active version. Runs until it is dropped.
+pub(super) async fn enforce_version(hosting: &Hosting) {
+    let mut view = hosting.parts.directory.watch_view();
+    loop {
+        hosting.parts.transport.require_protocol(view.borrow_and_update().active_version());
+        if view.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Cluster for Peer {
+    fn me(&self) -> NodeId {
+        self.directory.me()
+    }
+
+    fn incarnation(&self) -> Incarnation {
+        self.directory.greeting().incarnation
+    }
+
+    fn view(&self) -> Arc<MetaView> {
+        self.directory.view()
+    }
+
+    fn watch_view(&self) -> watch::Receiver<Arc<MetaView>> {
+        self.directory.watch_view()
+    }
+
+    async fn refresh(&self) -> Result<()> {
+        self.metadata.catch_up().await.map_err(|error| self.router.for_clients(error))
+    }
+
+    async fn change(&self, plan: PlanChange<'_>) -> Result<()> {
+        self.metadata.change(|view| Ok(((), plan(view)?))).await.map_err(|error| self.router.for_clients(error))
+    }
+
+    fn maps(&self) -> Arc<dyn MapDirectory> {
+        self.directory.clone()
+    }
+
+    fn run(&self, partition: u32) -> Option<RunPort> {
+        self.hosting.get(PartitionId(partition).group())?.executor.port()
+    }
+
+    async fn run_began(&self) {
+        self.hosting.run_began.notified().await;
+    }
+
+    fn leader(&self, partition: u32) -> Option<NodeId> {
+        self.router.leader_or_replica(PartitionId(partition).group())
+    }
+
+    fn redirect(&self, partition: u32, leader: Option<NodeId>) {
+        let group = PartitionId(partition).group();
+        match leader {
+            Some(leader) => self.router.note_leader(group, leader),
+            None => self.router.forget_leader(group),
+        }
+    }
+
+    fn suspect_leader(&self, partition: u32) {
+        self.hosting.doubt(PartitionId(partition).group());
+    }
+
+    async fn call(&self, node: NodeId, call: Call, payload: Bytes, timeout: Duration) -> Result<Bytes> {
+        let (lane, kind) = match call {
+            Call::Frame => (Lane::Stream, kind::PIPELINE_FRAME),
+            // A push may wait for backpressure, like the long poll of a watch.
+            Call::Query => (Lane::Watch, kind::PIPELINE_QUERY),
+        };
+        let answer = self.hosting.parts.transport.call(node, lane, GroupId::META, kind, payload, timeout).await;
+        answer.map_err(super::router::serves_no_more)
+    }
+}

@@ -1,0 +1,142 @@
+//! Lets pipelines commit beside the executor.
+//!
+//! A pipeline is the only writer of its rows, so it needs the run's fence but not its turn: it computes a step
+//! elsewhere and hands over the encoded writes. The port's channel closes with the run, so a step that was computed
+//! in one run cannot enter the next.
+
+use super::super::entry::{RemovalCause, RowWrite};
+use super::super::{ReplicaState, check_entry, rows};
+use super::run::{Ended, Run};
+use super::turn::Turn;
+use crate::error::{Code, Error, Result};
+use crate::raft::{Confirmer, Group};
+use crate::types::{MapDescriptor, RunId, Slot, StoredValue, Value};
+use bytes::Bytes;
+use keystead_stream::engine::rows::Writes;
+use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot};
+
+/// What one log entry commits for a pipeline, atomically.
+#[derive(Default)]
+pub(crate) struct Commit {
+    /// The pipeline's own rows.
+    pub writes: Writes,
+    /// The writes of its map sinks. If a map refuses one, nothing is committed.
+    pub maps: Vec<(MapDescriptor, Vec<MapWrite>)>,
+}
+
+/// A put, or without a value a delete, of a map's entry.
+pub(crate) struct MapWrite {
+    pub slot: Slot,
+    pub key: Bytes,
+    pub value: Option<Value>,
+}
+
+pub(super) type Waiter = oneshot::Sender<Result<()>>;
+
+/// One run of a partition's executor, as pipelines use it.
+#[derive(Clone)]
+pub(crate) struct RunPort {
+    /// The applied rows.
+    pub rows: Arc<ReplicaState>,
+    pub term: u64,
+    pub run: RunId,
+    group: Arc<Group>,
+    confirmer: Arc<Confirmer>,
+    /// Unbounded, because every user waits for its commit before it sends the next.
+    commits: mpsc::UnboundedSender<(Commit, Waiter)>,
+}
+
+impl RunPort {
+    /// Commits, and returns when the entry has been applied here.
+    ///
+    /// # Errors
+    /// `OutcomeUnknown` when the run has ended; otherwise why a map refused a write.
+    pub(crate) async fn commit(&self, commit: Commit) -> Result<()> {
+        let (waiter, verdict) = oneshot::channel();
+        self.commits.send((commit, waiter)).map_err(|_| run_ended())?;
+        verdict.await.map_err(|_| run_ended())?
+    }
+
+    /// Proves that this run was the partition's current one at some moment after the call began. The applied rows then
+    /// hold every commit that had been acknowledged before the call.
+    ///
+    /// # Errors
+    /// `NoLeader` without a quorum, or when the run has ended.
+    pub(crate) async fn confirm(&self) -> Result<()> {
+        let term = self.confirmer.confirm(&self.group).await?;
+        match term == self.term && !self.has_ended() {
+            true => Ok(()),
+            false => Err(Error::new(Code::NoLeader, "the partition's leader has changed")),
+        }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.commits.is_closed()
+    }
+
+    /// Waits for the end of the run.
+    pub(crate) async fn ended(&self) {
+        self.commits.closed().await;
+    }
+}
+
+fn run_ended() -> Error {
+    Error::new(Code::OutcomeUnknown, "the partition's leader changed during the commit")
+}
+
+impl Run {
+    /// Opens the run's port.
+    pub(super) fn open_port(&mut self) -> RunPort {
+        let commits;
+        (commits, self.commits) = mpsc::unbounded_channel();
+        let (group, confirmer) = (self.group.clone(), self.confirmer.clone());
+        RunPort { rows: self.replica.clone(), term: self.term, run: self.run, group, confirmer, commits }
+    }
+
+    /// Proposes a pipeline's commit as a batch of its own.
+    pub(super) async fn take_commit(&mut self, commit: Commit, waiter: Waiter) -> std::result::Result<(), Ended> {
+        self.time = self.time.tick(self.clock.unix_ms());
+        self.view.set_now(self.time.ms());
+        let mut turn = Turn::default();
+        if let Err(error) = self.write_maps(&mut turn, &commit.maps) {
+            drop(waiter.send(Err(error)));
+            return Ok(());
+        }
+        turn.commit = Some((commit.writes, waiter));
+        self.propose(turn).await
+    }
+
+    /// Map sinks get revisions, limits and eviction like any other write. A refusal changes nothing.
+    fn write_maps(&mut self, turn: &mut Turn, maps: &[(MapDescriptor, Vec<MapWrite>)]) -> Result<()> {
+        let mut revision = self.revision;
+        let mut writes = Vec::new();
+        let mut present = std::collections::BTreeMap::new();
+        for (map, entries) in maps {
+            self.check_not_dropped(map)?;
+            let expires_ms = super::super::expiry::expires_at(self.time.ms(), None, &map.options);
+            for MapWrite { slot, key, value } in entries {
+                let row = rows::map_row(*slot, map.id, key);
+                let written_before = present.insert(row.clone(), value.is_some());
+                if let Some(value) = value {
+                    check_entry(map, key, value)?;
+                    revision += 1;
+                    writes
+                        .push(RowWrite::put(row, StoredValue { revision, value: value.clone(), expires_ms }.encode()));
+                } else if written_before.unwrap_or_else(|| self.view.row_len(&row).is_some()) {
+                    revision += 1;
+                    writes.push(RowWrite::remove(row, revision, RemovalCause::Deleted));
+                }
+            }
+        }
+        let mut limited: Vec<_> =
+            maps.iter().map(|(map, _)| map).filter(|map| map.options.is_limited()).cloned().collect();
+        limited.sort_by_key(|map| map.id);
+        limited.dedup_by_key(|map| map.id);
+        let victims = self.room_for(&limited, &writes)?;
+        self.revision = revision;
+        writes.into_iter().for_each(|write| self.put(turn, write));
+        self.evict(turn, victims);
+        Ok(())
+    }
+}

@@ -1,0 +1,85 @@
+//! The promises of all partitions, and the watermarks that follow from them. Pure.
+//!
+//! Every peer keeps this table, so there is no coordinator to fail over. A promise stays true whoever made it and
+//! whenever it arrives, so the highest counts; a partition that has promised nothing counts as minus infinity.
+
+use super::message::{Promise, Report};
+use keystead_stream::Timestamp;
+use keystead_stream::engine::{Graph, Role};
+
+const UNKNOWN: Promise = Promise { watermark: Timestamp::MIN, least_active: Timestamp::MIN, greatest: Timestamp::MIN };
+
+pub(super) struct Promises {
+    /// By partition, then by node.
+    table: Vec<Vec<Promise>>,
+    done: Vec<bool>,
+    /// By node: the nodes that send to it.
+    upstream: Vec<Vec<usize>>,
+    /// By source: the sources whose events meet its own in some stage, itself included.
+    related: Vec<Vec<usize>>,
+}
+
+impl Promises {
+    pub fn new(graph: &Graph, partitions: u32) -> Self {
+        let nodes = 0..graph.nodes.len();
+        let senders = |node| graph.inputs(node).map(|edge| graph.edges[edge].from).collect();
+        let upstream: Vec<Vec<usize>> = nodes.clone().map(senders).collect();
+        let mut origins: Vec<Vec<usize>> = Vec::new();
+        let mut related = vec![Vec::new(); nodes.len()];
+        for node in nodes.clone() {
+            let mut own: Vec<usize> = upstream[node].iter().flat_map(|from| origins[*from].clone()).collect();
+            own.extend(upstream[node].is_empty().then_some(node));
+            own.sort_unstable();
+            own.dedup();
+            if !matches!(graph.nodes[node].role, Role::MapSink { .. }) {
+                own.iter().for_each(|source| related[*source].extend_from_slice(&own));
+            }
+            origins.push(own);
+        }
+        for sources in &mut related {
+            sources.sort_unstable();
+            sources.dedup();
+        }
+        let partitions = partitions as usize;
+        Promises {
+            table: vec![vec![UNKNOWN; nodes.len()]; partitions],
+            done: vec![false; partitions],
+            upstream,
+            related,
+        }
+    }
+
+    pub fn take(&mut self, report: &Report) {
+        let partition = report.partition as usize;
+        let Some(known) = self.table.get_mut(partition) else { return };
+        for (known, new) in known.iter_mut().zip(&report.nodes) {
+            *known = Promise { watermark: known.watermark.max(new.watermark), ..*new };
+        }
+        self.done[partition] |= report.done;
+    }
+
+    /// By node: a stage's input watermark; for a source, the watermark that its idle splits may assume.
+    pub fn watermarks(&self) -> Vec<Timestamp> {
+        let of = |nodes: &[usize]| {
+            let promises = self.table.iter().flat_map(|partition| nodes.iter().map(|node| partition[*node]));
+            promises.fold(Promise { watermark: Timestamp::MAX, least_active: Timestamp::MAX, ..UNKNOWN }, |all, one| {
+                Promise {
+                    watermark: all.watermark.min(one.watermark),
+                    least_active: all.least_active.min(one.least_active),
+                    greatest: all.greatest.max(one.greatest),
+                }
+            })
+        };
+        let watermark = |(upstream, related): (&Vec<usize>, &Vec<usize>)| match of(related) {
+            _ if !upstream.is_empty() => of(upstream).watermark,
+            all_idle if all_idle.least_active == Timestamp::MAX => all_idle.greatest,
+            sources => sources.least_active,
+        };
+        self.upstream.iter().zip(&self.related).map(watermark).collect()
+    }
+
+    /// Whether the pipeline has finished in every partition.
+    pub fn is_finished(&self) -> bool {
+        self.done.iter().all(|done| *done)
+    }
+}

@@ -1,0 +1,193 @@
+//! An instance: everything that one pipeline runs in one partition, for one run of that partition's executor.
+//!
+//! It is built from the partition's committed rows and dropped whole when the run ends. Nothing leaves it (records,
+//! acknowledgements, promises, sink output) before the step that produced it has been committed.
+
+mod attempt;
+mod push;
+mod reader;
+mod sink;
+mod stage;
+mod stepper;
+
+use super::errors::{coded, in_stage};
+use super::exchange::{Chunk, Conclusion, Endpoint, Hub};
+use super::host::slot_in;
+use super::layout::Layout;
+use super::pool::Pool;
+use super::runtime::Env;
+use super::stored::ProgressRow;
+use crate::clock::{self, Instant};
+use crate::error::{Code, Error, Result};
+use crate::partition::executor::{Commit, RunPort};
+use crate::types::MapDescriptor;
+use futures::future::{BoxFuture, try_join_all};
+use keystead_stream::ErrorKind;
+use keystead_stream::engine::{Code as NodeCode, Dataflow, Output, Section};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An instance that met an error which may pass starts again after this time.
+const RESTART_AFTER: Duration = Duration::from_secs(1);
+
+/// A running pipeline on this peer: what its instances share.
+pub(super) struct Launched {
+    pub env: Arc<Env>,
+    pub layout: Arc<Layout>,
+    pub dataflow: Dataflow,
+    pub hub: Arc<Hub>,
+    pub pool: Pool,
+}
+
+/// What the tasks of one instance share.
+struct Instance {
+    pipeline: Arc<Launched>,
+    endpoint: Arc<Endpoint>,
+}
+
+/// Why an instance stops.
+enum Stop {
+    /// It is built again from the committed rows, if its run is still the current one.
+    Restart(Error),
+    /// The pipeline fails.
+    Fail(Error),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        let may_pass = error.code.may_pass() && !matches!(error.code, Code::NoSuchMap | Code::Internal);
+        if may_pass { Stop::Restart(error) } else { Stop::Fail(error) }
+    }
+}
+
+/// Runs a pipeline in a partition until the run ends.
+pub(super) async fn run(pipeline: Arc<Launched>, partition: u32, port: RunPort) {
+    loop {
+        let start = pipeline.env.random.next_u64();
+        let endpoint = Arc::new(Endpoint::new(pipeline.layout.clone(), partition, port.clone(), start));
+        let instance = Instance { pipeline: pipeline.clone(), endpoint };
+        let mut connection = None;
+        let work = async {
+            let tasks = instance.load().await?;
+            connection = Some(pipeline.hub.connect(instance.endpoint.clone()));
+            try_join_all(tasks).await
+        };
+        let stop = tokio::select! {
+            biased;
+            () = port.ended() => return,
+            ended = work => ended.err(),
+        };
+        match stop {
+            Some(Stop::Restart(error)) => {
+                tracing::debug!(pipeline = pipeline.layout.name, partition, %error, "an instance restarts");
+                instance.endpoint.set_error(0, u32::MAX, Some(error.brief()));
+                clock::sleep(RESTART_AFTER).await;
+            }
+            Some(Stop::Fail(error)) => {
+                pipeline.hub.conclude(Conclusion::Failed(error));
+                return port.ended().await;
+            }
+            None => return port.ended().await,
+        }
+    }
+}
+
+impl Instance {
+    /// Restores the stages, splits and sinks of this partition, and returns their tasks.
+    async fn load(&self) -> Result<Vec<BoxFuture<'_, Result<(), Stop>>>, Stop> {
+        let stepper = stepper::Stepper::load(self).await?;
+        let mut tasks: Vec<BoxFuture<'_, _>> = vec![Box::pin(stepper.work())];
+        for (node, code) in self.pipeline.dataflow.code().iter().enumerate() {
+            match code {
+                NodeCode::Source(_) => {
+                    for split in self.layout().senders(node, self.endpoint.partition) {
+                        tasks.push(Box::pin(reader::Split::load(self, node, split)?.work()));
+                    }
+                }
+                NodeCode::Sink(publisher) => tasks.push(Box::pin(sink::work(self, node, publisher.clone()))),
+                _ => {}
+            }
+        }
+        Ok(tasks)
+    }
+
+    fn layout(&self) -> &Layout {
+        &self.pipeline.layout
+    }
+
+    fn progress(&self, node: usize, sender: u32) -> Result<ProgressRow> {
+        ProgressRow::load(&self.endpoint.port.rows, self.layout().progress(node), sender)
+    }
+
+    /// The map that a node writes, if it is a map sink.
+    fn map_of(&self, node: usize) -> Result<Option<MapDescriptor>> {
+        let Some(name) = self.layout().map_name(node) else { return Ok(None) };
+        let dropped = || {
+            Error::new(Code::NoSuchMap, format!("map {name:?} has been dropped"))
+                .remedy("run `keystead pipeline resume`, which creates it again")
+        };
+        self.pipeline.env.cluster.view().map(&name).cloned().ok_or_else(dropped).map(Some)
+    }
+
+    /// An empty output for one of a node's senders.
+    fn output(&self, node: usize, sender: u32) -> Result<Output> {
+        let layout = self.layout();
+        let mut ports = self.pipeline.dataflow.ports(node);
+        for (port, edge) in ports.iter_mut().zip(layout.graph.outputs(node)) {
+            let replicated = self.map_of(layout.graph.edges[edge].to)?.filter(|map| map.options.replicated);
+            port.fixed_slot = replicated.map(|map| slot_in(&map, &[]).0);
+        }
+        let origin = format!("{}/{:016x}/{sender}", layout.graph.nodes[node].uid, layout.launch);
+        Ok(Output::new(ports, layout.partitions, self.endpoint.partition, origin))
+    }
+
+    /// Commits, within the peer's budget for bytes in flight.
+    async fn commit(&self, commit: Commit) -> Result<()> {
+        let values = commit.maps.iter().flat_map(|(_, writes)| writes).filter_map(|write| write.value.as_ref());
+        let bytes = commit.writes.as_bytes().len() + values.map(|value| value.data.len()).sum::<usize>();
+        let _permit = self.pipeline.env.in_flight(bytes).await;
+        self.endpoint.port.commit(commit).await
+    }
+
+    /// Counts what a commit has changed, for rates and `/metrics`.
+    fn count(&self, node: usize, before: &ProgressRow, after: &ProgressRow) {
+        self.pipeline.env.count(self.layout(), node, before, after);
+        self.endpoint.shared().meters.entry(node).or_default().add(after.events_in - before.events_in, Instant::now());
+    }
+
+    /// Stops the pipeline for an error of user code. One that may pass is shown and waited out instead.
+    async fn retry_or_fail(
+        &self,
+        (node, sender): (usize, u32),
+        error: &keystead_stream::Error,
+        backoff: &mut Backoff,
+    ) -> Result<(), Stop> {
+        if error.kind() != ErrorKind::Unavailable {
+            return Err(self.failure(node, error));
+        }
+        self.endpoint.set_error(node, sender, Some(super::errors::cut(&error.to_string())));
+        clock::sleep(backoff.next()).await;
+        Ok(())
+    }
+
+    fn failure(&self, node: usize, error: &keystead_stream::Error) -> Stop {
+        Stop::Fail(in_stage(coded(error), &self.layout().graph.nodes[node].uid))
+    }
+}
+
+/// Exponential backoff from 100 ms to 5 s.
+#[derive(Default)]
+struct Backoff(Duration);
+
+impl Backoff {
+    fn next(&mut self) -> Duration {
+        self.0 = (self.0 * 2).clamp(Duration::from_millis(100), Duration::from_secs(5));
+        self.0
+    }
+}
+
+/// A section of a node's output as a chunk. `edges` are the node's outgoing edges.
+fn chunk_of(section: Section, edges: &[usize], sender: u32) -> Chunk {
+    let Section { port, receiver, end, count, records } = section;
+    Chunk { edge: edges[port], sender, receiver, after: 0, end, count, records }
+}

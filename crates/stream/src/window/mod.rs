@@ -14,7 +14,9 @@ pub use assigner::{CountWindows, Global, Sessions, Sliding, Tumbling, WindowAssi
 pub use stream::WindowedStream;
 pub use trigger::{CountTrigger, EndTrigger, IntervalTrigger, PurgingTrigger, Trigger, TriggerAction, TriggerContext};
 
-use crate::engine::{Context, TimeDomain};
+use crate::engine::{Context, Scope, TimeDomain};
+use crate::error::Result;
+use crate::key::KeyFormat;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -79,4 +81,13 @@ fn clock(cx: &Context<'_>, domain: TimeDomain) -> Timestamp {
         TimeDomain::Event => cx.watermark(),
         TimeDomain::Processing => cx.now(),
     }
+}
+
+/// Applies the error policy to a window's firing at a timer. If the grid set the timer aside instead, the window
+/// would never be removed, and the timers that follow from it would never be set.
+fn settle(fired: Result<()>, key: KeyFormat, scope: Scope<'_>, window: Window, cx: &mut Context<'_>) -> Result<()> {
+    fired.or_else(|error| {
+        let (key, start, end) = (key.show(scope.key), window.start.0, window.end.0);
+        cx.output().reject(error, &format!("the window from {start} to {end} of the key {key}"))
+    })
 }

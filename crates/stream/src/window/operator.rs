@@ -5,12 +5,13 @@ use super::function::{Target, WindowFunction, continue_deleting};
 use super::span::check_time;
 use super::state::{EVENTS, INDEX, IndexCodec, WINDOW, WindowCodec, WindowState, set_sub_key, take_window};
 use super::trigger::{Trigger, TriggerContext};
-use super::{Window, clock};
+use super::{Window, clock, settle};
 use crate::aggregate::{damaged, show};
 use crate::collector::{Collector, Data};
 use crate::engine::{Cache, Context, Operator, OrderedState, Record, Scope, StateCodec, StateId, TimeDomain, Timer};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, contain};
 use crate::event::{decode_event, describe_event};
+use crate::key::KeyFormat;
 use crate::time::Timestamp;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub(super) struct Windows<W, G, F> {
     pub(super) function: F,
     pub(super) domain: TimeDomain,
     pub(super) lateness: Duration,
+    pub(super) key: KeyFormat,
 }
 
 impl<W, G, F> Windows<W, G, F> {
@@ -188,7 +190,11 @@ impl<T, W: WindowAssigner<T>, G: Trigger<T>, F: WindowFunction<T>> WindowOperato
 
         if let Some(contents) = state.contents.as_ref().filter(|_| action.fires()) {
             let time = if window.is_endless() { cause_time } else { window.end.previous() };
-            function.fire(contents, &mut target, time, self.next.as_mut())?;
+            let fired = contain(|| function.fire(contents, &mut target, time, self.next.as_mut()));
+            match cause {
+                Cause::Event(..) => fired?,
+                Cause::Timer(_) => settle(fired, self.windows.key, scope, window, target.cx)?,
+            }
         }
         if let Some(contents) = state.contents.take_if(|_| action.purges()) {
             function.discard(contents, &mut target);
@@ -238,11 +244,13 @@ impl<T: Data, W: WindowAssigner<T>, G: Trigger<T>, F: WindowFunction<T>> Operato
         if *kind == EVENTS {
             return continue_deleting(&mut Target { cx, events: &mut self.events, scope, window }, rest);
         }
-        self.handle(Cause::Timer(timer), window, scope, cx)?;
-        if self.windows.expiry(window) == Some((timer.domain, timer.time)) {
-            self.expire(window, scope, cx)?;
+        if self.windows.expiry(window) != Some((timer.domain, timer.time)) {
+            return self.handle(Cause::Timer(timer), window, scope, cx);
         }
-        Ok(())
+        // Whatever a failing trigger leaves behind is removed with the window.
+        let handled = contain(|| self.handle(Cause::Timer(timer), window, scope, cx));
+        settle(handled, self.windows.key, scope, window, cx)?;
+        self.expire(window, scope, cx)
     }
 
     fn flush(&mut self, cx: &mut Context<'_>) -> Result<()> {

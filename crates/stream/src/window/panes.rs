@@ -6,11 +6,11 @@
 
 use super::assigner::Sliding;
 use super::span::check_time;
-use super::{Window, Windowed, clock};
+use super::{Window, Windowed, clock, settle};
 use crate::aggregate::{Aggregate, damaged, read_key, show};
 use crate::collector::{Collector, Data};
 use crate::engine::{Cache, Context, Operator, Record, Scope, StateCodec, StateId, TimeDomain, Timer, varint};
-use crate::error::Result;
+use crate::error::{Result, contain};
 use crate::event::{decode_event, describe_event};
 use crate::key::Key;
 use crate::rolling::history::{Histories, History, Packed};
@@ -202,11 +202,14 @@ impl<K: Key, T: Data, A: Aggregate<T>> Operator for PaneOperator<K, T, A> {
         let delay = if fires { Duration::ZERO } else { panes.lateness };
         let following = panes.first_after(timer.time - delay);
         if fires {
-            fire(panes, history, following - 1, scope, self.next.as_mut(), cx)?;
+            let fired = contain(|| fire(panes, history, following - 1, scope, self.next.as_mut(), cx));
+            settle(fired, K::FORMAT, scope, panes.window(following - 1), cx)?;
         }
         let start = following * panes.slide;
         if !history.between(start - 1, start - 1 + panes.size).is_empty() {
-            cx.set_timer(panes.domain, scope, panes.window(following).end + delay, timer.tag());
+            // After the end of the input only event-time timers can be set, and they are due at once.
+            let domain = if cx.watermark() == Timestamp::MAX { TimeDomain::Event } else { panes.domain };
+            cx.set_timer(domain, scope, panes.window(following).end + delay, timer.tag());
         }
         if delay == panes.lateness {
             key.expire(cx, start - 1);

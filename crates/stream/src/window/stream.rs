@@ -128,7 +128,7 @@ impl<K: Key + Data, T: Data, W: WindowAssigner<T>, G: Trigger<T>> WindowedStream
         let label = self.check(uid, F::format());
         let WindowedStream { keyed, assigner, trigger, lateness, .. } = self;
         let domain = assigner.domain().unwrap_or(TimeDomain::Event);
-        let windows = Arc::new(Windows { assigner, trigger, function, domain, lateness });
+        let windows = Arc::new(Windows { assigner, trigger, function, domain, lateness, key: K::FORMAT });
         let viewed = Arc::clone(&windows);
         let view: StateView = Arc::new(move |rows, _| viewed.view(rows));
         let create: CreateSideOperator<_, T> =

@@ -125,6 +125,20 @@ impl Key for i64 {
     }
 }
 
+impl Key for crate::Timestamp {
+    const FORMAT: KeyFormat = KeyFormat::I64;
+
+    #[inline]
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+    }
+
+    #[inline]
+    fn read(bytes: &[u8]) -> Option<Self> {
+        i64::read(bytes).map(crate::Timestamp)
+    }
+}
+
 /// Narrow integers are widened, so that changing a key's width does not move its state.
 macro_rules! widened {
     ($wide:ty: $($narrow:ty),*) => {$(

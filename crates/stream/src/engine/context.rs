@@ -60,6 +60,14 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// This context with a shorter lifetime. [`Context::continue_in_next_step`] has no effect on it.
+    #[inline]
+    pub(crate) fn reborrow(&mut self) -> Context<'_> {
+        let Context { host, id, watermark, now, .. } = *self;
+        let (writes, out, timers, late) = (&mut *self.writes, &mut *self.out, &mut *self.timers, &mut *self.late);
+        Context { host, writes, out, timers, id, watermark, now, late, again: false }
+    }
+
     /// The input watermark: no event with an earlier time is expected. [`Timestamp::MAX`] at the end of the input.
     #[inline]
     pub fn watermark(&self) -> Timestamp {

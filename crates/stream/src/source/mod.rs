@@ -1,11 +1,13 @@
 //! The start of a pipeline: replayable sources, push sources, and the time of their events.
 
 mod generator;
+mod parsed;
 mod push;
 mod reader;
 mod watermark;
 
 pub use generator::Generator;
+pub use parsed::Parsed;
 pub use watermark::{Disorder, NoWatermarks, WatermarkGenerator};
 
 use crate::chain::Tap;

@@ -45,7 +45,8 @@ pub(super) fn bind(fields: &[&str], names: &[String], options: &FileOptions, rul
         fields.iter().copied().filter(is_free).partition(|field| names.iter().any(|name| name == field));
     let mut taken = Vec::new();
     for field in exact.into_iter().chain(loose) {
-        if let Some(index) = find(field, names, &taken)? {
+        let is_alias = !names.iter().any(|name| name == field) && bound.iter().any(|(other, _)| alike(other, field));
+        if !is_alias && let Some(index) = find(field, names, &taken)? {
             taken.push(index);
             bound.push((field, index));
         }

@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 pub(super) type Bytes = Box<dyn Read + Send>;
 
+pub(super) const GZIP: [u8; 2] = [0x1F, 0x8B];
 /// Bytes by which compression and encoding are recognised.
 const HEAD_BYTES: u64 = 512;
 /// Stands for a malformed sequence. It is never valid in UTF-8, so the row that has it is reported.
@@ -25,7 +26,7 @@ const OTHER_FORMATS: [(&[u8], &str); 8] = [
 /// The text without its byte order mark, and whether its encoding is known.
 pub(super) fn text_of(mut bytes: Bytes, named: Option<&'static Encoding>) -> io::Result<(Bytes, bool)> {
     let mut head = take_head(&mut bytes)?;
-    if head.starts_with(&[0x1F, 0x8B]) {
+    if head.starts_with(&GZIP) {
         bytes = Box::new(MultiGzDecoder::new(Cursor::new(head).chain(bytes)));
         head = take_head(&mut bytes)?;
     }

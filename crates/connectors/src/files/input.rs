@@ -3,19 +3,23 @@
 use super::decode::{self, Bytes};
 use super::limits::ROW_BYTES;
 use super::listing::Stamp;
+use super::position::Ending;
 use encoding_rs::Encoding;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 const CHUNK_BYTES: usize = 64 << 10;
+/// The bytes at a file's end by which it is recognised as not cut off.
+const ENDING_BYTES: u64 = 64;
 
 pub(super) struct Input {
     file: Arc<Shared>,
     opened: Stamp,
+    pub(super) ending: Ending,
     text: Bytes,
     pub(super) known_encoding: bool,
     buffer: Vec<u8>,
@@ -24,7 +28,8 @@ pub(super) struct Input {
     offset: u64,
     digest: Xxh3,
     line: u64,
-    after_cr: bool,
+    /// The last byte consumed.
+    last: u8,
 }
 
 /// The open file and how much of it has been read, shared with the decoders that own the reading end.
@@ -43,15 +48,29 @@ impl Read for Counted {
     }
 }
 
+fn ending(mut file: &File, size: u64) -> io::Result<Ending> {
+    let mut last = Vec::new();
+    file.seek(SeekFrom::Start(size.saturating_sub(ENDING_BYTES)))?;
+    file.take(ENDING_BYTES).read_to_end(&mut last)?;
+    file.rewind()?;
+    // A gzip file ends in a checksum, which differs after any correction and shows by itself that nothing is cut off.
+    let mut first = Vec::new();
+    file.take(2).read_to_end(&mut first)?;
+    file.rewind()?;
+    Ok(Ending { size, digest: if first == decode::GZIP { 0 } else { xxh3_64(&last) } })
+}
+
 impl Input {
     pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Result<Input> {
         let file = Arc::new(Shared { file: File::open(path)?, read: AtomicU64::new(0) });
         let opened = Stamp::of(&file.file.metadata()?);
+        let ending = ending(&file.file, opened.size)?;
         let (text, known_encoding) = decode::text_of(Box::new(Counted(file.clone())), encoding)?;
         let (buffer, digest) = (Vec::new(), Xxh3::new());
         Ok(Input {
             file,
             opened,
+            ending,
             text,
             known_encoding,
             buffer,
@@ -60,7 +79,7 @@ impl Input {
             at_end: false,
             offset: 0,
             line: 1,
-            after_cr: false,
+            last: b'\n',
         })
     }
 
@@ -99,10 +118,10 @@ impl Input {
     pub(super) fn consume(&mut self, count: usize) {
         let bytes = &self.buffer[self.start..self.start + count];
         for at in memchr::memchr2_iter(b'\r', b'\n', bytes) {
-            let after_cr = if at == 0 { self.after_cr } else { bytes[at - 1] == b'\r' };
+            let after_cr = if at == 0 { self.last } else { bytes[at - 1] } == b'\r';
             self.line += u64::from(bytes[at] == b'\r' || !after_cr);
         }
-        self.after_cr = bytes.last().map_or(self.after_cr, |last| *last == b'\r');
+        self.last = bytes.last().copied().unwrap_or(self.last);
         self.digest.update(bytes);
         self.start += count;
         self.offset += count as u64;
@@ -128,7 +147,7 @@ impl Input {
     /// The length of the line that starts the window, or of as much of it as shows that it is too long. `None` at the
     /// end of the file.
     pub(super) fn next_line(&mut self) -> io::Result<Option<usize>> {
-        if self.after_cr && self.peek()? == Some(b'\n') {
+        if self.last == b'\r' && self.peek()? == Some(b'\n') {
             self.consume(1);
         }
         let mut searched = 0;
@@ -153,6 +172,15 @@ impl Input {
             }
         }
         Ok(())
+    }
+
+    /// Whether the consumed text ends with a whole line. A last line that had no line break may have got one since.
+    pub(super) fn close_line(&mut self) -> io::Result<bool> {
+        match (self.last, self.peek()?) {
+            (b'\r' | b'\n', _) | (_, None) => Ok(true),
+            (_, Some(b'\r' | b'\n')) => self.skip_line().map(|()| true),
+            _ => Ok(false),
+        }
     }
 
     /// The number of the line on which the window starts, from 1.

@@ -14,3 +14,5 @@ pub(super) const FILES: usize = 10_000;
 pub(super) const NAME_BYTES: usize = 640 << 10;
 /// The most bytes of a bad row that go into its dead letter.
 pub(super) const DEAD_LETTER_BYTES: usize = 64 << 10;
+/// A file that has lost its ending and more than this many bytes counts as cut off, not as corrected.
+pub(super) const CUT_BYTES: u64 = 1 << 10;

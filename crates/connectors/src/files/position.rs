@@ -1,7 +1,7 @@
 //! The checkpoint of the file source: the committed list of files and the position in it.
 
 use super::errors::{fatal, shown};
-use super::limits::{FILES, NAME_BYTES};
+use super::limits::{CUT_BYTES, FILES, NAME_BYTES};
 use super::listing::Stamp;
 use keystead_stream::{Error, Result};
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,21 @@ pub(super) struct Position {
 pub(super) struct Mark {
     pub(super) offset: u64,
     pub(super) digest: u64,
+    pub(super) ending: Ending,
+}
+
+/// A file's size and the digest of its last bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Ending {
+    pub(super) size: u64,
+    pub(super) digest: u64,
+}
+
+impl Ending {
+    /// Correcting rows either leaves the end of a file as it was or, in its last row, removes little.
+    pub(super) fn is_cut_from(self, earlier: Ending) -> bool {
+        self.digest != earlier.digest && earlier.size.saturating_sub(self.size) > CUT_BYTES
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -110,7 +110,7 @@ impl Table {
             return Ok(Item::Skipped);
         }
         if width < self.named || (self.names.len()..width).any(|extra| !record.cell(extra).is_empty()) {
-            let problem = Problem::new(format!("the row has {width} cells, but there are {} columns", self.named));
+            let problem = Problem::new(format!("the table has {} columns, but the row has {width}", self.named));
             let problem = match self.names.get(width) {
                 Some(first_absent) => problem.within(first_absent),
                 None => problem.remedy("put quotes around cells that contain the delimiter"),

@@ -20,11 +20,17 @@ pub(super) fn table(values: &[String]) -> Result<String> {
         }
         rows.push(row);
     }
+    // An absent struct is a null under the struct's own name, and needs no column beside those of its fields.
+    let is_absent_struct = |at: usize| {
+        let prefix = format!("{}.", columns.names[at]);
+        rows.iter().all(|row| row.get(at).is_none_or(String::is_empty))
+            && columns.names.iter().any(|name| name.starts_with(&prefix))
+    };
+    let kept: Vec<usize> = (0..columns.names.len()).filter(|at| !is_absent_struct(*at)).collect();
     let header = columns.names.iter().map(|name| text_cell(if name.is_empty() { "value" } else { name })).collect();
     let mut table = String::new();
-    for mut row in std::iter::once(header).chain(rows) {
-        Vec::resize(&mut row, columns.names.len(), String::new());
-        let line = row.join(",");
+    for row in std::iter::once(&header).chain(&rows) {
+        let line = kept.iter().map(|at| row.get(*at).map_or("", String::as_str)).collect::<Vec<_>>().join(",");
         // Readers skip an empty line.
         table += if line.is_empty() { "\"\"" } else { &line };
         table.push('\n');

@@ -9,6 +9,7 @@ pub(crate) mod text;
 pub(crate) mod time;
 
 use crate::options::{DateOrder, DecimalMark, FileOptions, TimeUnit};
+use serde::de::{Expected, Unexpected};
 use std::fmt;
 
 /// How the values of one column are read: the options, completed by what the column's first rows show.
@@ -98,6 +99,13 @@ impl std::error::Error for Problem {}
 impl serde::de::Error for Problem {
     fn custom<T: fmt::Display>(message: T) -> Self {
         Problem::new(printable(&message.to_string(), 300))
+    }
+
+    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        match found {
+            Unexpected::Unit => Problem::custom(format_args!("the value is null, but {expected} is required")),
+            _ => Problem::custom(format_args!("the value is {found}, but {expected} is required")),
+        }
     }
 
     fn missing_field(field: &'static str) -> Self {

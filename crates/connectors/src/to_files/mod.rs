@@ -140,6 +140,10 @@ impl<T: Serialize> Sink<T> for ToFiles {
         self.linger
     }
 
+    fn needs_event_time(&self) -> bool {
+        !matches!(self.layout, Layout::Flat)
+    }
+
     fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()> {
         let mut slots = BTreeMap::<_, Vec<T>>::new();
         for (time, event) in events {

@@ -82,6 +82,7 @@ fn events_are_partitioned_by_time_and_a_partial_batch_is_completed() {
     let at = Timestamp(AT);
     let events = || vec![(at + DAY, 1), (at, 2), (at + HOUR, 3), (at, 4), (Timestamp::MAX, 5)];
     let layout = |sink: ToFiles, root: &Path| {
+        assert!(Sink::<u8>::needs_event_time(&sink));
         sink.publish(&batch(0), events()).unwrap();
         std::fs::remove_dir_all(root.join("date=2024-02-01")).unwrap();
         sink.publish(&batch(0), events()).unwrap();

@@ -18,14 +18,14 @@ fn shape(random: &mut Random) -> (i64, [i64; 2]) {
     (1 + random.below(4), [1 + random.below(5), [1, 7, 16, 17, 40, 168][random.below(6) as usize]])
 }
 
-fn define(events: &Keyed, width: i64, spans: [i64; 2]) -> Stream<Vec<Vec<i64>>> {
+fn define(events: &Events, width: i64, spans: [i64; 2]) -> Stream<Vec<Vec<i64>>> {
     let spans = spans.map(|span| ms(span * width));
     let (results, late) = events.rolling_with_late("r", spans, ms(width), Values, |_, results| results.to_vec());
     late.sink("late", Capture);
     results
 }
 
-fn without_watermarks<Out: Data>(setup: Setup, define: impl FnOnce(Keyed) -> Stream<Out>) -> Harness {
+fn without_watermarks<Out: Data>(setup: Setup, define: impl FnOnce(Events) -> Stream<Out>) -> Harness {
     let harness = setup.pipeline(|pipeline| {
         let events = pipeline.push::<Event>("in").event_time(|event| Timestamp(event.at), NoWatermarks);
         define(events.key_by(|event| event.key)).sink("out", Capture);

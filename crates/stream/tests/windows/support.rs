@@ -12,7 +12,7 @@ pub struct Event {
     pub value: i64,
 }
 
-pub type Keyed = KeyedStream<u64, Event>;
+pub type Events = KeyedStream<u64, Event>;
 
 pub fn ms(millis: i64) -> Duration {
     Duration::from_millis(millis.try_into().expect("not negative"))
@@ -53,7 +53,7 @@ pub fn sorted<T: Ord>(mut all: Vec<T>) -> Vec<T> {
     all
 }
 
-pub fn keyed<Out: Data>(setup: Setup, define: impl FnOnce(Keyed) -> Stream<Out>) -> OperatorHarness<Event, Out> {
+pub fn keyed<Out: Data>(setup: Setup, define: impl FnOnce(Events) -> Stream<Out>) -> OperatorHarness<Event, Out> {
     setup.operator(|events: Stream<Event>| define(events.key_by(|event| event.key))).expect("a valid pipeline")
 }
 
@@ -65,7 +65,7 @@ pub fn send<Out: Data>(harness: &mut OperatorHarness<Event, Out>, events: &[(i64
 }
 
 /// The error with which a definition is refused.
-pub fn refusal<Out>(define: impl FnOnce(Keyed) -> Out) -> String {
+pub fn refusal<Out>(define: impl FnOnce(Events) -> Out) -> String {
     let pipeline = Pipeline::new();
     define(input::<Event>(&pipeline, "in").key_by(|event| event.key));
     let error = pipeline.plan().expect_err("a refusal");

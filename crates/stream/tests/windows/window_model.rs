@@ -78,7 +78,7 @@ enum Function {
     Process,
 }
 
-fn define(events: Keyed, assigner: impl WindowAssigner<Event>, lateness: i64, function: Function) -> Stream<Fired> {
+fn define(events: Events, assigner: impl WindowAssigner<Event>, lateness: i64, function: Function) -> Stream<Fired> {
     let windows = events.window(assigner).allowed_lateness(ms(lateness));
     let (results, late) = match function {
         Function::Aggregate => windows.aggregate_with_late("w", Values),

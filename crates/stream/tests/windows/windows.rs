@@ -189,7 +189,7 @@ fn users_can_write_merging_windows() {
 
 #[test]
 fn rows_have_golden_bytes() {
-    fn rows<Out: Data>(define: impl FnOnce(Keyed) -> Stream<Out>) -> Vec<(Vec<u8>, Vec<u8>)> {
+    fn rows<Out: Data>(define: impl FnOnce(Events) -> Stream<Out>) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut harness = keyed(Setup::restoring(), define);
         send(&mut harness, &[(-1, 3), (5, 4)]);
         harness.advance_watermark(Timestamp(0)).unwrap();
@@ -231,7 +231,7 @@ fn wrong_definitions_are_refused() {
     let lateness = refusal(|events| events.window(Global).allowed_lateness(HOUR).aggregate("w", count()));
     assert!(lateness.contains("only windows in event time"));
 
-    let without_time = |define: fn(Keyed) -> Stream<Windowed<u64, u64>>| {
+    let without_time = |define: fn(Events) -> Stream<Windowed<u64, u64>>| {
         let pipeline = Pipeline::new();
         define(pipeline.push::<Event>("in").key_by(|event| event.key));
         pipeline.plan().is_ok()

@@ -11,6 +11,7 @@ const LAYERS: &[&[&str]] = &[
     &["grid"],
     &["api", "client"],
     &["node"],
+    &["stream"],
     &["compute"],
     &["partition"],
     &["meta"],

@@ -238,6 +238,15 @@ fn greetings_without_a_common_protocol_are_refused() {
 }
 
 #[test]
+fn a_peer_of_protocol_1_is_accepted_until_the_grid_requires_more() {
+    let me = PeerIdentity { grid: None, node: NodeId(1), incarnation: Incarnation(1), name: "a".into() };
+    let mut older = me.greeting();
+    older.protocol_max = 1;
+    assert_eq!((me.accept_from(&older, 1), me.accept_from(&me.greeting(), 2)), (Ok(me.clone()), Ok(me.clone())));
+    assert_eq!(me.accept_from(&older, 2).expect_err("too old").code, Code::ProtocolMismatch);
+}
+
+#[test]
 fn the_wire_format_is_fixed() {
     use grid_proto::keystead::peer::v1::{RequestFrame, Requests, ToCallee, to_callee};
     use prost::Message;
@@ -245,7 +254,7 @@ fn the_wire_format_is_fixed() {
     let greeting = ToCallee { content: Some(to_callee::Content::Greeting(me.greeting())) };
     let golden: &[u8] = &[
         0x0A, 36, 0x0A, 16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0x11, 2, 0, 0, 0, 0, 0, 0, 0, 0x18, 3,
-        0x22, 1, b'a', 0x28, 1, 0x30, 1,
+        0x22, 1, b'a', 0x28, 1, 0x30, 2,
     ];
     assert_eq!(greeting.encode_to_vec(), golden);
     let frame = RequestFrame { id: 1, group: 2, kind: 3, deadline_ms: 4, payload: Bytes::from_static(b"x") };

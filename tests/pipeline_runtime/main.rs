@@ -1,0 +1,11 @@
+//! Pipelines with code of their own on embedded peers: failover, rebalancing, errors, backpressure and upgrades.
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod backpressure;
+mod errors;
+mod peers;
+mod placement;
+mod reviews;
+mod time;

@@ -12,6 +12,7 @@ pub(crate) fn encode<V: Serialize>(codec: MapCodec, value: &V, out: &mut Vec<u8>
         Error::failed(format!("the map's codec takes {what}, not this {}", std::any::type_name::<V>()))
             .with_remedy("convert the value, or choose the codec Msgpack or Json")
     };
+    crate::event::check_value(value)?;
     match codec {
         MapCodec::Msgpack => rmp_serde::encode::write_named(out, value)?,
         MapCodec::Json => serde_json::to_writer(out, value)?,

@@ -10,7 +10,7 @@ use crate::collector::Data;
 use crate::connector::{BatchId, Sink};
 use crate::engine::{Code, Publisher, Record, Role, Routing};
 use crate::error::Result;
-use crate::event::decode_event;
+use crate::event::{check_value, decode_event};
 use crate::stream::Stream;
 use crate::time::millis;
 use std::marker::PhantomData;
@@ -84,6 +84,7 @@ impl<T: Data> IntoSink<T, ()> for Subscription {
         let node =
             stream.pipeline().add_node(uid, label, Role::Subscription, Vec::new(), Box::new(|_, _| Code::BuiltIn));
         stream.send_as(node, Routing::Forward, |event: &T, _: &mut Vec<u8>, payload: &mut Vec<u8>| {
+            check_value(event)?;
             Ok(serde_json::to_writer(payload, event)?)
         });
     }

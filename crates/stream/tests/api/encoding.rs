@@ -1,7 +1,7 @@
 //! Events arrive as they were sent, whatever serde attributes their type has, or the pipeline says why not.
 
 use keystead_stream::engine::{Code, Cursor, Output};
-use keystead_stream::testing::OperatorHarness;
+use keystead_stream::testing::{Harness, OperatorHarness, input};
 use keystead_stream::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -102,5 +102,24 @@ fn self_describing_types_keep_their_names() -> Result<()> {
 fn a_value_that_would_change_is_an_error() -> Result<()> {
     assert_arrives((Some(Some(1_u8)), None::<Option<u8>>))?;
     assert!(payload((1, Some(None::<u8>))).unwrap_err().cause().contains("Some(None)"));
+    type Entry = (u8, Option<()>);
+    let sinks: [fn(Stream<Entry>); 2] =
+        [|stream| stream.sink("out", ToMap::new("map")), |stream| stream.sink("out", Subscription::new())];
+    for sink in sinks {
+        let mut h = Harness::new(|p| sink(input::<u8>(p, "in").spread().map(|key| (key, Some(())))))?;
+        assert!(h.send_to("in", Timestamp(0), 1).unwrap_err().cause().contains("Some(())"));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_type_that_cannot_read_itself_is_an_error() -> Result<()> {
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Renamed {
+        #[serde(rename(serialize = "written"))]
+        read: u8,
+    }
+    let mut h = Harness::new(|p| input::<u8>(p, "in").map(|read| Renamed { read }).sink("out", Stdout))?;
+    assert!(h.send_to("in", Timestamp(0), 1).unwrap_err().cause().contains("missing field `read`"));
     Ok(())
 }

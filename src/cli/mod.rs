@@ -12,6 +12,7 @@ mod demo;
 mod dev;
 mod doctor;
 mod entries;
+mod escape;
 #[cfg(test)]
 mod fuzz;
 mod grid;
@@ -21,6 +22,8 @@ mod maps;
 mod movement;
 mod output;
 mod paint;
+mod parse;
+mod pipeline;
 mod plan;
 mod rebalance;
 mod recover;
@@ -39,9 +42,9 @@ mod tests;
 use crate::client::{Client, ClientConfig};
 use crate::error::{Code, Error, Result};
 use crate::types::{AckLevel, ReadLevel};
-use args::{Ack, Cli, Command, Connection, Fresh};
-use clap::Parser;
+use args::{Ack, Command, Connection, Fresh};
 use clap::error::ErrorKind;
+use parse::Invocation;
 use std::ffi::OsString;
 use std::io::Write;
 use std::time::Duration;
@@ -58,8 +61,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
 fn run_all(arguments: Vec<OsString>) -> u8 {
     // Also of a command that is not understood: what comes behind `--` is no option.
     let json = arguments.iter().take_while(|argument| *argument != "--").any(|argument| argument == "--json");
-    let cli = match Cli::try_parse_from(arguments) {
-        Ok(cli) => cli,
+    let invocation = match parse::parse(arguments) {
+        Ok(invocation) => invocation,
         Err(error) => {
             // Help and version are "errors" that go to standard output.
             if !error.use_stderr() {
@@ -86,10 +89,13 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
         Ok(runtime) => runtime,
         Err(error) => return failed(&Error::internal(format!("no runtime could be started: {error}")), json),
     };
-    match runtime.block_on(execute(cli.command, &mut std::io::stdout())) {
-        Ok(status) => status,
-        Err(error) => failed(&error, json),
-    }
+    let out = &mut std::io::stdout();
+    let status = match invocation {
+        Invocation::Command(command) => runtime.block_on(execute(*command, out)),
+        Invocation::Pipeline(command) => runtime.block_on(pipeline::pipeline(&command, out)).map(|()| 0),
+        Invocation::BenchPipeline(args, load) => runtime.block_on(pipeline::bench(&args, &load, out)).map(|()| 0),
+    };
+    status.unwrap_or_else(|error| failed(&error, json))
 }
 
 /// A runtime whose workers leave one core to the log's thread, which is never idle for long under
@@ -112,8 +118,8 @@ fn usage(said: &str) -> String {
 /// One line on standard error, a JSON object for machines; the exit status of the error's code.
 fn failed(error: &Error, json: bool) -> u8 {
     let line = match json {
-        true => output::error(error).to_string(),
-        false => format!("keystead: {}", error.to_string().replace(['\n', '\r'], " ")),
+        true => escape::json(&output::error(error).to_string()),
+        false => format!("keystead: {}", escape::text(&error.to_string().replace(['\n', '\r'], " "))),
     };
     drop(writeln!(std::io::stderr(), "{line}"));
     error.code.exit_status()

@@ -5,7 +5,7 @@ use super::*;
 use crate::api::testing::{FakePeer, World};
 use crate::error::Code;
 use crate::types::{KeyCodec, ValueCodec};
-use clap::CommandFactory;
+use clap::Parser;
 
 fn parse(arguments: &[&str]) -> Command {
     let all = std::iter::once("keystead").chain(arguments.iter().copied());
@@ -26,7 +26,7 @@ fn json(text: &str) -> serde_json::Value {
 
 #[test]
 fn the_commands_are_well_formed_and_each_help_has_an_example() {
-    let mut command = Cli::command();
+    let mut command = parse::definition();
     command.build();
     command.clone().debug_assert();
     let mut leaves = Vec::new();
@@ -40,6 +40,7 @@ fn the_commands_are_well_formed_and_each_help_has_an_example() {
         let help = sub.render_long_help().to_string();
         let named = help.contains(&format!("keystead {}", sub.get_name()))
             || help.contains(&format!("keystead job {}", sub.get_name()))
+            || help.contains(&format!("keystead pipeline {}", sub.get_name()))
             || help.contains(&format!("keystead rebalance {}", sub.get_name()));
         assert!(help.contains("Example") && named, "{help}");
         let job = help.contains("keystead job ");
@@ -56,6 +57,9 @@ fn wrong_usage_is_status_2_and_help_is_0() {
     assert_eq!(status(&["put", "m"]), 2);
     assert_eq!(status(&["fly"]), 2);
     assert_eq!(status(&["bench", "--reads", "101"]), 2);
+    assert_eq!(status(&["bench", "--total", "sum"]), 2, "an option of the other load");
+    assert_eq!(status(&["bench", "--load", "pipeline", "--reads", "5"]), 2, "an option of the other load");
+    assert_eq!(status(&["pipeline"]), 2);
     assert_eq!(status(&["drain", "n1", "--within", "18446744073709551615"]), 2);
     assert_eq!(status(&["create-map", "m", "--ttl", "10"]), 2);
     assert_eq!(status(&["create-map", "m", "--eviction", "fifo"]), 2);

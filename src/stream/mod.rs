@@ -3,6 +3,7 @@
 //! `docs/PIPELINES.md` is the guide. In the runtime, an *instance* is all of a pipeline's stages in one partition, and
 //! a *step* is one commit of an instance: state, timers, input positions and output in one log entry.
 
+pub(crate) mod builtin;
 mod cleanup;
 mod cluster;
 mod control;

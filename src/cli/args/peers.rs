@@ -112,7 +112,10 @@ pub struct StartArgs {
 
 /// `bench`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Example:\n  keystead bench --ops 200000 --reads 50 --json")]
+#[command(after_help = "\
+Example:
+  keystead bench --ops 200000 --reads 50 --json
+  keystead bench --load pipeline --ops 20000000 --keys 100000")]
 pub struct BenchArgs {
     /// Operations in all
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]

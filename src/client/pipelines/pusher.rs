@@ -82,7 +82,7 @@ impl Pusher {
     }
 
     /// Whether an event of this size is buffered without a flush.
-    pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
+    fn has_room_for(&self, bytes: usize) -> bool {
         self.buffer.is_empty() || (self.buffer.len() < BATCH_EVENTS && self.bytes + bytes <= BATCH_BYTES)
     }
 

@@ -85,16 +85,17 @@ impl<T> Subscriber<T> {
         &self.token
     }
 
-    /// As [`Subscriber::next_batch`], undecoded and with each output's partition, position and time.
+    /// As [`Subscriber::next_batch`], undecoded and with each output's partition, position and time: at most
+    /// `limit` outputs, and at least one.
     ///
     /// # Errors
     /// `NoSuchJob` for an unknown sink or a cancelled pipeline, `InvalidToken` for a token of another sink or launch,
     /// `Compacted` if outputs after the token were acknowledged; the last peer's error if none answers for the
     /// client's deadline.
-    pub async fn next_outputs(&mut self) -> Result<Option<Vec<Output>>> {
+    pub async fn next_outputs(&mut self, limit: usize) -> Result<Option<Vec<Output>>> {
         self.fill().await?;
         let mut outputs = Vec::new();
-        while let Some(output) = self.peek() {
+        while let Some(output) = self.peek().filter(|_| outputs.len() < limit.max(1)) {
             outputs.push(output.clone());
             self.consume();
         }

@@ -1,0 +1,45 @@
+//! Makes stored text safe to print: nothing in it may move the cursor, recolour a terminal or reorder a line.
+
+use std::fmt::Write;
+
+fn is_unsafe(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Text on one line, with unsafe characters written as Rust escapes.
+pub(super) fn text(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_unsafe(character) { safe.extend(character.escape_default()) } else { safe.push(character) }
+    }
+    safe
+}
+
+/// The same JSON value on one line, with unsafe characters written as JSON escapes.
+pub(super) fn json(json: &str) -> String {
+    let mut safe = String::with_capacity(json.len());
+    for character in json.chars() {
+        match character {
+            // Valid JSON has these only between tokens.
+            '\n' | '\r' | '\t' => safe.push(' '),
+            _ if is_unsafe(character) => drop(write!(safe, "\\u{:04x}", u32::from(character))),
+            _ => safe.push(character),
+        }
+    }
+    safe
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn control_and_direction_characters_are_escaped_and_json_keeps_its_value() {
+        let stored = "é\u{1b}[2J\n\u{9b}\u{7f}\u{202e}";
+        assert_eq!(text(stored), r"é\u{1b}[2J\n\u{9b}\u{7f}\u{202e}");
+        let safe = json(&format!("{:#}", json!([stored])));
+        assert!(!safe.chars().any(is_unsafe), "{safe:?}");
+        assert_eq!(serde_json::from_str::<Value>(&safe).expect("JSON"), json!([stored]));
+    }
+}

@@ -1,0 +1,65 @@
+//! Parses the command line. The public types in [`super::args`] cannot gain fields or variants, so newer commands and
+//! options are added to their definition here.
+
+use super::args::{BenchArgs, Cli, Command};
+use super::pipeline::{LoadArgs, PipelineCommand};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
+use std::ffi::OsString;
+
+/// What the command line asks for.
+pub(super) enum Invocation {
+    /// A command that [`super::execute`] runs.
+    Command(Box<Command>),
+    /// `pipeline`.
+    Pipeline(Box<PipelineCommand>),
+    /// `bench --load pipeline`.
+    BenchPipeline(BenchArgs, LoadArgs),
+}
+
+/// All commands with their options.
+pub(super) fn definition() -> clap::Command {
+    let pipeline = PipelineCommand::augment_subcommands(clap::Command::new("pipeline"))
+        .about("Run, inspect, feed and read stream pipelines")
+        .after_help("Example:\n  keystead pipeline run word-count 'books/*.txt'")
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .display_order(0);
+    Cli::command().subcommand(pipeline).mut_subcommand("bench", |bench| {
+        LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations or of a pipeline")
+    })
+}
+
+pub(super) fn parse(arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
+    let mut definition = definition();
+    let matches = definition.try_get_matches_from_mut(arguments)?;
+    invocation(&matches).map_err(|error| error.format(&mut definition))
+}
+
+fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
+    match matches.subcommand() {
+        Some(("pipeline", pipeline)) => {
+            return Ok(Invocation::Pipeline(Box::new(PipelineCommand::from_arg_matches(pipeline)?)));
+        }
+        Some(("bench", bench)) => {
+            let load = LoadArgs::from_arg_matches(bench)?;
+            if load.is_pipeline() {
+                refuse_given(bench, &["concurrency", "value_size", "reads"], "map")?;
+                return Ok(Invocation::BenchPipeline(BenchArgs::from_arg_matches(bench)?, load));
+            }
+            refuse_given(bench, &["total", "rate"], "pipeline")?;
+        }
+        _ => {}
+    }
+    Ok(Invocation::Command(Box::new(Cli::from_arg_matches(matches)?.command)))
+}
+
+/// Refuses options of `bench` that would have no effect.
+fn refuse_given(bench: &ArgMatches, options: &[&str], load: &str) -> Result<(), clap::Error> {
+    let given = options.iter().find(|option| bench.value_source(option) == Some(ValueSource::CommandLine));
+    given.map_or(Ok(()), |option| {
+        let cause = format!("--{} applies only to --load {load}", option.replace('_', "-"));
+        Err(clap::Error::raw(ErrorKind::ArgumentConflict, cause))
+    })
+}

@@ -9,8 +9,9 @@ use crate::error::{Code, Error, Result};
 use crate::stream::{Output, StateEntry};
 use serde_json::{Value, json};
 use std::io::ErrorKind;
+use std::os::fd::AsFd;
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::unix::pipe;
 
 /// Writes lines; false if nobody reads them any more.
 fn write_lines(out: Out<'_>, lines: impl Iterator<Item = String>) -> Result<bool> {
@@ -24,7 +25,8 @@ fn write_lines(out: Out<'_>, lines: impl Iterator<Item = String>) -> Result<bool
 
 /// Completes when standard output is a pipe whose reader has gone, also while nothing is written.
 async fn output_closed() {
-    if let Ok(stdout) = AsyncFd::with_interest(std::io::stdout(), Interest::ERROR)
+    // Unchecked, because the checked form would make standard output non-blocking.
+    if let Ok(stdout) = std::io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked)
         && stdout.ready(Interest::ERROR).await.is_ok()
     {
         return;

@@ -4,10 +4,7 @@
 //! and the time `1,600,000,000,000 ms + i * 30 days / n`.
 
 use crate::clock::{SystemClock, WallClock};
-use keystead_stream::{
-    DAY, Error, Generator, HOUR, Keyed, KeyedProcess, NoWatermarks, Pipeline, Result, Subscription, Timestamp,
-    ValueState, sum,
-};
+use keystead_stream::{DAY, Error, Generator, HOUR, NoWatermarks, Pipeline, Subscription, Timestamp, sum};
 use serde::Deserialize;
 
 /// The uid of the stage.
@@ -79,25 +76,10 @@ pub(super) fn define(p: &Pipeline, Arguments { events, users, total, rate }: Arg
     let totals = match total {
         Total::Daily => week(DAY),
         Total::Hourly => week(HOUR),
-        Total::Sum => by_user.process(TOTALS, |state| RunningSum { sum: state.value("sum") }),
+        Total::Sum => by_user.reduce(TOTALS, |(_, sum, _), (user, amount, created)| (user, sum + amount, created)),
     };
     totals
         .inspect(|(user, total, _), metrics| metrics.count(CHECKSUM, mix((user << 32).wrapping_add_signed(*total))))
         .flat_map(|(_, _, created)| (created != 0).then_some(created))
         .sink(SAMPLES, Subscription::new());
-}
-
-struct RunningSum {
-    sum: ValueState<i64>,
-}
-
-impl KeyedProcess<u64, Event> for RunningSum {
-    type Out = Event;
-
-    fn on_event(&mut self, (user, amount, created): Event, cx: &mut Keyed<u64, Event>) -> Result<()> {
-        let sum = self.sum.get(cx)?.map_or(amount, |sum| sum + amount);
-        self.sum.set(cx, sum);
-        cx.emit((user, sum, created));
-        Ok(())
-    }
 }

@@ -306,6 +306,9 @@ fn pipeline_kinds(registered: Vec<(String, Factory)>) -> Result<Kinds> {
             return Err(Error::new(Code::InvalidConfig, what).remedy("rename one of the two"));
         }
     }
+    for (kind, factory) in stream::builtin::kinds() {
+        kinds.entry(kind.to_owned()).or_insert(factory);
+    }
     Ok(kinds)
 }
 

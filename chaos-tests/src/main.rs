@@ -114,11 +114,12 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
         "late-proposals" => Ok(scenario::late_proposals),
         "local-reads" => Ok(scenario::local_reads),
         "moves" => Ok(scenario::moves),
+        "pipelines" => Ok(scenario::pipelines),
         "rotten-log" => Ok(scenario::rotten_log),
         other => match scenario::findings().into_iter().find(|finding| finding.name == other) {
             Some(finding) => Ok(finding.run),
             None => bail!(
-                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, rotten-log, and findings"
+                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, pipelines, rotten-log, and findings"
             ),
         },
     }

@@ -62,6 +62,8 @@ const TWICE: &[&str] = &["each request once", "linearizability"];
 
 const MEMORY: &[&str] = &["no word of a replica that lost its memory"];
 
+const LEDGER: &[&str] = &["windows are complete", "each event once"];
+
 /// All planted bugs, some of them twice: a test of its own part finds a bug at once, and whole peers must
 /// find it as well.
 const MUTANTS: &[Mutant] = &[
@@ -84,6 +86,10 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::PromoteEarly, scenario: "moves", checks: &["live copies"], known: 39 },
     Mutant { bug: Bug::AppliedTooLow, scenario: "local-reads", checks: &["a peer goes on"], known: 5 },
     Mutant { bug: Bug::LeaveEarly, scenario: "elastic", checks: &["live copies"], known: 10 },
+    Mutant { bug: Bug::TrimEarly, scenario: "pipelines", checks: LEDGER, known: 2 },
+    Mutant { bug: Bug::ForgetMarks, scenario: "pipelines", checks: &["each event once"], known: 0 },
+    Mutant { bug: Bug::UngatedWatermark, scenario: "pipelines", checks: &["watermarks are never early"], known: 0 },
+    Mutant { bug: Bug::PublishEarly, scenario: "pipelines", checks: &["a batch never changes"], known: 0 },
 ];
 
 /// How many seeds from the known one on are tried when none are named: the first should do.

@@ -8,6 +8,6 @@ mod log;
 pub use findings::{Finding, NOT_BUILT, findings};
 pub use gossip::gossip;
 pub use grid::{
-    apart, elastic, grid, grid_on_lying_disks, harsh, harsh_moving, idle, late_proposals, local_reads, moves,
+    apart, elastic, grid, grid_on_lying_disks, harsh, harsh_moving, idle, late_proposals, local_reads, moves, pipelines,
 };
 pub use log::{log, rotten_log};

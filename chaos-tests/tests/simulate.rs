@@ -30,6 +30,11 @@ fn a_grid_replays_from_its_seed() {
 }
 
 #[test]
+fn pipelines_pass_and_replay_from_their_seeds() {
+    assert_passes(&["--scenario", "pipelines", "--seeds", "4..7", "--twice"], 3);
+}
+
+#[test]
 fn gossip_and_log_pass_and_replay_from_their_seeds() {
     for scenario in ["gossip", "log"] {
         assert_passes(&["--scenario", scenario, "--seeds", "0..8", "--twice"], 8);

@@ -20,6 +20,7 @@ mod local;
 mod movement;
 mod peer;
 mod pipelined;
+mod pipelines;
 mod scarce;
 mod shape;
 mod stirring;
@@ -193,6 +194,11 @@ pub fn elastic(seed: u64) -> Vec<Violation> {
 pub fn harsh_moving(seed: u64) -> Vec<Violation> {
     tally::must_move();
     run(seed, Kind::HarshMoving)
+}
+
+/// A pipeline under faults and moves: each event takes effect once, and watermarks are neither early nor stuck.
+pub fn pipelines(seed: u64) -> Vec<Violation> {
+    pipelines::run(seed)
 }
 
 fn run(seed: u64, kind: Kind) -> Vec<Violation> {

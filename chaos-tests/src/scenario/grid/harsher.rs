@@ -1,7 +1,7 @@
 //! Grids that are harder on one promise than the general one: for what that meets too seldom.
 
 use super::shape::Shape;
-use super::{QUIET_FROM, Records, elastic, stirring};
+use super::{QUIET_FROM, Records, elastic, pipelines, stirring};
 use crate::checks::Violation;
 use crate::dice::Dice;
 use crate::nemesis::{Fault, Plan};
@@ -32,6 +32,8 @@ pub(super) enum Kind {
     HarshMoving,
     /// Many partitions with little to do: most are parked when something breaks.
     Idle,
+    /// A pipeline runs while peers fail, join and leave.
+    Pipelines,
 }
 
 /// One of so many proposals is lost.
@@ -81,6 +83,7 @@ impl Kind {
             }
             Kind::Elastic => shape = elastic::shape(shape, &mut dice),
             Kind::HarshMoving => shape = stirring::shape(shape, &mut dice),
+            Kind::Pipelines => shape = pipelines::shape(shape, &mut dice),
             Kind::Idle => {
                 shape.partitions = dice.between(6, 10) as u32;
                 (shape.park_after_ms, shape.naps) = (dice.between(50, 300), true);

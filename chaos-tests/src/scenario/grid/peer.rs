@@ -8,7 +8,6 @@ use crate::checks::{LeaderLog, Violation};
 use crate::machine::Life;
 use crate::ports::SimThreads;
 use crate::runner::PLANNED_PANIC;
-use keystead::Grid;
 use keystead::clock::{Random, sleep};
 use keystead::compute::{PartitionContext, PartitionScan, ResultMap, Scatter, TaskContext, TaskError};
 use keystead::config::{Limits, NodeConfig};
@@ -20,6 +19,7 @@ use keystead::storage::backend::{DurableBackend, LandingBackend, MemoryBackend};
 use keystead::storage::disk::Disk;
 use keystead::storage::log::LogConfig;
 use keystead::types::Value;
+use keystead::{Grid, GridBuilder};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +37,17 @@ pub(super) const REFUSE: u8 = 3;
 
 /// Runs a peer until its end.
 pub(super) async fn run(life: Life, shape: Shape, addresses: Vec<String>, records: Records) {
+    run_with(life, shape, addresses, records, |builder| builder).await;
+}
+
+/// The same for a peer on which `register` adds further code.
+pub(super) async fn run_with(
+    life: Life,
+    shape: Shape,
+    addresses: Vec<String>,
+    records: Records,
+    register: impl FnOnce(GridBuilder) -> GridBuilder,
+) {
     let at = index_of(&life.name);
     records.lives.borrow_mut().insert(life.name.clone(), life.number);
     let listen = addresses[at].clone();
@@ -72,7 +83,7 @@ pub(super) async fn run(life: Life, shape: Shape, addresses: Vec<String>, record
         builder = builder.task("append", append).job(jobs::NAME, jobs::steps);
         builder = builder.partition_task("mark", mark);
     }
-    let started = builder.adjust(move |settings| adjust(settings, &shape, (observer, witness))).start().await;
+    let started = register(builder).adjust(move |settings| adjust(settings, &shape, (observer, witness))).start().await;
     let failed = match started {
         Ok(grid) => {
             records.nodes.borrow_mut().insert(life.name.clone(), Arc::downgrade(grid.node()));
@@ -103,7 +114,8 @@ fn disk_excuses(life: &Life, failed: &Error) -> bool {
     failing || full || damaged
 }
 
-fn index_of(name: &str) -> usize {
+/// The number by which the nemesis knows a peer.
+pub(super) fn index_of(name: &str) -> usize {
     name.trim_start_matches('n').parse::<usize>().map_or(0, |number| number - 1)
 }
 

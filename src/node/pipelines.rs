@@ -96,12 +96,14 @@ impl Cluster for Peer {
     }
 
     async fn call(&self, node: NodeId, call: Call, payload: Bytes, timeout: Duration) -> Result<Bytes> {
-        let (lane, kind) = match call {
-            Call::Frame => (Lane::Stream, kind::PIPELINE_FRAME),
+        let transport = &self.hosting.parts.transport;
+        let answer = match call {
+            Call::Frame => transport.call_for_pipeline(node, kind::PIPELINE_FRAME, payload, timeout).await,
             // A push may wait for backpressure, like the long poll of a watch.
-            Call::Query => (Lane::Watch, kind::PIPELINE_QUERY),
+            Call::Query => {
+                transport.call(node, Lane::Watch, GroupId::META, kind::PIPELINE_QUERY, payload, timeout).await
+            }
         };
-        let answer = self.hosting.parts.transport.call(node, lane, GroupId::META, kind, payload, timeout).await;
         answer.map_err(super::router::serves_no_more)
     }
 }

@@ -7,6 +7,10 @@ use keystead_stream::engine::{DEAD_LETTERS, Graph, Role};
 use std::ops::Range;
 use std::time::Duration;
 
+/// Bounds of [`Layout::window`].
+const LEAST_WINDOW: usize = 4 << 10;
+const LARGEST_WINDOW: usize = 1 << 20;
+
 pub(super) struct Layout {
     pub name: String,
     pub launch: u64,
@@ -97,6 +101,30 @@ impl Layout {
     pub fn map_name(&self, node: usize) -> Option<String> {
         let Role::MapSink { map, .. } = &self.graph.nodes[node].role else { return None };
         Some(if map.is_empty() { format!("{}.{DEAD_LETTERS}", self.name) } else { map.clone() })
+    }
+
+    /// The unacknowledged output that a stage or sink may have in one partition. Outboxes stay in memory, so together
+    /// they get a sixteenth of a memory limit.
+    pub fn window(&self, memory_limit: Option<u64>) -> usize {
+        let outboxes = self.partitions as usize * self.graph.nodes.len();
+        memory_limit
+            .map_or(LARGEST_WINDOW, |limit| (limit as usize / 16 / outboxes).clamp(LEAST_WINDOW, LARGEST_WINDOW))
+    }
+
+    /// Whether a node's input is new to the grid. Other input is in outboxes, so processing it frees memory.
+    pub fn admits_events(&self, node: usize) -> bool {
+        let role = |edge: usize| &self.graph.nodes[self.graph.edges[edge].from].role;
+        matches!(self.graph.nodes[node].role, Role::Push { .. })
+            || self.graph.inputs(node).any(|edge| matches!(role(edge), Role::Source { .. }))
+    }
+
+    /// The number of senders on an edge.
+    pub fn sender_count(&self, edge: usize) -> u32 {
+        match self.graph.nodes[self.graph.edges[edge].from].role {
+            Role::Source { splits, .. } => splits,
+            Role::Push { .. } => 1,
+            _ => self.partitions,
+        }
     }
 
     pub fn commit_interval(&self) -> Duration {

@@ -16,23 +16,29 @@ use crate::clock::{self, Random, Threads, WallClock};
 use crate::error::{Code, Error, Result};
 use crate::meta::pipelines::{self, Capabilities, PIPELINES_VERSION, PipelineRow, PipelineState};
 use crate::meta::{self, MemberRow, MetaView, Versioned};
+use crate::partition::executor::{Commit, RunPort};
 use crate::types::{NodeId, RunId};
 use bytes::Bytes;
 use keystead_stream::engine::{Dataflow, Factory, contain};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 
-/// The commits of all pipelines of a peer that are in the log's queue at once. Map writes wait behind no more.
+/// The steps of all pipelines that a peer has in flight. This bounds how long a map write queues behind them.
 const IN_FLIGHT_BYTES: usize = 2 << 20;
-/// Rows of cancelled pipelines are looked for so often, since a last step may commit after the cancellation.
+/// A commit that takes longer has left the log's queue and lacks a quorum. It no longer counts as in flight.
+const STALLED_AFTER: Duration = Duration::from_millis(500);
+/// Rows of cancelled pipelines are looked for at this interval, since a last step may commit after the cancellation.
 const CLEAN_EVERY: Duration = Duration::from_secs(5);
 const RETRY_METADATA: Duration = Duration::from_millis(500);
 
 /// The registered code, by kind.
 pub(crate) type Kinds = BTreeMap<String, Factory>;
+
+/// Names rows that have one writer at a time: a launch, a partition, and a subscription or else the instance.
+pub(super) type Writer = (u64, u32, Option<usize>);
 
 type Task = AbortOnDropHandle<()>;
 
@@ -45,11 +51,27 @@ pub(super) struct Env {
     in_flight: Semaphore,
     /// By launch and node.
     totals: Mutex<BTreeMap<(u64, usize), StageTotals>>,
+    writers: Mutex<BTreeMap<Writer, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl Env {
-    pub async fn in_flight(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        self.in_flight.acquire_many(bytes.min(IN_FLIGHT_BYTES) as u32).await.ok()
+    /// Commits, within the peer's budget for bytes in flight.
+    pub async fn commit(&self, port: &RunPort, commit: Commit) -> Result<()> {
+        let values = commit.maps.iter().flat_map(|(_, writes)| writes).filter_map(|write| write.value.as_ref());
+        let bytes = commit.writes.as_bytes().len() + values.map(|value| value.data.len()).sum::<usize>();
+        let permit = self.in_flight.acquire_many(bytes.min(IN_FLIGHT_BYTES) as u32).await;
+        let mut committing = std::pin::pin!(port.commit(commit));
+        if let Ok(result) = clock::timeout(STALLED_AFTER, &mut committing).await {
+            return result;
+        }
+        drop(permit);
+        committing.await
+    }
+
+    /// Waits until the previous writer of some rows has ended.
+    pub async fn exclusive(&self, writer: Writer) -> OwnedMutexGuard<()> {
+        let mutex = lock(&self.writers).entry(writer).or_default().clone();
+        mutex.lock_owned().await
     }
 
     pub fn count(&self, layout: &Layout, node: usize, before: &ProgressRow, after: &ProgressRow) {
@@ -72,8 +94,6 @@ pub(crate) struct Runtime {
     pub(super) kinds: Kinds,
     /// By launch.
     running: Mutex<BTreeMap<u64, Running>>,
-    /// Acknowledgements of subscriptions read and rewrite a row, so they take turns.
-    pub(super) acknowledging: tokio::sync::Mutex<()>,
 }
 
 impl Runtime {
@@ -83,8 +103,8 @@ impl Runtime {
         (clock, random, threads): (Arc<dyn WallClock>, Arc<dyn Random>, Arc<dyn Threads>),
     ) -> Self {
         let (in_flight, totals) = (Semaphore::new(IN_FLIGHT_BYTES), Mutex::default());
-        let env = Arc::new(Env { cluster, clock, random, threads, in_flight, totals });
-        Runtime { env, kinds, running: Mutex::default(), acknowledging: tokio::sync::Mutex::new(()) }
+        let env = Arc::new(Env { cluster, clock, random, threads, in_flight, totals, writers: Mutex::default() });
+        Runtime { env, kinds, running: Mutex::default() }
     }
 
     /// Follows the metadata and the leaderships until it is dropped.
@@ -118,6 +138,7 @@ impl Runtime {
         let wanted = || view.pipelines.all().filter(|each| each.row.state == PipelineState::Running);
         let launches: BTreeSet<u64> = view.pipelines.all().map(|each| each.row.launch).collect();
         lock(&self.env.totals).retain(|(launch, _), _| launches.contains(launch));
+        lock(&self.env.writers).retain(|(launch, ..), _| launches.contains(launch));
         lock(&self.running).retain(|launch, running| {
             wanted().any(|each| (each.row.launch, each.revision) == (*launch, running.revision))
         });

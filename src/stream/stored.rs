@@ -13,9 +13,6 @@ use serde::{Deserialize, Serialize};
 
 const VERSION: u8 = 1;
 
-/// A sink's or subscription's outbox holds so much in each partition before its stage waits.
-pub(super) const SINK_WINDOW: u64 = 1 << 20;
-
 /// How far one split, or one stage or sink in one partition, has come. Stored as positional MessagePack.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct ProgressRow {

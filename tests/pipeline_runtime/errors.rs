@@ -136,3 +136,43 @@ async fn a_sink_that_is_down_is_shown_and_waited_for() {
     until("the end", async || running.info().await.is_ok_and(|info| info.state == PipelineState::Finished)).await;
     assert_eq!(*published.lock().expect("no panic"), (0..100).collect::<Vec<_>>());
 }
+
+#[tokio::test]
+async fn an_evicting_map_takes_more_keys_in_one_step_than_it_holds() {
+    let fill = |p: &Pipeline, (): ()| {
+        p.source("numbers", Generator::new(Some(2_000), |number| (number, number))).sink("fill", ToMap::new("cache"));
+    };
+    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill)).await;
+    let map = Some(MapOptions::default().max_entries(80).eviction(keystead::types::Eviction::Lru));
+    let options = TypedOptions { map, ..TypedOptions::default() };
+    let cache = peers.grid(0).map_with::<u64, u64, keystead::client::Msgpack>("cache", options).await.expect("creates");
+    let running = peers.grid(0).launch("fill", &()).await.expect("launches");
+    timeout(PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    assert_eq!(cache.get(&1_999).await.expect("answers"), Some(1_999));
+    assert!((40..=100).contains(&cache.size().await.expect("counts").entries));
+}
+
+#[tokio::test]
+async fn pausing_and_resuming_while_steps_are_in_flight_doubles_nothing() {
+    let counts = |p: &Pipeline, (): ()| {
+        p.commit_interval(std::time::Duration::from_millis(1));
+        let keys = p.push::<u64>("keys").key_by(|key| *key).aggregate("each", count());
+        keys.key_by(|_| 0_u64).aggregate("all", count());
+    };
+    let peers = Peers::start(3, |builder| builder.pipeline("counts", counts)).await;
+    let running = peers.grid(0).launch("counts", &()).await.expect("launches");
+    let mut pusher = running.pusher("keys", "test");
+    for _ in 0..20 {
+        for key in 0..100_u64 {
+            pusher.send(&key).await.expect("takes");
+        }
+        pusher.flush().await.expect("commits");
+        running.pause().await.expect("pauses");
+        running.resume().await.expect("resumes");
+    }
+    pusher.finish().await.expect("ends");
+    timeout(PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    let each: Vec<(u64, u64)> = running.state("each").scan().collect().await.expect("scans");
+    assert!(each.len() == 100 && each.iter().all(|(_, count)| *count == 20), "{each:?}");
+    assert_eq!(running.state("all").get(&0_u64).await.expect("answers"), Some(2_000));
+}

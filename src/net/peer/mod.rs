@@ -48,8 +48,6 @@ pub enum Lane {
     Request,
     /// Long polls of watches: they wait, and must not take the places of what does not.
     Watch,
-    /// The records, acknowledgements and watermarks of pipelines.
-    Stream,
 }
 
 /// A call whose answer may take long, and the question that tells in the meantime whether it can

@@ -34,14 +34,15 @@ impl PeerService {
         PeerService { context, handler }
     }
 
-    async fn greeted(&self, me: &PeerIdentity, inbound: &mut Incoming<ToCallee>) -> Result<PeerIdentity> {
+    /// The caller, and its newest protocol.
+    async fn greeted(&self, me: &PeerIdentity, inbound: &mut Incoming<ToCallee>) -> Result<(PeerIdentity, u32)> {
         if self.context.stop.is_cancelled() {
             return Err(Error::new(Code::ShuttingDown, "this peer is shutting down"));
         }
         let first = clock::timeout(self.context.config.connect_timeout, inbound.next()).await;
         match first {
             Ok(Some(ToCallee { content: Some(to_callee::Content::Greeting(greeting)) })) => {
-                me.accept_from(&greeting, self.context.oldest())
+                me.accept_from(&greeting, self.context.oldest()).map(|from| (from, greeting.protocol_max))
             }
             _ => Err(Error::new(Code::ProtocolMismatch, "the caller did not greet")),
         }
@@ -64,7 +65,7 @@ impl RawService for PeerService {
         };
         let sent = outbound.send(&ToCaller { content: Some(content) }).await;
         match (greeted, sent) {
-            (Ok(from), Ok(())) => {
+            (Ok((from, protocol)), Ok(())) => {
                 inbound.allow(self.context.config.grpc.max_message_bytes);
                 let (answers, queue) = mpsc::unbounded_channel();
                 let writing =
@@ -74,6 +75,7 @@ impl RawService for PeerService {
                     handler: self.handler.clone(),
                     me,
                     from: Arc::new(from),
+                    protocol,
                     answers,
                     room: Arc::new(Semaphore::new(self.context.config.max_handlers)),
                     crowds: Arc::default(),
@@ -117,6 +119,8 @@ struct Session {
     /// What was said of oneself in the greeting.
     me: PeerIdentity,
     from: Arc<PeerIdentity>,
+    /// The caller's newest protocol.
+    protocol: u32,
     /// Bounded by `room`: a permit travels with each answer until it is packed.
     answers: Answers,
     room: Arc<Semaphore>,
@@ -182,6 +186,10 @@ impl Session {
             let Some(ToCallee { content: Some(to_callee::Content::Requests(requests)) }) = message else {
                 break Ended::There;
             };
+            // The grid has raised its version since the greeting. The next greeting is refused with the reason.
+            if self.protocol < self.context.oldest() {
+                break Ended::Here;
+            }
             for frame in requests.frames {
                 self.take(frame).await;
             }

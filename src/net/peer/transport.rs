@@ -45,7 +45,8 @@ impl Context {
 
 #[derive(Default)]
 struct Slots {
-    nodes: BTreeMap<(NodeId, Lane), Arc<LaneSlot>>,
+    /// Without a lane: the connection of pipelines.
+    nodes: BTreeMap<(NodeId, Option<Lane>), Arc<LaneSlot>>,
     addresses: BTreeMap<(Arc<str>, Lane), Arc<LaneSlot>>,
 }
 
@@ -83,9 +84,9 @@ impl PeerTransport {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn slot_of_node(&self, node: NodeId, lane: Lane) -> Arc<LaneSlot> {
+    fn slot_of_node(&self, node: NodeId, lane: impl Into<Option<Lane>>) -> Arc<LaneSlot> {
         let new = || LaneSlot::new(self.context.clone(), Target::Node(node));
-        self.slots().nodes.entry((node, lane)).or_insert_with(new).clone()
+        self.slots().nodes.entry((node, lane.into())).or_insert_with(new).clone()
     }
 
     fn slot_of_address(&self, address: &str, lane: Lane) -> Arc<LaneSlot> {
@@ -113,6 +114,18 @@ impl PeerTransport {
     ) -> Result<Bytes> {
         let slot = self.slot_of_node(to, lane);
         slot.call(frame(group, kind, payload, deadline), deadline).await.map(|(_, answer)| answer)
+    }
+
+    /// As [`PeerTransport::call`], on a connection that carries only the frames of pipelines.
+    pub(crate) async fn call_for_pipeline(
+        &self,
+        to: NodeId,
+        kind: u8,
+        payload: Bytes,
+        deadline: Duration,
+    ) -> Result<Bytes> {
+        let slot = self.slot_of_node(to, None);
+        slot.call(frame(GroupId::META, kind, payload, deadline), deadline).await.map(|(_, answer)| answer)
     }
 
     /// Calls a node and waits long, as long as the connection of the call gives signs of life: its
@@ -154,7 +167,7 @@ impl PeerTransport {
         Arc::new(PeerService::new(self.context.clone(), handler))
     }
 
-    /// From now on, refuses new connections with peers whose newest protocol is older than this.
+    /// From now on, refuses peers whose newest protocol is older than this.
     pub(crate) fn require_protocol(&self, oldest: u32) {
         self.context.oldest.fetch_max(oldest, Ordering::Relaxed);
     }

@@ -5,14 +5,16 @@
 //! in one run cannot enter the next.
 
 use super::super::entry::{RemovalCause, RowWrite};
+use super::super::expiry::expires_at;
 use super::super::{ReplicaState, check_entry, rows};
 use super::run::{Ended, Run};
 use super::turn::Turn;
 use crate::error::{Code, Error, Result};
 use crate::raft::{Confirmer, Group};
-use crate::types::{MapDescriptor, RunId, Slot, StoredValue, Value};
+use crate::types::{Eviction, MapDescriptor, RunId, Slot, StoredValue, Value};
 use bytes::Bytes;
 use keystead_stream::engine::rows::Writes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -109,31 +111,50 @@ impl Run {
 
     /// Map sinks get revisions, limits and eviction like any other write. A refusal changes nothing.
     fn write_maps(&mut self, turn: &mut Turn, maps: &[(MapDescriptor, Vec<MapWrite>)]) -> Result<()> {
-        let mut revision = self.revision;
-        let mut writes = Vec::new();
-        let mut present = std::collections::BTreeMap::new();
+        let (mut keeping, mut evicting) = (Vec::new(), Vec::new());
         for (map, entries) in maps {
             self.check_not_dropped(map)?;
-            let expires_ms = super::super::expiry::expires_at(self.time.ms(), None, &map.options);
-            for MapWrite { slot, key, value } in entries {
-                let row = rows::map_row(*slot, map.id, key);
-                let written_before = present.insert(row.clone(), value.is_some());
-                if let Some(value) = value {
-                    check_entry(map, key, value)?;
-                    revision += 1;
-                    writes
-                        .push(RowWrite::put(row, StoredValue { revision, value: value.clone(), expires_ms }.encode()));
-                } else if written_before.unwrap_or_else(|| self.view.row_len(&row).is_some()) {
-                    revision += 1;
-                    writes.push(RowWrite::remove(row, revision, RemovalCause::Deleted));
+            for entry in entries {
+                entry.value.iter().try_for_each(|value| check_entry(map, &entry.key, value))?;
+                if map.options.eviction == Eviction::None {
+                    keeping.push((map, entry))
+                } else {
+                    evicting.push((map, entry))
                 }
             }
         }
-        let mut limited: Vec<_> =
-            maps.iter().map(|(map, _)| map).filter(|map| map.options.is_limited()).cloned().collect();
-        limited.sort_by_key(|map| map.id);
-        limited.dedup_by_key(|map| map.id);
-        let victims = self.room_for(&limited, &writes)?;
+        self.write_entries(turn, &keeping)?;
+        // One at a time, since a write evicts nothing that is written together with it.
+        for (map, entry) in evicting {
+            if self.write_entries(turn, &[(map, entry)]).is_err() {
+                // The entry does not fit even into an empty map, so it is the one that is evicted.
+                let row = rows::map_row(entry.slot, map.id, &entry.key);
+                self.evict(turn, Vec::from_iter(self.view.row_len(&row).map(|_| row.clone())));
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes all entries or none.
+    fn write_entries(&mut self, turn: &mut Turn, entries: &[(&MapDescriptor, &MapWrite)]) -> Result<()> {
+        let (mut revision, mut writes) = (self.revision, Vec::new());
+        let (mut present, mut limited) = (BTreeMap::new(), BTreeMap::new());
+        for (map, MapWrite { slot, key, value }) in entries {
+            if map.options.is_limited() {
+                limited.entry(map.id).or_insert_with(|| (*map).clone());
+            }
+            let row = rows::map_row(*slot, map.id, key);
+            let was_written = present.insert(row.clone(), value.is_some());
+            if let Some(value) = value {
+                revision += 1;
+                let expires_ms = expires_at(self.time.ms(), None, &map.options);
+                writes.push(RowWrite::put(row, StoredValue { revision, value: value.clone(), expires_ms }.encode()));
+            } else if was_written.unwrap_or_else(|| self.view.row_len(&row).is_some()) {
+                revision += 1;
+                writes.push(RowWrite::remove(row, revision, RemovalCause::Deleted));
+            }
+        }
+        let victims = self.victims_for(&Vec::from_iter(limited.into_values()), &writes)?;
         self.revision = revision;
         writes.into_iter().for_each(|write| self.put(turn, write));
         self.evict(turn, victims);

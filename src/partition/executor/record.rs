@@ -68,7 +68,7 @@ impl Run {
     }
 
     /// The entries to evict so that the writes fit into memory and into their maps.
-    pub(super) fn room_for(&mut self, limited: &[MapDescriptor], writes: &[RowWrite]) -> Result<Vec<Bytes>> {
+    pub(super) fn victims_for(&mut self, limited: &[MapDescriptor], writes: &[RowWrite]) -> Result<Vec<Bytes>> {
         match self.check_memory(writes) {
             Ok(()) => self.make_room(limited, writes, false),
             // No memory is left: a map that evicts may exchange entries, and not grow.
@@ -87,7 +87,7 @@ impl Run {
         mut writes: Vec<RowWrite>,
         limited: &[MapDescriptor],
     ) -> Recorded {
-        let victims = self.room_for(limited, &writes).unwrap_or_else(|error| {
+        let victims = self.victims_for(limited, &writes).unwrap_or_else(|error| {
             body = Err(error);
             writes.clear();
             Vec::new()

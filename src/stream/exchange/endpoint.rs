@@ -83,6 +83,9 @@ impl Endpoint {
                 let Some(inbox) = edges.get(chunk.edge).and_then(|edge| shared.inboxes.get_mut(&edge.to)) else {
                     return;
                 };
+                if chunk.sender >= self.layout.sender_count(chunk.edge) {
+                    return;
+                }
                 let before = (inbox.is_empty(), inbox.is_full());
                 send.extend(inbox.offer(chunk).map(Message::Ack));
                 if before != (inbox.is_empty(), inbox.is_full()) {
@@ -117,10 +120,10 @@ impl Endpoint {
                 }
             }
         }
-        // The sinks are looked at last: once every stage has ended, their outboxes only shrink.
-        let is_drained = |sink: usize| self.port.rows.pipeline_size(self.layout.outbox(sink)).entries == 0;
+        // The outboxes are looked at last: once every stage has ended, they only shrink.
+        let is_drained = |node: usize| self.port.rows.pipeline_size(self.layout.outbox(node)).entries == 0;
         let done = nodes.iter().all(|promise| promise.watermark == Timestamp::MAX)
-            && (0..nodes.len()).filter(|node| matches!(graph.nodes[*node].role, Role::Sink { .. })).all(is_drained);
+            && (0..nodes.len()).filter(|node| graph.nodes[*node].role != Role::Subscription).all(is_drained);
         Report { partition: self.partition, term: self.port.term, start: self.start, done, nodes }
     }
 }

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Reports that have not changed are repeated so often, since frames may be lost.
+/// Reports that have not changed are repeated at this interval, since frames may be lost.
 const REPEAT_REPORTS: Duration = Duration::from_secs(1);
 /// A route that no report has confirmed for this long yields even to a lower term, as after a forced recovery.
 const ROUTE_EXPIRES: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use keystead_stream::engine::Cursor;
 use std::collections::BTreeMap;
 
-/// So much waiting input is worth a step before the commit interval is over.
+/// This much waiting input is worth a step before the commit interval is over.
 const FULL_RECORDS: usize = 4_096;
 const FULL_BYTES: usize = 256 << 10;
 

@@ -13,6 +13,9 @@ const LAST_PROBE: Duration = Duration::from_secs(2);
 /// Every chunk behind a gap asks for a resend; one answer in this time is enough.
 const RESEND_PAUSE: Duration = Duration::from_millis(100);
 
+/// Batches without records take no bytes of the window, so their number is limited too.
+const MAX_BATCHES: usize = 256;
+
 /// The output of one step, or of one read.
 struct Batch {
     id: u64,
@@ -137,7 +140,7 @@ impl Outgoing {
 
     /// The share of the window that is in use; from 1 on the sender waits.
     pub fn usage(&self) -> f64 {
-        self.bytes as f64 / self.window as f64
+        (self.bytes as f64 / self.window as f64).max(self.batches.len() as f64 / MAX_BATCHES as f64)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The promises of all partitions, and the watermarks that follow from them. Pure.
 //!
-//! Every peer keeps this table, so there is no coordinator to fail over. A promise stays true whoever made it and
-//! whenever it arrives, so the highest counts; a partition that has promised nothing counts as minus infinity.
+//! Every peer keeps this table, so there is no coordinator to fail over. A promise stays true even if it
+//! arrives late or from a deposed leader, so the highest counts. A missing one counts as minus infinity.
 
 use super::message::{Promise, Report};
 use keystead_stream::Timestamp;

@@ -9,9 +9,6 @@ use keystead_stream::engine::{Cursor, Kind, Record, Stage, StepIo, contain};
 use keystead_stream::{Error, Result, Timestamp};
 use std::collections::VecDeque;
 
-/// A step takes no further item when it has emitted this much.
-const OUTPUT_BYTES: usize = 512 << 10;
-
 /// What a pass is asked to do.
 pub(super) struct Plan<'a> {
     pub input: &'a VecDeque<Received>,
@@ -21,7 +18,9 @@ pub(super) struct Plan<'a> {
     /// Whether records carry the stage's watermark.
     pub follows_one_split: bool,
     pub has_ended: bool,
+    /// The pass takes no further item after this many, or this much output.
     pub limit: usize,
+    pub output_bytes: usize,
     /// The first item failed with this error, and becomes a dead letter.
     pub poison: Option<&'a Error>,
     pub heartbeat: &'a Heartbeat,
@@ -141,6 +140,6 @@ impl Pass {
 
     #[inline]
     fn is_full(&self, io: &StepIo<'_>, plan: &Plan<'_>) -> bool {
-        self.items >= plan.limit || io.out.bytes() >= OUTPUT_BYTES
+        self.items >= plan.limit || io.out.bytes() >= plan.output_bytes
     }
 }

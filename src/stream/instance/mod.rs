@@ -27,7 +27,7 @@ use keystead_stream::engine::{Code as NodeCode, Dataflow, Output, Section};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An instance that met an error which may pass starts again after this time.
+/// An instance that met a transient error starts again after this time.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 
 /// A running pipeline on this peer: what its instances share.
@@ -62,6 +62,7 @@ impl From<Error> for Stop {
 
 /// Runs a pipeline in a partition until the run ends.
 pub(super) async fn run(pipeline: Arc<Launched>, partition: u32, port: RunPort) {
+    let _only_instance = pipeline.env.exclusive((pipeline.layout.launch, partition, None)).await;
     loop {
         let start = pipeline.env.random.next_u64();
         let endpoint = Arc::new(Endpoint::new(pipeline.layout.clone(), partition, port.clone(), start));
@@ -79,7 +80,9 @@ pub(super) async fn run(pipeline: Arc<Launched>, partition: u32, port: RunPort) 
         };
         match stop {
             Some(Stop::Restart(error)) => {
-                tracing::debug!(pipeline = pipeline.layout.name, partition, %error, "an instance restarts");
+                if !port.has_ended() {
+                    tracing::warn!(pipeline = pipeline.layout.name, partition, %error, "a pipeline restarts in a partition");
+                }
                 instance.endpoint.set_error(0, u32::MAX, Some(error.brief()));
                 clock::sleep(RESTART_AFTER).await;
             }
@@ -95,6 +98,9 @@ pub(super) async fn run(pipeline: Arc<Launched>, partition: u32, port: RunPort) 
 impl Instance {
     /// Restores the stages, splits and sinks of this partition, and returns their tasks.
     async fn load(&self) -> Result<Vec<BoxFuture<'_, Result<(), Stop>>>, Stop> {
+        // An earlier instance in this run may have a commit in flight. Commits are applied in order, so after this
+        // empty one the rows no longer change by themselves.
+        self.commit(Commit::default()).await?;
         let stepper = stepper::Stepper::load(self).await?;
         let mut tasks: Vec<BoxFuture<'_, _>> = vec![Box::pin(stepper.work())];
         for (node, code) in self.pipeline.dataflow.code().iter().enumerate() {
@@ -141,12 +147,13 @@ impl Instance {
         Ok(Output::new(ports, layout.partitions, self.endpoint.partition, origin))
     }
 
-    /// Commits, within the peer's budget for bytes in flight.
     async fn commit(&self, commit: Commit) -> Result<()> {
-        let values = commit.maps.iter().flat_map(|(_, writes)| writes).filter_map(|write| write.value.as_ref());
-        let bytes = commit.writes.as_bytes().len() + values.map(|value| value.data.len()).sum::<usize>();
-        let _permit = self.pipeline.env.in_flight(bytes).await;
-        self.endpoint.port.commit(commit).await
+        self.pipeline.env.commit(&self.endpoint.port, commit).await
+    }
+
+    /// The unacknowledged output that a stage or sink may have in this partition.
+    fn window(&self) -> usize {
+        self.layout().window(self.endpoint.port.rows.memory().limit())
     }
 
     /// Counts what a commit has changed, for rates and `/metrics`.
@@ -155,7 +162,7 @@ impl Instance {
         self.endpoint.shared().meters.entry(node).or_default().add(after.events_in - before.events_in, Instant::now());
     }
 
-    /// Stops the pipeline for an error of user code. One that may pass is shown and waited out instead.
+    /// Stops the pipeline for an error of user code. A transient one is shown and waited out instead.
     async fn retry_or_fail(
         &self,
         (node, sender): (usize, u32),

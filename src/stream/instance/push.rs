@@ -2,7 +2,7 @@
 //!
 //! A request takes effect as a whole or not at all. A bad one is refused to its client and does not stop the pipeline.
 
-use super::stage::{Effects, ITEM_BYTES, RunningStage, too_large};
+use super::stage::{Effects, RunningStage};
 use crate::error::{Code, Error, Result};
 use crate::partition::executor::Commit;
 use crate::partition::rows::{decode_number, encode_number};
@@ -11,14 +11,12 @@ use crate::stream::errors::coded;
 use crate::stream::host::PartitionHost;
 use crate::stream::pool::Heartbeat;
 use crate::stream::stored::producer_key;
-use keystead_stream::Timestamp;
 use keystead_stream::engine::{Kind, Record, Role, Scope, Stage, StepIo, contain};
+use keystead_stream::{ErrorKind, Timestamp};
 use std::collections::BTreeMap;
 
 /// A producer's number is kept for the life of the pipeline.
 const MAX_PRODUCERS: u64 = 100_000;
-/// A step takes no further request when it has emitted this much.
-const OUTPUT_BYTES: usize = 512 << 10;
 
 /// The requests of one step so far.
 #[derive(Default)]
@@ -50,7 +48,7 @@ impl RunningStage {
             for request in &self.pushes {
                 heartbeat.beat();
                 refused = accepted.add(&request.push, &mut self.stage, &mut io, host, id).err();
-                if refused.is_some() || io.out.bytes() >= OUTPUT_BYTES {
+                if refused.is_some() || io.out.bytes() >= self.output_bytes {
                     break;
                 }
             }
@@ -109,10 +107,11 @@ impl Accepted {
         for (number, payload) in (next..).zip(new) {
             let (scope, time, watermark) = (Scope::OPERATOR, io.now, Timestamp::MIN);
             let record = Record { kind: Kind::Insert, position: number, scope, time, watermark, payload };
-            let result = contain(|| stage.record(0, &record, io));
-            let bytes = io.out.bytes();
-            result.and_then(|_| if bytes > ITEM_BYTES { Err(too_large(bytes)) } else { Ok(()) }).map_err(|error| {
-                let remedy = "correct the event and push again; no event of this request was taken";
+            contain(|| stage.record(0, &record, io)).map_err(|error| {
+                let remedy = match error.kind() {
+                    ErrorKind::TooLarge => "push fewer or smaller events at a time; no event of this request was taken",
+                    _ => "correct the event and push again; no event of this request was taken",
+                };
                 coded(&error).at(format!("event {number} of producer {:?}", push.producer)).remedy(remedy)
             })?;
         }

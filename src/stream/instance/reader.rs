@@ -16,12 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// A source waits while so much of its output is unacknowledged, over all of its splits.
+/// A source waits while this much of its output is unacknowledged, over all of its splits.
 const SOURCE_WINDOW: usize = 16 << 20;
 const BATCH_BYTES: usize = 1 << 20;
 /// Bounds a batch whose events are mostly filtered out.
 const BATCH_EVENTS: u64 = 1 << 17;
-/// The clock is read once for so many events.
+/// The clock is read once for this many events.
 const CLOCK_EVERY: u64 = 64;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 const MAX_CHECKPOINT_BYTES: usize = 2 << 20;

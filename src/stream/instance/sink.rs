@@ -8,7 +8,7 @@ use crate::clock::{self, Instant};
 use crate::error::Result;
 use crate::partition::executor::Commit;
 use crate::planted::{Bug, planted};
-use crate::stream::stored::{OutboxRow, ProgressRow, SINK_WINDOW};
+use crate::stream::stored::{OutboxRow, ProgressRow};
 use keystead_stream::engine::{Cursor, Publisher, Role, contain};
 use keystead_stream::{BatchId, Timestamp};
 use std::sync::Arc;
@@ -70,7 +70,7 @@ async fn wait_for_batch(instance: &Instance, node: usize) {
         }
         let has_ended =
             |stage: &usize| endpoint.sender(*stage, endpoint.partition, |out| out.watermark == Timestamp::MAX);
-        if bytes >= SINK_WINDOW / 2 || senders.iter().all(has_ended) {
+        if bytes >= instance.window() as u64 / 2 || senders.iter().all(has_ended) {
             return;
         }
         let due = *due.get_or_insert_with(|| Instant::now() + Duration::from_millis(linger.min(u32::MAX.into())));

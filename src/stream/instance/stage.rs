@@ -32,7 +32,7 @@ const MAP_SINK_LIMIT: usize = 1_024;
 /// A larger step is undone and halved.
 const STEP_BYTES: usize = 2 << 20;
 /// What a single item may write and emit.
-pub(super) const ITEM_BYTES: usize = 6 << 20;
+const ITEM_BYTES: usize = 6 << 20;
 /// After a slower step the limit is halved, so that output and acknowledgements keep flowing.
 const SLOW_STEP: Duration = Duration::from_secs(1);
 
@@ -50,7 +50,9 @@ pub(super) struct RunningStage {
     pub map: Option<MapDescriptor>,
     pub input: VecDeque<Received>,
     pub pushes: VecDeque<PushRequest>,
+    /// A step ends after this many items, or this much output.
     pub limit: usize,
+    pub output_bytes: usize,
     /// Its last step left work that was due.
     pub is_behind: bool,
 }
@@ -85,6 +87,7 @@ impl RunningStage {
                 follows_one_split: self.layout.follows_one_split(self.node),
                 has_ended: self.progress.ended,
                 limit,
+                output_bytes: self.output_bytes,
                 poison: poison.as_ref(),
                 heartbeat,
             };
@@ -212,7 +215,7 @@ impl RunningStage {
     }
 }
 
-pub(super) fn too_large(bytes: usize) -> Error {
+fn too_large(bytes: usize) -> Error {
     let cause = format!("one event writes and emits {bytes} bytes; the limit is {ITEM_BYTES}");
     Error::new(ErrorKind::TooLarge, cause).with_remedy("emit and store less for one event")
 }

@@ -11,15 +11,13 @@ use crate::stream::errors::cut;
 use crate::stream::exchange::{Inbox, Message, Outgoing};
 use crate::stream::host::PartitionHost;
 use crate::stream::pool::Heartbeat;
-use crate::stream::stored::{OutboxRow, SINK_WINDOW};
+use crate::stream::stored::OutboxRow;
 use keystead_stream::engine::rows::Writes;
 use keystead_stream::engine::{Code, Operator, Output, Port, Role, Routing, Stage, TimeDomain};
 use keystead_stream::{ErrorKind, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A stage waits while so much of its output in one partition is unacknowledged.
-const OUTBOX_WINDOW: usize = 1 << 20;
 /// Delivered outbox rows are deleted by the next step, or by a commit of their own after this time.
 const TRIM_AFTER: Duration = Duration::from_secs(1);
 /// Further stages wait for the next step when a commit has this size.
@@ -32,7 +30,7 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(10);
 /// When a stage runs.
 #[derive(Default)]
 struct Schedule {
-    /// Set after an error that may pass.
+    /// Set after a transient error.
     retry_at: Option<Instant>,
     backoff: Backoff,
     /// For a push source: when its last event came.
@@ -107,6 +105,8 @@ impl<'a> Stepper<'a> {
             }
             let steps_at = match &self.trims {
                 _ if !ready.is_empty() => Some(if is_urgent { now } else { self.next_step }),
+                // The pipeline finishes only when its outboxes are empty.
+                Some(_) if self.stages.iter().any(|stage| stage.progress.ended) => Some(self.next_step),
                 trims => trims.as_ref().map(|(_, since)| *since + TRIM_AFTER),
             };
             let has_promises = !promises.is_empty();
@@ -153,7 +153,7 @@ impl<'a> Stepper<'a> {
                 || timer.is_some_and(|time| time <= self.host.now || watermark == Timestamp::MAX)
                 || watermark == Timestamp::MAX && !stage.progress.ended);
         if has_input || is_due {
-            let is_exhausted = !is_due && self.account.memory.is_exhausted();
+            let is_exhausted = !is_due && self.account.memory.is_exhausted() && stage.layout.admits_events(stage.node);
             let is_blocked = is_exhausted || usage >= 1.0 || self.sink_is_full(stage.node);
             // A push is answered only after its commit, so its client would wait out every interval.
             let is_urgent = is_full || stage.is_behind || stage.is_push();
@@ -195,7 +195,8 @@ impl<'a> Stepper<'a> {
         let layout = self.instance.layout();
         let mut sinks = layout.graph.outputs(node).map(|edge| layout.graph.edges[edge].to);
         sinks.any(|sink| {
-            layout.is_external(sink) && self.host.rows.pipeline_size(layout.outbox(sink)).bytes >= SINK_WINDOW
+            layout.is_external(sink)
+                && self.host.rows.pipeline_size(layout.outbox(sink)).bytes >= self.instance.window() as u64
         })
     }
 
@@ -227,7 +228,7 @@ impl<'a> Stepper<'a> {
         let ready: Vec<_> =
             ready.into_iter().map(|at| (at, instance.pipeline.hub.watermark(self.stages[at].node))).collect();
         let (mut stages, host) = (std::mem::take(&mut self.stages), self.host.clone());
-        let (endpoint, takes_input) = (instance.endpoint.clone(), !self.account.memory.is_exhausted());
+        let (endpoint, is_exhausted) = (instance.endpoint.clone(), self.account.memory.is_exhausted());
         let job = move |heartbeat: &Heartbeat| {
             let (mut commit, mut results) = (Commit::default(), Vec::new());
             for (at, watermark) in ready {
@@ -243,6 +244,7 @@ impl<'a> Stepper<'a> {
                     stage.pushes.extend(shared.pushes.remove(&stage.node).unwrap_or_default());
                 }
                 drop(shared);
+                let takes_input = !is_exhausted || !stage.layout.admits_events(stage.node);
                 let result = match stage.is_push() {
                     true => stage.step_pushes(&host, heartbeat, &mut commit),
                     false => stage.step(&host, watermark, takes_input, heartbeat, &mut commit),
@@ -345,15 +347,28 @@ async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> R
     for (edge, marks) in layout.graph.inputs(node).zip(&progress.marks).filter(|_| !planted(Bug::ForgetMarks)) {
         (0..).zip(marks).for_each(|(sender, next)| inbox.commit(edge, sender, *next));
     }
-    let mut outgoing = Outgoing::new(OUTBOX_WINDOW);
+    let mut outgoing = Outgoing::new(instance.window());
     for OutboxRow { end, floor, chunks } in OutboxRow::load(&host.rows, layout.outbox(node), 0, usize::MAX)? {
         // The hub sends the chunks when the instance connects.
         outgoing.push(end, floor, chunks, Instant::now(), &mut Vec::new());
     }
     let (input, pushes) = Default::default();
-    let (floor, limit) = (Timestamp::MIN, FIRST_LIMIT);
-    let mut stage =
-        RunningStage { layout, node, sender, stage, out, progress, floor, map, input, pushes, limit, is_behind: false };
+    let (floor, limit, output_bytes) = (Timestamp::MIN, FIRST_LIMIT, instance.window() / 2);
+    let mut stage = RunningStage {
+        layout,
+        node,
+        sender,
+        stage,
+        out,
+        progress,
+        floor,
+        map,
+        input,
+        pushes,
+        limit,
+        output_bytes,
+        is_behind: false,
+    };
     if stage.is_push() {
         stage.floor = watermark;
     }

@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::meta::pipelines::{PipelineRow, PipelineState};
 use crate::stream::report::{PipelineInfo, PipelineReport, StageReport};
 use crate::stream::runtime::Runtime;
-use crate::stream::stored::{ProgressRow, SINK_WINDOW};
+use crate::stream::stored::ProgressRow;
 use keystead_stream::engine::{Metrics, Node, Role};
 use keystead_stream::{Progress, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -144,7 +144,11 @@ impl Leader<'_> {
         let sinks = layout.graph.outputs(node).map(|edge| layout.graph.edges[edge].to);
         let backlog =
             sinks.filter(|sink| layout.is_external(*sink)).map(|sink| rows.pipeline_size(layout.outbox(sink)).bytes);
-        figures.backpressure = if has_finished { 0.0 } else { backlog.max().unwrap_or(0) as f64 / SINK_WINDOW as f64 };
+        figures.backpressure = if has_finished {
+            0.0
+        } else {
+            backlog.max().unwrap_or(0) as f64 / layout.window(rows.memory().limit()) as f64
+        };
         Ok(figures)
     }
 }

@@ -168,8 +168,6 @@ impl Runtime {
             cluster.refresh().await?;
         }
         let (row, layout) = find().ok_or_else(|| no_such_pipeline(&query.name))?;
-        let acknowledges = query.requests.iter().any(|(_, request)| matches!(request, Request::Acknowledge { .. }));
-        let _turn = if acknowledges { Some(self.acknowledging.lock().await) } else { None };
         let (row, layout, budget) = (&row, &layout, &AtomicUsize::new(PAGE_BYTES));
         let answers = query.requests.into_iter().map(|(partition, request)| async move {
             let at = || format!("partition {partition}");

@@ -68,7 +68,12 @@ impl Leader<'_> {
         endpoint.wake.notify_one();
         drop(endpoint);
         let stopped = |_| Error::new(Code::OutcomeUnknown, "the source stopped before it answered");
-        committed.await.map_err(stopped)?.map(Answer::Pushed)
+        let next = committed.await.map_err(stopped)?;
+        if next.is_err() {
+            // A refusal has no commit behind it, and a deposed leader may lack the producer's latest events.
+            self.port.confirm().await?;
+        }
+        next.map(Answer::Pushed)
     }
 
     /// Without an instance only a repeated push succeeds: its answer may have been lost when the pipeline finished.

@@ -174,6 +174,7 @@ impl Leader<'_> {
 
     pub(super) async fn acknowledge(&self, node: usize, next: u64) -> Result<Answer> {
         let (layout, rows) = (self.layout, &self.port.rows);
+        let only_writer = self.runtime.env.exclusive((layout.launch, self.partition, Some(node))).await;
         let before = ProgressRow::load(rows, layout.progress(node), self.partition)?;
         if next <= before.position {
             return Ok(Answer::Acknowledged);
@@ -192,7 +193,10 @@ impl Leader<'_> {
         }
         after.events_out = after.events_in;
         after.store(layout.progress(node), self.partition, &mut commit.writes)?;
-        self.port.commit(commit).await?;
+        // The lock outlives a caller that gives up, so that the next acknowledgement reads what this one wrote.
+        let port = self.port.clone();
+        let committing = clock::spawn(async move { (port.commit(commit).await, drop(only_writer)).0 });
+        committing.await.map_err(|_| Error::new(Code::OutcomeUnknown, "the peer stopped during the commit"))??;
         self.runtime.env.count(layout, node, &before, &after);
         if let Some(endpoint) = self.endpoint() {
             endpoint.shared().meters.entry(node).or_default().add(after.events_in - before.events_in, Instant::now());

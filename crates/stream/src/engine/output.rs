@@ -11,6 +11,8 @@ use bytes::Bytes;
 pub const MAX_EVENT_BYTES: usize = 1 << 20;
 /// The largest encoded key.
 pub const MAX_KEY_BYTES: usize = 4 << 10;
+/// The output of one source event, or of one step. It must fit into a log entry and into a frame between peers.
+const MAX_OUTPUT_BYTES: usize = 6 << 20;
 /// A dead letter keeps this much of its input and of its error.
 const DEAD_LETTER_TEXT: usize = 64 << 10;
 /// The low bits of a source's positions number the outputs of one input event.
@@ -64,6 +66,7 @@ pub struct Output {
     position_limit: u64,
     watermark: Timestamp,
     bytes: usize,
+    bytes_limit: usize,
     emitted: u64,
     rejected: u64,
     metrics: Metrics,
@@ -84,6 +87,7 @@ impl Output {
             position_limit: u64::MAX,
             watermark: Timestamp::MIN,
             bytes: 0,
+            bytes_limit: MAX_OUTPUT_BYTES,
             emitted: 0,
             rejected: 0,
             metrics: Metrics::default(),
@@ -95,6 +99,14 @@ impl Output {
     /// Emits a record on the node's `port`th outgoing edge. The key is empty unless the edge is keyed.
     #[inline]
     pub fn emit(&mut self, port: usize, kind: Kind, time: Timestamp, key: &[u8], payload: &[u8]) -> Result<()> {
+        let copies = if self.ports.get(port).is_some_and(|port| port.routing == Routing::Broadcast) {
+            self.partitions
+        } else {
+            1
+        };
+        if self.bytes + copies as usize * payload.len().min(MAX_EVENT_BYTES) > self.bytes_limit {
+            return Err(too_much_output());
+        }
         self.route(port, kind, time, key, payload)?;
         self.emitted += 1;
         Ok(())
@@ -176,6 +188,7 @@ impl Output {
     /// For the runtime: what follows is the output of a split's event with this number.
     #[inline]
     pub fn begin_event(&mut self, number: u64) {
+        self.bytes_limit = self.bytes + MAX_OUTPUT_BYTES;
         self.position = number << INDEX_BITS;
         self.position_limit = self.position + (1 << INDEX_BITS) - 1;
     }
@@ -277,7 +290,34 @@ fn too_large(key: usize, payload: usize) -> Error {
     Error::new(ErrorKind::TooLarge, cause).with_remedy("emit smaller or fewer events")
 }
 
+#[cold]
+fn too_much_output() -> Error {
+    Error::new(ErrorKind::TooLarge, format!("the output for one event exceeds {MAX_OUTPUT_BYTES} bytes"))
+        .with_remedy("emit smaller or fewer events")
+}
+
 fn cut(text: &str) -> &str {
     let end = (0..=text.len().min(DEAD_LETTER_TEXT)).rfind(|end| text.is_char_boundary(*end));
     &text[..end.unwrap_or(0)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_output_of_one_source_event_is_limited_whatever_came_before_it() {
+        let mut out = Output::new(
+            vec![Port { routing: Routing::Keyed, fixed_slot: None, dead_letters: false }],
+            4,
+            0,
+            String::new(),
+        );
+        for event in 0..2 {
+            out.begin_event(event);
+            let results: Vec<_> =
+                (0..7).map(|_| out.emit(0, Kind::Insert, Timestamp(0), b"k", &[0; 1_000_000])).collect();
+            assert_eq!(results.iter().position(Result::is_err), Some(6));
+        }
+    }
 }

@@ -61,6 +61,8 @@ pub struct Output {
     origin: String,
     /// By port, then by receiver; empty until a port is used.
     buffers: Vec<Vec<Buffer>>,
+    /// By port: the mean size of a buffer when the output was last taken. New buffers start that large.
+    usual_bytes: Vec<usize>,
     position: u64,
     /// Positions from here on belong to the source's next event.
     position_limit: u64,
@@ -79,6 +81,7 @@ impl Output {
     pub fn new(ports: Vec<Port>, partitions: u32, own: u32, origin: String) -> Self {
         Output {
             buffers: ports.iter().map(|_| Vec::new()).collect(),
+            usual_bytes: vec![0; ports.len()],
             ports,
             partitions: partitions.max(1),
             own,
@@ -221,6 +224,8 @@ impl Output {
         self.bytes = 0;
         let mut sections = Vec::new();
         for (port, buffers) in self.buffers.iter_mut().enumerate() {
+            let total: usize = buffers.iter().map(|buffer| buffer.records.len()).sum();
+            self.usual_bytes[port] = total / self.partitions as usize;
             for (receiver, buffer) in (0..).zip(std::mem::take(buffers)).filter(|(_, buffer)| buffer.count > 0) {
                 let Buffer { records, end, count, .. } = buffer;
                 sections.push(Section { port, receiver, end, count, records: records.into() });
@@ -258,6 +263,9 @@ impl Output {
         for receiver in receivers {
             let buffer = &mut buffers[receiver as usize];
             let before = buffer.records.len();
+            if before == 0 {
+                buffer.records.reserve(self.usual_bytes[port] * 5 / 4);
+            }
             buffer.cursor.write(&mut buffer.records, &record);
             (buffer.end, buffer.count) = (self.position, buffer.count + 1);
             self.bytes += buffer.records.len() - before;

@@ -8,7 +8,7 @@ use super::varint;
 use smallvec::SmallVec;
 
 /// A row key; short ones need no allocation.
-pub type RowKey = SmallVec<[u8; 24]>;
+pub type RowKey = SmallVec<[u8; INLINE]>;
 
 /// The kinds of rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,7 @@ pub enum Table {
 }
 
 const HEAD: usize = 7;
+const INLINE: usize = 24;
 
 /// What all rows of an id in one slot start with.
 #[inline]
@@ -37,7 +38,17 @@ pub fn prefix(slot: u16, table: Table, id: u32) -> [u8; HEAD] {
 /// A row key. With an empty sub-key it is the prefix of all rows of the scope.
 #[inline]
 pub fn key(table: Table, id: u32, scope: Scope<'_>, sub: &[u8]) -> RowKey {
-    let mut row = RowKey::with_capacity(HEAD + 1 + scope.key.len() + sub.len());
+    let (key_end, end) = (HEAD + 1 + scope.key.len(), HEAD + 1 + scope.key.len() + sub.len());
+    // Every access to state builds a row key, and most are short.
+    if end <= INLINE {
+        let mut row = [0; INLINE];
+        row[..HEAD].copy_from_slice(&prefix(scope.slot, table, id));
+        row[HEAD] = scope.key.len() as u8;
+        row[HEAD + 1..key_end].copy_from_slice(scope.key);
+        row[key_end..end].copy_from_slice(sub);
+        return RowKey::from_buf_and_len(row, end);
+    }
+    let mut row = RowKey::with_capacity(end + 1);
     row.extend_from_slice(&prefix(scope.slot, table, id));
     let mut length = scope.key.len();
     while length >= 0x80 {

@@ -169,13 +169,19 @@ impl Housekeeper {
     }
 
     /// The index after which the log is kept for replicas that lag or are receiving a snapshot. With `lag_bytes`,
-    /// those that lag by more than that are left to get a snapshot.
+    /// those that lag by more than that are left to get a snapshot, and snapshots count for living peers only.
     fn needed_by_others(&self, hosted: &Hosted, lag_bytes: Option<usize>) -> u64 {
         let status = hosted.group.status();
         let matched = status.matched.values().map(|at| at.unwrap_or(0));
         let lagging = matched.filter(|at| at + self.config.max_lag_entries > status.last_log).min();
-        let given_up = lag_bytes.map_or(0, |bytes| hosted.group.log().before_last(u64::MAX, bytes));
-        lagging.map(|at| at.max(given_up)).into_iter().chain(hosted.state.held_from()).fold(u64::MAX, u64::min)
+        let (lagging, held) = (lagging.unwrap_or(u64::MAX), hosted.state.held_from().unwrap_or(u64::MAX));
+        let Some(lag_bytes) = lag_bytes else { return lagging.min(held) };
+        // Each attempt to send a snapshot holds the log for a while, also one to a dead peer.
+        let live = self.directory.live();
+        let members = status.voters.iter().chain(&status.learners);
+        let living = members.filter(|(_, node)| live.contains_key(node)).filter_map(|(id, _)| status.matched.get(id));
+        let slowest_living = living.map(|at| at.unwrap_or(0)).min().unwrap_or(u64::MAX);
+        lagging.max(hosted.group.log().before_last(u64::MAX, lag_bytes)).min(held.max(slowest_living))
     }
 
     /// Lets the log forget entries up to `needed`, which a checkpoint has made unnecessary.

@@ -92,6 +92,7 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
     let out = &mut std::io::stdout();
     let status = match invocation {
         Invocation::Command(command) => runtime.block_on(execute(*command, out)),
+        Invocation::StartWithLogLimit(args, limit) => runtime.block_on(start::run(*args, Some(limit))).map(|()| 0),
         Invocation::Pipeline(command) => runtime.block_on(pipeline::pipeline(&command, out)).map(|()| 0),
         Invocation::BenchPipeline(args, load) => runtime.block_on(pipeline::bench(&args, &load, out)).map(|()| 0),
     };
@@ -202,7 +203,7 @@ pub async fn execute(command: Command, out: &mut (dyn Write + Send)) -> Result<u
         Command::Jobs(only) => jobs::jobs(&connect(&only.connection).await?, only.connection.json, out).await,
         Command::Cancel(args) => compute::cancel(&connect(&args.connection).await?, &args, out).await,
         Command::Bench(bench) => bench::bench(&connect(&bench.connection).await?, &bench, out).await,
-        Command::Start(start) => start::run(*start).await,
+        Command::Start(start) => start::run(*start, None).await,
         Command::Demo(demo) => demo::demo(&demo, out).await,
         Command::Dev(dev) => dev::dev(&dev, out).await,
     };

@@ -1,17 +1,19 @@
 //! Parses the command line. The public types in [`super::args`] cannot gain fields or variants, so newer commands and
 //! options are added to their definition here.
 
-use super::args::{BenchArgs, Cli, Command};
+use super::args::{BenchArgs, Cli, Command, StartArgs};
 use super::pipeline::{LoadArgs, PipelineCommand};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
+use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
 use std::ffi::OsString;
 
 /// What the command line asks for.
 pub(super) enum Invocation {
     /// A command that [`super::execute`] runs.
     Command(Box<Command>),
+    /// `start` with `--log-limit`.
+    StartWithLogLimit(Box<StartArgs>, String),
     /// `pipeline`.
     Pipeline(Box<PipelineCommand>),
     /// `bench --load pipeline`.
@@ -26,7 +28,12 @@ pub(super) fn definition() -> clap::Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .display_order(0);
-    Cli::command().subcommand(pipeline).mut_subcommand("bench", |bench| {
+    let log_limit = Arg::new("log_limit")
+        .long("log-limit")
+        .value_name("SIZE")
+        .help("Disk space for the log, at least 128MiB [default: 2GiB]");
+    let released = Cli::command().mut_subcommand("start", |start| start.arg(log_limit));
+    released.subcommand(pipeline).mut_subcommand("bench", |bench| {
         LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations or of a pipeline")
     })
 }
@@ -41,6 +48,11 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
     match matches.subcommand() {
         Some(("pipeline", pipeline)) => {
             return Ok(Invocation::Pipeline(Box::new(PipelineCommand::from_arg_matches(pipeline)?)));
+        }
+        Some(("start", start)) => {
+            if let Some(limit) = start.get_one::<String>("log_limit") {
+                return Ok(Invocation::StartWithLogLimit(Box::new(StartArgs::from_arg_matches(start)?), limit.clone()));
+            }
         }
         Some(("bench", bench)) => {
             let load = LoadArgs::from_arg_matches(bench)?;

@@ -37,10 +37,10 @@ pub(super) fn configuration(args: StartArgs, variable: &dyn Fn(&str) -> Option<S
 }
 
 /// Runs a peer.
-pub(super) async fn run(args: StartArgs) -> Result<()> {
+pub(super) async fn run(args: StartArgs, log_limit: Option<String>) -> Result<()> {
     let (with_parent, from) = (args.exit_with_parent, args.connect_from);
     let variable = |name: &str| std::env::var(name).ok();
-    let log_limit = crate::config::gather_log_limit(None, args.config.as_deref(), &variable)?;
+    let log_limit = crate::config::gather_log_limit(log_limit, args.config.as_deref(), &variable)?;
     let config = configuration(args, &variable)?;
     log_to_stderr();
     #[cfg(feature = "failpoints")]

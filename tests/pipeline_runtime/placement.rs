@@ -7,7 +7,8 @@ use keystead::clock::timeout;
 use keystead::error::Code;
 use keystead::stream::*;
 
-const KEYS: u64 = 50;
+/// Enough to reach every partition.
+const KEYS: u64 = 256;
 
 /// Sums each key's price, looked up in a map, once for every pushed key.
 fn spending(builder: GridBuilder) -> GridBuilder {

@@ -43,7 +43,7 @@ pub(in crate::cli) async fn bench(args: &BenchArgs, load: &LoadArgs, out: Out<'_
     cancelled.and(printed)
 }
 
-/// Microseconds from the creation of each sampled event until its committed output is here.
+/// Milliseconds from the creation of each sampled event until its committed output is here.
 async fn latencies(pipeline: &RunningPipeline) -> Result<Histogram<u64>> {
     let mut histogram = Histogram::new(3).map_err(|error| Error::internal(error.to_string()))?;
     let mut samples = pipeline.subscribe::<u64>(SAMPLES);
@@ -58,8 +58,7 @@ async fn latencies(pipeline: &RunningPipeline) -> Result<Histogram<u64>> {
         };
         let now = SystemClock.unix_ms();
         for created in &batch {
-            let micros = now.saturating_sub(*created).saturating_mul(1_000);
-            histogram.record(micros).map_err(|error| Error::internal(error.to_string()))?;
+            histogram.record(now.saturating_sub(*created)).map_err(|error| Error::internal(error.to_string()))?;
         }
         unacknowledged += batch.len();
         if unacknowledged >= ACKNOWLEDGE_EVERY && samples.acknowledge().await.is_ok() {
@@ -82,12 +81,13 @@ fn print(
     // From launch to finish by the grid's clock, so start-up is included and this command's polling is not.
     let seconds = finished_ms.saturating_sub(report.info.launched_ms).max(1) as f64 / 1e3;
     let errors = stage.late + stage.dead_letters;
+    let micros = |quantile| latencies.value_at_quantile(quantile).saturating_mul(1_000);
     let fields = json!({
         "ops": stage.events_in,
         "ops_per_second": (stage.events_in as f64 / seconds).round(),
-        "p50_us": latencies.value_at_quantile(0.5),
-        "p99_us": latencies.value_at_quantile(0.99),
-        "p999_us": latencies.value_at_quantile(0.999),
+        "p50_us": micros(0.5),
+        "p99_us": micros(0.99),
+        "p999_us": micros(0.999),
         "errors": errors,
         "seconds": seconds,
         "keys": args.keys,

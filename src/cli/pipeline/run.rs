@@ -44,12 +44,16 @@ pub(super) async fn run(pipelines: &Pipelines, args: &RunArgs, out: Out<'_>) -> 
     summary(&report, args, reads_files).iter().try_for_each(|line| print_line(out, line))
 }
 
-/// Removes a new pipeline that failed before its first event, so that the corrected command can use the name.
+/// Removes a new pipeline that failed before it committed an event, so that the corrected command can use the name.
 /// Otherwise the error also says how to go on.
-async fn after_failure(pipeline: &RunningPipeline, may_remove: bool, error: Error) -> Error {
+async fn after_failure(pipeline: &RunningPipeline, may_remove: bool, mut error: Error) -> Error {
     let Some(report) = pipeline.show().await.ok().filter(|report| report.info.state == PipelineState::Failed) else {
         return error;
     };
+    // This kind sets the file source's option `columns` itself.
+    if report.info.kind == "rolling-total" && error.remedy.contains("`columns`") {
+        error.remedy = "name the columns with --key, --time and --amount".to_owned();
+    }
     let is_untouched = report.missing_partitions.is_empty() && report.stages.iter().all(|stage| stage.events_out == 0);
     if may_remove && is_untouched && pipeline.cancel().await.is_ok() {
         return error;
@@ -132,14 +136,14 @@ fn summary(report: &PipelineReport, args: &RunArgs, reads_files: bool) -> Vec<St
     let mut lines = vec![match (info.state, info.finished_ms, report.stages.first()) {
         (PipelineState::Finished, Some(end), Some(source)) => {
             let took = show::duration(end.saturating_sub(info.launched_ms));
-            format!("{name} has finished: {} events from {} in {took}.", source.events_in, source.uid)
+            format!("{name} has finished: {} events from source {} in {took}.", source.events_in, source.uid)
         }
         _ => format!("{name} is {}.", info.state.name()),
     }];
     let mut commands = Vec::new();
     if reads_files {
         let skipped = report.stages.iter().filter_map(|stage| stage.counters.get("rows_without_key"));
-        lines.extend(skipped.map(|rows| format!("{rows} rows have no key and were skipped.")));
+        lines.extend(skipped.map(|rows| format!("Rows skipped because they have no key: {rows}.")));
         lines.extend(info.arguments["output"].as_str().map(|dir| format!("Every row's total is written to {dir}.")));
         if let Some(map) = info.arguments["map"].as_str() {
             commands.extend([format!("top-k {map}"), format!("get {map} KEY")]);
@@ -148,11 +152,11 @@ fn summary(report: &PipelineReport, args: &RunArgs, reads_files: bool) -> Vec<St
     let late: u64 = report.stages.iter().map(|stage| stage.late).sum();
     if late > 0 {
         let remedy = if reads_files { " Sort the input by time, or raise --disorder." } else { "" };
-        lines.push(format!("{late} events arrived too late and are not in the result.{remedy}"));
+        lines.push(format!("Events left out because they arrived too late: {late}.{remedy}"));
     }
     let dead: u64 = report.stages.iter().map(|stage| stage.dead_letters).sum();
     if dead > 0 {
-        lines.push(format!("{dead} events could not be processed and are in the map {name}.dead-letters."));
+        lines.push(format!("Events set aside in the map {name}.dead-letters: {dead}."));
         commands.push(format!("scan {name}.dead-letters"));
     }
     for stage in &report.stages {

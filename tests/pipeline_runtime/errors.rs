@@ -176,3 +176,16 @@ async fn pausing_and_resuming_while_steps_are_in_flight_doubles_nothing() {
     assert!(each.len() == 100 && each.iter().all(|(_, count)| *count == 20), "{each:?}");
     assert_eq!(running.state("all").get(&0_u64).await.expect("answers"), Some(2_000));
 }
+
+#[tokio::test]
+async fn a_source_stops_exactly_in_front_of_a_bad_event() {
+    let define = |p: &Pipeline, (): ()| {
+        let check = |number| if number == 700 { Err(Error::failed("bad")) } else { Ok(number) };
+        let numbers = p.source("numbers", Generator::new(Some(1_000), |number| number)).try_map(check);
+        numbers.key_by(|_| 0_u64).aggregate("count", count());
+    };
+    let peers = Peers::start(1, |builder| builder.pipeline("checked", define)).await;
+    let running = peers.grid(0).launch("checked", &()).await.expect("launches");
+    let error = timeout(PATIENCE, running.wait()).await.expect("stops").expect_err("fails");
+    assert_eq!((error.code, running.state("count").get(&0_u64).await), (Code::TaskFailed, Ok(Some(700))));
+}

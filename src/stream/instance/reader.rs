@@ -7,6 +7,7 @@ use super::{Backoff, Instance, Stop, chunk_of};
 use crate::clock::{self, Instant, WallClock};
 use crate::error::Result;
 use crate::partition::executor::Commit;
+use crate::stream::errors::cut;
 use crate::stream::exchange::Outgoing;
 use crate::stream::stored::ProgressRow;
 use keystead_stream::engine::{Code, Output, Read, Reader, Role, Section, contain};
@@ -96,6 +97,11 @@ impl<'a> Split<'a> {
             let (sections, read) = match batch {
                 Ok(batch) => batch,
                 Err(error) => {
+                    if error.is_about_one_event() {
+                        instance.endpoint.set_error(self.node, self.split, Some(cut(&error.to_string())));
+                        self.settle(|split| split.in_flight.is_empty()).await?;
+                        self.commit().await?;
+                    }
                     instance.retry_or_fail((self.node, self.split), &error, &mut backoff).await?;
                     continue;
                 }
@@ -180,34 +186,43 @@ impl<'a> Split<'a> {
 impl Reading {
     /// Reads a batch, and says how it ended. An error leaves the state as it was before the batch.
     fn read_batch(mut self) -> (Self, Result<(Vec<Section>, Read), Error>) {
-        let batch = contain(|| self.try_read_batch());
-        if batch.is_err() {
+        let mut limit = BATCH_EVENTS;
+        loop {
+            let mut next = self.progress.events_in;
+            let batch = contain(|| self.try_read_batch(&mut next, limit));
+            let Err(error) = &batch else { return (self, batch) };
             self.reader = None;
             self.out.reset(0, self.progress.watermark, self.progress.metrics.clone());
+            // The events in front of a bad one become a batch of their own, so that the pipeline stops exactly there.
+            let good = next - self.progress.events_in;
+            if !error.is_about_one_event() || !(1..limit).contains(&good) {
+                return (self, batch);
+            }
+            limit = good;
         }
-        (self, batch)
     }
 
-    fn try_read_batch(&mut self) -> Result<(Vec<Section>, Read), Error> {
+    /// Reads at most `limit` events. `next` follows the number of the event that is being read.
+    fn try_read_batch(&mut self, next: &mut u64, limit: u64) -> Result<(Vec<Section>, Read), Error> {
         let reader = match (&mut self.reader, &self.code) {
             (Some(reader), _) => reader,
             (closed, Code::Source(open)) => closed.insert(open(self.split, self.progress.checkpoint.as_deref())?),
             _ => return Err(Error::new(ErrorKind::Fatal, "the node is not a source")),
         };
         let (first, began) = (self.progress.events_in, Instant::now());
-        let (mut next, mut now, mut read) = (first, Timestamp::MIN, Read::Event);
-        while read == Read::Event && self.out.bytes() < self.batch_bytes && next - first < BATCH_EVENTS {
-            if (next - first).is_multiple_of(CLOCK_EVERY) {
-                if next > first && began.elapsed() >= self.interval {
+        let (mut now, mut read) = (Timestamp::MIN, Read::Event);
+        while read == Read::Event && self.out.bytes() < self.batch_bytes && *next - first < limit {
+            if (*next - first).is_multiple_of(CLOCK_EVERY) {
+                if *next > first && began.elapsed() >= self.interval {
                     break;
                 }
                 now = Timestamp(self.clock.unix_ms().cast_signed());
             }
-            self.out.begin_event(next);
+            self.out.begin_event(*next);
             read = reader.read(now, &mut self.out)?;
-            next += u64::from(read == Read::Event);
+            *next += u64::from(read == Read::Event);
         }
-        if next > first || read != Read::Pending {
+        if *next > first || read != Read::Pending {
             let checkpoint = reader.checkpoint()?;
             if checkpoint.len() > MAX_CHECKPOINT_BYTES {
                 let cause = format!("the source's checkpoint has {} bytes, which is too large", checkpoint.len());
@@ -217,7 +232,7 @@ impl Reading {
             self.progress.checkpoint = Some(checkpoint.into());
         }
         let (emitted, rejected) = self.out.take_counts();
-        self.progress.events_in = next;
+        self.progress.events_in = *next;
         self.progress.events_out += emitted;
         self.progress.dead_letters += rejected;
         self.progress.watermark = self.out.watermark();

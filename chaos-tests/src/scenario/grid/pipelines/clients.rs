@@ -160,19 +160,20 @@ pub(super) async fn balance_in_map(client: &Client, account: u64) -> Result<Opti
     Ok(stored.map(|stored| rmp_serde::from_slice(&stored.value.data).unwrap_or(undecodable)))
 }
 
-/// Pauses the pipeline and resumes it, up to twice.
+/// Pauses the pipeline and resumes it. The more often, the shorter: a step may then be in flight across a pause.
 pub(super) async fn interrupt(life: &Life, run: &Run) {
     let (_, pipeline) = run.launch(life).await;
     let mut dice = Dice::new(run.workload.seed, "pauses");
-    for _ in 0..dice.below(3) {
-        sleep(CALM_UNTIL.saturating_sub(trace::now()) + Duration::from_millis(dice.between(0, 2_500))).await;
+    let (pauses, apart_ms, longest_ms) = *dice.pick(&[(0, 0, 0), (1, 2_500, 800), (2, 2_000, 300), (10, 400, 0)]);
+    for _ in 0..pauses {
+        sleep(CALM_UNTIL.saturating_sub(trace::now()) + Duration::from_millis(dice.between(0, apart_ms))).await;
         if trace::now() >= QUIET_FROM {
             return;
         }
         let paused = unless_finished(pipeline.pause().await);
         crate::event!(&life.name, "pause: {}", paused.is_ok());
         crate::tally::operations("pauses of the pipeline", run.answer(life, "pause", paused).iter().len());
-        sleep(Duration::from_millis(dice.between(0, 500))).await;
+        sleep(Duration::from_millis(dice.between(0, longest_ms))).await;
         run.insist(life, "resume", async || unless_finished(pipeline.resume().await)).await;
     }
 }

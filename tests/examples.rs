@@ -70,6 +70,81 @@ fn top_k() {
     check("top_k", &lines);
 }
 
+/// The example prints exactly these lines.
+fn check_all(name: &str, lines: &[&str]) {
+    assert_eq!(run(name).lines().collect::<Vec<_>>(), lines);
+}
+
+#[test]
+fn average_of_two() {
+    let lines = [
+        "average: Some((\"boiler\", 4.0))",
+        "waiting for a second reading: Some(7.0)",
+        "average: Some((\"boiler\", 5.5))",
+        "waiting for a second reading: None",
+        "the pipeline is running",
+    ];
+    check_all("average_of_two", &lines);
+}
+
+#[test]
+fn buffering_sink() {
+    let writes = ["bulk write: [1, 2, 3, 4]", "bulk write: [5, 6, 7, 8]", "bulk write: [9, 10]"];
+    check_all("buffering_sink", &[writes, ["numbers: 10 in", "buffer: 10 in", "writer: 3 in"]].concat());
+}
+
+#[test]
+fn dynamic_rules() {
+    let lines = [
+        r#"rule ("review", Some(500))"#,
+        r#"  anna has spent 600 and breaks ["review"]"#,
+        r#"  ben has spent 200 and breaks []"#,
+        r#"rule ("block", Some(1000))"#,
+        r#"  anna has spent 1200 and breaks ["block", "review"]"#,
+        r#"  ben has spent 400 and breaks []"#,
+        r#"rule ("review", None)"#,
+        r#"  anna has spent 1800 and breaks ["block"]"#,
+        r#"  ben has spent 600 and breaks []"#,
+    ];
+    check_all("dynamic_rules", &lines);
+}
+
+#[test]
+fn fraud_features() {
+    let printed = run("fraud_features");
+    let mut lines: Vec<&str> = printed.lines().collect();
+    lines.sort_unstable();
+    let expected = [
+        "payment 1: hour (2000, 1, 1), day (2000, 1, 1), week (2000, 1, 1)",
+        "payment 2: hour (4500, 1, 1), day (4500, 1, 1), week (6500, 2, 2)",
+        "payment 3: hour (300, 1, 1), day (300, 1, 1), week (4800, 2, 2)",
+        "payment 4: hour (150, 1, 1), day (150, 1, 1), week (150, 1, 1)",
+        "payment 5: hour (9900, 1, 1), day (10200, 2, 2), week (14700, 3, 3)",
+        "payment 6: hour (19800, 2, 2), day (20100, 3, 3), week (24600, 4, 4)",
+        "payment 7: hour (29700, 3, 2), day (30000, 4, 3), week (34500, 5, 4)",
+    ];
+    assert_eq!(lines, expected);
+}
+
+#[test]
+fn spending() {
+    let day = |user: u64, start: i64, orders: u64| {
+        format!(r#"{{"key":{user},"start":{start},"end":{},"value":{orders}}}"#, start + 86_400_000)
+    };
+    let lines = [
+        "user 42 spent Some(2000) cents in a week",
+        "the map has Some(400) for user 7",
+        "daily counts:",
+        &day(42, 1_740_009_600_000, 1),
+        &day(42, 1_740_787_200_000, 1),
+        &day(42, 1_741_046_400_000, 2),
+        &day(7, 1_735_776_000_000, 1),
+        &day(7, 1_740_873_600_000, 1),
+        "gone quiet: [7, 7, 42]",
+    ];
+    check_all("spending", &lines);
+}
+
 #[test]
 fn no_example_is_forgotten() {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("examples");
@@ -79,7 +154,20 @@ fn no_example_is_forgotten() {
     names.sort();
     assert_eq!(
         names,
-        ["affinity_task.rs", "grpc_client.rs", "own_peer.rs", "python", "top_k.rs", "typed_map.rs", "word_count.rs"],
+        [
+            "affinity_task.rs",
+            "average_of_two.rs",
+            "buffering_sink.rs",
+            "dynamic_rules.rs",
+            "fraud_features.rs",
+            "grpc_client.rs",
+            "own_peer.rs",
+            "python",
+            "spending.rs",
+            "top_k.rs",
+            "typed_map.rs",
+            "word_count.rs"
+        ],
         "run a new example here or in tests/python.rs"
     );
 }

@@ -110,7 +110,7 @@ pub enum Command {
     Cancel(CancelArgs),
     /// Measure throughput and latency in a closed loop
     Bench(BenchArgs),
-    /// Show a grid that survives the loss of a peer and takes in another, on real input
+    /// Run a rolling total on three peers, kill one, add one, and verify every output
     Demo(DemoArgs),
     /// Run a grid of three peers here, with a live table; type `kill 2` or `add`
     Dev(DevArgs),

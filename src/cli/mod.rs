@@ -95,6 +95,7 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
         Invocation::StartWithLogLimit(args, limit) => runtime.block_on(start::run(*args, Some(limit))).map(|()| 0),
         Invocation::Pipeline(command) => runtime.block_on(pipeline::pipeline(&command, out)).map(|()| 0),
         Invocation::BenchPipeline(args, load) => runtime.block_on(pipeline::bench(&args, &load, out)).map(|()| 0),
+        Invocation::DemoTasks(args) => runtime.block_on(demo::demo(&args, demo::Mode::Tasks, out)).map(|()| 0),
     };
     status.unwrap_or_else(|error| failed(&error, json))
 }
@@ -204,7 +205,7 @@ pub async fn execute(command: Command, out: &mut (dyn Write + Send)) -> Result<u
         Command::Cancel(args) => compute::cancel(&connect(&args.connection).await?, &args, out).await,
         Command::Bench(bench) => bench::bench(&connect(&bench.connection).await?, &bench, out).await,
         Command::Start(start) => start::run(*start, None).await,
-        Command::Demo(demo) => demo::demo(&demo, out).await,
+        Command::Demo(demo) => demo::demo(&demo, demo::Mode::Pipeline, out).await,
         Command::Dev(dev) => dev::dev(&dev, out).await,
     };
     done.map(|()| 0)

@@ -1,11 +1,11 @@
 //! Parses the command line. The public types in [`super::args`] cannot gain fields or variants, so newer commands and
 //! options are added to their definition here.
 
-use super::args::{BenchArgs, Cli, Command, StartArgs};
+use super::args::{BenchArgs, Cli, Command, DemoArgs, StartArgs};
 use super::pipeline::{LoadArgs, PipelineCommand};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
 use std::ffi::OsString;
 
 /// What the command line asks for.
@@ -18,6 +18,8 @@ pub(super) enum Invocation {
     Pipeline(Box<PipelineCommand>),
     /// `bench --load pipeline`.
     BenchPipeline(BenchArgs, LoadArgs),
+    /// `demo --tasks`.
+    DemoTasks(DemoArgs),
 }
 
 /// All commands with their options.
@@ -32,7 +34,13 @@ pub(super) fn definition() -> clap::Command {
         .long("log-limit")
         .value_name("SIZE")
         .help("Disk space for the log, at least 128MiB [default: 2GiB]");
-    let released = Cli::command().mut_subcommand("start", |start| start.arg(log_limit));
+    let tasks = Arg::new("tasks")
+        .long("tasks")
+        .action(ArgAction::SetTrue)
+        .help("Send one task for each event instead of running a pipeline");
+    let released = Cli::command()
+        .mut_subcommand("start", |start| start.arg(log_limit))
+        .mut_subcommand("demo", |demo| demo.arg(tasks));
     released.subcommand(pipeline).mut_subcommand("bench", |bench| {
         LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations or of a pipeline")
     })
@@ -61,6 +69,9 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
                 return Ok(Invocation::BenchPipeline(BenchArgs::from_arg_matches(bench)?, load));
             }
             refuse_given(bench, &["total", "rate"], "pipeline")?;
+        }
+        Some(("demo", demo)) if demo.get_flag("tasks") => {
+            return Ok(Invocation::DemoTasks(DemoArgs::from_arg_matches(demo)?));
         }
         _ => {}
     }

@@ -22,8 +22,11 @@ fn broken_rows_are_named_before_anything_else_happens() {
     std::fs::write(&output, "of an earlier run").expect("writes");
     let (input, path) = (input.to_string_lossy().into_owned(), output.to_string_lossy().into_owned());
     let said = keystead(["demo", "--input", &input, "--output", &path]);
-    let rows = ["2 of 4 rows are broken", "row 2 (line 3), columns: the row has 2 fields, the header 8"];
-    said.says(2, &["KS1001", "in.csv", rows[0], rows[1], "row 4 (line 5), InvoiceDate: \"yesterday\"", "--skip-bad"]);
+    let rows = ["2 rows are broken: line 3", "the row has 2 cells, but there are 8 columns"];
+    said.says(
+        2,
+        &["KS1001", "in.csv", rows[0], rows[1], "line 5, column \"InvoiceDate\": \"yesterday\"", "--skip-bad"],
+    );
     assert_eq!(std::fs::read_to_string(&output).expect("the output"), "of an earlier run");
     keystead(["demo", "--input", &input, "--skip-bad", "--output", &input]).says(2, &["KS1007", "it is the input"]);
     assert!(std::fs::read_to_string(&input).expect("the input").starts_with(HEADER));
@@ -55,7 +58,7 @@ fn a_file_that_is_no_such_table_says_so() {
     demo(b"").says(2, &["KS1001", "in.csv:1", "the file is empty"]);
     demo(HEADER.as_bytes()).says(2, &["KS1001", "there is no event to send", "in.csv"]);
     demo(b"a,b\n1,2\n").says(2, &["KS1001", "in.csv:1", "no column \"CustomerID\""]);
-    demo(&[0xFF, 0xFE, b'a', 0]).says(2, &["KS1001", "UTF-16", "save it as UTF-8"]);
-    let endless = format!("{HEADER}{GOOD}1,\"{}", "x".repeat(3 << 20));
-    demo(endless.as_bytes()).says(2, &["KS1001", "row 2", "longer than 1 MiB", "quotation mark"]);
+    demo(&[0xFF, 0xFE, b'a', 0]).says(2, &["KS1001", "no column \"CustomerID\"", "the columns are \"a\""]);
+    let endless = format!("{HEADER}{GOOD}1,\"{}", "x\n".repeat(3 << 19));
+    demo(endless.as_bytes()).says(2, &["KS1001", "in.csv:3", "longer than 1 MiB", "closing quote"]);
 }

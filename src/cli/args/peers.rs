@@ -8,10 +8,11 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Example:\n  keystead demo --input retail.csv --output totals.csv")]
 pub struct DemoArgs {
-    /// Invoice lines to send; without it card transactions are made up
+    /// A CSV file with the columns CustomerID, InvoiceDate, Quantity and UnitPrice; without it card transactions are
+    /// generated
     #[arg(long, value_name = "FILE")]
     pub input: Option<PathBuf>,
-    /// Where to write what the grid answered
+    /// Where to write the total at every event, as CSV
     #[arg(long, value_name = "FILE")]
     pub output: Option<PathBuf>,
     /// Print JSON

@@ -1,5 +1,5 @@
 //! What the grid must answer, computed in one place from the events alone. Shares nothing with
-//! the task `rolling-total` but the question: here each customer keeps every sub-window there
+//! the pipeline and the task but the question: here each customer keeps every sub-window there
 //! ever was, and the window is summed up anew.
 
 use super::event::{BUCKETS, Event};

@@ -1,10 +1,10 @@
 //! From outcomes to figures: rates, latencies, gaps. Pure.
 
+use super::Mode;
 use super::drive::{Drive, Outcome};
 use super::event::BUCKETS;
 use super::readings::StateReads;
 use super::verify::Verdict;
-use crate::types::NodeId;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,6 +15,7 @@ pub(super) const JOINER_PERCENT: f64 = 5.0;
 /// Everything that the demo found; `--json` prints it as it is.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Figures {
+    pub(super) mode: Mode,
     /// Whether every answer agrees and no state was read over the network.
     pub(super) agrees: bool,
     pub(super) events: u64,
@@ -39,20 +40,21 @@ pub(super) struct Figures {
     pub(super) joined_at_s: f64,
     /// Events that the joined peer answered as a leader, in percent of all.
     pub(super) joined_percent: f64,
-    /// Whether that is enough.
+    /// Whether that is enough, or it led its part of the partitions while events were left. On a small input its
+    /// share of the events is a matter of chance.
     pub(super) joiner_led: bool,
     /// When the joined peer gave its first answer, from the first event's sending.
     pub(super) joined_first_answer_s: Option<f64>,
     /// Events that each peer answered as a leader.
     pub(super) answers_by_peer: BTreeMap<String, u64>,
-    /// How long nothing was sent, without a rate, so that the joined peer could take its part; the
+    /// How long nothing was sent, so that the joined peer could take its part; the
     /// rate and the longest gap are without it.
     pub(super) waited_for_joiner_s: f64,
     /// The longest time between two answers, one after the other, after the kill.
     pub(super) longest_gap_after_kill_ms: f64,
     /// The longest time that an event sent or unanswered after the kill waited for its answer.
     pub(super) slowest_after_kill_ms: f64,
-    /// Rows of state that tasks read over the network; `None`: a peer did not say.
+    /// Rows of state that were read over the network; `None`: a peer did not say.
     pub(super) state_reads_over_network: Option<u64>,
     /// The same, locally; what the killed peer read is in it as of just before the kill.
     pub(super) state_reads_local: Option<u64>,
@@ -60,7 +62,7 @@ pub(super) struct Figures {
     pub(super) state_reads_expected_by_a_remote_store: u64,
     /// Answers in each whole second from the first event's sending.
     pub(super) answers_by_second: Vec<u64>,
-    /// Where the task's state was read, and what else went wrong, for people.
+    /// The first error that an event got instead of an answer.
     pub(super) first_failure: Option<String>,
 }
 
@@ -70,7 +72,7 @@ pub(super) fn figures(
     customers: usize,
     verdict: Verdict,
     reads: StateReads,
-    names: &BTreeMap<NodeId, String>,
+    names: &BTreeMap<u64, String>,
 ) -> Figures {
     let outcomes: Vec<&Outcome> = drive.outcomes.iter().flatten().collect();
     let ends = answer_times(&outcomes);
@@ -84,7 +86,7 @@ pub(super) fn figures(
     let waited = outcomes.iter().filter(|outcome| outcome.answered >= kill.at);
     let slowest = waited.map(|outcome| outcome.answered - outcome.sent).max().unwrap_or_default();
     let events = drive.outcomes.len() as u64;
-    let name = |node: NodeId| names.get(&node).cloned().unwrap_or_else(|| node.to_string());
+    let name = |node: u64| names.get(&node).cloned().unwrap_or_else(|| node.to_string());
     let mut answers_by_peer: BTreeMap<String, u64> = names.values().map(|name| (name.clone(), 0)).collect();
     for by in outcomes.iter().filter_map(|outcome| outcome.by) {
         *answers_by_peer.entry(name(by)).or_default() += 1;
@@ -95,6 +97,7 @@ pub(super) fn figures(
     let of_joiner = outcomes.iter().filter(|outcome| outcome.by.is_some_and(|by| name(by) == joined));
     let first = of_joiner.map(|outcome| outcome.answered).min();
     Figures {
+        mode: Mode::default(),
         agrees: verdict.is_flawless() && reads.remote == Some(0),
         events,
         skipped_rows: 0,
@@ -116,7 +119,7 @@ pub(super) fn figures(
         joined,
         joined_at_s: drive.joiner.at.as_secs_f64(),
         joined_percent,
-        joiner_led: joined_percent >= JOINER_PERCENT,
+        joiner_led: joined_percent >= JOINER_PERCENT || drive.pause.joiner_leads,
         joined_first_answer_s: first.map(|first| first.as_secs_f64()),
         answers_by_peer,
         waited_for_joiner_s: (drive.pause.to - drive.pause.from).as_secs_f64(),
@@ -190,13 +193,13 @@ pub(super) mod tests {
         let outcome = |at: u64| {
             let sent = ms(at * 100);
             let answered = if at == 5 { ms(1500) } else { sent + ms(if at > 5 { 1001 } else { 1 }) };
-            Some(Outcome { sent, answered, total: Ok(1), by: Some(NodeId(if at == 9 { 4 } else { 1 })) })
+            Some(Outcome { sent, answered, total: Ok(1), by: Some(if at == 9 { 4 } else { 1 }) })
         };
         let kill = Kill { peer: "n2".to_owned(), led: 22, partitions: 64, at: ms(450), reads: StateReads::default() };
         let joiner = Joiner { peer: "n4".to_owned(), at: ms(500) };
         let drive = Drive { outcomes: (0..10).map(outcome).collect(), kill, joiner, pause };
         let reads = StateReads { remote: Some(0), local: Some(1680) };
-        let names = (1..=4).map(|id| (NodeId(id), format!("n{id}"))).collect();
+        let names = (1..=4).map(|id| (id, format!("n{id}"))).collect();
         figures(&drive, 3, Verdict { answered: 13, ..Verdict::default() }, reads, &names)
     }
 
@@ -217,7 +220,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_pause_counts_neither_as_a_gap_nor_for_the_rate() {
-        let (without, with) = (sample(), paused(Pause { from: ms(600), to: ms(1400) }));
+        let (without, with) = (sample(), paused(Pause { from: ms(600), to: ms(1400), joiner_leads: true }));
         assert!((with.waited_for_joiner_s - 0.8).abs() < 1e-9 && without.waited_for_joiner_s == 0.0);
         assert!((with.longest_gap_after_kill_ms - 250.0).abs() < 1e-6, "{with:?}");
         assert!((with.seconds - without.seconds).abs() < 1e-9);

@@ -1,8 +1,7 @@
 //! Fuzz targets: the invoice lines of a CSV file, their numbers and times.
 
-use super::calendar::unix_seconds;
-use super::decimal::Decimal;
-use super::retail;
+use super::Mode;
+use super::retail_tests::{event_of, read};
 use crate::error::Code;
 use crate::fuzzing::Fuzz;
 
@@ -16,17 +15,17 @@ fn csv_file() {
     let broken = FILE.replace("6,2010", "six,2010").replace("17850.0", "17850.5");
     let words: &[&str] = &["\"", "\"\"", ",", "\n", "\r\n", "-", "+", ".", "\u{feff}", "2012-02-30 25:61:61", "1e9"];
     Fuzz::new("csv_file", [FILE.to_owned(), broken, FILE.replace(',', ";"), FILE[..80].to_owned()]).words(words).run(
-        |input| match retail::read(input, "a file", false) {
-            Ok(read) => {
-                assert_eq!(read.skipped, 0);
-                let again = retail::read(input, "a file", true).expect("nothing is broken");
-                assert_eq!(again, read);
-                format!("{} events", read.events.len().min(3))
+        |input| match read(input, false, Mode::Tasks) {
+            Ok(found) => {
+                assert_eq!(found.skipped, 0);
+                let again = read(input, true, Mode::Tasks).expect("nothing is broken");
+                assert_eq!(again, found);
+                format!("{} events", found.events.len().min(3))
             }
             Err(error) => {
                 assert_eq!(error.code, Code::InvalidRequest);
                 // Without the broken rows it is read, unless it is no such table at all.
-                let skipped = retail::read(input, "a file", true).map(|read| read.skipped > 0);
+                let skipped = read(input, true, Mode::Tasks).map(|found| found.skipped > 0);
                 assert!(skipped != Ok(false), "a file with broken rows has some: {error}");
                 error.what
             }
@@ -41,12 +40,13 @@ fn decimal_and_time() {
     Fuzz::new("decimal_and_time", seeds).words(&["-", "+", ".", " ", "\u{2009}", "é", "0000-01-01 00:00:00"]).run(
         |input| {
             let text = String::from_utf8_lossy(input);
-            let (decimal, time) = (Decimal::parse(&text), unix_seconds(&text));
-            if let Some(decimal) = decimal {
-                decimal.whole();
-                decimal.hundredths_of_product(decimal);
-            }
-            assert!(time.is_none_or(|time| (-62_167_219_200..253_402_300_800).contains(&time)), "{time:?}");
+            let decimal = event_of(&text, "2010-12-01", &text, &text);
+            let time = event_of("1", &text, "1", "1").map(|event| event.time_s);
+            assert!(decimal.as_ref().is_none_or(|square| square.pence >= 0), "{decimal:?}");
+            // Numbers and times with a zone may lie outside the years 0 to 9999.
+            let is_plain = text.len() == 19 && input.get(10) == Some(&b' ') && input.get(13) == Some(&b':');
+            let is_in_range = |time| (-62_167_219_200..253_402_300_800).contains(&time);
+            assert!(time.filter(|_| is_plain).is_none_or(is_in_range), "{time:?}");
             format!("{} {}", decimal.is_some(), time.is_some())
         },
     );

@@ -1,13 +1,9 @@
-//! `demo`: the grid's main job on real input, with a peer killed and another joining on the way.
+//! `demo`: a rolling total on real peer processes, with a kill and a join on the way.
 //!
-//! In: events, from a file or made up. It starts three peers as processes of their own, sends
-//! every event through the task `rolling-total` beside its customer's data, kills the peer that
-//! leads most partitions without stopping, lets a fourth join, and compares every answer with a computation of its
-//! own. Out: a table, a picture, the answers as a file. Never leaves a process or a directory
-//! behind, and never calls a run good whose answers do not all agree, or whose joiner led nothing.
+//! It starts three peers, computes each customer's total over the past week at every event, kills the peer that leads
+//! most partitions, starts a fourth, and compares every total with an independent computation. It leaves no process
+//! or directory behind, and fails if a total differs or the fourth peer took over nothing.
 
-mod calendar;
-mod decimal;
 mod drive;
 mod event;
 mod expected;
@@ -16,15 +12,19 @@ mod figures;
 mod fuzz;
 mod generate;
 mod output;
+mod pipeline;
 mod progress;
 mod readings;
 mod report;
 mod retail;
 mod scenes;
+mod tasks;
 mod verify;
 
 #[cfg(test)]
 mod reference_tests;
+#[cfg(test)]
+mod retail_tests;
 
 use super::args::DemoArgs;
 use super::local::{FOUNDERS, Peers};
@@ -33,17 +33,16 @@ use super::signals::Signals;
 use crate::client::{Client, ClientConfig};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
-use crate::types::{KeyCodec, ValueCodec};
-use drive::{Drive, MAP, WINDOW_PACED, drive};
+use drive::{Drive, Ran, Run};
 use event::Event;
 use figures::Figures;
-use futures::{StreamExt, stream};
 use output::Output;
 use readings::StateReads;
-use retail::Input;
+use retail::{Input, InputFile};
 use scenes::Scenes;
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::path::Path;
 use std::time::Duration;
 use verify::{Answered, Verdict, judge};
 
@@ -55,25 +54,33 @@ const EVENT_DEADLINE: Duration = Duration::from_secs(120);
 const FORMED_WITHIN: Duration = Duration::from_secs(60);
 /// Pause between two looks at the partitions.
 const LOOK: Duration = Duration::from_millis(100);
-/// Keys enough for some to lie with each peer.
-const KEYS_EVERYWHERE: usize = 256;
-/// Final questions in flight.
-const FINAL_AT_ONCE: usize = 256;
+
+/// How the grid computes the totals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Mode {
+    /// A pipeline reads the input.
+    #[default]
+    Pipeline,
+    /// The demo sends one task for each event.
+    Tasks,
+}
 
 /// Runs the demo; what it prints goes to `out`.
 ///
 /// # Errors
 /// What keeps the demo from running, `ShuttingDown` when it is interrupted, and `Internal` when
 /// the grid's answers do not all agree.
-pub(super) async fn demo(args: &DemoArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let Input { events, skipped } = events(args)?;
+pub(super) async fn demo(args: &DemoArgs, mode: Mode, out: &mut (dyn Write + Send)) -> Result<()> {
+    let file = args.input.as_deref().map(InputFile::open).transpose()?;
+    let Input { events, skipped } = events(args, file.as_ref(), mode)?;
     let output = args.output.as_deref().map(|path| Output::open(path, args.input.as_deref())).transpose()?;
     let mut signals = Signals::new()?;
     let peers = Peers::start()?;
     let ran = tokio::select! {
         biased;
         signal = signals.wait() => Err(stopped_by(signal)),
-        ran = run(&peers, &events, args.rate, Scenes { shown: !args.json }) => ran,
+        ran = Box::pin(run(&peers, &events, file.as_ref().map(InputFile::path), args, mode)) => ran,
     };
     let last_words = ran.as_ref().map(|(drive, ..)| peers.last_words(&drive.joiner.peer)).unwrap_or_default();
     peers.stop();
@@ -109,9 +116,9 @@ fn disagreement(figures: &Figures) -> Error {
     Error::internal(report::sentence(figures)).remedy("please report this, with the input and the figures")
 }
 
-fn events(args: &DemoArgs) -> Result<Input> {
-    let input = match &args.input {
-        Some(path) => retail::read_file(path, args.skip_bad)?,
+fn events(args: &DemoArgs, file: Option<&InputFile>, mode: Mode) -> Result<Input> {
+    let input = match file {
+        Some(file) => file.read(args.skip_bad, mode)?,
         None => Input { events: generate::card_transactions(args.events as usize, args.seed), skipped: 0 },
     };
     if input.events.is_empty() {
@@ -123,25 +130,34 @@ fn events(args: &DemoArgs) -> Result<Input> {
     Ok(input)
 }
 
-async fn run(peers: &Peers, events: &[Event], rate: u64, scenes: Scenes) -> Result<(Drive, Figures, String)> {
+async fn run(
+    peers: &Peers,
+    events: &[Event],
+    input: Option<&Path>,
+    args: &DemoArgs,
+    mode: Mode,
+) -> Result<(Drive, Figures, String)> {
+    let scenes = Scenes { shown: !args.json };
+    scenes.say(&format!("Starting {FOUNDERS} peers, each a process of its own."));
     peers.wait_ready().await?;
     let config = ClientConfig {
         deadline: EVENT_DEADLINE,
         // More than ever wait at once, so that an event is taken in as soon as it is sent.
-        max_outstanding: 2 * WINDOW_PACED,
+        max_outstanding: 2 * tasks::WINDOW_PACED,
         ..ClientConfig::default()
     };
     let client = Client::connect(peers.addresses(), config).await?;
     wait_formed(&client).await?;
-    create_map(&client).await?;
     let before = StateReads::sum(peers, StateReads::none()).await;
-    let drive = drive(&client, peers, events, rate, scenes).await?;
-    let last = final_questions(events);
-    let answers = ask_finally(&client, &last).await?;
-    let reads = StateReads::sum(peers, drive.kill.reads).await.since(before);
-    let names = client.members().await?.into_iter().map(|member| (member.id, member.name)).collect();
-    let figures = figures::figures(&drive, last.len(), verdict(events, &drive, &last, &answers), reads, &names);
-    Ok((drive, figures, scenes.end(&client, peers).await))
+    let (run, questions) = (Run { client: &client, peers, events, rate: args.rate, scenes }, final_questions(events));
+    let ran = match mode {
+        Mode::Pipeline => pipeline::run(run, input, args.skip_bad, &questions).await?,
+        Mode::Tasks => tasks::run(run, &questions).await?,
+    };
+    let mut reads = StateReads::sum(peers, ran.drive.kill.reads).await.since(before);
+    reads.local = reads.local.map(|by_tasks| by_tasks + ran.stage_reads);
+    let figures = figures::figures(&ran.drive, questions.len(), verdict(events, &questions, &ran), reads, &ran.names);
+    Ok((ran.drive, Figures { mode, ..figures }, scenes.end(&client, peers).await))
 }
 
 /// Waits until every partition has its replicas and a leader.
@@ -164,14 +180,6 @@ async fn wait_formed(client: &Client) -> Result<()> {
     }
 }
 
-/// Creates the map and waits until those who lead have heard of it: unlike a task, a read of a map
-/// waits for it there.
-async fn create_map(client: &Client) -> Result<()> {
-    client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Msgpack, 1).await?;
-    let keys: Vec<String> = (0..KEYS_EVERYWHERE).map(|number| number.to_string()).collect();
-    client.get_many(MAP, &keys).await.map(|_| ())
-}
-
 /// For each customer an event that adds nothing, at the time of the last one: its answer tells
 /// what the grid has kept.
 fn final_questions(events: &[Event]) -> Vec<Event> {
@@ -185,19 +193,12 @@ fn final_questions(events: &[Event]) -> Vec<Event> {
     last.into_values().map(|event| Event { pence: 0, ..event.clone() }).collect()
 }
 
-async fn ask_finally(client: &Client, questions: &[Event]) -> Result<Vec<Option<i64>>> {
-    let mut calls = Vec::with_capacity(questions.len());
-    for question in questions {
-        calls.push(drive::ask(client.clone(), question.customer.clone(), drive::payload(question)?));
-    }
-    Ok(stream::iter(calls).buffered(FINAL_AT_ONCE).map(|answer| answer.ok().map(|(total, _)| total)).collect().await)
-}
-
-fn verdict(events: &[Event], drive: &Drive, last: &[Event], answers: &[Option<i64>]) -> Verdict {
+fn verdict(events: &[Event], questions: &[Event], ran: &Ran) -> Verdict {
     let mut ledger = expected::Ledger::default();
-    let first = drive.outcomes.iter().map(|outcome| outcome.as_ref().and_then(|outcome| outcome.total.clone().ok()));
-    let all = events.iter().chain(last).zip(first.chain(answers.iter().copied()));
-    judge(all.map(|(event, answer)| Answered { event, expected: ledger.add(event), answer }))
+    let answers = ran.drive.outcomes.iter().map(|outcome| outcome.as_ref()?.total.clone().ok());
+    let all = events.iter().chain(questions).zip(answers.chain(ran.stored.iter().copied()));
+    let verdict = judge(all.map(|(event, answer)| Answered { event, expected: ledger.add(event), answer }));
+    Verdict { duplicated: verdict.duplicated + ran.repeated, ..verdict }
 }
 
 fn show(args: &DemoArgs, drive: &Drive, figures: &Figures, out: &mut (dyn Write + Send)) -> Result<()> {

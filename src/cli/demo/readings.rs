@@ -1,10 +1,14 @@
 //! The peers' own counts of how tasks read state: beside it, or over the network.
 
 use crate::cli::local::Peers;
+use crate::clock;
+use std::time::Duration;
 
 /// Names of the counters: reads over the network, local reads.
-pub(super) const READ_COUNTERS: [&str; 2] =
-    ["keystead_task_state_reads_remote_total", "keystead_task_state_reads_local_total"];
+const READ_COUNTERS: [&str; 2] = ["keystead_task_state_reads_remote_total", "keystead_task_state_reads_local_total"];
+/// A peer that is busy or has only just started is asked so many times.
+const ATTEMPTS: usize = 20;
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Rows of state that tasks have read; `None` if a peer did not say.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,8 +21,19 @@ pub(super) struct StateReads {
 
 impl StateReads {
     /// From the counters, in the order of [`READ_COUNTERS`].
-    pub(super) fn from_counters([remote, local]: [Option<u64>; 2]) -> Self {
+    fn from_counters([remote, local]: [Option<u64>; 2]) -> Self {
         StateReads { remote, local }
+    }
+
+    /// One peer's counts.
+    pub(super) async fn of(peers: &Peers, name: &str) -> Self {
+        for _ in 0..ATTEMPTS {
+            if let counters @ [Some(_), Some(_)] = peers.counters(name, READ_COUNTERS).await {
+                return StateReads::from_counters(counters);
+            }
+            clock::sleep(RETRY_AFTER).await;
+        }
+        StateReads::default()
     }
 
     fn plus(self, other: StateReads) -> Self {
@@ -41,7 +56,7 @@ impl StateReads {
     pub(super) async fn sum(peers: &Peers, others: StateReads) -> Self {
         let mut sum = others;
         for name in peers.alive() {
-            sum = sum.plus(StateReads::from_counters(peers.counters(&name, READ_COUNTERS).await));
+            sum = sum.plus(StateReads::of(peers, &name).await);
         }
         sum
     }

@@ -1,7 +1,8 @@
 //! The computation beside the grid against the reference program, on the real input. Both lie
 //! beside the project, not in it: without them there is nothing to compare and the test says so.
 
-use super::{expected, output, retail};
+use super::retail::InputFile;
+use super::{Mode, expected, output};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -21,7 +22,7 @@ fn the_computation_equals_the_reference_program() {
             return;
         }
     };
-    let events = retail::read_file(&input, false).expect("the real input is readable").events;
+    let events = InputFile::open(&input).and_then(|file| file.read(false, Mode::Tasks)).expect("readable").events;
     assert_eq!(events.len(), 28_000);
     let ours = output::to_bytes(&events, &expected::totals(&events));
     assert!(ours == reference, "the outputs differ");

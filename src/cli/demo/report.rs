@@ -44,10 +44,10 @@ pub(super) fn table(figures: &Figures) -> String {
             "state reads over the network",
             format!("{over_network} of {}", grouped(figures.state_reads_expected_by_a_remote_store)),
         ),
-        ("state reads beside the task", figures.state_reads_local.map_or_else(unknown, grouped)),
+        ("local state reads", figures.state_reads_local.map_or_else(unknown, grouped)),
     ];
-    if figures.waited_for_joiner_s > 0.0 {
-        let waited = format!("{:.1} s without sending; rate and gap are without them", figures.waited_for_joiner_s);
+    if figures.waited_for_joiner_s >= 0.05 {
+        let waited = format!("{:.1} s without input, not counted in the rate or the gap", figures.waited_for_joiner_s);
         rows.insert(8, ("waited for the joined peer", waited));
     }
     if figures.skipped_rows > 0 {
@@ -97,7 +97,11 @@ pub(super) fn picture(ends: &[Duration], marks: &[(Duration, String)]) -> String
 /// The verdict in a sentence.
 pub(super) fn sentence(figures: &Figures) -> String {
     if figures.agrees {
-        return "Every answer agrees with the computation beside the grid.".to_owned();
+        let Figures { killed, joined, .. } = figures;
+        return format!(
+            "Every answer agrees with an independent computation, although {killed} was killed and {joined} joined.\n\
+             No event was lost or counted twice."
+        );
     }
     let mut faults = Vec::new();
     let mut fault = |count: u64, what: &str| {
@@ -155,7 +159,7 @@ answered by                    n1 9 (90.0 %), n2 0 (0.0 %), n3 0 (0.0 %), n4 1 (
 longest gap after the kill     1050 ms
 slowest answer after the kill  1001 ms
 state reads over the network   0 of 1,680
-state reads beside the task    1,680
+local state reads              1,680
 ";
         assert_eq!(table(&sample()), expected);
     }

@@ -29,6 +29,13 @@ pub(super) struct Scenes {
 }
 
 impl Scenes {
+    /// Says what happens next, on standard error.
+    pub(super) fn say(self, text: &str) {
+        if self.shown {
+            drop(writeln!(stderr(), "{text}"));
+        }
+    }
+
     /// Just after the kill.
     pub(super) async fn killed(self, client: &Client, peers: &Peers, kill: &Kill) {
         let Some(partitions) = self.look(client).await else { return };

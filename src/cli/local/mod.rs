@@ -89,7 +89,8 @@ impl Peers {
         Ok(name)
     }
 
-    fn path(&self) -> Result<PathBuf> {
+    /// The temporary directory, which every peer sees.
+    pub(super) fn path(&self) -> Result<PathBuf> {
         let directory = self.directory.lock().unwrap_or_else(PoisonError::into_inner);
         let path = directory.as_ref().map(|directory| directory.path().to_owned());
         path.ok_or_else(|| cannot("temporary directory")(ErrorKind::NotFound.into()))
@@ -220,6 +221,11 @@ impl Drop for Peers {
 impl Peer {
     fn child(&self) -> std::sync::MutexGuard<'_, Option<Child>> {
         self.child.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The id of its process, unless it has been killed.
+    pub(super) fn process_id(&self) -> Option<u32> {
+        self.child().as_ref().map(Child::id)
     }
 
     /// Where it answers HTTP.

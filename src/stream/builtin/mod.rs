@@ -1,6 +1,7 @@
 //! The kinds of pipeline that every peer has. They use only the public API.
 
 pub(crate) mod bench;
+pub(crate) mod demo;
 mod rolling_total;
 mod word_count;
 
@@ -13,6 +14,7 @@ use std::path::Path;
 pub(crate) fn kinds() -> Vec<(&'static str, Factory)> {
     vec![
         ("bench", factory(bench::define)),
+        (demo::KIND, factory(demo::define)),
         ("rolling-total", factory(rolling_total::define)),
         ("word-count", factory(word_count::define)),
     ]

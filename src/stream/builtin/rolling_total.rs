@@ -160,12 +160,12 @@ fn too_large() -> Error {
 }
 
 /// Holds the watermark until the input ends, so that no row is late and no key's state expires.
-struct AnyOrder;
+pub(super) struct AnyOrder;
 
-impl WatermarkGenerator<Row> for AnyOrder {
+impl<T> WatermarkGenerator<T> for AnyOrder {
     type State = ();
 
-    fn on_event(&self, (): &mut (), _: &Row, _: Timestamp) -> Option<Timestamp> {
+    fn on_event(&self, (): &mut (), _: &T, _: Timestamp) -> Option<Timestamp> {
         None
     }
 

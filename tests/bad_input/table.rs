@@ -22,7 +22,7 @@ fn broken_rows_are_named_before_anything_else_happens() {
     std::fs::write(&output, "of an earlier run").expect("writes");
     let (input, path) = (input.to_string_lossy().into_owned(), output.to_string_lossy().into_owned());
     let said = keystead(["demo", "--input", &input, "--output", &path]);
-    let rows = ["2 rows are broken: line 3", "the row has 2 cells, but there are 8 columns"];
+    let rows = ["2 rows are broken: line 3", "the table has 8 columns, but the row has 2"];
     said.says(
         2,
         &["KS1001", "in.csv", rows[0], rows[1], "line 5, column \"InvoiceDate\": \"yesterday\"", "--skip-bad"],

@@ -79,7 +79,7 @@ fn a_broken_row_is_named_with_line_column_and_cause() {
         ("1,a,x,3,2010-12-01 08:34:00,4.95,abc,UK\n", "column \"CustomerID\": \"abc\""),
         ("1,a,x,3,2010-12-01 08:34:00,4.95,1.5,UK\n", "not a whole number"),
         ("1,a,x,99999999999999999999,2010-12-01 08:34:00,4.95,1,UK\n", "Quantity times UnitPrice"),
-        ("1,a,x\n", "the row has 3 cells, but there are 8 columns"),
+        ("1,a,x\n", "the table has 8 columns, but the row has 3"),
         ("1,\"a,x,3,2010-12-01 08:34:00,4.95,13047.0,UK\n", "a quote is opened and never closed"),
     ];
     for (line, says) in table {

@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const FILE: &str = "node";
-const VERSION: u8 = 1;
+/// Version 2 has the content of version 1. It keeps release 0.1.0 out of a directory whose checkpoints it cannot read.
+const VERSION: u8 = 2;
 
 /// What is on disk: version (1) | crc32 of the rest (4, LE) | JSON of this.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -148,10 +149,10 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Identity> {
         )
     };
     match bytes {
-        [VERSION, a, b, c, d, json @ ..] if crc32fast::hash(json) == u32::from_le_bytes([*a, *b, *c, *d]) => {
+        [1..=VERSION, a, b, c, d, json @ ..] if crc32fast::hash(json) == u32::from_le_bytes([*a, *b, *c, *d]) => {
             serde_json::from_slice(json).map_err(|_| damaged())
         }
-        [version, ..] if *version != VERSION => {
+        [version, ..] if !(1..=VERSION).contains(version) => {
             Err(Error::new(Code::UnknownFormat, format!("the identity file has format version {version}")))
         }
         _ => Err(damaged()),
@@ -198,5 +199,17 @@ mod tests {
         let json =
             r#"{"node":7,"incarnation":2,"record":null,"founded":false,"meta_replica":null,"log_created":false}"#;
         assert_eq!(std::str::from_utf8(&bytes[5..]).expect("text"), json);
+        assert_eq!(bytes[..5], *b"\x02\x94\x91\xea\x56");
+    }
+
+    #[test]
+    fn a_file_of_version_1_opens_and_is_rewritten_as_version_2() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let json =
+            br#"{"node":7,"incarnation":2,"record":null,"founded":false,"meta_replica":null,"log_created":false}"#;
+        std::fs::write(dir.path().join(FILE), [b"\x01\x94\x91\xea\x56".as_slice(), json].concat()).expect("writes");
+        let identity = IdentityFile::new(Arc::new(StdDisk), dir.path()).begin_life(&SystemRandom).expect("opens");
+        assert_eq!((identity.node, identity.incarnation), (NodeId(7), Incarnation(3)));
+        assert_eq!(std::fs::read(dir.path().join(FILE)).expect("reads")[0], 2);
     }
 }

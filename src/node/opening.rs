@@ -9,7 +9,7 @@ use crate::error::{Code, Error, Result};
 use crate::membership::{GossipConfig, PeerGossip};
 use crate::net::Listener;
 use crate::raft::SpoolDir;
-use crate::storage::backend::{LANDED, StateBackend};
+use crate::storage::backend::{LANDED, RUNS, StateBackend};
 use crate::storage::disk::{DirLock, Disk, is_full};
 use crate::storage::log::{Recovery, SharedLog};
 use std::io;
@@ -94,7 +94,7 @@ pub(super) async fn open_backend(ports: &Ports, data: &Path) -> Result<Arc<dyn S
             Error { what, ..error.clone() }
         })?;
         tracing::error!(%error, "the state is damaged; it was put aside as {}, and is rebuilt", aside.display());
-        match take_back_landed(&*disk, &aside, &dir) {
+        match [LANDED, RUNS].into_iter().try_for_each(|name| take_back(&*disk, name, &aside, &dir)) {
             Ok(()) => open_or_panic(&open, &dir),
             Err(error) => Err(Error::new(Code::DiskFailed, format!("sound states cannot be taken back: {error}"))
                 .at(aside.display().to_string())),
@@ -126,12 +126,12 @@ fn put_aside(disk: &dyn Disk, data: &Path) -> io::Result<PathBuf> {
 }
 
 /// States in files of their own, each with checksums, are not damaged with the database beside them.
-fn take_back_landed(disk: &dyn Disk, aside: &Path, dir: &Path) -> io::Result<()> {
-    if !disk.list(aside)?.iter().any(|name| name == LANDED) {
+fn take_back(disk: &dyn Disk, name: &str, aside: &Path, dir: &Path) -> io::Result<()> {
+    if !disk.list(aside)?.iter().any(|listed| listed == name) {
         return Ok(());
     }
     disk.create_dir_all(dir)?;
-    disk.rename(&aside.join(LANDED), &dir.join(LANDED))?;
+    disk.rename(&aside.join(name), &dir.join(name))?;
     disk.sync_dir(dir)?;
     disk.sync_dir(aside)
 }

@@ -29,7 +29,7 @@ pub use landing::{LANDED, LandingBackend};
 pub use memory::MemoryBackend;
 pub use packed::{PackedRows, ROW_HEAD, put_row};
 pub use reopening::ReopeningBackend;
-pub(crate) use sled_backend::open_durable_sled;
+pub(crate) use sled_backend::{RUNS, open_durable_sled};
 pub use sled_backend::{SledBackend, SledConfig};
 
 use crate::error::{Code, Error, Result};

@@ -12,14 +12,15 @@
 
 use super::super::{DurableBackend, ReopeningBackend, StateBackend, io_error};
 use super::{SledBackend, SledConfig};
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::storage::disk::{Disk, StdDisk};
 use std::fs::{self, File};
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-const RUNS: &str = "runs";
+pub(crate) const RUNS: &str = "runs";
 const CACHE: &str = "cache";
 /// The copy of the old database that is being imported.
 const IMPORT: &str = "import";
@@ -59,9 +60,11 @@ fn import(dir: &Path, backend: &DurableBackend) -> Result<()> {
     let database = SledBackend::open(&copy, SledConfig { cache_bytes: 4 << 20, ..SledConfig::default() })?;
     let (replicas, mut damaged) = (database.replicas()?, false);
     for key in &replicas {
-        match backend.import(*key, &database) {
+        // sled panics over some damage, and reports other damage as a bug of its own.
+        let imported = catch_unwind(AssertUnwindSafe(|| backend.import(*key, &database)));
+        match imported.unwrap_or_else(|_| Err(Error::new(Code::CorruptLog, "sled cannot read the checkpoint"))) {
             // The others are sound. Whether other peers have this one is found out when its replica starts.
-            Err(error) if matches!(error.code, Code::CorruptLog | Code::CorruptRow) => {
+            Err(error) if matches!(error.code, Code::CorruptLog | Code::CorruptRow | Code::Internal) => {
                 tracing::error!(%key, %error, "a checkpoint is damaged; the sled database is kept in {DAMAGED}");
                 damaged = true;
             }
@@ -120,7 +123,6 @@ mod tests {
     use super::super::super::conformance::{self, Model, loaded};
     use super::super::super::{ReplicaKey, Rows};
     use super::*;
-    use crate::error::Error;
     use crate::types::GroupId;
     use bytes::Bytes;
 

@@ -39,7 +39,7 @@ mod directory;
 mod format;
 
 pub use config::SledConfig;
-pub(crate) use directory::open_durable_sled;
+pub(crate) use directory::{RUNS, open_durable_sled};
 
 use super::row_value::{decode_value, encode_value};
 use super::{ReplicaKey, Rows, StateBackend};

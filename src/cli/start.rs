@@ -14,8 +14,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The configuration that the arguments, the variables and the file give together.
-pub(super) fn configuration(args: StartArgs, variable: &dyn Fn(&str) -> Option<String>) -> Result<NodeConfig> {
+/// The configuration that the arguments, the variables and the file give together, and the log's limit.
+pub(super) fn configuration(
+    args: StartArgs,
+    log_limit: Option<String>,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<(NodeConfig, Option<u64>)> {
     let options = Options {
         name: args.name,
         listen: args.listen,
@@ -33,15 +37,15 @@ pub(super) fn configuration(args: StartArgs, variable: &dyn Fn(&str) -> Option<S
         insecure: args.insecure.then_some(true),
         limits: None,
     };
-    NodeConfig::from_options(options.gather(args.config, variable)?)
+    let (options, file) = options.gather_with_text(args.config, variable)?;
+    Ok((NodeConfig::from_options(options)?, crate::config::gather_log_limit(log_limit, &file, variable)?))
 }
 
 /// Runs a peer.
 pub(super) async fn run(args: StartArgs, log_limit: Option<String>) -> Result<()> {
     let (with_parent, from) = (args.exit_with_parent, args.connect_from);
     let variable = |name: &str| std::env::var(name).ok();
-    let log_limit = crate::config::gather_log_limit(log_limit, args.config.as_deref(), &variable)?;
-    let config = configuration(args, &variable)?;
+    let (config, log_limit) = configuration(args, log_limit, &variable)?;
     log_to_stderr();
     #[cfg(feature = "failpoints")]
     crate::failpoint::arm_from_environment()?;

@@ -3,7 +3,6 @@
 
 use super::parse_size;
 use crate::error::{Code, Error, Result};
-use std::path::Path;
 
 /// A smaller log would force checkpoints more often than housekeeping can make them.
 const MIN_LOG_LIMIT: u64 = 128 << 20;
@@ -20,17 +19,16 @@ pub(crate) fn check_log_limit(bytes: u64) -> Result<u64> {
     }
 }
 
-/// The limit from the command line, else `KEYSTEAD_LOG_LIMIT`, else the configuration file.
+/// The limit from the command line, else `KEYSTEAD_LOG_LIMIT`, else the text of the configuration file.
 pub(crate) fn gather_log_limit(
     argument: Option<String>,
-    config_file: Option<&Path>,
+    file: &str,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Option<u64>> {
     let mut text = argument.or_else(|| variable("KEYSTEAD_LOG_LIMIT").filter(|text| !text.is_empty()));
     if text.is_none() {
-        let file = config_file.map(Path::to_owned).or_else(|| variable("KEYSTEAD_CONFIG").map(Into::into));
-        // A file that cannot be read or parsed is reported with the other options.
-        let table = file.and_then(|file| toml::from_str::<toml::Table>(&std::fs::read_to_string(file).ok()?).ok());
+        // A file that cannot be parsed is reported with the other options.
+        let table = toml::from_str::<toml::Table>(file).ok();
         text = match table.and_then(|mut table| table.remove("log_limit")) {
             Some(toml::Value::String(text)) => Some(text),
             Some(_) => return Err(invalid("the value is not a string")),
@@ -46,17 +44,15 @@ mod tests {
 
     #[test]
     fn the_argument_beats_the_variable_which_beats_the_file() {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(file.path(), "log_limit = \"1GiB\"\n").expect("written");
-        super::super::Options::from_file(file.path()).expect("the key is known");
+        let file = "log_limit = \"1GiB\"";
+        super::super::Options::from_toml(file, "a file").expect("the key is known");
         let set = |name: &str| (name == "KEYSTEAD_LOG_LIMIT").then(|| "2GiB".to_owned());
-        assert_eq!(gather_log_limit(None, None, &|_| None), Ok(None));
-        assert_eq!(gather_log_limit(None, Some(file.path()), &|_| None), Ok(Some(1 << 30)));
-        assert_eq!(gather_log_limit(None, Some(file.path()), &set), Ok(Some(2 << 30)));
-        assert_eq!(gather_log_limit(Some("128MiB".into()), Some(file.path()), &set), Ok(Some(128 << 20)));
+        assert_eq!(gather_log_limit(None, "", &|_| None), Ok(None));
+        assert_eq!(gather_log_limit(None, file, &|_| None), Ok(Some(1 << 30)));
+        assert_eq!(gather_log_limit(None, file, &set), Ok(Some(2 << 30)));
+        assert_eq!(gather_log_limit(Some("128MiB".into()), file, &set), Ok(Some(128 << 20)));
         for bad in ["\"127MiB\"", "\"much\"", "true"] {
-            std::fs::write(file.path(), format!("log_limit = {bad}\n")).expect("written");
-            let error = gather_log_limit(None, Some(file.path()), &|_| None).expect_err(bad);
+            let error = gather_log_limit(None, &format!("log_limit = {bad}"), &|_| None).expect_err(bad);
             assert_eq!((error.code, error.place.as_str()), (Code::InvalidConfig, "option log_limit"));
         }
     }

@@ -104,15 +104,12 @@ impl Options {
         toml::from_str(text).map_err(bad)
     }
 
-    /// Reads a TOML file.
+    /// Reads a TOML file. Its `log_limit` is left out: pass that to `GridBuilder::log_limit`.
     ///
     /// # Errors
     /// `InvalidConfig` when it cannot be read, and as [`Options::from_toml`].
     pub fn from_file(path: &Path) -> Result<Self> {
-        let text = std::fs::read_to_string(path).map_err(|error| {
-            Error::new(Code::InvalidConfig, format!("the file cannot be read: {error}")).at(path.display().to_string())
-        })?;
-        Self::from_toml(&text, &path.display().to_string())
+        Self::from_toml(&read(path)?, &path.display().to_string())
     }
 
     /// Reads `KEYSTEAD_NAME`, `KEYSTEAD_LISTEN` and so on through a look-up of variables.
@@ -166,10 +163,27 @@ impl Options {
     /// # Errors
     /// What the sources say.
     pub fn gather(self, config_file: Option<PathBuf>, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
-        let named = config_file.or_else(|| variable("KEYSTEAD_CONFIG").map(PathBuf::from));
-        let file = named.map_or(Ok(Options::default()), |path| Options::from_file(&path))?;
-        Ok(self.or(Options::from_variables(variable)?).or(file))
+        Ok(self.gather_with_text(config_file, variable)?.0)
     }
+
+    /// As [`Options::gather`], with the file's text: it may be a pipe, which can be read only once.
+    pub(crate) fn gather_with_text(
+        self,
+        config_file: Option<PathBuf>,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<(Self, String)> {
+        let named = config_file.or_else(|| variable("KEYSTEAD_CONFIG").map(PathBuf::from));
+        let text = named.as_deref().map_or(Ok(String::new()), read)?;
+        let file =
+            named.map_or(Ok(Options::default()), |path| Options::from_toml(&text, &path.display().to_string()))?;
+        Ok((self.or(Options::from_variables(variable)?).or(file), text))
+    }
+}
+
+fn read(path: &Path) -> Result<String> {
+    std::fs::read_to_string(path).map_err(|error| {
+        Error::new(Code::InvalidConfig, format!("the file cannot be read: {error}")).at(path.display().to_string())
+    })
 }
 
 fn check_keys<'a>(keys: impl Iterator<Item = &'a String>, prefix: &str, known: &[&str], place: &str) -> Result<()> {

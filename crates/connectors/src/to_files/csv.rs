@@ -5,6 +5,9 @@ use serde::de::IgnoredAny;
 use serde_json::Result;
 use std::collections::HashMap;
 
+/// Every row has a cell for every column, so maps with ever new keys would make a file grow quadratically.
+const MAX_COLUMNS: usize = 1_024;
+
 /// One row for each JSON value, under a header with every column that any of them has.
 pub(super) fn table(values: &[String]) -> Result<String> {
     let mut columns = Columns::default();
@@ -63,6 +66,9 @@ impl Columns {
             self.names.push(name.clone());
             self.names.len() - 1
         });
+        if index >= MAX_COLUMNS {
+            return Err(serde::ser::Error::custom(format!("the events have more than {MAX_COLUMNS} columns")));
+        }
         row.resize(row.len().max(index + 1), String::new());
         if !row[index].is_empty() {
             return Err(serde::ser::Error::custom(format!("two fields have the column name {:?}", self.names[index])));
@@ -96,5 +102,17 @@ fn text_cell(text: &str) -> String {
         format!("\"{guard}{}\"", text.replace('"', "\"\""))
     } else {
         format!("{guard}{text}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_limited() {
+        let values: Vec<String> = (0..=MAX_COLUMNS).map(|key| format!(r#"{{"k{key}":1}}"#)).collect();
+        assert_eq!(table(&values[1..]).expect("at the limit").lines().count(), 1 + MAX_COLUMNS);
+        assert!(table(&values).expect_err("above it").to_string().contains("more than 1024 columns"));
     }
 }

@@ -15,9 +15,13 @@ pub(super) fn create_directories(root: &Path, subdirectories: &[String]) -> io::
     let missing = directory.ancestors().take_while(|ancestor| !ancestor.is_dir()).count();
     directory.extend(subdirectories);
     fs::create_dir_all(&directory)?;
-    // Subdirectories that exist are synced too: another writer may have created them a moment ago.
-    for parent in directory.ancestors().skip(1).take(subdirectories.len() + missing) {
-        File::open(parent)?.sync_all()?;
+    // Directories that exist are synced too: another writer may have created them a moment ago.
+    for parent in directory.ancestors().skip(1).take(subdirectories.len() + missing.max(1)) {
+        match File::open(parent) {
+            // The root's parent need not be readable.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            opened => opened?.sync_all()?,
+        }
     }
     Ok(directory)
 }

@@ -33,7 +33,6 @@ const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("axum", &["src/api"]),
     ("prometheus_client", &["src/node"]),
     ("clap", &["src/cli"]),
-    ("csv", &["src/cli/demo"]),
 ];
 
 fn root() -> PathBuf {

@@ -76,9 +76,9 @@ pub(crate) trait PipelineService: Send + Sync + 'static {
     /// `TaskCodec` names an event that cannot be read; backpressure ends in `Overloaded` after the timeout.
     async fn push(&self, name: &str, source: &str, push: Push, timeout: Duration) -> Result<u64>;
 
-    /// About 1 MiB of a subscription's outputs after a token, or from the oldest unacknowledged one without a token.
-    /// Waits at most `wait` for the first. `Compacted` if outputs after the token were acknowledged already;
-    /// `InvalidToken` for a token of another sink or launch.
+    /// About 1 MiB of a subscription's outputs after a token. Without one, an empty page whose token starts at the
+    /// oldest unacknowledged output. Waits at most `wait` for the first. `Compacted` if outputs after the token were
+    /// acknowledged already; `InvalidToken` for a token of another sink or launch.
     async fn poll(&self, name: &str, sink: &str, token: Option<Bytes>, wait: Duration) -> Result<OutputPage>;
 
     /// Deletes a subscription's outputs up to a token. Unacknowledged outputs cause backpressure.

@@ -11,9 +11,12 @@ use crate::stream::PipelineReport;
 use crate::stream::builtin::bench::{CHECKSUM, SAMPLES, TOTALS};
 use hdrhistogram::Histogram;
 use serde_json::json;
+use std::time::Duration;
 
 /// Samples between two acknowledgements. They are rare, because samples that arrive during one are read late.
 const ACKNOWLEDGE_EVERY: usize = 8_192;
+/// After this time without samples, the pipeline may be waiting for an acknowledgement.
+const SILENCE: Duration = Duration::from_secs(2);
 
 pub(in crate::cli) async fn bench(args: &BenchArgs, load: &LoadArgs, out: Out<'_>) -> Result<()> {
     let pipelines = crate::cli::connect(&args.connection).await?.pipelines();
@@ -49,7 +52,12 @@ async fn latencies(pipeline: &RunningPipeline) -> Result<Histogram<u64>> {
     let mut samples = pipeline.subscribe::<u64>(SAMPLES);
     let mut unacknowledged = 0;
     loop {
-        let batch = match samples.next_batch().await {
+        let Ok(next) = crate::clock::timeout(SILENCE, samples.next_batch()).await else {
+            // A failure is repeated after the next silence.
+            drop(samples.acknowledge().await);
+            continue;
+        };
+        let batch = match next {
             Ok(Some(batch)) => batch,
             Ok(None) => return Ok(histogram),
             Err(error) if error.code.retry() == Retry::Never => return Err(error),

@@ -15,6 +15,9 @@ const MAX_EVENT_BYTES: usize = 1 << 20;
 /// Events are buffered up to 4,096 or 256 KiB. They are durable once [`Pusher::flush`] or [`Pusher::finish`] has
 /// returned; dropping the pusher discards the buffer. After an error the buffer is kept, and the call can be repeated.
 ///
+/// Use a producer name for one pusher at a time. Two that overlap reuse event numbers, so the grid skips events, and
+/// this is not always detected.
+///
 /// A pusher continues after the producer's last committed event. A program that sends its input again after a crash
 /// uses [`Pusher::starting_at`], so that the grid skips the events that it already has.
 #[derive(Debug)]
@@ -28,12 +31,26 @@ pub struct Pusher {
     is_replay: bool,
     buffer: Vec<String>,
     bytes: usize,
+    /// Whether the buffer may have been committed. It is then resent before it takes another event.
+    is_in_doubt: bool,
+    /// Whether another pusher has used our numbers. No later call can succeed.
+    has_conflict: bool,
 }
 
 impl Pusher {
     pub(super) fn new(pipeline: RunningPipeline, source: &str, producer: &str) -> Self {
         let (source, producer) = (source.to_owned(), producer.to_owned());
-        Pusher { pipeline, source, producer, first: None, is_replay: false, buffer: Vec::new(), bytes: 0 }
+        Pusher {
+            pipeline,
+            source,
+            producer,
+            first: None,
+            is_replay: false,
+            buffer: Vec::new(),
+            bytes: 0,
+            is_in_doubt: false,
+            has_conflict: false,
+        }
     }
 
     /// Gives the first event this number; a producer's events count from 0. The grid skips numbers that it has.
@@ -73,7 +90,7 @@ impl Pusher {
             let what = format!("the event has {} bytes; the limit is {MAX_EVENT_BYTES}", json.len());
             return Err(Error::new(Code::TooLarge, what).remedy("send a smaller event"));
         }
-        if !self.has_room_for(json.len()) {
+        if self.is_in_doubt || !self.has_room_for(json.len()) {
             self.flush().await?;
         }
         self.bytes += json.len();
@@ -91,9 +108,9 @@ impl Pusher {
     /// # Errors
     /// `Overloaded` if backpressure lasts for the client's deadline: call again. `TaskCodec` if the source cannot read
     /// one of the events: none of the buffer is committed, and a new pusher continues before it. `ResendFrom` if
-    /// [`Pusher::starting_at`] left a gap. `ConditionFailed` if another pusher uses the producer's name.
+    /// [`Pusher::starting_at`] left a gap. `ConditionFailed` if another pusher is seen to use the producer's name.
     pub async fn flush(&mut self) -> Result<()> {
-        if self.buffer.is_empty() { Ok(()) } else { self.commit(false).await }
+        if self.buffer.is_empty() && !self.has_conflict { Ok(()) } else { self.commit(false).await }
     }
 
     /// Flushes, and ends the source's input for all producers.
@@ -111,12 +128,15 @@ impl Pusher {
         };
         self.first = Some(first);
         let end = first.saturating_add(self.buffer.len() as u64);
-        let next = self.push(first, self.buffer.clone(), finish).await?;
-        if next > end && !self.is_replay {
+        if !self.has_conflict {
+            self.is_in_doubt = true;
+            self.has_conflict = self.push(first, self.buffer.clone(), finish).await? > end && !self.is_replay;
+        }
+        if self.has_conflict {
             let what = format!("another pusher sends as producer {:?}, so events were skipped", self.producer);
             return Err(Error::new(Code::ConditionFailed, what).remedy("give each pusher its own producer name"));
         }
-        (self.first, self.bytes) = (Some(end), 0);
+        (self.first, self.bytes, self.is_in_doubt) = (Some(end), 0, false);
         self.buffer.clear();
         Ok(())
     }

@@ -21,6 +21,7 @@ const SILENCE: Duration = Duration::from_secs(8);
 /// Reads the committed outputs of a subscription sink: each once, in order within a partition, through any failover.
 ///
 /// The grid keeps outputs until [`Subscriber::acknowledge`], and slows the pipeline down when too many are waiting.
+/// Acknowledge after every batch, or at the latest when no output comes: the pipeline may be waiting for it.
 /// To survive a crash of the reading program, store [`Subscriber::token`] with the effects of the outputs, then
 /// acknowledge, and start again with [`Subscriber::resume_from`].
 ///

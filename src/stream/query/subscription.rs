@@ -73,7 +73,12 @@ impl Runtime {
         token: Option<Bytes>,
         until: Instant,
     ) -> Result<OutputPage> {
+        let is_first = token.is_none();
         let mut token = self.token(row, sink, token.as_deref())?;
+        if is_first {
+            // A reader that stops within its first outputs then has a token that names the launch.
+            return Ok(OutputPage { outputs: Vec::new(), token: token.encode(), is_last: false });
+        }
         let mut pause = FIRST_PAUSE;
         loop {
             let view = self.env.cluster.view();

@@ -106,7 +106,13 @@ pub(super) async fn subscribe(life: &Life, run: &Run) {
         run.seen.borrow_mut().subscribed.truncate(stored_outputs);
         let Some(token) = run.answer(life, "token", stored_token.parse()) else { return };
         let mut subscriber = pipeline.subscribe::<Posting>(SUBSCRIPTION).resume_from(token);
-        while let Ok(next) = timeout(SILENCE, subscriber.next()).await {
+        loop {
+            let Ok(next) = timeout(SILENCE, subscriber.next()).await else {
+                // The pipeline may be waiting for this acknowledgement: outboxes are small under a memory limit.
+                (stored_token, stored_outputs) = (subscriber.token().to_string(), run.seen.borrow().subscribed.len());
+                run.answer(life, "acknowledge", subscriber.acknowledge().await);
+                break;
+            };
             let Some(next) = run.answer(life, "subscription", next) else { break };
             let Some(posting) = next else {
                 run.seen.borrow_mut().subscription_ended = true;

@@ -5,7 +5,7 @@
 //!
 //! In: how long it took, and how long it waited for a processor (Linux tells; elsewhere it never rests). Out: rests on
 //! the threads that do it, which may block. It does not rest where threads run inline, while memory is short, while
-//! lost replicas are created anew, while the log is near its limit, or when the replica is to stop.
+//! lost replicas are being rebuilt, while the log is near its limit, or when the replica is to stop.
 
 use super::replica::ReplicaState;
 use crate::clock::Instant;
@@ -36,7 +36,7 @@ pub enum Haste {
     /// The log waits for checkpoints before it can be shorter: half of the time; where processors are nearly full a
     /// fifth.
     Some,
-    /// Lost replicas are created anew, or the log is near its limit: all there is.
+    /// Lost replicas are being rebuilt, or the log is near its limit: no pauses.
     Great,
 }
 
@@ -235,7 +235,7 @@ mod tests {
         };
         assert_eq!(works(false), None, "somebody waits for this very work");
         state.memory.ease.set(Haste::Great);
-        assert_eq!(works(true), None, "lost replicas are created anew");
+        assert_eq!(works(true), None, "lost replicas are being rebuilt");
         state.memory.ease.set(Haste::None);
         assert!(works(true).is_some());
     }

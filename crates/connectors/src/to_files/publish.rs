@@ -1,4 +1,4 @@
-//! Makes a file appear atomically and durably, whoever else writes the same file at the same time.
+//! Makes a file appear atomically and durably, also if another writer creates it at the same time.
 
 use super::names::{BatchName, TEMPORARY_SUFFIX};
 use std::fs::{self, File};

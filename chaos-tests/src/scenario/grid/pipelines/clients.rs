@@ -102,16 +102,23 @@ pub(super) async fn subscribe(life: &Life, run: &Run) {
     let (_, pipeline) = run.launch(life).await;
     let mut dice = Dice::new(run.workload.seed, "subscriber");
     let (mut stored_token, mut stored_outputs) = (SubscriptionToken::default().to_string(), 0);
+    // Outboxes are small under a memory limit, so a reader that acknowledges rarely would set the pipeline's pace.
+    let patience = if run.shape.memory.bytes.is_some() { RETRY } else { SILENCE };
     loop {
         run.seen.borrow_mut().subscribed.truncate(stored_outputs);
         let Some(token) = run.answer(life, "token", stored_token.parse()) else { return };
         let mut subscriber = pipeline.subscribe::<Posting>(SUBSCRIPTION).resume_from(token);
         loop {
-            let Ok(next) = timeout(SILENCE, subscriber.next()).await else {
-                // The pipeline may be waiting for this acknowledgement: outboxes are small under a memory limit.
-                (stored_token, stored_outputs) = (subscriber.token().to_string(), run.seen.borrow().subscribed.len());
-                run.answer(life, "acknowledge", subscriber.acknowledge().await);
-                break;
+            let next = match timeout(patience, subscriber.next()).await {
+                Ok(next) => next,
+                Err(_) => {
+                    // The pipeline may be waiting for this acknowledgement.
+                    stored_token = subscriber.token().to_string();
+                    stored_outputs = run.seen.borrow().subscribed.len();
+                    run.answer(life, "acknowledge", subscriber.acknowledge().await);
+                    let Ok(next) = timeout(SILENCE, subscriber.next()).await else { break };
+                    next
+                }
             };
             let Some(next) = run.answer(life, "subscription", next) else { break };
             let Some(posting) = next else {

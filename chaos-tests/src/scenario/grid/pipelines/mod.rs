@@ -94,7 +94,11 @@ pub(super) fn shape(mut shape: Shape, dice: &mut Dice) -> Shape {
 
 /// Runs the scenario.
 pub(super) fn run(seed: u64) -> Vec<Violation> {
-    let (shape, workload) = (Kind::Pipelines.shape(seed), Workload::draw(seed));
+    let (mut shape, workload) = (Kind::Pipelines.shape(seed), Workload::draw(seed));
+    if workload.memo_bytes > 1_000 {
+        // Outboxes scale with the limit. With three events each, the input would outlast the run.
+        shape.memory.bytes = shape.memory.bytes.map(|bytes| bytes * 4);
+    }
     crate::event!("pipelines", "{shape:?} {workload:?}");
     let plan = draw_plan(seed, &shape);
     let far = |planned: &Planned| matches!(planned.fault, Fault::Jump(_, ms) if ms.unsigned_abs() > FAR_MS);

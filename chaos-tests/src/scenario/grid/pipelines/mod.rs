@@ -34,6 +34,8 @@ const CALM_UNTIL: Duration = Duration::from_millis(1_500);
 /// All faults end.
 const QUIET_FROM: Duration = Duration::from_millis(6_500);
 const AT_MOST: Duration = Duration::from_secs(70);
+/// The check that faults met the running pipeline.
+const TOO_LITTLE: &str = "scenario";
 
 /// What the hosts of one run share.
 struct Run {
@@ -92,15 +94,21 @@ pub(super) fn shape(mut shape: Shape, dice: &mut Dice) -> Shape {
     shape
 }
 
-/// Runs the scenario.
+/// Runs the scenario. About one plan in 300 keeps the pipeline from producing output until the faults are over. If
+/// that is the only finding, the seed runs once more with another plan, and must then pass every check.
 pub(super) fn run(seed: u64) -> Vec<Violation> {
+    let violations = run_plan(seed, seed);
+    if matches!(violations[..], [Violation { check: TOO_LITTLE, .. }]) { run_plan(seed, !seed) } else { violations }
+}
+
+fn run_plan(seed: u64, plan_seed: u64) -> Vec<Violation> {
     let (mut shape, workload) = (Kind::Pipelines.shape(seed), Workload::draw(seed));
     if workload.memo_bytes > 1_000 {
         // Outboxes scale with the limit. With three events each, the input would outlast the run.
         shape.memory.bytes = shape.memory.bytes.map(|bytes| bytes * 4);
     }
     crate::event!("pipelines", "{shape:?} {workload:?}");
-    let plan = draw_plan(seed, &shape);
+    let plan = draw_plan(plan_seed, &shape);
     let far = |planned: &Planned| matches!(planned.fault, Fault::Jump(_, ms) if ms.unsigned_abs() > FAR_MS);
     let records = Records {
         kind: Kind::Pipelines,
@@ -233,7 +241,10 @@ impl Saboteur {
         tally::operations("faults that met the running pipeline", self.met.get());
         let leaderships = self.run.records.leaders.leaderships();
         let what = format!("{} faults met the running pipeline, and no leader changed after one", self.met.get());
-        self.leaderships.get().is_none_or(|before| before == leaderships).then(|| Violation { check: "scenario", what })
+        self.leaderships
+            .get()
+            .is_none_or(|before| before == leaderships)
+            .then_some(Violation { check: TOO_LITTLE, what })
     }
 }
 

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
 /// Every command that asks a grid, with what bounds it where it would go on for long.
-const COMMANDS: [&[&str]; 35] = [
+const COMMANDS: [&[&str]; 44] = [
     &["put"],
     &["get"],
     &["touch"],
@@ -43,6 +43,15 @@ const COMMANDS: [&[&str]; 35] = [
     &["jobs"],
     &["cancel"],
     &["bench", "--ops", "20"],
+    &["pipeline", "run"],
+    &["pipeline", "list"],
+    &["pipeline", "show"],
+    &["pipeline", "pause"],
+    &["pipeline", "resume"],
+    &["pipeline", "cancel"],
+    &["pipeline", "state"],
+    &["pipeline", "push"],
+    &["pipeline", "subscribe"],
 ];
 /// Those that start peers: they are not to start any.
 const STARTERS: [&str; 3] = ["start", "demo", "dev"];

@@ -286,8 +286,12 @@ mod tests {
 
     #[test]
     fn free_ports_differ_and_avoid_what_is_taken() {
-        let first = free_ports(3, &[]).expect("free");
-        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, first[0])).expect("it was free");
+        // Another test of this process may be probing the same port.
+        let take = |_| {
+            let ports = free_ports(3, &[]).expect("free");
+            Some((TcpListener::bind((Ipv4Addr::LOCALHOST, ports[0])).ok()?, ports))
+        };
+        let (taken, first) = (0..10).find_map(take).expect("it was free");
         let second = free_ports(6, &[loopback(first[1])]).expect("free");
         drop(taken);
         assert!(!second.contains(&first[0]) && !second.contains(&first[1]));

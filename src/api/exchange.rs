@@ -15,13 +15,14 @@ use crate::clock;
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::types::{Reply, Request};
+use futures::{Stream, TryStreamExt};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Messages of replies that may wait for a slow client before its requests are held back.
 const WAITING_MESSAGES: usize = 4;
@@ -54,6 +55,11 @@ pub(super) trait Lane: Send + 'static {
     fn join(items: Vec<Self::Item>) -> Self::Out;
 }
 
+/// A client's messages, from the network or from this process.
+pub(super) trait Inbound<T>: Stream<Item = Result<T, Status>> + Unpin + Send + 'static {}
+
+impl<T, S: Stream<Item = Result<T, Status>> + Unpin + Send + 'static> Inbound<T> for S {}
+
 /// What waits for a client, or why it was given up.
 enum Waiting<T> {
     Open(mpsc::Receiver<Result<T, Status>>),
@@ -63,7 +69,7 @@ enum Waiting<T> {
 /// A stream's replies. Both ends can reach what waits, so that a client that takes nothing loses it.
 pub(super) struct Replies<T>(Arc<Mutex<Waiting<T>>>);
 
-impl<T> futures::Stream for Replies<T> {
+impl<T> Stream for Replies<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -85,7 +91,7 @@ impl<T> Drop for Replies<T> {
 ///
 /// # Errors
 /// `Overloaded` when this peer serves as many as it may.
-pub(super) fn serve<L: Lane>(inbound: Streaming<L::In>, edge: Edge) -> Result<Replies<L::Out>, Status> {
+pub(super) fn serve<L: Lane>(inbound: impl Inbound<L::In>, edge: Edge) -> Result<Replies<L::Out>, Status> {
     let place = edge.streams.clone().try_acquire_owned();
     let place = place.map_err(|_| wire::status(&overloaded(edge.limits.max_streams, "streams open")))?;
     let (sender, receiver) = mpsc::channel(WAITING_MESSAGES);
@@ -96,7 +102,7 @@ pub(super) fn serve<L: Lane>(inbound: Streaming<L::In>, edge: Edge) -> Result<Re
 
 /// Runs a stream to its end; its place is free then.
 async fn keep<L: Lane>(
-    inbound: Streaming<L::In>,
+    inbound: impl Inbound<L::In>,
     edge: Edge,
     sender: mpsc::Sender<Result<L::Out, Status>>,
     waiting: Arc<Mutex<Waiting<L::Out>>>,
@@ -121,7 +127,7 @@ enum Ended {
 }
 
 async fn run<L: Lane>(
-    mut inbound: Streaming<L::In>,
+    mut inbound: impl Inbound<L::In>,
     edge: Edge,
     sender: mpsc::Sender<Result<L::Out, Status>>,
 ) -> Ended {
@@ -165,7 +171,7 @@ async fn run<L: Lane>(
             }
             // The peer may have caught up while nothing of this stream was answered.
             () = clock::sleep(LOOK_AGAIN), if allowed < limits.stream_in_flight && running.len() >= at_once => {}
-            message = inbound.message(), if open && backlog.is_empty() && running.len() < at_once => {
+            message = inbound.try_next(), if open && backlog.is_empty() && running.len() < at_once => {
                 match message {
                     Ok(Some(message)) => backlog.extend(L::split(message, &limits)),
                     Ok(None) => open = false,

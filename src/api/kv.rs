@@ -11,7 +11,7 @@ use prost::Message;
 use tonic::{Response, Status, Streaming};
 use v1::kv_request::Op;
 
-struct KvLane;
+pub(super) struct KvLane;
 
 impl Lane for KvLane {
     type In = v1::KvBatch;

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
-struct TaskLane;
+pub(super) struct TaskLane;
 
 impl Lane for TaskLane {
     type In = v1::TaskBatch;

@@ -7,6 +7,7 @@
 use super::config::ClientConfig;
 use super::core::{Call, Core, Effect, LaneKey};
 use super::lane::{self, Outgoing, Requests};
+use super::local::PendingWrite;
 use super::peers::{CALL_TIMEOUT, Peers};
 use crate::clock::{self, Instant, JoinHandle};
 use crate::error::{Code, Error, Result};
@@ -54,7 +55,23 @@ struct Lane {
 }
 
 /// Takes a call's outcome.
-type Waiter = oneshot::Sender<Result<Reply>>;
+pub(super) struct Waiter {
+    pub(super) answer: oneshot::Sender<Result<Reply>>,
+    /// Kept here and not by the caller, because a write goes on when its caller has gone.
+    pub(super) write: Option<PendingWrite>,
+}
+
+impl Waiter {
+    fn is_closed(&self) -> bool {
+        self.answer.is_closed()
+    }
+
+    /// Answers the caller, if it still waits.
+    fn send(self, outcome: Result<Reply>) {
+        drop(self.write);
+        drop(self.answer.send(outcome));
+    }
+}
 
 pub(super) struct Driver {
     config: ClientConfig,
@@ -173,8 +190,7 @@ impl Driver {
         self.queue = rest;
         self.queue_ends = self.queue.iter().map(|(call, _)| call.deadline).min();
         for (_, waiter) in over {
-            // The caller may have gone.
-            drop(waiter.send(Err(Error::new(Code::DeadlineExceeded, "too many requests are outstanding"))));
+            waiter.send(Err(Error::new(Code::DeadlineExceeded, "too many requests are outstanding")));
         }
     }
 
@@ -242,7 +258,7 @@ impl Driver {
                 Effect::Answer { id, outcome } => {
                     if let Some(waiter) = self.waiters.remove(&id) {
                         // The caller may have gone; its write stands all the same.
-                        drop(waiter.send(outcome));
+                        waiter.send(outcome);
                     }
                 }
             }

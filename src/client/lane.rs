@@ -6,11 +6,12 @@ use super::peers::{Peers, error_of, is_foreign};
 use crate::api::wire;
 use crate::error::{Code, Error, Result};
 use crate::types::{Reply, Request};
+use futures::{Stream, TryStreamExt};
 use grid_proto::keystead::v1;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Response, Status, Streaming};
+use tonic::Status;
 
 /// Requests on their way into a stream, with the ids that their replies will carry. Unbounded
 /// channels carry them: what is in them is bounded by the client's outstanding requests.
@@ -79,38 +80,54 @@ async fn run(
     inputs: &mpsc::UnboundedSender<Input>,
     connected: &mut bool,
 ) -> Result<()> {
+    if let Some(local) = peers.in_process(&lane.0) {
+        return match batches {
+            Batches::Kv(receiver) => {
+                let stream = local.kv(receiver)?;
+                *connected = true;
+                receive(stream, lane, epoch, inputs, kv_replies).await
+            }
+            Batches::Tasks(receiver) => {
+                let stream = local.tasks(receiver)?;
+                *connected = true;
+                receive(stream, lane, epoch, inputs, task_replies).await
+            }
+        };
+    }
     peers.channel(&lane.0).await?;
     *connected = true;
     match batches {
         Batches::Kv(receiver) => {
             let opened = peers.kv(&lane.0).await?.exchange(UnboundedReceiverStream::new(receiver)).await;
             *connected = !opened.as_ref().is_err_and(is_foreign);
-            receive(opened, lane, epoch, inputs, |batch: v1::KvBatchReply| {
-                batch.replies.into_iter().map(|reply| (reply.id, wire::kv_reply_from_wire(reply.result))).collect()
-            })
-            .await
+            let stream = opened.map_err(|status| error_of(&status))?.into_inner();
+            receive(stream, lane, epoch, inputs, kv_replies).await
         }
         Batches::Tasks(receiver) => {
             let opened = peers.tasks(&lane.0).await?.exchange(UnboundedReceiverStream::new(receiver)).await;
             *connected = !opened.as_ref().is_err_and(is_foreign);
-            receive(opened, lane, epoch, inputs, |batch: v1::TaskBatchReply| {
-                batch.replies.into_iter().map(|reply| (reply.id, wire::task_reply_from_wire(reply.result))).collect()
-            })
-            .await
+            let stream = opened.map_err(|status| error_of(&status))?.into_inner();
+            receive(stream, lane, epoch, inputs, task_replies).await
         }
     }
 }
 
+fn kv_replies(batch: v1::KvBatchReply) -> Vec<(u64, Result<Reply>)> {
+    batch.replies.into_iter().map(|reply| (reply.id, wire::kv_reply_from_wire(reply.result))).collect()
+}
+
+fn task_replies(batch: v1::TaskBatchReply) -> Vec<(u64, Result<Reply>)> {
+    batch.replies.into_iter().map(|reply| (reply.id, wire::task_reply_from_wire(reply.result))).collect()
+}
+
 async fn receive<M>(
-    opened: Result<Response<Streaming<M>>, Status>,
+    mut stream: impl Stream<Item = Result<M, Status>> + Unpin,
     lane: &LaneKey,
     epoch: u64,
     inputs: &mpsc::UnboundedSender<Input>,
     replies: fn(M) -> Vec<(u64, Result<Reply>)>,
 ) -> Result<()> {
-    let failed = |status: Status| error_of(&status);
-    let mut stream = opened.map_err(failed)?.into_inner();
-    while let Some(message) = stream.message().await.map_err(failed)? {
+    while let Some(message) = stream.try_next().await.map_err(|status| error_of(&status))? {
         let input = Input::Replies { lane: lane.clone(), epoch, replies: replies(message) };
         if inputs.send(input).is_err() {
             return Ok(());

@@ -18,6 +18,7 @@ mod fuzz;
 mod jobs;
 mod keys;
 mod lane;
+mod local;
 mod many;
 mod ops;
 mod peers;
@@ -45,14 +46,16 @@ pub use transaction::Transaction;
 pub use typed::{Entry, TypedMap, TypedOptions};
 pub use watch::{FromKey, TypedChange, TypedEvent, TypedWatch, Watch, WatchBuilder};
 
+use crate::api::InProcess;
 use crate::clock::{self, Instant, Random, SystemRandom};
 use crate::error::{Code, Error, Result};
 use crate::net::{Network, TcpNetwork};
 use crate::node::Stamper;
 use crate::types::{AckLevel, Op, ReadLevel, Reply, Request, Slot, Target, affinity_of, slot_of};
 use core::{Call, Core, GridTime, Peer, Routes, Timing};
-use driver::{Driver, Input, Sight};
+use driver::{Driver, Input, Sight, Waiter};
 use futures::future::BoxFuture;
+use local::Local;
 use peers::{Peers, share};
 use std::sync::{Arc, RwLock};
 use tokio::sync::{mpsc, oneshot};
@@ -66,6 +69,8 @@ struct Shared {
     random: Arc<dyn Random>,
     /// The session of what runs on many partitions.
     submissions: Stamper,
+    /// Set for the client behind the maps and tasks of an embedded peer.
+    local: Option<Local>,
     /// Stops the driver when the last clone of the client is dropped.
     _stop: DropGuard,
 }
@@ -81,9 +86,17 @@ pub struct ClientBuilder {
     network: Arc<dyn Network>,
     random: Arc<dyn Random>,
     config: ClientConfig,
+    in_process: Option<Arc<InProcess>>,
 }
 
 impl ClientBuilder {
+    /// Sends the map operations and tasks that are meant for this peer through channels instead of the network.
+    #[must_use]
+    pub(crate) fn in_process(mut self, peer: Arc<InProcess>) -> Self {
+        self.in_process = Some(peer);
+        self
+    }
+
     /// Replaces TCP.
     #[must_use]
     pub fn network(mut self, network: Arc<dyn Network>) -> Self {
@@ -119,7 +132,7 @@ impl ClientBuilder {
             return Err(Error::new(Code::InvalidRequest, "no endpoint is named"));
         }
         let endpoints: Vec<Peer> = endpoints.into_iter().map(Peer::from).collect();
-        let peers = Arc::new(Peers::new(self.network, &self.config));
+        let peers = Arc::new(Peers::new(self.network, &self.config, self.in_process.clone()));
         let (routes, time) = find_peer(&peers, &endpoints, &self.config).await?;
         let timing = Timing {
             attempt: self.config.attempt_timeout,
@@ -140,6 +153,7 @@ impl ClientBuilder {
             inputs,
             random: self.random,
             submissions,
+            local: self.in_process.map(Local::new),
             _stop: stop.drop_guard(),
         };
         Ok(Client { shared: Arc::new(shared) })
@@ -186,7 +200,12 @@ impl Client {
 
     /// A builder: TCP, the machine's random numbers and default settings until replaced.
     pub fn builder() -> ClientBuilder {
-        ClientBuilder { network: Arc::new(TcpNetwork), random: Arc::new(SystemRandom), config: ClientConfig::default() }
+        ClientBuilder {
+            network: Arc::new(TcpNetwork),
+            random: Arc::new(SystemRandom),
+            config: ClientConfig::default(),
+            in_process: None,
+        }
     }
 
     /// Executes one operation: one entry, a task, or entries of one partition. Writes to a slot
@@ -212,8 +231,15 @@ impl Client {
             stamp: None,
             deadline_ms: 0,
         };
-        let (waiter, answer) = oneshot::channel();
         let call = Call { request, slot, others, deadline };
+        let local = self.shared.local.as_ref();
+        if let Some(reply) = local.and_then(|local| local.get_now(&call)) {
+            // Without this, a loop of gets would never yield and could starve the peer that shares its thread.
+            tokio::task::coop::consume_budget().await;
+            return Ok(reply);
+        }
+        let (sender, answer) = oneshot::channel();
+        let waiter = Waiter { answer: sender, write: local.and_then(|local| local.track(&call)) };
         let gone = || Error::new(Code::ShuttingDown, "the client has stopped");
         self.shared.inputs.send(Input::Call { call, waiter }).map_err(|_| gone())?;
         answer.await.map_err(|_| gone())?

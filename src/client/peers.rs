@@ -2,7 +2,7 @@
 
 use super::config::ClientConfig;
 use super::core::Peer;
-use crate::api::GRID_METADATA;
+use crate::api::{GRID_METADATA, InProcess};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
 use crate::net::Network;
@@ -67,13 +67,27 @@ pub(super) struct Peers {
     max_message_bytes: usize,
     channels: Mutex<BTreeMap<Peer, Channel>>,
     named: Named,
+    /// The peer in this process, if the client is its embedded one.
+    in_process: Option<Arc<InProcess>>,
 }
 
 impl Peers {
-    pub(super) fn new(network: Arc<dyn Network>, config: &ClientConfig) -> Self {
+    pub(super) fn new(network: Arc<dyn Network>, config: &ClientConfig, in_process: Option<Arc<InProcess>>) -> Self {
         let grpc = GrpcConfig { keepalive: config.keepalive, ..GrpcConfig::default() };
         let channels = Mutex::new(BTreeMap::new());
-        Peers { network, grpc, max_message_bytes: config.max_message_bytes, channels, named: Named::default() }
+        Peers {
+            network,
+            grpc,
+            max_message_bytes: config.max_message_bytes,
+            channels,
+            named: Named::default(),
+            in_process,
+        }
+    }
+
+    /// The peer's services if it runs in this process.
+    pub(super) fn in_process(&self, peer: &Peer) -> Option<&InProcess> {
+        self.in_process.as_deref().filter(|local| local.address() == &**peer)
     }
 
     /// From now on only peers of this grid may answer. The first one counts.

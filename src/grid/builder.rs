@@ -292,7 +292,8 @@ impl GridBuilder {
             },
             None => None,
         };
-        Ok(Grid { node, ports, http, stop_http, own_client: OnceCell::new(), _directory: directory })
+        let in_process = Arc::new(api::InProcess::new(node.clone(), node.address(), &limits));
+        Ok(Grid { node, ports, http, stop_http, own_client: OnceCell::new(), in_process, _directory: directory })
     }
 }
 

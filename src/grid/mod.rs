@@ -5,7 +5,10 @@ mod builder;
 
 pub use builder::GridBuilder;
 
-use crate::client::{Client, ClientConfig, Codec, MapKey, RunningPipeline, TypedMap, TypedOptions, WatchBuilder};
+use crate::api::InProcess;
+use crate::client::{
+    Client, ClientBuilder, ClientConfig, Codec, MapKey, RunningPipeline, TypedMap, TypedOptions, WatchBuilder,
+};
 use crate::compute;
 use crate::error::Result;
 use crate::node::{Ended, GridService, LocalEntry, Node, Ports};
@@ -18,6 +21,9 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
+/// How long a shutdown waits for the last replies to embedded calls.
+const LAST_REPLIES: Duration = Duration::from_secs(3);
+
 /// A running peer, embedded.
 pub struct Grid {
     node: Arc<Node>,
@@ -26,6 +32,8 @@ pub struct Grid {
     stop_http: CancellationToken,
     /// The client behind maps and tasks, connected when it is first used.
     own_client: OnceCell<Client>,
+    /// How that client reaches this peer.
+    in_process: Arc<InProcess>,
     /// Kept so that a temporary data directory lives as long as the peer.
     _directory: Option<tempfile::TempDir>,
 }
@@ -65,17 +73,21 @@ impl Grid {
     /// `RemoteCallInTask` inside a task's handler; what connecting says.
     pub async fn client(&self) -> Result<Client> {
         compute::refuse_inside_task("connecting a client")?;
+        self.client_builder().connect(vec![self.address().to_owned()]).await
+    }
+
+    fn client_builder(&self) -> ClientBuilder {
         Client::builder()
             .config(ClientConfig::default())
             .network(self.ports.network.clone())
             .random(self.ports.random.clone())
-            .connect(vec![self.address().to_owned()])
-            .await
     }
 
     async fn own_client(&self) -> Result<&Client> {
         compute::refuse_inside_task("a request to the grid")?;
-        self.own_client.get_or_try_init(|| self.client()).await
+        let connect =
+            || self.client_builder().in_process(self.in_process.clone()).connect(vec![self.address().to_owned()]);
+        self.own_client.get_or_try_init(connect).await
     }
 
     /// A map of typed keys and values; created if there is none.
@@ -208,6 +220,7 @@ impl Grid {
     /// Hands leaderships over and stops cleanly.
     pub async fn shutdown(self) {
         self.node.shutdown().await;
+        self.in_process.drained(LAST_REPLIES).await;
         self.stop_http.cancel();
     }
 }

@@ -128,6 +128,10 @@ impl GridService for Node {
         self.router.submit_here(request, reply)
     }
 
+    fn get_now(&self, request: &Request) -> Option<Reply> {
+        self.router.get_now(request)
+    }
+
     fn trouble(&self, group: GroupId) -> Option<Error> {
         self.router.trouble(group).map(|error| self.router.for_clients(error))
     }

@@ -2,6 +2,7 @@
 //! retries until the request's time is over.
 
 mod attempt;
+mod direct;
 mod short_way;
 mod split;
 

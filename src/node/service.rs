@@ -160,6 +160,11 @@ pub trait GridService: ComputeService {
         Err(Box::new((request, reply)))
     }
 
+    /// Answers a linearizable get on the caller's thread, if this peer leads the key and need not wait.
+    fn get_now(&self, _request: &Request) -> Option<Reply> {
+        None
+    }
+
     /// What keeps a group from answering, if this peer can see it.
     fn trouble(&self, _group: GroupId) -> Option<Error> {
         None

@@ -96,6 +96,17 @@ impl Standing {
     }
 }
 
+/// The term in which a replica leads as the only voter. Its own saved vote is a quorum, so it needs no lease.
+fn leads_alone(group: &Group) -> Option<u64> {
+    let metrics = group.raft().server_metrics();
+    let vote = {
+        let metrics = metrics.borrow_watched();
+        let alone = metrics.membership_config.membership().get_joint_config().iter().flatten().eq([&group.replica()]);
+        (alone && metrics.state == ServerState::Leader && metrics.vote.committed).then_some(metrics.vote)?
+    };
+    (group.saved_vote() == Some(vote)).then_some(vote.leader_id.term)
+}
+
 /// One group that waits for a majority.
 struct Asked {
     configs: Vec<BTreeSet<ReplicaId>>,
@@ -184,6 +195,11 @@ impl Confirmer {
     /// Whether [`Confirmer::confirm`] would need to ask nobody just now. No proof itself.
     pub fn is_free(&self, group: &Group) -> bool {
         group.leads_by_lease(&self.awake).is_some()
+    }
+
+    /// The term in which the group's replica here leads now, if that is certain without asking another peer.
+    pub(crate) fn leads_now(&self, group: &Group) -> Option<u64> {
+        leads_alone(group).or_else(|| group.leads_by_lease(&self.awake))
     }
 
     /// Proves that the group's replica here led after this call; gives the term.

@@ -6,6 +6,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod embedded;
 mod expiry;
 mod join;
 mod log_limit;

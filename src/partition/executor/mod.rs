@@ -7,6 +7,7 @@
 //! it depends on; only answers of level `accepted` do.
 
 mod answers;
+mod direct;
 mod dropped;
 mod expiry;
 #[cfg(test)]
@@ -35,7 +36,7 @@ use super::user_code::TaskRunner;
 use crate::clock::{self, Instant, Random, WallClock};
 use crate::error::{Code, Error, Result};
 use crate::raft::{Confirmer, Group, Leadership, Verdict};
-use crate::types::{MapDescriptor, NodeId, Request, RunId};
+use crate::types::{MapDescriptor, NodeId, Reply, Request, RunId};
 pub use pacer::Pacer;
 pub(crate) use port::{Commit, MapWrite, RunPort};
 pub use reply::{Answer, Answered, ReplyTo, StreamReply};
@@ -188,6 +189,13 @@ impl Executor {
     /// The port of the current run; `None` while this replica does not lead.
     pub(crate) fn port(&self) -> Option<RunPort> {
         self.port.borrow().clone().filter(|port| !port.has_ended())
+    }
+
+    /// Answers a linearizable get on the caller's thread, if that needs no waiting.
+    pub(crate) fn get_now(&self, map: &MapDescriptor, request: &Request) -> Option<Reply> {
+        let port = self.port.borrow();
+        let port = port.as_ref()?;
+        port.direct.get(map, request, || port.has_ended())
     }
 
     /// Hands a command over.

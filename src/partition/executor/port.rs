@@ -7,6 +7,7 @@
 use super::super::entry::{RemovalCause, RowWrite};
 use super::super::expiry::expires_at;
 use super::super::{ReplicaState, check_entry, rows};
+use super::direct::DirectReader;
 use super::run::{Ended, Run};
 use super::turn::Turn;
 use crate::error::{Code, Error, Result};
@@ -45,6 +46,7 @@ pub(crate) struct RunPort {
     pub run: RunId,
     group: Arc<Group>,
     confirmer: Arc<Confirmer>,
+    pub(super) direct: Arc<DirectReader>,
     /// Unbounded, because every user waits for its commit before it sends the next.
     commits: mpsc::UnboundedSender<(Commit, Waiter)>,
 }
@@ -92,8 +94,8 @@ impl Run {
     pub(super) fn open_port(&mut self) -> RunPort {
         let commits;
         (commits, self.commits) = mpsc::unbounded_channel();
-        let (group, confirmer) = (self.group.clone(), self.confirmer.clone());
-        RunPort { rows: self.replica.clone(), term: self.term, run: self.run, group, confirmer, commits }
+        let (group, confirmer, direct) = (self.group.clone(), self.confirmer.clone(), self.direct.clone());
+        RunPort { rows: self.replica.clone(), term: self.term, run: self.run, group, confirmer, direct, commits }
     }
 
     /// Proposes a pipeline's commit as a batch of its own.

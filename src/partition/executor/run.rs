@@ -4,6 +4,7 @@ use super::super::heat::Heat;
 use super::super::overlay::View;
 use super::super::rows::{self, PartitionRow};
 use super::super::sessions::Sessions;
+use super::direct::DirectReader;
 use super::expiry::sleep_until_due;
 use super::limits::Limits;
 use super::pacer::{Led, Pacer, Place};
@@ -108,6 +109,7 @@ pub(super) struct Run {
     /// Reads have made a batch beyond those that may be on their way, and writes have had no turn since.
     overdrawn: bool,
     pub(super) reads: Reads,
+    pub(super) direct: Arc<DirectReader>,
     /// Commands of a turn that was given up; executed first in the next run.
     pub(super) unexecuted: VecDeque<Job>,
     /// What pipelines send through the run's port.
@@ -163,6 +165,7 @@ impl Run {
             verdicts: FuturesOrdered::new(),
             overdrawn: false,
             reads: Reads::default(),
+            direct: Arc::new(DirectReader::new(parts, term)),
             unexecuted: VecDeque::new(),
             commits: mpsc::unbounded_channel().1,
             replica,
@@ -340,6 +343,7 @@ impl Run {
         failpoint::reach("batch-before-answers");
         count(&self.stats.batches);
         self.effective = flight.number;
+        self.direct.note_applied(flight.number);
         if let Some(place) = flight.place {
             place.done();
         }

@@ -123,7 +123,10 @@ impl Run {
         self.account(&write);
         self.view.write(self.next, write.row.clone(), write.value().cloned());
         match rows::is_map_row(&write.row) {
-            true => turn.entries.push(write),
+            true => {
+                self.direct.note_write(&write.row, self.next);
+                turn.entries.push(write);
+            }
             false => {
                 turn.others.insert(write.row, write.change);
             }

@@ -1,0 +1,110 @@
+//! The `Kv` and `Tasks` streams for a client in the peer's own process.
+//!
+//! Messages pass through channels instead of HTTP/2 and are never serialized. The same code serves them as a
+//! network stream, so limits, ordering, timeouts and shutdown are the same.
+
+use super::authorize::{Action, Principal, authorize};
+use super::exchange::{self, Lane};
+use super::kv::KvLane;
+use super::tasks::TaskLane;
+use super::{Edge, wire};
+use crate::clock;
+use crate::config::Limits;
+use crate::error::{Code, Error, Result};
+use crate::node::GridService;
+use crate::types::{Reply, ReplyBody, Request};
+use futures::{Stream, StreamExt};
+use grid_proto::keystead::v1;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+/// The most streams that may be open. The one client has two, plus any that it has abandoned and that are closing.
+const MAX_STREAMS: u32 = 64;
+/// An upper bound on the bytes of a get's reply besides the value.
+const REPLY_OVERHEAD: usize = 256;
+
+/// A peer's services, reached without the network.
+pub(crate) struct InProcess {
+    address: String,
+    /// Weak, so that a map handle that outlives its peer does not keep the peer's files open.
+    service: Weak<dyn GridService>,
+    limits: Arc<Limits>,
+    streams: Arc<Semaphore>,
+    stopping: CancellationToken,
+    /// The peer's runtime. A request may start long-lived tasks, which must not end with the caller's runtime.
+    runtime: Handle,
+}
+
+impl InProcess {
+    /// Must be called on the peer's runtime. `address` is the peer's address as the placement table names it.
+    pub(crate) fn new(service: Arc<dyn GridService>, address: &str, limits: &Limits) -> Self {
+        InProcess {
+            address: address.to_owned(),
+            service: Arc::downgrade(&service),
+            limits: Arc::new(limits.clone()),
+            streams: Arc::new(Semaphore::new(MAX_STREAMS as usize)),
+            stopping: service.stopping(),
+            runtime: Handle::current(),
+        }
+    }
+
+    /// The peer's address.
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
+    fn service(&self) -> Option<Arc<dyn GridService>> {
+        self.service.upgrade().filter(|_| !self.stopping.is_cancelled())
+    }
+
+    /// Opens a `Kv` stream.
+    ///
+    /// # Errors
+    /// `PeerUnreachable` once the peer has begun to stop. No request has been read in that case.
+    pub(crate) fn kv(
+        &self,
+        batches: mpsc::UnboundedReceiver<v1::KvBatch>,
+    ) -> Result<impl Stream<Item = Result<v1::KvBatchReply, Status>> + Unpin + use<>> {
+        self.open::<KvLane>(batches)
+    }
+
+    /// Opens a `Tasks` stream.
+    ///
+    /// # Errors
+    /// As [`InProcess::kv`].
+    pub(crate) fn tasks(
+        &self,
+        batches: mpsc::UnboundedReceiver<v1::TaskBatch>,
+    ) -> Result<impl Stream<Item = Result<v1::TaskBatchReply, Status>> + Unpin + use<>> {
+        self.open::<TaskLane>(batches)
+    }
+
+    fn open<L: Lane>(&self, batches: mpsc::UnboundedReceiver<L::In>) -> Result<exchange::Replies<L::Out>> {
+        let service = self.service().ok_or_else(|| Error::new(Code::PeerUnreachable, "the peer has stopped"))?;
+        let edge = Edge { service, limits: self.limits.clone(), streams: self.streams.clone() };
+        let _on_peer_runtime = self.runtime.enter();
+        exchange::serve::<L>(UnboundedReceiverStream::new(batches).map(Ok), edge)
+            .map_err(|status| wire::error_from_status(&status))
+    }
+
+    /// Answers a linearizable get on the caller's thread if the peer can do so without waiting. A request that
+    /// would fail returns `None` too, and gets its error from the stream.
+    pub(crate) fn get_now(&self, request: &Request) -> Option<Reply> {
+        authorize(&Principal::Anonymous, Action::Read, request.op.map()?).ok()?;
+        let (_, checked) = wire::kv_request_from_wire(wire::kv_request_to_wire(request.clone()), &self.limits).ok()?;
+        let reply = self.service()?.get_now(&checked)?;
+        let ReplyBody::Entry(entry) = &reply.body else { return None };
+        let bytes = entry.as_ref().map_or(0, |entry| entry.value.data.len());
+        (bytes + REPLY_OVERHEAD <= self.limits.max_answer_bytes).then_some(reply)
+    }
+
+    /// Waits until the streams of a stopped peer have sent their last replies and released the peer.
+    pub(crate) async fn drained(&self, at_most: Duration) {
+        let _ = clock::timeout(at_most, self.streams.acquire_many(MAX_STREAMS)).await;
+    }
+}

@@ -41,7 +41,9 @@ pub struct Limits {
     pub max_scatter_deadline_ms: u32,
     /// Longest time that a job task may take, in milliseconds. Default a day.
     pub max_job_time_ms: u64,
-    /// History of changes that is kept per partition for watches, in bytes. Default 64 MiB.
+    /// History of changes that is kept per partition for watches, in bytes. Default 64 MiB. Applies while the
+    /// partition is watched and for 10 minutes afterwards. Otherwise it keeps its last 2 s of changes, or an equal
+    /// share of 8 MiB (of 1/32 of `feed_bytes_per_node`, if that is more), whichever is longer.
     pub feed_bytes_per_partition: usize,
     /// History of changes of all partitions that a peer holds, in bytes; the largest give way first.
     /// Default 256 MiB; beside a memory limit never more than a sixteenth of that.

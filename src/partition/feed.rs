@@ -6,15 +6,20 @@
 //! begins with what the log's replay gives, after an installed snapshot with what follows that. It
 //! is bounded in bytes, per partition and for all partitions of the node together; the oldest
 //! batches go first. A reader holds no place in it: who is too slow finds that it is compacted.
+//!
+//! The full limits apply only to a partition that was watched recently. Any other keeps a short history, which is
+//! enough to start a watch.
 
 use super::entry::{Batch, Change};
 use super::memory::Memory;
 use super::rows::{self, PartitionRow};
+use crate::clock::Instant;
 use crate::types::{HybridTime, RemovalCause};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// Bounds of the history that a node keeps.
@@ -25,6 +30,13 @@ pub struct FeedLimits {
     /// Bytes of all partitions that the node holds.
     pub per_node: usize,
 }
+
+/// A feed keeps its full history for this long after it was last marked as watched.
+const WATCHED_FOR: Duration = Duration::from_secs(10 * 60);
+/// Unwatched feeds get equal shares of this many bytes, or of 1/32 of the node's limit if that is more.
+const UNWATCHED_BYTES: usize = 8 << 20;
+/// An unwatched feed keeps changes this recent even beyond its share, so that a watch can start under any load.
+const UNWATCHED_MIN_MS: u64 = 2_000;
 
 /// What a block costs besides its bytes.
 const BLOCK_OVERHEAD: usize = 96;
@@ -84,6 +96,16 @@ struct History {
     /// Nothing has been added since the rows came from a checkpoint or a snapshot. They may be
     /// newer than where the log's replay begins, so the floor may turn out to lie lower.
     fresh: bool,
+    watched_until: Option<Instant>,
+}
+
+impl History {
+    /// Whether the oldest block is kept only for the sake of a watch, and there is none.
+    fn oldest_is_unneeded(&self) -> bool {
+        let (Some(oldest), Some(newest)) = (self.blocks.front(), self.blocks.back()) else { return false };
+        newest.time_ms.saturating_sub(oldest.time_ms) > UNWATCHED_MIN_MS
+            && self.watched_until.is_none_or(|until| until <= Instant::now())
+    }
 }
 
 /// One replica's feed.
@@ -101,12 +123,20 @@ pub struct FeedPool {
     memory: Arc<Memory>,
     bytes: AtomicUsize,
     feeds: Mutex<Vec<Weak<Feed>>>,
+    /// The number of live feeds.
+    count: AtomicUsize,
 }
 
 impl FeedPool {
     /// No feeds yet.
     pub fn new(limits: FeedLimits, memory: Arc<Memory>) -> Arc<Self> {
-        Arc::new(FeedPool { limits, memory, bytes: AtomicUsize::new(0), feeds: Mutex::default() })
+        Arc::new(FeedPool {
+            limits,
+            memory,
+            bytes: AtomicUsize::new(0),
+            feeds: Mutex::default(),
+            count: AtomicUsize::new(0),
+        })
     }
 
     /// A new replica's feed.
@@ -117,6 +147,7 @@ impl FeedPool {
             bytes: AtomicUsize::new(0),
             head: watch::Sender::new(0),
         });
+        self.count.fetch_add(1, Ordering::Relaxed);
         let mut feeds = self.feeds();
         feeds.retain(|feed| feed.strong_count() > 0);
         feeds.push(Arc::downgrade(&feed));
@@ -126,6 +157,11 @@ impl FeedPool {
     /// Bytes that all feeds hold.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// The bytes that one unwatched feed keeps.
+    fn unwatched_share(&self) -> usize {
+        UNWATCHED_BYTES.max(self.limits.per_node / 32) / self.count.load(Ordering::Relaxed).max(1)
     }
 
     fn feeds(&self) -> MutexGuard<'_, Vec<Weak<Feed>>> {
@@ -163,7 +199,7 @@ impl Feed {
         let mut history = self.history();
         self.account(0, history.blocks.iter().map(Block::cost).sum());
         let head = history.head.max(revision);
-        *history = History { blocks: VecDeque::new(), floor: revision, head, fresh: true };
+        *history = History { blocks: VecDeque::new(), floor: revision, head, fresh: true, ..*history };
         drop(history);
         self.head.send_replace(head);
     }
@@ -179,7 +215,9 @@ impl Feed {
             }
             self.account(block.cost(), 0);
             history.blocks.push_back(block);
-            while self.bytes.load(Ordering::Relaxed) > self.pool.limits.per_partition {
+            let (limit, share) = (self.pool.limits.per_partition, self.pool.unwatched_share());
+            let bytes = || self.bytes.load(Ordering::Relaxed);
+            while bytes() > limit || (bytes() > share && history.oldest_is_unneeded()) {
                 if !self.drop_from(&mut history) {
                     break;
                 }
@@ -201,6 +239,11 @@ impl Feed {
 
     fn drop_oldest(&self) -> bool {
         self.drop_from(&mut self.history())
+    }
+
+    /// Keeps the full history for the next ten minutes, so that a watch can resume here.
+    pub(crate) fn mark_watched(&self) {
+        self.history().watched_until = Some(Instant::now() + WATCHED_FOR);
     }
 
     /// Whether somebody waits for changes.
@@ -279,6 +322,7 @@ impl Feed {
 impl Drop for Feed {
     fn drop(&mut self) {
         let bytes = *self.bytes.get_mut();
+        self.pool.count.fetch_sub(1, Ordering::Relaxed);
         self.pool.bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.pool.memory.account(bytes, 0);
     }

@@ -41,6 +41,30 @@ fn revisions(feed: &Feed, after: u64, max_bytes: usize) -> Result<(Vec<u64>, u64
     Ok((page.changes.iter().map(|change| change.revision).collect(), page.upto))
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_a_recently_watched_feed_keeps_more_than_its_share() {
+    const SHARE: usize = 1 << 20;
+    let pool = pool(64 << 20, 256 << 20);
+    let feeds: Vec<Arc<Feed>> = (0..8).map(|_| pool.feed()).collect();
+    let value = "v".repeat(100_000);
+    let write = |feed: &Feed, revisions: std::ops::RangeInclusive<u64>, ms_apart: u64| {
+        revisions.for_each(|revision| feed.append(&batch(revision * ms_apart, &[(revision, "a", Some(&value))])));
+        let (floor, _, bytes) = feed.extent();
+        (floor, bytes)
+    };
+    let (floor, bytes) = write(&feeds[0], 1..=40, 1_000);
+    assert!(floor == 30 && bytes <= SHARE, "unwatched: {floor}, {bytes}");
+    assert_eq!(write(&feeds[1], 1..=40, 10).0, 0, "the last two seconds stay");
+
+    feeds[2].mark_watched();
+    // Installing a snapshot does not clear the mark.
+    feeds[2].reset(0);
+    crate::clock::sleep(std::time::Duration::from_secs(599)).await;
+    assert_eq!(write(&feeds[2], 1..=40, 1_000).0, 0, "within the window");
+    crate::clock::sleep(std::time::Duration::from_secs(2)).await;
+    assert_eq!(write(&feeds[2], 41..=41, 1_000).0, 31, "after the window");
+}
+
 #[test]
 fn a_read_gives_what_comes_behind_in_order_and_revisions_whole() {
     let feed = pool(1 << 20, 1 << 20).feed();

@@ -364,3 +364,30 @@ async fn a_replicated_map_is_on_every_peer() {
         peer.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_resumes_on_a_replica_that_it_never_read_from() {
+    // With eight partitions, an unwatched one keeps 1 MiB.
+    const WRITES: usize = 12;
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_, mut peers) = start_three(dir.path(), 8).await;
+    let (first, other) = (client(&peers[0]).await, client(&peers[1]).await);
+    first.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
+    let mut watch = first.watch("m").start();
+    let token = next(&mut watch).await.token;
+    drop(watch);
+    peers.remove(0).shutdown().await;
+
+    for _ in 1..WRITES {
+        other.put("m", "k", Value::utf8("v".repeat(400_000))).await.expect("puts");
+    }
+    // The last two seconds are kept in any case.
+    clock::sleep(std::time::Duration::from_millis(2_100)).await;
+    other.put("m", "k", Value::utf8("last")).await.expect("puts");
+    let mut resumed = other.watch("m").from(token).start();
+    let events = changes(&mut resumed, WRITES).await;
+    assert!(events.len() == WRITES && events.iter().all(|event| matches!(event.kind, WatchKind::Put(_))));
+    for peer in peers {
+        peer.shutdown().await;
+    }
+}

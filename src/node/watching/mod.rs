@@ -8,6 +8,7 @@
 //! the token waits until it is not, and so nothing comes twice and nothing backwards.
 
 mod pulls;
+mod retention;
 mod start;
 mod stream;
 
@@ -18,6 +19,7 @@ pub(super) use pulls::{Pull, Pulled};
 use super::directory::Directory;
 use super::hosting::Hosting;
 use super::router::{Router, unsure_of_map};
+use crate::clock::Instant;
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::partition::{FeedLimits, Followed, check_key};
@@ -27,7 +29,7 @@ use crate::types::{
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryFutureExt};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use stream::Watcher;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -102,6 +104,8 @@ pub struct Watching {
     config: WatchConfig,
     room: Arc<Semaphore>,
     remote: Arc<Semaphore>,
+    /// When the replicas of each partition may next be told that it is watched.
+    renew_at: Mutex<BTreeMap<PartitionId, Instant>>,
     /// Ends all watches: they would hold up the peer's end.
     stop: CancellationToken,
 }
@@ -116,6 +120,7 @@ impl Watching {
             router,
             room: Arc::new(Semaphore::new(config.max_watches)),
             remote: Arc::new(Semaphore::new(config.max_pulls)),
+            renew_at: Mutex::default(),
             config,
             stop,
         })
@@ -167,6 +172,8 @@ impl Watching {
         }
         let (followed, partitions) = self.followed(&request, &map)?;
         let positions = positions(&request, &map, &partitions)?;
+        // Before the leaders name the starting revisions, so that what follows them is kept.
+        self.retain_history(map.id, partitions.iter().copied());
         let asks_leaders = permit.is_some() && !matches!(request.start, WatchStart::Token(_));
         let watching = self.clone();
         // Within the stream: a peer that waits for an election must not look as if it could not be reached.

@@ -68,6 +68,7 @@ impl Pulls {
     /// # Errors
     /// `CorruptRow`.
     pub async fn pull(&self, mut pull: Pull) -> Result<Vec<(PartitionId, Pulled)>> {
+        self.mark_watched(&pull.positions);
         let until = Instant::now() + Duration::from_millis(u64::from(pull.wait_ms));
         loop {
             let look = self.look(&pull).await?;
@@ -84,6 +85,15 @@ impl Pulls {
                 .collect();
             self.wait(&pull.positions, until).await;
             clock::sleep(QUIET).await;
+        }
+    }
+
+    /// Makes the replicas here keep their full history for a while.
+    pub(super) fn mark_watched(&self, positions: &[(PartitionId, Position)]) {
+        for hosted in positions.iter().filter_map(|(partition, _)| self.hosting.get(partition.group())) {
+            if let Some(feed) = hosted.state.feed() {
+                feed.mark_watched();
+            }
         }
     }
 

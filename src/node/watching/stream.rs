@@ -2,6 +2,7 @@
 //! its consumer asks for the next message.
 
 use super::pulls::{Pull, Pulled};
+use super::retention::RENEW_EVERY;
 use super::{WatchStream, Watching};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
@@ -77,6 +78,8 @@ pub(super) struct Watcher {
     /// Where the next pull begins among the partitions, so that all have their turn.
     turn: usize,
     told: Option<Instant>,
+    /// When the replicas were last told to keep their history.
+    retained: Instant,
     /// A place among the watches of clients.
     _permit: Option<OwnedSemaphorePermit>,
 }
@@ -109,6 +112,7 @@ impl Watcher {
             events: Vec::new(),
             turn: 0,
             told: None,
+            retained: Instant::now(),
             _permit: permit,
         }
     }
@@ -128,6 +132,10 @@ impl Watcher {
         loop {
             if self.watching.directory.view().map_by_id(self.map.id).is_none() {
                 return Err(Error::new(Code::NoSuchMap, format!("the map {:?} was dropped", self.map.name)));
+            }
+            if self.retained.elapsed() >= RENEW_EVERY {
+                self.retained = Instant::now();
+                self.watching.retain_history(self.map.id, self.parts.keys().copied());
             }
             self.begin_pulls()?;
             if !self.events.is_empty() && !self.is_starting() {
@@ -325,7 +333,7 @@ impl Watcher {
     }
 }
 
-async fn ask(watching: &Watching, node: NodeId, pull: &Pull) -> Result<Vec<(PartitionId, Pulled)>> {
+pub(super) async fn ask(watching: &Watching, node: NodeId, pull: &Pull) -> Result<Vec<(PartitionId, Pulled)>> {
     let time = Duration::from_millis(u64::from(pull.wait_ms)) + SLACK;
     let transport = &watching.hosting.parts.transport;
     let answer = transport.call(node, Lane::Watch, GroupId::META, kind::WATCH, wire::encode(pull)?, time).await?;

@@ -13,7 +13,8 @@ pub struct LogConfig {
     pub queue_bytes: u32,
     /// Requests that may wait to be written; writers wait beyond it. Default 16 384.
     pub queue_requests: u32,
-    /// So many of the latest bytes of entries are kept in RAM for reads. Default 64 MiB.
+    /// At most this many bytes of the latest entries are kept in RAM for reads. Beyond the first 4 MiB, an entry
+    /// stays for half a second. Default 64 MiB.
     pub cache_bytes: u64,
     /// So many zeros are written behind a batch that reaches the file's end, at most a segment's bytes;
     /// 0 for none. None are written while batches are large. Default 1 MiB.

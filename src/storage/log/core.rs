@@ -142,7 +142,7 @@ impl LogCore {
         self.owed.clear();
         self.owed_committed.clear();
         self.settle(taken.ops, verdicts);
-        self.cache.evict();
+        self.cache.evict(Instant::now());
         self.look_for_room();
     }
 

@@ -7,6 +7,7 @@ use super::group::{GroupCell, GroupState};
 use super::queue::Op;
 use super::rebuild::Place;
 use super::shared::to_io;
+use crate::clock::Instant;
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -90,7 +91,7 @@ impl LogCore {
         }
         drop(state);
         if let (Some((first, _)), Some((last, _))) = (entries.first(), entries.last()) {
-            self.cache.written(cell.clone(), *first..*last + 1, total);
+            self.cache.written(cell.clone(), *first..*last + 1, total, Instant::now());
         }
         (entries.len() as u64, total)
     }

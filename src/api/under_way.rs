@@ -51,7 +51,8 @@ fn item<L: Lane>(edge: &Edge, tag: &L::Tag, outcome: Result<Reply>) -> (L::Item,
 
 /// Whether the router would give the same answer.
 fn is_final(error: &Error) -> bool {
-    error.code.retry() == Retry::Never && !matches!(error.code, Code::NoSuchMap | Code::MemberRemoved)
+    error.code.retry() == Retry::Never
+        && !matches!(error.code, Code::NoSuchMap | Code::NoSuchTask | Code::MemberRemoved)
 }
 
 /// What is said of a request that its executor has not answered: what this peer can see of the cause.

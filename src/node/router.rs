@@ -41,6 +41,8 @@ pub struct Router {
     pub forwarded: AtomicU64,
     /// Requests of clients that are not answered yet.
     under_way: watch::Sender<usize>,
+    /// Referenced by each unanswered task that went straight to its executor, so that a shutdown can wait for it.
+    streamed_tasks: Arc<()>,
 }
 
 /// A request that is counted until it is answered or dropped.
@@ -57,7 +59,15 @@ impl Router {
     pub fn new(hosting: Arc<Hosting>, directory: Arc<Directory>) -> Self {
         let stamper = Stamper::new(&*hosting.parts.ports.random);
         let under_way = watch::Sender::new(0);
-        Router { hosting, directory, stamper, leaders: Mutex::default(), forwarded: AtomicU64::new(0), under_way }
+        Router {
+            hosting,
+            directory,
+            stamper,
+            leaders: Mutex::default(),
+            forwarded: AtomicU64::new(0),
+            under_way,
+            streamed_tasks: Arc::default(),
+        }
     }
 
     /// The grid's time, as far as this node knows it.
@@ -80,8 +90,14 @@ impl Router {
     /// Waits until the requests under way are answered, at most for so long.
     pub async fn settled(&self, at_most: Duration) {
         let mut under_way = self.under_way.subscribe();
+        let answered = async {
+            while Arc::strong_count(&self.streamed_tasks) > 1 {
+                clock::sleep(Duration::from_millis(5)).await;
+            }
+            let _ = under_way.wait_for(|count| *count == 0).await;
+        };
         // What is not answered by then gets no answer here.
-        let _ = clock::timeout(at_most, under_way.wait_for(|count| *count == 0)).await;
+        let _ = clock::timeout(at_most, answered).await;
     }
 
     /// Notes who leads a group that is not held here.

@@ -1,6 +1,6 @@
 //! What runs in partitions' turns: broadcasts, and tasks that are cancelled.
 
-use crate::common::until;
+use crate::common::{PATIENCE, until};
 use crate::grid::{Latch, PARTITIONS, fill, json, marks, start_three};
 use grid_proto::keystead::v1;
 use keystead::client::{Progress, SubmitOptions};
@@ -9,6 +9,30 @@ use keystead::error::Code;
 use keystead::node::GridService;
 use keystead::types::Value;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shutdown_waits_for_a_streamed_task_that_is_running() {
+    let latch = Latch::default();
+    let held = latch.clone();
+    let peer = keystead::Grid::builder().name("n1").listen("127.0.0.1:0").partitions(1).memory();
+    let peer = peer.task("held", move |_: &mut keystead::compute::TaskContext<'_>, number: u64| {
+        held.wait();
+        Ok(number)
+    });
+    let peer = peer.start().await.expect("starts");
+    peer.wait_ready(PATIENCE).await.expect("serves");
+    let client = peer.client().await.expect("connects");
+    let stop = async {
+        until("the task", async || latch.came() == 1).await;
+        let release = async {
+            keystead::clock::sleep(std::time::Duration::from_millis(400)).await;
+            latch.open();
+        };
+        tokio::join!(peer.shutdown(), release);
+    };
+    let (answer, ()) = tokio::join!(client.submit::<_, u64>("held", "k", &7), stop);
+    assert_eq!(answer, Ok(7));
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broadcast_runs_once_on_each_partition() {

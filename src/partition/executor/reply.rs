@@ -5,6 +5,7 @@
 
 use crate::error::Result;
 use crate::types::{Reply, Request};
+use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 /// A stream's request, answered.
@@ -33,12 +34,18 @@ pub struct StreamReply {
     ticket: u64,
     /// Bounded by the requests that the stream lets run; `None` once it is answered.
     sender: Option<mpsc::UnboundedSender<Answered>>,
+    token: Option<Arc<()>>,
 }
 
 impl StreamReply {
     /// The answer to the request of this number goes there.
     pub fn new(ticket: u64, sender: mpsc::UnboundedSender<Answered>) -> Self {
-        StreamReply { ticket, sender: Some(sender) }
+        StreamReply { ticket, sender: Some(sender), token: None }
+    }
+
+    /// Holds a reference to the token until the request is answered.
+    pub(crate) fn hold(&mut self, token: &Arc<()>) {
+        self.token = Some(token.clone());
     }
 
     /// The request was not taken: nothing is sent.

@@ -361,7 +361,7 @@ impl Run {
     }
 
     /// Takes in the verdicts that are there: what they say holds, whoever leads now.
-    fn settle_ready(&mut self) {
+    pub(super) fn settle_ready(&mut self) {
         while let Some(Some(verdict)) = self.verdicts.next().now_or_never() {
             if !self.settle(verdict) {
                 return;

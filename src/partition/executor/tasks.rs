@@ -16,6 +16,7 @@ use crate::types::{MapDescriptor, Op, ReplyBody, SessionId, Slot, StoredValue};
 use bytes::Bytes;
 use futures::StreamExt;
 use std::collections::{BTreeSet, VecDeque};
+use std::pin::pin;
 use std::sync::Arc;
 
 /// Tasks that run in one go at most: other commands wait for them, and so much may run again when
@@ -79,23 +80,31 @@ impl Run {
         let calls: Vec<TaskCall> = group.jobs.iter().filter_map(|job| self.task_call(job)).collect();
         let tasks = self.tasks.clone();
         let mut running = tasks.run(Arc::new(self.view.clone()), calls);
+        let (mut leadership, term) = (self.group.leadership(), self.term);
+        let mut deposed = pin!(async move { drop(leadership.wait_for(|now| !now.is_me || now.term != term).await) });
         let mut failed = false;
         let outcomes = loop {
             tokio::select! {
                 biased;
-                outcomes = &mut running => break outcomes,
+                outcomes = &mut running => break Some(outcomes),
+                // The results could not be committed, and callers should move to the new leader now.
+                () = &mut deposed => break None,
                 Some(verdict) = self.verdicts.next(), if !failed && !self.verdicts.is_empty() => {
                     failed = !self.settle(verdict);
                 }
             }
         };
         drop(running);
-        if failed {
+        let Some(outcomes) = outcomes.filter(|_| !failed) else {
             let turned = std::mem::take(turn);
             let waiting = turned.waiting.into_iter().chain(turned.reads).map(|waiting| waiting.job);
             self.unexecuted.extend(waiting.chain(group.jobs).chain(std::mem::take(rest)));
-            return Err(Ended::ProposalFailed);
-        }
+            if failed {
+                return Err(Ended::ProposalFailed);
+            }
+            self.settle_ready();
+            return Err(Ended::LeadershipLost);
+        };
         let later = self.judge_tasks(turn, group.jobs.into_iter().zip(outcomes));
         for job in later.into_iter().rev() {
             rest.push_front(job);

@@ -59,7 +59,7 @@ impl RaftTransport for Seen {
     }
 }
 
-/// One map, and no tasks.
+/// One map, and tasks that never end.
 struct Nothing;
 
 impl MapDirectory for Nothing {
@@ -74,7 +74,7 @@ impl MapDirectory for Nothing {
 #[async_trait::async_trait]
 impl TaskRunner for Nothing {
     async fn run(&self, _: Arc<dyn SlotView>, _: Vec<TaskCall>) -> Vec<TaskOutcome> {
-        Vec::new()
+        std::future::pending().await
     }
     fn names(&self) -> Vec<String> {
         Vec::new()
@@ -209,6 +209,24 @@ fn put(number: u64) -> Request {
         given_up: Vec::new(),
     };
     request(op, Some(stamp))
+}
+
+#[tokio::test]
+async fn a_running_task_is_given_back_when_the_leadership_moves() {
+    let three = Three::start(ExecutorConfig::default()).await;
+    let payload = crate::types::TaskPayload { codec: ValueCodec::Json, data: "1".into() };
+    let op = Op::Task { name: "endless".into(), key: "k".into(), payload, id: 0 };
+    let answer = three.ask(request(op, put(1).stamp), Instant::now() + PATIENCE).expect("taken");
+    tokio::task::yield_now().await;
+    let moved = async {
+        while three.group(1).leadership_now().is_me {
+            three.group(1).transfer_leadership(2).await.expect("runs");
+            clock::sleep(Duration::from_millis(50)).await;
+        }
+        answer.await
+    };
+    let error = timeout(PATIENCE, moved).await.expect("in time").expect("answered").expect_err("not run here");
+    assert!(matches!(error.code, Code::NotLeader | Code::NoLeader), "{error}");
 }
 
 fn get() -> Request {

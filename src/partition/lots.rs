@@ -36,7 +36,8 @@ pub(super) struct OpenLot {
 impl OpenLot {
     /// A lot that begins with this number, by which its row is called.
     pub(super) fn new(first: u64) -> Self {
-        let mut row = vec![0; HEADER];
+        let mut row = Vec::with_capacity(512);
+        row.resize(HEADER, 0);
         row[0] = VERSION;
         OpenLot { first, lowest: first, count: 0, row }
     }

@@ -52,16 +52,19 @@ const PREFIX: usize = 2 + 1 + 4;
 
 fn start(slot: u16, table: TableId, id: u32, capacity: usize) -> BytesMut {
     let mut row = BytesMut::with_capacity(PREFIX + capacity);
-    row.put_u16(slot);
-    row.put_u8(table as u8);
-    row.put_u32(id);
+    row.put_slice(&prefix(slot, table, id));
     row
 }
 
+const fn prefix(slot: u16, table: TableId, id: u32) -> [u8; PREFIX] {
+    let (slot, id) = (slot.to_be_bytes(), id.to_be_bytes());
+    [slot[0], slot[1], table as u8, id[0], id[1], id[2], id[3]]
+}
+
 fn put_escaped(row: &mut BytesMut, key: &[u8]) {
-    for &byte in key {
-        row.put_u8(byte);
-        if byte == 0 {
+    for part in key.split_inclusive(|byte| *byte == 0) {
+        row.put_slice(part);
+        if part.ends_with(&[0]) {
             row.put_u8(0xFF);
         }
     }
@@ -104,6 +107,9 @@ pub fn map_key(row: &[u8]) -> Option<Bytes> {
         return None;
     }
     let escaped = row.get(PREFIX..)?.strip_suffix(&[0, 0])?;
+    if !escaped.contains(&0) {
+        return Some(Bytes::copy_from_slice(escaped));
+    }
     let mut key = BytesMut::with_capacity(escaped.len());
     let mut bytes = escaped.iter();
     while let Some(&byte) = bytes.next() {
@@ -221,7 +227,15 @@ pub enum PartitionRow {
 
 /// The row of a partition-wide number.
 pub fn partition_row(which: PartitionRow) -> Bytes {
-    start(PARTITION_WIDE, TableId::Partition, which as u32, 0).freeze()
+    const fn row(which: PartitionRow) -> [u8; PREFIX] {
+        prefix(PARTITION_WIDE, TableId::Partition, which as u32)
+    }
+    // Static, because every log entry looks these up several times on every replica.
+    Bytes::from_static(match which {
+        PartitionRow::Time => const { &row(PartitionRow::Time) },
+        PartitionRow::Revision => const { &row(PartitionRow::Revision) },
+        PartitionRow::SessionFloor => const { &row(PartitionRow::SessionFloor) },
+    })
 }
 
 /// Whether a row is the partition's time.

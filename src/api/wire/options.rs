@@ -111,8 +111,11 @@ fn ack_to_wire(ack: AckLevel) -> i32 {
 
 /// `wrote` is false for reads, whose level would mean nothing.
 pub(super) fn served_to_wire(served: &Served, wrote: bool) -> Option<v1::Served> {
+    // `to_string` would grow its buffer twice for every reply.
+    let mut served_by = String::with_capacity(16);
+    let _ = std::fmt::write(&mut served_by, format_args!("{}", served.node));
     Some(v1::Served {
-        served_by: served.node.to_string(),
+        served_by,
         term: served.term,
         hops: served.hops,
         time: served.time.0,

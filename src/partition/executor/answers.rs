@@ -1,19 +1,19 @@
 //! Answers: kept ones as rows, refusals when another replica leads.
 
-use super::Job;
+use super::BoxedJob;
 use crate::error::{Code, Error, Result};
 use crate::raft::Leadership;
 use crate::types::ReplyBody;
-use bytes::Bytes;
 
 /// A kept answer: version (1), then MessagePack of `Result<ReplyBody, Error>`.
 const VERSION: u8 = 1;
 
-pub(super) fn encode(answer: &Result<ReplyBody>) -> Result<Bytes> {
-    let mut out = vec![VERSION];
+pub(super) fn encode(answer: &Result<ReplyBody>) -> Result<Vec<u8>> {
+    let mut out = Vec::with_capacity(64);
+    out.push(VERSION);
     rmp_serde::encode::write(&mut out, answer)
         .map_err(|error| Error::internal(format!("an answer cannot be encoded: {error}")))?;
-    Ok(out.into())
+    Ok(out)
 }
 
 pub(super) fn decode(row: &[u8]) -> Result<Result<ReplyBody>> {
@@ -36,7 +36,7 @@ pub(super) fn led_elsewhere(now: &Leadership) -> Error {
 
 /// Answers a command that is not executed here. Of a write that is on its way through the log nobody
 /// here can say any more whether it takes effect.
-pub(super) fn refuse(job: Job, why: Error) {
+pub(super) fn refuse(job: BoxedJob, why: Error) {
     let error = match job.flown {
         true => Error { leader: why.leader, ..lost() },
         false => why,

@@ -129,6 +129,9 @@ pub struct Job {
     pub reply: ReplyTo,
 }
 
+/// A job has several hundred bytes and passes through up to eight queues, so the queues hold pointers.
+type BoxedJob = Box<Job>;
+
 /// What an executor needs from around it.
 pub struct ExecutorParts {
     /// The replica's group.
@@ -161,7 +164,7 @@ pub struct ExecutorParts {
 
 /// Handle of a running executor; it ends when the last handle is dropped or [`Executor::stop`]ped.
 pub struct Executor {
-    mailbox: mpsc::Sender<Job>,
+    mailbox: mpsc::Sender<BoxedJob>,
     leads: watch::Receiver<bool>,
     unreadable: watch::Receiver<bool>,
     port: watch::Receiver<Option<RunPort>>,
@@ -203,7 +206,7 @@ impl Executor {
     /// # Errors
     /// `Overloaded` when the mailbox is full, `ShuttingDown`.
     pub fn submit(&self, job: Job) -> Result<()> {
-        self.mailbox.try_send(job).map_err(|error| match error {
+        self.mailbox.try_send(Box::new(job)).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => self.full(),
             mpsc::error::TrySendError::Closed(_) => stopped(),
         })
@@ -211,7 +214,7 @@ impl Executor {
 
     /// As [`Executor::submit`]; a command that cannot be taken is answered with why.
     pub fn submit_or_refuse(&self, job: Job) {
-        let (job, error) = match self.mailbox.try_send(job) {
+        let (job, error) = match self.mailbox.try_send(Box::new(job)) {
             Ok(()) => return,
             Err(mpsc::error::TrySendError::Full(job)) => (job, self.full()),
             Err(mpsc::error::TrySendError::Closed(job)) => (job, stopped()),
@@ -252,7 +255,7 @@ fn stopped() -> Error {
 
 struct Actor {
     parts: ExecutorParts,
-    jobs: mpsc::Receiver<Job>,
+    jobs: mpsc::Receiver<BoxedJob>,
     leading: watch::Sender<bool>,
     /// The state of the replica that leads cannot be read.
     broken: watch::Sender<bool>,
@@ -262,7 +265,7 @@ struct Actor {
     /// The run under way.
     run: Option<Run>,
     /// Commands of an ended run that are to be executed again, before any new one.
-    backlog: VecDeque<Job>,
+    backlog: VecDeque<BoxedJob>,
 }
 
 impl Actor {

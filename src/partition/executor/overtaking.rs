@@ -5,7 +5,7 @@
 //! write that is not answered yet is no change of order that anybody could see; those to its own key stay behind
 //! it all the same, since a client that sends both at once expects to read what it wrote.
 
-use super::Job;
+use super::BoxedJob;
 use crate::types::Op;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 const LOOKED_AT: usize = 64;
 
 /// Takes out of the line what may be executed now.
-pub(super) fn take(line: &mut VecDeque<Job>) -> VecDeque<Job> {
+pub(super) fn take(line: &mut VecDeque<BoxedJob>) -> VecDeque<BoxedJob> {
     let (mut ahead, mut written): (Vec<usize>, Vec<&Bytes>) = (Vec::new(), Vec::new());
     for (at, job) in line.iter().enumerate().take(LOOKED_AT) {
         match &job.request.op {
@@ -27,28 +27,28 @@ pub(super) fn take(line: &mut VecDeque<Job>) -> VecDeque<Job> {
             _ => break,
         }
     }
-    let mut taken: VecDeque<Job> = ahead.into_iter().rev().filter_map(|at| line.remove(at)).collect();
+    let mut taken: VecDeque<BoxedJob> = ahead.into_iter().rev().filter_map(|at| line.remove(at)).collect();
     taken.make_contiguous().reverse();
     taken
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::ReplyTo;
+    use super::super::{Job, ReplyTo};
     use super::*;
     use crate::clock::Instant;
     use crate::types::{AckLevel, ReadLevel, Request, Slot, Value};
     use tokio::sync::oneshot;
 
-    fn job(op: Op) -> Job {
+    fn job(op: Op) -> BoxedJob {
         let (read, ack) = (ReadLevel::Linearizable, AckLevel::default());
         let request = Request { affinity: None, op, read, ack, stamp: None, deadline_ms: 1000 };
         let reply = ReplyTo::Caller(oneshot::channel().0);
-        Job { request, map: None, hops: 0, expires: Instant::now(), flown: false, reply }
+        Box::new(Job { request, map: None, hops: 0, expires: Instant::now(), flown: false, reply })
     }
 
     /// `g` reads a key, `i` adds to it, `s` asks for the size, `b` is of unknown effect; the digit is the key.
-    fn line(text: &str) -> VecDeque<Job> {
+    fn line(text: &str) -> VecDeque<BoxedJob> {
         let op = |word: &str| {
             let (map, key) = ("m".to_owned(), Bytes::from(word[1..].to_owned()));
             match &word[..1] {
@@ -61,8 +61,8 @@ mod tests {
         text.split_whitespace().map(|word| job(op(word))).collect()
     }
 
-    fn text(line: &VecDeque<Job>) -> String {
-        let word = |job: &Job| {
+    fn text(line: &VecDeque<BoxedJob>) -> String {
+        let word = |job: &BoxedJob| {
             let key =
                 job.request.op.routing_key().map_or(String::new(), |key| String::from_utf8_lossy(key).into_owned());
             let kind = match &job.request.op {

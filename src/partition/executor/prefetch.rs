@@ -4,7 +4,7 @@
 
 use super::super::cold::Pinned;
 use super::super::{operations, rows};
-use super::Job;
+use super::BoxedJob;
 use super::run::{Ended, Run};
 use crate::types::Op;
 use bytes::Bytes;
@@ -16,8 +16,8 @@ impl Run {
     /// commands at the end for which one load has no room.
     pub(super) async fn prefetch(
         &mut self,
-        jobs: &mut VecDeque<Job>,
-    ) -> std::result::Result<(Option<Pinned>, VecDeque<Job>), Ended> {
+        jobs: &mut VecDeque<BoxedJob>,
+    ) -> std::result::Result<(Option<Pinned>, VecDeque<BoxedJob>), Ended> {
         if !self.replica.has_cold() {
             return Ok((None, VecDeque::new()));
         }
@@ -52,7 +52,7 @@ impl Run {
 
     /// The cold rows that the first so many commands read, as many as one load may have; the first
     /// command's in any case.
-    fn cold_rows(&self, jobs: &VecDeque<Job>) -> (Vec<Bytes>, usize) {
+    fn cold_rows(&self, jobs: &VecDeque<BoxedJob>) -> (Vec<Bytes>, usize) {
         let (mut cold, mut bytes) = (Vec::new(), 0);
         for (number, job) in jobs.iter().enumerate() {
             let rows = match (&job.map, &job.request.op) {

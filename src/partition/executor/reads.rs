@@ -84,10 +84,9 @@ impl Reads {
 
     /// Batches up to `effective` took effect: gives the reads that may be answered.
     pub(super) fn release(&mut self, effective: u64) -> Vec<Waiting> {
-        let (ready, wait): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.confirmed).into_iter().partition(|read| read.saw <= effective);
-        self.confirmed = wait;
-        ready.into_iter().map(|read| read.waiting).collect()
+        let mut ready = Vec::with_capacity(self.confirmed.len());
+        ready.extend(self.confirmed.extract_if(.., |read| read.saw <= effective).map(|read| read.waiting));
+        ready
     }
 
     /// All reads, in the order in which they came.

@@ -6,7 +6,7 @@ use super::super::{lots, rows};
 use super::limits::all_evict;
 use super::run::{Run, Waiting};
 use super::turn::{Turn, slot_of};
-use super::{Job, answers, count};
+use super::{BoxedJob, answers, count};
 use crate::clock::Instant;
 use crate::error::{Code, Error, Result};
 use crate::types::{GroupId, MapDescriptor, ReplyBody, Slot};
@@ -22,7 +22,7 @@ pub(super) struct Recorded {
 
 impl Run {
     /// Answers a command that was executed before, as soon as that is applied.
-    pub(super) fn repeat_answer(&mut self, turn: &mut Turn, job: Job, row: &Bytes, number: u64) {
+    pub(super) fn repeat_answer(&mut self, turn: &mut Turn, job: BoxedJob, row: &Bytes, number: u64) {
         let kept = self.view.get(row).map(|kept| match rows::parse_lot_row(row) {
             Some(_) => kept.and_then(|lot| lots::find(&lot, number)),
             None => kept,
@@ -82,7 +82,7 @@ impl Run {
     pub(super) fn record(
         &mut self,
         turn: &mut Turn,
-        job: Job,
+        job: BoxedJob,
         mut body: Result<ReplyBody>,
         mut writes: Vec<RowWrite>,
         limited: &[MapDescriptor],

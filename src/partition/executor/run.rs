@@ -10,7 +10,7 @@ use super::limits::Limits;
 use super::pacer::{Led, Pacer, Place};
 use super::port::{Commit, Waiter};
 use super::reads::Reads;
-use super::{ExecutorConfig, ExecutorParts, ExecutorStats, Job, answers, count, dropped, overtaking};
+use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, overtaking};
 use crate::clock::{Instant, Random, WallClock};
 use crate::error::Result;
 use crate::failpoint;
@@ -29,7 +29,7 @@ use tokio::sync::{mpsc, watch};
 
 /// A command that has been executed and whose answer may not leave yet.
 pub(super) struct Waiting {
-    pub(super) job: Job,
+    pub(super) job: BoxedJob,
     pub(super) body: Result<ReplyBody>,
 }
 
@@ -111,7 +111,7 @@ pub(super) struct Run {
     pub(super) reads: Reads,
     pub(super) direct: Arc<DirectReader>,
     /// Commands of a turn that was given up; executed first in the next run.
-    pub(super) unexecuted: VecDeque<Job>,
+    pub(super) unexecuted: VecDeque<BoxedJob>,
     /// What pipelines send through the run's port.
     pub(super) commits: mpsc::UnboundedReceiver<(Commit, Waiter)>,
 }
@@ -175,8 +175,8 @@ impl Run {
     /// Runs until the end of the run.
     pub(super) async fn drive(
         &mut self,
-        jobs: &mut mpsc::Receiver<Job>,
-        backlog: &mut VecDeque<Job>,
+        jobs: &mut mpsc::Receiver<BoxedJob>,
+        backlog: &mut VecDeque<BoxedJob>,
         leadership: &mut watch::Receiver<Leadership>,
     ) -> Ended {
         // Commands and pipelines take turns when both are waiting.
@@ -257,7 +257,11 @@ impl Run {
     }
 
     /// Takes a turn; what had no room in it waits in front of the others.
-    async fn turn(&mut self, jobs: VecDeque<Job>, backlog: &mut VecDeque<Job>) -> std::result::Result<(), Ended> {
+    async fn turn(
+        &mut self,
+        jobs: VecDeque<BoxedJob>,
+        backlog: &mut VecDeque<BoxedJob>,
+    ) -> std::result::Result<(), Ended> {
         for job in self.take_turn(jobs).await?.into_iter().rev() {
             backlog.push_front(job);
         }
@@ -278,14 +282,14 @@ impl Run {
     /// with the load to about half of what the clients have in flight, and whoever is alone waits for
     /// nobody (Nagle's rule, RFC 896, with the group's round for the acknowledgement). Reads wait for
     /// no company, and those on their way are none. Who has a place uses it: others wait for one.
-    fn is_worth_a_turn(&self, backlog: &VecDeque<Job>) -> bool {
+    fn is_worth_a_turn(&self, backlog: &VecDeque<BoxedJob>) -> bool {
         let on_their_way: usize = self.flights.iter().map(|flight| flight.writes).sum();
         let is_worth = || backlog.len() >= on_their_way || backlog.iter().all(|job| job.request.op.is_read());
         !backlog.is_empty() && (self.place.is_some() || is_worth())
     }
 
     /// Whether the commands that wait may be executed now: those that write need a place.
-    fn may_turn(&mut self, backlog: &VecDeque<Job>) -> bool {
+    fn may_turn(&mut self, backlog: &VecDeque<BoxedJob>) -> bool {
         if self.place.is_some() || backlog.iter().all(|job| job.request.op.is_read()) {
             return true;
         }
@@ -392,7 +396,7 @@ impl Run {
 
     /// What is unanswered, to be executed again in the next run. A write without a session
     /// cannot be: nothing would notice that it took effect after all.
-    pub(super) fn into_backlog(self) -> Vec<Job> {
+    pub(super) fn into_backlog(self) -> Vec<BoxedJob> {
         let flown = self.flights.into_iter().flat_map(|flight| flight.waiting);
         let (mut again, mut lost) = (Vec::new(), Vec::new());
         for Waiting { mut job, .. } in flown.chain(self.reads.into_waiting()) {
@@ -410,7 +414,7 @@ impl Run {
 }
 
 /// Waits for commands and takes all that are there; false when nobody can send any more.
-async fn take_jobs(jobs: &mut mpsc::Receiver<Job>, backlog: &mut VecDeque<Job>, most: usize) -> bool {
+async fn take_jobs(jobs: &mut mpsc::Receiver<BoxedJob>, backlog: &mut VecDeque<BoxedJob>, most: usize) -> bool {
     let mut taken = Vec::new();
     let some = jobs.recv_many(&mut taken, most).await > 0;
     backlog.extend(taken);

@@ -10,7 +10,7 @@ use super::super::rows;
 use super::super::user_code::{TaskCall, TaskOutcome};
 use super::run::{Ended, Run};
 use super::turn::{Turn, slot_of};
-use super::{Job, count};
+use super::{BoxedJob, Job, count};
 use crate::error::{Code, Error, Result};
 use crate::types::{MapDescriptor, Op, ReplyBody, SessionId, Slot, StoredValue};
 use bytes::Bytes;
@@ -26,12 +26,12 @@ const MAX_GROUP: usize = 64;
 /// Consecutive tasks of a turn, run in one go.
 #[derive(Default)]
 pub(super) struct TaskGroup {
-    pub(super) jobs: Vec<Job>,
+    pub(super) jobs: Vec<BoxedJob>,
     numbers: BTreeSet<(SessionId, u64)>,
 }
 
 impl TaskGroup {
-    pub(super) fn add(&mut self, job: Job) {
+    pub(super) fn add(&mut self, job: BoxedJob) {
         if let Some(stamp) = &job.request.stamp {
             self.numbers.insert((stamp.session, stamp.number));
         }
@@ -72,7 +72,7 @@ impl Run {
         &mut self,
         turn: &mut Turn,
         group: &mut TaskGroup,
-        rest: &mut VecDeque<Job>,
+        rest: &mut VecDeque<BoxedJob>,
     ) -> std::result::Result<(), Ended> {
         let group = std::mem::take(group);
         // User code may take long; nobody's batch shall wait for it.
@@ -114,7 +114,7 @@ impl Run {
 
     /// Decides about what the tasks did, in their order. Gives back those that are to run again:
     /// they ran over writes that are undone, or the turn is full.
-    fn judge_tasks(&mut self, turn: &mut Turn, ran: impl Iterator<Item = (Job, TaskOutcome)>) -> Vec<Job> {
+    fn judge_tasks(&mut self, turn: &mut Turn, ran: impl Iterator<Item = (BoxedJob, TaskOutcome)>) -> Vec<BoxedJob> {
         let mut later = Vec::new();
         // Slots in which a task may have seen what is not to be.
         let mut undone: BTreeSet<Slot> = BTreeSet::new();

@@ -5,11 +5,11 @@ use super::super::jobs;
 use super::super::operations;
 use super::super::rows::{self, PartitionRow};
 use super::super::sessions::Admission;
-use super::Job;
 use super::answers;
 use super::port::Waiter;
 use super::run::{Ended, Flight, Run, Waiting};
 use super::tasks::{TaskGroup, cancelled};
+use super::{BoxedJob, Job};
 use crate::clock::Instant;
 use crate::error::{Code, Error};
 use crate::failpoint;
@@ -40,10 +40,27 @@ pub(super) struct Turn {
     pub(super) commit: Option<(Writes, Waiter)>,
 }
 
+impl Turn {
+    fn sized_for(jobs: &VecDeque<BoxedJob>) -> Self {
+        let reads = jobs.iter().filter(|job| job.request.op.is_read()).count();
+        let writes = jobs.len() - reads;
+        Turn {
+            // With room for the rows of the session and the partition.
+            entries: Vec::with_capacity(if writes > 0 { writes + 6 } else { 0 }),
+            waiting: Vec::with_capacity(writes),
+            reads: Vec::with_capacity(reads),
+            ..Turn::default()
+        }
+    }
+}
+
 impl Run {
     /// Executes commands and proposes what they did. Gives back those for which the batch had no
     /// room.
-    pub(super) async fn take_turn(&mut self, mut jobs: VecDeque<Job>) -> std::result::Result<VecDeque<Job>, Ended> {
+    pub(super) async fn take_turn(
+        &mut self,
+        mut jobs: VecDeque<BoxedJob>,
+    ) -> std::result::Result<VecDeque<BoxedJob>, Ended> {
         // What is pinned stays in RAM until the turn is over.
         let (_pinned, later) = self.prefetch(&mut jobs).await?;
         match self.execute_turn(jobs).await {
@@ -58,10 +75,10 @@ impl Run {
         }
     }
 
-    async fn execute_turn(&mut self, mut jobs: VecDeque<Job>) -> std::result::Result<VecDeque<Job>, Ended> {
+    async fn execute_turn(&mut self, mut jobs: VecDeque<BoxedJob>) -> std::result::Result<VecDeque<BoxedJob>, Ended> {
         self.time = self.time.tick(self.clock.unix_ms());
         self.view.set_now(self.time.ms());
-        let mut turn = Turn::default();
+        let mut turn = Turn::sized_for(&jobs);
         self.expire_due(&mut turn);
         for write in self.sessions.expire(self.time, EXPIRE_PER_TURN) {
             self.put(&mut turn, write);
@@ -134,7 +151,7 @@ impl Run {
     }
 
     /// Decides whether a command is to be executed; answers it if not.
-    pub(super) fn admit(&mut self, turn: &mut Turn, group: &TaskGroup, job: Job) -> Option<Job> {
+    pub(super) fn admit(&mut self, turn: &mut Turn, group: &TaskGroup, job: BoxedJob) -> Option<BoxedJob> {
         let Some(stamp) = &job.request.stamp else { return Some(job) };
         if job.request.op.is_read() {
             return Some(job);
@@ -178,7 +195,7 @@ impl Run {
         None
     }
 
-    fn execute(&mut self, turn: &mut Turn, job: Job) {
+    fn execute(&mut self, turn: &mut Turn, job: BoxedJob) {
         if let Op::Forget { map, limit, .. } = job.request.op {
             let (body, writes) = self.forget(map, limit);
             self.record(turn, job, body, writes, &[]);
@@ -234,13 +251,15 @@ impl Run {
             }
             return Ok(());
         }
-        for (which, value) in [(PartitionRow::Time, self.time.0), (PartitionRow::Revision, self.revision)] {
-            self.put(&mut turn, RowWrite::put(rows::partition_row(which), rows::encode_number(value)));
-        }
         let number = self.next;
         let mut writes = turn.entries;
+        writes.reserve(turn.others.len() + 2);
         writes.extend(turn.others.into_iter().map(|(row, change)| RowWrite { row, change }));
         let rows: Vec<Bytes> = writes.iter().map(|write| write.row.clone()).collect();
+        // The run keeps these two in fields, so they bypass the overlay.
+        for (which, value) in [(PartitionRow::Time, self.time.0), (PartitionRow::Revision, self.revision)] {
+            writes.push(RowWrite::put(rows::partition_row(which), rows::encode_number(value)));
+        }
         let (encoded, committer) = turn.commit.unzip();
         let batch = Batch { term: self.term, run: self.run, number, writes }.encode_after(&encoded.unwrap_or_default());
         self.next += 1;
@@ -294,6 +313,9 @@ impl Run {
     fn last_seen(&self, read: &Waiting) -> u64 {
         // All that was proposed so far, and nothing of a batch of the next number.
         let all = self.next - 1;
+        if all <= self.effective {
+            return all;
+        }
         let Waiting { job, body: Ok(_) } = read else { return all };
         let (Op::Get { .. }, Some(map)) = (&job.request.op, &job.map) else { return all };
         let rows = operations::rows_read(&self.view, map, &job.request);

@@ -19,6 +19,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Row keys up to this length live inside the tree's nodes.
 const INLINE: usize = 30;
+/// Bytes of a longer key that fit beside its pointer.
+const HEAD: usize = 15;
 
 /// What a row costs besides its value and the part of its key that is not inline: 32 bytes for the
 /// key and 32 for the cell, in nodes that are two thirds full as a rule, and the nodes' own parts.
@@ -32,13 +34,16 @@ const ALLOCATION: usize = 16;
 #[derive(Clone)]
 pub(super) enum RowKey {
     Inline(u8, [u8; INLINE]),
-    Heap(Box<[u8]>),
+    /// The key's first bytes, which decide most comparisons without a cache miss, and the whole key.
+    Heap([u8; HEAD], Box<[u8]>),
 }
 
 impl RowKey {
     pub(super) fn new(row: &[u8]) -> Self {
         if row.len() > INLINE {
-            return RowKey::Heap(row.into());
+            let mut head = [0; HEAD];
+            head.copy_from_slice(&row[..HEAD]);
+            return RowKey::Heap(head, row.into());
         }
         let mut inline = [0; INLINE];
         inline[..row.len()].copy_from_slice(row);
@@ -48,7 +53,15 @@ impl RowKey {
     pub(super) fn as_slice(&self) -> &[u8] {
         match self {
             RowKey::Inline(length, bytes) => &bytes[..usize::from(*length)],
-            RowKey::Heap(bytes) => bytes,
+            RowKey::Heap(_, bytes) => bytes,
+        }
+    }
+
+    /// The first [`HEAD`] bytes, padded with zeros, as numbers in the same order.
+    fn head(&self) -> (u64, u64) {
+        match self {
+            RowKey::Inline(_, bytes) => (number_at(bytes, 0), number_at(bytes, HEAD - 8)),
+            RowKey::Heap(head, _) => (number_at(head, 0), number_at(head, HEAD - 8)),
         }
     }
 
@@ -60,7 +73,7 @@ impl RowKey {
     pub(super) fn held(&self) -> usize {
         match self {
             RowKey::Inline(..) => 0,
-            RowKey::Heap(bytes) => bytes.len() + ALLOCATION,
+            RowKey::Heap(_, bytes) => bytes.len() + ALLOCATION,
         }
     }
 }
@@ -94,9 +107,10 @@ impl PartialOrd for RowKey {
 impl Ord for RowKey {
     /// The order of the bytes. Two inline keys are compared eight bytes at a time: behind a shorter
     /// one's end there are zeros, so that only of keys that agree up to there the lengths decide.
+    #[inline]
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         let (RowKey::Inline(length, bytes), RowKey::Inline(other_length, other_bytes)) = (self, other) else {
-            return self.as_slice().cmp(other.as_slice());
+            return self.head().cmp(&other.head()).then_with(|| self.as_slice().cmp(other.as_slice()));
         };
         for at in [0, 8, 16, 22] {
             let (own, others) = (number_at(bytes, at), number_at(other_bytes, at));
@@ -108,7 +122,7 @@ impl Ord for RowKey {
     }
 }
 
-fn number_at(bytes: &[u8; INLINE], at: usize) -> u64 {
+fn number_at<const N: usize>(bytes: &[u8; N], at: usize) -> u64 {
     bytes[at..].first_chunk().map_or(0, |eight| u64::from_be_bytes(*eight))
 }
 
@@ -336,8 +350,8 @@ impl Table {
 
     /// The cells from a bound on, in row order.
     pub(super) fn range(&self, from: Bound<&[u8]>) -> impl Iterator<Item = (&RowKey, &Cell)> {
-        let range = (from, Bound::Unbounded);
-        merged(self.rows.range::<[u8], _>(range), self.answers.range::<[u8], _>(range))
+        let range = (from.map(RowKey::new), Bound::Unbounded);
+        merged(self.rows.range::<RowKey, _>(range.clone()), self.answers.range::<RowKey, _>(range))
     }
 
     fn count(&mut self, row_len: usize, cell: &Footprint) {
@@ -554,6 +568,15 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn keys_that_differ_at_any_place_keep_their_order(
+            common in proptest::collection::vec(0u8..2, 0..36),
+            ends in proptest::array::uniform2(proptest::collection::vec(0u8..2, 0..24)),
+        ) {
+            let [a, b] = ends.map(|end| [&common[..], &end[..]].concat());
+            prop_assert_eq!(RowKey::new(&a).cmp(&RowKey::new(&b)), a.cmp(&b));
+        }
+
         #[test]
         fn keys_keep_their_bytes_and_their_order(a in proptest::collection::vec(0u8..3, 0..40), b in proptest::collection::vec(0u8..3, 0..40)) {
             let (key_a, key_b) = (RowKey::new(&a), RowKey::new(&b));

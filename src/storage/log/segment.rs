@@ -15,6 +15,9 @@ use std::time::Duration;
 const SUFFIX: &str = ".log";
 /// From this average size of batches on, zeros ahead cost more than they save: they double the bytes written.
 const LARGE_BATCH: u64 = 32 << 10;
+/// Zeros are written in pieces of this size. Linux sizes a page-cache folio by the write that creates it, and ext4
+/// walks all blocks of a folio at every later write and sync.
+static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// The file name of a segment; names sort as the segments do.
 pub(super) fn segment_name(sequence: u64) -> String {
@@ -243,7 +246,12 @@ impl Segments {
             return Ok(());
         }
         self.prepared = upto;
-        match self.file.write_all_at(&vec![0; self.prepare as usize], upto) {
+        let write_piece = |at: u64| {
+            let length = (self.prepare - at).min(ZEROS.len() as u64);
+            self.file.write_all_at(&ZEROS[..length as usize], upto + at)
+        };
+        let written = (0..self.prepare).step_by(ZEROS.len()).try_for_each(write_piece);
+        match written {
             Ok(()) => self.prepared += self.prepare,
             Err(error) if is_full(&error) => {
                 self.no_room = true;

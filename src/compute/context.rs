@@ -9,7 +9,7 @@ use crate::types::{Schema, Slot, Value, ValueCodec, affinity_of, read_value, rew
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Keys and values.
 pub type Entries = Vec<(Bytes, Value)>;
@@ -25,7 +25,8 @@ pub struct TaskContext<'a> {
     /// Keys in the order in which they were first written.
     order: Vec<(String, Place)>,
     written_bytes: usize,
-    known_maps: BTreeSet<String>,
+    /// The map that was last found to exist.
+    known_map: Option<String>,
     reads: u64,
 }
 
@@ -44,7 +45,7 @@ impl<'a> TaskContext<'a> {
             own: Overlay::default(),
             order: Vec::new(),
             written_bytes: 0,
-            known_maps: BTreeSet::new(),
+            known_map: None,
             reads: 0,
         }
     }
@@ -100,7 +101,16 @@ impl<'a> TaskContext<'a> {
         if let Some(written) = self.own.get(slot, map, key).or_else(|| self.earlier.get(slot, map, key)) {
             return Ok(written.clone());
         }
-        Ok(self.view.get(slot, map, key)?.map(|stored| stored.value))
+        let stored = self.view.get(slot, map, key)?;
+        self.note_map(map);
+        Ok(stored.map(|stored| stored.value))
+    }
+
+    /// Spares a following write its own check that the map exists.
+    fn note_map(&mut self, map: &str) {
+        if self.known_map.as_deref() != Some(map) {
+            self.known_map = Some(map.to_owned());
+        }
     }
 
     /// The value of a key, decoded by its own codec: MessagePack, JSON, a number or text.
@@ -203,10 +213,10 @@ impl<'a> TaskContext<'a> {
 
     fn write(&mut self, map: &str, key: &[u8], value: Option<Value>) -> Result<()> {
         let slot = self.check_key(map, key)?;
-        if !self.known_maps.contains(map) {
+        if self.known_map.as_deref() != Some(map) {
             // A write to a map that is not there must fail here, not when the batch is made.
             self.view.get(slot, map, key)?;
-            self.known_maps.insert(map.to_owned());
+            self.note_map(map);
         }
         let bytes = key.len() + value.as_ref().map_or(0, |value| value.data.len());
         let written = self.written_bytes.saturating_add(bytes);
@@ -234,14 +244,14 @@ impl<'a> TaskContext<'a> {
         // Each deleted entry may take the place of one that is there.
         let deleted = written.values().filter(|value| value.is_none()).count();
         let stored = self.view.scan(slot, map, prefix, limit.saturating_add(deleted))?;
-        let mut found: BTreeMap<Bytes, Value> = stored.into_iter().map(|(key, stored)| (key, stored.value)).collect();
-        for (key, value) in written {
-            match value {
-                Some(value) => drop(found.insert(key.clone(), value.clone())),
-                None => drop(found.remove(key)),
-            }
+        let mut found: Entries = stored.into_iter().map(|(key, stored)| (key, stored.value)).collect();
+        if !written.is_empty() {
+            found.retain(|(key, _)| !written.contains_key(key));
+            found.extend(written.into_iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
+            found.sort_by(|(one, _), (other, _)| one.cmp(other));
+            found.truncate(limit);
         }
-        let found: Vec<_> = found.into_iter().take(limit).collect();
+        self.note_map(map);
         self.reads += found.len() as u64;
         Ok(found)
     }

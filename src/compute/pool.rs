@@ -49,7 +49,8 @@ pub(super) enum Standing {
 
 impl Turn {
     pub(super) fn new(view: Arc<dyn SlotView>, calls: Arc<[TaskCall]>, first: usize, earlier: Overlay) -> Self {
-        Turn { view, calls, first, earlier, state: Mutex::default() }
+        let progress = Progress { outcomes: Vec::with_capacity(calls.len()), ..Progress::default() };
+        Turn { view, calls, first, earlier, state: Mutex::new(progress) }
     }
 
     fn state(&self) -> MutexGuard<'_, Progress> {

@@ -93,7 +93,7 @@ impl ThreadPoolRunner {
     }
 
     async fn run_pooled(&self, view: Arc<dyn SlotView>, calls: Arc<[TaskCall]>) -> Vec<TaskOutcome> {
-        let mut outcomes = Vec::with_capacity(calls.len());
+        let mut outcomes: Vec<TaskOutcome> = Vec::with_capacity(calls.len());
         let mut earlier = Overlay::default();
         while outcomes.len() < calls.len() {
             let first = outcomes.len();
@@ -102,12 +102,13 @@ impl ThreadPoolRunner {
                 Ok(done) => Watch::new(turn.clone(), self.pool.clone(), done).ended().await,
                 Err(error) => Ended::Refused(error),
             };
-            for outcome in turn.take_outcomes() {
-                earlier.absorb(&outcome.writes);
-                outcomes.push(outcome);
-            }
+            outcomes.append(&mut turn.take_outcomes());
             match ended {
-                Ended::Overrun(index) => outcomes.extend(calls.get(index).map(overrun)),
+                Ended::Overrun(index) => {
+                    // The remaining calls go to another thread, which must see the writes so far.
+                    outcomes[first..].iter().for_each(|outcome| earlier.absorb(&outcome.writes));
+                    outcomes.extend(calls.get(index).map(overrun));
+                }
                 Ended::Done if outcomes.len() == calls.len() => break,
                 Ended::Done => {
                     let error = Error::new(Code::Overloaded, "no thread could be had for the task");

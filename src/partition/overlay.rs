@@ -182,7 +182,7 @@ impl View {
             let wanted = limit - shown.len();
             let chunk = self.scan_layers(prefix, after.as_deref(), wanted)?;
             let is_last = chunk.len() < wanted;
-            after = chunk.last().map(|(row, _)| row.clone());
+            after = chunk.last().filter(|_| !is_last).map(|(row, _)| row.clone());
             shown.extend(chunk.into_iter().filter(|(row, value)| !self.hides(row, Indexes::expiry_of(row, value))));
             if is_last || shown.len() >= limit {
                 return Ok(shown);

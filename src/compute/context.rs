@@ -66,6 +66,10 @@ impl<'a> TaskContext<'a> {
         Replicated { view: self.view, map: map.to_owned() }
     }
 
+    pub(super) fn view(&self) -> &'a dyn SlotView {
+        self.view
+    }
+
     /// The slots that the call may touch, first and last.
     pub(super) fn slots(&self) -> (Slot, Slot) {
         self.call.slots()

@@ -6,18 +6,21 @@ use crate::types::{Slot, StoredValue, TaskPayload, Value, ValueCodec, affinity_o
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::RwLock;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 type Entries = BTreeMap<(Slot, Bytes), StoredValue>;
 
 pub(super) struct FakeView {
     maps: RwLock<BTreeMap<String, Entries>>,
+    pub(super) version: AtomicU32,
+    pub(super) version_requested: AtomicBool,
 }
 
 impl FakeView {
     pub(super) fn with_maps(maps: &[&str]) -> Self {
         let maps = maps.iter().map(|map| ((*map).to_owned(), Entries::new())).collect();
-        FakeView { maps: RwLock::new(maps) }
+        FakeView { maps: RwLock::new(maps), version: AtomicU32::new(1), version_requested: AtomicBool::new(false) }
     }
 
     pub(super) fn put(&self, map: &str, key: &str, value: Value) {
@@ -47,6 +50,14 @@ impl FakeView {
 }
 
 impl SlotView for FakeView {
+    fn active_version(&self) -> u32 {
+        self.version.load(Relaxed)
+    }
+
+    fn request_newest_version(&self) {
+        self.version_requested.store(true, Relaxed);
+    }
+
     fn get(&self, slot: Slot, map: &str, key: &[u8]) -> Result<Option<StoredValue>> {
         let maps = self.maps.read().expect("not poisoned");
         let entries = maps.get(map).ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map \"{map}\"")))?;

@@ -1,7 +1,8 @@
 //! The meta rows of pipelines, and the version gate in front of them. Pure: rows in, row changes out.
 //!
-//! Peers of format version 1 ignore these rows. The first launch raises the grid's active version to 2, which is
-//! possible only when every member has reported that version in its current incarnation.
+//! Peers of format version 1 ignore these rows. The first launch, or the first packed rolling total, raises the
+//! grid's active version to 2, which is possible only when every member has reported that version in its current
+//! incarnation.
 
 use super::codec::{Extra, Row};
 use super::keys::MetaKey;

@@ -10,7 +10,7 @@ use crate::partition::{MapCopies, MapCopy, MapDirectory};
 use crate::types::{KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, Request, ValueCodec};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// The name of the meta group's built-in map; no user map can have it.
 pub const META_MAP: &str = "$meta";
@@ -46,6 +46,8 @@ pub struct Directory {
     stopping: AtomicBool,
     /// Whether the meta group's replica here has been started, or cannot be.
     tried_meta: AtomicBool,
+    /// Notified when a task would like to write a format that the active version does not allow yet.
+    pub(super) version_wanted: Notify,
 }
 
 impl Directory {
@@ -64,6 +66,7 @@ impl Directory {
             behind: AtomicUsize::new(usize::MAX),
             stopping: AtomicBool::new(false),
             tried_meta: AtomicBool::new(false),
+            version_wanted: Notify::new(),
         })
     }
 
@@ -281,6 +284,14 @@ impl MapDirectory for Directory {
 
     fn copy(&self, name: &str) -> Option<Arc<MapCopy>> {
         self.copies.get(name)
+    }
+
+    fn active_version(&self) -> u32 {
+        self.view.borrow().active_version()
+    }
+
+    fn request_newest_version(&self) {
+        self.version_wanted.notify_one();
     }
 
     fn partitions(&self) -> u32 {

@@ -72,6 +72,8 @@ impl Node {
         self.keep(clock::spawn(async move { pipelines.work().await }));
         let hosting = self.hosting.clone();
         self.keep(clock::spawn(async move { super::pipelines::enforce_version(&hosting).await }));
+        let metadata = self.facts.clone();
+        self.keep(clock::spawn(async move { super::pipelines::raise_version_on_request(&metadata).await }));
         let drops = self.drops();
         self.keep(clock::spawn(async move { drops.work().await }));
         let status = self.status.clone();

@@ -5,8 +5,10 @@ use super::facts::Facts;
 use super::hosting::Hosting;
 use super::router::Router;
 use super::wire::kind;
+use crate::clock;
 use crate::error::Result;
 use crate::meta::MetaView;
+use crate::meta::pipelines::{PIPELINES_VERSION, activate};
 use crate::net::peer::Lane;
 use crate::partition::MapDirectory;
 use crate::partition::executor::RunPort;
@@ -38,6 +40,24 @@ pub(super) async fn enforce_version(hosting: &Hosting) {
         if view.changed().await.is_err() {
             return;
         }
+    }
+}
+
+/// Raises the grid's active version when a task asks for it. Runs until it is dropped.
+pub(super) async fn raise_version_on_request(metadata: &Facts) {
+    /// Tasks keep asking while a member runs an older release.
+    const RETRY: Duration = Duration::from_secs(1);
+    loop {
+        metadata.directory().version_wanted.notified().await;
+        let raise = |view: &MetaView| activate(view, PIPELINES_VERSION).map(|changes| (!changes.is_empty(), changes));
+        match metadata.change(raise).await {
+            Ok(true) => {
+                tracing::info!("the grid's format version is raised to {PIPELINES_VERSION}; older peers cannot join")
+            }
+            Ok(false) => {}
+            Err(error) => tracing::debug!(%error, "the grid's format version stays as it is"),
+        }
+        clock::sleep(RETRY).await;
     }
 }
 

@@ -27,6 +27,14 @@ pub trait MapDirectory: Send + Sync + 'static {
 
     /// How many partitions share a map's limits.
     fn partitions(&self) -> u32;
+
+    /// See [`SlotView::active_version`].
+    fn active_version(&self) -> u32 {
+        1
+    }
+
+    /// See [`SlotView::request_newest_version`].
+    fn request_newest_version(&self) {}
 }
 
 /// Rows that a page is gathered by, so that it ends soon after it is full.
@@ -227,6 +235,14 @@ impl SlotView for View {
 
     fn descriptor(&self, map: &str) -> Option<MapDescriptor> {
         self.maps.map(map)
+    }
+
+    fn active_version(&self) -> u32 {
+        self.maps.active_version()
+    }
+
+    fn request_newest_version(&self) {
+        self.maps.request_newest_version();
     }
 
     fn get(&self, slot: Slot, map: &str, key: &[u8]) -> Result<Option<StoredValue>> {

@@ -21,6 +21,14 @@ pub trait SlotView: Send + Sync + 'static {
         None
     }
 
+    /// The grid's active format version: no peer that is older can be a member.
+    fn active_version(&self) -> u32 {
+        1
+    }
+
+    /// Asks for the active version to be raised to this release's, if every member supports it. Does not wait.
+    fn request_newest_version(&self) {}
+
     /// The entries of a slot whose keys start with `prefix`, in key order, at most `limit`.
     ///
     /// # Errors

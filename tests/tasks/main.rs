@@ -7,6 +7,7 @@ mod common;
 mod grid;
 mod jobs;
 mod processes;
+mod rolling_total;
 mod scatters;
 mod turns;
 mod versions;

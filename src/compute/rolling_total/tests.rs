@@ -4,6 +4,7 @@ use crate::compute::execute::{Counters, execute};
 use crate::compute::fake_view::{FakeView, answer, call};
 use crate::compute::overlay::Overlay;
 use crate::partition::TaskOutcome;
+use crate::types::{SLOTS, Value, ValueCodec, affinity_of, slot_of};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,6 +21,10 @@ impl Bench {
     fn new() -> Self {
         let registry = Registry::with_builtins().expect("built-ins");
         Bench { view: FakeView::with_maps(&[MAP]), registry, counters: Counters::default() }
+    }
+
+    fn set_version(&self, version: u32) {
+        self.view.version.store(version, Ordering::Relaxed);
     }
 
     fn outcome(&self, key: impl AsRef<[u8]>, input: &Input) -> TaskOutcome {
@@ -76,6 +81,59 @@ fn a_sub_window_has_golden_key_and_value() {
         assert_eq!((value.codec, value.schema), (ValueCodec::Msgpack, 1));
         assert_eq!(&value.data[..], b"\x92\x03\xcd\x01\x2c");
     }
+}
+
+#[test]
+fn a_page_has_golden_bytes_and_takes_over_the_entries_of_release_0_1() {
+    let bench = Bench::new();
+    let single = |data: &'static [u8]| Value { codec: ValueCodec::Msgpack, schema: 1, data: data.into() };
+    bench.view.put(MAP, "rt:p2:{c1}:60:100:00003", single(b"\x92\x03\x01"));
+    bench.view.put(MAP, "rt:p2:{c1}:60:100:00070", single(b"\x92\x46\xcd\x01\x2c"));
+    bench.set_version(2);
+    let outcome = bench.outcome("c1", &event(72 * 60, -5, 60, 100));
+    assert_eq!(answer::<Output>(&outcome).total, 296);
+    let [deleted, page] = &outcome.writes[..] else { panic!("{outcome:?}") };
+    assert_eq!((&deleted.key[..], &deleted.value), (&b"rt:p2:{c1}:60:100:00070"[..], &None));
+    assert_eq!(&page.key[..], b"rt:p2:{c1}:60:100:p0001");
+    let value = page.value.as_ref().expect("a value");
+    assert_eq!((value.codec, value.schema), (ValueCodec::Msgpack, 2));
+    assert_eq!(&value.data[..], b"\x94\x46\xcd\x01\x2c\x02\xfb");
+}
+
+#[test]
+fn a_long_window_asks_for_the_new_version_and_then_reads_three_entries() {
+    let bench = Bench::new();
+    for hour in 0..168 {
+        assert_eq!(bench.total("k", &event(hour * 3600, 1, 3600, 168)), Ok(hour + 1));
+        assert_eq!(bench.view.version_requested.load(Ordering::Relaxed), hour >= 8);
+    }
+    assert_eq!(bench.view.entries(MAP), 168, "older peers can read all of them");
+    bench.set_version(2);
+    for hour in 168..336 {
+        assert_eq!(bench.total("k", &event(hour * 3600, 1, 3600, 168)), Ok(168));
+    }
+    let before = bench.counters.state_reads.load(Ordering::Relaxed);
+    assert_eq!(bench.outcome("k", &event(336 * 3600, 1, 3600, 168)).writes.len(), 1);
+    assert_eq!(bench.counters.state_reads.load(Ordering::Relaxed) - before, 3);
+}
+
+#[test]
+fn a_damaged_page_is_an_error() {
+    for data in [&b"\x90"[..], b"\x93\x01\x02\x03", b"\x94\x01\x02", b"\x92\x01\xa1x"] {
+        let bench = Bench::new();
+        let page = Value { codec: ValueCodec::Msgpack, schema: 2, data: data.into() };
+        bench.view.put(MAP, "rt:p1:{k}:1:5:p0000", page);
+        assert_eq!(bench.total("k", &event(0, 1, 1, 5)), Err(Code::CorruptRow), "{data:?}");
+    }
+}
+
+#[test]
+fn a_page_holds_buckets_from_both_ends_of_the_number_range() {
+    let bench = Bench::new();
+    bench.set_version(2);
+    assert_eq!(bench.total("k", &event(i64::MIN, 1, 1, 7)), Ok(1));
+    assert_eq!(bench.total("k", &event(i64::MAX, 2, 1, 7)), Ok(2));
+    assert_eq!(bench.total("k", &event(i64::MAX, 3, 1, 7)), Ok(5));
 }
 
 #[test]
@@ -163,6 +221,20 @@ impl Model {
 }
 
 proptest! {
+    /// The version goes back when leadership moves to a peer whose metadata lags.
+    #[test]
+    fn any_mix_of_formats_equals_the_model(
+        events in proptest::collection::vec((-60i64..70, -100i64..100, 0u32..12), 1..150), buckets in 1u32..200
+    ) {
+        let (bench, mut model, mut time_s) = (Bench::new(), Model::default(), -100);
+        for (step, amount, chance) in events {
+            time_s += step;
+            bench.set_version(if chance == 0 { 2 } else { 1 });
+            let expected = model.event(time_s, amount, i64::from(buckets));
+            prop_assert_eq!(bench.total("k", &event(time_s, amount, 1, buckets)), expected);
+        }
+    }
+
     #[test]
     fn disordered_events_equal_the_model(
         events in proptest::collection::vec((0u8..3, -300i64..300, -100i64..100), 1..120),

@@ -7,6 +7,7 @@ use super::args::BenchArgs;
 use super::output;
 use crate::client::Client;
 use crate::clock::{self, Instant};
+use crate::compute::rolling_total;
 use crate::error::{Error, Result};
 use crate::types::{KeyCodec, Value, ValueCodec};
 use hdrhistogram::Histogram;
@@ -18,6 +19,11 @@ use std::time::Duration;
 
 /// The map that is written and read.
 const MAP: &str = "bench";
+/// The map that holds the tasks' windows.
+const TOTALS: &str = "bench-totals";
+/// The tasks' window, in hours, and its first hour since 1970. It never moves, so no run's events are too late.
+const WINDOW_HOURS: u32 = 168;
+const FIRST_HOUR: u64 = 480_000;
 /// Entries written at once before the measurement.
 const PRELOAD: u64 = 1000;
 /// Latencies above this count as this, in microseconds.
@@ -34,6 +40,15 @@ impl Numbers {
         z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         z ^ (z >> 31)
     }
+}
+
+#[derive(Clone, Copy)]
+enum Load {
+    Map,
+    /// `rolling-total`, with events in this many buckets.
+    Task {
+        buckets: u32,
+    },
 }
 
 struct Progress {
@@ -64,17 +79,32 @@ fn value(size: u32, numbers: &mut Numbers) -> Value {
     Value::bytes(data)
 }
 
-async fn worker(client: Client, args: BenchArgs, progress: Arc<Progress>, seed: u64) -> Result<Outcome> {
+fn event(buckets: u32, numbers: &mut Numbers) -> rolling_total::Input {
+    let hour = FIRST_HOUR + numbers.next() % u64::from(buckets);
+    let amount = 1 + (numbers.next() % 10_000) as i64;
+    rolling_total::Input {
+        map: TOTALS.to_owned(),
+        time_s: hour as i64 * 3600,
+        amount,
+        bucket_s: 3600,
+        buckets: WINDOW_HOURS,
+    }
+}
+
+async fn worker(client: Client, args: BenchArgs, load: Load, progress: Arc<Progress>, seed: u64) -> Result<Outcome> {
     let mut numbers = Numbers(seed);
     let mut outcome = Outcome { latencies: histogram()?, errors: 0, first_error: None };
     while progress.taken.fetch_add(1, Ordering::Relaxed) < args.ops {
         let key = key(numbers.next() % args.keys);
         let reads = numbers.next() % 100 < u64::from(args.reads);
         let start = Instant::now();
-        let result = if reads {
-            client.get(MAP, key).await.map(drop)
-        } else {
-            client.put(MAP, key, value(args.value_size, &mut numbers)).await.map(drop)
+        let result = match load {
+            Load::Map if reads => client.get(MAP, key).await.map(drop),
+            Load::Map => client.put(MAP, key, value(args.value_size, &mut numbers)).await.map(drop),
+            Load::Task { buckets } => {
+                let event = event(buckets, &mut numbers);
+                client.submit::<_, rolling_total::Output>(rolling_total::NAME, key, &event).await.map(drop)
+            }
         };
         let us = start.elapsed().as_micros().min(u128::from(LONGEST_US)) as u64;
         match result {
@@ -115,12 +145,24 @@ pub(super) async fn bench(client: &Client, args: &BenchArgs, out: &mut (dyn Writ
     if args.reads > 0 {
         preload(client, args).await?;
     }
+    measure(client, args, Load::Map, out).await
+}
+
+/// `bench --load task`.
+pub(super) async fn tasks(args: &BenchArgs, buckets: u32, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = super::connect(&args.connection).await?;
+    client.create_map(TOTALS, KeyCodec::Utf8, ValueCodec::Msgpack, 1).await?;
+    measure(&client, args, Load::Task { buckets }, out).await
+}
+
+async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn Write + Send)) -> Result<()> {
     let progress = Arc::new(Progress { taken: AtomicU64::new(0), done: AtomicU64::new(0) });
     let on_terminal = std::io::stderr().is_terminal();
     let shown = on_terminal.then(|| clock::spawn(show_progress(progress.clone(), args.ops)));
     let start = Instant::now();
-    let spawn =
-        |seed: u32| clock::spawn(worker(client.clone(), args.clone(), progress.clone(), (1 << 32) + u64::from(seed)));
+    let spawn = |seed: u32| {
+        clock::spawn(worker(client.clone(), args.clone(), load, progress.clone(), (1 << 32) + u64::from(seed)))
+    };
     let workers: Vec<_> = (0..args.concurrency).map(spawn).collect();
     let mut all = Outcome { latencies: histogram()?, errors: 0, first_error: None };
     for worker in workers {
@@ -134,7 +176,7 @@ pub(super) async fn bench(client: &Client, args: &BenchArgs, out: &mut (dyn Writ
         shown.abort();
         drop(writeln!(std::io::stderr()));
     }
-    report(args, &all, seconds, out)?;
+    report(args, load, &all, seconds, out)?;
     match all.first_error {
         Some(first) => {
             let what = format!("{} of {} operations failed; the first: {}", all.errors, args.ops, first.what);
@@ -144,13 +186,13 @@ pub(super) async fn bench(client: &Client, args: &BenchArgs, out: &mut (dyn Writ
     }
 }
 
-fn report(args: &BenchArgs, all: &Outcome, seconds: f64, out: &mut (dyn Write + Send)) -> Result<()> {
+fn report(args: &BenchArgs, load: Load, all: &Outcome, seconds: f64, out: &mut (dyn Write + Send)) -> Result<()> {
     let done = all.latencies.len();
     let per_second = done as f64 / seconds.max(1e-9);
     let quantile = |q: f64| if done == 0 { 0 } else { all.latencies.value_at_quantile(q) };
     let (p50, p99, p999) = (quantile(0.5), quantile(0.99), quantile(0.999));
     if args.connection.json {
-        let fields = json!({
+        let mut fields = json!({
             "ops": done,
             "ops_per_second": per_second.round(),
             "p50_us": p50,
@@ -159,10 +201,15 @@ fn report(args: &BenchArgs, all: &Outcome, seconds: f64, out: &mut (dyn Write + 
             "errors": all.errors,
             "seconds": seconds,
             "concurrency": args.concurrency,
-            "value_size": args.value_size,
-            "reads": args.reads,
             "keys": args.keys,
         });
+        match load {
+            Load::Map => {
+                fields["value_size"] = args.value_size.into();
+                fields["reads"] = args.reads.into();
+            }
+            Load::Task { buckets } => fields["buckets"] = buckets.into(),
+        }
         return output::json(out, &fields);
     }
     let lines = [

@@ -95,6 +95,7 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
         Invocation::StartWithLogLimit(args, limit) => runtime.block_on(start::run(*args, Some(limit))).map(|()| 0),
         Invocation::Pipeline(command) => runtime.block_on(pipeline::pipeline(&command, out)).map(|()| 0),
         Invocation::BenchPipeline(args, load) => runtime.block_on(pipeline::bench(&args, &load, out)).map(|()| 0),
+        Invocation::BenchTasks(args, buckets) => runtime.block_on(bench::tasks(&args, buckets, out)).map(|()| 0),
         Invocation::DemoTasks(args) => runtime.block_on(demo::demo(&args, demo::Mode::Tasks, out)).map(|()| 0),
     };
     status.unwrap_or_else(|error| failed(&error, json))

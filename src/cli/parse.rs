@@ -18,6 +18,8 @@ pub(super) enum Invocation {
     Pipeline(Box<PipelineCommand>),
     /// `bench --load pipeline`.
     BenchPipeline(BenchArgs, LoadArgs),
+    /// `bench --load task`, with the number of buckets.
+    BenchTasks(BenchArgs, u32),
     /// `demo --tasks`.
     DemoTasks(DemoArgs),
 }
@@ -42,7 +44,7 @@ pub(super) fn definition() -> clap::Command {
         .mut_subcommand("start", |start| start.arg(log_limit))
         .mut_subcommand("demo", |demo| demo.arg(tasks));
     released.subcommand(pipeline).mut_subcommand("bench", |bench| {
-        LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations or of a pipeline")
+        LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations, tasks or a pipeline")
     })
 }
 
@@ -64,8 +66,15 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
         }
         Some(("bench", bench)) => {
             let load = LoadArgs::from_arg_matches(bench)?;
+            if load.is_task() {
+                refuse_given(bench, &["value_size", "reads"], "map")?;
+                refuse_given(bench, &["total", "rate"], "pipeline")?;
+                return Ok(Invocation::BenchTasks(BenchArgs::from_arg_matches(bench)?, load.buckets));
+            }
+            refuse_given(bench, &["buckets"], "task")?;
             if load.is_pipeline() {
-                refuse_given(bench, &["concurrency", "value_size", "reads"], "map")?;
+                refuse_given(bench, &["value_size", "reads"], "map")?;
+                refuse_given(bench, &["concurrency"], "map and --load task")?;
                 return Ok(Invocation::BenchPipeline(BenchArgs::from_arg_matches(bench)?, load));
             }
             refuse_given(bench, &["total", "rate"], "pipeline")?;

@@ -197,6 +197,17 @@ fn checksum(events: u64, users: i64, bucket_ms: Option<u64>) -> String {
 }
 
 #[tokio::test]
+async fn the_task_benchmark_stores_a_window_for_each_key() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_peers, shell) = grid(1, dir.path()).await;
+    let shown = shell.json("bench --load task --ops 500 --keys 5 --buckets 3");
+    assert_eq!((&shown["ops"], &shown["errors"], &shown["buckets"]), (&json!(500), &json!(0), &json!(3)), "{shown}");
+    assert_eq!(shell.json("size bench-totals")["entries"], 15);
+    shell.fails("bench --load task --reads 5", 2, &["--reads applies only to --load map"]);
+    shell.fails("bench --buckets 5", 2, &["--buckets applies only to --load task"]);
+}
+
+#[tokio::test]
 async fn the_benchmark_has_the_checksum_of_a_plain_loop_and_leaves_nothing_behind() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_peers, shell) = grid(1, dir.path()).await;

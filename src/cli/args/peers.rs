@@ -116,6 +116,7 @@ pub struct StartArgs {
 #[command(after_help = "\
 Example:
   keystead bench --ops 200000 --reads 50 --json
+  keystead bench --load task --keys 200 --buckets 168
   keystead bench --load pipeline --ops 20000000 --keys 100000")]
 pub struct BenchArgs {
     /// Operations in all

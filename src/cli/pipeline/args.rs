@@ -223,12 +223,13 @@ pub(in crate::cli) struct SubscribeArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Load {
     Map,
+    Task,
     Pipeline,
 }
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct LoadArgs {
-    /// What to measure: puts and gets, or a pipeline over --ops events of --keys users
+    /// What to measure: puts and gets, the task rolling-total, or a pipeline over --ops events of --keys users
     #[arg(long, value_enum, default_value_t = Load::Map)]
     load: Load,
     /// The pipeline's total per user: 7 daily buckets, 168 hourly buckets, or one running sum
@@ -237,9 +238,16 @@ pub(in crate::cli) struct LoadArgs {
     /// Limit the pipeline's events per second, to measure latency below saturation
     #[arg(long, value_name = "EVENTS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) rate: Option<u64>,
+    /// Spread the tasks' events over this many of their window's 168 hourly buckets
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=168))]
+    pub(in crate::cli) buckets: u32,
 }
 
 impl LoadArgs {
+    pub(in crate::cli) fn is_task(&self) -> bool {
+        self.load == Load::Task
+    }
+
     pub(in crate::cli) fn is_pipeline(&self) -> bool {
         self.load == Load::Pipeline
     }

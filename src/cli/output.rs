@@ -1,5 +1,6 @@
 //! Printing: tables, JSON, values.
 
+use super::escape;
 use crate::error::{Code, Error, Result};
 use crate::types::{Served, StoredValue, Value, ValueCodec};
 use serde_json::{Map, json};
@@ -15,21 +16,21 @@ pub(super) fn print(out: &mut (dyn Write + Send), bytes: &[u8]) -> Result<()> {
     }
 }
 
-/// Writes one line.
+/// Writes one line, with control characters escaped.
 pub(super) fn line(out: &mut (dyn Write + Send), text: &str) -> Result<()> {
-    print(out, format!("{text}\n").as_bytes())
+    print(out, format!("{}\n", escape::text(text)).as_bytes())
 }
 
 /// Text in lines of at most so many columns; a word that is longer has a line of its own.
 pub(super) fn folded(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
+    for word in text.split_whitespace().map(escape::text) {
         match lines.last_mut() {
             Some(line) if line.chars().count() + 1 + word.chars().count() <= width => {
                 line.push(' ');
-                line.push_str(word);
+                line.push_str(&word);
             }
-            _ => lines.push(word.to_owned()),
+            _ => lines.push(word),
         }
     }
     lines
@@ -37,11 +38,12 @@ pub(super) fn folded(text: &str, width: usize) -> Vec<String> {
 
 /// Writes JSON, on one line.
 pub(super) fn json(out: &mut (dyn Write + Send), value: &serde_json::Value) -> Result<()> {
-    line(out, &value.to_string())
+    line(out, &escape::json(&value.to_string()))
 }
 
 /// Writes an aligned table; columns named in `right` stand right-aligned.
 pub(super) fn table(out: &mut (dyn Write + Send), head: &[&str], right: &[&str], rows: &[Vec<String>]) -> Result<()> {
+    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| escape::text(cell)).collect()).collect();
     let width = |at: usize| {
         let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.chars().count());
         cells.chain([head[at].len()]).max().unwrap_or(0)
@@ -49,7 +51,7 @@ pub(super) fn table(out: &mut (dyn Write + Send), head: &[&str], right: &[&str],
     let widths: Vec<usize> = (0..head.len()).map(width).collect();
     let mut text = String::new();
     let head_row: Vec<String> = head.iter().map(|name| (*name).to_owned()).collect();
-    for row in std::iter::once(&head_row).chain(rows) {
+    for row in std::iter::once(&head_row).chain(&rows) {
         let cell = |(at, cell): (usize, &String)| {
             let width = widths.get(at).copied().unwrap_or(0);
             let to_right = head.get(at).is_some_and(|name| right.contains(name));
@@ -88,12 +90,7 @@ pub(super) fn value_json(value: &Value) -> serde_json::Value {
 
 /// Text as one field of one line: control characters and backslashes as Rust and JSON write them.
 pub(super) fn one_line(text: &str) -> String {
-    let escaped = |letter: char| match letter {
-        '\\' => "\\\\".to_owned(),
-        control if control.is_control() => control.escape_default().to_string(),
-        other => other.to_string(),
-    };
-    text.chars().map(escaped).collect()
+    escape::text(&text.replace('\\', "\\\\"))
 }
 
 fn number(value: &Value) -> Option<i64> {

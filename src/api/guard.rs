@@ -4,6 +4,7 @@
 //! In: calls of clients. Out: the same, or a status with a code. A call counts until its last reply
 //! is out, so that streams count as long as they are open. Never looks into a message.
 
+use super::details::Form;
 use super::wire;
 use crate::config::Limits;
 use crate::error::{Code, Error};
@@ -57,6 +58,13 @@ pub(super) fn overloaded(most: usize, what: &str) -> Error {
 
 /// Lets a call in, or refuses it.
 pub(super) async fn admit(State(guard): State<Guard>, request: Request, next: Next) -> Response {
+    let form = Form::of_request(request.headers());
+    let mut response = respond(guard, form, request, next).await;
+    form.convert(response.headers_mut());
+    response
+}
+
+async fn respond(guard: Guard, form: Form, request: Request, next: Next) -> Response {
     if let Err(error) = check_grid(&*guard.service, &request) {
         return wire::status(&error).into_http();
     }
@@ -67,7 +75,7 @@ pub(super) async fn admit(State(guard): State<Guard>, request: Request, next: Ne
     let refused = Status::from_header_map(response.headers()).and_then(|status| said_by_transport(&status));
     match refused {
         Some(error) => wire::status(&error).into_http(),
-        None => response.map(|body| Body::new(Counted { body, _place: place })),
+        None => response.map(|body| Body::new(Counted { body, form, _place: place })),
     }
 }
 
@@ -96,6 +104,8 @@ pub(super) fn said_by_transport(status: &Status) -> Option<Error> {
 /// A body that keeps its call's place until it ends.
 struct Counted {
     body: Body,
+    /// For a stream that ends with an error.
+    form: Form,
     _place: OwnedSemaphorePermit,
 }
 
@@ -107,7 +117,14 @@ impl HttpBody for Counted {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
+        let form = self.form;
+        Pin::new(&mut self.body).poll_frame(context).map_ok(|frame| match frame.into_trailers() {
+            Ok(mut trailers) => {
+                form.convert(&mut trailers);
+                Frame::trailers(trailers)
+            }
+            Err(data) => data,
+        })
     }
 
     fn is_end_stream(&self) -> bool {

@@ -15,7 +15,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 const WATCH_PERIOD: Duration = Duration::from_millis(500);
 
 /// The names that may be asked for; the empty one stands for the whole peer.
-const KNOWN: [&str; 4] = ["", "keystead.v1.Kv", "keystead.v1.Tasks", "keystead.v1.Cluster"];
+const KNOWN: [&str; 5] = ["", "keystead.v1.Kv", "keystead.v1.Watch", "keystead.v1.Tasks", "keystead.v1.Cluster"];
 
 pub(super) struct ReadyHealth {
     service: Arc<dyn GridService>,

@@ -14,8 +14,8 @@ use std::future::Future;
 use std::io;
 use std::sync::Arc;
 
-/// The content type of Prometheus' text format.
-const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// The format that `prometheus_client` writes.
+const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Serves the endpoints until `shutdown`.
 ///
@@ -45,7 +45,7 @@ async fn ready(State(service): State<Arc<dyn GridService>>) -> impl IntoResponse
 }
 
 async fn metrics(State(service): State<Arc<dyn GridService>>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, PROMETHEUS)], service.metrics())
+    ([(header::CONTENT_TYPE, OPENMETRICS)], service.metrics())
 }
 
 /// The network port's listener, as axum wants it.

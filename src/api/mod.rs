@@ -7,6 +7,7 @@
 
 pub mod authorize;
 mod cluster;
+mod details;
 mod exchange;
 mod guard;
 mod health;

@@ -310,8 +310,10 @@ async fn health_follows_readiness_and_reflection_names_the_services() {
     let mut watch = health.watch(ask("")).await.expect("watch").into_inner();
     assert_eq!(watch.message().await.expect("message").expect("status").status(), ServingStatus::Serving);
     *peer.not_ready.lock().expect("lock") = Some("founding".into());
-    let now = health.check(ask("keystead.v1.Kv")).await.expect("check").into_inner();
-    assert_eq!(now.status(), ServingStatus::NotServing);
+    for name in ["Kv", "Watch", "Tasks", "Cluster"] {
+        let now = health.check(ask(&format!("keystead.v1.{name}"))).await.expect("check").into_inner();
+        assert_eq!(now.status(), ServingStatus::NotServing);
+    }
     assert_eq!(watch.message().await.expect("message").expect("status").status(), ServingStatus::NotServing);
     assert_eq!(health.check(ask("other")).await.expect_err("unknown").code(), tonic::Code::NotFound);
 
@@ -363,7 +365,10 @@ async fn http_tells_health_readiness_and_metrics() {
     let answer = http_get(&address, "/readyz").await;
     assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("no grid yet"), "{answer}");
     let answer = http_get(&address, "/metrics").await;
-    assert!(answer.contains("text/plain; version=0.0.4") && answer.ends_with("keystead_up 1\n"), "{answer}");
+    assert!(
+        answer.contains("application/openmetrics-text; version=1.0.0") && answer.ends_with("keystead_up 1\n"),
+        "{answer}"
+    );
     assert!(http_get(&address, "/other").await.starts_with("HTTP/1.1 404"));
     stop.cancel();
     clock::timeout(Duration::from_secs(5), server).await.expect("stops").expect("no panic").expect("no error");

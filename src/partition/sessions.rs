@@ -296,6 +296,12 @@ impl Sessions {
         self.open.is_empty()
     }
 
+    /// Whether the client has declared the stamp's number answered or given up.
+    pub(crate) fn is_settled(&self, stamp: &SessionStamp) -> bool {
+        let session = self.open.get(&stamp.session);
+        session.is_some_and(|session| stamp.number < session.unanswered_from || session.given_up.contains(stamp.number))
+    }
+
     /// Decides about a stamped write to a slot.
     pub fn admit(&self, stamp: &SessionStamp, _slot: Slot) -> Admission {
         let Some(session) = self.open.get(&stamp.session) else {

@@ -136,6 +136,36 @@ async fn writes_of_a_clock_that_is_ahead_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mistakes_with_stamps_are_named_as_the_clients() {
+    let (_dir, peer, client) = start(Limits::default()).await;
+    let now = client.time().await.expect("the grid's time").0;
+    let mut kv = v1::kv_client::KvClient::new(channel(&peer).await);
+    says(&kv.put(stamped(7, 1, 0)).await.expect_err("no time"), "KS1001", &["has no first_sent", "Cluster.Time"]);
+
+    let written = kv.put(stamped(7, 1, now)).await.expect("puts").into_inner().revision;
+    assert_eq!(kv.put(stamped(7, 1, now)).await.expect("a retry").into_inner().revision, written);
+    let mut other = stamped(7, 1, now);
+    other.value.as_mut().expect("a value").data = Bytes::from_static(b"other");
+    says(&kv.put(other).await.expect_err("another value"), "KS1001", &["number 1", "for a different write"]);
+    let v1::PutRequest { options, map, key, .. } = stamped(7, 1, now);
+    let delete = v1::DeleteRequest { options, map, key, ..Default::default() };
+    says(&kv.delete(delete.clone()).await.expect_err("another kind"), "KS1001", &["for a different write"]);
+    assert_eq!(client.get("m", "k").await.expect("gets").expect("is there").revision, written);
+
+    // After so many writes the leader has only the stored answer to go by.
+    for number in 2..=80 {
+        kv.put(stamped(7, number, now)).await.expect("puts");
+    }
+    says(&kv.delete(delete).await.expect_err("another kind"), "KS1001", &["for a different write"]);
+
+    let mut later = stamped(7, 90, now);
+    later.options.as_mut().and_then(|options| options.stamp.as_mut()).expect("a stamp").lowest_unanswered = 90;
+    kv.put(later).await.expect("puts");
+    says(&kv.put(stamped(7, 85, now)).await.expect_err("settled"), "KS3009", &["the client reused number 85"]);
+    peer.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_that_acknowledges_nothing_is_refused_at_its_limit() {
     let (_dir, peer, client) = start(Limits::default()).await;
     let now = client.time().await.expect("the grid's time").0;

@@ -9,6 +9,25 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 /// The metadata key that carries a unary call's `KSnnnn` code.
 pub use crate::net::grpc::CODE_METADATA;
 
+/// Names our error among the details of a `google.rpc.Status`.
+pub(crate) const ERROR_TYPE_URL: &str = "type.googleapis.com/keystead.v1.Error";
+
+/// The details of a `google.rpc.Status`. Its other fields repeat the call's status.
+#[derive(Clone, PartialEq, Message)]
+struct RpcDetails {
+    #[prost(message, repeated, tag = "3")]
+    details: Vec<prost_types::Any>,
+}
+
+/// Reads an error that is bare or wrapped. A proxy that changes the user agent makes a peer wrap it.
+fn error_in_details(bytes: &[u8]) -> Option<v1::Error> {
+    let decode = |bytes: &[u8]| v1::Error::decode(bytes).ok().filter(|error| !error.code.is_empty());
+    decode(bytes).or_else(|| {
+        let details = RpcDetails::decode(bytes).ok()?.details;
+        decode(&details.iter().find(|any| any.type_url == ERROR_TYPE_URL)?.value)
+    })
+}
+
 /// An error, for a stream or a status' details.
 pub fn error_to_wire(error: &Error) -> v1::Error {
     let retry = match error.code.retry() {
@@ -60,9 +79,7 @@ pub fn status(error: &Error) -> Status {
 
 /// The error of a status: the one in its details, else the nearest to its gRPC code.
 pub fn error_from_status(status: &Status) -> Error {
-    if let Ok(error) = v1::Error::decode(status.details())
-        && !error.code.is_empty()
-    {
+    if let Some(error) = error_in_details(status.details()) {
         return error_from_wire(error);
     }
     // A refusal at the door has no details: its code stands beside its words.

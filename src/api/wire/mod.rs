@@ -32,6 +32,7 @@ pub use compute::{
     scatter_event_from_wire, scatter_event_to_wire, scatter_from_wire, scatter_to_wire,
 };
 pub use doctor::{checkup_from_wire, checkup_to_wire};
+pub(crate) use errors::ERROR_TYPE_URL;
 pub use errors::{CODE_METADATA, error_from_status, error_from_wire, error_to_wire, status};
 pub use jobs::{job_from_wire, job_to_wire, start_job_from_wire, start_job_to_wire};
 pub use movement::{pause_from_wire, pause_to_wire, rebalance_from_wire, rebalance_to_wire};

@@ -40,6 +40,12 @@ pub(super) fn unexpected(body: &ReplyBody) -> Error {
     Error::internal(format!("a reply of another kind than its request: {body:?}"))
 }
 
+/// A write gets an answer of another kind only when its session had stored one under the same number.
+pub(super) fn reused_number() -> Error {
+    bad("the client used this session number for a different write")
+        .remedy("give each write a new number, and repeat it only to retry that write")
+}
+
 pub(crate) fn get_reply(reply: Reply) -> Result<v1::GetReply> {
     match reply.body {
         ReplyBody::Entry(entry) => {
@@ -63,7 +69,7 @@ pub(crate) fn put_reply(reply: Reply) -> Result<v1::PutReply> {
             entry: entry.map(stored_to_wire),
             ..Default::default()
         }),
-        other => Err(unexpected(&other)),
+        _ => Err(reused_number()),
     }
 }
 
@@ -72,7 +78,7 @@ pub(crate) fn touch_reply(reply: Reply) -> Result<v1::TouchReply> {
         ReplyBody::Touched { existed, revision } => {
             Ok(v1::TouchReply { served: served_to_wire(&reply.served, true), existed, revision })
         }
-        other => Err(unexpected(&other)),
+        _ => Err(reused_number()),
     }
 }
 
@@ -91,7 +97,7 @@ pub(crate) fn delete_reply(reply: Reply) -> Result<v1::DeleteReply> {
             entry: entry.map(stored_to_wire),
             ..Default::default()
         }),
-        other => Err(unexpected(&other)),
+        _ => Err(reused_number()),
     }
 }
 
@@ -100,7 +106,7 @@ pub(crate) fn increment_reply(reply: Reply) -> Result<v1::IncrementReply> {
         ReplyBody::Number { value, revision } => {
             Ok(v1::IncrementReply { served: served_to_wire(&reply.served, true), value, revision })
         }
-        other => Err(unexpected(&other)),
+        _ => Err(reused_number()),
     }
 }
 
@@ -122,7 +128,7 @@ pub(crate) fn put_many_reply(reply: Reply) -> Result<v1::PutManyReply> {
         ReplyBody::Written { revision, .. } => {
             Ok(v1::PutManyReply { served: served_to_wire(&reply.served, true), revision })
         }
-        other => Err(unexpected(&other)),
+        _ => Err(reused_number()),
     }
 }
 
@@ -131,7 +137,7 @@ pub(crate) fn submit_reply(reply: Reply) -> Result<v1::SubmitReply> {
         ReplyBody::Task(answer) => {
             Ok(v1::SubmitReply { served: served_to_wire(&reply.served, true), answer: Some(payload_to_wire(answer)) })
         }
-        other => Err(unexpected(&other)),
+        _ => Err(reused_number()),
     }
 }
 

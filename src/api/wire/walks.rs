@@ -144,7 +144,7 @@ pub(crate) fn transact_reply(reply: Reply) -> Result<v1::TransactReply> {
             failed_key: key,
             entry: present.map(stored_to_wire),
         }),
-        other => Err(super::replies::unexpected(&other)),
+        _ => Err(super::replies::reused_number()),
     }
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn clear_reply(reply: Reply) -> Result<v1::ClearReply> {
         ReplyBody::Cleared { deleted, next } => {
             Ok(v1::ClearReply { served: served_to_wire(&reply.served, true), deleted, next_token: token(next) })
         }
-        other => Err(super::replies::unexpected(&other)),
+        _ => Err(super::replies::reused_number()),
     }
 }
 

@@ -22,6 +22,7 @@ mod reads;
 mod record;
 mod reply;
 mod run;
+mod stamps;
 mod tasks;
 mod times;
 mod turn;

@@ -100,6 +100,7 @@ pub(super) struct Run {
     pub(super) random: Arc<dyn Random>,
     pub(super) view: View,
     pub(super) sessions: Sessions,
+    pub(super) recent_writes: super::stamps::RecentWrites,
     pub(super) revision: u64,
     /// Maps that were dropped.
     pub(super) dropped: BTreeSet<MapId>,
@@ -158,6 +159,7 @@ impl Run {
             random: parts.random.clone(),
             view: View::new(replica.clone(), parts.maps.clone()),
             sessions,
+            recent_writes: Default::default(),
             revision: number(PartitionRow::Revision)?,
             dropped: dropped::rebuild(&replica)?,
             time: HybridTime(number(PartitionRow::Time)?),

@@ -8,6 +8,7 @@ use super::super::sessions::Admission;
 use super::answers;
 use super::port::Waiter;
 use super::run::{Ended, Flight, Run, Waiting};
+use super::stamps;
 use super::tasks::{TaskGroup, cancelled};
 use super::{BoxedJob, Job};
 use crate::clock::Instant;
@@ -170,7 +171,13 @@ impl Run {
             asked.previous = None;
         }
         let error = match self.sessions.admit(&asked, slot_of(&job)) {
-            Admission::Execute => return Some(job),
+            Admission::Execute => {
+                self.recent_writes.note(stamp, &job.request.op);
+                return Some(job);
+            }
+            Admission::Kept(_) | Admission::Now(_) if self.recent_writes.is_reused(stamp, &job.request.op) => {
+                stamps::reused(stamp)
+            }
             Admission::Kept(row) => {
                 let number = asked.number;
                 self.repeat_answer(turn, job, &row, number);
@@ -181,7 +188,7 @@ impl Run {
                 turn.waiting.push(Waiting { job, body });
                 return None;
             }
-            Admission::Ended => Error::new(Code::SessionEnded, format!("session {} has ended here", stamp.session)),
+            Admission::Ended => stamps::not_admitted(stamp, self.sessions.is_settled(stamp)),
             Admission::ResendFrom(number) => Error::new(
                 Code::ResendFrom,
                 format!("write {number} of session {} has not arrived; resend from {number}", stamp.session),

@@ -159,7 +159,8 @@ fn matched() {
     variants!(meta::MemberIntent => Active Draining Removing);
     fields!(meta::MemberRow => node name address zone weight incarnation since intent tasks extra);
     variants!(meta::MetaKey => Grid Member Placement Map Dropped Removed ReplicaIds MapIds Pause);
-    fields!(meta::MetaView => version grid members placement maps dropped removed replica_ids map_ids pause);
+    // A known break: it has gained the private field `pipelines`, so a struct literal no longer compiles.
+    some_fields!(meta::MetaView => version grid members placement maps dropped removed replica_ids map_ids pause);
     fields!(meta::MoveLimits => per_grid per_node);
     fields!(meta::MovePlan => changes begun abandoned waiting);
     variants!(meta::MoveReason => Lost Missing Away Removed Drained Share Other);

@@ -73,11 +73,20 @@ install_rust_components() {
 install_python_client() {
   local venv=target/ci-python
   if python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --timeout 20 --retries 1 \
-    grpcio grpcio-tools grpcio-reflection; then
+    grpcio grpcio-tools grpcio-reflection grpcio-status; then
     export KEYSTEAD_PYTHON="$PWD/$venv/bin/python"
   else
     printf 'grpcio could not be installed: the test of the generated Python client is skipped.\n'
   fi
+}
+
+# Also generates the code without which the test of the Go example is skipped. Run install_python_client first.
+check_go_example() {
+  if ! command -v go >/dev/null || ! { command -v protoc >/dev/null || [[ -n ${KEYSTEAD_PYTHON-} ]]; }; then
+    printf 'Go or protoc is missing: the Go example is not checked.\n'
+    return
+  fi
+  examples/go/generate.sh && go -C examples/go vet . && ! gofmt -l examples/go/*.go | grep .
 }
 
 report() {

@@ -96,6 +96,59 @@ fn generate(python: &str, peer: &str, dir: &Path) -> PathBuf {
     code
 }
 
+/// Reads errors with `rpc_status`, and as the released `grid.py` does. Map names vary the length of the text.
+const READ_ERRORS: &str = r#"
+import sys, grpc
+from grpc_status import rpc_status
+from keystead.v1 import common_pb2, kv_pb2, kv_pb2_grpc, watch_pb2, watch_pb2_grpc
+
+channel = grpc.insecure_channel(sys.argv[1])
+kv, watch = kv_pb2_grpc.KvStub(channel), watch_pb2_grpc.WatchStub(channel)
+calls = [(name, lambda name=name: kv.Get(kv_pb2.GetRequest(map=name, key=b"k"))) for name in
+         ("m" * length for length in range(1, 129))]
+calls.append(("gone", lambda: next(watch.Watch(watch_pb2.WatchRequest(map="gone")))))
+for name, call in calls:
+    try:
+        call()
+    except grpc.RpcError as failed:
+        wrapped = common_pb2.Error()
+        assert rpc_status.from_call(failed).details[0].Unpack(wrapped)
+        bare = common_pb2.Error.FromString(dict(failed.trailing_metadata())["grpc-status-details-bin"])
+        for error in wrapped, bare:
+            assert (error.code, error.retry) == ("KS2001", common_pb2.RETRY_NEVER) and name in error.what, error
+        print("read")
+"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn python_reads_errors_both_as_rich_status_and_bare() {
+    let has_status = |python: &String| Command::new(python).args(["-c", "import grpc_status"]).output();
+    let Some(python) = python().filter(|python| has_status(python).is_ok_and(|asked| asked.status.success())) else {
+        eprintln!("skipped: there is no python3 with grpcio, grpcio-tools, grpcio-reflection and grpcio-status");
+        return;
+    };
+    let dir = tempfile::tempdir().expect("a directory");
+    let peer = common::start_peer(&addresses(&free_ports(1)), 0, dir.path(), 2).await;
+    peer.wait_ready(PATIENCE).await.expect("serves");
+    let code = generate(&python, peer.address(), dir.path());
+    let printed = run(Command::new(&python).args(["-c", READ_ERRORS, peer.address()]).env("PYTHONPATH", code));
+    assert_eq!(printed.lines().count(), 129, "{printed}");
+    peer.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_go_example_writes_once_and_reads_errors() {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/go");
+    if !example.join("v1").exists() || Command::new("go").arg("version").output().is_err() {
+        eprintln!("skipped: it needs Go and the code that examples/go/generate.sh writes");
+        return;
+    }
+    let dir = tempfile::tempdir().expect("a directory");
+    let peer = common::start_peer(&addresses(&free_ports(1)), 0, dir.path(), 2).await;
+    let printed = run(Command::new("go").args(["run", ".", peer.address()]).current_dir(example));
+    assert!(printed.starts_with("visits: 1\nvisits: 1\nerror: NotFound KS2001 RETRY_NEVER "), "{printed}");
+    peer.shutdown().await;
+}
+
 #[allow(clippy::disallowed_methods)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_generated_client_does_everything_while_a_peer_is_killed_and_another_joins() {

@@ -28,6 +28,7 @@ def error_of(status):
     """The error of a failed call: the one in its details, else the nearest to its gRPC status."""
     for key, value in status.trailing_metadata() or ():
         if key == "grpc-status-details-bin":
+            # Peers send Python a google.rpc.Status that also decodes as the bare error. See docs/GRPC.md.
             return common_pb2.Error.FromString(value)
     code = dict(status.trailing_metadata() or ()).get("keystead-code", "")
     error = common_pb2.Error(code=code, what=status.details() or str(status.code()), retry=common_pb2.RETRY_NEVER)

@@ -19,6 +19,10 @@ macro_rules! some_fields {
     ($type:ty => $($name:ident)*) => { let _ = |value: &$type| { $(let _ = &value.$name;)* }; };
 }
 
+macro_rules! some_variants {
+    ($type:ty => $($name:ident)*) => { $(let _ = <$type>::$name;)* };
+}
+
 macro_rules! variants {
     ($type:ty => $($name:ident)*) => {{
         type Enum = $type;
@@ -159,7 +163,7 @@ fn matched() {
     variants!(meta::MemberIntent => Active Draining Removing);
     fields!(meta::MemberRow => node name address zone weight incarnation since intent tasks extra);
     variants!(meta::MetaKey => Grid Member Placement Map Dropped Removed ReplicaIds MapIds Pause);
-    // A known break: it has gained the private field `pipelines`, so a struct literal no longer compiles.
+    // A known break: it has gained the field `pipelines`, so an exhaustive literal or pattern no longer compiles.
     some_fields!(meta::MetaView => version grid members placement maps dropped removed replica_ids map_ids pause);
     fields!(meta::MoveLimits => per_grid per_node);
     fields!(meta::MovePlan => changes begun abandoned waiting);
@@ -277,7 +281,8 @@ fn matched() {
     variants!(partition::executor::ReplyTo => Caller Stream);
     variants!(partition::rows::PartitionRow => Time Revision SessionFloor);
     variants!(partition::rows::TableId => Map Answer Session Partition Dropped Job);
-    variants!(planted::Bug =>
+    // Hidden from the documentation: the simulator's list of planted bugs may grow.
+    some_variants!(planted::Bug =>
         SkipFsync SkipFencing SkipBatchNumber ApplyTwice ForgetSessions StaleRead LongLease VoteAtOnce OldReplicaId
         CutTail IgnoreChecksum ServeEarly PromoteEarly AppliedTooLow LeaveEarly);
     variants!(planted::Loss => ForGood ForAWhile);

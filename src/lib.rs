@@ -17,6 +17,7 @@ pub mod compute;
 pub mod config;
 pub mod error;
 pub mod failpoint;
+mod flow;
 #[cfg(test)]
 mod fuzzing;
 pub mod grid;

@@ -18,7 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["raft"],
     &["storage", "net"],
     &["membership", "ring"],
-    &["types", "error", "config", "clock", "failpoint", "planted"],
+    &["types", "flow", "error", "config", "clock", "failpoint", "planted"],
 ];
 
 /// Each big dependency, and where alone under `src` it may be named.

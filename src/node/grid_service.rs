@@ -285,7 +285,7 @@ impl GridService for Node {
     }
 
     fn at_once(&self, most: usize) -> usize {
-        self.hosting.congestion.at_once(most)
+        self.hosting.flow.admitted(most)
     }
 
     async fn wait_ready(&self, at_most: Duration) -> Result<()> {

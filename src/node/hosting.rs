@@ -3,15 +3,15 @@
 mod refound;
 
 use super::changes::Changes;
-use super::congestion::Congestion;
 use super::directory::Directory;
 use super::parking::Doubts;
 use super::ports::Ports;
 use crate::clock::{self, Instant, ThreadKind, run_on};
 use crate::error::{Code, Error, Result};
 use crate::failpoint;
+use crate::flow::FlowControl;
 use crate::net::peer::PeerTransport;
-use crate::partition::executor::{Executor, ExecutorConfig, ExecutorParts, ExecutorStats, Pacer, Times};
+use crate::partition::executor::{Executor, ExecutorConfig, ExecutorParts, ExecutorStats, Pacer};
 use crate::partition::{Cancelled, FeedPool, Memory, ReplicaMachine, ReplicaState, TaskRunner};
 use crate::raft::network::{GroupNetwork, RaftNetworkConfig, Receptions, Transfers};
 use crate::raft::{Confirmer, Group, GroupConfig, Leadership, LogStore, PULSE};
@@ -112,8 +112,8 @@ pub struct Hosting {
     pub doubts: Doubts,
     /// Asks other nodes which leaders their replicas follow.
     pub confirmer: Arc<Confirmer>,
-    /// How many requests of a client stream run at once.
-    pub(super) congestion: Congestion,
+    /// The load monitor and the flow-control policies.
+    pub(super) flow: Arc<FlowControl>,
     /// Notified whenever an executor begins a run.
     pub(super) run_began: Arc<Notify>,
     pacer: Arc<Pacer>,
@@ -127,7 +127,8 @@ impl Hosting {
     /// Holds nothing yet.
     pub fn new(parts: HostingParts) -> Self {
         let confirmer = Arc::new(Confirmer::new(parts.transport.clone()));
-        let pacer = Pacer::new(&parts.executor_config);
+        let flow = Arc::<FlowControl>::default();
+        let pacer = parts.executor_config.pacer(flow.clone());
         let changes = Changes::new(parts.changes_at_once);
         Hosting {
             parts,
@@ -135,7 +136,7 @@ impl Hosting {
             cancelled: Arc::default(),
             doubts: Doubts::default(),
             confirmer,
-            congestion: Congestion::default(),
+            flow,
             run_began: Arc::default(),
             pacer,
             hosted: RwLock::default(),
@@ -147,16 +148,6 @@ impl Hosting {
     /// Starts and stops at the same time, at most.
     pub fn changes_at_once(&self) -> usize {
         self.changes.at_once()
-    }
-
-    /// How long the batches of the partitions led here take.
-    pub fn commit_times(&self) -> &Times {
-        &self.pacer.times
-    }
-
-    /// Whether now is a good moment for a hand-over that can wait: commits take no longer than usual.
-    pub fn is_lull(&self) -> bool {
-        self.pacer.is_lull()
     }
 
     /// The replica of a group, if this node holds one.
@@ -307,7 +298,7 @@ impl Hosting {
         loop {
             let due = Instant::now() + pause;
             clock::sleep_until(due).await;
-            self.congestion.pulse(due.elapsed());
+            self.flow.on_tick(due.elapsed());
             let awake = self.awake();
             let rests = awake.iter().all(|(group, _)| *group == GroupId::META);
             pause = if rests { PULSE_AT_REST } else { PULSE };

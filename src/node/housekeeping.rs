@@ -206,7 +206,9 @@ impl Housekeeper {
         hosted.group.rouse();
         // Its clients would wait behind the copies there, and the copies behind them.
         let is_copied_to = self.hosting.parts.transfers.hurries_to(node);
-        if (is_copied_to || !self.hosting.is_lull()) && !Leading::of(&self.directory, hosted).is_out_of_place() {
+        if (is_copied_to || !self.hosting.flow.may_transfer_leadership())
+            && !Leading::of(&self.directory, hosted).is_out_of_place()
+        {
             return;
         }
         // One with a full disk or a wrong clock would give it back at once.

@@ -130,7 +130,7 @@ fn readings(node: &Node) -> Vec<Reading> {
         (
             "stream_requests_at_once",
             "Of 1,000 requests of a client stream, how many run at once; fewer while this peer is behind",
-            node.hosting.congestion.at_once(1000) as u64,
+            node.hosting.flow.admitted(1000) as u64,
             false,
         ),
         ("members_alive", "Members that gossip holds for alive", node.directory.live().len() as u64, false),

@@ -2,13 +2,11 @@
 //! what the edges (gRPC, HTTP, embedded use) see of it.
 
 mod broadcast;
-mod budget;
 mod cancelling;
 mod catching_up;
 mod changes;
 mod clock_watch;
 mod compute_service;
-mod congestion;
 mod copying;
 mod directory;
 mod doctor;
@@ -55,8 +53,8 @@ mod walks;
 mod watching;
 mod wire;
 
+pub use crate::flow::background::BudgetConfig;
 pub use crate::partition::executor::{Answer, Answered, StreamReply};
-pub use budget::BudgetConfig;
 pub use compute_service::{
     Broadcast, CancelReport, ComputeService, MapCall, MapReply, PartitionAnswer, Scatter, ScatterAnswer, ScatterEvent,
     StartJob,

@@ -1,11 +1,11 @@
 //! What a node is built with: the checked configuration, and the parts' own bounds.
 
-use super::budget::BudgetConfig;
 use super::housekeeping::HousekeepingConfig;
 use super::movement::MovementConfig;
 use super::parking::ParkingConfig;
 use super::watching::WatchConfig;
 use crate::config::NodeConfig;
+use crate::flow::background::BudgetConfig;
 use crate::meta::TaskMark;
 use crate::net::peer::PeerConfig;
 use crate::partition::MemoryLimit;

@@ -1,13 +1,12 @@
-//! Sets what copies of partitions may take on this peer: looks from time to time at how its clients fare
-//! and asks the [`Budget`] for a rate; lets copying rest where movement is paused; and says how much time the work
-//! on whole states may take.
+//! Samples the load monitor at intervals and applies the background work policy: the snapshot transfer rate and the
+//! priority of checkpoints. It also pauses transfers while movement is paused.
 
-use super::budget::{Budget, BudgetConfig, Lately};
 use super::directory::Directory;
 use super::hosting::Hosting;
 use crate::clock::{self, Instant};
+use crate::flow::LoadSample;
+use crate::flow::background::{BudgetConfig, CopyBudget, CopySample, Priority, Urgency};
 use crate::meta::{MetaView, MoveReason, PlacementRow};
-use crate::partition::Haste;
 use crate::types::GroupId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,9 +16,6 @@ use std::time::Duration;
 /// Between two looks, while something is copied and while nothing is.
 const PERIOD: Duration = Duration::from_millis(500);
 const CALM_PERIOD: Duration = Duration::from_secs(1);
-
-/// A log that takes fewer entries a second has nobody who would wait for it: moves alone come to less.
-const CALM: f64 = 50.0;
 
 /// Throttles a node's transfers.
 pub struct Throttle {
@@ -36,11 +32,11 @@ pub struct Throttle {
 impl Throttle {
     /// Works until it is dropped.
     pub async fn work(&self) {
-        let mut budget = Budget::new(self.config.clone());
+        let mut budget = CopyBudget::new(self.config.clone());
         let transfers = &self.hosting.parts.transfers;
         let (mut view, mut last, mut copied) = (self.directory.watch_view(), Instant::now(), 0);
-        transfers.set_rate(budget.look(&Lately::default()));
-        let (mut copying, mut is_calm, mut entries) = (false, false, 0);
+        transfers.set_rate(budget.update(&CopySample::default()));
+        let (mut copying, mut load) = (false, LoadSample::default());
         loop {
             let (rests, repairs_now) = {
                 let view = view.borrow_and_update();
@@ -48,7 +44,7 @@ impl Throttle {
             };
             transfers.rest(rests);
             transfers.set_urgent(repairs_now);
-            self.hosting.parts.memory.ease.set(self.haste(repairs_now, is_calm));
+            self.hosting.parts.memory.ease.set(Priority::of(self.urgency(repairs_now), &load));
             if repairs_now {
                 // Until the next look the first copies would go at a calm peer's rate.
                 transfers.set_rate(budget.repair());
@@ -63,38 +59,33 @@ impl Throttle {
                 () = clock::sleep_until(next) => {}
             }
             let (sent, received) = transfers.bytes();
-            let commits = self.hosting.commit_times().look();
-            let by_now = self.hosting.parts.log.stats().entries;
-            is_calm = ((by_now - entries) as f64) < CALM * last.elapsed().as_secs_f64();
-            entries = by_now;
-            let lately = Lately {
-                span: last.elapsed(),
-                commits: commits.count,
-                p99: commits.p99,
+            load = self.hosting.flow.monitor.sample(self.hosting.parts.log.stats().entries);
+            let sample = CopySample {
+                span: load.span,
+                commits: load.commits,
+                p99: load.p99,
                 copied: sent + received - copied,
                 repairs: repairs(&self.directory.view()),
             };
-            (last, copied, copying) = (Instant::now(), sent + received, lately.copied > 0);
-            let (before, rate) = (transfers.rate(), budget.look(&lately));
-            if before != rate && lately.copied > 0 {
-                tracing::debug!(?before, ?rate, p99 = ?lately.p99, calm = ?budget.calm(), "copies may take another rate");
+            (last, copied, copying) = (Instant::now(), sent + received, sample.copied > 0);
+            let (before, rate) = (transfers.rate(), budget.update(&sample));
+            let baseline = budget.baseline().unwrap_or_default();
+            if before != rate && copying {
+                tracing::debug!(?before, ?rate, p99 = ?load.p99, ?baseline, "the snapshot transfer rate changed");
             }
             transfers.set_rate(rate);
-            let calm = budget.calm().unwrap_or_default();
-            for (shown, now) in self.p99.iter().zip([lately.p99, calm]) {
+            for (shown, now) in self.p99.iter().zip([load.p99, baseline]) {
                 shown.store(now.as_micros() as u64, Relaxed);
             }
         }
     }
 
-    /// How much the work on whole states matters.
-    fn haste(&self, repairs: bool, is_calm: bool) -> Haste {
+    fn urgency(&self, repairing: bool) -> Urgency {
         let log = &self.hosting.parts.log;
-        match () {
-            () if repairs || log.share_near_limit().is_some() => Haste::Great,
-            () if log.is_full() || !log.pinning().is_empty() => Haste::Some,
-            () if is_calm => Haste::Little,
-            () => Haste::None,
+        Urgency {
+            repairing,
+            log_near_limit: log.share_near_limit().is_some(),
+            log_needs_checkpoints: log.is_full() || !log.pinning().is_empty(),
         }
     }
 }

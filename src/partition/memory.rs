@@ -6,8 +6,8 @@
 //! What counts: keys, values and their overheads, rows that changed, indexes, and whatever else
 //! reports here. What does not: the process itself, connections, the log's cache, the backend's.
 
-use super::ease::Ease;
 use super::replica::ReplicaState;
+use crate::flow::BackgroundThrottle;
 use crate::storage::backend::ReplicaKey;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -80,13 +80,13 @@ pub struct Memory {
     /// Leave to write a whole state, or to take one in.
     pub(super) whole: Semaphore,
     /// How much time is taken for whole states.
-    pub ease: Ease,
+    pub ease: BackgroundThrottle,
     /// Counts.
     pub stats: MemoryStats,
 }
 
 /// States that a node writes or takes in at once: while some wait for the disk others compute. How much time all of them
-/// take together is up to [`Ease`].
+/// take together is up to [`BackgroundThrottle`].
 const WHOLE_AT_ONCE: usize = 4;
 
 impl Memory {
@@ -103,7 +103,7 @@ impl Memory {
             room: watch::Sender::new(0),
             whole: Semaphore::new(WHOLE_AT_ONCE),
             replicas: Mutex::default(),
-            ease: Ease::default(),
+            ease: BackgroundThrottle::default(),
             stats: MemoryStats::default(),
         })
     }

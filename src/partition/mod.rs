@@ -36,10 +36,11 @@ mod state;
 mod user_code;
 mod walk;
 
+#[doc(hidden)]
+pub use crate::flow::{BackgroundThrottle as Ease, background::Priority as Haste};
 pub use cancelled::Cancelled;
 pub use cold::{Hand, Pinned};
 pub use copies::{CopyPool, MapCopies, MapCopy};
-pub use ease::{Ease, Haste};
 pub use feed::{Compacted, Feed, FeedChange, FeedLimits, FeedPage, FeedPool};
 pub use fence::Fence;
 pub use follow::{Followed, Step};

@@ -8,7 +8,6 @@ mod fuzz;
 mod hybrid;
 mod ids;
 mod job;
-mod lately;
 mod map;
 pub mod msgpack;
 mod numbers;
@@ -20,12 +19,13 @@ mod tree;
 mod value;
 mod watch;
 
+#[doc(hidden)]
+pub use crate::flow::{LatencySummary as Took, LatencyWindow as Lately};
 pub use codec::{Codec, Json, Msgpack, Plain};
 pub use cursor::Cursor;
 pub use hybrid::{HybridTime, MAX_AHEAD_MS};
 pub use ids::{GridId, GroupId, Incarnation, MapId, NodeId, PartitionId, ReplicaId, RunId, SessionId};
 pub use job::{JobId, JobInfo, JobState, JobStep};
-pub use lately::{Lately, Took};
 pub use map::{Eviction, MAX_TTL_MS, MapDescriptor, MapOptions, MapSpec, check_ttl, whole_ms};
 pub use numbers::{MAX_GIVEN_UP, NumberRange, Numbers, Reach};
 pub use reply::{Reply, ReplyBody, Served};

@@ -79,7 +79,7 @@ impl Reconciler {
             // The leader is to go: one that stays takes over first, and goes on with the change. Where all that
             // stay are dead, nobody could, and this one makes the change itself.
             let next = Leading::of(&self.directory, hosted).successor().filter(|next| wanted.contains(next));
-            if let Some(next) = next.filter(|next| caught_up(next) && self.hosting.is_lull()) {
+            if let Some(next) = next.filter(|next| caught_up(next) && self.hosting.flow.may_transfer_leadership()) {
                 let why = self.directory.view().placement_of(group).map(reason);
                 if hosted.group.transfer_leadership(next).await? {
                     tracing::info!(%group, next, why, "leadership is handed over: this replica is to go");

@@ -13,9 +13,7 @@ mod expiry;
 #[cfg(test)]
 mod fuzz;
 mod limits;
-mod lull;
 mod overtaking;
-mod pacer;
 mod port;
 mod prefetch;
 mod reads;
@@ -24,7 +22,6 @@ mod reply;
 mod run;
 mod stamps;
 mod tasks;
-mod times;
 mod turn;
 
 use super::cancelled::Cancelled;
@@ -36,9 +33,12 @@ use super::sessions::SessionLimits;
 use super::user_code::TaskRunner;
 use crate::clock::{self, Instant, Random, WallClock};
 use crate::error::{Code, Error, Result};
+use crate::flow::FlowControl;
+pub use crate::flow::Pacer;
+#[doc(hidden)]
+pub use crate::flow::{CommitSummary as Lately, CommitTimes as Times};
 use crate::raft::{Confirmer, Group, Leadership, Verdict};
 use crate::types::{MapDescriptor, NodeId, Reply, Request, RunId};
-pub use pacer::Pacer;
 pub(crate) use port::{Commit, MapWrite, RunPort};
 pub use reply::{Answer, Answered, ReplyTo, StreamReply};
 use run::{Ended, Run};
@@ -46,7 +46,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-pub use times::{Lately, Times};
 use tokio::sync::{Notify, mpsc, watch};
 
 /// Bounds of an executor.
@@ -83,6 +82,20 @@ impl Default for ExecutorConfig {
             task_deadline: Duration::from_secs(5),
             sessions: SessionLimits::default(),
         }
+    }
+}
+
+impl Pacer {
+    /// A pacer for executors with this configuration. It has a load monitor of its own.
+    pub fn new(config: &ExecutorConfig) -> Arc<Self> {
+        config.pacer(Arc::default())
+    }
+}
+
+impl ExecutorConfig {
+    /// A pacer that reports commit latency to the monitor of `flow`.
+    pub(crate) fn pacer(&self, flow: Arc<FlowControl>) -> Arc<Pacer> {
+        Pacer::with_flow(flow, self.node_in_flight, self.pace_patience)
     }
 }
 

@@ -61,7 +61,7 @@ async fn a_read_waits_for_writes_to_its_own_key_alone() {
 async fn a_read_does_not_wait_with_a_write_to_another_key_for_its_place() {
     let three = Three::start(ExecutorConfig { pace_patience: PATIENCE * 2, ..ExecutorConfig::default() }).await;
     answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
-    let places: Vec<_> = std::iter::from_fn(|| three.pacer.try_place()).collect();
+    let places: Vec<_> = std::iter::from_fn(|| three.pacer.try_acquire()).collect();
     let mut write = three.ask(put(2), later()).expect("taken");
     let mut own = three.ask(get_of(2), later()).expect("taken");
     let other = answer(three.ask(get_of(1), later()).expect("taken")).await.expect("read");

@@ -7,13 +7,13 @@ use super::super::sessions::Sessions;
 use super::direct::DirectReader;
 use super::expiry::sleep_until_due;
 use super::limits::Limits;
-use super::pacer::{Led, Pacer, Place};
 use super::port::{Commit, Waiter};
 use super::reads::Reads;
 use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, overtaking};
 use crate::clock::{Instant, Random, WallClock};
 use crate::error::Result;
 use crate::failpoint;
+use crate::flow::{LeaderGuard, Pacer, Permit};
 use crate::partition::{Cancelled, ReplicaState, TaskRunner};
 use crate::planted::{Bug, planted};
 use crate::raft::{Confirmer, Group, Leadership, Verdict};
@@ -47,13 +47,13 @@ pub(super) struct Flight {
     pub(super) waiting: Vec<Waiting>,
     /// How many of these write.
     writes: usize,
-    pub(super) place: Option<Place>,
+    pub(super) place: Option<Permit>,
     /// The pipeline whose commit it is.
     pub(super) committer: Option<Waiter>,
 }
 
 impl Flight {
-    pub(super) fn new(number: u64, rows: Vec<Bytes>, waiting: Vec<Waiting>, place: Option<Place>) -> Self {
+    pub(super) fn new(number: u64, rows: Vec<Bytes>, waiting: Vec<Waiting>, place: Option<Permit>) -> Self {
         let writes = waiting.iter().filter(|waiting| !waiting.job.request.op.is_read()).count();
         Flight { number, rows, waiting, writes, place, committer: None }
     }
@@ -75,10 +75,10 @@ pub(super) struct Run {
     pub(super) group: Arc<Group>,
     pub(super) confirmer: Arc<Confirmer>,
     pacer: Arc<Pacer>,
-    _led: Led,
+    _led: LeaderGuard,
     /// For the next batch.
-    pub(super) place: Option<Place>,
-    placing: Option<BoxFuture<'static, Place>>,
+    pub(super) place: Option<Permit>,
+    placing: Option<BoxFuture<'static, Permit>>,
     pub(super) replica: Arc<ReplicaState>,
     pub(super) tasks: Arc<dyn TaskRunner>,
     pub(super) cancelled: Arc<Cancelled>,
@@ -296,9 +296,9 @@ impl Run {
             return true;
         }
         if self.placing.is_none() {
-            self.place = self.pacer.try_place();
+            self.place = self.pacer.try_acquire();
             if self.place.is_none() {
-                self.placing = Some(Box::pin(self.pacer.clone().place()));
+                self.placing = Some(Box::pin(self.pacer.clone().acquire()));
             }
         }
         self.place.is_some()
@@ -423,7 +423,7 @@ async fn take_jobs(jobs: &mut mpsc::Receiver<BoxedJob>, backlog: &mut VecDeque<B
     some
 }
 
-async fn placed(placing: &mut Option<BoxFuture<'static, Place>>) -> Place {
+async fn placed(placing: &mut Option<BoxFuture<'static, Permit>>) -> Permit {
     match placing {
         Some(placing) => placing.await,
         None => std::future::pending().await,

@@ -1,0 +1,74 @@
+//! Flow control: one monitor that measures the peer's load, and three pure policies that act on it.
+//!
+//! | Policy | Reads | Decides |
+//! |---|---|---|
+//! | `admission` | how late the node's tick is | how many requests of a client stream run at once |
+//! | `window` | commit latency | how many batches the peer has in flight |
+//! | `background` | commit latency, log rate, run-queue delay | the pace of snapshots, checkpoints and leader transfers |
+//!
+//! The policies read no clock and take no lock. [`FlowControl`], [`Pacer`] and [`BackgroundThrottle`] hold their state
+//! and apply their decisions. A component that needs to know whether the peer is busy uses these and adds no estimate
+//! of its own.
+
+mod admission;
+pub(crate) mod background;
+mod backoff;
+mod latency;
+mod monitor;
+mod pacer;
+mod throttle;
+mod window;
+
+pub(crate) use backoff::{Backoff, BackoffLevel};
+pub use latency::{CommitSummary, CommitTimes, LatencySummary, LatencyWindow};
+pub(crate) use monitor::{LoadMonitor, LoadSample, RunQueueProbe, WorkSlice};
+pub use pacer::Pacer;
+pub(crate) use pacer::{LeaderGuard, Permit};
+pub use throttle::BackgroundThrottle;
+
+use crate::clock::Instant;
+use background::TransferDelay;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// A peer's load monitor, and the state of the policies that the whole peer shares.
+#[derive(Debug)]
+pub(crate) struct FlowControl {
+    pub(crate) monitor: LoadMonitor,
+    /// The admitted share of each stream's requests, out of [`admission::FULL_SHARE`].
+    admitted: AtomicUsize,
+    transfer_delay: Mutex<TransferDelay>,
+}
+
+impl Default for FlowControl {
+    fn default() -> Self {
+        FlowControl {
+            monitor: LoadMonitor::default(),
+            admitted: AtomicUsize::new(admission::FULL_SHARE),
+            transfer_delay: Mutex::default(),
+        }
+    }
+}
+
+impl FlowControl {
+    /// Takes the node's periodic tick, which ran `delay` after it was due.
+    pub(crate) fn on_tick(&self, delay: Duration) {
+        let share = admission::next_share(self.admitted.load(Relaxed), LoadMonitor::is_overloaded(delay));
+        self.admitted.store(share, Relaxed);
+    }
+
+    /// How many requests of a client stream may run at once, given the configured limit.
+    pub(crate) fn admitted(&self, limit: usize) -> usize {
+        admission::admitted(self.admitted.load(Relaxed), limit)
+    }
+
+    /// Whether an optional leadership transfer should start now. If not, the caller asks again soon.
+    pub(crate) fn may_transfer_leadership(&self) -> bool {
+        lock(&self.transfer_delay).is_over(&self.monitor.commit_latency(), Instant::now())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -13,6 +13,7 @@ use super::trouble::{self, place};
 use super::wire::Forward;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
+use crate::flow::Backoff;
 use crate::net::peer::AddressBook;
 use crate::partition::check_key;
 use crate::types::{AckLevel, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, Reach, ReadLevel, Reply, Request};
@@ -286,7 +287,7 @@ impl Router {
         simple: bool,
     ) -> Result<Reply> {
         let repeatable = request.op.is_read() || request.stamp.is_some();
-        let mut pause = Duration::from_millis(5);
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
         let (mut tries, mut caught_up, mut unsure) = (Tries::default(), false, false);
         let carried_by = Instant::now() + CARRY_WAIT.min(expires.saturating_duration_since(Instant::now()) / 2);
         loop {
@@ -335,8 +336,7 @@ impl Router {
                 self.note_leader(group, leader);
             }
             if known.is_none() || tries.asked > 1 {
-                self.pause(group, pause.min(left)).await;
-                pause = (pause * 2).min(Duration::from_millis(100));
+                self.pause(group, backoff.next_delay().min(left)).await;
             }
         }
     }

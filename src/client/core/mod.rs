@@ -27,6 +27,7 @@ pub(super) use time::GridTime;
 
 use crate::clock::{Instant, Random};
 use crate::error::{Code, Error, Result};
+use crate::flow::Backoff;
 use crate::types::{AckLevel, HybridTime, Op, Reach, Reply, Request, SessionId, Slot};
 use patience::Patience;
 use session::Sessions;
@@ -138,7 +139,7 @@ struct Pending {
 impl Pending {
     /// How long its present attempt may take.
     fn attempt_time(&self, timing: &Timing) -> Duration {
-        timing.attempt * (1 << self.doublings)
+        Backoff::doubling(timing.attempt, LATE_MAX).delay(self.doublings)
     }
 
     /// Whether its present attempt has had its time.

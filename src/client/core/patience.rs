@@ -6,6 +6,7 @@
 //! Partridge, "Improving Round-Trip Time Estimates in Reliable Transport Protocols", 1987).
 
 use crate::clock::Instant;
+use crate::flow::{Backoff, BackoffLevel};
 use std::time::Duration;
 
 /// The most that is learnt of others; a request that needs more finds out by itself. A partition that answers nobody
@@ -14,34 +15,22 @@ const MOST: u32 = 2;
 
 /// What was learnt, and until when it holds.
 #[derive(Default)]
-pub(super) struct Patience {
-    late: u32,
-    until: Option<Instant>,
-}
+pub(super) struct Patience(BackoffLevel);
 
 impl Patience {
     /// An attempt ended for want of time, the `late`th of its request. `attempt` is a first attempt's time.
     pub(super) fn ended_late(&mut self, late: u32, attempt: Duration, now: Instant) {
         let late = late.min(MOST);
         if late >= self.doublings(attempt, now) {
-            self.late = late;
-            self.until = Some(now + holds(late, attempt));
+            self.0.set(late, now);
         }
     }
 
     /// How many times the time of an attempt that begins now is to be doubled at least.
-    pub(super) fn doublings(&mut self, attempt: Duration, now: Instant) -> u32 {
-        while let Some(until) = self.until.filter(|until| *until <= now) {
-            self.late -= 1;
-            self.until = (self.late > 0).then(|| until + holds(self.late, attempt));
-        }
-        self.late
+    pub(super) fn doublings(&self, attempt: Duration, now: Instant) -> u32 {
+        // Each level lasts as long as two attempts at that level.
+        self.0.get(now, |level| Backoff::doubling(attempt, MOST).delay(level) * 2)
     }
-}
-
-/// As long as two attempts of that length.
-fn holds(late: u32, attempt: Duration) -> Duration {
-    attempt * (2 << late)
 }
 
 #[cfg(test)]

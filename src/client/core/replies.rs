@@ -3,6 +3,7 @@
 use super::{ATTEMPT_BITS, Core, Effect, LaneKey, Peer, Pending, State};
 use crate::clock::Instant;
 use crate::error::{Code, Error, Result, Retry};
+use crate::flow::Backoff;
 use crate::node::PlacementTable;
 use crate::types::{Reply, Slot};
 use std::time::Duration;
@@ -127,11 +128,8 @@ impl Core {
     }
 
     fn backoff(&self, failures: u32) -> Duration {
-        let whole = (self.timing.backoff_min * (1 << failures.saturating_sub(1).min(8))).min(self.timing.backoff_max);
-        // Between half and the whole, so that clients do not come back in step.
-        let half = whole / 2;
-        let jitter = self.random.next_u64() % (half.as_micros() as u64 + 1);
-        half + Duration::from_micros(jitter)
+        let backoff = Backoff::new(self.timing.backoff_min, self.timing.backoff_max);
+        backoff.jittered(failures.saturating_sub(1), self.random.next_u64())
     }
 
     /// An attempt that was sent at `sent` had no reply in its time. Where another has come since, its partition is

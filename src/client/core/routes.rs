@@ -3,6 +3,7 @@
 
 use super::Peer;
 use crate::clock::Instant;
+use crate::flow::Backoff;
 use crate::node::PlacementTable;
 use crate::types::{GridId, Slot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -167,7 +168,7 @@ impl Routes {
     /// A peer's stream broke.
     pub(super) fn mark_down(&mut self, peer: &Peer, now: Instant) {
         let times = self.down.get(peer).map_or(0, |down| down.times);
-        let pause = (DOWN_MIN * (1 << times.min(8))).min(DOWN_MAX);
+        let pause = Backoff::new(DOWN_MIN, DOWN_MAX).delay(times);
         self.down.insert(peer.clone(), Down { until: now + pause, times: times + 1 });
     }
 
@@ -199,14 +200,14 @@ impl Routes {
         let peer = self.any(None, now)?;
         self.under_way = true;
         self.wanted = false;
-        Some((peer, REFRESH_WITHIN * (1 << self.failed.min(8))))
+        Some((peer, Backoff::doubling(REFRESH_WITHIN, 8).delay(self.failed)))
     }
 
     /// The answer to a request for the placement; returns the slots' ranges whose leader changed.
     pub(super) fn refreshed(&mut self, table: Option<PlacementTable>, now: Instant) -> Vec<(u16, u16)> {
         self.under_way = false;
         self.failed = if table.is_some() { 0 } else { self.failed.saturating_add(1) };
-        let pause = (REFRESH_PAUSE * (1 << self.failed.min(8))).min(REFRESH_PAUSE_MAX);
+        let pause = Backoff::new(REFRESH_PAUSE, REFRESH_PAUSE_MAX).delay(self.failed);
         self.not_before = Some(now + pause);
         match table {
             Some(table) => self.merge(table, Some(now)),

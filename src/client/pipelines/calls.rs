@@ -5,6 +5,7 @@ use crate::client::core::Peer;
 use crate::client::peers::{Line, error_of};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
+use crate::flow::Backoff;
 use futures::future::BoxFuture;
 use grid_proto::keystead::v1::pipelines_client::PipelinesClient;
 use std::collections::BTreeSet;
@@ -32,7 +33,8 @@ impl Pipelines {
     pub(super) async fn call_any<R: Clone, T>(&self, request: &R, send: Attempt<R, T>) -> Result<(Peer, T)> {
         let shared = &self.client.shared;
         let give_up = Instant::now() + shared.config.deadline;
-        let (mut patience, mut backoff) = (shared.config.attempt_timeout, shared.config.backoff_min);
+        let (mut patience, mut backoff) =
+            (shared.config.attempt_timeout, Backoff::new(shared.config.backoff_min, shared.config.backoff_max));
         let mut outdated = BTreeSet::new();
         let mut last: Option<Error> = None;
         loop {
@@ -71,8 +73,7 @@ impl Pipelines {
                 return Err(error);
             }
             last = Some(error);
-            clock::sleep(backoff).await;
-            backoff = backoff.saturating_mul(2).min(shared.config.backoff_max);
+            clock::sleep(backoff.next_delay()).await;
         }
     }
 

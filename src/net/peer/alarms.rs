@@ -5,6 +5,7 @@
 //! connections, elections) costs the time whose lack raised it.
 
 use crate::clock::Instant;
+use crate::flow::BackoffLevel;
 use std::time::Duration;
 
 /// A peer that is heard of so soon after an alarm was there all the time: a process that starts takes longer.
@@ -16,23 +17,18 @@ const FORGOTTEN: Duration = Duration::from_secs(10);
 
 /// The false alarms about one peer that are not forgotten yet.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct FalseAlarms {
-    count: u32,
-    last: Option<Instant>,
-}
+pub struct FalseAlarms(BackoffLevel);
 
 impl FalseAlarms {
     fn count(&self, now: Instant) -> u32 {
-        let since = self.last.map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
-        let forgotten = since.as_secs() / FORGOTTEN.as_secs();
-        self.count.saturating_sub(u32::try_from(forgotten).unwrap_or(u32::MAX))
+        self.0.get(now, |_| FORGOTTEN)
     }
 
     /// An alarm was raised at `raised`, and now the peer is there; whether that was a false alarm.
     pub fn was_there(&mut self, raised: Instant, now: Instant) -> bool {
         let is_false = now.saturating_duration_since(raised) < WAS_THERE;
         if is_false {
-            *self = FalseAlarms { count: (self.count(now) + 1).min(MOST), last: Some(now) };
+            self.0.set((self.count(now) + 1).min(MOST), now);
         }
         is_false
     }

@@ -4,6 +4,7 @@
 use super::Router;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
+use crate::flow::Backoff;
 use crate::net::peer::Lane;
 use crate::node::hosting::Hosted;
 use crate::node::trouble::{self, place};
@@ -35,7 +36,7 @@ impl Tries {
     /// How long another peer may take. Twice as long after each that took too long: where a partition's line is
     /// longer than an attempt, whoever gives up and asks again would stand in it for ever.
     fn time(&self) -> Duration {
-        ATTEMPT * (1 << self.late.min(LATE_MAX))
+        Backoff::doubling(ATTEMPT, LATE_MAX).delay(self.late)
     }
 }
 

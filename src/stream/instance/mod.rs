@@ -19,6 +19,7 @@ use super::runtime::Env;
 use super::stored::ProgressRow;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
+use crate::flow::Backoff;
 use crate::partition::executor::{Commit, RunPort};
 use crate::types::MapDescriptor;
 use futures::future::{BoxFuture, try_join_all};
@@ -173,7 +174,7 @@ impl Instance {
             return Err(self.failure(node, error));
         }
         self.endpoint.set_error(node, sender, Some(super::errors::cut(&error.to_string())));
-        clock::sleep(backoff.next()).await;
+        clock::sleep(backoff.next_delay()).await;
         Ok(())
     }
 
@@ -182,16 +183,8 @@ impl Instance {
     }
 }
 
-/// Exponential backoff from 100 ms to 5 s.
-#[derive(Default)]
-struct Backoff(Duration);
-
-impl Backoff {
-    fn next(&mut self) -> Duration {
-        self.0 = (self.0 * 2).clamp(Duration::from_millis(100), Duration::from_secs(5));
-        self.0
-    }
-}
+/// The delays between retries of a source, a sink or a step.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 /// A section of a node's output as a chunk. `edges` are the node's outgoing edges.
 fn chunk_of(section: Section, edges: &[usize], sender: u32) -> Chunk {

@@ -3,7 +3,7 @@
 //! A checkpoint is committed only when every record before it has been acknowledged. The next reader starts there and
 //! repeats what came after; the receivers skip what they have.
 
-use super::{Backoff, Instance, Stop, chunk_of};
+use super::{Instance, RETRY, Stop, chunk_of};
 use crate::clock::{self, Instant, WallClock};
 use crate::error::Result;
 use crate::partition::executor::Commit;
@@ -84,7 +84,7 @@ impl<'a> Split<'a> {
     pub async fn work(mut self) -> Result<(), Stop> {
         let (instance, layout) = (self.instance, self.instance.layout());
         let edges: Vec<usize> = layout.graph.outputs(self.node).collect();
-        let (mut batches, mut backoff, mut last_event) = (0, Backoff::default(), Instant::now());
+        let (mut batches, mut backoff, mut last_event) = (0, RETRY, Instant::now());
         // Measured at the last read that found nothing: a split that waits for its receivers is not idle.
         let mut quiet_for = None;
         while !self.committed.ended {
@@ -106,7 +106,7 @@ impl<'a> Split<'a> {
                     continue;
                 }
             };
-            backoff = Backoff::default();
+            backoff = RETRY;
             instance.endpoint.set_error(self.node, self.split, None);
             let has_events = after.events_in > before.0;
             quiet_for = (!has_events).then(|| last_event.elapsed());

@@ -3,7 +3,7 @@
 //! One commit seals a batch; then it is published; a second commit deletes it. A new leader that finds a sealed batch
 //! publishes exactly that batch again, so an idempotent sink sees every record once.
 
-use super::{Backoff, Instance, Stop};
+use super::{Instance, RETRY, Stop};
 use crate::clock::{self, Instant};
 use crate::error::Result;
 use crate::partition::executor::Commit;
@@ -33,7 +33,7 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
         }
         let (pipeline, sink) = (layout.name.clone(), layout.graph.nodes[node].uid.clone());
         let id = BatchId { pipeline, launch: layout.launch, sink, partition, number: progress.batches };
-        let (batch, mut backoff) = (Arc::new(batch), Backoff::default());
+        let (batch, mut backoff) = (Arc::new(batch), RETRY);
         loop {
             let (publisher, id, batch) = (publisher.clone(), id.clone(), batch.clone());
             match instance.pipeline.pool.io(move || contain(|| publish(&*publisher, &id, &batch))).await? {

@@ -1,9 +1,10 @@
 //! Decides when an instance's stages run, commits their steps one at a time, and releases what each step produced.
 
 use super::stage::{Effects, FIRST_LIMIT, MapSink, RunningStage};
-use super::{Backoff, Instance, Stop};
+use super::{Instance, RETRY, Stop};
 use crate::clock::{self, Instant};
 use crate::error::Result;
+use crate::flow::Backoff;
 use crate::partition::Memory;
 use crate::partition::executor::Commit;
 use crate::planted::{Bug, planted};
@@ -28,13 +29,18 @@ const CACHE_BYTES: usize = 512 << 20;
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
 
 /// When a stage runs.
-#[derive(Default)]
 struct Schedule {
     /// Set after a transient error.
     retry_at: Option<Instant>,
     backoff: Backoff,
     /// For a push source: when its last event came.
     last_event: Option<Instant>,
+}
+
+impl Schedule {
+    fn new(last_event: Option<Instant>) -> Self {
+        Schedule { retry_at: None, backoff: RETRY, last_event }
+    }
 }
 
 /// What a stage needs next.
@@ -82,7 +88,7 @@ impl<'a> Stepper<'a> {
             stages.extend(load_stage(instance, node, &host).await?);
         }
         let now = Instant::now();
-        let schedules = stages.iter().map(|_| Schedule { last_event: Some(now), ..Schedule::default() }).collect();
+        let schedules = stages.iter().map(|_| Schedule::new(Some(now))).collect();
         let account = Account { memory: host.rows.memory().clone(), bytes: 0 };
         Ok(Stepper { instance, host, stages, schedules, trims: None, next_step: now, first: 0, account })
     }
@@ -277,7 +283,7 @@ impl<'a> Stepper<'a> {
             );
             match result {
                 Ok(effects) => self.release(at, effects),
-                Err(_) => schedule.retry_at = Some(Instant::now() + schedule.backoff.next()),
+                Err(_) => schedule.retry_at = Some(Instant::now() + schedule.backoff.next_delay()),
             }
         }
         instance.endpoint.stepped.notify_waiters();
@@ -290,7 +296,7 @@ impl<'a> Stepper<'a> {
         let (instance, stage, now) = (self.instance, &self.stages[at], Instant::now());
         let has_events = stage.progress.events_in > effects.before.events_in;
         let last_event = if has_events { Some(now) } else { self.schedules[at].last_event };
-        self.schedules[at] = Schedule { last_event, ..Schedule::default() };
+        self.schedules[at] = Schedule::new(last_event);
         instance.count(stage.node, &effects.before, &stage.progress);
         let mut messages = Vec::new();
         let mut shared = instance.endpoint.shared();

@@ -17,6 +17,7 @@ use super::runtime::Runtime;
 use super::service::Push;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
+use crate::flow::Backoff;
 use crate::meta::pipelines::PipelineRow;
 use crate::partition::executor::RunPort;
 use crate::types::NodeId;
@@ -112,7 +113,7 @@ impl Runtime {
         let no_leader =
             |partition| Error::new(Code::NoLeader, "no leader is known").at(format!("partition {partition}"));
         let mut answers: Vec<_> = requests.iter().map(|(partition, _)| Err(no_leader(*partition))).collect();
-        let mut pause = Duration::from_millis(5);
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
         loop {
             let mut by_peer: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
             for at in (0..requests.len()).filter(|at| is_retried(&answers[*at])) {
@@ -135,11 +136,11 @@ impl Runtime {
                     }
                 }
             }
+            let pause = backoff.next_delay();
             if !answers.iter().any(is_retried) || Instant::now() + pause >= until {
                 return answers;
             }
             clock::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_millis(100));
         }
     }
 

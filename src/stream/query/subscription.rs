@@ -6,6 +6,7 @@
 use super::{Answer, Leader, Request, find_node, unexpected};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
+use crate::flow::Backoff;
 use crate::meta::pipelines::{PipelineRow, PipelineState};
 use crate::partition::executor::Commit;
 use crate::stream::control::no_such_pipeline;
@@ -79,18 +80,18 @@ impl Runtime {
             // A reader that stops within its first outputs then has a token that names the launch.
             return Ok(OutputPage { outputs: Vec::new(), token: token.encode(), is_last: false });
         }
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let view = self.env.cluster.view();
             let now = view.pipelines.get(&row.name).filter(|each| each.row.launch == row.launch);
             let is_final = now.ok_or_else(|| no_such_pipeline(&row.name))?.row.state == PipelineState::Finished;
             let (outputs, is_complete) = self.read_once(row, &mut token, is_final).await?;
             let is_last = is_final && is_complete;
+            let pause = backoff.next_delay();
             if is_last || !outputs.is_empty() || Instant::now() + pause >= until {
                 return Ok(OutputPage { outputs, token: token.encode(), is_last });
             }
             clock::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 

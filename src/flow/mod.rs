@@ -16,6 +16,7 @@ mod backoff;
 mod latency;
 mod monitor;
 mod pacer;
+pub(crate) mod switch;
 mod throttle;
 mod window;
 
@@ -65,7 +66,7 @@ impl FlowControl {
 
     /// Whether an optional leadership transfer should start now. If not, the caller asks again soon.
     pub(crate) fn may_transfer_leadership(&self) -> bool {
-        lock(&self.transfer_delay).is_over(&self.monitor.commit_latency(), Instant::now())
+        switch::is_off("lull") || lock(&self.transfer_delay).is_over(&self.monitor.commit_latency(), Instant::now())
     }
 }
 

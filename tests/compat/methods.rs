@@ -1,5 +1,6 @@
 //! The public methods and associated constants of the released commit f7716fa, generated from its source. This file
 //! only has to compile. Nothing may be removed from it.
+#![allow(deprecated)]
 #![allow(dead_code, clippy::let_underscore_future, clippy::let_unit_value)]
 
 use bytes::Bytes;

@@ -9,7 +9,7 @@ use super::group::{Group, Leadership};
 use super::network::{self, Receptions, kind};
 use crate::clock::Instant;
 use crate::error::{Code, Error, Result};
-use crate::types::{GroupId, NodeId};
+use crate::types::{GroupId, NodeId, ReplicaId};
 use bytes::Bytes;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -80,8 +80,8 @@ struct Known {
     standing: Standing,
     /// Why this replica stands, if it was asked to.
     reason: Option<Reason>,
-    /// The term in which this leader last handed over, and when.
-    handed_over: Option<(u64, Instant)>,
+    /// The term in which this leader last handed over, when, and to whom.
+    handed_over: Option<(u64, Instant, ReplicaId)>,
 }
 
 /// What one replica knows of elections in its group.
@@ -106,13 +106,18 @@ impl Campaign {
 
     /// Whether a leader may hand over now, which counts as done then. Another successor, named while the first
     /// one's election is under way, would stand against it, and nobody would serve until one of them has won.
-    pub(super) fn may_hand_over(&self, term: u64) -> bool {
+    pub(super) fn may_hand_over(&self, term: u64, to: ReplicaId) -> bool {
         let mut known = self.known();
-        let under_way = known.handed_over.is_some_and(|(then, at)| then == term && at.elapsed() < ELECTION);
+        let under_way = known.handed_over.is_some_and(|(then, at, _)| then == term && at.elapsed() < ELECTION);
         if !under_way {
-            known.handed_over = Some((term, Instant::now()));
+            known.handed_over = Some((term, Instant::now(), to));
         }
         !under_way
+    }
+
+    /// The successor that was named in this term, and how long ago.
+    pub(super) fn successor(&self, term: u64) -> Option<(ReplicaId, Duration)> {
+        self.known().handed_over.filter(|(then, ..)| *then == term).map(|(_, at, to)| (to, at.elapsed()))
     }
 
     /// Notes who leads, when that has changed.
@@ -235,10 +240,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_leader_names_one_successor_at_a_time() {
         let campaign = Campaign::new(Arc::default());
-        assert!(campaign.may_hand_over(3));
-        assert!(!campaign.may_hand_over(3), "the first one is being elected");
-        assert!(campaign.may_hand_over(5), "it leads again, and has handed over nothing yet");
+        assert!(campaign.may_hand_over(3, 2));
+        assert!(!campaign.may_hand_over(3, 2), "the first one is being elected");
+        assert!(campaign.may_hand_over(5, 2), "it leads again, and has handed over nothing yet");
         tokio::time::advance(ELECTION).await;
-        assert!(campaign.may_hand_over(5), "the successor was not elected");
+        assert!(campaign.may_hand_over(5, 2), "the successor was not elected");
     }
 }

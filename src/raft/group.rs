@@ -449,18 +449,24 @@ impl Group {
         Error::new(Code::RowChanged, format!("group {} refused a change of its members: {error}", self.group))
     }
 
-    /// At the leader: hands leadership to another voter; tries once. Does nothing, and says so with `false`, while
-    /// the election that an earlier call began may still be under way.
+    /// At the leader: hands leadership to another voter; [`Group::pulse`] repeats the request until the term ends.
+    /// Does nothing, and says so with `false`, while the election that an earlier call began may still be under way.
     ///
     /// # Errors
     /// When the group has stopped.
     pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<bool> {
-        if !self.campaign.may_hand_over(self.leadership_now().term) {
+        if !self.campaign.may_hand_over(self.leadership_now().term, to) {
             return Ok(false);
         }
         // Whoever hands many groups over at once must not wait for a majority in each.
         self.rouse();
         self.raft.trigger().transfer_leader(to).await.map(|()| true).map_err(|error| fatal(self.group, error))
+    }
+
+    /// Whether this leader has begun a leadership transfer. It accepts no more writes in its term.
+    pub(crate) fn is_transferring(&self) -> bool {
+        let leadership = self.leadership_now();
+        leadership.is_me && self.campaign.successor(leadership.term).is_some()
     }
 
     /// Asks for a checkpoint; returns before it is made.

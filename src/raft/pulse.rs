@@ -56,6 +56,21 @@ impl Group {
         if leadership.is_me && self.beats.are_due(self.heartbeat, Instant::now(), || self.reached_all()) {
             self.send_heartbeats();
         }
+        if leadership.is_me {
+            self.repeat_transfer(leadership.term);
+        }
+    }
+
+    /// In openraft a leadership transfer never expires: the leader stops its writes and heartbeats, and relies on the
+    /// followers' election timers. Parked followers have none, so if they miss the request, nobody leads again. Any
+    /// follower that receives the repeated request wakes, even if the successor is dead.
+    fn repeat_transfer(&self, term: u64) {
+        let Some((to, ago)) = self.campaign.successor(term) else { return };
+        if ago >= self.lease() * 2 && self.campaign.may_hand_over(term, to) {
+            let raft = self.raft().clone();
+            // A group that has stopped has nothing to transfer.
+            clock::spawn(async move { drop(raft.trigger().transfer_leader(to).await) });
+        }
     }
 
     /// At the leader: each other replica has answered something that was sent at this time, or later.

@@ -198,7 +198,12 @@ impl Parking {
         // Jobs have time limits, and are begun by whoever looks for them.
         let has_jobs = hosted.state.scan(&rows::job_prefix(), None, 1).map_or(true, |jobs| !jobs.is_empty());
         let stays = self.directory.trouble().is_none() && Leading::of(&self.directory, hosted).better().is_none();
-        (stays && !has_jobs).then(|| Candidate { hosted: hosted.clone(), acts, others })
+        // A leader in a transfer must stay awake to repeat its request.
+        (stays && !has_jobs && !hosted.group.is_transferring()).then(|| Candidate {
+            hosted: hosted.clone(),
+            acts,
+            others,
+        })
     }
 
     /// Asks the other replicas' nodes, and parks the groups where all agree. `seen` is who lived when they were chosen.

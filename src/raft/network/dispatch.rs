@@ -11,7 +11,7 @@ use crate::types::{GroupId, ReplicaId};
 use bytes::Bytes;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::storage::RaftStateMachine;
 
 /// Answers a frame of one of Raft's kinds.
@@ -32,6 +32,7 @@ where
     match kind {
         kind::HEARTBEAT | kind::APPEND => {
             let request = meant_for(raft.node_id(), codec::decode_append(payload)?)?;
+            check_contiguous(&request)?;
             Ok(codec::encode_append_answer(&raft.append_entries(request).await.map_err(stopped)?))
         }
         kind::VOTE => {
@@ -86,6 +87,18 @@ pub fn without_end(answer: Bytes) -> Result<Bytes> {
 /// The same answer to an append, with the news that changes are followed here.
 pub fn followed(answer: Bytes) -> Bytes {
     codec::followed_answer(answer)
+}
+
+/// openraft checks this in debug builds only, and a leader of an older release can send entries with a gap after a purge.
+fn check_contiguous(request: &AppendEntriesRequest<TypeConfig>) -> Result<()> {
+    let mut next = request.prev_log_id.map_or(Some(0), |previous| previous.index.checked_add(1));
+    for index in request.entries.iter().map(|entry| entry.log_id.index) {
+        if next != Some(index) {
+            return Err(Error::new(Code::ProtocolMismatch, format!("an append has a gap before entry {index}")));
+        }
+        next = index.checked_add(1);
+    }
+    Ok(())
 }
 
 fn meant_for<T>(here: &ReplicaId, (target, request): (ReplicaId, T)) -> Result<T> {

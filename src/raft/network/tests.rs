@@ -106,3 +106,25 @@ async fn a_frame_for_another_replica_is_refused() {
     let answer = dispatch(group.raft(1), &receptions, GroupId(1), kind::VOTE, payload).await;
     assert_eq!(answer.expect_err("refused").code, crate::error::Code::NotReady);
 }
+
+#[tokio::test]
+async fn an_append_with_a_gap_is_refused() {
+    use crate::raft::rpc_codec::{encode_append, log_id};
+    use crate::raft::types::{Entry, EntryPayload};
+    let group = Group::start(RaftNetworkConfig::default()).await;
+    let receptions = Receptions::new(ReceptionConfig::default());
+    for (previous, indexes) in [(None, vec![1]), (Some(0), vec![2, 3]), (Some(0), vec![1, 3])] {
+        let entry = |index| Entry { log_id: log_id(9, index), payload: EntryPayload::Blank };
+        let request = openraft::raft::AppendEntriesRequest::<TypeConfig> {
+            vote: VoteOf::<TypeConfig>::new_committed(9, 3),
+            prev_log_id: previous.map(|index| log_id(0, index)),
+            entries: indexes.into_iter().map(entry).collect(),
+            leader_commit: None,
+        };
+        let payload = encode_append(2, &request, usize::MAX).expect("encodes");
+        let answer = dispatch(group.raft(2), &receptions, GroupId(1), kind::APPEND, payload).await;
+        assert!(answer.expect_err("refused").what.contains("gap"));
+    }
+    group.write(1, vec![1]).await;
+    group.all_have_applied(1).await;
+}

@@ -225,12 +225,12 @@ class Walk:
         self.check("as its map says", self.get("walk-sessions", b"1").entry.expires_ms > 0)
 
     def limits(self):
-        """A map that is full refuses, or lets go of what was used longest ago; each partition has its share."""
-        self.create("walk-strict", UTF8, max_entries=1)
+        """A map that is full refuses, or lets go of what was used longest ago. Limits this small need a replicated map."""
+        self.create("walk-strict", UTF8, max_entries=1, replicated=True)
         self.put("walk-strict", b"{x}1", text("first"))
         self.refused("a full map", "KS2030", lambda: self.put("walk-strict", b"{x}2", text("second")))
         self.check("an entry that is there may change", self.put("walk-strict", b"{x}1", text("again")).revision > 0)
-        self.create("walk-recent", UTF8, max_entries=1, eviction=cluster_pb2.EVICTION_LRU)
+        self.create("walk-recent", UTF8, max_entries=1, eviction=cluster_pb2.EVICTION_LRU, replicated=True)
         for i in range(5):
             self.put("walk-recent", b"{x}%d" % i, text(str(i)))
         kept = [i for i in range(5) if self.get("walk-recent", b"{x}%d" % i).HasField("entry")]

@@ -35,6 +35,7 @@ pub struct GridBuilder {
     pipelines: Vec<(String, Factory)>,
     ports: Option<Ports>,
     temporary: bool,
+    small_map_limits: bool,
     adjust: Option<Adjust>,
     log_limit: Option<u64>,
 }
@@ -48,6 +49,7 @@ impl Default for GridBuilder {
             pipelines: Vec::new(),
             ports: None,
             temporary: false,
+            small_map_limits: false,
             adjust: None,
             log_limit: None,
         }
@@ -236,6 +238,14 @@ impl GridBuilder {
         self
     }
 
+    /// Lets this peer create maps with limits below 64 entries or 64 KiB per partition. Such limits are coarse: the map
+    /// may refuse or evict long before its limit, and exceed it by up to one entry or byte per partition.
+    #[must_use]
+    pub fn allow_small_map_limits(mut self) -> Self {
+        self.small_map_limits = true;
+        self
+    }
+
     /// Starts the peer. It serves when this returns; whether its grid does, `wait_ready` tells.
     ///
     /// # Errors
@@ -279,7 +289,10 @@ impl GridBuilder {
         }
         let tasks = Arc::new(ThreadPoolRunner::new(registry.clone(), ports.threads.clone(), RunnerConfig::default()));
         let limits = self.config.limits.clone();
-        let routes = |node: Arc<Node>| api::routes_with_pipelines(node.clone(), node.pipelines.clone(), &limits);
+        let routes = |node: Arc<Node>| {
+            node.allows_small_map_limits.store(self.small_map_limits, std::sync::atomic::Ordering::Relaxed);
+            api::routes_with_pipelines(node.clone(), node.pipelines.clone(), &limits)
+        };
         let node = Node::start_with_pipelines(settings, ports.clone(), tasks, (registry, kinds), routes).await?;
         let stop_http = CancellationToken::new();
         let http = match &self.config.http {

@@ -84,6 +84,8 @@ pub struct Node {
     pub(super) elections: Arc<Elections>,
     pub(super) parking: Arc<Parking>,
     pub(crate) pipelines: Arc<Runtime>,
+    /// Set by `GridBuilder::allow_small_map_limits`.
+    pub(crate) allows_small_map_limits: std::sync::atomic::AtomicBool,
     /// Itself, for what goes on after the call that began it.
     pub(super) myself: Weak<Node>,
     transport: Arc<PeerTransport>,
@@ -258,6 +260,7 @@ impl Node {
             parking,
             pipelines,
             registry,
+            allows_small_map_limits: false.into(),
             myself: myself.clone(),
             transport,
             log,

@@ -26,6 +26,7 @@ use crate::types::{
     Request, WatchRequest, affinity_of, slot_of,
 };
 use bytes::Bytes;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -163,6 +164,11 @@ impl GridService for Node {
         }
         let plan = |view: &meta::MetaView| {
             let map = meta::new_map(view, &wanted)?;
+            // An existing map opens whatever its limits are.
+            if !map.changes.is_empty() && !self.allows_small_map_limits.load(Relaxed) {
+                let checked = map.descriptor.options.check_shares(view.partitions());
+                checked.map_err(|error| error.at(format!("map {name:?}")))?;
+            }
             Ok((map.descriptor, map.changes))
         };
         self.facts.change(plan).await.map_err(|error| self.router.for_clients(error))

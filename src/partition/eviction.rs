@@ -39,12 +39,11 @@ pub struct Share {
 }
 
 impl Share {
-    /// A partition's share of a map's limits: the limit divided by the partitions, rounded up. A
-    /// replicated map lies in one partition as a whole. `None` for a map without limits.
+    /// A partition's share of a map's limits. A replicated map lies in one partition as a whole. `None` for a map
+    /// without limits.
     pub fn of(options: &MapOptions, partitions: u32) -> Option<Self> {
-        let partitions = if options.replicated { 1 } else { u64::from(partitions.max(1)) };
-        let share = |limit: u64| if limit == 0 { u64::MAX } else { limit.div_ceil(partitions) };
-        options.is_limited().then(|| Share { entries: share(options.max_entries), bytes: share(options.max_bytes) })
+        let (entries, bytes) = options.shares(partitions);
+        options.is_limited().then_some(Share { entries, bytes })
     }
 
     /// Whether so much is more than the share.

@@ -9,6 +9,12 @@ use std::time::Duration;
 /// The longest time to live: a hundred years, far from the end of hybrid time.
 pub const MAX_TTL_MS: u64 = 100 * 365 * 24 * 3_600_000;
 
+/// The smallest share of `max_entries` per partition. Keys spread unevenly, so the fullest partition reaches a smaller
+/// share long before the map reaches its limit.
+const MIN_SHARE_ENTRIES: u64 = 64;
+/// The same for `max_bytes`: 64 entries of 1 KiB.
+const MIN_SHARE_BYTES: u64 = 64 << 10;
+
 /// Checks a time to live.
 ///
 /// # Errors
@@ -45,8 +51,9 @@ impl Eviction {
     }
 }
 
-/// What a map was created with besides codecs. Every limit is of the whole map: each partition
-/// enforces its share, the limit divided by the number of partitions, rounded up.
+/// What a map was created with besides codecs. Every limit is of the whole map, and each partition enforces an equal
+/// share of it. A new map needs at least 64 entries and 64 KiB per partition, unless it is replicated: that map lives
+/// in one partition, so its limits are exact.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MapOptions {
@@ -128,6 +135,42 @@ impl MapOptions {
             return Err(Error::new(Code::InvalidRequest, what).remedy("name a limit, or leave the eviction out"));
         }
         Ok(())
+    }
+
+    /// The number of partitions that share the limits.
+    fn spread_over(&self, partitions: u32) -> u64 {
+        if self.replicated { 1 } else { u64::from(partitions.max(1)) }
+    }
+
+    /// The entries and bytes that one partition may hold. Shares are rounded down, so that the map never exceeds its
+    /// limit. Those below the minimum are rounded up, as when such maps were created: none may be zero.
+    pub(crate) fn shares(&self, partitions: u32) -> (u64, u64) {
+        let partitions = self.spread_over(partitions);
+        let share = |limit: u64, least: u64| match limit {
+            0 => u64::MAX,
+            _ if limit / partitions >= least => limit / partitions,
+            _ => limit.div_ceil(partitions),
+        };
+        (share(self.max_entries, MIN_SHARE_ENTRIES), share(self.max_bytes, MIN_SHARE_BYTES))
+    }
+
+    /// Refuses limits that are too small to be divided among the partitions, and names the smallest that work.
+    pub(crate) fn check_shares(&self, partitions: u32) -> Result<()> {
+        let partitions = self.spread_over(partitions);
+        let limits =
+            [("max_entries", self.max_entries, MIN_SHARE_ENTRIES), ("max_bytes", self.max_bytes, MIN_SHARE_BYTES)];
+        let (asked, needed): (Vec<String>, Vec<String>) = limits
+            .into_iter()
+            .filter(|(_, limit, least)| partitions > 1 && (1..least * partitions).contains(limit))
+            .map(|(name, limit, least)| (format!("{name} {limit}"), format!("{name} {}", least * partitions)))
+            .unzip();
+        if asked.is_empty() {
+            return Ok(());
+        }
+        let (asked, needed) = (asked.join(" and "), needed.join(" and "));
+        let what = format!("a limit of {asked} is too small to be shared among {partitions} partitions");
+        let remedy = format!("use at least {needed}, or create a replicated map, whose limits are exact");
+        Err(Error::new(Code::InvalidRequest, what).remedy(remedy))
     }
 }
 
@@ -234,6 +277,23 @@ impl MapSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shares_of_an_accepted_limit_never_exceed_it_and_those_of_a_smaller_one_are_never_zero() {
+        for partitions in [1, 2, 12, 64] {
+            for limit in 1..5_000 {
+                let options = MapOptions::default().max_entries(limit).max_bytes(limit << 10);
+                let ((entries, bytes), count) = (options.shares(partitions), u64::from(partitions));
+                assert_eq!(options.check_shares(partitions).is_ok(), partitions == 1 || limit >= 64 * count);
+                match options.check_shares(partitions) {
+                    Ok(()) => assert!(
+                        entries * count <= limit && limit < (entries + 1) * count && bytes * count <= limit << 10
+                    ),
+                    Err(_) => assert_eq!((entries, bytes), (limit.div_ceil(count), (limit << 10).div_ceil(count))),
+                }
+            }
+        }
+    }
 
     #[test]
     fn options_are_checked_together() {

@@ -83,7 +83,7 @@ async fn a_full_map_stops_the_pipeline_and_a_larger_one_takes_the_rest() {
     let fill = |p: &Pipeline, (): ()| {
         p.source("numbers", Generator::new(Some(200), |number| (number, number))).sink("fill", ToMap::new("small"));
     };
-    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill)).await;
+    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill).allow_small_map_limits()).await;
     let options = TypedOptions { map: Some(MapOptions::default().max_entries(8)), ..TypedOptions::default() };
     peers.grid(0).map_with::<u64, u64, keystead::client::Msgpack>("small", options).await.expect("creates");
     let running = peers.grid(0).launch("fill", &()).await.expect("launches");
@@ -142,7 +142,7 @@ async fn an_evicting_map_takes_more_keys_in_one_step_than_it_holds() {
     let fill = |p: &Pipeline, (): ()| {
         p.source("numbers", Generator::new(Some(2_000), |number| (number, number))).sink("fill", ToMap::new("cache"));
     };
-    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill)).await;
+    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill).allow_small_map_limits()).await;
     let map = Some(MapOptions::default().max_entries(80).eviction(keystead::types::Eviction::Lru));
     let options = TypedOptions { map, ..TypedOptions::default() };
     let cache = peers.grid(0).map_with::<u64, u64, keystead::client::Msgpack>("cache", options).await.expect("creates");

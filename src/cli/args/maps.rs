@@ -8,7 +8,8 @@ use std::time::Duration;
 /// `create-map`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Limits are of the whole map; each partition enforces its share.
+Limits are of the whole map; each partition enforces an equal share, which must be at least
+64 entries and 64 KiB. Use --replicated for a smaller limit: it is then exact.
 
 Example:
   keystead create-map sessions --ttl 30m --max-bytes 64MiB --eviction lru")]

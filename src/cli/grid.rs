@@ -40,6 +40,7 @@ pub(super) async fn members(client: &Client, as_json: bool, out: &mut (dyn Write
                 "address": member.address,
                 "zone": member.zone,
                 "state": state_name(member.state),
+                "drained": super::movement::is_drained(member),
                 "leaders": member.leaders,
                 "replicas": member.replicas,
                 "trouble": member.trouble,
@@ -51,12 +52,13 @@ pub(super) async fn members(client: &Client, as_json: bool, out: &mut (dyn Write
     let rows: Vec<Vec<String>> = members
         .into_iter()
         .map(|member| {
+            let state = super::movement::shown_state(&member);
             vec![
                 member.name,
                 member.id.to_string(),
                 member.address,
                 member.zone.unwrap_or_else(|| "-".to_owned()),
-                state_name(member.state).to_owned(),
+                state.to_owned(),
                 member.leaders.to_string(),
                 member.replicas.to_string(),
                 few(&member.tasks),

@@ -5,6 +5,7 @@ use super::output;
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
+use crate::meta::WhatIf;
 use crate::node::{MemberInfo, MemberState, PartitionInfo, ReplicaState};
 use crate::types::NodeId;
 use serde_json::json;
@@ -13,6 +14,19 @@ use std::time::Duration;
 
 /// Between two looks at how far it is.
 const LOOK: Duration = Duration::from_millis(200);
+
+/// How long a person at a terminal has to cancel a removal after a warning.
+const TIME_TO_CANCEL: Duration = Duration::from_secs(5);
+
+/// Whether a member's drain is complete. The API has no state for this.
+pub(super) fn is_drained(member: &MemberInfo) -> bool {
+    member.state == MemberState::Draining && member.replicas == 0 && member.leaders == 0
+}
+
+/// A member's state as text output shows it.
+pub(super) fn shown_state(member: &MemberInfo) -> &'static str {
+    if is_drained(member) { "drained" } else { super::grid::state_name(member.state) }
+}
 
 /// A line for people; nothing where no person looks on.
 fn show_progress(replicas: u32) {
@@ -140,8 +154,29 @@ fn nobody_left(name: &str, node: NodeId, held: u32, state: Option<MemberState>) 
     Error::new(Code::NotReady, what).at(node.to_string()).remedy(remedy)
 }
 
+/// Warns before a removal that leaves too few peers. It does not prompt, because scripts run at terminals too.
+async fn warn_of_too_few_peers(client: &Client, member: &str) {
+    let what_if = WhatIf { remove: vec![member.to_owned()], ..WhatIf::default() };
+    // If there is no plan, the removal itself reports why.
+    let missing = client.plan_rebalance(&what_if).await.map_or(0, |plan| plan.missing);
+    if missing == 0 {
+        return;
+    }
+    let mut errors = std::io::stderr();
+    drop(writeln!(
+        errors,
+        "warning: without {member:?} there are too few peers: {missing} replicas will be missing until another peer \
+         joins, and a removal cannot be undone"
+    ));
+    if errors.is_terminal() {
+        drop(writeln!(errors, "removing in {} s; press Ctrl-C to cancel", TIME_TO_CANCEL.as_secs()));
+        clock::sleep(TIME_TO_CANCEL).await;
+    }
+}
+
 /// Removes a member for good.
 pub(super) async fn remove(client: &Client, args: &RemoveArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    warn_of_too_few_peers(client, &args.member).await;
     let node = client.remove_member(&args.member).await?;
     if !args.no_wait {
         let within = Duration::from_secs(args.within.into());

@@ -2,6 +2,7 @@
 
 use super::args::{PauseArgs, RebalanceArgs, RebalanceCommand, RebalanceStatusArgs};
 use super::grid::state_name;
+use super::movement::{is_drained, shown_state};
 use super::output::size;
 use super::{connect, output, plan};
 use crate::client::Client;
@@ -121,7 +122,15 @@ fn sight_json(sight: &Sight) -> serde_json::Value {
             "paused": one.paused,
         })
     };
-    let member = |m: &MemberInfo| json!({ "name": m.name, "state": state_name(m.state), "replicas": m.replicas, "leaders": m.leaders });
+    let member = |m: &MemberInfo| {
+        json!({
+            "name": m.name,
+            "state": state_name(m.state),
+            "drained": is_drained(m),
+            "replicas": m.replicas,
+            "leaders": m.leaders,
+        })
+    };
     let budgets = sight.info.budgets.iter().map(|budget| (budget.peer.clone(), json!(budget.rate)));
     json!({
         "moves": sight.info.moves.iter().map(one).collect::<Vec<_>>(),
@@ -159,7 +168,7 @@ fn print(sight: &Sight, out: &mut (dyn Write + Send)) -> Result<()> {
     }
     for member in &sight.going {
         let held = format!("{} replicas, {} leaderships", member.replicas, member.leaders);
-        output::line(out, &format!("{} is {}: {held}", member.name, state_name(member.state)))?;
+        output::line(out, &format!("{} is {}: {held}", member.name, shown_state(member)))?;
     }
     let mut sentence = format!("{} of {} partitions move", moves.len(), sight.partitions);
     if sight.later.0 > 0 {

@@ -91,7 +91,8 @@ pub struct Limits {
     pub move_settle_ms: u64,
     /// How long a peer may be away before its replicas are created elsewhere, in milliseconds. Default 60 s.
     pub move_replace_after_ms: u64,
-    /// How long a move waits for a newcomer that is away, in milliseconds. Default 10 s.
+    /// How long a move waits for a new replica that is down or does not answer the partition's leader, in
+    /// milliseconds. Default 10 s.
     pub move_abandon_after_ms: u64,
     /// Bytes a second that copies of partitions may always take on a peer, sent and received together,
     /// however much its clients wait. Default 2 MiB; lost replicas are created anew faster.

@@ -34,6 +34,7 @@ pub use drops::{DroppedMap, drop_map, forgotten, to_drop};
 pub use founding::{FOUNDERS_MAX, Founder, FoundingRecord, founder_list};
 pub use keys::MetaKey;
 pub use members::{find_member, intend, removed};
+pub(crate) use moves::{Avoided, abandon_move, plan_moves_avoiding};
 pub use moves::{MoveLimits, MovePlan, PlannedMove, Standing, moved, plan_moves, switching, switching_still};
 pub use pause::{MoveReason, PauseRow, pause, resume};
 pub use pipelines::Pipelines;

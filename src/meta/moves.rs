@@ -16,6 +16,7 @@ use super::wishes::{Wish, wish};
 use crate::error::Result;
 use crate::ring::{self, RingNode};
 use crate::types::{GroupId, NodeId, PartitionId, ReplicaId};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Placement rows that one plan may reorder: a change of the preferred leader moves no data.
@@ -87,16 +88,44 @@ pub struct MovePlan {
 /// # Errors
 /// `NotReady` before the grid is founded.
 pub fn plan_moves(view: &MetaView, standing: &Standing, limits: &MoveLimits) -> Result<MovePlan> {
-    plan(view, standing, limits, MAX_REORDERED)
+    plan_moves_avoiding(view, standing, &Avoided::new(), limits)
+}
+
+/// Per partition, the nodes that must not get a replica of it for now.
+pub(crate) type Avoided = BTreeMap<GroupId, BTreeSet<NodeId>>;
+
+/// As [`plan_moves`]. A repair chooses another node than an avoided one; any other move waits, and takes no slot.
+pub(crate) fn plan_moves_avoiding(
+    view: &MetaView,
+    standing: &Standing,
+    avoided: &Avoided,
+    limits: &MoveLimits,
+) -> Result<MovePlan> {
+    plan(view, standing, avoided, limits, MAX_REORDERED)
+}
+
+/// The standing for one partition: its avoided nodes count as full.
+fn standing_for<'a>(standing: &'a Standing, avoided: &Avoided, group: GroupId) -> Cow<'a, Standing> {
+    let mut standing = Cow::Borrowed(standing);
+    if let Some(nodes) = avoided.get(&group) {
+        standing.to_mut().full.extend(nodes);
+    }
+    standing
 }
 
 /// As [`plan_moves`] with nothing left to wait for: what a preview shows.
 pub(super) fn plan_all(view: &MetaView, standing: &Standing) -> Result<MovePlan> {
     let unlimited = MoveLimits { per_grid: usize::MAX, per_node: usize::MAX };
-    plan(view, standing, &unlimited, usize::MAX)
+    plan(view, standing, &Avoided::new(), &unlimited, usize::MAX)
 }
 
-fn plan(view: &MetaView, standing: &Standing, limits: &MoveLimits, reordered_max: usize) -> Result<MovePlan> {
+fn plan(
+    view: &MetaView,
+    standing: &Standing,
+    avoided: &Avoided,
+    limits: &MoveLimits,
+    reordered_max: usize,
+) -> Result<MovePlan> {
     let grid = view.grid.as_ref().ok_or_else(|| missing(&MetaKey::Grid))?;
     let nodes = candidates(view, standing);
     if nodes.iter().all(|node| node.weight == 0) {
@@ -115,10 +144,11 @@ fn plan(view: &MetaView, standing: &Standing, limits: &MoveLimits, reordered_max
             }
             continue;
         }
-        wishes.push(wish(view, standing, placed, nodes, grid.row.replicas));
+        let standing = standing_for(standing, avoided, placed.row.group);
+        wishes.push(wish(view, &standing, placed, nodes, grid.row.replicas));
     }
     reorder(&wishes, reordered_max, &mut plan)?;
-    begin(view, standing, limits, wishes, &mut plan)?;
+    begin(view, standing, avoided, limits, wishes, &mut plan)?;
     Ok(plan)
 }
 
@@ -167,6 +197,15 @@ pub(super) fn is_lost(view: &MetaView, standing: &Standing, node: NodeId) -> boo
     standing.gone.contains(&node) || view.member(node).is_none_or(|row| row.intent == MemberIntent::Removing)
 }
 
+/// Abandons a move. `None` when nothing moves, or when its new replicas may already be voters.
+pub(crate) fn abandon_move(view: &MetaView, group: GroupId) -> Result<Option<RowChange>> {
+    view.placement
+        .get(&group)
+        .filter(|placed| placed.row.is_moving() && !placed.row.switching)
+        .map(abandoned)
+        .transpose()
+}
+
 fn abandoned(placed: &Versioned<PlacementRow>) -> Result<RowChange> {
     let row = PlacementRow {
         version: placed.row.version + 1,
@@ -197,6 +236,7 @@ fn reorder(wishes: &[Wish<'_>], at_most: usize, plan: &mut MovePlan) -> Result<(
 fn begin(
     view: &MetaView,
     standing: &Standing,
+    avoided: &Avoided,
     limits: &MoveLimits,
     wishes: Vec<Wish<'_>>,
     plan: &mut MovePlan,
@@ -207,6 +247,7 @@ fn begin(
     wishes.sort_by_key(|wish| wish.urgency);
     let mut chosen = Vec::new();
     for wish in wishes {
+        let standing = &*standing_for(standing, avoided, wish.placed.row.group);
         let there = wish.coming.iter().all(|node| standing.alive.contains(node) && !standing.full.contains(node));
         let there = there && has_majority(standing, &wish.placed.row);
         let touched: Vec<NodeId> = wish.coming.iter().copied().chain(wish.leaving.iter().map(|(_, at)| *at)).collect();

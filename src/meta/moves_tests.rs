@@ -557,3 +557,26 @@ fn while_movement_is_paused_only_lost_replicas_are_created_anew() {
 #[cfg(test)]
 #[path = "moves_random_tests.rs"]
 mod random;
+
+#[test]
+fn an_abandoned_repair_goes_to_another_node_and_a_switching_move_is_never_abandoned() {
+    let mut rows = grid(5, 8, 3);
+    let mut standing = all_alive(&rows);
+    standing.alive.remove(&NodeId(11));
+    standing.gone.insert(NodeId(11));
+    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    rows.write_all(&plan.changes);
+    let mut repairs = plan.begun.iter().filter(|planned| planned.why == MoveReason::Lost && planned.coming.len() == 1);
+    let (first, second) = (repairs.next().expect("a repair"), repairs.next().expect("another"));
+
+    let change = switching(&rows.view(), second.group, true).expect("encodes").expect("moves");
+    rows.write_all(&[change]);
+    assert_eq!(abandon_move(&rows.view(), second.group), Ok(None));
+
+    let change = abandon_move(&rows.view(), first.group).expect("encodes").expect("moves");
+    rows.write_all(&[change]);
+    let avoided = Avoided::from([(first.group, BTreeSet::from([first.coming[0].1]))]);
+    let plan = plan_moves_avoiding(&rows.view(), &standing, &avoided, &LIMITS).expect("a plan");
+    let again = plan.begun.iter().find(|planned| planned.group == first.group).expect("it is repaired");
+    assert!(again.coming.iter().all(|(_, node)| *node != first.coming[0].1), "{again:?}");
+}

@@ -48,7 +48,7 @@ pub struct PreviewMember {
     pub is_away: bool,
     /// Replicas that it holds now, and afterwards.
     pub replicas: (usize, usize),
-    /// Partitions that it is the preferred leader of now, and afterwards.
+    /// Partitions that it leads now, and afterwards.
     pub leaders: (usize, usize),
 }
 
@@ -116,7 +116,7 @@ pub fn preview(
             bytes: if copies == 0 { Some(0) } else { sizes.get(&planned.group).map(|bytes| bytes * copies) },
         }
     };
-    let copies = imagined.table().iter().map(Vec::len).sum::<usize>();
+    let copies = imagined.table().iter().flatten().filter(|node| !standing.gone.contains(node)).count();
     Ok(Preview {
         members: members(view, &imagined, &standing, &new),
         moves: moves.into_iter().map(one).collect(),
@@ -221,7 +221,7 @@ fn in_turns(moves: Vec<PlannedMove>, limits: &MoveLimits) -> Vec<PlannedMove> {
 }
 
 fn members(before: &MetaView, after: &MetaView, standing: &Standing, new: &[NodeId]) -> Vec<PreviewMember> {
-    let ((held, led), (then_held, then_led)) = (counts(before), counts(after));
+    let ((held, led), (then_held, then_led)) = (counts(before, standing), counts(after, standing));
     let count = |counts: &BTreeMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
     let member = |row: &MemberRow| PreviewMember {
         node: row.node,
@@ -238,12 +238,15 @@ fn members(before: &MetaView, after: &MetaView, standing: &Standing, new: &[Node
     members
 }
 
-/// Per node the replicas that it holds, and the partitions that it is to lead.
-fn counts(view: &MetaView) -> (BTreeMap<NodeId, usize>, BTreeMap<NodeId, usize>) {
+/// Per node the replicas that it holds, and the partitions that it is to lead: none without a quorum.
+fn counts(view: &MetaView, standing: &Standing) -> (BTreeMap<NodeId, usize>, BTreeMap<NodeId, usize>) {
     let (mut held, mut led) = (BTreeMap::new(), BTreeMap::new());
     for row in view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META) {
         row.replicas.iter().for_each(|(_, node)| *held.entry(*node).or_default() += 1);
-        row.replicas.iter().take(1).for_each(|(_, node)| *led.entry(*node).or_default() += 1);
+        let alive = || row.replicas.iter().map(|(_, node)| *node).filter(|node| standing.alive.contains(node));
+        if let Some(leader) = alive().next().filter(|_| alive().count() * 2 > row.replicas.len()) {
+            *led.entry(leader).or_default() += 1;
+        }
     }
     (held, led)
 }

@@ -101,3 +101,16 @@ fn what_makes_no_sense_is_refused() {
     assert_eq!(code(&what_if(0, &[], &["n1", "n2", "n3"])), Code::InvalidRequest);
     assert_eq!(code(&what_if(PREVIEW_ADDS_MAX + 1, &[], &[])), Code::InvalidRequest);
 }
+
+#[test]
+fn dead_members_lead_nothing_and_their_replicas_are_missing() {
+    let (rows, mut standing) = grid(3, 12);
+    for (dead, led, missing) in [(NodeId(22), 12, 12), (NodeId(33), 0, 24)] {
+        standing.alive.remove(&dead);
+        standing.gone.insert(dead);
+        let preview = shown(&rows, &standing, &what_if(0, &[], &[])).expect("a preview");
+        assert!(preview.members.iter().all(|member| !member.is_away || member.leaders == (0, 0)), "{preview:?}");
+        let leaders: usize = preview.members.iter().map(|member| member.leaders.1).sum();
+        assert_eq!((leaders, preview.missing), (led, missing));
+    }
+}

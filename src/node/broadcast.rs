@@ -5,6 +5,7 @@
 
 use super::compute_service::{Broadcast, PartitionAnswer};
 use super::grid_node::Node;
+use super::quorum;
 use super::router::Router;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
@@ -90,7 +91,7 @@ async fn run(
             stamp: stamp.clone(),
             deadline_ms: request.deadline_ms,
         };
-        async move { (partition, router.execute_in(partition.group(), request, None, 0, expires).await) }
+        async move { (partition, execute(router, (partition, slots), request, expires).await) }
     };
     let mut running = futures::stream::iter(partitions).map(one).buffer_unordered(AT_ONCE);
     let mut done = 0;
@@ -106,6 +107,19 @@ async fn run(
     }
     if let Some(stamped) = stamped {
         stamped.answered_by_all(errors.iter());
+    }
+}
+
+/// Runs the task on one partition, unless that has no quorum.
+async fn execute(router: &Router, (partition, (slot, _)): Ranged, request: Request, expires: Instant) -> Result<Reply> {
+    // Checked first, so that the caller learns for certain that the task did not run.
+    if let Some(error) = quorum::missing(router, partition, slot, expires).await {
+        return Err(error);
+    }
+    tokio::select! {
+        biased;
+        reply = router.execute_in(partition.group(), request, None, 0, expires) => reply,
+        error = quorum::lost(router, partition, slot, expires) => Err(error.of_unsure_write()),
     }
 }
 

@@ -103,6 +103,7 @@ impl Node {
             movement: self.movement.clone(),
             changing: Default::default(),
             marked: Default::default(),
+            silent: Default::default(),
         }
     }
 

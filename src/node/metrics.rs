@@ -102,7 +102,7 @@ fn readings(node: &Node) -> Vec<Reading> {
             movement.ended.load(Relaxed),
             true,
         ),
-        ("moves_abandoned", "Moves given up by this peer's plans", movement.abandoned.load(Relaxed), true),
+        ("moves_abandoned", "Moves abandoned by this peer", movement.abandoned.load(Relaxed), true),
         ("moves_paused", "1 while somebody has paused movement", u64::from(view.pause.is_some()), false),
         ("snapshots_sent", "Snapshots that are being sent", sent.len() as u64, false),
         (

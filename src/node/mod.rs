@@ -37,6 +37,7 @@ mod pipeline_metrics;
 mod pipelines;
 mod ports;
 mod preview;
+mod quorum;
 mod rebalance;
 mod reconcile;
 mod recovery;

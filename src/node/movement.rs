@@ -9,7 +9,7 @@ use super::facts::Facts;
 use crate::clock::Instant;
 use crate::config::Limits;
 use crate::error::Result;
-use crate::meta::{self, MemberIntent, MetaView, MoveLimits, MovePlan, Standing};
+use crate::meta::{self, Avoided, MemberIntent, MetaView, MoveLimits, MovePlan, Standing};
 use crate::raft::GroupStatus;
 use crate::types::{GroupId, NodeId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ pub struct MovementStats {
     pub begun: AtomicU64,
     /// Moves ended by this peer, as the leader of the partition.
     pub ended: AtomicU64,
-    /// Moves given up by this peer's plans.
+    /// Moves abandoned by this peer, as the planner or as the partition's leader.
     pub abandoned: AtomicU64,
 }
 
@@ -93,10 +93,33 @@ struct Memory {
     came: BTreeMap<NodeId, Instant>,
     settling: Settling,
     /// The facts' version and who stood where when there was nothing to plan: there is nothing now, either.
-    at_rest: Option<(u64, Standing)>,
+    at_rest: Option<(u64, Standing, Avoided)>,
+    /// The new replicas of the moves that were under way at the last check.
+    incoming: BTreeSet<(GroupId, NodeId)>,
+    /// Live nodes to which a partition's leader has abandoned a move, and when.
+    abandoned: BTreeMap<(GroupId, NodeId), Instant>,
 }
 
 impl Memory {
+    /// The targets of moves that were abandoned less than `backoff` ago. Without a pause the same moves would be planned
+    /// again at once, and would keep all others waiting for a slot.
+    fn avoided(&mut self, view: &MetaView, alive: &BTreeSet<NodeId>, backoff: Duration) -> Avoided {
+        let now = Instant::now();
+        let is_placed = |(group, node): &(GroupId, NodeId)| {
+            view.placement_of(*group).is_some_and(|row| row.all().any(|(_, at)| at == *node))
+        };
+        self.abandoned.extend(self.incoming.iter().filter(|target| !is_placed(target)).map(|target| (*target, now)));
+        // A node that was down is tried again as soon as it is back.
+        self.abandoned.retain(|(_, node), at| alive.contains(node) && now.saturating_duration_since(*at) < backoff);
+        let moving = view.placement.values().map(|placed| &placed.row).filter(|row| row.is_moving());
+        self.incoming = moving.flat_map(|row| row.learners.iter().map(|(_, node)| (row.group, *node))).collect();
+        let mut avoided = Avoided::new();
+        for (group, node) in self.abandoned.keys() {
+            avoided.entry(*group).or_default().insert(*node);
+        }
+        avoided
+    }
+
     /// Whoever was a member before this node led may have been one for long, unless it holds nothing yet.
     fn note_newcomers(&mut self, view: &MetaView, now: Instant) {
         self.came.retain(|node, _| view.members.contains_key(node));
@@ -219,12 +242,15 @@ impl Movement {
             );
             return self.facts.write(vec![change]).await;
         }
-        let seen = (view.version, standing);
+        let avoided = self.memory().avoided(&view, &standing.alive, self.config.abandon_after * 2);
+        let seen = (view.version, standing, avoided);
         if self.memory().at_rest.as_ref() == Some(&seen) {
             return Ok(());
         }
         let limits = MoveLimits { per_grid: self.config.moves_per_grid, per_node: self.config.moves_per_node };
-        let plan = meta::plan_moves(&view, &seen.1, &limits)?;
+        let plan = meta::plan_moves_avoiding(&view, &seen.1, &seen.2, &limits)?;
+        // The planner knows why it abandons a move, and needs no pause before the next.
+        self.memory().incoming.retain(|(group, _)| !plan.abandoned.contains(group));
         if plan.changes.is_empty() {
             self.memory().at_rest = Some(seen);
             return Ok(());

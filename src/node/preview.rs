@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) async fn preview(node: &Node, what_if: &WhatIf) -> Result<Preview> {
     // A member that joined a moment ago may be known to the others alone.
     node.facts.refresh().await;
-    let partitions = node.status.partitions().await?;
+    let (partitions, members) = tokio::join!(node.status.partitions(), node.status.members());
+    let partitions = partitions?;
     let known = partitions.iter().filter(|partition| partition.leader.is_some());
     let sizes: BTreeMap<GroupId, u64> = known.map(|partition| (partition.id.group(), partition.bytes)).collect();
     let view = node.directory.view();
@@ -20,5 +21,10 @@ pub(super) async fn preview(node: &Node, what_if: &WhatIf) -> Result<Preview> {
     let (alive, gone): (BTreeSet<NodeId>, BTreeSet<NodeId>) = view.members.keys().copied().partition(is_alive);
     let config = &node.movement.config;
     let limits = MoveLimits { per_grid: config.moves_per_grid, per_node: config.moves_per_node };
-    meta::preview(&view, &Standing { alive, gone, ..Standing::default() }, &limits, what_if, &sizes)
+    let mut preview = meta::preview(&view, &Standing { alive, gone, ..Standing::default() }, &limits, what_if, &sizes)?;
+    // The placement names the preferred leaders, which after a failover are not the actual ones.
+    for member in &mut preview.members {
+        member.leaders.0 = members.iter().find(|now| now.id == member.node).map_or(0, |now| now.leaders as usize);
+    }
+    Ok(preview)
 }

@@ -3,6 +3,7 @@
 //! founding rows, takes members in and directs movement. Every step is conditional, so that it does
 //! not matter which peer takes it, or that two do.
 
+mod unreachable;
 mod voters;
 
 use super::directory::Directory;
@@ -22,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use unreachable::SilentLearners;
 use voters::Voters;
 
 /// Between two looks.
@@ -51,6 +53,8 @@ pub struct Reconciler {
     pub changing: Mutex<BTreeMap<GroupId, u64>>,
     /// Groups that were marked as switching from here: the term, and the row's revision.
     pub marked: Mutex<BTreeMap<GroupId, (u64, u64)>>,
+    /// New replicas that do not answer the leaders here.
+    pub silent: SilentLearners,
 }
 
 /// A log of fewer bytes is sent to a newcomer as it is.
@@ -287,7 +291,7 @@ impl Reconciler {
                 self.hosting.confirmer.confirm(&hosted.group).await?;
                 self.facts.write(meta::switching(&view, group, false)?.into_iter().collect()).await
             }
-            Voters::Waiting => Ok(()),
+            Voters::Waiting => self.check_learners(hosted, &view, &status).await,
         }
     }
 

@@ -6,6 +6,7 @@
 use super::broadcast::{Ranged, partitions};
 use super::compute_service::{MapCall, MapReply, Scatter, ScatterAnswer, ScatterEvent};
 use super::grid_node::Node;
+use super::quorum;
 use super::router::CARRY_WAIT;
 use super::wire::{self, kind};
 use crate::clock::{self, Instant, ThreadKind, run_on};
@@ -15,6 +16,7 @@ use crate::net::peer::Lane;
 use crate::types::{AckLevel, GroupId, NodeId, Op, PartitionId, ReadLevel, Request, Value};
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::stream::{BoxStream, FuturesUnordered};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,6 +93,17 @@ struct Gathered {
     again: BTreeMap<PartitionId, Error>,
 }
 
+/// Batches of partitions that have lost their quorum.
+type Losses<'a> = BoxStream<'a, Vec<(PartitionId, Error)>>;
+
+fn losses<'a>(node: &'a Node, partitions: &[Ranged], expires: Instant) -> Losses<'a> {
+    let lost = |(partition, (slot, _)): Ranged| async move {
+        (partition, quorum::lost(&node.router, partition, slot, expires).await)
+    };
+    let all: FuturesUnordered<_> = partitions.iter().copied().map(lost).collect();
+    all.ready_chunks(partitions.len().max(1)).boxed()
+}
+
 async fn run(
     node: &Node,
     request: &Scatter,
@@ -113,11 +126,12 @@ async fn run(
         carried_by: BTreeMap::new(),
         carry_wait: CARRY_WAIT.min(time / 2),
     };
-    let mut wanted: Vec<PartitionId> = partitions.into_iter().map(|(partition, _)| partition).collect();
+    let mut lost = losses(node, &partitions, expires);
+    let mut wanted: Vec<PartitionId> = partitions.iter().map(|(partition, _)| *partition).collect();
     while !wanted.is_empty() && Instant::now() < expires {
         let late = || Error::new(Code::DeadlineExceeded, "its leader did not answer in time");
         gathered.again.extend(wanted.iter().map(|partition| (*partition, late())));
-        let round = round(node, request, wanted, expires, events, &mut gathered);
+        let round = round(node, request, wanted, expires, events, &mut lost, &mut gathered);
         match clock::timeout_at(expires, round).await {
             Ok(outcome) => outcome?,
             Err(clock::Elapsed) => break,
@@ -133,7 +147,7 @@ async fn run(
     {
         return Err(failure(request, *partition, first, &gathered));
     }
-    finish(node, request, gathered, expires).await
+    finish(node, request, gathered, losses(node, &partitions, expires), expires).await
 }
 
 /// Why the whole failed: its only reason if there is one, which then keeps its code.
@@ -150,13 +164,15 @@ fn failure(request: &Scatter, partition: PartitionId, first: &Error, gathered: &
     Error::new(Code::PartitionsFailed, what).at(place(request))
 }
 
-/// Asks the leaders of some partitions once.
+/// Asks the leaders of some partitions once. Ends early when one of them has lost its quorum: a call that waits for it
+/// holds up the other partitions of its peer.
 async fn round(
     node: &Node,
     request: &Scatter,
     wanted: Vec<PartitionId>,
     expires: Instant,
     events: &mpsc::Sender<ScatterEvent>,
+    lost: &mut Losses<'_>,
     gathered: &mut Gathered,
 ) -> Result<()> {
     let mut by_leader: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
@@ -174,10 +190,21 @@ async fn round(
         Box::pin(futures::stream::iter(lots).then(ask))
     });
     let mut replies = futures::stream::select_all(lots);
-    while let Some(reply) = replies.next().await {
-        take(node, request, reply, events, gathered).await?;
+    loop {
+        tokio::select! {
+            biased;
+            Some(mut lost) = lost.next() => {
+                lost.retain(|(partition, _)| gathered.again.remove(partition).is_some());
+                let Some((partition, error)) = lost.first().cloned() else { continue };
+                gathered.failed.extend(lost);
+                return if request.partial { Ok(()) } else { Err(failure(request, partition, &error, gathered)) };
+            }
+            reply = replies.next() => match reply {
+                Some(reply) => take(node, request, reply, events, gathered).await?,
+                None => return Ok(()),
+            },
+        }
     }
-    Ok(())
 }
 
 /// Asks one peer, this one included, for a lot.
@@ -259,7 +286,13 @@ async fn take(
 }
 
 /// Reduces what came, writes what is to be written, and makes the answer.
-async fn finish(node: &Node, request: &Scatter, gathered: Gathered, expires: Instant) -> Result<ScatterAnswer> {
+async fn finish(
+    node: &Node,
+    request: &Scatter,
+    gathered: Gathered,
+    mut lost: Losses<'_>,
+    expires: Instant,
+) -> Result<ScatterAnswer> {
     let failed: Vec<(PartitionId, Error)> = gathered.failed.into_iter().collect();
     if request.parts {
         return Ok(ScatterAnswer { answer: None, failed });
@@ -274,8 +307,21 @@ async fn finish(node: &Node, request: &Scatter, gathered: Gathered, expires: Ins
     let (registry, name, payload) = (node.registry.clone(), request.name.clone(), request.payload.clone());
     let reduce = move || registry.scatter_reduce(&name, &payload, all);
     let Reduced { answer, writes } = run_on(&node.hosting.parts.ports.threads, ThreadKind::Task, reduce).await??;
+    // Clients retry `NoMajority` until their deadline, so it is wrapped in a code that is final.
+    let unwritten = |error: Error| match error.code {
+        Code::NoMajority => {
+            let what = format!("the result could not be written completely: {}", error.what);
+            Error::new(Code::PartitionsFailed, what).at(place(request)).remedy(error.remedy)
+        }
+        _ => error,
+    };
     for result in writes {
-        write(node, result, expires).await?;
+        let first_loss = async { lost.next().await?.into_iter().next() };
+        tokio::select! {
+            biased;
+            written = write(node, result, expires) => written.map_err(unwritten)?,
+            Some((_, error)) = first_loss => return Err(unwritten(error)),
+        }
     }
     Ok(ScatterAnswer { answer: Some(answer), failed })
 }

@@ -37,3 +37,27 @@ fn without_a_majority_the_command_line_names_who_is_missing() {
     let members = at(&seeds[0], &["members"]).out;
     assert_eq!(members.matches("unreachable").count(), 2, "{members}");
 }
+
+#[test]
+fn the_plan_shows_actual_leaders_and_scatters_and_broadcasts_report_a_lost_quorum() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (seeds, mut peers) = three(dir.path(), &["--partitions", "6"]);
+    at(&seeds[0], &["put", "m", "k", "v", "--timeout", "30"]).says(0, &[]);
+    peers[2].kill();
+    wait_until("a plan in which the live peers lead all partitions", || {
+        let said = at(&seeds[0], &["rebalance", "plan", "--json"]);
+        let plan: serde_json::Value = serde_json::from_str(&said.out).unwrap_or_default();
+        let live = plan["members"].as_array().into_iter().flatten().filter(|member| member["away"] == false);
+        live.filter_map(|member| member["leaders"]["now"].as_u64()).sum::<u64>() == 6 && plan["missing"] == 6
+    });
+
+    peers[1].kill();
+    // Their deadlines are 600 and 60 seconds, and a command that reaches its deadline names no cause.
+    let cause = ["KS4009", "2 of 3 peers of partition ", &seeds[1], &seeds[2]];
+    at(&seeds[0], &["word-count", "m"]).says(1, &cause);
+    let broadcast = at(&seeds[0], &["broadcast", "count-entries", "--payload", r#"{"map":"m"}"#]);
+    broadcast.says(1, &cause);
+    broadcast.says(1, &["6 of 6 partitions", "KS3013"]);
+    let partial = at(&seeds[0], &["word-count", "m", "--partial"]);
+    partial.says(1, &["the answer lacks 6 partitions", "KS3013"]);
+}

@@ -36,3 +36,30 @@ async fn a_drain_that_cannot_come_to_an_end_says_so_at_once() {
         peer.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drained_peer_is_shown_as_drained_and_only_a_removal_that_leaves_too_few_warns() {
+    let (seeds, mut peers) = (addresses(&free_ports(3)), Vec::new());
+    for (number, listen) in (1..).zip(&seeds) {
+        let builder = Grid::builder().name(&format!("n{number}")).listen(listen).seeds(seeds.iter().cloned());
+        peers.push(builder.partitions(2).replicas(2).memory().start().await.expect("starts"));
+    }
+    for peer in &peers {
+        peer.wait_ready(PATIENCE).await.expect("serves");
+    }
+    at(&seeds[0], &["drain", "n3"]).says(0, &[]);
+    let members = at(&seeds[0], &["members"]).out;
+    assert!(members.contains("drained") && !members.contains("draining"), "{members}");
+    let status = at(&seeds[0], &["rebalance", "status"]).out;
+    assert!(status.contains("n3 is drained"), "{status}");
+    let members = at(&seeds[0], &["members", "--json"]).out;
+    assert!(members.matches("\"drained\":true").count() == 1 && members.contains("\"draining\""), "{members}");
+
+    let spare = at(&seeds[0], &["remove", "n3"]);
+    assert!(spare.status == Some(0) && !spare.err.contains("warning"), "{spare:?}");
+    let needed = at(&seeds[0], &["remove", "n2", "--no-wait", "--json"]);
+    needed.says(0, &["warning: without \"n2\" there are too few peers: 2 replicas will be missing"]);
+    for peer in peers {
+        peer.shutdown().await;
+    }
+}

@@ -1,6 +1,7 @@
 //! Peers that join, leave and die while the grid is written to: every partition ends where it
 //! should be, and nothing that was acknowledged is lost.
 
+mod cut_off;
 mod deaths;
 mod newcomer;
 

@@ -163,7 +163,9 @@ impl Status {
             });
         }
         let own_grid = self.directory.record().map(|record| record.grid);
-        for (node, peer) in live.iter().filter(|(node, _)| !view.members.contains_key(node)) {
+        // A removed peer may gossip on while the program that embeds it runs. It is not joining.
+        let is_new = |node: &NodeId| !view.members.contains_key(node) && !view.removed.contains_key(node);
+        for (node, peer) in live.iter().filter(|(node, _)| is_new(node)) {
             if peer.grid.is_none() || peer.grid == own_grid {
                 members.push(MemberInfo {
                     name: peer.name.clone(),

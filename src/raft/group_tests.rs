@@ -9,6 +9,7 @@ use crate::raft::{Committed, LogId, Pieces, SnapshotMeta, SnapshotSource, Stored
 use crate::storage::disk::StdDisk;
 use crate::storage::log::{LogConfig, SharedLog};
 use openraft::raft::AppendEntriesResponse;
+use openraft::storage::RaftLogReader;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -147,12 +148,15 @@ async fn start(dir: &std::path::Path, replica: ReplicaId, transport: Arc<dyn Raf
 #[derive(Default)]
 struct SlowLearner {
     stalls: AtomicBool,
+    /// Each call in flight holds a clone.
+    calls: Arc<()>,
     appends: Mutex<Vec<(Option<u64>, Option<u64>)>>,
 }
 
 #[async_trait::async_trait]
 impl RaftTransport for SlowLearner {
     async fn call(&self, _: NodeId, _: Lane, _: GroupId, _: u8, payload: Bytes, _: Duration) -> Result<Bytes> {
+        let _in_flight = self.calls.clone();
         let (_, append) = decode_append(payload)?;
         let first = append.entries.first().map(|entry| entry.log_id.index);
         self.appends.lock().expect("lock").push((append.prev_log_id.map(|id| id.index), first));
@@ -188,10 +192,12 @@ async fn a_closed_replication_stream_sends_no_gap_after_a_purge() {
     eventually("a checkpoint", || group.status().snapshot >= 8).await;
     group.purge(8).await.expect("asked");
     eventually("the purge", || group.log().extent().entries.start == 9).await;
-    learner.stalls.store(false, Relaxed);
-    let next = || learner.appends.lock().expect("lock").iter().copied().find(|(previous, _)| *previous == Some(4));
-    eventually("the stream reads again", || next().is_some()).await;
-    assert_eq!(next(), Some((Some(4), None)));
+    eventually("the stalled append is cancelled", || Arc::strong_count(&learner.calls) == 1).await;
+    assert!(learner.appends.lock().expect("lock").iter().all(|(previous, _)| *previous < Some(4)));
+    // A read that had begun before the cancellation finds nothing, not the entries from 9 on.
+    let mut reader = group.log.clone();
+    assert!(reader.limited_get_log_entries(5, 12).await.expect("reads").is_empty());
+    assert_eq!(reader.limited_get_log_entries(9, 12).await.expect("reads").len(), 3);
     group.shutdown().await;
 }
 

@@ -121,9 +121,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let gets_on = self.last_read.replace(start).is_some_and(|before| before < start);
         let entries = self.entries(start, end, if gets_on { READ_BYTES } else { PROBE_BYTES }).await?;
-        // A replication stream outlives its leadership or its target's membership, and then no longer holds back a
-        // purge. openraft would send the remaining entries as if they began at `start`. It takes an empty result for a
-        // heartbeat, whereas an error would stop the group.
+        // A closed replication stream does not hold back a purge, and may have begun this read on another thread just
+        // before it was cancelled. openraft would send the remaining entries as if they began at `start`. It takes an
+        // empty result for a heartbeat, whereas an error would stop the group.
         Ok(if entries.first().is_some_and(|first| first.index() == start) { entries } else { Vec::new() })
     }
 

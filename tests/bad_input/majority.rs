@@ -41,14 +41,14 @@ fn without_a_majority_the_command_line_names_who_is_missing() {
 #[test]
 fn the_plan_shows_actual_leaders_and_scatters_and_broadcasts_report_a_lost_quorum() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (seeds, mut peers) = three(dir.path(), &["--partitions", "6"]);
+    let (seeds, mut peers) = three(dir.path(), &[]);
     at(&seeds[0], &["put", "m", "k", "v", "--timeout", "30"]).says(0, &[]);
     peers[2].kill();
     wait_until("a plan in which the live peers lead all partitions", || {
         let said = at(&seeds[0], &["rebalance", "plan", "--json"]);
         let plan: serde_json::Value = serde_json::from_str(&said.out).unwrap_or_default();
         let live = plan["members"].as_array().into_iter().flatten().filter(|member| member["away"] == false);
-        live.filter_map(|member| member["leaders"]["now"].as_u64()).sum::<u64>() == 6 && plan["missing"] == 6
+        live.filter_map(|member| member["leaders"]["now"].as_u64()).sum::<u64>() == 4 && plan["missing"] == 4
     });
 
     peers[1].kill();
@@ -57,7 +57,7 @@ fn the_plan_shows_actual_leaders_and_scatters_and_broadcasts_report_a_lost_quoru
     at(&seeds[0], &["word-count", "m"]).says(1, &cause);
     let broadcast = at(&seeds[0], &["broadcast", "count-entries", "--payload", r#"{"map":"m"}"#]);
     broadcast.says(1, &cause);
-    broadcast.says(1, &["6 of 6 partitions", "KS3013"]);
+    broadcast.says(1, &["4 of 4 partitions", "KS3013"]);
     let partial = at(&seeds[0], &["word-count", "m", "--partial"]);
-    partial.says(1, &["the answer lacks 6 partitions", "KS3013"]);
+    partial.says(1, &["the answer lacks 4 partitions", "KS3013"]);
 }

@@ -89,7 +89,7 @@ pub fn followed(answer: Bytes) -> Bytes {
     codec::followed_answer(answer)
 }
 
-/// openraft checks this in debug builds only, and a leader of an older release can send entries with a gap after a purge.
+/// openraft checks this in debug builds only. A gap would put entries at the wrong place of the log.
 fn check_contiguous(request: &AppendEntriesRequest<TypeConfig>) -> Result<()> {
     let mut next = request.prev_log_id.map_or(Some(0), |previous| previous.index.checked_add(1));
     for index in request.entries.iter().map(|entry| entry.log_id.index) {

@@ -55,19 +55,15 @@ async fn rebuild(job: JobContext, input: Rebuild) -> Result<Rebuilt, TaskError> 
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let (name, listen, seeds, directory, partitions) = match &arguments[..] {
-        [name, listen, seeds, directory] => (name, listen, seeds, directory, 64),
-        [name, listen, seeds, directory, partitions] => (name, listen, seeds, directory, partitions.parse()?),
-        _ => return Err("give NAME LISTEN SEEDS DIRECTORY, and PARTITIONS if they are not to be 64".into()),
+        [name, listen, seeds, directory] => (name, listen, seeds, directory, None),
+        [name, listen, seeds, directory, partitions] => (name, listen, seeds, directory, Some(partitions.parse()?)),
+        _ => return Err("give NAME LISTEN SEEDS DIRECTORY, and optionally PARTITIONS".into()),
     };
-    let grid = Grid::builder()
-        .name(name)
-        .listen(listen)
-        .seeds(seeds.split(','))
-        .data(directory)
-        .partitions(partitions)
-        .job("rebuild", rebuild)
-        .start()
-        .await?;
+    let mut peer = Grid::builder().name(name).listen(listen).seeds(seeds.split(',')).data(directory);
+    if let Some(partitions) = partitions {
+        peer = peer.partitions(partitions);
+    }
+    let grid = peer.job("rebuild", rebuild).start().await?;
     println!("{name} listens on {}", grid.address());
     tokio::select! {
         biased;

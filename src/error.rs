@@ -175,7 +175,7 @@ codes! {
     DataDirUnwritable = 5007, Denied, Never, "make the directory writable for this user, or choose another --data";
 
     /// The peer belongs to another grid.
-    ForeignGrid = 6001, Denied, Never, "correct the seeds, or start with an empty data directory to join this grid";
+    ForeignGrid = 6001, Denied, Never, "correct the seeds; to join the other grid, use a new data directory and keep this one";
     /// The founders' settings differ.
     FoundingMismatch = 6002, Conflict, Never, "start all founders with the same seeds, partitions and replicas";
     /// The other peer speaks no common protocol version.

@@ -125,8 +125,7 @@ pub struct Connection {
         env = "KEYSTEAD_ENDPOINT",
         value_name = "HOST:PORT[,..]",
         default_value = "127.0.0.1:7401",
-        value_delimiter = ',',
-        value_parser = clap::builder::NonEmptyStringValueParser::new()
+        value_delimiter = ','
     )]
     pub endpoint: Vec<String>,
     /// Time for each request to the grid, in seconds, retries included

@@ -138,7 +138,12 @@ async fn connect_at(connection: &Connection, read: impl Into<ReadLevel>, ack: im
 }
 
 async fn connect_with(connection: &Connection, config: ClientConfig) -> Result<Client> {
-    for endpoint in &connection.endpoint {
+    let endpoints = crate::config::address_list(&connection.endpoint);
+    if endpoints.is_empty() {
+        let error = Error::new(Code::InvalidConfig, "the list of endpoints is empty").at("option endpoint");
+        return Err(error.remedy("write HOST:PORT, as 127.0.0.1:7401"));
+    }
+    for endpoint in &endpoints {
         if crate::config::port_of("endpoint", endpoint)? == 0 {
             let what = format!("\"{endpoint}\" names port 0, which cannot be reached");
             return Err(Error::new(Code::InvalidConfig, what).at("option endpoint"));
@@ -147,7 +152,7 @@ async fn connect_with(connection: &Connection, config: ClientConfig) -> Result<C
     let deadline = Duration::from_secs(connection.timeout);
     let connect_deadline = config.connect_deadline.min(deadline);
     let config = ClientConfig { create_maps: true, deadline, connect_deadline, ..config };
-    Client::connect(connection.endpoint.clone(), config).await
+    Client::connect(endpoints, config).await
 }
 
 /// Executes a command; what it prints goes to `out`. Gives the exit status: 0, or 1 where what was asked

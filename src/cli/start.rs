@@ -14,18 +14,26 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The configuration that the arguments, the variables and the file give together, and the log's limit.
+/// What the arguments, the variables and the file give together.
+pub(super) struct Configuration {
+    pub(super) config: NodeConfig,
+    log_limit: Option<u64>,
+    /// The partition count, if any of them names one.
+    partitions: Option<u32>,
+}
+
+/// Gathers and checks the configuration.
 pub(super) fn configuration(
     args: StartArgs,
     log_limit: Option<String>,
     variable: &dyn Fn(&str) -> Option<String>,
-) -> Result<(NodeConfig, Option<u64>)> {
+) -> Result<Configuration> {
     let options = Options {
         name: args.name,
         listen: args.listen,
         advertise: args.advertise,
         http: args.http,
-        seeds: args.seeds.map(|seeds| seeds.into_iter().filter(|seed| !seed.is_empty()).collect()),
+        seeds: args.seeds,
         data: args.data,
         partitions: args.partitions,
         replicas: args.replicas,
@@ -38,21 +46,23 @@ pub(super) fn configuration(
         limits: None,
     };
     let (options, file) = options.gather_with_text(args.config, variable)?;
-    Ok((NodeConfig::from_options(options)?, crate::config::gather_log_limit(log_limit, &file, variable)?))
+    let partitions = options.partitions;
+    let config = NodeConfig::from_options(options)?;
+    Ok(Configuration { config, log_limit: crate::config::gather_log_limit(log_limit, &file, variable)?, partitions })
 }
 
 /// Runs a peer.
 pub(super) async fn run(args: StartArgs, log_limit: Option<String>) -> Result<()> {
     let (with_parent, from) = (args.exit_with_parent, args.connect_from);
     let variable = |name: &str| std::env::var(name).ok();
-    let (config, log_limit) = configuration(args, log_limit, &variable)?;
+    let configuration = configuration(args, log_limit, &variable)?;
     log_to_stderr();
     #[cfg(feature = "failpoints")]
     crate::failpoint::arm_from_environment()?;
     if with_parent {
         exit_with_parent(&SystemThreads);
     }
-    serve(config, from, log_limit).await
+    serve(configuration, from).await
 }
 
 /// The log goes to standard error; `RUST_LOG` says how much of it, `info` by default.
@@ -78,12 +88,16 @@ const REPORT_AFTER: Duration = Duration::from_secs(10);
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
-async fn serve(config: NodeConfig, from: Option<IpAddr>, log_limit: Option<u64>) -> Result<()> {
+async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()> {
+    let Configuration { config, log_limit, partitions } = configuration;
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
     if let Some(from) = from {
         ports.network = Arc::new(TcpFrom(from));
     }
-    let mut builder = Grid::builder().config(config.clone()).ports(ports);
+    let mut builder = Grid::builder().config(config.clone()).name(&config.name).ports(ports);
+    if let Some(count) = partitions {
+        builder = builder.partitions(count);
+    }
     if let Some(bytes) = log_limit {
         builder = builder.log_limit(bytes);
     }
@@ -99,7 +113,7 @@ async fn serve(config: NodeConfig, from: Option<IpAddr>, log_limit: Option<u64>)
         biased;
         _ = stop.wait() => {}
         ended = grid.ended() => return failed(ended),
-        () = report_ready(&grid, &config) => {
+        () = report_ready(&grid, &config.name, partitions) => {
             tokio::select! {
                 biased;
                 _ = stop.wait() => {}
@@ -112,20 +126,19 @@ async fn serve(config: NodeConfig, from: Option<IpAddr>, log_limit: Option<u64>)
     Ok(())
 }
 
-/// What a peer was told of the number of partitions, and the grid does not heed. The default is no wish.
-fn unheeded(told: u32, has: usize) -> Option<String> {
-    let is_wish = told != NodeConfig::default().partitions && told as usize != has;
-    is_wish.then(|| format!("the grid keeps the {has} partitions that it was founded with, and not {told}"))
+/// Says so if a partition count was given and the grid has another.
+fn unheeded(given: Option<u32>, has: usize) -> Option<String> {
+    let given = given.filter(|given| *given as usize != has)?;
+    Some(format!("the grid keeps the {has} partitions that it was founded with, and not {given}"))
 }
 
-async fn report_ready(grid: &Grid, config: &NodeConfig) {
-    let name = &config.name;
+async fn report_ready(grid: &Grid, name: &str, partitions: Option<u32>) {
     while let Err(error) = grid.wait_ready(REPORT_AFTER).await {
         tracing::info!("{name} does not serve yet: {}", error.what);
     }
     println!("{name} is ready");
     let has = grid.node().partitions().await.map_or(0, |partitions| partitions.len());
-    if let Some(why) = unheeded(config.partitions, has).filter(|_| has > 0) {
+    if let Some(why) = unheeded(partitions, has).filter(|_| has > 0) {
         println!("{name}: {why}");
     }
     // A peer that has just started does not know of all the others yet.
@@ -160,8 +173,9 @@ mod tests {
 
     #[test]
     fn a_number_of_partitions_that_the_grid_does_not_have_is_spoken_of() {
-        assert!(unheeded(8, 4).is_some_and(|why| why.contains("the 4 partitions") && why.contains("not 8")));
-        assert_eq!(unheeded(8, 8), None);
-        assert_eq!(unheeded(NodeConfig::default().partitions, 8), None, "nobody asked for them");
+        assert!(unheeded(Some(8), 4).is_some_and(|why| why.contains("the 4 partitions") && why.contains("not 8")));
+        assert_eq!(unheeded(Some(8), 8), None);
+        assert!(unheeded(Some(NodeConfig::default().partitions), 8).is_some());
+        assert_eq!(unheeded(None, 8), None, "nobody asked for them");
     }
 }

@@ -5,13 +5,13 @@
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
-use crate::node::{MemberInfo, MemberState, PartitionInfo};
+use crate::node::{MemberInfo, MemberState, PartitionInfo, ReplicaState};
 use std::time::Duration;
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Waits until every member is there, fit and caught up, and no partition lacks a replica.
+/// Waits until every member is there, fit and caught up, and no partition lacks a replica that a member could hold.
 ///
 /// # Errors
 /// `NotReady` with what is missing, when the time is over; what the last look said if none succeeded.
@@ -50,7 +50,15 @@ fn missing(members: &[MemberInfo], partitions: &[PartitionInfo]) -> Option<Strin
             return Some(format!("{} is {}", member.name, super::grid::state_name(member.state)));
         }
     }
-    let short = partitions.iter().filter(|partition| partition.under_replicated > 0 || partition.leader.is_none());
+    // A grid with fewer members than replicas is complete when each member holds each partition.
+    let is_everywhere = |partition: &PartitionInfo| {
+        let holds = |member: &MemberInfo| {
+            partition.replicas.iter().any(|replica| replica.node == member.id && replica.state != ReplicaState::Coming)
+        };
+        members.iter().filter(|member| member.state == MemberState::Alive).all(holds)
+    };
+    let is_short = |partition: &PartitionInfo| partition.under_replicated > 0 && !is_everywhere(partition);
+    let short = partitions.iter().filter(|partition| is_short(partition) || partition.leader.is_none());
     match short.count() {
         0 if partitions.is_empty() => Some("the grid has no partitions yet".to_owned()),
         0 => None,
@@ -85,6 +93,20 @@ mod tests {
             parked: false,
             under_replicated,
         }
+    }
+
+    #[test]
+    fn a_grid_smaller_than_its_replica_count_is_complete_when_every_member_holds_everything() {
+        let members = [1, 2].map(|id| MemberInfo { id: NodeId(id), ..member(MemberState::Alive, None) });
+        let replica =
+            |id, state| crate::node::ReplicaInfo { replica: id, node: NodeId(id), name: String::new(), state };
+        let mut partitions = [partition(Some("n1"), 2)];
+        partitions[0].replicas = vec![replica(1, ReplicaState::Holding)];
+        assert_eq!(missing(&members[..1], &partitions), None);
+        partitions[0].replicas.push(replica(2, ReplicaState::Coming));
+        assert!(missing(&members, &partitions).is_some());
+        partitions[0].replicas[1].state = ReplicaState::Holding;
+        assert_eq!(missing(&members, &partitions), None);
     }
 
     #[test]

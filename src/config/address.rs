@@ -1,6 +1,8 @@
 //! `host:port` texts: checked, never resolved.
 
+use super::sources::split_list;
 use crate::error::{Code, Error, Result};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// How to mend an address.
@@ -50,4 +52,20 @@ pub fn port_of(option: &str, address: &str) -> Result<u16> {
 pub fn is_loopback(address: &str) -> bool {
     let Ok((host, _)) = split(address) else { return false };
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+/// The addresses in a list, each once and in order, without surrounding blanks and empty items.
+pub(crate) fn address_list(items: &[String]) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    items.iter().flat_map(|item| split_list(item)).filter(|address| seen.insert(address.clone())).collect()
+}
+
+/// The default name of the peer that is reached at `address`. Peers on different hosts often share a port.
+pub(crate) fn default_name(address: &str) -> String {
+    let (host, port) = split(address).unwrap_or_default();
+    if ["", "localhost", "127.0.0.1", "::1", "0.0.0.0", "::"].contains(&host) {
+        return format!("n{port}");
+    }
+    let allowed = |c: char| if c.is_ascii_alphanumeric() || "-_.:".contains(c) { c } else { '_' };
+    format!("n{port}-{host}").chars().map(allowed).take(128).collect()
 }

@@ -15,10 +15,12 @@ mod node;
 mod sources;
 mod units;
 
+pub(crate) use address::{address_list, default_name};
 pub use address::{is_loopback, port_of};
 pub use limits::Limits;
 pub(crate) use log_limit::{check_log_limit, gather_log_limit};
 pub use node::{Backend, MAX_WEIGHT, NodeConfig};
+pub(crate) use node::{DEFAULT_PARTITIONS, MAX_PARTITIONS};
 pub use sources::Options;
 pub use units::{parse_duration, parse_size};
 

@@ -1,6 +1,6 @@
 //! The checked configuration.
 
-use super::address::{is_loopback, port_of};
+use super::address::{address_list, default_name, is_loopback, port_of};
 use super::{Limits, Options};
 use crate::error::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,8 @@ impl FromStr for Backend {
 /// What a node is started with.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeConfig {
-    /// The node's name, for people. Default `n` and the listen port.
+    /// The node's name, for people. Default: `n` and the port of its address, then the host unless that is the
+    /// local one, as in `n7401` and `n7401-10.0.0.5`.
     pub name: String,
     /// Where clients and peers are listened for: TCP, and UDP on the same number for gossip.
     /// Default 127.0.0.1:7401.
@@ -46,11 +47,12 @@ pub struct NodeConfig {
     pub advertise: Option<String>,
     /// Where `/healthz`, `/readyz` and `/metrics` are served. `None`: nowhere.
     pub http: Option<String>,
-    /// Addresses to find the grid by; the first up to three are its founders. Empty: a grid of one.
+    /// Addresses to find the grid by. Peers with the same seeds create one grid, whatever the order and whether or
+    /// not they list themselves; a name stands for all its addresses. Empty: a grid of one.
     pub seeds: Vec<String>,
     /// The data directory. Default: the platform's data directory + `keystead/<listen port>`.
     pub data: PathBuf,
-    /// Partitions of the grid, fixed at its birth. Default 64.
+    /// Partitions of a new grid. Default 12. An existing grid keeps its count, and a peer that joins adopts it.
     pub partitions: u32,
     /// Replicas per partition. Default 3.
     pub replicas: u32,
@@ -69,8 +71,10 @@ pub struct NodeConfig {
     pub limits: Limits,
 }
 
+/// Partitions of a new grid. Few Raft groups batch well, and 12 divides evenly among 1, 2, 3, 4, 6 and 12 peers.
+pub(crate) const DEFAULT_PARTITIONS: u32 = 12;
 /// More partitions than this cost more than they spread.
-const MAX_PARTITIONS: u32 = 4096;
+pub(crate) const MAX_PARTITIONS: u32 = 4096;
 /// With less than this the indexes alone would fill the limit.
 const MIN_MEMORY: u64 = 16 << 20;
 /// Raft groups of more voters than this are slower, not safer.
@@ -94,7 +98,7 @@ impl Default for NodeConfig {
             advertise: None,
             http: None,
             seeds: Vec::new(),
-            partitions: 64,
+            partitions: DEFAULT_PARTITIONS,
             replicas: 3,
             backend: Backend::default(),
             memory_limit: None,
@@ -122,11 +126,11 @@ impl NodeConfig {
                 .ok_or_else(|| invalid("data", "the platform names no data directory; name one"))?,
         };
         let config = NodeConfig {
-            name: options.name.unwrap_or_else(|| format!("n{port}")),
+            name: options.name.unwrap_or_else(|| default_name(options.advertise.as_deref().unwrap_or(&listen))),
             listen,
             advertise: options.advertise,
             http: options.http,
-            seeds: options.seeds.unwrap_or_default(),
+            seeds: address_list(&options.seeds.unwrap_or_default()),
             data,
             partitions: options.partitions.unwrap_or(default.partitions),
             replicas: options.replicas.unwrap_or(default.replicas),

@@ -14,10 +14,30 @@ fn none(_: &str) -> Option<String> {
 fn nothing_is_required() {
     let config = NodeConfig::from_options(Options::default()).expect("defaults");
     assert_eq!(config.listen, "127.0.0.1:7401");
-    assert_eq!((config.partitions, config.replicas, config.backend), (64, 3, Backend::Sled));
+    assert_eq!((config.partitions, config.replicas, config.backend), (12, 3, Backend::Sled));
     assert!(config.data.ends_with("keystead/7401"), "{:?}", config.data);
     assert_eq!(config.name, "n7401");
     assert_eq!(config, NodeConfig::default());
+}
+
+#[test]
+fn default_names_tell_peers_on_the_same_port_apart() {
+    for (listen, advertise, name) in [
+        ("127.0.0.2:7401", None, "n7401-127.0.0.2"),
+        ("[fe80::1%2]:7401", None, "n7401-fe80::1_2"),
+        ("0.0.0.0:7401", Some("grid-1.example:7401"), "n7401-grid-1.example"),
+        ("0.0.0.0:7401", Some("127.0.0.1:7402"), "n7402"),
+    ] {
+        let (listen, advertise) = (Some(listen.to_owned()), advertise.map(str::to_owned));
+        let options = Options { listen, advertise, insecure: Some(true), ..Options::default() };
+        assert_eq!(NodeConfig::from_options(options).expect("good").name, name);
+    }
+}
+
+#[test]
+fn seeds_lose_blanks_empty_items_and_repetitions() {
+    let seeds = Some(["b:1", " a:1 ", "b:1", ""].map(str::to_owned).to_vec());
+    assert_eq!(NodeConfig::from_options(Options { seeds, ..Options::default() }).expect("good").seeds, ["b:1", "a:1"]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::clock;
 use crate::compute::{
     JobContext, PartitionContext, Registry, RunnerConfig, Scatter, TaskContext, TaskError, ThreadPoolRunner,
 };
-use crate::config::{Backend, NodeConfig};
+use crate::config::{Backend, NodeConfig, address_list, default_name};
 use crate::error::{Code, Error, Result};
 use crate::meta::TaskMark;
 use crate::net::open_files_limit;
@@ -29,6 +29,9 @@ type Adjust = Box<dyn FnOnce(&mut NodeSettings) + Send>;
 /// Describes an embedded peer.
 pub struct GridBuilder {
     config: NodeConfig,
+    /// Whether these were set explicitly, even if to their defaults.
+    name_given: bool,
+    partitions_given: bool,
     registry: Result<Registry>,
     /// What distinguishes the tasks of this program: versions given, and types seen.
     marks: BTreeMap<String, TaskMark>,
@@ -44,6 +47,8 @@ impl Default for GridBuilder {
     fn default() -> Self {
         GridBuilder {
             config: NodeConfig::default(),
+            name_given: false,
+            partitions_given: false,
             registry: Registry::with_builtins(),
             marks: BTreeMap::new(),
             pipelines: Vec::new(),
@@ -60,14 +65,15 @@ impl GridBuilder {
     /// Takes a whole configuration.
     #[must_use]
     pub fn config(mut self, config: NodeConfig) -> Self {
-        self.config = config;
+        (self.config, self.name_given, self.partitions_given) = (config, false, false);
         self
     }
 
-    /// The peer's name.
+    /// The peer's name; by default it is derived from the peer's address.
     #[must_use]
     pub fn name(mut self, name: &str) -> Self {
         self.config.name = name.to_owned();
+        self.name_given = true;
         self
     }
 
@@ -78,7 +84,7 @@ impl GridBuilder {
         self
     }
 
-    /// Addresses to find the grid by; the first up to three found it.
+    /// Addresses to find the grid by; see [`NodeConfig::seeds`].
     #[must_use]
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Self {
         self.config.seeds = seeds.into_iter().map(Into::into).collect();
@@ -92,10 +98,11 @@ impl GridBuilder {
         self
     }
 
-    /// Partitions of a new grid.
+    /// Partitions of a new grid. An existing grid keeps its count; the peer logs a warning if that differs.
     #[must_use]
     pub fn partitions(mut self, partitions: u32) -> Self {
         self.config.partitions = partitions;
+        self.partitions_given = true;
         self
     }
 
@@ -267,6 +274,11 @@ impl GridBuilder {
         if let Some(directory) = &directory {
             self.config.data = directory.path().to_owned();
         }
+        self.config.seeds = address_list(&self.config.seeds);
+        let address = self.config.advertise.as_ref().unwrap_or(&self.config.listen);
+        if !self.name_given && self.config.name == NodeConfig::default().name && !address.ends_with(":0") {
+            self.config.name = default_name(address);
+        }
         self.config.check()?;
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
         let mut settings = NodeSettings::from(&self.config);
@@ -293,7 +305,15 @@ impl GridBuilder {
             node.allows_small_map_limits.store(self.small_map_limits, std::sync::atomic::Ordering::Relaxed);
             api::routes_with_pipelines(node.clone(), node.pipelines.clone(), &limits)
         };
-        let node = Node::start_with_pipelines(settings, ports.clone(), tasks, (registry, kinds), routes).await?;
+        let node = Node::start_with_pipelines(
+            settings,
+            self.partitions_given,
+            ports.clone(),
+            tasks,
+            (registry, kinds),
+            routes,
+        )
+        .await?;
         let stop_http = CancellationToken::new();
         let http = match &self.config.http {
             Some(address) => match serve_http(&ports, address, node.clone(), stop_http.clone()).await {

@@ -46,4 +46,12 @@ pub trait Network: Send + Sync + 'static {
     /// # Errors
     /// What the network says.
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>>;
+
+    /// All addresses of `host:port`, in any order. By default a name stands for itself.
+    ///
+    /// # Errors
+    /// The resolver's.
+    async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        Ok(vec![address.to_owned()])
+    }
 }

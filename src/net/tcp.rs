@@ -45,6 +45,10 @@ impl Network for TcpNetwork {
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         Ok(Box::new(TcpListener::bind(address).await?))
     }
+
+    async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        Ok(tokio::net::lookup_host(address).await?.map(|found| found.to_string()).collect())
+    }
 }
 
 /// The same, with outgoing connections that come from one of the machine's addresses: whoever stands
@@ -67,6 +71,10 @@ impl Network for TcpFrom {
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         TcpNetwork.listen(address).await
+    }
+
+    async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        TcpNetwork.resolve(address).await
     }
 }
 

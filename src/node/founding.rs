@@ -1,15 +1,18 @@
-//! How a node gets a grid: it carries one on its disk, joins one, or takes part in founding one
-//! (DESIGN section 5). The first address of the seed list writes the founding record; the other
-//! founders persist and acknowledge exactly one; only when all have is there a grid.
+//! How a node gets a grid and checks that it still belongs to it. The grid is on its disk, or it joins one, or it
+//! creates one with the other founders (`bootstrap`).
+
+mod bootstrap;
+mod plan;
+mod seeds;
 
 use super::directory::Directory;
 use super::identity::{Identity, IdentityFile};
-use super::wire::{self, Hello, Join, Welcome, kind};
+use super::wire::{self, BootstrapState, Hello, Join, Welcome, kind};
 use crate::clock::{self, Random, ThreadKind, Threads, WallClock, run_on};
 use crate::error::{Code, Error, Result};
-use crate::meta::{Founder, FoundingRecord, founder_list};
+use crate::net::Network;
 use crate::net::peer::{Lane, LongCall, PeerTransport};
-use crate::types::{GridId, GroupId, NodeId, ReplicaId};
+use crate::types::{GroupId, ReplicaId};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,8 +28,8 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(200);
 /// Between two questions whether this node still belongs to the grid.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// How often a waiting node says what it waits for, in rounds.
-const REPORT_EVERY: u32 = 25;
+/// Checks after the start in which a grid of one stops if a seed belongs to another grid.
+const STARTUP_CHECKS: usize = 15;
 
 /// What a node was started with, as far as founding goes.
 #[derive(Clone, Debug)]
@@ -41,8 +44,8 @@ pub struct FoundingSettings {
     pub weight: u32,
     /// The seed list.
     pub seeds: Vec<String>,
-    /// Partitions of the grid, if it is founded.
-    pub partitions: u32,
+    /// The partition count, if one was given.
+    pub partitions: Option<u32>,
     /// Replicas per partition, if it is founded.
     pub replicas: usize,
 }
@@ -57,6 +60,10 @@ pub struct Founding {
     pub file: Arc<IdentityFile>,
     /// Connections to others.
     pub transport: Arc<PeerTransport>,
+    /// Resolves the seeds' names.
+    pub network: Arc<dyn Network>,
+    /// How far the bootstrap has come.
+    pub progress: Mutex<bootstrap::Progress>,
     /// Threads for the disk.
     pub threads: Arc<dyn Threads>,
     /// Mints the grid's id.
@@ -73,13 +80,22 @@ impl Founding {
     /// What this node answers to who asks.
     pub fn hello(&self) -> Hello {
         let settings = &self.settings;
+        // One read: a record that is committed meanwhile must not look as if it had been withdrawn.
+        let Identity { node, record, founded, .. } = self.directory.identity();
+        let bootstrap = (!founded).then(|| BootstrapState {
+            configured: settings.seeds.clone(),
+            seeds: self.progress().seeds.clone(),
+            partitions: settings.partitions,
+            pending: record.as_ref().map(|record| record.grid.to_string()),
+        });
         Hello {
-            node: self.directory.me(),
+            node,
             name: settings.name.clone(),
             address: settings.address.clone(),
             zone: settings.zone.clone(),
             weight: settings.weight,
-            grid: self.directory.record(),
+            grid: record.filter(|_| founded),
+            bootstrap,
         }
     }
 
@@ -113,140 +129,27 @@ impl Founding {
         }
     }
 
-    /// Persists a founding record and acknowledges it; refuses any but one.
+    /// Asks the others whether this node belongs to their grid: all seeds at first, then one peer after the other.
+    /// Returns the error that ends the peer.
     ///
-    /// # Errors
-    /// `FoundingMismatch` when it differs from the own settings or from a record acknowledged before.
-    pub async fn acknowledge(&self, record: FoundingRecord) -> Result<()> {
-        let _one = self.changing.lock().await;
-        let mut identity = self.directory.identity();
-        match &identity.record {
-            Some(own) if *own == record => return Ok(()),
-            Some(own) => {
-                let what = format!("this peer has acknowledged the founding of grid {}", own.grid);
-                let remedy = "if no grid exists yet, start all founders with empty data directories";
-                return Err(Error::new(Code::FoundingMismatch, what).at(&*self.settings.name).remedy(remedy));
-            }
-            None => {}
-        }
-        let settings = &self.settings;
-        if let Err(error) = record.check_settings(&settings.seeds, settings.partitions, settings.replicas) {
-            let error = error.at(format!("peer {} at {}", settings.name, settings.address));
-            self.report(&error);
-            return Err(error);
-        }
-        if !record.founders.iter().any(|founder| founder.node == identity.node) {
-            let what = "the founding record names another node at this address";
-            return Err(Error::new(Code::FoundingMismatch, what).at(&*settings.address));
-        }
-        identity.record = Some(record);
-        self.save(identity).await
-    }
-
-    /// Notes that all founders have acknowledged the record that this node carries.
-    ///
-    /// # Errors
-    /// The disk's.
-    pub async fn founded(&self) -> Result<()> {
-        let _one = self.changing.lock().await;
-        let mut identity = self.directory.identity();
-        if identity.founded || identity.record.is_none() {
-            return Ok(());
-        }
-        identity.founded = true;
-        self.save(identity).await
-    }
-
-    /// Waits until the node has a grid: on disk, founded, or joined.
-    ///
-    /// # Errors
-    /// `FoundingMismatch` and `ForeignGrid`, which waiting does not mend; the disk's.
-    pub async fn find_grid(&self) -> Result<FoundingRecord> {
-        let mut round = 0;
-        loop {
-            if let Some(record) = self.directory.record() {
-                return Ok(record);
-            }
-            let waits_for = self.try_once().await?;
-            if self.directory.record().is_none() {
-                if round % REPORT_EVERY == REPORT_EVERY - 1 {
-                    tracing::warn!(name = %self.settings.name, "no grid yet: {waits_for}");
-                }
-                round += 1;
-                clock::sleep(ROUND).await;
-            }
-        }
-    }
-
-    /// One round of questions; says what the node waits for.
-    async fn try_once(&self) -> Result<String> {
-        let seeds = &self.settings.seeds;
-        let own = &self.settings.address;
-        if seeds.is_empty() {
-            return self.found(vec![self.hello()]).await;
-        }
-        let (mut answers, mut refused) = (Vec::new(), None);
-        for seed in seeds {
-            let hello = if seed == own { Ok(self.hello()) } else { self.ask(seed).await };
-            match &hello {
-                Ok(Hello { node, grid: Some(record), .. }) if *node != self.directory.me() => {
-                    let said = self.enter(seed, record.clone()).await?;
-                    if self.directory.record().is_some() {
-                        return Ok(said);
-                    }
-                    // Another seed may be able to: this one may be cut off from the meta group.
-                    refused = refused.or(Some(said));
-                }
-                Err(error) if is_final(error) => return Err(error.clone()),
-                _ => {}
-            }
-            answers.push((seed, hello));
-        }
-        if let Some(said) = refused {
-            return Ok(said);
-        }
-        let founders = founder_list(seeds);
-        // A seed may name this node by another address than it gives out itself.
-        match answers.first() {
-            Some((_, Ok(hello))) if hello.node == self.directory.me() => {}
-            Some((seed, Err(error))) => {
-                let what = &error.what;
-                return Ok(format!(
-                    "the first seed, {seed}, does not answer ({what}); it founds the grid if there is none"
-                ));
-            }
-            _ => return Ok("the first seed founds the grid when all founders are there".to_owned()),
-        }
-        let mut hellos = Vec::new();
-        for (seed, answer) in answers.into_iter().take(founders.len()) {
-            match answer {
-                Ok(hello) => hellos.push(hello),
-                Err(error) => return Ok(format!("founder {seed} does not answer ({})", error.what)),
-            }
-        }
-        let nodes: BTreeSet<NodeId> = hellos.iter().map(|hello| hello.node).collect();
-        if nodes.len() < hellos.len() {
-            let what = format!("two of the first seeds are the same peer: {}", founders.join(", "));
-            return Err(Error::new(Code::FoundingMismatch, what).remedy("name each peer once in --seeds"));
-        }
-        self.found(hellos).await
-    }
-
-    /// Asks the others whether this node belongs to their grid: all seeds at first, then one peer
-    /// after the other. Gives the error that waiting does not mend. Only at the start is a foreign
-    /// grid one: later a stranger may have come to an address where a member was, and only the own
-    /// grid says who belongs to it.
+    /// A peer of another grid is ignored, since it may have taken over a member's address. The exception is a grid
+    /// that has only ever had this one member: its seeds can only mean that it was expected to join them.
     pub async fn check_standing(&self) -> Error {
-        for seed in self.settings.seeds.clone() {
-            if let Err(error) = self.ask(&seed).await
-                && is_final(&error)
-            {
-                return error;
+        let mut foreign = None;
+        for seed in &self.settings.seeds {
+            match self.ask(seed).await {
+                Err(error) if error.code == Code::MemberRemoved => return error,
+                Err(error) if error.code == Code::ForeignGrid => foreign = Some(seed),
+                _ => {}
             }
         }
         let mut strangers = BTreeSet::new();
         for turn in 0.. {
             clock::sleep(CHECK_EVERY).await;
+            if let Some(seed) = foreign.filter(|_| turn < STARTUP_CHECKS && self.was_always_alone()) {
+                let what = format!("this data directory holds a grid of one, and seed {seed} belongs to another grid");
+                return Error::new(Code::ForeignGrid, what);
+            }
             let mut addresses: BTreeSet<String> = self.settings.seeds.iter().cloned().collect();
             addresses.extend(self.directory.live().values().map(|peer| peer.address.clone()));
             addresses.extend(self.directory.view().members.values().map(|member| member.row.address.clone()));
@@ -255,7 +158,7 @@ impl Founding {
             match self.ask(address).await {
                 Err(error) if error.code == Code::MemberRemoved => return error,
                 Err(error) if error.code == Code::ForeignGrid && strangers.insert(address.clone()) => {
-                    tracing::warn!(%error, address, "a peer of another grid is where one of this grid was expected");
+                    tracing::warn!(address, "ignoring a peer of another grid: {}", error.what);
                 }
                 _ => {}
             }
@@ -263,32 +166,15 @@ impl Founding {
         Error::internal("the peer's standing is checked no more")
     }
 
+    /// Whether the grid has never had another member. Until the peer has caught up, its view may lack some.
+    fn was_always_alone(&self) -> bool {
+        let view = self.directory.view();
+        self.directory.reluctance().is_none() && view.members.len() == 1 && view.removed.is_empty()
+    }
+
     async fn ask(&self, seed: &str) -> Result<Hello> {
         let call = self.transport.call_address(seed, Lane::Control, GroupId::META, kind::HELLO, Bytes::new(), ASK);
         wire::decode(&call.await?.1)
-    }
-
-    /// A seed has a grid. If this node carries its record, the founding has succeeded; else it joins.
-    async fn enter(&self, seed: &str, record: FoundingRecord) -> Result<String> {
-        let identity = self.directory.identity();
-        match &identity.record {
-            Some(own) if own.grid == record.grid => {
-                self.founded().await?;
-                return Ok("the grid is founded".to_owned());
-            }
-            Some(own) => {
-                let what = format!("this data directory belongs to grid {}, the seed to {}", own.grid, record.grid);
-                return Err(Error::new(Code::ForeignGrid, what).at(seed));
-            }
-            None => {}
-        }
-        let welcome = match self.ask_in(seed, None).await {
-            Ok(welcome) => welcome,
-            Err(error) if is_final(&error) => return Err(error),
-            Err(error) => return Ok(format!("{seed} could not take this peer in ({})", error.what)),
-        };
-        self.settle_in(welcome).await?;
-        Ok("joined".to_owned())
     }
 
     pub(super) async fn ask_in(&self, address: &str, lost: Option<ReplicaId>) -> Result<Welcome> {
@@ -334,61 +220,6 @@ impl Founding {
                 }
             }
             clock::sleep(ROUND).await;
-        }
-    }
-
-    /// The first founder's part: the record, to be acknowledged by all.
-    async fn found(&self, founders: Vec<Hello>) -> Result<String> {
-        let identity = self.directory.identity();
-        let record = match identity.record {
-            Some(record) => record,
-            None => self.new_record(&founders),
-        };
-        self.acknowledge(record.clone()).await?;
-        let payload = record.encode()?;
-        for founder in &founders {
-            if founder.node == self.directory.me() {
-                continue;
-            }
-            let call = self.transport.call_address(
-                &founder.address,
-                Lane::Control,
-                GroupId::META,
-                kind::RECORD,
-                payload.clone(),
-                ASK,
-            );
-            match call.await {
-                Ok(_) => {}
-                Err(error) if error.code == Code::FoundingMismatch => {
-                    self.report(&error);
-                    return Ok(format!("founder {} refuses: {}", founder.address, error.what));
-                }
-                Err(error) => {
-                    return Ok(format!("founder {} does not acknowledge ({})", founder.address, error.what));
-                }
-            }
-        }
-        self.founded().await?;
-        Ok("the grid is founded".to_owned())
-    }
-
-    fn new_record(&self, founders: &[Hello]) -> FoundingRecord {
-        let settings = &self.settings;
-        let founder = |hello: &Hello| Founder {
-            node: hello.node,
-            name: hello.name.clone(),
-            address: hello.address.clone(),
-            zone: hello.zone.clone(),
-            weight: hello.weight,
-        };
-        FoundingRecord {
-            grid: GridId((u128::from(self.random.next_u64()) << 64) | u128::from(self.random.next_u64())),
-            founders: founders.iter().map(founder).collect(),
-            founder_list: founder_list(&settings.seeds).to_vec(),
-            partitions: settings.partitions,
-            replicas: settings.replicas,
-            created_ms: self.clock.unix_ms(),
         }
     }
 }

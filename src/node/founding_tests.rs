@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::clock::{SystemClock, SystemRandom, SystemThreads};
-use crate::meta::{MetaView, founding_rows};
+use crate::meta::{Founder, FoundingRecord, MetaView, founding_rows};
 use crate::net::memory::MemoryNetwork;
 use crate::net::peer::{IncomingFrame, PeerConfig, PeerHandler, PeerIdentity};
 use crate::net::{Network, grpc};
 use crate::storage::disk::StdDisk;
-use crate::types::Incarnation;
+use crate::types::{GridId, Incarnation, NodeId};
 
 /// Tells everybody of the own grid that he was removed.
 struct Removed;
@@ -97,12 +97,14 @@ fn founding(network: &Arc<dyn Network>, seeds: &[&str]) -> Founding {
             zone: None,
             weight: 1,
             seeds: seeds.iter().map(|seed| (*seed).to_owned()).collect(),
-            partitions: 1,
+            partitions: None,
             replicas: 3,
         },
         directory,
         file: Arc::new(IdentityFile::new(Arc::new(StdDisk), std::path::Path::new("nowhere"))),
         transport,
+        network: network.clone(),
+        progress: Mutex::default(),
         threads: Arc::new(SystemThreads),
         random: Arc::new(SystemRandom),
         clock: Arc::new(SystemClock),
@@ -126,11 +128,21 @@ async fn a_stranger_at_a_members_address_stops_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_seed_of_another_grid_stops_who_starts() {
+async fn a_stranger_at_a_seed_address_stops_only_a_grid_of_one() {
     let network: Arc<dyn Network> = Arc::new(MemoryNetwork::default());
     let founding = founding(&network, &["h2:7000"]);
     serve(&network, &founding.directory, "h2:7000", 2, 99).await;
-    assert_eq!(founding.check_standing().await.code, Code::ForeignGrid);
+    founding.directory.set_behind(0);
+    let stopped = clock::timeout(CHECK_EVERY * 20, founding.check_standing()).await;
+    assert!(stopped.is_err(), "{stopped:?}");
+
+    let mut alone = record();
+    alone.founders.truncate(1);
+    let rows = founding_rows(&alone).expect("rows");
+    let rows = rows.iter().map(|(key, value)| (key.as_str(), 1, &value[..]));
+    founding.directory.set_view(MetaView::build(rows).expect("readable"));
+    let stopped = clock::timeout(CHECK_EVERY * 20, founding.check_standing()).await.expect("stops");
+    assert_eq!(stopped.code, Code::ForeignGrid);
 }
 
 #[tokio::test(start_paused = true)]

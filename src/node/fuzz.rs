@@ -133,6 +133,7 @@ fn node_reply() {
 #[test]
 fn node_message() {
     let hello = Hello {
+        bootstrap: None,
         node: NodeId(1),
         name: "n1".to_owned(),
         address: "h:1".to_owned(),

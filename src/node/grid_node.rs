@@ -26,6 +26,7 @@ use super::throttle::Throttle;
 use super::watching::Watching;
 use crate::clock::{self, ThreadKind, run_on};
 use crate::compute::Registry;
+use crate::config::DEFAULT_PARTITIONS;
 use crate::error::{Error, Result};
 use crate::net::Listener;
 use crate::net::grpc::{self, Routes};
@@ -111,12 +112,14 @@ impl Node {
         registry: Arc<Registry>,
         routes: impl FnOnce(Arc<Node>) -> Result<Routes>,
     ) -> Result<Arc<Self>> {
-        Box::pin(Node::start_with_pipelines(settings, ports, tasks, (registry, Kinds::new()), routes)).await
+        Box::pin(Node::start_with_pipelines(settings, false, ports, tasks, (registry, Kinds::new()), routes)).await
     }
 
-    /// As [`Node::start`], with the code of pipelines.
+    /// As [`Node::start`], with the code of pipelines. The default partition count yields to the other founders'
+    /// unless `partitions_given` is set.
     pub(crate) async fn start_with_pipelines(
         settings: NodeSettings,
+        partitions_given: bool,
         ports: Ports,
         tasks: Arc<dyn TaskRunner>,
         (registry, kinds): (Arc<Registry>, Kinds),
@@ -184,7 +187,7 @@ impl Node {
                 zone: settings.zone.clone(),
                 weight: settings.weight,
                 seeds: settings.seeds.clone(),
-                partitions: settings.partitions,
+                partitions: Some(settings.partitions).filter(|count| partitions_given || *count != DEFAULT_PARTITIONS),
                 replicas: settings.replicas,
             },
             directory: directory.clone(),
@@ -193,6 +196,8 @@ impl Node {
             threads: ports.threads.clone(),
             random: ports.random.clone(),
             clock: ports.clock.clone(),
+            network: ports.network.clone(),
+            progress: Mutex::default(),
             reported: Mutex::default(),
             changing: tokio::sync::Mutex::new(()),
         });

@@ -263,7 +263,8 @@ impl GridService for Node {
     fn ready(&self) -> std::result::Result<(), String> {
         let view = self.directory.view();
         if view.grid.is_none() {
-            return Err("no grid has been founded or joined yet".to_owned());
+            let cause = self.founding.obstacle().map(|cause| format!(": {cause}")).unwrap_or_default();
+            return Err(format!("no grid has been founded or joined yet{cause}"));
         }
         if let Some(why) = self.directory.forsaken().or_else(|| self.directory.trouble()) {
             return Err(why);

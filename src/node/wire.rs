@@ -70,6 +70,23 @@ pub struct Hello {
     pub weight: u32,
     /// The record of the grid that it belongs to, if any; acknowledged by all founders.
     pub grid: Option<FoundingRecord>,
+    /// Its part in a bootstrap. Absent once it has a grid, and from peers of release 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<BootstrapState>,
+}
+
+/// What a peer without a grid tells the others, so that all choose the same founders.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BootstrapState {
+    /// Its seeds as configured, for messages.
+    pub configured: Vec<String>,
+    /// The node at each distinct seed, if that answers; empty until it has asked them.
+    pub seeds: Vec<Option<NodeId>>,
+    /// The partition count, if it was given one.
+    pub partitions: Option<u32>,
+    /// The grid id of the record that it has proposed or acknowledged.
+    pub pending: Option<String>,
 }
 
 /// A node that wants to become a member.
@@ -251,8 +268,15 @@ mod tests {
 
     #[test]
     fn what_nodes_say_to_each_other_has_golden_bytes() {
-        let hello =
-            Hello { node: NodeId(1), name: "n".into(), address: "a:1".into(), zone: None, weight: 2, grid: None };
+        let hello = Hello {
+            node: NodeId(1),
+            name: "n".into(),
+            address: "a:1".into(),
+            zone: None,
+            weight: 2,
+            grid: None,
+            bootstrap: None,
+        };
         let join = Join { hello, incarnation: 3, lost: Some(4) };
         assert_eq!(hex(&encode(&join).expect("encodes")), GOLDEN_JOIN);
         assert_eq!(decode::<Join>(&encode(&join).expect("encodes")).expect("decodes"), join);

@@ -39,7 +39,7 @@ fn a_directory_of_another_grid_is_refused() {
     let grid = Start::new(&ports[1], &theirs, &dir.path().join("theirs")).spawn();
     grid.wait_ready();
     let refused = Start::new(&ports[0], &theirs, &dir.path().join("mine")).ends();
-    refused.says(1, &["KS6001", "grid", "correct the seeds, or start with an empty data directory"]);
+    refused.says(1, &["KS6001", "a grid of one", "correct the seeds", "keep this one"]);
     assert!(grid.readyz().contains("200"), "the other grid goes on");
 }
 

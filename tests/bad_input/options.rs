@@ -75,3 +75,31 @@ fn where_nobody_listens_the_address_is_named() {
     let said = keystead(["get", "m", "k", "--endpoint", &address, "--timeout", "1"]);
     said.says(1, &["KS3003", "no peer answers", &address, "keystead start"]);
 }
+
+#[test]
+fn a_start_script_with_untidy_lists_and_another_partition_count_works_and_is_warned() {
+    use crate::process::{Start, at};
+    let dir = tempfile::tempdir().expect("a directory");
+    let addresses = crate::common::addresses(&crate::common::free_ports(2));
+    let first = Start::new(&addresses[0], &[], &dir.path().join("n1")).spawn();
+    first.wait_ready();
+    at(&format!(" {}, ", first.address), &["members", "--wait", "60"]).says(0, &[]);
+    at(" , ", &["members"]).says(2, &["KS1007", "endpoints is empty"]);
+
+    let log = dir.path().join("n2.log");
+    let mut second = std::process::Command::new(env!("CARGO_BIN_EXE_keystead"))
+        .args(["start", "--exit-with-parent", "--partitions", "12", "--listen", &addresses[1], "--seeds"])
+        .args([&format!("{},", addresses.join(", ")), "--data"])
+        .arg(dir.path().join("n2"))
+        .env_remove("RUST_LOG")
+        .stdin(std::process::Stdio::piped())
+        .stdout(std::process::Stdio::null())
+        .stderr(std::fs::File::create(&log).expect("a log file"))
+        .spawn()
+        .expect("starts");
+    let warning = "partitions = 12 has no effect: the grid has 4 partitions";
+    crate::process::wait_until("the warning", || std::fs::read_to_string(&log).is_ok_and(|log| log.contains(warning)));
+    at(&first.address, &["members", "--wait", "60"]).says(0, &[]);
+    second.kill().expect("it still runs");
+    second.wait().expect("it ends");
+}

@@ -4,6 +4,7 @@
 //! file locks and ports, so a peer that restarts at that moment could find them taken.
 #![allow(missing_docs)]
 
+mod bootstrap;
 #[path = "../common/mod.rs"]
 mod common;
 mod embedded;

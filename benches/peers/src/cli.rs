@@ -35,9 +35,8 @@ pub struct Options {
     /// where it is measured this is 3.
     #[arg(long, default_value_t = 3)]
     pub connections: usize,
-    /// Partitions of the Keystead grid. One is what etcd has: one Raft group. The grid's own default, 64,
-    /// lets it grow to many peers and costs more per put on few.
-    #[arg(long, default_value_t = 1)]
+    /// Partitions of the Keystead grid. With 1 it has a single Raft group, as etcd does.
+    #[arg(long, default_value_t = keystead::config::NodeConfig::default().partitions)]
     pub partitions: u32,
     /// Seconds of each open loop, which runs at 80 % of etcd's closed loop, the median of three short
     /// turns before the rounds; 0 leaves the open loops out.

@@ -25,7 +25,7 @@ pub struct MembersArgs {
 #[command(after_help = "\
 Looks for partitions without a leader, missing and lagging replicas, hot partitions and keys, wrong
 clocks, slow and full disks, memory near its limit, stuck user code, uneven leaders, moves that do
-not get on, and peers that are away or silent.
+not get on, peers that are away or silent, and a partition count that the grid has outgrown.
 Exit status: 0 when all is well, 1 when something needs attention.
 
 Example:

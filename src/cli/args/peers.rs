@@ -60,7 +60,7 @@ Example, three peers on one machine:
   keystead start --name n2 --listen 127.0.0.1:7402 --seeds $S &
   keystead start --name n3 --listen 127.0.0.1:7403 --seeds $S &")]
 pub struct StartArgs {
-    /// The peer's name, for people [default: n and the port]
+    /// The peer's name, for people [default: from its address, as n7401 or n7401-10.0.0.5]
     #[arg(long)]
     pub name: Option<String>,
     /// Where clients and peers are listened for; port 0 takes a free one [default: 127.0.0.1:7401]
@@ -72,13 +72,15 @@ pub struct StartArgs {
     /// Where /healthz, /readyz and /metrics are served [default: nowhere]
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
-    /// Addresses to find the grid by; the first three found it [default: none, a grid of one]
+    /// Addresses to find the grid by, in any order; a name stands for all its addresses
+    /// [default: none, a grid of one]
     #[arg(long, value_name = "A,B,C", value_delimiter = ',')]
     pub seeds: Option<Vec<String>>,
     /// The data directory [default: the platform's, with keystead/<listen port>]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Partitions of a new grid [default: 64]
+    /// Partitions of a new grid, fixed for its life: about 4 per peer, at the size it will reach
+    /// [default: 12, or the count of the existing grid]
     #[arg(long)]
     pub partitions: Option<u32>,
     /// Replicas per partition of a new grid [default: 3]

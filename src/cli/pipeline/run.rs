@@ -164,7 +164,7 @@ fn summary(report: &PipelineReport, args: &RunArgs, reads_files: bool) -> Vec<St
         commands.extend(states.map(|state| format!("pipeline state {name} {state}")));
     }
     commands.push(format!("pipeline show {name}"));
-    let endpoint = match args.connection.endpoint.join(",") {
+    let endpoint = match crate::config::address_list(&args.connection.endpoint).join(",") {
         default if default == "127.0.0.1:7401" => String::new(),
         other => format!(" --endpoint {other}"),
     };

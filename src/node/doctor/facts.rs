@@ -28,6 +28,9 @@ pub struct PeerReport {
     pub memory_limit: u64,
     /// Nothing is left to evict: writes are refused.
     pub memory_exhausted: bool,
+    /// Bytes of keys and values in the largest partition that it leads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub largest_partition: Option<u64>,
     /// Threads stuck in user code.
     pub stuck_threads: u32,
     /// The groups that it leads.
@@ -206,6 +209,7 @@ mod tests {
             memory_used: 11,
             memory_limit: 12,
             memory_exhausted: false,
+            largest_partition: None,
             stuck_threads: 13,
             led: vec![GroupId(14)],
             commands_per_second: 15,

@@ -96,6 +96,11 @@ impl Doctor {
             memory_used: parts.memory.used(),
             memory_limit: parts.memory.limit().unwrap_or(0),
             memory_exhausted: parts.memory.is_exhausted(),
+            largest_partition: led
+                .iter()
+                .filter(|(group, _)| *group != GroupId::META)
+                .map(|(_, hosted)| hosted.state.size().1 as u64)
+                .max(),
             stuck_threads: parts.tasks.stuck_threads() as u32,
             led: led.iter().map(|(group, _)| *group).collect(),
             commands_per_second,

@@ -5,6 +5,7 @@ mod load;
 mod movement;
 mod partitions;
 mod peers;
+mod sizing;
 
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,7 @@ const RULES: &[Rule] = &[
     movement::uneven_leaders,
     movement::leaving,
     load::hot,
+    sizing::outgrown,
 ];
 
 /// All findings, the worst first; among equals the cause before what follows from it.

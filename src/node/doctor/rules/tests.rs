@@ -87,6 +87,17 @@ fn a_grid_that_is_well_has_no_findings() {
 }
 
 #[test]
+fn a_grid_that_has_outgrown_its_partition_count() {
+    let words = ["3 partitions cannot be balanced over 4 peers", "--partitions 16"];
+    check("few", |facts| facts.partitions.truncate(3), &[(Note, "too_few_partitions", &words)]);
+    check("uneven", |facts| facts.partitions.truncate(5), &[(Note, "too_few_partitions", &["lead 2 and others 1"])]);
+    check("even enough", |facts| facts.partitions.truncate(6), &[]);
+    check("at the limit", |facts| report(facts, 2).largest_partition = Some(2 << 30), &[]);
+    let words = ["3072 MiB", "--partitions 48"];
+    check("large", |facts| report(facts, 2).largest_partition = Some(3 << 30), &[(Note, "large_partitions", &words)]);
+}
+
+#[test]
 fn a_peer_that_does_not_serve() {
     let why = || Some("no grid has been founded or joined yet".to_owned());
     check("not yet", |facts| facts.not_ready = why(), &[(Warning, "not_ready", &["no grid"])]);

@@ -26,7 +26,7 @@ pub(super) async fn watch(client: &Client, args: &WatchArgs, out: &mut (dyn Writ
     if args.snapshot {
         builder = builder.snapshot();
     }
-    let mut watch = builder.start();
+    let mut watch = builder.bind_tokens().start();
     let mut seen = 0;
     loop {
         let message = watch.next().await?;

@@ -11,8 +11,8 @@ use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
 use crate::node::LocalEntry;
 use crate::types::{
-    PartitionId, RemovalCause, Value, ValueCodec, WatchEvent, WatchKeys, WatchKind, WatchMessage, WatchRequest,
-    WatchStart, WatchToken,
+    BIND_TOKENS, PartitionId, RemovalCause, Value, ValueCodec, WatchEvent, WatchKeys, WatchKind, WatchMessage,
+    WatchRequest, WatchStart, WatchToken,
 };
 use bytes::Bytes;
 use futures::Stream;
@@ -33,12 +33,14 @@ const GRACE: Duration = Duration::from_secs(1);
 pub struct WatchBuilder {
     client: Client,
     request: WatchRequest,
+    bind_tokens: bool,
 }
 
 impl Client {
     /// Follows the changes of a map.
     pub fn watch(&self, map: &str) -> WatchBuilder {
-        WatchBuilder { client: self.clone(), request: WatchRequest { map: map.to_owned(), ..WatchRequest::default() } }
+        let request = WatchRequest { map: map.to_owned(), ..WatchRequest::default() };
+        WatchBuilder { client: self.clone(), request, bind_tokens: false }
     }
 }
 
@@ -141,12 +143,21 @@ impl WatchBuilder {
         self
     }
 
+    /// Binds the tokens to the grid's history: a grid that was restored to before a token, or another grid, refuses it
+    /// with `InvalidToken` even if it has reached the same revisions. Use it for tokens that are stored. Their
+    /// `positions` have three more entries, under the highest partition numbers.
+    #[must_use]
+    pub fn bind_tokens(mut self) -> Self {
+        self.bind_tokens = true;
+        self
+    }
+
     /// Begins the watch; nothing is sent before the first message is asked for.
     pub fn start(mut self) -> Watch {
         if self.request.resnapshot && self.request.start == WatchStart::Now {
             self.request.start = WatchStart::Snapshot;
         }
-        Watch { client: self.client, request: self.request, under_way: None, turn: 0 }
+        Watch { client: self.client, request: self.request, bind_tokens: self.bind_tokens, under_way: None, turn: 0 }
     }
 }
 
@@ -154,6 +165,7 @@ impl WatchBuilder {
 pub struct Watch {
     client: Client,
     request: WatchRequest,
+    bind_tokens: bool,
     under_way: Option<(Peer, Streaming<v1::WatchMessage>)>,
     turn: usize,
 }
@@ -233,7 +245,11 @@ impl Watch {
         let peer = peer.ok_or_else(|| Error::new(Code::PeerUnreachable, "no peer is known"))?;
         let asked = async {
             let mut client = shared.peers.watch(&peer).await?;
-            let answer = client.watch(wire::watch_request_to_wire(&self.request)).await;
+            let mut request = tonic::Request::new(wire::watch_request_to_wire(&self.request));
+            if self.bind_tokens {
+                request.metadata_mut().insert(BIND_TOKENS, tonic::metadata::MetadataValue::from_static("1"));
+            }
+            let answer = client.watch(request).await;
             Ok::<_, Error>(answer.map_err(|status| error_of(&status))?.into_inner())
         };
         match clock::timeout(shared.config.attempt_timeout, asked).await {

@@ -43,6 +43,7 @@ pub use planner::{
     replacement,
 };
 pub use preview::{PREVIEW_ADDS_MAX, Preview, PreviewMember, PreviewMove, WhatIf, preview};
+pub(crate) use recovery::losses_without;
 pub use recovery::{Loss, Remains, losses, meta_founded_anew, partitions_founded_anew};
 pub use rows::{
     DroppedRow, GridFounder, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, RemovedRow,

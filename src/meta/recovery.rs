@@ -43,13 +43,22 @@ pub struct Loss {
 
 /// The groups that none of the surviving replicas can go on with, each with what is left of it.
 pub fn losses(groups: impl IntoIterator<Item = GroupId>, remains: &[Remains]) -> Vec<Loss> {
+    losses_without(groups, remains, &BTreeSet::new())
+}
+
+/// As [`losses`], where the `fenced` replicas still have their data but cannot vote.
+pub(crate) fn losses_without(
+    groups: impl IntoIterator<Item = GroupId>,
+    remains: &[Remains],
+    fenced: &BTreeSet<ReplicaId>,
+) -> Vec<Loss> {
     let mut by_group: BTreeMap<GroupId, Vec<&Remains>> = BTreeMap::new();
     for one in remains {
         by_group.entry(one.group).or_default().push(one);
     }
     let loss = |group: GroupId| {
         let left = by_group.get(&group).map_or(&[][..], Vec::as_slice);
-        let is_there = |id: &ReplicaId| left.iter().any(|one| one.replica == *id);
+        let is_there = |id: &ReplicaId| !fenced.contains(id) && left.iter().any(|one| one.replica == *id);
         let has_majority =
             |voters: &BTreeMap<ReplicaId, NodeId>| voters.keys().filter(|id| is_there(id)).count() > voters.len() / 2;
         if left.iter().any(|one| !one.voters.is_empty() && one.voters.iter().all(has_majority)) {

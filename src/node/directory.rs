@@ -2,12 +2,13 @@
 //! the meta group's facts. Others ask here for addresses and maps.
 
 use super::identity::Identity;
+use super::rollback::History;
 use crate::error::{Code, Error};
 use crate::membership::{Gossip, LivePeers};
 use crate::meta::{FoundingRecord, MemberRow, MetaView};
 use crate::net::peer::{AddressBook, PeerIdentity};
 use crate::partition::{MapCopies, MapCopy, MapDirectory};
-use crate::types::{KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, Request, ValueCodec};
+use crate::types::{GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, ReplicaId, Request, ValueCodec};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use tokio::sync::{Notify, watch};
@@ -80,6 +81,16 @@ impl Directory {
         *self.identity.write().unwrap_or_else(PoisonError::into_inner) = identity;
     }
 
+    /// Reads the directory's record of its starts.
+    pub fn history<T>(&self, read: impl FnOnce(&History) -> T) -> T {
+        read(&self.identity.read().unwrap_or_else(PoisonError::into_inner).history)
+    }
+
+    /// Whether a replica must not run because the directory is an older copy.
+    pub fn is_fenced(&self, group: GroupId, replica: ReplicaId) -> bool {
+        self.history(|history| history.is_fenced(group, replica))
+    }
+
     /// The own node.
     pub fn me(&self) -> NodeId {
         self.identity.read().unwrap_or_else(PoisonError::into_inner).node
@@ -129,6 +140,9 @@ impl Directory {
     pub fn reluctance(&self) -> Option<String> {
         if self.stopping.load(Relaxed) {
             return Some("this peer is stopping".to_owned());
+        }
+        if self.history(History::is_rebuilding) {
+            return Some(super::rollback::REBUILDING.to_owned());
         }
         self.trouble().or_else(|| match self.behind.load(Relaxed) {
             0 => None,

@@ -82,6 +82,7 @@ fn founding(network: &Arc<dyn Network>, seeds: &[&str]) -> Founding {
         backend: None,
         founds_anew: None,
         promise: None,
+        history: Default::default(),
     };
     let directory = Directory::new("n1", identity);
     let rows = founding_rows(&record()).expect("rows");

@@ -28,6 +28,7 @@ fn identity_file() {
         backend: None,
         founds_anew: None,
         promise: None,
+        history: Default::default(),
     };
     let mut seed = [b"\x01\0\0\0\0", &serde_json::to_vec(&identity).expect("JSON")[..]].concat();
     reseal_json(&mut seed);

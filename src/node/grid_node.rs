@@ -19,6 +19,7 @@ use super::parking::Parking;
 use super::peer_calls::PeerCalls;
 use super::ports::Ports;
 use super::recovery::{Absence, Recover};
+use super::rollback::{self, Gate};
 use super::router::Router;
 use super::settings::NodeSettings;
 use super::status::Status;
@@ -133,12 +134,12 @@ impl Node {
             futures::future::join(open_backend(&ports, &settings.data), open_log(&ports, &settings, &identity));
         let (backend, log) = opened.await;
         let (backend, (log, recovery)) = (backend?, log?);
-        let same_backend = keeps_its_backend(&identity, backend.name(), &settings.data)?;
-        if !identity.log_created || !same_backend {
-            (identity.log_created, identity.backend) = (true, Some(backend.name().to_owned()));
-            let (file, copy) = (file.clone(), identity.clone());
-            run_on(&ports.threads, ThreadKind::Backend, move || file.save(&copy)).await??;
-        }
+        keeps_its_backend(&identity, backend.name(), &settings.data)?;
+        (identity.log_created, identity.backend) = (true, Some(backend.name().to_owned()));
+        rollback::check_start(&mut identity, log.opened_at(), &settings, &ports).await?;
+        identity.history.address = Some(settings.advertise.clone().unwrap_or_else(|| settings.listen.clone()));
+        let (saved, copy) = (file.clone(), identity.clone());
+        run_on(&ports.threads, ThreadKind::Backend, move || saved.save(&copy)).await??;
         let directory = Directory::new(&settings.name, identity);
         let (listener, address) = listen(&settings, &ports, &directory).await?;
         let greeting = directory.clone();
@@ -148,6 +149,7 @@ impl Node {
             directory.clone(),
             settings.peer.clone(),
         );
+        transport.announce(log.acknowledged());
         let memory = Memory::new(settings.memory);
         let transfers = Arc::<Transfers>::default();
         let hosting = Arc::new(Hosting::new(HostingParts {
@@ -158,6 +160,7 @@ impl Node {
             log: log.clone(),
             backend,
             transport: transport.clone(),
+            gate: Arc::new(Gate::new(directory.clone(), transport.clone())),
             transfers: transfers.clone(),
             receptions: Receptions::new(settings.receptions.clone())
                 .spooling(spool, ports.threads.clone())

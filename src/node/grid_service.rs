@@ -141,6 +141,10 @@ impl GridService for Node {
         self.watching.watch(request).await
     }
 
+    fn bind_token(&self, token: &mut crate::types::WatchToken) {
+        token.set_origin(self.watching.origin());
+    }
+
     async fn get_local(&self, map: &str, key: Bytes, at_least: u64, at_most: Duration) -> Result<LocalEntry> {
         self.copying.get(map, &key, at_least, at_most).await
     }
@@ -261,6 +265,9 @@ impl GridService for Node {
     }
 
     fn ready(&self) -> std::result::Result<(), String> {
+        if self.directory.history(|history| history.is_rebuilding()) {
+            return Err(super::rollback::REBUILDING.to_owned());
+        }
         let view = self.directory.view();
         if view.grid.is_none() {
             let cause = self.founding.obstacle().map(|cause| format!(": {cause}")).unwrap_or_default();

@@ -6,6 +6,7 @@ use super::changes::Changes;
 use super::directory::Directory;
 use super::parking::Doubts;
 use super::ports::Ports;
+use super::rollback::{Gate, REBUILDING};
 use crate::clock::{self, Instant, ThreadKind, run_on};
 use crate::error::{Code, Error, Result};
 use crate::failpoint;
@@ -82,6 +83,8 @@ pub struct HostingParts {
     pub memory: Arc<Memory>,
     /// Connections to the other peers.
     pub transport: Arc<PeerTransport>,
+    /// The same for Raft's messages.
+    pub gate: Arc<Gate>,
     /// Snapshots that are being sent, and what they may take.
     pub transfers: Arc<Transfers>,
     /// Snapshots that are being received.
@@ -202,6 +205,10 @@ impl Hosting {
     async fn start(&self, group: GroupId, replica: ReplicaId) -> Result<Hosted> {
         let parts = &self.parts;
         let log = parts.log.register(group, replica).await?;
+        // After registering: a fence that is set from here on finds the replica in the log, and stops it.
+        if parts.directory.is_fenced(group, replica) {
+            return Err(Error::new(Code::NotReady, REBUILDING));
+        }
         let (key, backend, memory) = (ReplicaKey { group, replica }, parts.backend.clone(), parts.memory.clone());
         let threads = parts.ports.threads.clone();
         let load = move || ReplicaState::load(key, backend, threads, memory);
@@ -214,7 +221,7 @@ impl Hosting {
         let network = GroupNetwork::new(
             group,
             replica,
-            parts.transport.clone(),
+            parts.gate.clone(),
             parts.ports.threads.clone(),
             parts.network_config.clone(),
         )

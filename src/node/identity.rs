@@ -1,6 +1,7 @@
 //! Who this node is: persisted in its data directory, because identity is the disk and not the
 //! address. A wiped disk is a new node.
 
+use super::rollback::History;
 use crate::clock::Random;
 use crate::error::{Code, Error, Result};
 use crate::meta::FoundingRecord;
@@ -40,6 +41,9 @@ pub struct Identity {
     /// The peer that founds the meta group anew, while this one waits for its place in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promise: Option<Promise>,
+    /// Its latest starts, by which an older copy of the directory is recognised.
+    #[serde(default, skip_serializing_if = "History::is_empty")]
+    pub history: History,
 }
 
 impl Identity {
@@ -139,6 +143,7 @@ pub fn fresh(random: &dyn Random) -> Identity {
         backend: None,
         founds_anew: None,
         promise: None,
+        history: History::default(),
     }
 }
 

@@ -78,6 +78,8 @@ impl Node {
         self.keep(clock::spawn(async move { drops.work().await }));
         let status = self.status.clone();
         self.keep(clock::spawn(async move { status.follow_leaders().await }));
+        let guarded = self.clone();
+        self.keep(clock::spawn(async move { guarded.fail(guarded.guard_against_rollback().await) }));
         let checked = self.clone();
         self.keep(clock::spawn(async move {
             let error = seeds.check_standing().await;
@@ -127,6 +129,11 @@ impl Node {
         let Some(mut replica) = identity.meta_replica.or(founding_replica) else {
             return Err(Error::internal("a member that neither founded nor joined"));
         };
+        if self.directory.is_fenced(GroupId::META, replica) {
+            // The rebuild gets it a new id.
+            self.directory.set_tried_meta();
+            return Ok(());
+        }
         let key = (GroupId::META, replica);
         let gone = self.recovery.damaged.contains(&key) || self.recovery.tombstoned.contains(&key);
         let started = match gone {
@@ -178,7 +185,12 @@ impl Node {
             tasks: self.settings.tasks.clone(),
             extra: self.pipelines.capabilities(incarnation.0).to_extra(),
         };
-        while let Err(error) = self.facts.change(|view| Ok(((), meta::member_change(view, &row)?))).await {
+        let report = |view: &meta::MetaView| {
+            // The row may be the last evidence of a start that this directory does not know.
+            self.hosting.parts.gate.judge(view.member(row.node).map(|known| (known.incarnation, 0)))?;
+            Ok(((), meta::member_change(view, &row)?))
+        };
+        while let Err(error) = self.facts.change(report).await {
             if error.code == Code::MemberRemoved {
                 return self.fail(error);
             }

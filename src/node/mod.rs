@@ -41,6 +41,7 @@ mod quorum;
 mod rebalance;
 mod reconcile;
 mod recovery;
+mod rollback;
 mod router;
 mod scatter;
 mod service;

@@ -63,11 +63,11 @@ pub(super) async fn open_identity(ports: &Ports, data: &Path) -> Result<(Arc<Ide
     Ok((file, identity))
 }
 
-/// Whether it is noted that this backend keeps the state.
+/// Checks that no other backend keeps the state.
 ///
 /// # Errors
 /// `InvalidConfig` when another one does.
-pub(super) fn keeps_its_backend(identity: &Identity, name: &str, data: &Path) -> Result<bool> {
+pub(super) fn keeps_its_backend(identity: &Identity, name: &str, data: &Path) -> Result<()> {
     match identity.backend.as_deref() {
         Some(kept) if kept != name => {
             let what =
@@ -75,7 +75,7 @@ pub(super) fn keeps_its_backend(identity: &Identity, name: &str, data: &Path) ->
             let remedy = format!("start with --backend {kept}; or with an empty data directory, to join as a new peer");
             Err(Error::new(Code::InvalidConfig, what).at(data.display().to_string()).remedy(remedy))
         }
-        kept => Ok(kept.is_some()),
+        _ => Ok(()),
     }
 }
 

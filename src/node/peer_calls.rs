@@ -7,6 +7,7 @@ use super::hosting::Hosting;
 use super::mapping::Mapper;
 use super::parking::Parking;
 use super::recovery::Recover;
+use super::rollback;
 use super::router::{Router, serves_no_more};
 use super::status::Status;
 use super::watching::Watching;
@@ -70,6 +71,10 @@ impl PeerCalls {
         if from.grid.is_none() && ![kind::HELLO, kind::RECORD, kind::JOIN].contains(&frame.kind) {
             return Err(Error::new(Code::ForeignGrid, "a peer without a grid may only found or join one"));
         }
+        if frame.kind <= network::kind::LAST {
+            self.refuse_superseded(from)?;
+            self.hosting.parts.gate.pass(from.node).await?;
+        }
         match frame.kind {
             network::kind::CONFIRM | network::kind::HEAR => answer_questions(frame.payload, |group, replica| {
                 let hosted = self.hosting.get(group).filter(|hosted| hosted.group.replica() == replica)?;
@@ -120,6 +125,8 @@ impl PeerCalls {
             kind::DOCTOR => wire::encode(&self.doctor.report().await),
             kind::MAP => wire::encode(&self.mapper.map(wire::decode(&frame.payload)?).await),
             kind::REMAINS => wire::encode(&self.recover.testify().await?),
+            kind::WITNESS => wire::encode(&rollback::testify(&self.hosting, from.node).await?),
+            kind::ORIGIN => wire::encode(&self.watching.is_own_history(wire::decode(&frame.payload)?)),
             kind::PROMISE => self.recover.promise(wire::decode(&frame.payload)?).await.map(|()| Bytes::new()),
             kind::RECOVER => self.recover.recover(true).await.map(|_| Bytes::new()),
             kind::PIPELINE_FRAME => self.pipelines.receive_frame(from.node, &frame.payload).map(|()| Bytes::new()),
@@ -145,6 +152,16 @@ impl PeerCalls {
                 let what = format!("node {} ({}) was removed from the grid", from.node, removed.row.name);
                 Err(Error::new(Code::MemberRemoved, what))
             }
+        }
+    }
+
+    /// A process whose identity a later start has taken over has no say in any group.
+    fn refuse_superseded(&self, from: &PeerIdentity) -> Result<()> {
+        match self.facts.directory().view().member(from.node) {
+            Some(row) if row.incarnation > from.incarnation => {
+                Err(Error::new(Code::NotReady, format!("the grid knows a later start of peer {}", row.name)))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -176,6 +176,9 @@ pub trait GridService: ComputeService {
     /// `NoSuchMap`, `WrongCodec`, `InvalidToken`, `TooManyWatches`, `NotReady`.
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream>;
 
+    /// Adds to a token what identifies the grid's history, so that it is refused after a restore or by another grid.
+    fn bind_token(&self, _token: &mut crate::types::WatchToken) {}
+
     /// An entry of a replicated map from this peer's copy, once that is of `at_least` this revision.
     ///
     /// # Errors

@@ -88,7 +88,8 @@ impl Node {
 
     fn is_missing(&self, group: GroupId, replica: ReplicaId) -> bool {
         let running = self.hosting.get(group).map(|hosted| hosted.group.replica());
-        running != Some(replica) && !self.recovery.damaged.contains(&(group, replica))
+        let is_lost = self.recovery.damaged.contains(&(group, replica)) || self.directory.is_fenced(group, replica);
+        running != Some(replica) && !is_lost
     }
 
     async fn start_one(&self, now: &MetaView, group: GroupId, replica: ReplicaId) {

@@ -40,6 +40,10 @@ pub mod kind {
     pub const PROMISE: u8 = 71;
     /// Found anew what is lost: you have most of the meta group.
     pub const RECOVER: u8 = 72;
+    /// Which incarnations and log positions have you seen of me?
+    pub const WITNESS: u8 = 74;
+    /// Is this origin of a watch token part of your history?
+    pub const ORIGIN: u8 = 75;
     /// Records, acknowledgements and watermarks of a pipeline.
     pub const PIPELINE_FRAME: u8 = 80;
     /// A client's requests to the leaders of a pipeline's partitions.

@@ -38,7 +38,7 @@ id!(
     GridId, u128, "{:032x}"
 );
 id!(
-    /// Grows by one at each start of a node on the same disk.
+    /// Grows at each start of a node on the same disk.
     Incarnation, u64, "{}"
 );
 id!(

@@ -33,6 +33,7 @@ pub use request::{AckLevel, Condition, Op, ReadLevel, Request, SessionStamp, Tar
 pub use schema::{Schema, read_value, rewrite_value, write_value};
 pub use slot::{SLOTS, Slot, affinity_of, slot_of};
 pub use value::{KeyCodec, StoredValue, Value, ValueCodec};
+pub(crate) use watch::{BIND_TOKENS, Origin};
 pub use watch::{
     Position, RemovalCause, WatchEvent, WatchKeys, WatchKind, WatchMessage, WatchRequest, WatchStart, WatchToken,
 };

@@ -5,7 +5,7 @@
 //! whoever holds the partition can go on from it, after failovers and moves too.
 
 use crate::error::{Code, Error, Result};
-use crate::types::{MapId, PartitionId, Value};
+use crate::types::{Incarnation, MapId, NodeId, PartitionId, Value};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -151,6 +151,20 @@ pub struct WatchToken {
 
 const VERSION: u8 = 1;
 
+/// The gRPC metadata key with which a client asks for tokens that name their [`Origin`].
+pub(crate) const BIND_TOKENS: &str = "keystead-bind-tokens";
+/// An origin is stored as positions of partitions that cannot exist, which release 0.1.0 reads and ignores.
+const ORIGIN: [PartitionId; 3] = [PartitionId(u32::MAX - 2), PartitionId(u32::MAX - 1), PartitionId(u32::MAX)];
+
+/// The peer that issued a token, and how far its log was. Revisions repeat after a restore and in other grids; this
+/// does not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    pub(crate) node: NodeId,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) log_position: u64,
+}
+
 fn put_number(out: &mut BytesMut, mut number: u64) {
     while number >= 0x80 {
         out.put_u8(number as u8 | 0x80);
@@ -202,6 +216,16 @@ impl WatchToken {
             Position::Scan { revision, .. } | Position::Live { revision } => Some(*revision),
             Position::Now | Position::Begin => None,
         }
+    }
+
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        let [node, incarnation, log_position] = ORIGIN.map(|field| self.revision(field));
+        Some(Origin { node: NodeId(node?), incarnation: Incarnation(incarnation?), log_position: log_position? })
+    }
+
+    pub(crate) fn set_origin(&mut self, origin: Origin) {
+        let fields = [origin.node.0, origin.incarnation.0, origin.log_position];
+        self.positions.extend(ORIGIN.into_iter().zip(fields.map(|revision| Position::Live { revision })));
     }
 
     /// version (1) | map | count | per partition, ascending: number | 0 for now, 1 for the
@@ -303,6 +327,16 @@ mod tests {
         let token = WatchToken { map: MapId(7), positions: positions.into() };
         assert_eq!(&token.encode()[..], b"\x01\x07\x04\0\0\x01\x01\x02\x02\xac\x02\x03row\xc8\x01\x03\x05");
         assert_eq!(WatchToken::from_text(&token.to_text()), Ok(token));
+    }
+
+    #[test]
+    fn an_origin_has_golden_bytes_in_version_1() {
+        let origin = Origin { node: NodeId(4), incarnation: Incarnation(5), log_position: 6 };
+        let mut token = WatchToken { map: MapId(7), ..WatchToken::default() };
+        assert_eq!(token.origin(), None);
+        token.set_origin(origin);
+        assert_eq!(token.to_text(), "010703fdffffff0f0304feffffff0f0305ffffffff0f0306");
+        assert_eq!(token.origin(), Some(origin));
     }
 
     #[test]

@@ -13,5 +13,6 @@ mod join;
 mod log_limit;
 mod maps;
 mod memory;
+mod restore;
 mod three_peers;
 mod watch;

@@ -2,6 +2,7 @@
 
 use super::error_codec::decode_error;
 use super::pack::{HeldBytes, Queued, batch};
+use super::positions::Positions;
 use super::stats::Stats;
 use super::wire::{Incoming, OPENING, Outgoing, halves};
 use super::{PeerConfig, PeerIdentity};
@@ -64,6 +65,7 @@ pub(super) struct Opening {
     /// The oldest protocol that the other side may speak.
     pub(super) oldest: u32,
     pub(super) stats: Arc<Stats>,
+    pub(super) positions: Arc<Positions>,
     /// Called once when the connection ends without [`Connection::close`].
     pub(super) on_lost: Box<dyn FnOnce(&PeerIdentity) + Send>,
 }
@@ -71,7 +73,7 @@ pub(super) struct Opening {
 impl Connection {
     /// Exchanges greetings on a new connection.
     pub(super) async fn open(opening: Opening, config: &PeerConfig) -> Result<Connection> {
-        let Opening { io, me, oldest, stats, on_lost } = opening;
+        let Opening { io, me, oldest, stats, positions, on_lost } = opening;
         let (mut inbound, mut outbound) = halves::<ToCaller>(io, OPENING);
         let greeting = ToCallee { content: Some(to_callee::Content::Greeting(me.greeting())) };
         let failed = |error| Error::new(Code::PeerUnreachable, format!("no greeting could be sent: {error}"));
@@ -83,6 +85,7 @@ impl Connection {
             None => return Err(Error::new(Code::PeerUnreachable, "the connection ended before a greeting came")),
         };
         inbound.allow(config.grpc.max_message_bytes);
+        (inbound.position, outbound.position) = (positions.slot(&peer), positions.own());
         let calls = Arc::<Mutex<Calls>>::default();
         let stop = CancellationToken::new();
         let reader = Reader { calls: calls.clone(), stats, stop: stop.clone() };

@@ -265,6 +265,7 @@ impl LaneSlot {
                 me,
                 oldest: self.context.oldest(),
                 stats: self.context.stats.clone(),
+                positions: self.context.positions.clone(),
                 on_lost,
             },
             config,

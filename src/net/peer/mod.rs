@@ -17,6 +17,7 @@ mod fuzz;
 mod identity;
 mod lane;
 mod pack;
+mod positions;
 mod server;
 mod stats;
 mod transport;

@@ -67,6 +67,8 @@ impl RawService for PeerService {
         match (greeted, sent) {
             (Ok((from, protocol)), Ok(())) => {
                 inbound.allow(self.context.config.grpc.max_message_bytes);
+                let positions = &self.context.positions;
+                (inbound.position, outbound.position) = (positions.slot(&from), positions.own());
                 let (answers, queue) = mpsc::unbounded_channel();
                 let writing =
                     AbortOnDropHandle::new(clock::spawn(write(outbound, queue, self.context.config.pack_bytes)));

@@ -1,16 +1,17 @@
 //! The transport: finds the lane for a call and hands it over.
 
 use super::lane::{LaneSlot, Sign, Target};
+use super::positions::Positions;
 use super::server::PeerService;
 use super::stats::Stats;
 use super::{AddressBook, KindStats, Lane, LongCall, PeerConfig, PeerEvent, PeerHandler, PeerIdentity};
 use crate::error::Result;
 use crate::net::Network;
-use crate::types::{GroupId, NodeId};
+use crate::types::{GroupId, Incarnation, NodeId};
 use bytes::Bytes;
 use grid_proto::keystead::peer::v1::RequestFrame;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::broadcast;
@@ -26,6 +27,7 @@ pub(super) struct Context {
     pub(super) addresses: Arc<dyn AddressBook>,
     pub(super) config: PeerConfig,
     pub(super) stats: Arc<Stats>,
+    pub(super) positions: Arc<Positions>,
     pub(super) stop: CancellationToken,
     events: broadcast::Sender<PeerEvent>,
     oldest: AtomicU32,
@@ -73,6 +75,7 @@ impl PeerTransport {
             addresses,
             config,
             stats,
+            positions: Arc::default(),
             stop: CancellationToken::new(),
             events,
             oldest: super::PROTOCOL_MIN.into(),
@@ -170,6 +173,16 @@ impl PeerTransport {
     /// From now on, refuses peers whose newest protocol is older than this.
     pub(crate) fn require_protocol(&self, oldest: u32) {
         self.context.oldest.fetch_max(oldest, Ordering::Relaxed);
+    }
+
+    /// Announces this log position with every message on connections that are opened from now on.
+    pub(crate) fn announce(&self, position: Arc<AtomicU64>) {
+        self.context.positions.announce(position);
+    }
+
+    /// The highest log position that each recent incarnation of a node has announced.
+    pub(crate) fn positions_of(&self, node: NodeId) -> Vec<(Incarnation, u64)> {
+        self.context.positions.of(node)
     }
 
     /// Ends the pause after failed attempts: gossip says that the node is back.

@@ -11,6 +11,8 @@ use futures::StreamExt;
 use prost::Message;
 use std::io;
 use std::marker::PhantomData;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
@@ -20,25 +22,34 @@ pub(super) const OPENING: &[u8] = b"KSPEER1\n";
 const MAX_GREETING: usize = 64 << 10;
 /// A buffer that has grown beyond this is not kept.
 const KEPT_BUFFER: usize = 2 << 20;
+/// The protobuf key of field 15, a fixed64, which opens a message with its sender's log position. Release 0.1.0 skips
+/// it as unknown.
+const POSITION_KEY: u8 = 15 << 3 | 1;
+/// The length of that field.
+const POSITION_BYTES: usize = 9;
 
 /// What comes.
 pub(super) struct Incoming<M> {
     frames: FramedRead<ReadHalf<GatedIo>, LengthDelimitedCodec>,
     message: PhantomData<fn() -> M>,
+    /// Receives the highest log position that the other side has announced.
+    pub(super) position: Option<Arc<AtomicU64>>,
 }
 
 /// What goes.
 pub(super) struct Outgoing {
     io: WriteHalf<GatedIo>,
     buffer: BytesMut,
+    /// The log position to announce with each message.
+    pub(super) position: Option<Arc<AtomicU64>>,
 }
 
 /// The two halves of a connection; `opening` goes with the first message.
 pub(super) fn halves<M>(io: GatedIo, opening: &[u8]) -> (Incoming<M>, Outgoing) {
     let (reading, writing) = tokio::io::split(io);
     let codec = LengthDelimitedCodec::builder().little_endian().max_frame_length(MAX_GREETING).new_codec();
-    let incoming = Incoming { frames: FramedRead::new(reading, codec), message: PhantomData };
-    (incoming, Outgoing { io: writing, buffer: BytesMut::from(opening) })
+    let incoming = Incoming { frames: FramedRead::new(reading, codec), message: PhantomData, position: None };
+    (incoming, Outgoing { io: writing, buffer: BytesMut::from(opening), position: None })
 }
 
 impl<M: Message + Default> Incoming<M> {
@@ -51,7 +62,14 @@ impl<M: Message + Default> Incoming<M> {
     /// again.
     pub(super) async fn next(&mut self) -> Option<M> {
         let decoded = match self.frames.next().await? {
-            Ok(frame) => M::decode(frame.freeze()).map_err(io::Error::from),
+            Ok(frame) => {
+                if let (Some(heard), Some([POSITION_KEY, position @ ..])) =
+                    (&self.position, frame.first_chunk::<POSITION_BYTES>())
+                {
+                    heard.fetch_max(u64::from_le_bytes(*position), Ordering::Relaxed);
+                }
+                M::decode(frame.freeze()).map_err(io::Error::from)
+            }
             Err(error) => Err(error),
         };
         decoded.inspect_err(|error| tracing::debug!(%error, "a connection between peers is given up")).ok()
@@ -64,11 +82,23 @@ impl<M: Message + Default> Incoming<M> {
 }
 
 impl Outgoing {
+    /// Begins a message of so many bytes: its length, then the log position.
+    fn begin_message(&mut self, length: usize) -> io::Result<()> {
+        let position = self.position.as_ref().map(|position| position.load(Ordering::Acquire));
+        let length = length + position.map_or(0, |_| POSITION_BYTES);
+        self.buffer.put_u32_le(u32::try_from(length).map_err(io::Error::other)?);
+        if let Some(position) = position {
+            self.buffer.put_u8(POSITION_KEY);
+            self.buffer.put_u64_le(position);
+        }
+        Ok(())
+    }
+
     /// Sends one message. A call that is dropped half-way leaves the connection unusable.
     pub(super) async fn send(&mut self, message: &impl Message) -> io::Result<()> {
         let length = message.encoded_len();
-        self.buffer.reserve(4 + length);
-        self.buffer.put_u32_le(u32::try_from(length).map_err(io::Error::other)?);
+        self.buffer.reserve(4 + POSITION_BYTES + length);
+        self.begin_message(length)?;
         message.encode(&mut self.buffer)?;
         self.io.write_all(&self.buffer).await?;
         self.buffer.clear();
@@ -91,7 +121,7 @@ impl Outgoing {
         let of_field = |length: usize| 1 + prost::length_delimiter_len(length) + length;
         let innermost = message.encoded_len() + of_field(payload.len());
         let within = |depth: usize| around[depth..].iter().fold(innermost, |length, _| of_field(length));
-        self.buffer.put_u32_le(u32::try_from(within(0)).map_err(io::Error::other)?);
+        self.begin_message(within(0))?;
         for (depth, field) in around.iter().enumerate() {
             self.begin_field(*field, within(depth + 1))?;
         }
@@ -127,6 +157,21 @@ mod tests {
     fn requests(bytes: usize) -> Requests {
         let payload = vec![7; bytes].into();
         Requests { frames: vec![RequestFrame { id: 1, group: 2, kind: 3, deadline_ms: 4, payload }] }
+    }
+
+    #[tokio::test]
+    async fn a_log_position_precedes_the_message_as_an_unknown_field() {
+        let (here, mut there) = duplex(1 << 10);
+        let (mut incoming, mut outgoing) = halves::<Requests>(GatedIo::new(Box::new(here)), b"");
+        let heard = Arc::new(AtomicU64::new(0));
+        (incoming.position, outgoing.position) = (Some(heard.clone()), Some(Arc::new(AtomicU64::new(0x0102))));
+        outgoing.send(&requests(1)).await.expect("sent");
+        let mut bytes = vec![0; 4 + POSITION_BYTES + requests(1).encoded_len()];
+        there.read_exact(&mut bytes).await.expect("read");
+        assert_eq!(bytes[4..13], *b"\x79\x02\x01\0\0\0\0\0\0");
+        there.write_all(&bytes).await.expect("echoed");
+        assert_eq!(incoming.next().await, Some(requests(1)));
+        assert_eq!(heard.load(Ordering::Relaxed), 0x0102);
     }
 
     #[tokio::test]

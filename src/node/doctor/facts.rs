@@ -49,6 +49,9 @@ pub struct PeerReport {
     pub stuck_moves: Vec<Lasting<GroupId>>,
     /// At the leader of the meta group: members that are away.
     pub away: Vec<Lasting<NodeId>>,
+    /// Its data directory is an older copy, and some replicas have not been replaced yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rebuilding: bool,
 }
 
 /// Lags that a report names.
@@ -130,6 +133,8 @@ pub struct GridFacts {
     pub not_ready: Option<String>,
     /// The members, by name.
     pub peers: Vec<PeerFacts>,
+    /// Replicas that were behind their leader and made no progress while they were observed.
+    pub stalled: Vec<Lag>,
     /// Replicas that each partition should have.
     pub replicas: usize,
     /// The partitions.
@@ -219,6 +224,7 @@ mod tests {
             misplaced: vec![Lasting { what: (GroupId(1), NodeId(2)), for_ms: 21 }],
             stuck_moves: vec![lasting],
             away: vec![Lasting { what: NodeId(2), for_ms: 22 }],
+            rebuilding: false,
         };
         let bytes = wire::encode(&report).expect("encodes");
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -7,6 +7,7 @@ mod facts;
 mod finding;
 mod gauges;
 mod rules;
+mod stalls;
 
 use super::clock_watch::ClockWatch;
 use super::directory::Directory;
@@ -110,6 +111,7 @@ impl Doctor {
             misplaced,
             stuck_moves,
             away: self.away(),
+            rebuilding: self.directory.history(|history| history.is_rebuilding()),
         }
     }
 
@@ -159,7 +161,9 @@ impl Doctor {
         };
         let mut peers: Vec<PeerFacts> = view.members.iter().map(peer).collect();
         peers.sort_by(|a, b| (&a.name, a.node).cmp(&(&b.name, b.node)));
+        let answering = peers.iter().filter(|peer| peer.report.is_some()).map(|peer| peer.node).collect();
         let facts = GridFacts {
+            stalled: self.stalled(&view, answering).await,
             not_ready,
             peers,
             replicas: view.grid.as_ref().map_or(0, |grid| grid.row.replicas),

@@ -45,6 +45,18 @@ impl Hosting {
         Ok(())
     }
 
+    /// As [`Hosting::halt`], if the replica is fenced. Waits for a start that is in flight.
+    ///
+    /// # Errors
+    /// `ShuttingDown`.
+    pub async fn halt_if_fenced(&self, group: GroupId) -> Result<()> {
+        let _change = self.changes.begin(group).await?;
+        if self.get(group).is_some_and(|hosted| self.parts.directory.is_fenced(group, hosted.group.replica())) {
+            self.stop(group).await;
+        }
+        Ok(())
+    }
+
     async fn take_over(&self, group: GroupId, from: ReplicaId, replica: ReplicaId) -> Result<()> {
         let parts = &self.parts;
         let new = LogStore::new(parts.log.register(group, replica).await?);

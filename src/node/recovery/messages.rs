@@ -14,6 +14,9 @@ pub(crate) struct Testimony {
     pub(crate) highest: ReplicaId,
     /// Whether replicas that it should hold do not run yet.
     pub(crate) starts: bool,
+    /// Its replicas that cannot vote because its directory is an older copy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) fenced: Vec<ReplicaId>,
 }
 
 /// A peer asks that another's replica of the meta group keeps silent.
@@ -93,7 +96,7 @@ mod tests {
             voters: vec![[(3, NodeId(2))].into()],
             whole: true,
         };
-        let testimony = Testimony { remains: vec![remains], highest: 6, starts: false };
+        let testimony = Testimony { remains: vec![remains], highest: 6, starts: false, fenced: Vec::new() };
         let bytes = wire::encode(&testimony).expect("encodes");
         let expected: &[u8] =
             b"\x01\x83\xa7remains\x91\x86\xa5group\x01\xa4node\x02\xa7replica\x03\xa4last\x92\x04\x05\

@@ -6,7 +6,7 @@ use crate::error::{Code, Error, Result};
 use crate::meta::{self, Loss, Remains};
 use crate::node::wire::{self, kind};
 use crate::raft::{LogStore, term_of};
-use crate::types::{GroupId, NodeId, PartitionId};
+use crate::types::{GroupId, NodeId, PartitionId, ReplicaId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,10 +34,13 @@ impl Recover {
         }
         let known = remains.iter().map(|one| one.replica).chain(log.tombstones().into_iter().map(|(_, id)| id));
         let waits = self.directory.identity().promise.is_some();
-        let mut held = self.directory.view().held_by(node).collect::<Vec<_>>().into_iter();
+        let is_fenced = |(group, replica): &(GroupId, ReplicaId)| self.directory.is_fenced(*group, *replica);
+        let fenced = log.replicas().into_iter().filter(is_fenced).map(|(_, replica)| replica).collect();
+        let view = self.directory.view();
+        let mut held = view.held_by(node).filter(|held| !is_fenced(held));
         let missing = held.any(|(group, _)| self.hosting.get(group).is_none() && !(waits && group == GroupId::META));
         let starts = missing || !waits && !self.directory.has_tried_meta();
-        Ok(Testimony { highest: known.max().unwrap_or(0), starts, remains })
+        Ok(Testimony { highest: known.max().unwrap_or(0), starts, remains, fenced })
     }
 
     /// Everybody who is there is asked: one who is not heard may have what seems to be lost.
@@ -78,7 +81,8 @@ impl Recover {
         };
         let begun = groups.iter().filter(|group| begins(group)).count() as u32;
         groups.retain(|group| !begins(group));
-        let mut lost = meta::losses(groups, &remains);
+        let fenced = heard.values().flat_map(|testimony| testimony.fenced.iter().copied()).collect();
+        let mut lost = meta::losses_without(groups, &remains, &fenced);
         let founds = self.directory.identity().founds_anew.is_some();
         let meta = lost.iter().position(|loss| loss.group == GroupId::META).map(|at| lost.remove(at));
         let meta = meta.filter(|_| !founds);

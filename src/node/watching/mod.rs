@@ -8,6 +8,7 @@
 //! the token waits until it is not, and so nothing comes twice and nothing backwards.
 
 mod pulls;
+mod resume;
 mod retention;
 mod start;
 mod stream;
@@ -175,13 +176,21 @@ impl Watching {
         // Before the leaders name the starting revisions, so that what follows them is kept.
         self.retain_history(map.id, partitions.iter().copied());
         let asks_leaders = permit.is_some() && !matches!(request.start, WatchStart::Token(_));
+        let token = match &request.start {
+            WatchStart::Token(token) if permit.is_some() => Some(token.clone()),
+            _ => None,
+        };
         let watching = self.clone();
         // Within the stream: a peer that waits for an election must not look as if it could not be reached.
         let begun = async move {
             let positions = if asks_leaders { watching.at_leaders(positions).await? } else { positions };
+            let doubts = match token {
+                Some(token) => watching.check_token(&map, &token, &positions).await?,
+                None => None,
+            };
             let mut watcher = Watcher::new(watching, map, followed, positions, request.resnapshot, permit);
             let first = (request.start == WatchStart::Now && !watcher.is_starting()).then(|| Ok(watcher.message()));
-            Ok(futures::stream::iter(first).chain(watcher.into_stream()))
+            Ok(futures::stream::iter(first).chain(resume::until_refuted(watcher.into_stream(), doubts)))
         };
         Ok(begun.try_flatten_stream().boxed())
     }

@@ -40,7 +40,7 @@ impl Watching {
         all.unwrap_or_else(|| Err(Error::new(Code::ShuttingDown, "this peer is shutting down")))
     }
 
-    async fn barrier(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
+    pub(super) async fn barrier(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
         let slots = ring::slot_range(partition, self.directory.view().partitions());
         let request = Request::barrier(Slot(*slots.start()), expires.saturating_duration_since(Instant::now()));
         Ok(self.router.execute_in(partition.group(), request, None, 0, expires).await?.body)

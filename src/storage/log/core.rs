@@ -17,6 +17,7 @@ use crate::failpoint;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Cuts that are still to be written because the disk was full.
@@ -138,6 +139,8 @@ impl LogCore {
                 return self.unwritten(taken, error);
             }
             self.shared.stats().batches += 1;
+            // Before the callbacks: whoever hears of these writes must hear of this position too.
+            self.shared.acknowledged.store(self.segments.end().as_number(), Ordering::Release);
         }
         self.owed.clear();
         self.owed_committed.clear();

@@ -82,6 +82,13 @@ pub(super) struct Position {
     pub(super) offset: u64,
 }
 
+impl Position {
+    /// The position as one number that grows with it.
+    pub(super) fn as_number(self) -> u64 {
+        self.segment << 32 | self.offset.min(u64::from(u32::MAX))
+    }
+}
+
 fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
 }

@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Opens the log in a directory and starts it.
 pub(super) fn open(
@@ -56,6 +57,7 @@ pub(super) fn open(
         }
     };
     let shared = Arc::new(Shared::new(queue, segments.files(), threads.clone(), roster(&found.rebuild)));
+    shared.opened_at.store(segments.end().as_number(), Ordering::Relaxed);
     let mut core = LogCore::new(config, shared.clone(), segments, images, found.rebuild.tombstones);
     core.sealed = found.sealed;
     settle(&mut core, found.damaged_places > 0 || !recovery.damaged.is_empty())?;

@@ -12,6 +12,7 @@ use crate::types::{GroupId, Lately, ReplicaId, Took};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{oneshot, watch};
 
@@ -34,6 +35,9 @@ pub(super) struct Shared {
     pub(super) threads: Arc<dyn Threads>,
     pub(super) health: watch::Sender<LogHealth>,
     pub(super) stopped: watch::Sender<bool>,
+    /// See the methods of [`SharedLog`] with these names.
+    pub(super) opened_at: AtomicU64,
+    pub(super) acknowledged: Arc<AtomicU64>,
     roster: Mutex<Roster>,
     stats: Mutex<LogStats>,
     /// How long writes with their syncs took, and since when that is counted.
@@ -45,7 +49,8 @@ impl Shared {
         let (health, stopped) = (watch::Sender::new(LogHealth::Ok), watch::Sender::new(false));
         let (roster, stats) = (Mutex::new(roster), Mutex::default());
         let took = Mutex::new((Instant::now(), Lately::default()));
-        Shared { queue, files, threads, health, stopped, roster, stats, took }
+        let (opened_at, acknowledged) = Default::default();
+        Shared { queue, files, threads, health, stopped, opened_at, acknowledged, roster, stats, took }
     }
 
     pub(super) fn roster(&self) -> MutexGuard<'_, Roster> {
@@ -203,6 +208,16 @@ impl SharedLog {
     /// The replicas that are registered and sound.
     pub fn replicas(&self) -> Vec<(GroupId, ReplicaId)> {
         self.shared().roster().cells.keys().copied().collect()
+    }
+
+    /// The position at which the log ended when it was opened.
+    pub(crate) fn opened_at(&self) -> u64 {
+        self.shared().opened_at.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// A durable position that covers every write acknowledged since the log was opened; 0 before the first.
+    pub(crate) fn acknowledged(&self) -> Arc<AtomicU64> {
+        self.shared().acknowledged.clone()
     }
 
     /// The ids that were given up.

@@ -59,3 +59,15 @@ pub(super) fn full(facts: &GridFacts) -> Vec<Finding> {
     };
     facts.reports().filter_map(finding).collect()
 }
+
+/// Peers that were started from an older copy of their data directory.
+pub(super) fn restored(facts: &GridFacts) -> Vec<Finding> {
+    let finding = |peer: &PeerFacts| {
+        let what =
+            format!("{} was started from an older copy of its data directory: its replicas do not vote", peer.name);
+        let remedy = "they are rebuilt as soon as their groups have a quorum without them. If the other peers are lost or \
+                      were restored too, `keystead recover` continues from the newest data";
+        Finding::new(Severity::Warning, "restored", what, remedy)
+    };
+    facts.reports().filter(|(_, report)| report.rebuilding).map(|(peer, _)| finding(peer)).collect()
+}

@@ -20,6 +20,7 @@ type Rule = fn(&GridFacts) -> Vec<Finding>;
 
 const RULES: &[Rule] = &[
     peers::not_serving,
+    disks::restored,
     movement::meta_group,
     partitions::without_leader,
     peers::away,
@@ -31,6 +32,7 @@ const RULES: &[Rule] = &[
     peers::short_of_memory,
     peers::stuck_code,
     peers::unfit,
+    partitions::stalled,
     partitions::lagging,
     partitions::too_few_replicas,
     movement::paused,

@@ -1,6 +1,6 @@
 //! Partitions that nobody leads, replicas that lag or are missing.
 
-use super::super::facts::{GridFacts, Lag, PartitionFacts};
+use super::super::facts::{GridFacts, Lag, PartitionFacts, PeerFacts};
 use super::super::finding::{Finding, Severity};
 use super::{counted, lasting, listed};
 use crate::meta::MemberIntent;
@@ -77,16 +77,36 @@ pub(super) fn lagging(facts: &GridFacts) -> Vec<Finding> {
         let what = format!("{name} lags behind in {count}, for {}", lasting(longest));
         let remedy =
             format!("it catches up by itself if it can: see that {name}'s disk, processor and network keep up");
-        let lag = |lag: &&Lag| {
-            let partition =
-                lag.group.partition().map_or_else(|| "the meta group".to_owned(), |id| format!("partition {id}"));
-            format!("{partition} lacks {} entries", lag.entries)
-        };
         let mut finding = Finding::new(Severity::Warning, "lagging", what, remedy);
-        finding.evidence = lags.iter().take(SHOWN).map(lag).collect();
+        finding.evidence = lags.into_iter().take(SHOWN).map(lacks).collect();
         finding
     };
     by_peer.into_iter().map(finding).collect()
+}
+
+/// Replicas that are behind and do not catch up, however little they lack.
+pub(super) fn stalled(facts: &GridFacts) -> Vec<Finding> {
+    let finding = |peer: &PeerFacts| {
+        let lags: Vec<&Lag> = facts.stalled.iter().filter(|lag| lag.node == peer.node).collect();
+        if lags.is_empty() || peer.report.as_ref().is_some_and(|report| report.rebuilding) {
+            return None;
+        }
+        let name = &peer.name;
+        let what = format!("{name} is not catching up in {}", counted(lags.len(), "group"));
+        let remedy = format!(
+            "a replica that is receiving a snapshot resumes by itself. Otherwise check {name}'s log, disk and network; \
+             if its data directory was restored from a copy, start it with an empty one"
+        );
+        let mut finding = Finding::new(Severity::Warning, "stalled", what, remedy);
+        finding.evidence = lags.into_iter().take(SHOWN).map(lacks).collect();
+        Some(finding)
+    };
+    facts.peers.iter().filter_map(finding).collect()
+}
+
+fn lacks(lag: &Lag) -> String {
+    let group = lag.group.partition().map_or_else(|| "the meta group".to_owned(), |id| format!("partition {id}"));
+    format!("{group} lacks {} entries", lag.entries)
 }
 
 /// Replicas that are missing though nobody is away: nobody holds them.

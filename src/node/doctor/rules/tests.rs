@@ -39,6 +39,7 @@ fn well() -> GridFacts {
     let partition = |id| PartitionFacts { id: PartitionId(id), nodes: nodes(id), moving: false };
     GridFacts {
         not_ready: None,
+        stalled: Vec::new(),
         peers: (1..=4).map(peer).collect(),
         replicas: 3,
         partitions: (0..PARTITIONS).map(partition).collect(),
@@ -351,4 +352,17 @@ fn hot_partitions_and_keys() {
     check("a hot key", hot(5_000, 0, 60), &[(Note, "hot_partition", words)]);
     check("many keys", hot(5_000, 0, 3), &[(Note, "hot_partition", &["{tag}"])]);
     check("too much", hot(700, 3, 3), &[(Warning, "hot_partition", &["refuses commands"])]);
+}
+
+#[test]
+fn replicas_that_do_not_catch_up() {
+    let stall = |facts: &mut GridFacts| {
+        facts.stalled.push(Lag { group: PartitionId(1).group(), node: NodeId(3), entries: 1, for_ms: 2_000 });
+    };
+    check("one entry behind", stall, &[(Warning, "stalled", &["n3 is not catching up", "partition 1 lacks"])]);
+    let restore = |facts: &mut GridFacts| {
+        stall(facts);
+        report(facts, 3).rebuilding = true;
+    };
+    check("the cause is known", restore, &[(Warning, "restored", &["n3", "older copy", "keystead recover"])]);
 }

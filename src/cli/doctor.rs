@@ -1,8 +1,8 @@
 //! `doctor`: one page that says what is wrong with the grid, and what to do. In: what the asked peer found.
 //! Out: findings and key figures; the exit status says whether something needs attention.
 
-use super::output;
 use super::paint::{Colour, Paint};
+use super::{escape, output};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::node::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
@@ -87,7 +87,7 @@ fn shown(finding: &Finding, paint: Paint) -> String {
     text += &wrapped(&format!("=> {}", finding.remedy), MARGIN);
     if let Some(command) = &finding.command {
         // Never broken: it is to be copied.
-        text += &format!("{:MARGIN$}   $ {command}\n", "");
+        text += &format!("{:MARGIN$}   $ {}\n", "", escape::text(command));
     }
     text
 }
@@ -176,6 +176,12 @@ CRITICAL  n2 (127.0.0.1:7402) is away, for 34 s, and this sentence goes on
         assert!(coloured.contains("\x1b[31mCRITICAL\x1b[0m  n2"), "{coloured}");
         checkup.findings = vec![finding(Severity::Note)];
         assert!(checkup.is_well() && page(&checkup, Paint::default()).starts_with("All is well.\n"));
+    }
+
+    #[test]
+    fn the_command_to_copy_is_escaped() {
+        let finding = Finding::new(Severity::Note, "away", "it is away", "remove it").run("remove \x1b[2J\nx");
+        assert!(shown(&finding, Paint::default()).ends_with("$ remove \\u{1b}[2J\\nx\n"));
     }
 
     #[test]

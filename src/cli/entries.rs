@@ -2,6 +2,7 @@
 
 use super::args::{DeleteArgs, IncrArgs, KeyArgs, PutArgs, TouchArgs};
 use super::output;
+use super::stored::{self, Object};
 use super::walk_args::Conditions;
 use crate::client::Client;
 use crate::error::{Code, Error, Result};
@@ -73,7 +74,7 @@ fn condition(asked: &Conditions, map: Option<&MapDescriptor>) -> Result<Conditio
 
 fn refused(map: &str, key: &str, present: Option<&StoredValue>) -> Error {
     let is = match present {
-        Some(entry) => format!("has revision {} and the value {}", entry.revision, output::value_json(&entry.value)),
+        Some(entry) => format!("has revision {} and the value {}", entry.revision, stored::value_quoted(&entry.value)),
         None => "is absent".to_owned(),
     };
     Error::new(Code::ConditionFailed, format!("key \"{key}\" {is}")).at(format!("map {map}"))
@@ -81,7 +82,7 @@ fn refused(map: &str, key: &str, present: Option<&StoredValue>) -> Error {
 
 /// Prints the entry that a write replaced or deleted; nothing in text if there was none.
 fn print_previous(out: &mut (dyn Write + Send), previous: Option<&StoredValue>) -> Result<()> {
-    previous.map_or(Ok(()), |entry| output::print(out, &output::raw(&entry.value)))
+    previous.map_or(Ok(()), |entry| stored::print_value(out, &entry.value))
 }
 
 pub(super) async fn put(client: &Client, args: &PutArgs, out: &mut (dyn Write + Send)) -> Result<()> {
@@ -103,11 +104,9 @@ pub(super) async fn put(client: &Client, args: &PutArgs, out: &mut (dyn Write + 
         _ => return Err(Error::internal("a reply of another kind")),
     };
     if args.connection.json {
-        let mut fields = json!({ "map": args.map, "key": args.key, "revision": revision });
-        if args.conditions.previous {
-            fields["previous"] = output::entry(previous);
-        }
-        return output::json(out, &output::with(fields, output::served(&reply.served, true)));
+        let fields = json!({ "map": args.map, "key": args.key, "revision": revision });
+        let fields = output::with(fields, output::served(&reply.served, true));
+        return Object::new(fields).previous(args.conditions.previous, previous).print(out);
     }
     if args.conditions.previous {
         return print_previous(out, previous);
@@ -140,13 +139,10 @@ async fn get_local(client: &Client, args: &KeyArgs, key: Bytes, out: &mut (dyn W
     let found = client.get_local(&args.map, key, args.at_least).await?;
     let entry = found.entry.ok_or_else(|| no_such_key(&args.map, &args.key))?;
     if !args.connection.json {
-        return output::print(out, &output::raw(&entry.value));
+        return stored::print_value(out, &entry.value);
     }
     let fields = json!({ "map": args.map, "key": args.key, "copy_revision": found.revision });
-    match output::entry(Some(&entry)) {
-        serde_json::Value::Object(entry) => output::json(out, &output::with(fields, entry)),
-        _ => output::json(out, &fields),
-    }
+    Object::new(fields).entry(&entry).print(out)
 }
 
 pub(super) async fn get(client: &Client, args: &KeyArgs, out: &mut (dyn Write + Send)) -> Result<()> {
@@ -166,12 +162,9 @@ pub(super) async fn get(client: &Client, args: &KeyArgs, out: &mut (dyn Write + 
             fields["expires_ms"] = found.expires_ms.into();
             fields["ttl_ms"] = found.expires_ms.saturating_sub(reply.served.time.ms()).into();
         }
-        return match output::entry(Some(&found)) {
-            serde_json::Value::Object(entry) => output::json(out, &output::with(fields, entry)),
-            _ => output::json(out, &fields),
-        };
+        return Object::new(fields).entry(&found).print(out);
     }
-    output::print(out, &output::raw(&found.value))
+    stored::print_value(out, &found.value)
 }
 
 pub(super) async fn delete(client: &Client, args: &DeleteArgs, out: &mut (dyn Write + Send)) -> Result<()> {
@@ -190,11 +183,9 @@ pub(super) async fn delete(client: &Client, args: &DeleteArgs, out: &mut (dyn Wr
         _ => return Err(Error::internal("a reply of another kind")),
     };
     if args.connection.json {
-        let mut fields = json!({ "map": args.map, "key": args.key, "existed": true, "revision": revision });
-        if args.conditions.previous {
-            fields["previous"] = output::entry(previous);
-        }
-        return output::json(out, &output::with(fields, output::served(&reply.served, true)));
+        let fields = json!({ "map": args.map, "key": args.key, "existed": true, "revision": revision });
+        let fields = output::with(fields, output::served(&reply.served, true));
+        return Object::new(fields).previous(args.conditions.previous, previous).print(out);
     }
     if args.conditions.previous {
         return print_previous(out, previous);

@@ -15,6 +15,22 @@ pub(super) fn text(text: &str) -> String {
     safe
 }
 
+/// Bytes as one field of one line. Backslashes are doubled, so the escapes can be undone.
+pub(super) fn field(bytes: &[u8]) -> String {
+    with_invalid_bytes(bytes, |valid| text(&valid.replace('\\', "\\\\")))
+}
+
+/// Bytes for a terminal, keeping their newlines and tabs.
+pub(super) fn lines(bytes: &[u8]) -> String {
+    let line = |line: &str| line.split('\t').map(text).collect::<Vec<_>>().join("\t");
+    with_invalid_bytes(bytes, |valid| valid.split('\n').map(line).collect::<Vec<_>>().join("\n"))
+}
+
+/// Passes valid UTF-8 through `escape` and writes every other byte as `\xNN`.
+fn with_invalid_bytes(bytes: &[u8], escape: impl Fn(&str) -> String) -> String {
+    bytes.utf8_chunks().map(|chunk| escape(chunk.valid()) + &chunk.invalid().escape_ascii().to_string()).collect()
+}
+
 /// The same JSON value on one line, with unsafe characters written as JSON escapes.
 pub(super) fn json(json: &str) -> String {
     let mut safe = String::with_capacity(json.len());
@@ -33,6 +49,13 @@ pub(super) fn json(json: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    #[test]
+    fn bytes_are_escaped_for_a_field_and_for_a_terminal() {
+        let stored = b"a\\n\n\t\r\x1b\xff";
+        assert_eq!(field(stored), r"a\\n\n\t\r\u{1b}\xff");
+        assert_eq!(lines(stored), "a\\n\n\t\\r\\u{1b}\\xff");
+    }
 
     #[test]
     fn control_and_direction_characters_are_escaped_and_json_keeps_its_value() {

@@ -1,7 +1,7 @@
 //! `job start`, `job status`, `job cancel`, `jobs`.
 
 use super::args::{Connection, JobCommand, JobStartArgs};
-use super::{output, task};
+use super::{escape, output, task};
 use crate::client::Client;
 use crate::error::Result;
 use crate::types::{JobInfo, JobState};
@@ -52,7 +52,7 @@ fn show_progress(job: &JobInfo) {
     let mut errors = std::io::stderr();
     if errors.is_terminal() {
         let end = if job.state.ended() { "\n" } else { "" };
-        drop(write!(errors, "\r\x1b[K{} {} %  {}{end}", job.state.name(), job.permille / 10, job.text));
+        drop(write!(errors, "\r\x1b[K{} {} %  {}{end}", job.state.name(), job.permille / 10, escape::text(&job.text)));
         drop(errors.flush());
     }
 }

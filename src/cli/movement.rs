@@ -1,7 +1,7 @@
 //! `remove`, `drain`.
 
 use super::args::{DrainArgs, RemoveArgs};
-use super::output;
+use super::{escape, output};
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
@@ -97,7 +97,7 @@ async fn wait(
                 let before = how.replace(How::of(&sight));
                 if let Some(How::Paused(by)) = how.as_ref().filter(|now| before.as_ref() != Some(now)) {
                     let resume = "`keystead rebalance resume` lets it go on";
-                    drop(writeln!(std::io::stderr(), "movement is paused by {by}: {resume}"));
+                    drop(writeln!(std::io::stderr(), "movement is paused by {}: {resume}", escape::text(by)));
                 }
                 if shown != Some(held) {
                     shown = Some(held);

@@ -2,7 +2,7 @@
 
 use super::escape;
 use crate::error::{Code, Error, Result};
-use crate::types::{Served, StoredValue, Value, ValueCodec};
+use crate::types::{Served, Value, ValueCodec};
 use serde_json::{Map, json};
 use std::io::{ErrorKind, Write};
 
@@ -88,11 +88,6 @@ pub(super) fn value_json(value: &Value) -> serde_json::Value {
     shown.unwrap_or_else(|| hex(&value.data).into())
 }
 
-/// Text as one field of one line: control characters and backslashes as Rust and JSON write them.
-pub(super) fn one_line(text: &str) -> String {
-    escape::text(&text.replace('\\', "\\\\"))
-}
-
 fn number(value: &Value) -> Option<i64> {
     value.data.as_ref().try_into().ok().map(i64::from_le_bytes)
 }
@@ -137,19 +132,6 @@ pub(super) fn served(served: &Served, wrote: bool) -> Map<String, serde_json::Va
         fields.insert("ack".into(), crate::api::wire::ack_level_name(served.ack).into());
     }
     fields
-}
-
-/// JSON fields of an entry, or of none.
-pub(super) fn entry(entry: Option<&StoredValue>) -> serde_json::Value {
-    match entry {
-        None => serde_json::Value::Null,
-        Some(stored) => json!({
-            "value": value_json(&stored.value),
-            "codec": stored.value.codec.name(),
-            "schema": stored.value.schema,
-            "revision": stored.revision,
-        }),
-    }
 }
 
 /// JSON: these fields and those of `more`.

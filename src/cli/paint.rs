@@ -1,5 +1,6 @@
 //! Colours, where a terminal shows them. What is painted says the same without colour.
 
+pub(super) use anstyle::AnsiColor as Colour;
 use std::io::IsTerminal;
 
 /// Lines of a terminal that does not say how many it has.
@@ -9,18 +10,6 @@ const USUAL_HEIGHT: usize = 24;
 pub(super) fn height_of_stdout() -> usize {
     let size = rustix::termios::tcgetwinsize(std::io::stdout());
     size.ok().map(|size| usize::from(size.ws_row)).filter(|rows| *rows > 0).unwrap_or(USUAL_HEIGHT)
-}
-
-/// A colour, by its ANSI number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Colour {
-    Red = 31,
-    Green = 32,
-    Yellow = 33,
-    Blue = 34,
-    Magenta = 35,
-    Cyan = 36,
-    Grey = 90,
 }
 
 /// Paints, or leaves text as it is.
@@ -55,8 +44,9 @@ impl Paint {
 
     /// The text in a colour.
     pub(super) fn paint(self, colour: Colour, text: &str) -> String {
+        let style = colour.on_default();
         match self.colours && !text.is_empty() {
-            true => format!("\x1b[{}m{text}\x1b[0m", colour as u8),
+            true => format!("{style}{text}{style:#}"),
             false => text.to_owned(),
         }
     }

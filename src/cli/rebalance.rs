@@ -4,6 +4,7 @@ use super::args::{PauseArgs, RebalanceArgs, RebalanceCommand, RebalanceStatusArg
 use super::grid::state_name;
 use super::movement::{is_drained, shown_state};
 use super::output::size;
+use super::pipe::Pipe;
 use super::{connect, output, plan};
 use crate::client::Client;
 use crate::clock;
@@ -19,7 +20,10 @@ const LOOK: Duration = Duration::from_secs(1);
 
 pub(super) async fn rebalance(command: &RebalanceCommand, out: &mut (dyn Write + Send)) -> Result<()> {
     match command {
-        RebalanceCommand::Status(args) => status(args, out).await,
+        RebalanceCommand::Status(args) => {
+            let pipe = Pipe::default();
+            pipe.while_open(status(args, &mut pipe.writer(out))).await
+        }
         RebalanceCommand::Plan(args) => plan::plan(args, out).await,
         RebalanceCommand::Pause(args) => pause(args, out).await,
         RebalanceCommand::Resume(args) => resume(args, out).await,

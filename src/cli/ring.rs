@@ -109,7 +109,7 @@ impl Shape {
         let of_peer = |(peer, colour): (&Track, Colour)| {
             let sign = |cell: &Cell<'_>| cell.iter().map(|one| Sign::of(peer, one)).min().unwrap_or(Sign::Nothing);
             let signs = half.iter().flat_map(|cell| std::iter::repeat_n(sign(cell).letter(), self.columns));
-            let colour = if peer.is_there { colour } else { Colour::Grey };
+            let colour = if peer.is_there { colour } else { Colour::BrightBlack };
             self.track(&peer.name, colour, &signs.collect::<String>())
         };
         peers.iter().zip(COLOURS).map(of_peer).collect()

@@ -2,6 +2,7 @@
 
 use super::args::StartArgs;
 use super::local::exit_with_parent;
+use super::output;
 use super::signals::Signals;
 use crate::clock::{self, Instant, SystemThreads};
 use crate::config::{NodeConfig, Options};
@@ -77,6 +78,8 @@ fn log_to_stderr() {
             .with_env_filter(filter)
             .with_writer(std::io::stderr)
             .with_ansi(std::io::stderr().is_terminal())
+            // It would report a closed standard error with `eprintln!`, which panics.
+            .log_internal_errors(false)
             .try_init(),
     );
 }
@@ -107,7 +110,7 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()>
         Some(advertised) => format!("{}, reached at {advertised}", config.listen),
         None => grid.address().to_owned(),
     };
-    println!("{} listens on {address}{http}, data in {}", config.name, config.data.display());
+    announce(&format!("{} listens on {address}{http}, data in {}", config.name, config.data.display()));
     let mut stop = Signals::new()?;
     tokio::select! {
         biased;
@@ -121,9 +124,14 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()>
             }
         }
     }
-    println!("{} hands its leaderships over and stops", config.name);
+    announce(&format!("{} hands its leaderships over and stops", config.name));
     grid.shutdown().await;
     Ok(())
+}
+
+/// Prints a status line. A peer keeps serving when its output is closed.
+fn announce(text: &str) {
+    drop(output::line(&mut std::io::stdout(), text));
 }
 
 /// Says so if a partition count was given and the grid has another.
@@ -136,10 +144,10 @@ async fn report_ready(grid: &Grid, name: &str, partitions: Option<u32>) {
     while let Err(error) = grid.wait_ready(REPORT_AFTER).await {
         tracing::info!("{name} does not serve yet: {}", error.what);
     }
-    println!("{name} is ready");
+    announce(&format!("{name} is ready"));
     let has = grid.node().partitions().await.map_or(0, |partitions| partitions.len());
     if let Some(why) = unheeded(partitions, has).filter(|_| has > 0) {
-        println!("{name}: {why}");
+        announce(&format!("{name}: {why}"));
     }
     // A peer that has just started does not know of all the others yet.
     let until = Instant::now() + REPORT_AFTER;
@@ -151,9 +159,9 @@ async fn report_ready(grid: &Grid, name: &str, partitions: Option<u32>) {
         }
         if Instant::now() >= until {
             let of = partitions.len();
-            println!(
+            announce(&format!(
                 "{name}: {short} of {of} partitions lack replicas: peers are missing or away; see `keystead members`"
-            );
+            ));
             return;
         }
         clock::sleep(REPORT_EVERY).await;

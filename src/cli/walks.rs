@@ -2,11 +2,12 @@
 
 use super::entries::{descriptor, key_bytes, value_of};
 use super::output;
+use super::pipe::Pipe;
+use super::stored::{self, Object};
 use super::walk_args::{ClearArgs, DropArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
-use crate::client::{Client, Page, Transacted, shown_key};
+use crate::client::{Client, Page, Transacted};
 use crate::error::{Code, Error, Result};
-use crate::types::{Cursor, KeyCodec, MapDescriptor, ReadLevel, StoredValue};
-use bytes::Bytes;
+use crate::types::{Cursor, MapDescriptor, ReadLevel};
 use serde_json::json;
 use std::io::Write;
 
@@ -39,34 +40,23 @@ pub(super) async fn transact(client: &Client, args: &TransactArgs, out: &mut (dy
             output::line(out, &format!("revision {} ({level})", written.revision))
         }
         Transacted::Refused { key, present, .. } => {
-            let key = key_text(&key, map.as_ref());
+            let key = stored::key_field(&key, map.as_ref());
             let is = present.map_or("is absent".to_owned(), |entry| format!("has revision {}", entry.revision));
             Err(Error::new(Code::ConditionFailed, format!("key \"{key}\" {is}")).at(format!("map {}", args.map)))
         }
     }
 }
 
-/// A key as the map's codec shows it.
-fn key_text(key: &[u8], map: Option<&MapDescriptor>) -> String {
-    shown_key(map.map_or(KeyCodec::Bytes, |map| map.key_codec), key)
-}
-
 fn token_text(cursor: &Cursor) -> String {
     cursor.to_token().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn print_entry(
-    out: &mut (dyn Write + Send),
-    key: &Bytes,
-    entry: &StoredValue,
-    map: Option<&MapDescriptor>,
-) -> Result<()> {
-    let shown = output::value_json(&entry.value);
-    let shown = shown.as_str().map_or_else(|| super::escape::json(&shown.to_string()), output::one_line);
-    output::print(out, format!("{}\t{shown}\n", output::one_line(&key_text(key, map))).as_bytes())
+pub(super) async fn scan(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let pipe = Pipe::default();
+    pipe.while_open(print_pages(client, args, &mut pipe.writer(out))).await
 }
 
-pub(super) async fn scan(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+async fn print_pages(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let map = descriptor(client, &args.map).await?;
     let mut from = args.token.clone();
     loop {
@@ -75,11 +65,11 @@ pub(super) async fn scan(client: &Client, args: &ScanArgs, out: &mut (dyn Write 
         let Page { entries, next, .. } = page;
         // One object a line, so that a large map needs no memory here.
         for (key, entry) in &entries {
-            match output::entry(Some(entry)) {
-                serde_json::Value::Object(fields) if args.connection.json => {
-                    output::json(out, &output::with(json!({ "key": key_text(key, map.as_ref()) }), fields))?;
-                }
-                _ => print_entry(out, key, entry, map.as_ref())?,
+            if args.connection.json {
+                Object::new(json!({})).key(key, map.as_ref()).entry(entry).print(out)?;
+            } else {
+                let (key, value) = (stored::key_field(key, map.as_ref()), stored::value_field(&entry.value));
+                output::print(out, format!("{key}\t{value}\n").as_bytes())?;
             }
         }
         match next {

@@ -1,14 +1,21 @@
 //! `watch`: prints a map's changes as they come.
 
 use super::args::WatchArgs;
+use super::pipe::Pipe;
+use super::stored::{self, Object};
 use super::{entries, output};
 use crate::client::Client;
 use crate::error::Result;
-use crate::types::{KeyCodec, MapDescriptor, WatchEvent, WatchKind, WatchToken};
+use crate::types::{MapDescriptor, WatchEvent, WatchKind, WatchToken};
 use serde_json::json;
 use std::io::Write;
 
 pub(super) async fn watch(client: &Client, args: &WatchArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let pipe = Pipe::default();
+    pipe.while_open(follow(client, args, &mut pipe.writer(out))).await
+}
+
+async fn follow(client: &Client, args: &WatchArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let map = entries::descriptor(client, &args.map).await?;
     let mut builder = client.watch(&args.map);
     if let Some(key) = &args.key {
@@ -53,11 +60,6 @@ fn print(
     args: &WatchArgs,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
-    let key = match map.map(|map| map.key_codec) {
-        Some(KeyCodec::I64) => crate::client::FromKey::from_key(&event.key).map(|key: i64| key.to_string()),
-        _ => None,
-    };
-    let key = key.unwrap_or_else(|| String::from_utf8_lossy(&event.key).into_owned());
     let (what, value, cause) = match &event.kind {
         WatchKind::Entry(value) => ("entry", Some(value), None),
         WatchKind::Put(value) => ("put", Some(value), None),
@@ -68,24 +70,23 @@ fn print(
         let mut fields = json!({
             "event": what,
             "map": args.map,
-            "key": key,
             "partition": event.partition.0,
             "revision": event.revision,
             "time_ms": event.time_ms,
         });
-        if let Some(value) = value {
-            fields["value"] = output::value_json(value);
-            fields["codec"] = value.codec.name().into();
-        }
         if let Some(cause) = cause {
             fields["cause"] = cause.into();
         }
-        return output::json(out, &fields);
+        let object = Object::new(fields).key(&event.key, map);
+        return match value {
+            Some(value) => object.value(value).print(out),
+            None => object.print(out),
+        };
     }
-    let value = value.map(|value| match output::value_json(value) {
-        serde_json::Value::String(text) => text,
-        other => other.to_string(),
-    });
-    let rest = value.or_else(|| cause.map(|cause| format!("({cause})"))).unwrap_or_default();
-    output::line(out, format!("{what} {key} {rest}").trim_end())
+    // A space separates the key from the value.
+    let key = stored::key_field(&event.key, map).replace(' ', r"\x20");
+    match value.map(stored::value_field).or_else(|| cause.map(|cause| format!("({cause})"))) {
+        Some(rest) => output::line(out, &format!("{what} {key} {rest}")),
+        None => output::line(out, format!("{what} {key}").trim_end()),
+    }
 }

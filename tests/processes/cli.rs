@@ -14,7 +14,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::sync::Notify;
 
-async fn peer(partitions: u32) -> Grid {
+pub(super) async fn peer(partitions: u32) -> Grid {
     started(Grid::builder().partitions(partitions)).await
 }
 
@@ -24,7 +24,7 @@ async fn started(peer: GridBuilder) -> Grid {
     peer
 }
 
-fn command(peer: &Grid, arguments: &[&str]) -> Command {
+pub(super) fn command(peer: &Grid, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
     command.args(arguments).env("KEYSTEAD_ENDPOINT", peer.address()).stdin(Stdio::null()).kill_on_drop(true);
     command
@@ -37,19 +37,19 @@ async fn run(peer: &Grid, arguments: &[&str]) -> Output {
 }
 
 /// What a command that succeeds prints.
-async fn out(peer: &Grid, arguments: &[&str]) -> String {
+pub(super) async fn out(peer: &Grid, arguments: &[&str]) -> String {
     let output = run(peer, arguments).await;
     assert!(output.status.success(), "{arguments:?}: {output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
 /// Exit status and words of a command that fails.
-async fn refused(peer: &Grid, arguments: &[&str]) -> (i32, String) {
+pub(super) async fn refused(peer: &Grid, arguments: &[&str]) -> (i32, String) {
     let output = run(peer, arguments).await;
     (output.status.code().expect("a status"), String::from_utf8(output.stderr).expect("text"))
 }
 
-fn json(line: &str) -> Json {
+pub(super) fn json(line: &str) -> Json {
     serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}"))
 }
 
@@ -59,7 +59,7 @@ async fn next_line(lines: &mut Lines<BufReader<ChildStdout>>) -> String {
 }
 
 /// A watch that runs, and has said by its first token that it has begun.
-async fn begun(peer: &Grid, arguments: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
+pub(super) async fn begun(peer: &Grid, arguments: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
     let mut child = command(peer, arguments).stdout(Stdio::piped()).spawn().expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("is piped")).lines();
     assert!(next_line(&mut lines).await.starts_with("token "));

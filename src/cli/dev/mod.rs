@@ -16,6 +16,7 @@ use super::args::DevArgs;
 use super::local::Peers;
 use super::output::{json, line, print};
 use super::paint::{Paint, height_of_stdout};
+use super::pipe::Pipe;
 use super::signals::Signals;
 use crate::client::{Client, ClientConfig};
 use crate::clock::{self, SystemThreads, ThreadKind, Threads};
@@ -35,17 +36,19 @@ const HAPPENINGS: usize = 10;
 /// Lines typed ahead that are kept.
 const TYPED: usize = 16;
 
-/// Runs until `quit`, the end of the input, or a signal.
+/// Runs until `quit`, the end of the input, a closed output, or a signal.
 ///
 /// # Errors
 /// What keeps the peers from starting.
 pub(super) async fn dev(args: &DevArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let mut signals = Signals::new()?;
     let peers = Peers::start()?;
+    let pipe = Pipe::default();
+    let out = &mut pipe.writer(out);
     let ran = tokio::select! {
         biased;
         _ = signals.wait() => Ok(()),
-        ran = run(args, &peers, out) => ran,
+        ran = pipe.while_open(run(args, &peers, out)) => ran,
     };
     peers.stop();
     ran

@@ -4,14 +4,12 @@ use super::Out;
 use super::args::{StateArgs, SubscribeArgs};
 use crate::api::wire::msgpack_as_json;
 use crate::cli::escape;
+use crate::cli::pipe::output_closed;
 use crate::client::RunningPipeline;
 use crate::error::{Code, Error, Result};
 use crate::stream::{Output, StateEntry};
 use serde_json::{Value, json};
 use std::io::ErrorKind;
-use std::os::fd::AsFd;
-use tokio::io::Interest;
-use tokio::net::unix::pipe;
 
 /// Writes lines; false if nobody reads them any more.
 fn write_lines(out: Out<'_>, lines: impl Iterator<Item = String>) -> Result<bool> {
@@ -21,18 +19,6 @@ fn write_lines(out: Out<'_>, lines: impl Iterator<Item = String>) -> Result<bool
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Error::new(Code::Internal, format!("standard output: {error}")).remedy("")),
     }
-}
-
-/// Completes when standard output is a pipe whose reader has gone, also while nothing is written.
-async fn output_closed() {
-    // Unchecked, because the checked form would make standard output non-blocking.
-    if let Ok(stdout) = std::io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked)
-        && stdout.ready(Interest::ERROR).await.is_ok()
-    {
-        return;
-    }
-    // A file cannot be polled, and never closes.
-    std::future::pending().await
 }
 
 pub(super) async fn state(pipeline: &RunningPipeline, args: &StateArgs, out: Out<'_>) -> Result<()> {

@@ -2,16 +2,15 @@
 
 use crate::{Done, Options};
 use keystead::clock::Instant;
+use keystead_testkit::{PeerProcess, http_get};
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// A peer as a process.
 pub struct Peer {
-    child: Child,
+    child: PeerProcess,
     /// Where clients reach it.
     pub address: String,
     http: String,
@@ -20,32 +19,9 @@ pub struct Peer {
     command: Vec<String>,
 }
 
-impl Drop for Peer {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn spawn(command: &[String], log: &Path) -> Done<Child> {
-    let log = fs::OpenOptions::new().create(true).append(true).open(log)?;
+fn spawn(command: &[String], log: &Path) -> Done<PeerProcess> {
     let program = std::env::var_os("KEYSTEAD_BENCH_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_keystead").into());
-    let mut process = Command::new(program);
-    process.args(command).stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
-    Ok(process.spawn()?)
-}
-
-/// Free loopback ports, TCP and UDP.
-pub fn free_ports(count: usize) -> Done<Vec<u16>> {
-    let mut kept = Vec::new();
-    while kept.len() < count {
-        let tcp = TcpListener::bind("127.0.0.1:0")?;
-        let port = tcp.local_addr()?.port();
-        if let Ok(udp) = UdpSocket::bind(("127.0.0.1", port)) {
-            kept.push((tcp, udp, port));
-        }
-    }
-    Ok(kept.into_iter().map(|(_, _, port)| port).collect())
+    Ok(PeerProcess::spawn(Command::new(program).args(command).stdin(Stdio::piped()), log)?)
 }
 
 impl Peer {
@@ -78,8 +54,7 @@ impl Peer {
 
     /// SIGKILL, and a new process on the same data; how long until it serves.
     pub fn restart(&mut self, dir: &Path) -> Done<Duration> {
-        self.child.kill()?;
-        self.child.wait()?;
+        self.child.kill();
         let begun = Instant::now();
         self.child = spawn(&self.command, &dir.join("restarted.log"))?;
         self.wait_ready()?;
@@ -104,12 +79,7 @@ impl Peer {
     }
 
     fn is_ready(&self) -> Done<bool> {
-        let mut stream = TcpStream::connect(&self.http)?;
-        stream.set_read_timeout(Some(Duration::from_secs(1)))?;
-        stream.write_all(b"GET /readyz HTTP/1.0\r\nhost: keystead\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer.split_whitespace().nth(1) == Some("200"))
+        Ok(http_get(&self.http, "/readyz")?.split_whitespace().nth(1) == Some("200"))
     }
 
     /// Its process.
@@ -119,17 +89,12 @@ impl Peer {
 
     /// A figure of /proc/PID/status, in bytes.
     pub fn memory(&self, name: &str) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
-        let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':').map(str::to_owned));
-        line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
+        self.child.memory(name).unwrap_or(0)
     }
 
     /// A metric of ours.
     pub fn metric(&self, name: &str) -> Option<u64> {
-        let mut stream = TcpStream::connect(&self.http).ok()?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\nhost: keystead\r\n\r\n").ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
+        let answer = http_get(&self.http, "/metrics").ok()?;
         answer.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
     }
 }

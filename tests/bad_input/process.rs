@@ -2,10 +2,9 @@
 #![allow(clippy::disallowed_methods)]
 
 use crate::common::PATIENCE;
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use keystead_testkit::{PeerProcess, StartOptions};
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// What a process said, and how it ended.
@@ -39,18 +38,9 @@ pub fn keystead<S: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = S
 
 /// A peer's process, killed with the test.
 pub struct Peer {
-    child: Child,
+    child: PeerProcess,
     pub address: String,
     pub http: String,
-    log: PathBuf,
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        // It may be dead already: that is what is wanted.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 /// How a peer is started.
@@ -81,11 +71,9 @@ impl<'a> Start<'a> {
                 shell
             }
         };
-        command.args(["start", "--listen", self.address, "--http", http, "--partitions", "4", "--data"]).arg(self.data);
-        if !self.seeds.is_empty() {
-            command.args(["--seeds", &self.seeds.join(",")]);
-        }
-        command.args(self.more).stdin(Stdio::null()).stdout(Stdio::null());
+        let Start { address: listen, seeds, data, .. } = *self;
+        StartOptions { name: None, listen, http: Some(http), seeds, data }.apply(&mut command);
+        command.args(["--partitions", "4"]).args(self.more).stdout(Stdio::null());
         command
     }
 
@@ -93,9 +81,8 @@ impl<'a> Start<'a> {
     pub fn spawn(&self) -> Peer {
         let http = crate::common::addresses(&crate::common::free_ports(1)).remove(0);
         let log = self.data.with_extension("log");
-        let file = std::fs::File::options().create(true).append(true).open(&log).expect("a log file");
-        let child = self.command(&http).stderr(file).spawn().expect("a peer starts");
-        Peer { child, address: self.address.to_owned(), http, log }
+        let child = PeerProcess::spawn(&mut self.command(&http), &log).expect("a peer starts");
+        Peer { child, address: self.address.to_owned(), http }
     }
 
     /// Starts it and waits for its end.
@@ -114,13 +101,12 @@ impl Peer {
 
     /// Kills it without warning.
     pub fn kill(&mut self) {
-        self.child.kill().expect("it ran");
-        self.child.wait().expect("it ends");
+        self.child.kill();
     }
 
     /// Everything that it said on standard error.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
+        self.child.log()
     }
 
     pub fn wait_ready(&self) {
@@ -137,19 +123,12 @@ impl Peer {
     }
 
     pub fn http_get(&self, path: &str) -> std::io::Result<String> {
-        let mut stream = TcpStream::connect(&self.http)?;
-        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-        write!(stream, "GET {path} HTTP/1.0\r\nHost: x\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        keystead_testkit::http_get(&self.http, path)
     }
 
     /// Its resident set, in bytes.
     pub fn resident_bytes(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).expect("the process lives");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a resident set");
-        line.split_whitespace().next().and_then(|kib| kib.parse::<u64>().ok()).expect("a number") << 10
+        self.child.memory("VmRSS").expect("a running process")
     }
 }
 

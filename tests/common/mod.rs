@@ -23,20 +23,12 @@ pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 
 /// Free loopback ports: TCP and UDP.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    let mut kept = Vec::new();
-    while kept.len() < count {
-        let tcp = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = tcp.local_addr().expect("an address").port();
-        if let Ok(udp) = std::net::UdpSocket::bind(("127.0.0.1", port)) {
-            kept.push((tcp, udp, port));
-        }
-    }
-    kept.iter().map(|(_, _, port)| *port).collect()
+    keystead_testkit::free_ports(count).expect("free ports")
 }
 
 /// The addresses of some ports.
 pub fn addresses(ports: &[u16]) -> Vec<String> {
-    ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
+    ports.iter().copied().map(keystead_testkit::loopback).collect()
 }
 
 /// Starts peer `at` of a grid, with its data below `dir`.

@@ -2,10 +2,9 @@
 
 use super::{PATIENCE, addresses, free_ports};
 use keystead::clock::{self, Instant};
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use keystead_testkit::{PeerProcess, StartOptions, http_get};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 /// Between two looks at a process or at what it answers.
@@ -19,24 +18,16 @@ pub struct Peer {
     data: PathBuf,
     seeds: Vec<String>,
     options: Vec<String>,
-    child: Option<Child>,
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        self.kill();
-    }
+    child: Option<PeerProcess>,
 }
 
 impl Peer {
     /// Starts the process, with its data as it was left.
     pub fn start(&mut self) {
-        let log = std::fs::File::options().create(true).append(true).open(self.log()).expect("a log");
         let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
-        command.args(["start", "--name", &self.name, "--listen", &self.address, "--http", &self.http]);
-        command.args(["--seeds", &self.seeds.join(","), "--data"]).arg(&self.data).args(&self.options);
-        command.stdin(Stdio::null()).stdout(log.try_clone().expect("a log")).stderr(log);
-        self.child = Some(command.spawn().expect("a peer starts"));
+        let (name, http) = (Some(self.name.as_str()), Some(self.http.as_str()));
+        StartOptions { name, listen: &self.address, http, seeds: &self.seeds, data: &self.data }.apply(&mut command);
+        self.child = Some(PeerProcess::spawn(command.args(&self.options), &self.log()).expect("a peer starts"));
     }
 
     /// Where its words go, over all its lives.
@@ -51,24 +42,19 @@ impl Peer {
 
     /// Kills it without warning, and waits for its end.
     pub fn kill(&mut self) {
-        self.strike();
-        if let Some(mut child) = self.child.take() {
-            // It may have ended by itself: that is what is wanted.
-            let _ = child.wait();
-        }
+        self.child = None;
     }
 
     /// Kills it without warning; does not wait, so that several die at once.
     pub fn strike(&mut self) {
         if let Some(child) = &mut self.child {
-            let _ = child.kill();
+            child.start_kill();
         }
     }
 
     /// Tells it to end, as a service manager does.
     pub fn terminate(&self) {
-        let id = self.child.as_ref().expect("runs").id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &id]).status().expect("signals").success());
+        self.child.as_ref().expect("a running peer").signal("TERM").expect("the signal is sent");
     }
 
     /// Waits until its process has ended.
@@ -86,11 +72,7 @@ impl Peer {
 
     /// What it answers at an HTTP path: the status line's number and the body.
     pub fn ask(&self, path: &str) -> std::io::Result<(u16, String)> {
-        let mut stream = TcpStream::connect(&self.http)?;
-        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-        write!(stream, "GET {path} HTTP/1.0\r\nHost: x\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
+        let answer = http_get(&self.http, path)?;
         let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
         Ok((status, answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()))
     }

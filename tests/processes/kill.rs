@@ -4,30 +4,19 @@ use crate::common::{self, PATIENCE, addresses, free_ports};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock;
 use keystead::types::{KeyCodec, Value, ValueCodec};
+use keystead_testkit::{PeerProcess, StartOptions};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A peer's process; killed with the test.
-struct Peer(Child);
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        // It may be dead already: that is what is wanted.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn start(seeds: &[String], at: usize, dir: &Path) -> Peer {
+fn start(seeds: &[String], at: usize, dir: &Path) -> PeerProcess {
     let name = format!("n{}", at + 1);
+    let data = dir.join(&name);
     let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
-    command.args(["start", "--name", &name, "--listen", &seeds[at], "--seeds", &seeds.join(",")]);
-    command.args(["--partitions", "8", "--data"]).arg(dir.join(&name));
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    Peer(command.spawn().expect("a peer starts"))
+    StartOptions { name: Some(&name), listen: &seeds[at], http: None, seeds, data: &data }.apply(&mut command);
+    PeerProcess::spawn(command.args(["--partitions", "8"]), &data.with_extension("log")).expect("a peer starts")
 }
 
 async fn connect(seeds: &[String]) -> Client {
@@ -57,7 +46,7 @@ async fn eventually<T, F: Future<Output = keystead::error::Result<T>>>(what: &st
 async fn what_was_acknowledged_survives_the_death_of_all_peers_at_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let seeds = addresses(&free_ports(3));
-    let mut peers: Vec<Peer> = (0..3).map(|at| start(&seeds, at, dir.path())).collect();
+    let mut peers: Vec<PeerProcess> = (0..3).map(|at| start(&seeds, at, dir.path())).collect();
     let client = connect(&seeds).await;
     eventually("the map", || client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0)).await;
 
@@ -85,7 +74,7 @@ async fn what_was_acknowledged_survives_the_death_of_all_peers_at_once() {
         .collect();
     common::until("the writers' progress", async || total.load(Ordering::Relaxed) >= 500).await;
     for peer in &mut peers {
-        peer.0.kill().expect("SIGKILL");
+        peer.start_kill();
     }
     stop.store(true, Ordering::Relaxed);
     drop(peers);
@@ -94,7 +83,7 @@ async fn what_was_acknowledged_survives_the_death_of_all_peers_at_once() {
         acknowledged.push(writer.await.expect("the writer ends"));
     }
 
-    let _peers: Vec<Peer> = (0..3).map(|at| start(&seeds, at, dir.path())).collect();
+    let _peers: Vec<PeerProcess> = (0..3).map(|at| start(&seeds, at, dir.path())).collect();
     let client = connect(&seeds).await;
     eventually("the grid", || client.get("m", "0-0")).await;
     for (writer, count) in acknowledged.iter().enumerate() {

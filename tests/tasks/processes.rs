@@ -6,28 +6,17 @@ use keystead::client::{Client, ClientConfig};
 use keystead::clock;
 use keystead::compute::word_count;
 use keystead::error::Result;
+use keystead_testkit::{PeerProcess, StartOptions};
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-/// A peer's process; killed with the test.
-struct Peer(Child);
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        // It may be dead already: that is what is wanted.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn start(seeds: &[String], at: usize, dir: &Path) -> Peer {
+fn start(seeds: &[String], at: usize, dir: &Path) -> PeerProcess {
     let name = format!("n{}", at + 1);
+    let data = dir.join(&name);
     let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
-    command.args(["start", "--name", &name, "--listen", &seeds[at], "--seeds", &seeds.join(",")]);
-    command.args(["--partitions", "16", "--data"]).arg(dir.join(&name));
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    Peer(command.spawn().expect("a peer starts"))
+    StartOptions { name: Some(&name), listen: &seeds[at], http: None, seeds, data: &data }.apply(&mut command);
+    PeerProcess::spawn(command.args(["--partitions", "16"]), &data.with_extension("log")).expect("a peer starts")
 }
 
 async fn eventually<T, F: Future<Output = Result<T>>>(what: &str, attempt: impl Fn() -> F) -> T {
@@ -54,7 +43,7 @@ fn out(output: &Output) -> String {
 async fn words_are_counted_right_though_a_peer_is_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let seeds = addresses(&free_ports(3));
-    let mut peers: Vec<Peer> = (0..3).map(|at| start(&seeds, at, dir.path())).collect();
+    let mut peers: Vec<PeerProcess> = (0..3).map(|at| start(&seeds, at, dir.path())).collect();
     let client = eventually("connects", || Client::connect(seeds.clone(), ClientConfig::default())).await;
     eventually("the grid", || async {
         client.partitions().await.and_then(|partitions| {
@@ -83,7 +72,7 @@ async fn words_are_counted_right_though_a_peer_is_killed() {
     };
     let killing = async {
         counted_once.notified().await;
-        peers[1].0.kill().expect("SIGKILL");
+        peers[1].start_kill();
     };
     let (right, ()) = tokio::join!(counting, killing);
     assert!(right >= 2, "only {right} counts in all that time");

@@ -8,9 +8,8 @@ use crate::cli::Options;
 use crate::janitor::Janitor;
 use anyhow::{Context, Result, bail};
 use keystead::client::{Client, ClientConfig};
-use keystead::clock::{self, Instant, Random, SystemRandom};
-use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use keystead::clock::{self, Instant};
+use keystead_testkit::{StartOptions, free_ports, loopback};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -22,9 +21,6 @@ use tokio::process::{Child, Command};
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Between two looks.
 const POLL: Duration = Duration::from_millis(50);
-/// Where free ports are looked for: below those that systems give to outgoing connections, so that nobody
-/// takes the port of a peer that is dead for a moment.
-const PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// The first of the seeds found the grid, so many of them.
 const FOUNDERS: usize = 3;
 
@@ -56,8 +52,6 @@ pub struct Fleet {
     settings: Settings,
     directory: PathBuf,
     janitor: Janitor,
-    /// Ports that peers have, or will have when they are started.
-    ports: BTreeSet<u16>,
 }
 
 impl Fleet {
@@ -74,8 +68,7 @@ impl Fleet {
         if let Some(logs) = &options.logs {
             std::fs::create_dir_all(logs).with_context(|| format!("{} cannot be made", logs.display()))?;
         }
-        let mut fleet =
-            Fleet { peers: Vec::new(), options: options.clone(), settings, directory, janitor, ports: BTreeSet::new() };
+        let mut fleet = Fleet { peers: Vec::new(), options: options.clone(), settings, directory, janitor };
         for _ in 0..count {
             fleet.name_one()?;
         }
@@ -96,21 +89,11 @@ impl Fleet {
         Ok(at)
     }
 
-    fn free_port(&mut self) -> Result<u16> {
-        for _ in 0..1000 {
-            let port = PORTS.start + (SystemRandom.next_u64() % u64::from(PORTS.end - PORTS.start)) as u16;
-            let free = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-            if free && UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok() && self.ports.insert(port) {
-                return Ok(port);
-            }
-        }
-        bail!("no port is free for both TCP and UDP")
-    }
-
     fn name_one(&mut self) -> Result<usize> {
         let at = self.peers.len();
         let name = format!("n{}", at + 1);
-        let [address, http] = [self.free_port()?, self.free_port()?].map(|port| format!("127.0.0.1:{port}"));
+        let ports = free_ports(2)?;
+        let (address, http) = (loopback(ports[0]), loopback(ports[1]));
         let log = self.options.logs.as_ref().unwrap_or(&self.directory).join(format!("{name}.log"));
         let data = self.directory.join(&name);
         self.peers.push(Peer { name, address, http, data, log, child: None });
@@ -122,7 +105,7 @@ impl Fleet {
     /// # Errors
     /// When it cannot be started.
     pub fn start(&mut self, at: usize) -> Result<()> {
-        let seeds: Vec<&str> = self.peers.iter().take(FOUNDERS).map(|peer| peer.address.as_str()).collect();
+        let seeds: Vec<String> = self.peers.iter().take(FOUNDERS).map(|peer| peer.address.clone()).collect();
         let peer = &self.peers[at];
         let log = std::fs::File::options().create(true).append(true).open(&peer.log)?;
         let mut command = match &self.options.program {
@@ -133,19 +116,14 @@ impl Fleet {
                 own
             }
         };
-        command
-            .args(["start", "--name", &peer.name, "--listen", &peer.address, "--http", &peer.http])
-            .args(["--seeds", &seeds.join(","), "--backend", &self.options.backend.to_string(), "--data"])
-            .arg(&peer.data);
+        let (name, http) = (Some(peer.name.as_str()), Some(peer.http.as_str()));
+        StartOptions { name, listen: &peer.address, http, seeds: &seeds, data: &peer.data }.apply(command.as_std_mut());
+        command.args(["--backend", &self.options.backend.to_string()]);
         if let Some(partitions) = self.settings.partitions {
             command.args(["--partitions", &partitions.to_string()]);
         }
         if self.settings.config.is_some() {
             command.arg("--config").arg(self.directory.join("keystead.toml"));
-        }
-        // Each of them stands for an option: the grid is to be the one that the report describes.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("KEYSTEAD_")) {
-            command.env_remove(name);
         }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.process_group(self.janitor.group()).kill_on_drop(true).spawn();

@@ -6,9 +6,9 @@ use crate::cli::{EtcdTo, Options};
 use crate::target::{Etcd, GridTarget, Redis, System, Target, etcd_leader};
 use anyhow::{Context, Result};
 use keystead::clock::{self, Instant};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use keystead_testkit::{PeerProcess, StartOptions, free_ports, loopback};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -25,23 +25,8 @@ const TICKS: f64 = 100.0;
 pub struct Servers {
     system: System,
     addresses: Vec<String>,
-    children: Vec<Child>,
+    children: Vec<PeerProcess>,
     _directory: TempDir,
-}
-
-fn free_port() -> Result<u16> {
-    for _ in 0..100 {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let port = listener.local_addr()?.port();
-        if UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return Ok(port);
-        }
-    }
-    anyhow::bail!("no port is free for both TCP and UDP")
-}
-
-fn loopback(port: u16) -> String {
-    format!("127.0.0.1:{port}")
 }
 
 impl Servers {
@@ -51,7 +36,7 @@ impl Servers {
     /// When a program is missing or cannot be started.
     pub fn start(system: System, options: &Options) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("bench-peers-").tempdir()?;
-        let ports = (0..2 * SERVERS).map(|_| free_port()).collect::<Result<Vec<_>>>()?;
+        let ports = free_ports(2 * SERVERS)?;
         let (serve, second) = ports.split_at(SERVERS);
         let addresses: Vec<String> = serve.iter().map(|port| loopback(*port)).collect();
         let mut servers = Servers { system, addresses, children: Vec::new(), _directory: directory };
@@ -63,11 +48,9 @@ impl Servers {
                 System::Etcd => servers.etcd(at, &data, second),
                 System::Redis => servers.redis(at, &data, serve),
             };
-            let log = std::fs::File::create(servers._directory.path().join(format!("n{at}.log")))?;
-            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+            let log = servers._directory.path().join(format!("n{at}.log"));
             let program = command.get_program().to_string_lossy().into_owned();
-            let child = command
-                .spawn()
+            let child = PeerProcess::spawn(command.stdin(Stdio::null()), &log)
                 .with_context(|| format!("{program} cannot be started; install it, or leave it out with --systems"))?;
             servers.children.push(child);
         }
@@ -76,16 +59,9 @@ impl Servers {
 
     fn keystead(&self, at: usize, data: &Path, options: &Options) -> Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
-        command
-            .args([AS_PEER, "start", "--name", &format!("n{at}"), "--listen", &self.addresses[at]])
-            .args(["--seeds", &self.addresses.join(","), "--partitions", &options.partitions.to_string()])
-            .arg("--data")
-            .arg(data)
-            .env("RUST_LOG", "warn");
-        // Each of them stands for an option: the grid is to be the one that the report describes.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("KEYSTEAD_")) {
-            command.env_remove(name);
-        }
+        let (name, seeds) = (format!("n{at}"), &self.addresses);
+        StartOptions { name: Some(&name), listen: &seeds[at], http: None, seeds, data }.apply(command.arg(AS_PEER));
+        command.args(["--partitions", &options.partitions.to_string()]).env("RUST_LOG", "warn");
         Ok(command)
     }
 
@@ -177,14 +153,4 @@ fn cpu_seconds(stat: &str) -> Option<f64> {
     let mut fields = text.rsplit_once(')')?.1.split_whitespace().skip(11);
     let (user, system): (f64, f64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     Some((user + system) / TICKS)
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            // It may have ended by itself; it must be waited for all the same.
-            drop(child.kill());
-            drop(child.wait());
-        }
-    }
 }

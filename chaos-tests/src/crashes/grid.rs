@@ -8,8 +8,8 @@ use super::peer::PARTITIONS;
 use super::process::Process;
 use anyhow::Context;
 use keystead::client::{Client, ClientConfig};
+use keystead_testkit::free_ports;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,19 +19,6 @@ const REST: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(50);
 /// The name of the peer that comes and goes; it is no founder.
 pub(super) const GUEST: usize = 3;
-
-/// Free loopback ports, for TCP and UDP.
-fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
-    let mut kept = Vec::new();
-    while kept.len() < count {
-        let tcp = TcpListener::bind("127.0.0.1:0")?;
-        let port = tcp.local_addr()?.port();
-        if let Ok(udp) = UdpSocket::bind(("127.0.0.1", port)) {
-            kept.push((tcp, udp, port));
-        }
-    }
-    Ok(kept.iter().map(|(_, _, port)| *port).collect())
-}
 
 /// The grid.
 pub(super) struct Grid {

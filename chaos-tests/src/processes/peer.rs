@@ -7,6 +7,7 @@
 use crate::alarms;
 use anyhow::Context;
 use keystead::clock;
+use keystead_testkit::StartOptions;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -128,11 +129,12 @@ impl Peer {
         let Identity { name, front, seeds, data, log, .. } = &self.identity;
         let log = std::fs::File::options().create(true).append(true).open(log)?;
         let mut command = Command::new(&program.path);
-        command.args(&program.before).args(["start", "--name", name, "--seeds", &seeds.join(",")]);
-        command.args(["--listen", &listen.to_string(), "--advertise", &front.to_string()]);
-        command.args(["--http", &http.to_string(), "--connect-from", &listen.ip().to_string()]);
+        let (listen_at, http_at) = (listen.to_string(), http.to_string());
+        let options = StartOptions { name: Some(name), listen: &listen_at, http: Some(&http_at), seeds, data };
+        options.apply(command.args(&program.before).as_std_mut());
+        command.args(["--advertise", &front.to_string(), "--connect-from", &listen.ip().to_string()]);
         command.args(["--partitions", &program.partitions.to_string(), "--config"]).arg(&program.config);
-        command.arg("--data").arg(data).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        command.stdout(log.try_clone()?).stderr(log);
         command.env_remove("FAILPOINTS").envs(failpoints.map(|armed| ("FAILPOINTS", armed)));
         command.process_group(reaper.group).kill_on_drop(true);
         let child = command.spawn().with_context(|| format!("{} cannot be started", program.path.display()))?;

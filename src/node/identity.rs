@@ -112,6 +112,7 @@ impl IdentityFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => fresh(random),
             Err(error) => return Err(disk_error(&error, &self.path)),
         };
+        identity.history.seed(identity.incarnation);
         identity.incarnation.0 += 1;
         self.save(&identity)?;
         Ok(identity)

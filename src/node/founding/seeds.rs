@@ -116,7 +116,9 @@ pub(super) fn distinct(me: &Hello, entries: &[Vec<Seed>]) -> Result<Vec<Seed>> {
 fn is_one_host(entries: &[Vec<Seed>], at: usize) -> bool {
     let nodes: BTreeSet<NodeId> = entries[at].iter().filter_map(Seed::node).collect();
     let others = entries.iter().enumerate().filter(|(other, _)| *other != at).flat_map(|(_, entry)| entry);
-    entries.len() > 1 && nodes.len() == 1 && !others.filter_map(Seed::node).any(|node| nodes.contains(&node))
+    // If every name has several addresses, two disjoint sets of peers could each take the list for their own.
+    let is_anchored = entries.len() > 1 && entries.iter().any(|entry| entry.len() == 1);
+    is_anchored && nodes.len() == 1 && !others.filter_map(Seed::node).any(|node| nodes.contains(&node))
 }
 
 #[cfg(test)]
@@ -135,7 +137,8 @@ mod tests {
         let name = vec![one.clone(), silent(9)];
         assert_eq!(nodes(std::slice::from_ref(&name)), Ok(vec![Some(1), None]));
         assert_eq!(nodes(&[name.clone(), vec![one]]), Ok(vec![Some(1), None]));
-        assert_eq!(nodes(&[name, vec![two]]), Ok(vec![Some(1), Some(2)]));
+        assert_eq!(nodes(&[name.clone(), vec![two.clone()]]), Ok(vec![Some(1), Some(2)]));
+        assert_eq!(nodes(&[name, vec![two, silent(8)]]), Ok(vec![Some(1), None, Some(2), None]));
     }
 
     #[test]

@@ -117,6 +117,10 @@ impl Recover {
         let mut gone: BTreeSet<NodeId> = lost.iter().chain(meta).flat_map(|loss| loss.gone.iter().copied()).collect();
         if meta.is_some() {
             gone.extend(view.members.keys());
+            if view.grid.is_none() {
+                // A restored peer has no metadata yet. Without this, it would not wait for any absent member.
+                gone.extend(self.directory.record().iter().flat_map(|record| &record.founders).map(|peer| peer.node));
+            }
         }
         for loss in lost {
             gone.extend(view.placement_of(loss.group).into_iter().flat_map(|row| row.all().map(|(_, node)| node)));

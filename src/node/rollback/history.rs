@@ -44,6 +44,13 @@ impl History {
         self.starts.len() == 1 && self.fence.is_none() && self.starts[0].1 == 0
     }
 
+    /// Records the last start of a directory that has no history yet, so that refused starts do not hide it.
+    pub(crate) fn seed(&mut self, previous: Incarnation) {
+        if self.starts.is_empty() && previous.0 > 0 {
+            self.starts.push((previous, 0));
+        }
+    }
+
     /// Records a start. `previous` is the incarnation before it, for a directory that has no record yet.
     pub(super) fn begin(&mut self, previous: Incarnation, incarnation: Incarnation, position: u64) {
         let is_new = self.starts.is_empty() && previous.0 == 0;

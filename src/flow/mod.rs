@@ -16,7 +16,6 @@ mod backoff;
 mod latency;
 mod monitor;
 mod pacer;
-pub(crate) mod switch;
 mod throttle;
 mod window;
 
@@ -66,7 +65,7 @@ impl FlowControl {
 
     /// Whether an optional leadership transfer should start now. If not, the caller asks again soon.
     pub(crate) fn may_transfer_leadership(&self) -> bool {
-        switch::is_off("lull") || lock(&self.transfer_delay).is_over(&self.monitor.commit_latency(), Instant::now())
+        lock(&self.transfer_delay).is_over(&self.monitor.commit_latency(), Instant::now())
     }
 }
 

@@ -25,9 +25,6 @@ pub(super) struct ProposalWindow {
 impl ProposalWindow {
     pub(super) fn new(max: usize) -> Self {
         let max = max.max(MIN_WINDOW);
-        if super::switch::is_off("window") {
-            return ProposalWindow { size: max as f64, max };
-        }
         ProposalWindow { size: INITIAL_WINDOW.min(max) as f64, max }
     }
 
@@ -38,9 +35,6 @@ impl ProposalWindow {
 
     /// Adjusts the window after a commit. `is_full`: all permits were taken. `led`: the partitions that the peer leads.
     pub(super) fn on_commit(&mut self, latency: &CommitLatency, is_full: bool, led: usize) {
-        if super::switch::is_off("window") {
-            return;
-        }
         let queued = self.size * (1.0 - latency.fastest / latency.last);
         let step = 1.0 / self.size;
         if queued > *TARGET_QUEUE.end() {

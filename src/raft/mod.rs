@@ -20,7 +20,6 @@ mod snapshot;
 mod spool;
 mod types;
 mod watch;
-mod watch_switch;
 mod witness;
 
 pub use campaign::{ELECTION, ElectionStats, Reason, Standing};

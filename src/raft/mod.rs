@@ -19,7 +19,6 @@ mod runtime;
 mod snapshot;
 mod spool;
 mod types;
-mod watch;
 mod witness;
 
 pub use campaign::{ELECTION, ElectionStats, Reason, Standing};

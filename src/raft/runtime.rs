@@ -7,7 +7,7 @@ use openraft::impls::TokioRuntime;
 use std::future::Future;
 use std::time::Duration;
 
-/// Tokio's queues and mutexes with the node's tasks and clock, and a lighter watch channel.
+/// Tokio's channels and mutexes with the node's tasks and clock.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 
@@ -26,7 +26,7 @@ impl AsyncRuntime for Runtime {
     type Timeout<R, T: Future<Output = R> + Send> = clock::Timeout<T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = super::watch::Watch;
+    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: Send + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 

@@ -31,6 +31,7 @@ pub use recover::RecoverArgs;
     version,
     max_term_width = 100,
     after_help = "\
+--endpoint, --timeout and --json may come before or after the command.
 Exit status: 0 done, 1 failed, 2 usage, 3 not found.
 
 Example:

@@ -12,6 +12,7 @@ use crate::types::{
 use bytes::Bytes;
 use serde_json::json;
 use std::io::Write;
+use std::time::Duration;
 
 pub(super) async fn descriptor(client: &Client, map: &str) -> Result<Option<MapDescriptor>> {
     Ok(client.maps().await?.into_iter().find(|known| known.name == map))
@@ -87,10 +88,22 @@ fn print_previous(out: &mut (dyn Write + Send), previous: Option<&StoredValue>) 
 
 pub(super) async fn put(client: &Client, args: &PutArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let map = descriptor(client, &args.map).await?;
+    let value = value_of(&args.value, map.as_ref())?;
+    put_value(client, args, map, value, out).await
+}
+
+/// Writes this value instead of the one in `args`.
+pub(super) async fn put_value(
+    client: &Client,
+    args: &PutArgs,
+    map: Option<MapDescriptor>,
+    value: Value,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
     let op = Op::Put {
         map: args.map.clone(),
         key: key_bytes(&args.key, map.as_ref())?,
-        value: value_of(&args.value, map.as_ref())?,
+        value,
         condition: condition(&args.conditions, map.as_ref())?,
         previous: args.conditions.previous,
         ttl_ms: args.ttl.map(whole_ms),
@@ -193,10 +206,14 @@ pub(super) async fn delete(client: &Client, args: &DeleteArgs, out: &mut (dyn Wr
     output::line(out, &format!("deleted ({})", crate::api::wire::ack_level_name(reply.served.ack)))
 }
 
-pub(super) async fn incr(client: &Client, args: &IncrArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(super) async fn incr(
+    client: &Client,
+    args: &IncrArgs,
+    ttl: Option<Duration>,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
     let map = descriptor(client, &args.map).await?;
-    let op = Op::Increment { map: args.map.clone(), key: key_bytes(&args.key, map.as_ref())?, delta: args.delta };
-    let reply = client.write_with(op, Some(ValueCodec::Utf8), args.affinity.options()).await?;
+    let reply = super::counter::increment(client, args, map.as_ref(), ttl).await?;
     let ReplyBody::Number { value, revision } = reply.body else {
         return Err(Error::internal("a reply of another kind"));
     };

@@ -8,6 +8,7 @@
 pub mod args;
 mod bench;
 mod compute;
+mod counter;
 mod demo;
 mod dev;
 mod doctor;
@@ -33,6 +34,7 @@ mod signals;
 mod start;
 mod stored;
 mod task;
+mod transfer;
 mod waiting;
 mod walk_args;
 mod walks;
@@ -95,6 +97,10 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
     let status = match invocation {
         Invocation::Command(command) => runtime.block_on(execute(*command, out)),
         Invocation::StartWithLogLimit(args, limit) => runtime.block_on(start::run(*args, Some(limit))).map(|()| 0),
+        Invocation::Export(args) => runtime.block_on(transfer::export(&args, out)).map(|()| 0),
+        Invocation::Import(args) => runtime.block_on(transfer::import(&args, out)).map(|()| 0),
+        Invocation::PutFile(args, path) => runtime.block_on(transfer::put_file(&args, &path, out)).map(|()| 0),
+        Invocation::IncrWithTtl(args, ttl) => runtime.block_on(incr(&args, Some(ttl), out)).map(|()| 0),
         Invocation::Pipeline(command) => runtime.block_on(pipeline::pipeline(&command, out)).map(|()| 0),
         Invocation::BenchPipeline(args, load) => runtime.block_on(pipeline::bench(&args, &load, out)).map(|()| 0),
         Invocation::BenchTasks(args, buckets) => runtime.block_on(bench::tasks(&args, buckets, out)).map(|()| 0),
@@ -157,6 +163,10 @@ async fn connect_with(connection: &Connection, config: ClientConfig) -> Result<C
     Client::connect(endpoints, config).await
 }
 
+async fn incr(args: &args::IncrArgs, ttl: Option<Duration>, out: &mut (dyn Write + Send)) -> Result<()> {
+    entries::incr(&connect_at(&args.connection, Fresh::default(), args.ack).await?, args, ttl, out).await
+}
+
 /// Executes a command; what it prints goes to `out`. Gives the exit status: 0, or 1 where what was asked
 /// after is not well.
 ///
@@ -177,9 +187,7 @@ pub async fn execute(command: Command, out: &mut (dyn Write + Send)) -> Result<u
         Command::Delete(delete) => {
             entries::delete(&connect_at(&delete.connection, Fresh::default(), delete.ack).await?, &delete, out).await
         }
-        Command::Incr(incr) => {
-            entries::incr(&connect_at(&incr.connection, Fresh::default(), incr.ack).await?, &incr, out).await
-        }
+        Command::Incr(args) => incr(&args, None, out).await,
         Command::CreateMap(create) => maps::create(&connect(&create.connection).await?, &create, out).await,
         Command::Watch(args) => watch::watch(&connect(&args.connection).await?, &args, out).await,
         Command::Transact(transact) => walks::transact(&connect(&transact.connection).await?, &transact, out).await,

@@ -1,12 +1,16 @@
 //! Parses the command line. The public types in [`super::args`] cannot gain fields or variants, so newer commands and
 //! options are added to their definition here.
 
-use super::args::{BenchArgs, Cli, Command, DemoArgs, StartArgs};
+use super::args::{BenchArgs, Cli, Command, DemoArgs, IncrArgs, PutArgs, StartArgs};
 use super::pipeline::{LoadArgs, PipelineCommand};
+use super::transfer::{ExportArgs, ImportArgs};
+use clap::builder::ArgPredicate;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
 use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// What the command line asks for.
 pub(super) enum Invocation {
@@ -14,6 +18,14 @@ pub(super) enum Invocation {
     Command(Box<Command>),
     /// `start` with `--log-limit`.
     StartWithLogLimit(Box<StartArgs>, String),
+    /// `put` with `--value-file`.
+    PutFile(Box<PutArgs>, PathBuf),
+    /// `incr` with `--ttl`.
+    IncrWithTtl(Box<IncrArgs>, Duration),
+    /// `export`.
+    Export(ExportArgs),
+    /// `import`.
+    Import(ImportArgs),
     /// `pipeline`.
     Pipeline(Box<PipelineCommand>),
     /// `bench --load pipeline`.
@@ -40,7 +52,35 @@ pub(super) fn definition() -> clap::Command {
         .long("tasks")
         .action(ArgAction::SetTrue)
         .help("Send one task for each event instead of running a pipeline");
+    let value_file = Arg::new("value_file")
+        .long("value-file")
+        .value_name("FILE")
+        .value_parser(clap::value_parser!(PathBuf))
+        .conflicts_with("value")
+        .help("Take the value from this file, or from standard input for -");
+    // `PutArgs` needs a value, so it gets an empty one that is not used.
+    let optional = |value: Arg| {
+        value.required(false).required_unless_present("value_file").default_value_if(
+            "value_file",
+            ArgPredicate::IsPresent,
+            "",
+        )
+    };
+    let ttl = Arg::new("ttl")
+        .long("ttl")
+        .value_name("TIME")
+        .value_parser(crate::config::parse_duration)
+        .help("Time to live of a new counter, such as 90s; an existing one keeps its expiry");
+    let export = ExportArgs::augment_args(clap::Command::new("export"))
+        .about("Write a map to standard output as JSON lines or CSV")
+        .long_about(None);
+    let import = ImportArgs::augment_args(clap::Command::new("import"))
+        .about("Read entries into a map from JSON lines or CSV")
+        .long_about(None);
     let released = Cli::command()
+        .mut_subcommand("put", |put| put.mut_arg("value", optional).arg(value_file))
+        .mut_subcommand("incr", |incr| incr.arg(ttl))
+        .subcommands([export, import])
         .mut_subcommand("start", |start| start.arg(log_limit))
         .mut_subcommand("demo", |demo| demo.arg(tasks));
     released.subcommand(pipeline).mut_subcommand("bench", |bench| {
@@ -50,14 +90,53 @@ pub(super) fn definition() -> clap::Command {
 
 pub(super) fn parse(arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
     let mut definition = definition();
+    let arguments = with_options_after_command(&definition, arguments);
     let matches = definition.try_get_matches_from_mut(arguments)?;
     invocation(&matches).map_err(|error| error.format(&mut definition))
+}
+
+/// Moves `--endpoint`, `--timeout` and `--json` from before the command's name to after it. They cannot be global
+/// options, because not every command has them.
+fn with_options_after_command(definition: &clap::Command, arguments: Vec<OsString>) -> Vec<OsString> {
+    let mut command = definition;
+    let mut rest = arguments.iter();
+    let mut names: Vec<&OsString> = rest.next().into_iter().collect();
+    let mut options = Vec::new();
+    while command.has_subcommands() {
+        let Some(word) = rest.next() else { return arguments };
+        match word.to_str().unwrap_or_default() {
+            "--json" => options.push(word),
+            "--endpoint" | "--timeout" => options.extend(std::iter::once(word).chain(rest.next())),
+            text if text.starts_with("--endpoint=") || text.starts_with("--timeout=") => options.push(word),
+            name => {
+                names.push(word);
+                match command.find_subcommand(name) {
+                    Some(subcommand) => command = subcommand,
+                    // Help or a mistake: clap should answer that, not complain about the options.
+                    None => return names.into_iter().chain(rest).cloned().collect(),
+                }
+            }
+        }
+    }
+    names.into_iter().chain(options).chain(rest).cloned().collect()
 }
 
 fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
     match matches.subcommand() {
         Some(("pipeline", pipeline)) => {
             return Ok(Invocation::Pipeline(Box::new(PipelineCommand::from_arg_matches(pipeline)?)));
+        }
+        Some(("export", export)) => return Ok(Invocation::Export(ExportArgs::from_arg_matches(export)?)),
+        Some(("import", import)) => return Ok(Invocation::Import(ImportArgs::from_arg_matches(import)?)),
+        Some(("put", put)) => {
+            if let Some(path) = put.get_one::<PathBuf>("value_file") {
+                return Ok(Invocation::PutFile(Box::new(PutArgs::from_arg_matches(put)?), path.clone()));
+            }
+        }
+        Some(("incr", incr)) => {
+            if let Some(ttl) = incr.get_one::<Duration>("ttl") {
+                return Ok(Invocation::IncrWithTtl(Box::new(IncrArgs::from_arg_matches(incr)?), *ttl));
+            }
         }
         Some(("start", start)) => {
             if let Some(limit) = start.get_one::<String>("log_limit") {
@@ -94,4 +173,22 @@ fn refuse_given(bench: &ArgMatches, options: &[&str], load: &str) -> Result<(), 
         let cause = format!("--{} applies only to --load {load}", option.replace('_', "-"));
         Err(clap::Error::raw(ErrorKind::ArgumentConflict, cause))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_before_the_command_are_moved_after_its_full_name() {
+        let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
+        for (given, moved) in [
+            ("k --json --endpoint a:1 get m -- --json", "k get --json --endpoint a:1 m -- --json"),
+            ("k --endpoint=a:1 pipeline --json list", "k pipeline list --endpoint=a:1 --json"),
+            ("k --json --help", "k --help"),
+            ("k --endpoint", "k --endpoint"),
+        ] {
+            assert_eq!(with_options_after_command(&definition(), words(given)), words(moved));
+        }
+    }
 }

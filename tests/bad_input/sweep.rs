@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
 /// Every command that asks a grid, with what bounds it where it would go on for long.
-const COMMANDS: [&[&str]; 44] = [
+const COMMANDS: [&[&str]; 46] = [
     &["put"],
     &["get"],
     &["touch"],
@@ -15,6 +15,8 @@ const COMMANDS: [&[&str]; 44] = [
     &["incr"],
     &["transact"],
     &["scan"],
+    &["export"],
+    &["import"],
     &["size"],
     &["clear"],
     &["maps"],

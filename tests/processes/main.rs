@@ -9,3 +9,4 @@ mod output;
 mod power_cut;
 mod recover;
 mod restart;
+mod transfer;

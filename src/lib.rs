@@ -1,37 +1,86 @@
-//! Keystead: an embedded data-grid node.
+//! An embedded data grid and stream processor.
 //!
-//! Every process is an equal peer that owns part of a consistent-hash ring of Raft-replicated
-//! partitions; tasks run on the peer that leads their key's partition, so the state they read is
-//! always local. `docs/ARCHITECTURE.md` names every module and the direction of dependencies: a
-//! module uses only what stands below it there.
+//! ```
+//! use keystead::Grid;
+//! use std::time::Duration;
+//!
+//! #[tokio::main]
+//! async fn main() -> keystead::Result<()> {
+//!     // A grid of one peer. Peers that are given the same seeds share their data.
+//!     let grid = Grid::builder().listen("127.0.0.1:0").memory().start().await?;
+//!     grid.wait_ready(Duration::from_secs(60)).await?;
+//!
+//!     let stock = grid.map::<str, i64>("stock").await?;
+//!     stock.put("mugs", &3).await?;
+//!     assert_eq!(stock.get("mugs").await?, Some(3));
+//!
+//!     grid.shutdown().await;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! Every process is an equal peer, and together the peers hold Raft-replicated partitions. Tasks and pipelines run
+//! on the peer that leads their key's partition, so they read their state locally.
+//!
+//! | To | Use |
+//! |---|---|
+//! | run a peer in this process | [`Grid`], [`GridBuilder`], [`config`] |
+//! | read, write and watch maps | [`TypedMap`], [`Client`], [`client`] |
+//! | run code beside a key, or on all partitions | [`TaskContext`], [`compute`] |
+//! | process streams | [`stream`] |
+//! | handle failures | [`Error`], [`error`](mod@error) |
+//!
+//! In the repository, `docs/EMBEDDING.md` is the guide to this API and `docs/ARCHITECTURE.md` describes the internals.
 
 #![forbid(unsafe_code)]
-// Nothing that comes from outside may end a process that others built on. Tests may (clippy.toml).
+// Bad input must not panic the process that embeds a peer. Tests may panic (clippy.toml).
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
+#[doc(hidden)]
 pub mod api;
+#[doc(hidden)]
 pub mod cli;
 pub mod client;
 pub mod clock;
 pub mod compute;
 pub mod config;
 pub mod error;
+#[doc(hidden)]
 pub mod failpoint;
 mod flow;
 #[cfg(test)]
 mod fuzzing;
 pub mod grid;
+#[doc(hidden)]
 pub mod membership;
+#[doc(hidden)]
 pub mod meta;
+#[doc(hidden)]
 pub mod net;
+#[doc(hidden)]
 pub mod node;
+#[doc(hidden)]
 pub mod partition;
 #[doc(hidden)]
 pub mod planted;
+#[doc(hidden)]
 pub mod raft;
+#[doc(hidden)]
 pub mod ring;
+#[doc(hidden)]
 pub mod storage;
 pub mod stream;
 pub mod types;
 
+pub use client::{Client, TypedMap};
+pub use compute::{TaskContext, TaskError};
+pub use error::{Error, Result};
 pub use grid::{Grid, GridBuilder};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct ReadmeExamples;
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/EMBEDDING.md")]
+struct EmbeddingExamples;

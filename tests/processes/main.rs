@@ -5,6 +5,7 @@ mod cli;
 #[path = "../common/mod.rs"]
 mod common;
 mod kill;
+mod manual;
 mod output;
 mod power_cut;
 mod recover;

@@ -26,7 +26,7 @@ async fn bash(script: &str, dir: &Path, endpoint: &str) -> Output {
     let binaries = Path::new(env!("CARGO_BIN_EXE_keystead")).parent().expect("a directory");
     let path = format!("{}:{}", binaries.display(), std::env::var("PATH").expect("a PATH"));
     // The default timeout of 5 s is too short for unoptimised peers beside other tests.
-    let script = format!("keystead() {{ command keystead \"$@\" --timeout {}s; }}\n{script}", PATIENCE.as_secs());
+    let script = format!("keystead() {{ command keystead \"$@\" --timeout {}; }}\n{script}", PATIENCE.as_secs());
     let mut command = Command::new("bash");
     command.args(["-ex", "-o", "pipefail", "-c", &script]).current_dir(dir);
     command.env("PATH", path).env("KEYSTEAD_ENDPOINT", endpoint).stdin(Stdio::null()).kill_on_drop(true);

@@ -53,7 +53,7 @@ cargo_test() {
   cargo test --no-fail-fast "$@" 2>&1 | time_executables
 }
 
-# For builds from nothing, which are quicker without incremental state and debug information. Panics still name
+# For clean builds, which are faster without incremental state and debug information. Panics still name
 # their file and line; backtraces name only functions.
 use_clean_build_settings() {
   export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_RELEASE_DEBUG=false
@@ -80,7 +80,7 @@ install_python_client() {
   fi
 }
 
-# Also generates the code without which the test of the Go example is skipped. Run install_python_client first.
+# Also generates the Go code; without it, the example's test is skipped. Run install_python_client first.
 check_go_example() {
   if ! command -v go >/dev/null || ! { command -v protoc >/dev/null || [[ -n ${KEYSTEAD_PYTHON-} ]]; }; then
     printf 'Go or protoc is missing: the Go example is not checked.\n'

@@ -1,6 +1,5 @@
-//! The shared log against the least that durable group commit can cost: writers put 256 bytes into
-//! a queue, one thread writes all that waits and syncs. Both sides have the same writers (tasks),
-//! the same payloads and the same disk, and take turns.
+//! Compares the shared log with a minimal durable group commit: writers queue 256 bytes each, and one thread writes and
+//! syncs everything queued. Both sides use the same writer tasks, payloads and disk, and run alternately.
 //!
 //! `cargo bench --bench log` (`KEYSTEAD_BENCH_DIR` names a directory on the disk to be measured).
 
@@ -29,12 +28,12 @@ fn payload() -> Bytes {
     (0..PAYLOAD / 8).flat_map(|_| SystemRandom.next_u64().to_le_bytes()).collect()
 }
 
-/// What is measured: something that takes 256 bytes and says when they are durable.
+/// A system under test: accepts 256 bytes and returns when they are durable.
 trait Side: Send + Sync + 'static {
     fn write(&self, writer: usize, payload: Bytes) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 
-/// Our log. Each group's writers take turns at appending, not at waiting.
+/// The shared log. A group's writers append one at a time but wait for the sync concurrently.
 struct Ours {
     log: SharedLog,
     groups: Vec<(GroupLog, tokio::sync::Mutex<u64>)>,
@@ -60,7 +59,7 @@ struct RawQueue {
     closed: bool,
 }
 
-/// The raw loop.
+/// The baseline: a bare write and sync loop.
 struct Raw(Arc<(Mutex<RawQueue>, Condvar)>);
 
 impl Side for Raw {
@@ -93,13 +92,13 @@ fn raw_loop(queue: &(Mutex<RawQueue>, Condvar), mut file: File) -> Result<(), Bo
         file.write_all(&buffer)?;
         file.sync_data()?;
         for (_, sender) in batch {
-            // A writer that no longer waits wants no answer.
+            // The writer may have stopped waiting.
             let _ = sender.send(());
         }
     }
 }
 
-/// Durable writes a second with so many writers.
+/// Durable writes per second with `writers` concurrent writers.
 async fn measure<S: Side>(side: Arc<S>, writers: usize) -> Result<f64, BoxError> {
     let start = Instant::now();
     let tasks: Vec<_> = (0..writers)
@@ -163,7 +162,7 @@ async fn run() -> Result<(), BoxError> {
         let (mut our_rates, mut raw_rates, mut ratios, mut sizes) = (vec![], vec![], vec![], vec![]);
         for round in 0..ROUNDS {
             let dir = tempfile::tempdir_in(&base)?;
-            // The side that goes first changes, lest one always find the disk tired.
+            // Alternate the order, so that neither side always runs on a disk that the other has just loaded.
             let early = if round % 2 == 0 { Some(raw(dir.path(), writers).await?) } else { None };
             let (our_rate, size) = ours(&dir.path().join("log"), writers).await?;
             let raw_rate = match early {
@@ -183,7 +182,7 @@ async fn run() -> Result<(), BoxError> {
 }
 
 fn main() -> Result<(), BoxError> {
-    // `cargo test --benches` only wants to see that it starts.
+    // `cargo test --benches` only checks that the benchmark starts.
     if !std::env::args().any(|argument| argument == "--bench") {
         return Ok(());
     }

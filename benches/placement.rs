@@ -1,11 +1,10 @@
-//! How evenly data lies and how little of it moves while a grid grows and shrinks, and how long a plan
-//! takes where the grid is large.
+//! Measures placement balance and data movement while a grid grows and shrinks, and the planning time for a large grid.
 //!
-//! `cargo bench --bench placement`; it fails when a bound is broken.
+//! Run with `cargo bench --bench placement`; it fails if a bound is exceeded.
 
 use keystead::clock::Instant;
 use keystead::config::Limits;
-use keystead::meta::{Founder, FoundingRecord, MetaView, MoveLimits, Standing, founding_rows, plan_moves};
+use keystead::meta::{BootstrapPeer, BootstrapRecord, Liveness, MetaView, MoveLimits, bootstrap_rows, plan_moves};
 use keystead::ring::{RingNode, place};
 use keystead::types::{GridId, NodeId};
 use std::collections::BTreeSet;
@@ -28,18 +27,18 @@ fn nodes(count: u64, zones: u64) -> Vec<RingNode> {
     (1..=count).map(|number| RingNode { node: id(number), weight: 1, zone: zone(number), leads: true }).collect()
 }
 
-/// The most that one node has.
+/// The maximum of `has` over all nodes.
 fn most(nodes: &[RingNode], has: impl Fn(NodeId) -> usize) -> usize {
     nodes.iter().map(|node| has(node.node)).max().unwrap_or(0)
 }
 
-/// What one step did, and what was allowed.
+/// The result of one membership change.
 struct Step {
     count: u64,
     replicas: usize,
     leaders: usize,
     moved: usize,
-    /// What a newcomer must hold at least, or what whoever left had held.
+    /// The minimum movement: the least that a joining node must hold, or the replicas of the node that left.
     needed: usize,
 }
 
@@ -77,7 +76,7 @@ impl Step {
     }
 }
 
-/// From one placement to the next; counts what each node has and what moved.
+/// Computes the next placement, and counts the replicas per node and the replicas moved.
 fn step(there: &[RingNode], before: &Table) -> (Table, Step) {
     let after = place(there, PARTITIONS, REPLICAS, before).replicas;
     let holds = |table: &Table, node: NodeId| table.iter().filter(|row| row.contains(&node)).count();
@@ -96,7 +95,7 @@ fn step(there: &[RingNode], before: &Table) -> (Table, Step) {
     (after, step)
 }
 
-/// 3 to 20 nodes and back, one at a time. Whether all bounds were kept.
+/// Grows from 3 to 20 nodes and back, one node at a time. Returns whether all bounds held.
 fn up_and_down(zones: u64) -> bool {
     println!("\n{PARTITIONS} partitions, {REPLICAS} replicas, {zones} zones; NEEDED: what had to move at least");
     println!("NODES  REPLICAS  BOUND  OF MEAN  LEADERS  BOUND  OF MEAN  MOVED  NEEDED");
@@ -110,16 +109,16 @@ fn up_and_down(zones: u64) -> bool {
     kept
 }
 
-/// A large grid's facts, as a peer holds them.
+/// The cluster metadata of a large grid.
 fn large_grid(count: u64, partitions: u32) -> Result<MetaView, keystead::error::Error> {
-    let founder = |number: u64| Founder {
+    let founder = |number: u64| BootstrapPeer {
         node: id(number),
         name: format!("n{number}"),
         address: format!("10.0.{}.{}:7400", number / 256, number % 256),
         zone: Some(format!("zone-{}", number % 5)),
         weight: 1,
     };
-    let record = FoundingRecord {
+    let record = BootstrapRecord {
         grid: GridId(1),
         founders: (1..=count).map(founder).collect(),
         founder_list: Vec::new(),
@@ -127,18 +126,18 @@ fn large_grid(count: u64, partitions: u32) -> Result<MetaView, keystead::error::
         replicas: REPLICAS,
         created_ms: 0,
     };
-    let rows = founding_rows(&record)?;
+    let rows = bootstrap_rows(&record)?;
     let mut view = MetaView::build(rows.iter().map(|(key, value)| (key.as_str(), 1, &value[..])))?;
     view.placement.values_mut().for_each(|placed| placed.row.formed = true);
     Ok(view)
 }
 
-/// Plans what happens when some of a large grid's nodes are gone for good.
+/// Times the plan for a large grid in which `gone` nodes are declared dead.
 fn large(count: u64, partitions: u32, gone: u64) -> Result<Duration, keystead::error::Error> {
     let view = large_grid(count, partitions)?;
     let gone: BTreeSet<NodeId> = (1..=gone).map(id).collect();
     let alive = view.members.keys().copied().filter(|node| !gone.contains(node)).collect();
-    let standing = Standing { alive, gone, ..Standing::default() };
+    let standing = Liveness { alive, gone, ..Liveness::default() };
     let defaults = Limits::default();
     let limits = MoveLimits { per_grid: defaults.moves_per_grid, per_node: defaults.moves_per_node };
     let start = Instant::now();
@@ -155,13 +154,13 @@ fn large(count: u64, partitions: u32, gone: u64) -> Result<Duration, keystead::e
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Of three zones each holds a copy of everything, so that the nodes of a small one have more than others.
+    // With three zones each would hold a replica of every partition, so nodes in a smaller zone would hold more.
     let kept = [0, 5].map(up_and_down);
     println!();
     for gone in [0, 1, 100] {
         let took = large(LARGE.0, LARGE.1, gone)?;
         if took > LARGE_WITHIN {
-            return Err(format!("a plan took {took:?}; it may take {LARGE_WITHIN:?}").into());
+            return Err(format!("a plan took {took:?}; the limit is {LARGE_WITHIN:?}").into());
         }
     }
     if kept.contains(&false) {

@@ -1,5 +1,5 @@
-//! A task that runs beside its key: it reads and writes the entries of the key's slot, and what
-//! it writes is committed together with its answer.
+//! A task that runs at the leader of its key's partition. It reads and writes entries of the key's slot, and its writes
+//! are committed together with its result.
 //!
 //! `cargo run --example affinity_task`
 

@@ -1,5 +1,4 @@
-//! A client without Keystead's own: the code generated from the `.proto` files, over plain gRPC,
-//! as a program in any language would do it.
+//! A plain gRPC client that uses only the code generated from the `.proto` files, as a program in any language would.
 //!
 //! `cargo run --example grpc_client`
 
@@ -12,7 +11,7 @@ use v1::tasks_client::TasksClient;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Some peer to talk to; any would do, it passes on what it does not lead.
+    // Any peer will do: it forwards requests for partitions that it does not lead.
     let grid = Grid::builder().name("n1").listen("127.0.0.1:0").memory().start().await?;
     grid.wait_ready(Duration::from_secs(10)).await?;
     let endpoint = format!("http://{}", grid.address());
@@ -55,7 +54,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("customer 7: {}", String::from_utf8_lossy(&answer.data));
     }
 
-    // An error has a stable code, and says how to mend it.
+    // An error has a stable code and a remedy.
     let missing = v1::GetRequest { map: "no-such-map".to_owned(), key: "1".into(), ..Default::default() };
     if let Err(status) = kv.get(missing).await {
         println!("refused: {}", status.message());

@@ -1,7 +1,7 @@
-//! A peer of one's own: what `keystead start` does, with a job task beside it.
+//! A custom peer: the equivalent of `keystead start`, with a job task registered.
 //!
-//! `cargo run --example own_peer -- NAME LISTEN SEED,SEED,SEED DIRECTORY [PARTITIONS]`, on every peer
-//! alike; then, with the endpoint of one of them:
+//! Run `cargo run --example own_peer -- NAME LISTEN SEED,SEED,SEED DIRECTORY [PARTITIONS]` on every peer. Then, with
+//! the endpoint of one of them:
 //! `keystead job start rebuild --key k1 --payload '{"from":"orders","to":"labels"}' --wait`
 
 use keystead::Grid;
@@ -11,27 +11,27 @@ use keystead::types::Value;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What the job is given.
+/// The job's input.
 #[derive(Deserialize)]
 struct Rebuild {
     /// The map that is read.
     from: String,
     /// The map that is written: utf8 keys and values.
     to: String,
-    /// How long it rests after each entry, as work would take.
+    /// How long to sleep after each entry, to simulate work.
     #[serde(default)]
     pause_ms: u64,
 }
 
-/// What the job answers.
+/// The job's result.
 #[derive(Serialize)]
 struct Rebuilt {
     entries: u64,
     attempt: u32,
 }
 
-/// Writes a label for each entry of its key's partition. What it writes follows from what it reads and
-/// from nothing else, so that it may be begun again on another peer.
+/// Writes a label for each entry of its key's partition. The writes depend only on the entries read, so the job can
+/// safely restart on another peer.
 async fn rebuild(job: JobContext, input: Rebuild) -> Result<Rebuilt, TaskError> {
     let (mut cursor, mut entries) = (Cursor::default(), Vec::new());
     while !cursor.ended() {
@@ -43,7 +43,7 @@ async fn rebuild(job: JobContext, input: Rebuild) -> Result<Rebuilt, TaskError> 
         job.progress((number + 1) as f64 / all as f64, format!("{} of {all}", number + 1));
         tokio::select! {
             biased;
-            // Somebody has cancelled it, or the peer leads the partition no more.
+            // The job was cancelled, or this peer no longer leads the partition.
             () = job.ending() => job.check()?,
             () = clock::sleep(Duration::from_millis(input.pause_ms)) => {}
         }

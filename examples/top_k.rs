@@ -1,5 +1,5 @@
-//! Finds a map's largest entries with the built-in scatter `top-k`, and writes a scatter of one's
-//! own: an average, which no part can give alone.
+//! Finds a map's largest entries with the built-in scatter `top-k`, and defines a custom scatter: an average, which no
+//! partition can compute alone.
 //!
 //! `cargo run --example top_k`
 

@@ -1,4 +1,4 @@
-//! A peer inside this process, and a map of it whose keys and values are Rust types.
+//! An embedded peer and a map whose keys and values are Rust types.
 //!
 //! `cargo run --example typed_map`
 
@@ -36,8 +36,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let written = orders.put_if_absent(&42, &Order { item: "bowl".to_owned(), pieces: 1 }).await?;
     println!("written again: {written}");
 
-    // A later version of the program has a field more. Both share the map: the newer one has a
-    // default for the field, the older one's update leaves it as it is.
+    // A later version of the program has an extra field. Both share the map: the newer one has a default for the field,
+    // and the older one's update preserves it.
     let options = TypedOptions { schema: 2, ..TypedOptions::default() };
     let later = grid.map_with::<i64, LaterOrder, Msgpack>("orders", options).await?;
     later.update(&42, |order| order.map(|order| LaterOrder { gift: true, ..order })).await?;

@@ -1,5 +1,5 @@
-//! Counts the words of a map, as a scatter: each partition counts its own entries on the peer that
-//! leads it, each peer adds its partitions' counts, and the asked peer ranks the words.
+//! Counts the words of a map with a scatter. Each partition counts its entries on its leader, each peer sums its
+//! partitions' counts, and the contacted peer ranks the words.
 //!
 //! `cargo run --example word_count`
 

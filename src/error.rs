@@ -1,28 +1,28 @@
-//! Errors that leave a module: a stable code, what happened, where, and how to mend it.
+//! The public error type: a stable code, a message, a location and a remedy.
 //!
-//! One table ([`Code::facts`]) fixes each code's number, class and retry advice; gRPC status and
-//! exit status follow from the class. Codes are never renumbered.
+//! One table ([`Code::facts`]) fixes each code's number, class and retry advice; gRPC status and exit status follow
+//! from the class. Codes are never renumbered.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io;
 
-/// What kind of trouble it is; decides gRPC status and exit status.
+/// The class of an error, which determines the gRPC status and exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// The request cannot be right, whoever is asked.
+    /// The request is invalid on any peer.
     BadRequest,
     /// The thing does not exist.
     NotFound,
     /// It exists already, or is not what the request expected.
     Conflict,
-    /// Nobody can answer at the moment.
+    /// The request cannot be served at the moment.
     Unavailable,
     /// It may or may not have happened.
     OutcomeUnknown,
-    /// Too late.
+    /// The deadline passed.
     DeadlineExceeded,
-    /// A limit was met.
+    /// A limit was reached.
     Exhausted,
     /// User code failed.
     UserCode,
@@ -37,11 +37,11 @@ pub enum Class {
 /// What a client may do with the same request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Retry {
-    /// Asking again gives the same answer, or may do harm.
+    /// A retry gives the same result, or may do harm.
     Never,
-    /// Ask the same peer again, after a pause.
+    /// Retry on the same peer, after a backoff.
     SamePeer,
-    /// Ask another peer (the leader named, if one is).
+    /// Retry on another peer: the leader, if the error names one.
     OtherPeer,
 }
 
@@ -72,14 +72,14 @@ codes! {
     /// A key or value over the limit.
     TooLarge = 1003, BadRequest, Never, "send a smaller key or value; the bounds are in the [limits] table of the configuration file";
     /// The value is not what the operation needs, or not of the map's codec.
-    WrongCodec = 1004, BadRequest, Never, "write values of the map's codec; `keystead get` shows what is there";
+    WrongCodec = 1004, BadRequest, Never, "write values of the map's codec; `keystead get` shows the current value";
     /// The number does not fit.
     NumberOverflow = 1005, BadRequest, Never, "use a smaller delta or reset the entry";
     /// Keys of a request that must share a slot do not.
     CrossSlot = 1006, BadRequest, Never, "give the keys a common {tag}, or name the affinity";
     /// The configuration is not usable.
     InvalidConfig = 1007, BadRequest, Never, "correct the named option";
-    /// An option asks for an address that would be open to the network.
+    /// An option sets an address that would be exposed to the network.
     PublicAddress = 1008, Denied, Never, "listen on loopback, or pass --insecure if the network is trusted";
     /// Another process listens at the address.
     AddressInUse = 1009, Conflict, Never, "choose another address, or stop the process that uses it";
@@ -96,73 +96,73 @@ codes! {
     RowChanged = 2005, Conflict, SamePeer, "read the row again and repeat the change";
     /// No such member.
     NoSuchMember = 2006, NotFound, Never, "`keystead members` shows names and ids";
-    /// What a write demanded of the present entry does not hold.
-    ConditionFailed = 2010, Conflict, Never, "read the entry and decide anew; nothing was written";
+    /// The current entry does not satisfy the write's condition.
+    ConditionFailed = 2010, Conflict, Never, "read the entry and decide again; nothing was written";
     /// A value was written by a program with a newer schema than the reader accepts.
     NewerSchema = 2011, Conflict, Never, "upgrade this program, or let it accept the newer schema if its new fields may be ignored";
     /// A value's bytes are not what the reader expects.
-    ValueMismatch = 2012, Conflict, Never, "read it with the type that wrote it, or give fields that came later a default";
+    ValueMismatch = 2012, Conflict, Never, "read it with the type that wrote it, or give newer fields a default";
     /// No such job task: never started, or its result is no longer kept.
-    NoSuchJob = 2020, NotFound, Never, "`keystead jobs` lists those that are known";
+    NoSuchJob = 2020, NotFound, Never, "`keystead jobs` lists the known jobs";
     /// A map is at its limit and may not evict, or the write is larger than all of it.
     MapFull = 2030, Exhausted, Never, "delete entries, or create a map with a higher limit or with eviction lru or lfu";
 
     /// This peer does not lead the partition.
-    NotLeader = 3001, Unavailable, OtherPeer, "ask the peer that leads the partition";
+    NotLeader = 3001, Unavailable, OtherPeer, "send the request to the partition's leader";
     /// The partition has no leader at the moment.
     NoLeader = 3002, Unavailable, OtherPeer, "try again in a moment; `keystead partitions` shows the leaders";
     /// No route: the peer cannot be reached.
-    PeerUnreachable = 3003, Unavailable, OtherPeer, "try another peer; `keystead members` shows who is there";
-    /// The peer has not joined or founded a grid yet.
+    PeerUnreachable = 3003, Unavailable, OtherPeer, "try another peer; `keystead members` shows which are reachable";
+    /// The peer has not joined or bootstrapped a grid yet.
     NotReady = 3004, Unavailable, OtherPeer, "wait until /readyz answers 200";
     /// The peer is shutting down.
-    ShuttingDown = 3005, Unavailable, OtherPeer, "ask another peer";
+    ShuttingDown = 3005, Unavailable, OtherPeer, "try another peer";
     /// A queue is full.
-    Overloaded = 3006, Exhausted, SamePeer, "send less, or later; the limits are in the config";
-    /// The request's time is over before an answer.
+    Overloaded = 3006, Exhausted, SamePeer, "reduce the load or retry later; the limits are in the config";
+    /// The request's deadline passed before a reply.
     DeadlineExceeded = 3007, DeadlineExceeded, SamePeer, "allow more time; a retry with the same session number is safe";
-    /// The write may or may not have taken effect; asked again with its session number, it runs once.
+    /// The write may or may not have taken effect; a retry with its session number is deduplicated.
     OutcomeUnknown = 3008, OutcomeUnknown, SamePeer, "retry with the same session number";
-    /// The write's session has ended: it can no longer be told whether it ran.
+    /// The write's session has ended, so it is unknown whether the write ran.
     SessionEnded = 3009, OutcomeUnknown, Never, "read the state and decide; open a new session";
     /// An earlier write of the session to the slot has not arrived.
     ResendFrom = 3010, Unavailable, SamePeer, "resend the session's writes from the number named";
     /// A session holds too many unanswered writes.
-    SessionFull = 3011, Exhausted, SamePeer, "wait for answers before sending more";
+    SessionFull = 3011, Exhausted, SamePeer, "wait for replies before sending more";
     /// The sender's clock is too far ahead.
     ClockAhead = 3012, BadRequest, OtherPeer, "set the clock of the named peer";
-    /// So many peers of the partition cannot be reached that no majority is left.
-    NoMajority = 3013, Unavailable, OtherPeer, "start the named peers again, or mend the network between them; `keystead members` shows who is there";
-    /// No living replica of the partition is on a peer that carries the task.
-    TaskNotCarried = 3020, Unavailable, OtherPeer, "start a peer that registers the task; `keystead members` shows who carries which";
-    /// The peer's memory limit is reached, and nothing is left that could leave RAM.
-    MemoryFull = 3030, Exhausted, Never, "delete entries, raise --memory-limit, or add peers; reads and deletions go on";
+    /// So many of the partition's peers are unreachable that it has no quorum.
+    NoMajority = 3013, Unavailable, OtherPeer, "restart the named peers, or fix the network between them; `keystead members` shows which are reachable";
+    /// No live replica of the partition is on a peer that has the task registered.
+    TaskNotCarried = 3020, Unavailable, OtherPeer, "start a peer that registers the task; `keystead members` shows each peer's tasks";
+    /// The peer's memory limit is reached, and nothing is left to evict.
+    MemoryFull = 3030, Exhausted, Never, "delete entries, raise --memory-limit, or add peers; reads and deletions still work";
 
     /// A task's handler returned an error.
     TaskFailed = 4001, UserCode, Never, "see the handler's message";
     /// A task's handler panicked; its writes were undone.
-    TaskPanicked = 4002, UserCode, Never, "mend the handler; the panic is in the peer's log";
+    TaskPanicked = 4002, UserCode, Never, "fix the handler; the panic is in the peer's log";
     /// A task ran over its deadline; its writes were undone.
     TaskOverrun = 4003, UserCode, Never, "make the handler shorter or its deadline longer";
     /// A task touched a key outside its slot.
     TaskOutsideSlot = 4004, UserCode, Never, "touch only keys that share the task key's {tag}";
-    /// A task's payload or answer could not be encoded or decoded.
+    /// A task's payload or result could not be encoded or decoded.
     TaskCodec = 4005, BadRequest, Never, "send the payload that the task takes";
     /// An event is older than what the task still keeps.
     TooLate = 4006, UserCode, Never, "send events no older than the window, or widen it";
     /// Remote calls are refused inside a task.
     RemoteCallInTask = 4007, UserCode, Never, "read only the task's own slot";
     /// A task was cancelled; nothing that it wrote has taken effect.
-    TaskCancelled = 4008, UserCode, Never, "submit it again if it is wanted after all";
+    TaskCancelled = 4008, UserCode, Never, "submit it again if it is still needed";
     /// A task on all partitions failed on some.
-    PartitionsFailed = 4009, UserCode, Never, "see the first failure; ask for a partial answer if some partitions are enough";
+    PartitionsFailed = 4009, UserCode, Never, "see the first failure; request a partial result if some partitions are enough";
     /// A job task was started several times, and its peer was lost each time.
-    JobGaveUp = 4010, UserCode, Never, "see what the job does to its peers; start it again under another id";
+    JobGaveUp = 4010, UserCode, Never, "check whether the job crashes its peers; start it again under another id";
 
     /// The disk failed; the peer stops.
     DiskFailed = 5001, DataLoss, OtherPeer, "replace the disk and start the peer with an empty data directory";
     /// The disk is full; nothing was written.
-    DiskFull = 5002, Exhausted, OtherPeer, "make room; the peer recovers by itself";
+    DiskFull = 5002, Exhausted, OtherPeer, "free disk space; the peer recovers automatically";
     /// Bytes on disk are damaged where they had been durable.
     CorruptLog = 5003, DataLoss, OtherPeer, "the peer replaces the affected replicas from the others; if it stops, do what its message says";
     /// A row's bytes are damaged or of an unknown version.
@@ -176,27 +176,27 @@ codes! {
 
     /// The peer belongs to another grid.
     ForeignGrid = 6001, Denied, Never, "correct the seeds; to join the other grid, use a new data directory and keep this one";
-    /// The founders' settings differ.
-    FoundingMismatch = 6002, Conflict, Never, "start all founders with the same seeds, partitions and replicas";
+    /// The bootstrap peers' settings differ.
+    FoundingMismatch = 6002, Conflict, Never, "start all bootstrap peers with the same seeds, partitions and replicas";
     /// The other peer speaks no common protocol version.
     ProtocolMismatch = 6003, Denied, Never, "upgrade the older peer";
     /// The caller may not do that.
     Unauthorized = 6004, Denied, Never, "ask the grid's operator";
-    /// The node was removed from the grid for good.
+    /// The node was permanently removed from the grid.
     MemberRemoved = 6005, Denied, Never, "start the peer with an empty data directory: it joins as a new node";
 
-    /// The history no longer has what comes behind the token.
+    /// The change feed no longer has the changes after the token.
     Compacted = 7001, Conflict, Never, "watch again with a snapshot; a longer history is kept with feed_bytes_per_partition in the [limits] table";
     /// A watch token that cannot be read, or of another map.
     InvalidToken = 7002, BadRequest, Never, "use a token of a watch of the same map, or begin without one";
-    /// The peer serves as many watches as it may.
+    /// The peer has reached its limit of watches.
     TooManyWatches = 7003, Exhausted, OtherPeer, "watch through another peer, or raise max_watches in the [limits] table";
     /// The map is not replicated, or this peer has no copy of it.
     NoLocalCopy = 7004, Conflict, Never, "create the map with the option replicated, or read it without --local";
     /// A replicated map has reached its limit.
     ReplicatedFull = 7005, Exhausted, Never, "delete entries, or raise replicated_map_bytes or replicated_bytes_per_node in the [limits] table of every peer";
 
-    /// A state that cannot be: a bug.
+    /// An invariant was violated: a bug.
     Internal = 9001, Internal, Never, "please report this, with the peer's log";
 }
 
@@ -259,7 +259,7 @@ pub struct Error {
     pub what: String,
     /// Where: a peer, partition, map, file or option; empty if `what` says it.
     pub place: String,
-    /// How to mend it.
+    /// How to fix it.
     pub remedy: String,
     /// For `NotLeader`: the leader's address, if known.
     pub leader: Option<String>,
@@ -289,7 +289,7 @@ impl Error {
         self
     }
 
-    /// Names the leader to ask instead.
+    /// Sets the leader to retry on.
     #[must_use]
     pub fn leader(mut self, address: impl Into<String>) -> Self {
         self.leader = Some(address.into());
@@ -303,22 +303,22 @@ impl Error {
         self
     }
 
-    /// What this error says of a write of which an earlier attempt may have reached a log: unless it is
-    /// the verdict on the write itself, nobody knows what became of it.
+    /// Adjusts the error for a write whose earlier attempt may have reached a log. Unless the error is the write's
+    /// final result, it becomes `OutcomeUnknown`.
     #[must_use]
     pub fn of_unsure_write(self) -> Self {
         let (class, _, _) = self.code.facts();
         let is_verdict = !self.code.may_pass() && class != Class::Denied;
-        // Its client sends from that number on; it answers nothing.
+        // `ResendFrom` is not a result: the client resends from that number.
         if is_verdict || self.code == Code::ResendFrom {
             return self;
         }
-        // How to get on with the grid is still good to know; that this peer may not ask helps nobody.
+        // Keep the remedy, except that of a denial, which would not help the caller.
         let remedy = if class == Class::Denied { Code::OutcomeUnknown.facts().2.to_owned() } else { self.remedy };
         Error { code: Code::OutcomeUnknown, remedy, ..self }
     }
 
-    /// Why an address cannot be listened on.
+    /// The error for a failure to listen on an address.
     pub fn cannot_listen(protocol: &str, error: &io::Error) -> Self {
         let what = format!("cannot listen on {protocol}: {error}");
         match error.kind() {
@@ -339,17 +339,17 @@ impl Error {
 }
 
 impl Code {
-    /// Whether a command that was refused with it may be taken elsewhere or later: then no session keeps
-    /// it as the command's answer, and of a write that was tried before it says nothing.
+    /// Whether a command refused with this code may succeed elsewhere or later. Such an error is not stored for
+    /// deduplication, and implies nothing about earlier attempts of a write.
     pub fn may_pass(self) -> bool {
-        // A map that this peer has not heard of yet may exist; another peer may carry the task.
+        // This peer's metadata may be stale, or another peer may have the task registered.
         let elsewhere = matches!(self, Code::NoSuchMap | Code::NoSuchTask | Code::MemoryFull | Code::Internal);
         elsewhere || self.retry() != Retry::Never
     }
 }
 
 impl Error {
-    /// What happened and where, without what to do about it: for messages that hold another.
+    /// The message and location without the remedy, for embedding in another message.
     pub fn brief(&self) -> String {
         Error { remedy: String::new(), ..self.clone() }.to_string()
     }
@@ -384,14 +384,14 @@ mod tests {
     }
 
     #[test]
-    fn an_error_says_what_where_and_how_to_mend_it() {
+    fn an_error_shows_message_location_and_remedy() {
         let error = Error::new(Code::NoSuchMap, "there is no map \"orders\"").at("peer n1").remedy("create it");
         assert_eq!(error.to_string(), "KS2001: there is no map \"orders\" (peer n1); create it");
         assert_eq!(error.code.exit_status(), 3);
     }
 
     #[test]
-    fn what_an_attempt_met_hides_no_earlier_one_that_may_take_effect() {
+    fn a_refused_retry_does_not_hide_an_earlier_attempt() {
         let said = |code| Error::new(code, "x").at("partition 3").of_unsure_write();
         assert_eq!(said(Code::MemberRemoved), Error::new(Code::OutcomeUnknown, "x").at("partition 3"));
         for refusal in [Code::NoMajority, Code::DiskFull, Code::NoLeader, Code::TaskNotCarried] {

@@ -1,7 +1,7 @@
-//! Failpoints: steps at which a test lets the process die, or the disk be full. In: the name of a step
-//! that a thread has come to. Out: nothing, an error of the disk, or the end of the process, as a test
-//! has asked for. Without the feature `failpoints` each call is empty; with it, a step that nobody has
-//! armed does nothing. Decides nothing by chance and nothing by the clock.
+//! Failpoints: named points at which a test can crash the process or inject a disk error.
+//!
+//! Without the feature `failpoints` every call is a no-op; with it, unarmed points do nothing. Firing is deterministic:
+//! it depends on neither randomness nor time.
 
 #[cfg(feature = "failpoints")]
 mod armed;
@@ -14,14 +14,13 @@ pub use armed::{arm, arm_from_environment, disarm, disk, is_armed, reach};
 #[cfg(not(feature = "failpoints"))]
 pub use unarmed::{disk, is_armed, reach};
 
-/// The steps, in the order of a write's life; each stands once in the sources.
+/// All points, in the order of the write path; each crash point appears once in the sources.
 #[cfg(any(test, feature = "failpoints"))]
 pub const POINTS: &[&str] = &[
-    // A batch of the executor, with its session rows: before it is proposed, and between the verdict and
-    // the answers.
+    // An executor batch with its session rows: before the proposal, and between the apply result and the responses.
     "batch-before-propose",
     "batch-before-answers",
-    // The log: an append as it comes, the write, the sync, and what is told of it.
+    // The log: enqueueing an append, the write, the sync and the callback.
     "append-before-queue",
     "log-before-write",
     "log-half-written",
@@ -36,7 +35,7 @@ pub const POINTS: &[&str] = &[
     "purge-after-queue",
     "seal-before-write",
     "seal-after-write",
-    // A segment ends, and others go.
+    // Segment rollover, removal and compaction.
     "roll-before-create",
     "roll-half-written",
     "roll-before-sync-dir",
@@ -48,7 +47,7 @@ pub const POINTS: &[&str] = &[
     // Applying an entry.
     "apply-before",
     "apply-after",
-    // A checkpoint, and what the backends do in it.
+    // Checkpoints, including the steps inside the backends.
     "checkpoint-before-rows",
     "checkpoint-after-rows",
     "file-before-trailer",
@@ -62,7 +61,7 @@ pub const POINTS: &[&str] = &[
     "sled-before-flush",
     "sled-before-publish",
     "sled-before-drop",
-    // A received snapshot as a file beside the database, and its rows on their way there.
+    // Staging a received snapshot, and moving its rows into the database.
     "landing-after-file",
     "landed-after-rows",
     // A snapshot, sent and received.
@@ -73,7 +72,7 @@ pub const POINTS: &[&str] = &[
     "install-before-rows",
     "install-before-swap",
     "install-after-swap",
-    // The members of a group, asked for and applied; the end of a move; a replica that goes.
+    // Proposing and applying membership changes; completing a move; removing a replica.
     "learner-before-ask",
     "learner-after-ask",
     "voters-before-ask",
@@ -85,10 +84,10 @@ pub const POINTS: &[&str] = &[
     "replica-before-tombstone",
     "replica-before-remove",
     "replica-after-remove",
-    // Small files that are replaced in one step: the identity.
+    // Atomic replacement of small files: the node identity.
     "identity-before-rename",
     "identity-before-sync-dir",
-    // Room on the disk: armed with `return(full)`.
+    // A full disk: armed with `return(full)`.
     "log-room",
     "state-room",
 ];

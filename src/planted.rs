@@ -1,44 +1,42 @@
-//! Bugs that are planted on purpose, to see that the checkers of `chaos-tests` find them.
+//! Deliberate bugs, used to verify that the checkers in `chaos-tests` detect them.
 //!
-//! In: with the feature `planted-bugs`, the one bug that the process was told to have. Out: at the
-//! line that keeps each promise, whether to break it. Without the feature the answer is a constant
-//! `false`, and nothing of this is left in the program. No user ever chooses a bug: only the
-//! simulator's processes do.
+//! With the feature `planted-bugs`, a process can enable one bug, and the line that enforces the corresponding
+//! guarantee then breaks it. Without the feature, each check is a constant `false` and is compiled out. Only the
+//! simulator's processes enable a bug.
 
-/// A promise that is broken at one line of the code.
+/// A guarantee that is broken at one line of the code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Bug {
     /// The log acknowledges batches that it has not synced.
     SkipFsync = 1,
-    /// Whatever was committed takes effect, whichever run it belongs to.
+    /// Every committed entry takes effect, regardless of its executor run.
     SkipFencing,
     /// A batch takes effect although the one before it never did.
     SkipBatchNumber,
-    /// A write that comes again is executed again, though its answer is kept.
+    /// A retried write is executed again although it has a deduplication record.
     ApplyTwice,
     /// A new leader does not know the sessions that its predecessor had.
     ForgetSessions,
-    /// Reads are answered without asking whether this replica still leads.
+    /// Reads are served without confirming leadership.
     StaleRead,
-    /// A leader answers reads alone for much longer than its voters hold for it.
+    /// A leader's read lease is much longer than its voters' lease.
     LongLease,
-    /// A voter that was started again gives its vote although it may have taken an append just before.
+    /// A restarted voter grants its vote although it may have accepted an append just before.
     VoteAtOnce,
-    /// A replica whose log is damaged begins anew under the id that it had.
+    /// A replica whose log is damaged restarts empty under its old id.
     OldReplicaId,
-    /// Damage in what had been durable is taken for a torn write and cut off.
+    /// Corruption of durable data is treated as a torn write and truncated.
     CutTail,
-    /// A record of the log whose checksum is wrong is taken for sound.
+    /// A log record with a wrong checksum is accepted.
     IgnoreChecksum,
     /// A replica serves before it has passed the end of the scan that its rows came from.
     ServeEarly,
-    /// A newcomer votes before it has caught up.
+    /// A new replica votes before it has caught up.
     PromoteEarly,
-    /// A replica that starts takes its applied index for lower than its rows are, and applies the entries in
-    /// between again.
+    /// A restarting replica uses an applied index that is behind its rows, and reapplies the entries in between.
     AppliedTooLow,
-    /// A copy that is to go leaves its group before the one that takes its place has caught up.
+    /// An outgoing replica leaves its group before its replacement has caught up.
     LeaveEarly,
     /// A stage deletes its outbox rows before the receivers have acknowledged them.
     TrimEarly,
@@ -105,13 +103,13 @@ impl Bug {
     }
 }
 
-/// What becomes of a proposal on its way from an executor to Raft: no bug, but a fault that the fence
-/// must make harmless (models A-1). Raft itself refuses proposals, too seldom to be waited for.
+/// An injected loss of a proposal between the executor and Raft. This is not a bug but a fault that the fence must make
+/// harmless. Raft also rejects proposals, but too rarely for tests to rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// It never arrives; the executor hears so when it may have sent the next one.
+    /// The proposal never arrives; the executor learns this only when it may have sent the next one.
     ForGood,
-    /// The executor hears that it is lost, and it arrives later.
+    /// The proposal is reported as lost but arrives later.
     ForAWhile,
 }
 
@@ -122,7 +120,7 @@ pub const fn planted(_: Bug) -> bool {
     false
 }
 
-/// What becomes of the proposal at hand; `None` when it goes its way.
+/// The fault to inject for the current proposal, if any.
 #[cfg(not(feature = "planted-bugs"))]
 #[inline(always)]
 pub const fn lost_proposal() -> Option<Loss> {
@@ -136,11 +134,11 @@ mod chosen {
 
     /// The number of the bug; 0 for none.
     static CHOSEN: AtomicU8 = AtomicU8::new(0);
-    /// Of so many proposals one is lost; 0 for none.
+    /// One in this many proposals is lost; 0 for none.
     static LOSE_EVERY: AtomicU64 = AtomicU64::new(0);
     static PROPOSALS: AtomicU64 = AtomicU64::new(0);
 
-    /// Gives this process a bug, for as long as it lives.
+    /// Enables a bug for the lifetime of this process.
     pub fn choose(bug: Bug) {
         CHOSEN.store(bug as u8, Relaxed);
     }
@@ -150,7 +148,7 @@ mod chosen {
         CHOSEN.load(Relaxed) == bug as u8
     }
 
-    /// Lets this process lose one of so many proposals, from now on.
+    /// From now on, loses one in `every` proposals.
     pub fn lose_proposals(every: u64) {
         LOSE_EVERY.store(every, Relaxed);
     }
@@ -160,7 +158,7 @@ mod chosen {
         PROPOSALS.load(Relaxed).checked_div(LOSE_EVERY.load(Relaxed)).unwrap_or(0)
     }
 
-    /// What becomes of the proposal at hand; `None` when it goes its way.
+    /// The fault to inject for the current proposal, if any.
     pub fn lost_proposal() -> Option<Loss> {
         let every = LOSE_EVERY.load(Relaxed);
         if every == 0 {

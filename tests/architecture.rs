@@ -1,6 +1,5 @@
-//! The rules that keep the modules apart, checked on the sources: the direction of dependencies,
-//! the one place that names each big dependency, a description at the head of each file, and a
-//! code map in `docs/ARCHITECTURE.md` that names what is there and nothing else.
+//! Checks the module boundaries against the sources: dependencies point downwards, each large dependency is confined to
+//! its own modules, every file starts with a summary, and the code map in `docs/ARCHITECTURE.md` matches the tree.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -21,7 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["types", "flow", "error", "config", "clock", "failpoint", "planted"],
 ];
 
-/// Each big dependency, and where alone under `src` it may be named.
+/// Each large dependency and the only folders under `src` that may use it.
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("openraft", &["src/raft"]),
     ("chitchat", &["src/membership"]),
@@ -78,7 +77,7 @@ fn declared_module(line: &str) -> Option<&str> {
     line[at + 4..].strip_suffix(';').filter(|name| name.chars().all(|c| c.is_alphanumeric() || c == '_'))
 }
 
-/// Files and directories that only tests are compiled from, as path prefixes.
+/// Path prefixes of the files and directories that are compiled only for tests.
 fn test_only(sources: &[Source]) -> Vec<String> {
     let mut found = Vec::new();
     for source in sources {
@@ -114,14 +113,14 @@ fn code(source: &Source) -> String {
     text.lines().map(without_comment).collect::<Vec<_>>().join("\n")
 }
 
-/// The sources below a directory, without those that only tests are compiled from.
+/// The sources under a directory, excluding test-only files.
 fn compiled(directory: &str) -> Vec<Source> {
     let all = sources(directory);
     let tests = test_only(&all);
     all.into_iter().filter(|source| !tests.iter().any(|test| source.path.starts_with(test.as_str()))).collect()
 }
 
-/// The top modules that a text reaches by `crate::name` or `crate::{a, b}`.
+/// The top-level modules that `text` refers to as `crate::name` or `crate::{a, b}`.
 fn reached(text: &str) -> BTreeSet<String> {
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
     let first_name = |text: &str| text.trim_start().chars().take_while(|c| is_name(*c)).collect::<String>();
@@ -168,9 +167,9 @@ fn upward_uses(sources: &[Source]) -> Vec<String> {
             continue;
         };
         for used in reached(&code(source)) {
-            // What is not a module is a re-export at the root, or a macro.
+            // Any other name is a re-export at the crate root or a macro.
             if layer(&used).is_some_and(|used| used < own) {
-                wrong.push(format!("{}: {module} uses {used}, which stands above it", source.path));
+                wrong.push(format!("{}: {module} uses {used}, which is in a higher layer", source.path));
             }
         }
     }
@@ -201,7 +200,7 @@ fn an_upward_use_is_found() {
     }
 }
 
-/// Whether a text names a crate: as the head of a path, or in `use name;` and `use name as`.
+/// Whether `text` refers to a crate: as the first segment of a path, or in `use name;` or `use name as`.
 fn names_crate(text: &str, name: &str) -> bool {
     text.match_indices(name).any(|(at, _)| {
         let before = text[..at].chars().next_back();
@@ -219,7 +218,7 @@ fn misplaced_names(sources: &[Source]) -> Vec<String> {
         for (name, places) in NAMED_ONLY_IN {
             let allowed = places.iter().any(|place| source.path.starts_with(&format!("{place}/")));
             if !allowed && names_crate(&code, name) {
-                wrong.push(format!("{} names {name}, which only {} may", source.path, places.join(", ")));
+                wrong.push(format!("{} uses {name}, which is allowed only in {}", source.path, places.join(", ")));
             }
         }
     }
@@ -259,10 +258,10 @@ fn each_file_says_what_it_is() {
             }
         }
     }
-    assert!(silent.is_empty(), "these files do not open with `//!` and what they are: {silent:?}");
+    assert!(silent.is_empty(), "these files do not start with a `//!` summary: {silent:?}");
 }
 
-/// Files and directories right below a directory that hold modules of the program: `name.rs` and `name`.
+/// The non-test modules directly under a directory, whether `name.rs` or `name/`.
 fn modules_in(directory: &str, program: &[Source]) -> BTreeSet<String> {
     let prefix = format!("{directory}/");
     let names = program.iter().filter_map(|source| source.path.strip_prefix(&prefix));
@@ -304,7 +303,10 @@ fn the_code_map_names_every_module_and_nothing_else() {
         let modules = modules_in(path, &program);
         let missing: Vec<_> = modules.difference(names).collect();
         let unknown: Vec<_> = names.difference(&modules).collect();
-        assert!(missing.is_empty() && unknown.is_empty(), "{path}: not named {missing:?}, not there {unknown:?}");
+        assert!(
+            missing.is_empty() && unknown.is_empty(),
+            "{path}: missing from the code map {missing:?}, missing from the tree {unknown:?}"
+        );
     }
 }
 

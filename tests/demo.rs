@@ -1,5 +1,5 @@
-//! The demo from outside, as a pipeline and with tasks: every total agrees though a peer is killed and one joins, and
-//! nothing is left behind, however it ends.
+//! Runs the demo as a process, in pipeline and task mode. All totals must match while one peer is killed and another
+//! joins, and no process or file may remain however the demo exits.
 
 #![cfg(target_os = "linux")]
 
@@ -11,17 +11,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How long a step may take; far more than it needs.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Generous timeout for one step.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The demo with a directory of its own for temporary files.
+/// The demo command, with its own directory for temporary files.
 fn demo(temporary: &TempDir, args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
     command.arg("demo").args(args).env("TMPDIR", temporary.path()).stderr(Stdio::null());
     command
 }
 
-/// Processes that run with a file below the directory: the demo's peers.
+/// Counts the demo's peers: processes whose command line contains the directory.
 fn peers(temporary: &TempDir) -> usize {
     let wanted = temporary.path().to_string_lossy().into_owned();
     let is_number = |name: &str| name.bytes().all(|byte| byte.is_ascii_digit());
@@ -35,7 +35,7 @@ fn peers(temporary: &TempDir) -> usize {
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let begin = Instant::now();
     while !holds() {
-        assert!(begin.elapsed() < PATIENCE, "{what} did not come");
+        assert!(begin.elapsed() < TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -44,7 +44,7 @@ fn is_empty(directory: &Path) -> bool {
     std::fs::read_dir(directory).expect("the directory").next().is_none()
 }
 
-/// A demo that would run for minutes, with its peers up.
+/// Starts a demo that would run for minutes and waits for its peers.
 fn long_demo(temporary: &TempDir) -> Child {
     let demo = demo(temporary, &["--events", "100000", "--rate", "200"]).stdout(Stdio::null()).spawn();
     let demo = demo.expect("the demo starts");
@@ -52,14 +52,14 @@ fn long_demo(temporary: &TempDir) -> Child {
     demo
 }
 
-/// Each takes much of what the machine gives: two at a time would be a test of a machine half as fast.
+/// Serializes the tests: each uses most of the machine, so two concurrent runs would halve its speed.
 static ALONE: Mutex<()> = Mutex::new(());
 
 fn alone() -> MutexGuard<'static, ()> {
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The figures of a run that succeeds.
+/// Runs the demo, asserts success and returns its JSON report.
 fn figures_of(run: &mut Command) -> Value {
     let run = run.arg("--json").stderr(Stdio::piped()).output().expect("the demo runs");
     let (out, errors) = (String::from_utf8_lossy(&run.stdout), String::from_utf8_lossy(&run.stderr));
@@ -75,7 +75,7 @@ fn every_output_of_the_pipeline_agrees_through_a_kill_and_a_join() {
     assert!(figures["mode"] == "pipeline" && figures["agrees"] == true, "{figures:#}");
     assert!(figures["answered"] == 8000 && figures["state_reads_local"] == 8000, "{figures:#}");
     assert_eq!(figures["state_reads_over_network"], 0);
-    // The victim computed totals before its death, and the joiner after its start.
+    // The killed peer computed totals before it died, and the joining peer after it started.
     for peer in ["killed", "joined"].map(|role| figures[role].as_str().expect("a name")) {
         assert!(figures["answers_by_peer"][peer].as_u64() > Some(0), "{figures:#}");
     }
@@ -133,7 +133,7 @@ fn every_answer_of_a_task_agrees_though_a_peer_is_killed() {
     let output = elsewhere.path().join("totals.csv");
     let path = output.to_string_lossy().into_owned();
     let mut run = demo(&temporary, &["--tasks", "--events", "25000", "--rate", "250", "--json", "--output", &path]);
-    // What is meant for other peers changes nothing for the demo's.
+    // Environment variables meant for other peers must not affect the demo's peers.
     run.env("KEYSTEAD_REPLICAS", "1").env("KEYSTEAD_BACKEND", "none").env("KEYSTEAD_CONFIG", "/nowhere");
     let run = run.output().expect("the demo runs");
     let figures: Value = serde_json::from_slice(&run.stdout).expect("one JSON object");
@@ -162,7 +162,7 @@ fn a_demo_with_tasks_that_ends_before_the_joined_peer_leads_fails_and_says_why()
     assert_eq!(run.status.code(), Some(1), "{figures:#} {said}");
     assert_eq!((&figures["agrees"], &figures["joiner_led"]), (&true.into(), &false.into()), "{said}");
     let last = said.lines().last().unwrap_or_default();
-    for word in ["KS3004", "peer n4 joined and answered", "less than 5 %", "its last words: ", "use more events"] {
+    for word in ["KS3004", "peer n4 joined and answered", "less than 5 %", "its last log lines: ", "use more events"] {
         assert!(last.contains(word), "{word:?} is not in {said}");
     }
     assert_eq!(peers(&temporary), 0);

@@ -1,5 +1,5 @@
-//! `docs/ERRORS.md` is made from the table of error codes; this compares. To write it anew:
-//! `KEYSTEAD_WRITE_DOCS=1 cargo test --test error_table`.
+//! Checks that `docs/ERRORS.md` matches the table of error codes. To regenerate the page: `KEYSTEAD_WRITE_DOCS=1 cargo
+//! test --test error_table`.
 
 use keystead::error::{Class, Code, Retry};
 use std::fmt::Write;
@@ -8,12 +8,12 @@ use std::path::PathBuf;
 const HEAD: &str = "\
 # Error codes
 
-Every error that leaves Keystead has a code that never changes its meaning, and says what happened,
-where, and how to mend it. This page is made from the table in `src/error.rs`; a test compares.
+Every Keystead error has a stable code and states what happened, where, and how to fix it.
+This page is generated from the table in `src/error.rs`, and a test keeps it current.
 
-The class decides the gRPC status and the exit status of the command line. The advice says what a
-client may do with the same request: `never` ask again, ask the `same peer` after a pause, or ask
-another peer (the leader, if the error names one).
+The class determines the gRPC status and the exit status of the command line. The retry column says
+whether a client may resend the request: `never`, to the `same peer` after a backoff, or to some
+`other peer` (the leader, if the error names one).
 
 | code | name | class | gRPC status | exit status | retry | usual remedy |
 |---|---|---|---|---|---|---|
@@ -74,5 +74,5 @@ fn the_page_is_the_table() {
         std::fs::write(&path, document()).expect("docs/ERRORS.md can be written");
     }
     let page = std::fs::read_to_string(&path).expect("docs/ERRORS.md can be read");
-    assert!(page == document(), "docs/ERRORS.md is out of date; KEYSTEAD_WRITE_DOCS=1 writes it anew");
+    assert!(page == document(), "docs/ERRORS.md is out of date; regenerate it with KEYSTEAD_WRITE_DOCS=1");
 }

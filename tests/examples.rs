@@ -1,10 +1,10 @@
-//! Runs every example, as built by `cargo test`, and checks what it prints. What is in Python, and the peer that
-//! it walks through, is run by `tests/python.rs`.
+//! Runs every example that `cargo test` builds and checks its output. `tests/python.rs` runs the Python examples and
+//! the peer they connect to.
 
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Runs an example; what it printed.
+/// Runs an example and returns its standard output.
 fn run(name: &str) -> String {
     let mut path = PathBuf::from(env!("CARGO_BIN_EXE_keystead"));
     path.pop();
@@ -17,7 +17,7 @@ fn run(name: &str) -> String {
     out.into_owned()
 }
 
-/// Every one of these lines is among what was printed, in this order.
+/// Asserts that the output contains these lines in this order.
 fn check(name: &str, lines: &[&str]) {
     let printed = run(name);
     let mut rest = printed.lines();
@@ -70,7 +70,7 @@ fn top_k() {
     check("top_k", &lines);
 }
 
-/// The example prints exactly these lines.
+/// Asserts that the example prints exactly these lines.
 fn check_all(name: &str, lines: &[&str]) {
     assert_eq!(run(name).lines().collect::<Vec<_>>(), lines);
 }

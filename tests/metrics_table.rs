@@ -1,5 +1,5 @@
-//! `docs/METRICS.md` lists the metrics of a running peer; this compares. To write it anew:
-//! `KEYSTEAD_WRITE_DOCS=1 cargo test --test metrics_table`.
+//! Checks that `docs/METRICS.md` lists the metrics of a running peer. To regenerate the page: `KEYSTEAD_WRITE_DOCS=1
+//! cargo test --test metrics_table`.
 
 use keystead::Grid;
 use keystead::node::GridService;
@@ -9,14 +9,14 @@ use std::path::PathBuf;
 const HEAD: &str = "\
 # Metrics
 
-`keystead start --http 127.0.0.1:7481` serves these at `/metrics`, in Prometheus' text format. Counters
-count from the start of the process. This page is made from what a peer serves; a test compares.
+`keystead start --http 127.0.0.1:7481` serves these metrics at `/metrics` in the OpenMetrics text format. Counters
+reset when the process starts. This page is generated from a running peer, and a test keeps it current.
 
-| name | kind | means |
+| name | type | description |
 |---|---|---|
 ";
 
-/// From `# HELP name help.` and `# TYPE name kind`, which come in pairs.
+/// Builds the page from the pairs of `# HELP name help.` and `# TYPE name kind` lines.
 fn document(metrics: &str) -> String {
     let mut out = HEAD.to_owned();
     let mut help = "";
@@ -41,5 +41,5 @@ async fn the_page_lists_what_a_peer_serves() {
         std::fs::write(&path, &written).expect("docs/METRICS.md can be written");
     }
     let page = std::fs::read_to_string(&path).expect("docs/METRICS.md can be read");
-    assert!(page == written, "docs/METRICS.md is out of date; KEYSTEAD_WRITE_DOCS=1 writes it anew");
+    assert!(page == written, "docs/METRICS.md is out of date; regenerate it with KEYSTEAD_WRITE_DOCS=1");
 }

@@ -1,10 +1,10 @@
-//! Acknowledged writes survive a loss of power, with every real backend.
+//! Checks that acknowledged writes survive a power loss with every real backend.
 //!
-//! A peer runs in a child process on a loop-mounted ext4 image. It is killed at an arbitrary moment or at a
-//! failpoint inside a checkpoint. A copy of the image then holds only what had reached the device, and the next
-//! life starts from that copy. Needs root; run with `cargo test --all-features --test power_loss -- --ignored`.
+//! A peer runs in a child process on a loop-mounted ext4 image. It is killed at an arbitrary moment or at a failpoint
+//! inside a checkpoint. A copy of the image then holds only the data that reached the device, and the next run starts
+//! from that copy. Needs root; run with `cargo test --all-features --test power_loss -- --ignored`.
 
-// The test drives real processes by the real clock.
+// The test drives real processes in real time.
 #![allow(clippy::disallowed_methods, clippy::expect_used)]
 
 use keystead::Grid;
@@ -19,16 +19,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Tells the child process its backend, memory limit, life and data directory.
+/// Environment variable that passes the backend, memory limit, run number and data directory to the child process.
 const CHILD: &str = "KEYSTEAD_TEST_POWER_LOSS";
 const WRITERS: u64 = 8;
 const KEYS: u64 = 1200;
 /// Large enough for sled to use blobs; all values together exceed the memory limit.
 const VALUE_BYTES: usize = 20_000;
 const MEMORY_LIMIT: u64 = 16 << 20;
-/// Lives that end at an arbitrary moment.
+/// Number of runs that are killed at an arbitrary moment.
 const ARBITRARY_CUTS: usize = 5;
-/// The child gives up after this long, so that the test cannot hang.
+/// Timeout of the child process, so that the test cannot hang.
 const LIFETIME: Duration = Duration::from_secs(120);
 
 fn value(key: u64, version: u64) -> String {
@@ -36,13 +36,13 @@ fn value(key: u64, version: u64) -> String {
     let mut state = key << 40 | version;
     while text.len() < VALUE_BYTES {
         state = state.wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(1);
-        // Not compressible to nothing, and quick to make without optimisation.
+        // Not trivially compressible, and cheap to generate in a debug build.
         text.push_str(&format!("{state:016x}").repeat(4));
     }
     text
 }
 
-/// One life of the peer: prints what it finds, then writes until it is killed, printing each acknowledgement.
+/// One run of the peer: prints the recovered entries, then writes until it is killed, printing each acknowledgement.
 async fn live(task: &str) {
     let [backend, limit, life, data] = task.splitn(4, ' ').collect::<Vec<_>>()[..] else { panic!("{task}") };
     let config = NodeConfig {
@@ -54,7 +54,7 @@ async fn live(task: &str) {
         memory_limit: limit.parse().ok(),
         ..NodeConfig::default()
     };
-    // Checkpoints follow each other closely and the log is purged at once, so the backend has the only copy.
+    // Checkpoint often and purge the log immediately, so that the backend has the only copy.
     let eager = |settings: &mut NodeSettings| {
         settings.housekeeping.checkpoint_bytes = 256 << 10;
         settings.housekeeping.replay_bytes = 0;
@@ -72,13 +72,13 @@ async fn live(task: &str) {
     for key in 0..KEYS {
         let Some(entry) = client.get("m", key.to_string()).await.expect("reads") else { continue };
         let version = String::from_utf8_lossy(&entry.value.data[..20]).parse().expect("a version");
-        assert!(entry.value.data == value(key, version).as_bytes(), "key {key} has a value that nobody wrote");
+        assert!(entry.value.data == value(key, version).as_bytes(), "key {key} has a value that was never written");
         println!("\nfound {key} {version}");
     }
     println!("\nverified");
     let write = async |writer: u64| {
         for count in 0.. {
-            // Each life begins at other keys, so that most rows are older than the log.
+            // Each run starts at different keys, so that most rows are older than the log.
             let (key, version) = ((life * 37 + count) * WRITERS % KEYS + writer, life * 1_000_000 + count);
             if client.put("m", key.to_string(), Value::utf8(value(key, version))).await.is_ok() {
                 println!("acknowledged {key} {version}");
@@ -92,7 +92,7 @@ async fn live(task: &str) {
     futures::future::join_all((0..WRITERS).map(write)).await;
 }
 
-/// Not a test of its own: the child process enters here.
+/// Entry point of the child process, not a test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "the child process of the power-loss tests"]
 async fn child() {
@@ -130,8 +130,8 @@ impl Image {
             .map(drop)
     }
 
-    /// Goes on with what has reached the device. With `journal` the file system commits its metadata first, as it
-    /// may at any time: then removals are durable although unsynced data is not.
+    /// Discards all data that has not reached the device. With `journal` the file system first commits its metadata, as
+    /// it may at any time: removals are then durable although unsynced data is not.
     fn lose_power(&self, journal: bool) {
         if journal {
             let mut other = File::create(self.mount.join("other")).expect("created");
@@ -157,14 +157,14 @@ impl Drop for Image {
     }
 }
 
-/// When a life ends.
+/// When a run is killed.
 #[derive(Clone, Copy, Debug)]
 enum Cut {
     AfterWrites(u64),
     At(&'static str),
 }
 
-/// Runs one life, checks what it finds against `acknowledged`, and adds what it acknowledges.
+/// Runs the peer once, checks the recovered entries against `acknowledged`, and adds the newly acknowledged writes.
 fn one_life(task: &str, cut: Cut, acknowledged: &mut BTreeMap<u64, u64>) {
     let mut command = Command::new(std::env::current_exe().expect("this test"));
     command.args(["--exact", "child", "--ignored", "--nocapture"]).env(CHILD, task);
@@ -195,7 +195,7 @@ fn one_life(task: &str, cut: Cut, acknowledged: &mut BTreeMap<u64, u64>) {
     let said = std::fs::read_to_string(said.path()).expect("read");
     assert_eq!(lost, Some(0), "{task}: acknowledged writes were lost, or the peer does not serve: {said}");
     match cut {
-        Cut::AfterWrites(most) => assert!(writes >= most, "{task}: the peer ended by itself: {said}"),
+        Cut::AfterWrites(most) => assert!(writes >= most, "{task}: the peer exited unexpectedly: {said}"),
         Cut::At(point) => assert!(said.contains(&format!("failpoint {point}")), "{task}: {point} not reached: {said}"),
     }
 }

@@ -1,11 +1,10 @@
-//! The walk of docs/GRPC.md: a Python client, made of what a peer says of itself by reflection, checks
-//! everything that a grid serves while a peer is killed and another joins. Left out, with a word, where
-//! Python or its packages are missing.
+//! Runs the walkthrough of docs/GRPC.md: a Python client, generated through server reflection, exercises every service
+//! while one peer is killed and another joins. Skipped with a message if Python or its packages are missing.
 #![allow(missing_docs)]
 
 mod common;
 
-use common::{PATIENCE, addresses, free_ports};
+use common::{TIMEOUT, addresses, free_ports};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock;
 use keystead::types::{KeyCodec, ValueCodec};
@@ -15,23 +14,23 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-/// It bounds each of its waits; this is for one that it has forgotten.
-const WALK_AT_MOST: Duration = Duration::from_secs(600);
+/// Overall timeout, in case one of the script's waits has no timeout of its own.
+const WALKTHROUGH_TIMEOUT: Duration = Duration::from_secs(600);
 
 const SERVICES: [&str; 5] = ["common", "kv", "watch", "tasks", "cluster"];
 
-/// A process; killed with the test.
+/// A child process, killed on drop.
 struct Process(Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may be dead already: that is what is wanted.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// A Python that has the packages.
+/// A Python interpreter that has the required packages.
 fn python() -> Option<String> {
     let python = std::env::var("KEYSTEAD_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let asked = Command::new(&python).args(["-c", "import grpc, grpc_tools, grpc_reflection"]).output();
@@ -42,7 +41,7 @@ fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/python").join(name)
 }
 
-/// Peer `at`, as `examples/own_peer.rs` starts it.
+/// Starts peer `at` from `examples/own_peer.rs`.
 fn start(addresses: &[String], at: usize, dir: &Path) -> Process {
     let mut path = PathBuf::from(env!("CARGO_BIN_EXE_keystead"));
     path.pop();
@@ -57,7 +56,7 @@ fn start(addresses: &[String], at: usize, dir: &Path) -> Process {
 
 /// Waits until the grid has formed.
 async fn formed(addresses: &[String]) {
-    let until = clock::Instant::now() + PATIENCE;
+    let until = clock::Instant::now() + TIMEOUT;
     loop {
         let attempt = async {
             let client = Client::connect(addresses.to_vec(), ClientConfig::default()).await?;
@@ -71,7 +70,7 @@ async fn formed(addresses: &[String]) {
     }
 }
 
-/// Runs to the end; what was printed.
+/// Runs a command to completion and returns its standard output.
 fn run(command: &mut Command) -> String {
     let run = command.output().expect("starts");
     let (out, errors) = (String::from_utf8_lossy(&run.stdout), String::from_utf8_lossy(&run.stderr));
@@ -79,7 +78,7 @@ fn run(command: &mut Command) -> String {
     out.into_owned()
 }
 
-/// Asks a peer for its contract and makes Python code of it.
+/// Fetches a peer's service descriptors and generates Python code from them.
 fn generate(python: &str, peer: &str, dir: &Path) -> PathBuf {
     let (contract, code) = (dir.join("keystead.binpb"), dir.join("python"));
     std::fs::create_dir(&code).expect("a directory");
@@ -128,7 +127,7 @@ async fn python_reads_errors_both_as_rich_status_and_bare() {
     };
     let dir = tempfile::tempdir().expect("a directory");
     let peer = common::start_peer(&addresses(&free_ports(1)), 0, dir.path(), 2).await;
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let code = generate(&python, peer.address(), dir.path());
     let printed = run(Command::new(&python).args(["-c", READ_ERRORS, peer.address()]).env("PYTHONPATH", code));
     assert_eq!(printed.lines().count(), 129, "{printed}");
@@ -153,7 +152,7 @@ async fn the_go_example_writes_once_and_reads_errors() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_generated_client_does_everything_while_a_peer_is_killed_and_another_joins() {
     let Some(python) = python() else {
-        eprintln!("left out: there is no python3 with grpcio, grpcio-tools and grpcio-reflection");
+        eprintln!("skipped: no python3 with grpcio, grpcio-tools and grpcio-reflection");
         return;
     };
     let dir = tempfile::tempdir().expect("a directory");
@@ -171,12 +170,12 @@ async fn a_generated_client_does_everything_while_a_peer_is_killed_and_another_j
     let (sender, lines) = std::sync::mpsc::channel();
     std::thread::spawn(move || out.lines().try_for_each(|line| sender.send(line.expect("text"))));
     let mut printed = Vec::new();
-    let end = clock::Instant::now() + WALK_AT_MOST;
+    let end = clock::Instant::now() + WALKTHROUGH_TIMEOUT;
     loop {
         let line = match lines.recv_timeout(end.saturating_duration_since(clock::Instant::now())) {
             Ok(line) => line,
             Err(RecvTimeoutError::Disconnected) => break,
-            Err(RecvTimeoutError::Timeout) => panic!("the walk has not ended in time: {printed:#?}"),
+            Err(RecvTimeoutError::Timeout) => panic!("the walkthrough timed out: {printed:#?}"),
         };
         if line.contains("kill a member") {
             peers[1].0.kill().expect("SIGKILL");

@@ -1,14 +1,14 @@
-//! The history that a state has to keep, and the comparison with it: every key is written by one
-//! worker at a time, so that a read may show nothing but the key's last acknowledged write.
+//! Tracks the expected state and checks reads against it. Each key has one writer at a time, so a read must return the
+//! key's last acknowledged write.
 
-use crate::{AT_ONCE, Done, LOT, MAP};
+use crate::{CHUNK, Done, IN_FLIGHT, MAP};
 use keystead::client::Client;
 use keystead::clock::{self, Instant};
 use keystead::types::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Workers of the mixed part.
+/// Workers of the mixed workload.
 const WORKERS: u64 = 64;
 
 fn mix(mut z: u64) -> u64 {
@@ -21,7 +21,7 @@ pub fn key(number: u64) -> String {
     format!("key-{number:012}")
 }
 
-/// The value of a key's n-th write: nothing in it repeats, so that nothing compresses it.
+/// The incompressible value of a key's n-th write.
 fn value(number: u64, version: u64, size: usize) -> Value {
     let words = (0..size.div_ceil(8) as u64).map(|at| mix(mix(number ^ (version << 48)).wrapping_add(at)));
     let mut data: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
@@ -29,22 +29,22 @@ fn value(number: u64, version: u64, size: usize) -> Value {
     Value::bytes(data)
 }
 
-/// Runs `work` for every lot of entries, several at once.
-async fn in_lots<F>(entries: u64, work: impl Fn(std::ops::Range<u64>) -> F + Send + Sync + 'static) -> Done<()>
+/// Runs `work` for every chunk of entries, several chunks concurrently.
+async fn in_chunks<F>(entries: u64, work: impl Fn(std::ops::Range<u64>) -> F + Send + Sync + 'static) -> Done<()>
 where
     F: Future<Output = Done<()>> + Send + 'static,
 {
     let (next, work) = (Arc::new(AtomicU64::new(0)), Arc::new(work));
-    let workers: Vec<_> = (0..AT_ONCE)
+    let workers: Vec<_> = (0..IN_FLIGHT)
         .map(|_| {
             let (next, work) = (next.clone(), work.clone());
             clock::spawn(async move {
                 loop {
-                    let first = next.fetch_add(LOT, Relaxed);
+                    let first = next.fetch_add(CHUNK, Relaxed);
                     if first >= entries {
                         return Done::Ok(());
                     }
-                    work(first..(first + LOT).min(entries)).await?;
+                    work(first..(first + CHUNK).min(entries)).await?;
                 }
             })
         })
@@ -55,17 +55,17 @@ where
     Ok(())
 }
 
-/// What the last acknowledged write left of every key.
+/// The last acknowledged write of every key.
 #[derive(Clone)]
 pub struct History {
     client: Client,
     size: usize,
-    /// By key: twice the number of its last write, and one more if that was a deletion.
+    /// Per key: twice the number of its last write, plus one if that was a deletion.
     last: Arc<Vec<AtomicU64>>,
 }
 
 impl History {
-    /// Of so many keys, none of which has been written.
+    /// A history of `entries` unwritten keys.
     pub fn new(client: Client, entries: u64, size: usize) -> Self {
         History { client, size, last: Arc::new((0..entries).map(|_| AtomicU64::new(1)).collect()) }
     }
@@ -84,15 +84,15 @@ impl History {
         last.is_multiple_of(2).then(|| value(number, last / 2, self.size))
     }
 
-    /// Writes every key, and each tenth once more; gives the seconds.
+    /// Writes every key, and every tenth key twice. Returns the elapsed seconds.
     pub async fn load(&self) -> Done<f64> {
         let begun = Instant::now();
         for again in [false, true] {
             let all = self.clone();
-            in_lots(self.entries(), move |lot| {
+            in_chunks(self.entries(), move |chunk| {
                 let all = all.clone();
                 async move {
-                    let numbers: Vec<u64> = lot.filter(|number| !again || number % 10 == 3).collect();
+                    let numbers: Vec<u64> = chunk.filter(|number| !again || number % 10 == 3).collect();
                     let version = u64::from(again);
                     let entry = |number: &u64| (key(*number), value(*number, version, all.size));
                     all.client.put_many(MAP, numbers.iter().map(entry).collect::<Vec<_>>()).await?;
@@ -105,18 +105,18 @@ impl History {
         Ok(begun.elapsed().as_secs_f64())
     }
 
-    /// Reads every key and compares it; gives the seconds.
+    /// Reads and verifies every key. Returns the elapsed seconds.
     pub async fn check(&self) -> Done<f64> {
         let begun = Instant::now();
         let all = self.clone();
-        in_lots(self.entries(), move |lot| {
+        in_chunks(self.entries(), move |chunk| {
             let all = all.clone();
             async move {
-                let keys: Vec<String> = lot.clone().map(key).collect();
+                let keys: Vec<String> = chunk.clone().map(key).collect();
                 let found = all.client.get_many(MAP, &keys).await?;
-                for (number, found) in lot.zip(found) {
+                for (number, found) in chunk.zip(found) {
                     if found.map(|stored| stored.value) != all.expected(number) {
-                        return Err(format!("{} is not what was acknowledged", key(number)).into());
+                        return Err(format!("{} differs from the acknowledged value", key(number)).into());
                     }
                 }
                 Ok(())
@@ -126,8 +126,7 @@ impl History {
         Ok(begun.elapsed().as_secs_f64())
     }
 
-    /// Reads, writes and deletions of random keys, all at once; each read is compared. Gives the
-    /// seconds.
+    /// Runs concurrent reads, writes and deletions of random keys, and verifies each read. Returns the elapsed seconds.
     pub async fn mix(&self, operations: u64) -> Done<f64> {
         let begun = Instant::now();
         let worker = |worker| {
@@ -151,7 +150,7 @@ impl History {
                 0..50 => {
                     let found = self.client.get(MAP, key(number)).await?.map(|stored| stored.value);
                     if found != self.expected(number) {
-                        return Err(format!("{} is not what was acknowledged last", key(number)).into());
+                        return Err(format!("{} differs from the last acknowledged value", key(number)).into());
                     }
                 }
                 50..90 => {
@@ -162,9 +161,11 @@ impl History {
                 _ => {
                     let existed = self.client.delete(MAP, key(number)).await?.existed;
                     if existed != last.is_multiple_of(2) {
-                        return Err(
-                            format!("{} was there, or was not, against what was acknowledged", key(number)).into()
-                        );
+                        return Err(format!(
+                            "the existence of {} contradicts the last acknowledged write",
+                            key(number)
+                        )
+                        .into());
                     }
                     self.last[number as usize].store(last | 1, Relaxed);
                 }

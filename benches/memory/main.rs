@@ -1,6 +1,6 @@
-//! What a state costs in RAM and on disk, how fast a peer with it starts again, and what a memory
-//! limit keeps. Peers are processes of their own; every figure is the operating system's (VmRSS,
-//! VmHWM, file sizes), none is our own account.
+//! Measures the RAM and disk cost of a state, the restart time of a peer, and the effect of a memory limit. Peers run
+//! as separate processes, and the figures come from the operating system (VmRSS, VmHWM, file sizes), not from
+//! Keystead's own accounting.
 //!
 //! ```text
 //! cargo bench --bench memory -- entries [--backend memory|sled|fjall]     RAM and disk per payload byte
@@ -8,12 +8,11 @@
 //! cargo bench --bench memory -- large [--backend ...] [--replicas 1|3]    state of four times the limit
 //! ```
 //!
-//! Sizes: `--entries N --value-size BYTES --memory-limit SIZE --partitions N --operations N`; the last
-//! are random reads, writes and deletions of `large`, each read compared. `fjall` needs
-//! `--features fjall`. `--dir DIR` names a directory on the disk to be measured, `--json` prints
-//! the figures as JSON. `KEYSTEAD_BENCH_PROGRAM` names another program to measure than the one built
-//! with the benchmark. The run fails if an acknowledged entry does not come back as it was
-//! written, and `large` if a peer's resident set is ever over twice the limit; sled's is printed.
+//! Sizes: `--entries N --value-size BYTES --memory-limit SIZE --partitions N --operations N`. The operations are the
+//! random reads, writes and deletions of `large`; each read is verified. `fjall` needs `--features fjall`. `--dir DIR`
+//! names a directory on the disk to be measured, and `--json` prints the figures as JSON. `KEYSTEAD_BENCH_PROGRAM`
+//! selects another binary to measure. The run fails if an acknowledged entry is not read back as written. `large` also
+//! fails if a peer's resident set ever exceeds twice the limit, except with sled, where it is only printed.
 
 mod history;
 mod peer;
@@ -36,15 +35,14 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type Done<T> = Result<T, BoxError>;
 
 const MAP: &str = "bench";
-/// Entries of one request.
-const LOT: u64 = 256;
-/// Requests under way.
-const AT_ONCE: u64 = 8;
+/// Entries per request.
+const CHUNK: u64 = 256;
+/// Requests in flight.
+const IN_FLIGHT: u64 = 8;
 const MIB: u64 = 1 << 20;
-/// How often everything is written once more, to see what checkpoints take on disk.
+/// How many times all entries are rewritten, to measure the disk usage of checkpoints.
 const REWRITES: usize = 5;
-/// A request may take so long: this measures memory, and a machine that does other things as well must
-/// not end it.
+/// A generous request deadline: this benchmark measures memory and must not fail on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -102,7 +100,7 @@ fn options() -> Done<Options> {
     Ok(options)
 }
 
-/// Samples the peers' resident sets until it is dropped; gives the largest of each.
+/// Samples the peers' resident sets until it is dropped, and keeps the peak of each.
 struct Sampler(Arc<std::sync::Mutex<Vec<u64>>>, clock::JoinHandle<()>);
 
 impl Sampler {
@@ -180,7 +178,7 @@ async fn run(options: &Options, dir: &Path) -> Done<BTreeMap<&'static str, f64>>
     figures.insert("disk_state_bytes", disk("state"));
     figures.insert("disk_log_bytes", disk("log"));
     if options.what == "entries" {
-        // Again and again, until the logs are long enough for checkpoints, and are cut behind them.
+        // Rewrite until the logs are long enough to trigger checkpoints and be purged.
         for _ in 0..REWRITES {
             history.load().await?;
         }
@@ -264,7 +262,7 @@ fn highest(figures: &BTreeMap<&'static str, f64>) -> f64 {
     figure("rss_high_water_bytes").max(figure("rss_high_water_again_bytes"))
 }
 
-/// MiB of the resident set at its highest beyond twice the limit; negative where it stayed below.
+/// MiB by which the peak resident set exceeds twice the limit; negative if it stayed below.
 fn over_twice(options: &Options, figures: &BTreeMap<&'static str, f64>) -> Option<f64> {
     Some((highest(figures) - 2.0 * limit(options)?) / MIB as f64)
 }
@@ -286,7 +284,7 @@ fn main() -> Done<()> {
     }
     let figures = figures?;
     print(&options, &figures)?;
-    // What sled takes beside the limit is known, and documented.
+    // sled's memory use beyond the limit is known and documented.
     let must_hold = options.what == "large" && options.backend != "sled";
     match over_twice(&options, &figures).filter(|over| must_hold && *over > 0.0) {
         Some(over) => Err(format!("the resident set was {over:.0} MiB over twice the memory limit").into()),

@@ -1,4 +1,4 @@
-//! Peers as processes of their own: started, killed, and asked what they take.
+//! Starts and kills peer processes and reads their resource usage.
 
 use crate::{Done, Options};
 use keystead::clock::Instant;
@@ -52,7 +52,7 @@ impl Peer {
         Ok(Peer { child, address: seeds[at].clone(), http, data, command })
     }
 
-    /// SIGKILL, and a new process on the same data; how long until it serves.
+    /// Kills the peer with SIGKILL and restarts it on the same data. Returns the time until it is ready.
     pub fn restart(&mut self, dir: &Path) -> Done<Duration> {
         self.child.kill();
         let begun = Instant::now();
@@ -69,7 +69,7 @@ impl Peer {
                 return Ok(());
             }
             if let Some(status) = self.child.try_wait()? {
-                return Err(format!("the peer has ended: {status}").into());
+                return Err(format!("the peer exited: {status}").into());
             }
             if begun.elapsed() > Duration::from_secs(300) {
                 return Err("the peer is not ready after 300 s".into());
@@ -82,7 +82,7 @@ impl Peer {
         Ok(http_get(&self.http, "/readyz")?.split_whitespace().nth(1) == Some("200"))
     }
 
-    /// Its process.
+    /// The process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
@@ -92,7 +92,7 @@ impl Peer {
         self.child.memory(name).unwrap_or(0)
     }
 
-    /// A metric of ours.
+    /// Reads one of the peer's metrics.
     pub fn metric(&self, name: &str) -> Option<u64> {
         let answer = http_get(&self.http, "/metrics").ok()?;
         answer.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())

@@ -1,6 +1,5 @@
-//! What the clients of a history do, through the real client: an [`Action`] becomes a call, and the call's
-//! answer an [`Answer`]; and what an error says of a write. The simulated clients and those of real
-//! processes ask alike.
+//! Runs an [`Action`] through the real client, converts the response to an [`Answer`], and classifies write errors.
+//! Shared by the simulated clients and those of the process suites.
 
 use crate::history::{Action, Answer};
 use keystead::client::{Client, Conditional, Removed};
@@ -59,47 +58,46 @@ pub async fn perform(client: &Client, map: &str, key: &str, action: Action) -> R
     }
 }
 
-/// Whether a client that is answered a write with this code may be sure that it took no effect and never
-/// will: the code's own meaning, or what the client promises of it. Every code is named, so that a new
-/// one is thought about; of those that are no answer to a write nothing is known.
+/// Whether this error code guarantees that the write took no effect and never will, by its definition or by the
+/// client's contract. The match is exhaustive so that each new code must be classified; codes that a write never
+/// returns guarantee nothing.
 pub fn says_without_effect(code: Code) -> bool {
     match code {
-        // Refused before anything was done with it.
+        // Rejected before execution.
         Code::InvalidRequest | Code::InvalidName | Code::WrongCodec | Code::NumberOverflow | Code::CrossSlot => true,
         Code::NoSuchMap | Code::NoSuchTask | Code::NoSuchKey | Code::NoSuchMember => true,
         Code::MapExists | Code::RowChanged | Code::ConditionFailed => true,
         Code::ClockAhead | Code::ForeignGrid | Code::ProtocolMismatch | Code::Unauthorized | Code::MemberRemoved => {
             true
         }
-        // Nobody took it in. Where an earlier attempt may have reached a log, the client says
-        // `OutcomeUnknown` instead.
+        // No peer accepted it. If an earlier attempt may have reached a log, the client returns `OutcomeUnknown`
+        // instead.
         Code::NotLeader | Code::NoLeader | Code::PeerUnreachable | Code::NotReady | Code::ShuttingDown => true,
         Code::NoMajority | Code::TaskNotCarried | Code::ResendFrom => true,
-        // The client's promise: the time was over, and nothing had been sent that could take effect.
+        // The client returns this only if nothing that could take effect was sent.
         Code::DeadlineExceeded => true,
-        // There was no room for it.
+        // Out of capacity.
         Code::Overloaded | Code::SessionFull | Code::MapFull | Code::MemoryFull | Code::ReplicatedFull => true,
         Code::DiskFull => true,
         // A task whose writes were undone.
         Code::TaskFailed | Code::TaskPanicked | Code::TaskOverrun | Code::TaskOutsideSlot | Code::TooLate => true,
         Code::RemoteCallInTask | Code::TaskCancelled => true,
-        // Said of what is unknown.
+        // The outcome is unknown.
         Code::OutcomeUnknown | Code::SessionEnded => false,
-        // Of an answer as well: what it answers may have been done.
+        // These can also concern the response, so the write may have been applied.
         Code::TooLarge | Code::TaskCodec | Code::NewerSchema | Code::ValueMismatch => false,
         // Some of it was done.
         Code::PartitionsFailed | Code::JobGaveUp => false,
-        // Damage and bugs come at any moment of a write.
+        // Corruption and bugs can occur at any stage of a write.
         Code::DiskFailed | Code::CorruptLog | Code::CorruptRow | Code::UnknownFormat | Code::Internal => false,
-        // No answers to a write.
+        // Never returned for a write.
         Code::InvalidConfig | Code::PublicAddress | Code::AddressInUse | Code::NoSuchJob | Code::DataDirBusy => false,
         Code::DataDirUnwritable | Code::FoundingMismatch | Code::Compacted | Code::InvalidToken => false,
         Code::TooManyWatches | Code::NoLocalCopy => false,
     }
 }
 
-/// Whether peers that die, stand still, or have no room excuse this answer; of any other the question
-/// is why it was given.
+/// Whether a crashed, paused or full peer can explain this error. Any other error is unexpected.
 pub fn is_excused(code: Code) -> bool {
     let class = code.facts().0;
     matches!(class, Class::OutcomeUnknown | Class::Unavailable | Class::DeadlineExceeded | Class::Exhausted)

@@ -1,16 +1,15 @@
-//! Lines of a peer's log that no peer may ever say: that a thread panicked, or that a state was met that
-//! cannot be. In: a log, and how much of it has been looked at. Out: those lines. A death at a failpoint
-//! is no panic, and says nothing of this.
+//! Scans a peer's log for lines that must never appear: panics and internal errors. A crash at a failpoint logs
+//! neither.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
-/// So many of them are told; more of the same say nothing new.
-const TOLD: usize = 5;
+/// Maximum number of lines reported; further ones add nothing.
+const MAX_REPORTED: usize = 5;
 
-/// What is in the log behind `from`, which is moved to its end. Nothing where there is no log yet.
-pub fn text_behind(log: &Path, from: &mut u64) -> String {
+/// Reads the log from offset `from` and advances `from` to the end. Empty if the log does not exist yet.
+pub fn read_from(log: &Path, from: &mut u64) -> String {
     let read = |from: u64| -> std::io::Result<Vec<u8>> {
         let (mut file, mut bytes) = (File::open(log)?, Vec::new());
         file.seek(SeekFrom::Start(from))?;
@@ -22,10 +21,10 @@ pub fn text_behind(log: &Path, from: &mut u64) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The lines of this part of a log that no peer may ever say.
+/// The lines of `text` that report a panic or an internal error.
 pub fn alarms(text: &str) -> Vec<String> {
     let bad = |line: &&str| line.contains("panicked at") || line.contains("KS9001");
-    text.lines().filter(bad).take(TOLD).map(str::to_owned).collect()
+    text.lines().filter(bad).take(MAX_REPORTED).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -46,11 +45,11 @@ mod tests {
     fn each_part_of_a_log_is_looked_at_once() {
         let dir = tempfile::tempdir().expect("a directory");
         let (log, mut from) = (dir.path().join("n1.log"), 0);
-        assert_eq!(text_behind(&log, &mut from), "", "there is none yet");
+        assert_eq!(read_from(&log, &mut from), "", "there is none yet");
         let mut file = File::create(&log).expect("a log");
         file.write_all(b"one\n").expect("written");
-        assert_eq!(text_behind(&log, &mut from), "one\n");
+        assert_eq!(read_from(&log, &mut from), "one\n");
         file.write_all(b"two\n").expect("written");
-        assert_eq!((text_behind(&log, &mut from).as_str(), from), ("two\n", 8));
+        assert_eq!((read_from(&log, &mut from).as_str(), from), ("two\n", 8));
     }
 }

@@ -1,8 +1,7 @@
-//! The database of simulated nodes: sled as their row cache, or one whose flushes sync, as fjall's do.
+//! The state backend of simulated nodes: models sled as a row cache, or a database whose flushes sync, like fjall.
 //!
-//! In: the calls of `StateBackend`. Out: the same batches and flushes, in the same order, as the
-//! real one makes, on a model that belongs to the machine's disk: the power may go at
-//! any of them. It does not encode rows; the real backend's formats have tests of their own.
+//! It issues the same batches and flushes, in the same order, as the real backend, against a model on the simulated
+//! disk, so power can fail at any of them. Rows are not encoded; the real formats have their own tests.
 
 use crate::disk::Mount;
 use crate::disk::database::{Batch, Tree};
@@ -16,7 +15,7 @@ use std::io;
 const CHUNK_ROWS: usize = 16;
 
 const CATALOGUE: &str = "catalogue";
-/// First byte of a row's key in a tree, so that rows and these two never meet.
+/// Key prefix of rows, so that they cannot collide with the two keys below.
 const ROW: u8 = b'r';
 const META: Bytes = Bytes::from_static(b"meta");
 const AHEAD: Bytes = Bytes::from_static(b"ahead");
@@ -52,7 +51,7 @@ fn row_key(row: &[u8]) -> Bytes {
 }
 
 impl SimBackend {
-    /// The database that is on this disk; unless it was begun as sled, its flushes sync.
+    /// Opens the database on this disk. Its flushes sync unless it was created as sled.
     ///
     /// # Errors
     /// `DiskFailed` when the disk is off.
@@ -62,7 +61,7 @@ impl SimBackend {
         Ok(backend)
     }
 
-    /// An empty sled, as a node begins its row cache: a power loss may take any of its rows.
+    /// Creates an empty sled, as a node does for its row cache: a power loss may drop any of its rows.
     ///
     /// # Errors
     /// `DiskFailed` when the disk is off.
@@ -236,7 +235,7 @@ mod tests {
         range.map(|row| (Bytes::copy_from_slice(&row.to_be_bytes()), Some(value.clone()))).collect()
     }
 
-    /// What is left when the power goes at the n-th change of a checkpoint of changes.
+    /// The state that survives a power loss at the n-th disk change of an incremental checkpoint.
     fn cut_short(seed: u64, changes: u64) -> (String, Option<Bytes>, usize) {
         let disk = SimDisk::new(Dice::new(seed, "disk"));
         let key = ReplicaKey { group: GroupId(1), replica: 1 };
@@ -290,7 +289,7 @@ mod tests {
         runs.with_cache(Box::new(SimBackend::empty_sled(disk.mount()).expect("opened")))
     }
 
-    /// The power goes at each change of a series of checkpoints, merges included.
+    /// Cuts power at each disk change of a series of checkpoints, merges included.
     #[test]
     fn with_its_files_a_checkpoint_that_returned_survives_a_power_loss() {
         let mut seen = BTreeSet::new();

@@ -1,7 +1,6 @@
-//! Random decisions of a simulation, all drawn from its seed.
+//! Seeded random decisions of a simulation.
 //!
-//! In: a seed and a label. Out: numbers that depend on nothing else, on any machine and with any
-//! version of any crate. Never used for secrets.
+//! The numbers depend only on the seed and a label, not on the machine or on crate versions. Not for secrets.
 
 /// A small deterministic generator (SplitMix64).
 #[derive(Clone, Debug)]
@@ -47,7 +46,7 @@ impl Dice {
         self.below(length as u64) as usize
     }
 
-    /// True in so many of 1000 cases.
+    /// True with probability `share` / 1000.
     pub fn per_mille(&mut self, share: u32) -> bool {
         self.below(1000) < u64::from(share)
     }

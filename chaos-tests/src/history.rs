@@ -1,33 +1,32 @@
-//! What the clients of a run asked and were told.
+//! The history of a run: client requests and their outcomes.
 //!
-//! In: invocations and outcomes, in the order in which the simulation's one thread executed
-//! them; that order is the real-time order that [`crate::checks`] judges by. Out: operations.
-//! Nothing here knows the system under test.
+//! Invocations and outcomes are recorded in the order in which the simulation's single thread executes them, which
+//! [`crate::checks`] uses as the real-time order. This module does not depend on the system under test.
 
 use crate::trace;
 use keystead::types::AckLevel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// What a client asked of one key. A value is a number; workloads write each value once.
+/// An operation on one key. Values are numbers; workloads write each value once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// Reads.
     Get,
     /// Writes.
     Put(i64),
-    /// Writes if there is nothing.
+    /// Writes if the key is absent.
     PutIfAbsent(i64),
     /// Writes if the present value is the expected one.
     CompareAndSet {
-        /// What must be there.
+        /// The expected value.
         expected: Option<i64>,
-        /// What is then written.
+        /// The new value.
         new: i64,
     },
-    /// Writes if there is something.
+    /// Writes if the key is present.
     Replace(i64),
-    /// Writes, and tells what was there.
+    /// Writes and returns the previous value.
     GetAndPut(i64),
     /// Deletes.
     Delete,
@@ -37,18 +36,18 @@ pub enum Action {
     Increment(i64),
 }
 
-/// What the client was told.
+/// The response to an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To a read: what is there.
+    /// The value that was read.
     Value(Option<i64>),
     /// Written.
     Written,
-    /// The condition did not hold; this is there.
+    /// The condition failed; holds the current value.
     Refused(Option<i64>),
-    /// Written; this was there.
+    /// Written; holds the previous value.
     Replaced(Option<i64>),
-    /// Deleted; whether there was something.
+    /// Deleted; whether the key existed.
     Deleted(bool),
     /// The number after an increment.
     Number(i64),
@@ -59,7 +58,7 @@ pub enum Answer {
 pub enum Outcome {
     /// With an answer.
     Answered(Answer),
-    /// With an error that promises that nothing happened and nothing will.
+    /// With an error that guarantees that it never takes effect.
     Refused,
     /// It may have taken effect, may still do so, or never.
     Unknown,
@@ -68,21 +67,21 @@ pub enum Outcome {
 /// One operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Who asked.
+    /// The client's id.
     pub client: u32,
     /// Which key.
     pub key: String,
-    /// What was asked.
+    /// The request.
     pub action: Action,
-    /// Place of the invocation in the order of all events.
+    /// Position of the invocation in the global event order.
     pub invoked: u64,
-    /// Place of the outcome; meaningless while it is unknown.
+    /// Position of the outcome; meaningless while the outcome is unknown.
     pub returned: u64,
     /// How it ended.
     pub outcome: Outcome,
     /// Simulated time of the invocation.
     pub at: Duration,
-    /// The level that was asked for, and the one that the answer named.
+    /// The requested acknowledgement level, and the one in the response.
     pub levels: (AckLevel, Option<AckLevel>),
 }
 
@@ -129,7 +128,7 @@ impl History {
         self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A client asks. Until told otherwise the outcome is unknown.
+    /// Records an invocation. The outcome is unknown until one is recorded.
     pub fn invoke(&self, client: u32, key: &str, action: Action, level: AckLevel) -> OperationId {
         let mut recorded = self.recorded();
         recorded.order += 1;
@@ -149,17 +148,17 @@ impl History {
         id
     }
 
-    /// The client got an answer, which for a write names its level.
+    /// Records a response, with the acknowledgement level of a write.
     pub fn answered(&self, id: OperationId, answer: Answer, level: Option<AckLevel>) {
         self.end(id, Outcome::Answered(answer), level);
     }
 
-    /// The client got an error after which nothing can have happened.
+    /// Records an error that guarantees no effect.
     pub fn refused(&self, id: OperationId) {
         self.end(id, Outcome::Refused, None);
     }
 
-    /// The client gave up, or was told that nobody knows.
+    /// Records that the client abandoned the call or received an unknown outcome.
     pub fn unknown(&self, id: OperationId) {
         self.end(id, Outcome::Unknown, None);
     }
@@ -175,7 +174,7 @@ impl History {
         crate::event!(&format!("c{}", operation.client), "{} -> {outcome:?}", id.0);
     }
 
-    /// The present place in the order of all events.
+    /// The current position in the global event order.
     pub fn mark(&self) -> u64 {
         self.recorded().order
     }

@@ -17,15 +17,15 @@ thread_local! {
     static SEEDED: RefCell<Option<Dice>> = const { RefCell::new(None) };
 }
 
-/// From now on this thread's system randomness comes from the seed. Call it first on a fresh
-/// thread: what has already drawn its own seed keeps it.
+/// Derives this thread's system randomness from the seed. Call it first on a new thread: generators that are already
+/// seeded are unaffected.
 pub fn seed_this_thread(seed: u64) {
     SEEDED.with(|seeded| *seeded.borrow_mut() = Some(Dice::new(seed, "getrandom")));
 }
 
 /// Fills the buffer if this thread is seeded.
 fn fill_from_seed(buffer: &mut [u8]) -> bool {
-    // A thread that is being torn down, or that is in here already, asks the kernel.
+    // Fall back to the kernel during thread teardown and on re-entry.
     SEEDED
         .try_with(|seeded| match seeded.try_borrow_mut() {
             Ok(mut seeded) => seeded.as_mut().map(|dice| dice.fill(buffer)).is_some(),

@@ -1,15 +1,16 @@
-//! Whole Keystead nodes in a simulated world: one seed decides the network, the time, the disks,
-//! the faults and the clients.
+//! Deterministic simulation of complete Keystead nodes: one seed determines the network, time, disks, faults and
+//! clients, and always yields the same verdict and trace.
 //!
-//! In: a seed. Out: a verdict and a trace that the same seed always gives again. The parts:
-//! [`dice`], [`hook`] and [`ports`] take decisions, randomness, clocks and threads from the seed;
-//! [`disk`], [`backend`] and [`network`] stand in for the machine's, put together in a
-//! [`machine`]; [`nemesis`] breaks things on a schedule while a [`simulation`] runs; [`actions`]
-//! are what clients do, [`history`] records what they saw and [`checks`] judges it; [`trace`] makes
-//! runs comparable, [`tally`] counts, [`alarms`] reads real peers' logs; [`scenario`] says what is run, and [`runner`] runs one seed;
-//! [`mutants`] checks the checkers; [`processes`] does the same to real ones. With the feature
-//! `faults`, `crashes` lets real processes die at each step of their work. Production code never
-//! depends on this crate.
+//! - [`dice`], [`hook`] and [`ports`] derive randomness, clocks and threads from the seed.
+//! - [`disk`], [`backend`] and [`network`] simulate the hardware of a [`machine`].
+//! - [`nemesis`] injects scheduled faults while a [`simulation`] runs.
+//! - [`actions`] are client operations, [`history`] records them and [`checks`] verifies the history.
+//! - [`trace`] makes runs comparable, [`tally`] keeps statistics and [`alarms`] scans real peers' logs.
+//! - [`scenario`] defines the workloads and [`runner`] runs one seed.
+//! - [`mutants`] tests the checks with planted bugs.
+//! - [`processes`] injects faults into real processes; `crashes` (feature `faults`) crashes them at each failpoint.
+//!
+//! Production code never depends on this crate.
 
 #![deny(unsafe_code)]
 

@@ -1,7 +1,7 @@
-//! One simulated machine: what survives its crashes, and what a process on it gets to run with.
+//! A simulated machine: the state that survives crashes, and the ports of a process on it.
 //!
-//! In: a host name and the seed. Out: for every life of the process a [`Life`] with all ports,
-//! and orders from the nemesis to its gate. It does not know what runs on it.
+//! Each start of the process gets a new [`Life`]. The machine forwards the nemesis's commands to the process's gate and
+//! does not know what runs on it.
 
 use crate::dice::Dice;
 use crate::disk::{Mount, SimDisk};
@@ -13,16 +13,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::mpsc;
 
-/// What the nemesis tells a machine's gate. It is done by a task of the machine itself, since a
-/// clock can be read only where it runs.
+/// A command from the nemesis to a machine's gate. A task on the machine executes it, because a host's clock can only
+/// be read on that host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateOrder {
-    /// Stop everything; the monotonic clock too, if so told.
+    /// Pause all tasks, and optionally the monotonic clock.
     Shut {
-        /// Whether the clock stands still.
+        /// Whether the clock stops too.
         freeze_clock: bool,
     },
-    /// Go on.
+    /// Resume.
     Open,
 }
 
@@ -43,14 +43,14 @@ pub struct Machine {
     parts: Arc<Parts>,
 }
 
-/// What one life of a process runs with.
+/// The ports of one incarnation of a process.
 #[derive(Clone)]
 pub struct Life {
     /// The machine's name, which is its address's host as well.
     pub name: String,
-    /// Counts the process's lives from 1.
+    /// The incarnation number, from 1.
     pub number: u64,
-    /// The gate that everything runs behind.
+    /// The gate that pauses all of its tasks.
     pub gate: Arc<Gate>,
     /// The disk, until the next crash.
     pub disk: Mount,
@@ -65,8 +65,7 @@ pub struct Life {
 }
 
 impl Life {
-    /// Whether the machine's power went under this process: then its disk's errors are no fault
-    /// of its own.
+    /// Whether the machine lost power during this incarnation, in which case disk errors are expected.
     pub fn lost_power(&self) -> bool {
         self.disk.has_lost_power()
     }
@@ -108,7 +107,7 @@ impl Machine {
         &self.parts.clock
     }
 
-    /// Tells the gate of the present life; nobody listens while the machine is down.
+    /// Sends a command to the current incarnation's gate. Ignored while the machine is down.
     pub fn order(&self, order: GateOrder) {
         if let Some(orders) = &*self.parts.orders.lock().unwrap_or_else(PoisonError::into_inner) {
             let _ = orders.send(order);

@@ -1,4 +1,4 @@
-//! The simulator's command line: runs seeds, one process each, and says which fail.
+//! The command line of the chaos tests: runs each seed in its own process and reports failures.
 
 use anyhow::{Context, bail};
 use chaos_tests::runner::{self, Scenario, Verdict};
@@ -27,10 +27,10 @@ enum Task {
         /// The seeds, the last one excluded.
         #[arg(long, value_parser = parse_seeds)]
         seeds: Range<u64>,
-        /// Begins no more seeds after so many minutes.
+        /// Starts no new seeds after this many minutes.
         #[arg(long)]
         minutes: Option<u64>,
-        /// Processes at a time; default: one per core.
+        /// Concurrent processes; default: one per core.
         #[arg(long)]
         jobs: Option<usize>,
         /// Prints the whole trace of each seed.
@@ -46,20 +46,20 @@ enum Task {
         #[arg(long, default_value_t = 120)]
         hung_after: u64,
     },
-    /// Lets real peers die at each failpoint. Example: crashes --point roll-before-create
+    /// Crashes real peers at each failpoint. Example: crashes --point roll-before-create
     #[cfg(feature = "faults")]
     Crashes {
-        /// A failpoint; all without one.
+        /// A failpoint to test; default: all.
         #[arg(long)]
         point: Vec<String>,
-        /// Lets partitions move at each of these moments.
+        /// Keeps partitions moving during each crash.
         #[arg(long)]
         moving: bool,
-        /// Keeps the peers' data and logs here; else they go with the run.
+        /// Keeps the peers' data and logs in this directory; by default they are deleted.
         #[arg(long)]
         keep: Option<std::path::PathBuf>,
     },
-    /// A peer of the command crashes.
+    /// Runs one peer for the `crashes` command.
     #[cfg(feature = "faults")]
     #[command(hide = true)]
     CrashPeer(chaos_tests::crashes::PeerArgs),
@@ -80,14 +80,14 @@ enum Task {
         trace: bool,
         #[arg(long)]
         scenario: String,
-        /// A bug that the process has; see `mutants`.
+        /// A bug to plant; see `mutants`.
         #[arg(long)]
         planted: Option<String>,
-        /// What the peers log, to standard error; a filter such as info or keystead=debug.
+        /// Prints the peers' logs to standard error, with a filter such as info or keystead=debug.
         #[arg(long)]
         log: Option<String>,
     },
-    /// Plants known bugs, one at a time, and sees that the named checks find them. Needs the feature `faults`.
+    /// Plants known bugs, one at a time, and verifies that the expected checks find them. Needs the feature `faults`.
     Mutants(mutants::Arguments),
 }
 
@@ -125,7 +125,7 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
     }
 }
 
-/// A verdict as one process tells another.
+/// A verdict, as a child process reports it to its parent.
 #[derive(Serialize, Deserialize)]
 struct Report {
     seed: u64,
@@ -149,7 +149,7 @@ impl From<Verdict> for Report {
     }
 }
 
-/// Shows what the peers log, each line with the simulation's time and the host.
+/// Prints the peers' logs, each line with the simulated time and the host.
 fn show_log(filter: &str) -> anyhow::Result<()> {
     let filter = tracing_subscriber::EnvFilter::builder().parse(format!("turmoil=info,{filter}"))?;
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_timer(SimulatedTime);
@@ -222,7 +222,7 @@ fn simulate(seeds: Range<u64>, jobs: usize, options: &Options) -> anyhow::Result
     let (sender, reports) = mpsc::channel();
     let (mut passed, mut failed) = (0_u64, Vec::new());
     let mut table = tally::Table::default();
-    // Real time: it ends the run, and decides nothing in it.
+    // Real time only limits how many seeds start; it does not affect a run.
     let until = options.minutes.map(|minutes| Instant::now() + Duration::from_secs(minutes * 60));
     let is_over = || until.is_some_and(|until| Instant::now() >= until);
     std::thread::scope(|scope| {
@@ -303,7 +303,7 @@ fn run_process(seed: u64, options: &Options) -> anyhow::Result<Report> {
     serde_json::from_slice(&output).context("the process gave no verdict")
 }
 
-/// Waits for the process, which is ended when it takes too long.
+/// Waits for the process, and kills it on timeout.
 fn wait(child: Child, at_most: Duration) -> anyhow::Result<Vec<u8>> {
     let id = child.id();
     let (sender, ended) = mpsc::channel();

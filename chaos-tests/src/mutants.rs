@@ -1,9 +1,8 @@
-//! Checks the checkers: each planted bug must be found by the check that is named for it, and the
-//! unchanged code must pass the very seeds that found it.
+//! Tests the checks: each planted bug must be found by its expected check, and the unchanged code must pass the same
+//! seeds.
 //!
-//! In: bugs and a range of seeds. Out: a table of bug, scenario, check, first seed, seeds needed.
-//! Each seed runs in a process of its own (`one --planted NAME`), so that a bug never leaks from
-//! one run into the next. Needs the feature `faults`; without it a bug cannot be chosen.
+//! Each seed runs in its own process (`one --planted NAME`), so a bug cannot leak into the next run. Needs the feature
+//! `faults`.
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -16,11 +15,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
-/// Seconds of real time after which a run counts as hung. A bug may well make it so: that is no
-/// violation of a named check.
+/// Real time after which a run counts as hung. A planted bug can cause a hang, but that does not count as catching it.
 const HUNG_AFTER: Duration = Duration::from_secs(300);
 
-/// What `mutants` is asked.
+/// Arguments of `mutants`.
 #[derive(Args, Debug)]
 pub struct Arguments {
     /// One bug; default: all.
@@ -29,10 +27,10 @@ pub struct Arguments {
     /// Seeds to try, the last one excluded; default: from the seed that is known to find the bug.
     #[arg(long, value_parser = parse_seeds)]
     seeds: Option<Range<u64>>,
-    /// Processes at a time; default: one per core.
+    /// Concurrent processes; default: one per core.
     #[arg(long)]
     jobs: Option<usize>,
-    /// Only those that their first seed finds: half a minute instead of ten in a build that is not optimised.
+    /// Only the bugs that seed 0 finds: half a minute instead of ten in a debug build.
     #[arg(long)]
     quick: bool,
     /// Prints the table as JSON.
@@ -46,13 +44,13 @@ fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
     Ok(number(first)?..number(end)?)
 }
 
-/// Where a bug is looked for, and what must find it.
+/// A bug, the scenario that exposes it, and the checks that must report it.
 struct Mutant {
     bug: Bug,
     scenario: &'static str,
     /// One of these checks must report it; other violations do not count.
     checks: &'static [&'static str],
-    /// A seed that finds it. Whatever changes what peers send changes which seeds do.
+    /// A seed that finds it. Any change to peer traffic can change which seeds do.
     known: u64,
 }
 
@@ -64,8 +62,8 @@ const MEMORY: &[&str] = &["no word of a replica that lost its memory"];
 
 const LEDGER: &[&str] = &["windows are complete", "each event once"];
 
-/// All planted bugs, some of them twice: a test of its own part finds a bug at once, and whole peers must
-/// find it as well.
+/// All planted bugs. Some appear twice: a focused scenario finds the bug immediately, and a scenario with complete
+/// peers must find it too.
 const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::SkipFsync, scenario: "grid", checks: LOST, known: 1 },
     Mutant { bug: Bug::SkipFencing, scenario: "late-proposals", checks: LOST, known: 0 },
@@ -92,13 +90,13 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::PublishEarly, scenario: "pipelines", checks: &["a batch never changes"], known: 0 },
 ];
 
-/// How many seeds from the known one on are tried when none are named: the first should do.
+/// Number of seeds tried by default, starting at the known one, which should suffice.
 const FROM_KNOWN: u64 = 25;
 
-/// Gives this process a bug.
+/// Plants a bug in this process.
 ///
 /// # Errors
-/// For a name that is none, and in a build that cannot have bugs.
+/// If the name is unknown or the build lacks the feature `faults`.
 pub fn plant(name: &str) -> anyhow::Result<()> {
     let bug = named(name)?;
     choose(bug)
@@ -120,13 +118,13 @@ fn choose(_: Bug) -> anyhow::Result<()> {
     bail!("this build can have no planted bugs: build it with `--features faults`")
 }
 
-/// What a run's process says, as far as it matters here.
+/// The fields of a child process's report that are needed here.
 #[derive(Deserialize)]
 struct Report {
     violations: Vec<String>,
 }
 
-/// What came of a bug.
+/// The result for one bug.
 #[derive(Serialize)]
 struct Row {
     bug: &'static str,
@@ -136,7 +134,7 @@ struct Row {
     first_seed: Option<u64>,
     seeds_needed: u64,
     seconds: f64,
-    /// What the unchanged code was reported for on the same seeds.
+    /// Violations of the unchanged code on the same seeds.
     unchanged: Vec<String>,
     /// Violations by other checks, of the seeds before.
     others: BTreeMap<String, u64>,
@@ -195,7 +193,7 @@ fn show(rows: &[Row]) {
     }
 }
 
-/// What the unchanged code was reported for, by scenario and seed: several bugs share them.
+/// Violations of the unchanged code, cached by scenario and seed because several bugs share seeds.
 type Clean = BTreeMap<(&'static str, u64), Vec<String>>;
 
 fn judge(mutant: &Mutant, seeds: Range<u64>, jobs: usize, clean: &mut Clean) -> anyhow::Result<Row> {
@@ -240,8 +238,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Runs seeds, in order, until one of them is the last that matters; gives what each was reported
-/// for. All before the last have run.
+/// Runs seeds in order until `is_last` accepts one, and returns the violations of that seed and all earlier ones.
 fn each(
     seeds: impl IntoIterator<Item = u64>,
     jobs: usize,
@@ -282,7 +279,7 @@ fn each(
     Ok(found)
 }
 
-/// One seed in a process of its own; a process that does not end well is a violation, too.
+/// Runs one seed in its own process. An abnormal exit counts as a violation.
 fn run_one(seed: u64, bug: Option<&str>, scenario: &str) -> anyhow::Result<Vec<String>> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["one", "--seed", &seed.to_string(), "--scenario", scenario]);

@@ -1,8 +1,7 @@
 //! The network between simulated nodes: streams and gossip datagrams over turmoil.
 //!
-//! In: the calls of `keystead::net::Network` and chitchat's `Transport`. Out: turmoil's sockets,
-//! held still while the node's gate is shut. A stream is never repaired: bytes that a partition
-//! swallowed leave it stalled, as turmoil does not retransmit.
+//! Implements `keystead::net::Network` and chitchat's `Transport` with turmoil sockets that block while the node's gate
+//! is shut. turmoil does not retransmit, so a stream that loses bytes in a network partition stalls permanently.
 
 mod datagrams;
 mod streams;
@@ -15,15 +14,15 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// Which directions are cut now. turmoil refuses a connection through a cut at once; a real
-/// network says nothing, so [`SimNetwork`] looks here and says nothing either.
+/// The directions that are currently cut. turmoil refuses a connection across a cut immediately, whereas a real network
+/// drops the packets, so [`SimNetwork`] checks this set and hangs instead.
 #[derive(Clone, Debug, Default)]
 pub struct Cuts {
     cut: Arc<Mutex<BTreeSet<(IpAddr, IpAddr)>>>,
     held: Arc<Mutex<Held>>,
 }
 
-/// Directions in which streams stand still while datagrams pass.
+/// Directions in which streams stall while datagrams pass.
 #[derive(Debug, Default)]
 struct Held {
     directions: BTreeSet<(IpAddr, IpAddr)>,
@@ -41,13 +40,13 @@ impl Cuts {
         }
     }
 
-    /// Whether nothing can go there and back.
+    /// Whether either direction is cut.
     fn between(&self, from: IpAddr, to: IpAddr) -> bool {
         let all = self.cut.lock().unwrap_or_else(PoisonError::into_inner);
         all.contains(&(from, to)) || all.contains(&(to, from))
     }
 
-    /// Whether streams stand still in one of the directions.
+    /// Whether streams are stalled in either direction.
     fn holds(&self, from: IpAddr, to: IpAddr) -> bool {
         let held = self.held();
         held.directions.contains(&(from, to)) || held.directions.contains(&(to, from))
@@ -57,8 +56,7 @@ impl Cuts {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Holds what streams carry in one direction back, or lets it go on. Nothing of it is lost, as
-    /// where TCP sends again; datagrams pass.
+    /// Stalls or resumes streams in one direction. No data is lost, as with TCP retransmission; datagrams pass.
     pub fn hold(&self, from: IpAddr, to: IpAddr, hold: bool) {
         let mut held = self.held();
         if hold {
@@ -71,7 +69,7 @@ impl Cuts {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Ready unless what comes from there is held back; then the task is woken by a change.
+    /// Ready unless this direction is stalled; otherwise wakes the task on the next change.
     fn poll_free(&self, from: IpAddr, to: IpAddr, context: &Context<'_>) -> Poll<()> {
         let mut held = self.held();
         if !held.directions.contains(&(from, to)) {

@@ -1,7 +1,6 @@
 //! Simulated clock, randomness and threads.
 //!
-//! In: the simulation's time and seed. Out: the ports that a node asks for. Nothing here reads
-//! the machine's clock or starts a thread.
+//! These ports depend only on the simulation's time and seed. They never read the real clock or start a thread.
 
 use crate::dice::Dice;
 use keystead::clock::{Gate, Random, ThreadKind, Threads, WallClock};
@@ -19,7 +18,7 @@ pub const EPOCH: Duration = Duration::from_secs(1_767_225_600);
 #[derive(Debug, Default)]
 pub struct SimClock {
     skew_ms: AtomicI64,
-    /// It gains so many milliseconds per second since this simulated time, in milliseconds.
+    /// Drift in milliseconds per second, and the simulated time in milliseconds at which it began.
     drift: AtomicI64,
     drifts_since: AtomicU64,
 }
@@ -30,7 +29,7 @@ fn right_ms() -> u64 {
 }
 
 impl SimClock {
-    /// A clock that is right.
+    /// A clock without skew.
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
@@ -40,7 +39,7 @@ impl SimClock {
         self.skew_ms.store(skew, Ordering::Relaxed);
     }
 
-    /// Lets it gain so many milliseconds per second from now on, or lose them; 0 sets it right.
+    /// Sets the drift, in milliseconds per second from now on; 0 removes the accumulated drift.
     pub fn set_drift(&self, drift: i64) {
         self.drifts_since.store(right_ms(), Ordering::Relaxed);
         self.drift.store(drift, Ordering::Relaxed);
@@ -76,7 +75,7 @@ impl Random for SimRandom {
     }
 }
 
-/// Threads that are none: a job runs before [`Threads::run`] returns.
+/// Runs jobs inline, before [`Threads::run`] returns.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SimThreads;
 
@@ -92,7 +91,7 @@ impl Threads for SimThreads {
 
 /// Polls whether a node may run; registers the task to be woken when it may again.
 pub(crate) fn poll_gate(gate: &Gate, context: &mut Context<'_>) -> Poll<()> {
-    // The future of `opened` holds nothing between polls: a fresh one per poll does.
+    // The `opened` future keeps no state between polls, so a new one per poll is enough.
     std::pin::pin!(gate.opened()).poll(context)
 }
 

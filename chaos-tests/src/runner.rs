@@ -1,15 +1,14 @@
-//! Runs one seed in a fresh thread, and judges panics.
+//! Runs one seed on a new thread and turns panics into violations.
 //!
-//! In: a seed and a scenario. Out: a [`Verdict`]. A seed replays exactly only in a fresh process
-//! as well, since some crates draw from counters that all threads share: the binary starts one
-//! process per seed.
+//! The result is a [`Verdict`]. Exact replay also needs a new process, because some crates use process-wide counters,
+//! so the binary starts one process per seed.
 
 use crate::checks::Violation;
 use crate::{hook, tally, trace};
 use std::cell::RefCell;
 use std::sync::Once;
 
-/// What the text of a panic that a scenario provokes on purpose contains.
+/// Marks the message of a panic that a scenario causes on purpose.
 pub const PLANNED_PANIC: &str = "a planned panic";
 
 /// Stack of a simulation's thread.
@@ -18,7 +17,7 @@ const STACK_BYTES: usize = 16 << 20;
 /// A scenario: runs on a seeded thread with a trace, and returns what is wrong.
 pub type Scenario = fn(u64) -> Vec<Violation>;
 
-/// What came of a seed.
+/// The result of one seed.
 #[derive(Clone, Debug)]
 pub struct Verdict {
     /// The seed.
@@ -27,7 +26,7 @@ pub struct Verdict {
     pub violations: Vec<Violation>,
     /// The trace.
     pub trace: trace::Summary,
-    /// What the run did, in numbers.
+    /// Statistics of the run.
     pub counts: tally::Counts,
 }
 
@@ -48,7 +47,7 @@ thread_local! {
     static SIMULATING: RefCell<bool> = const { RefCell::new(false) };
 }
 
-/// A task that panics takes nothing else down, so the panic would go unseen: remember it.
+/// Records panics, which would otherwise go unnoticed because a panic only ends its own task.
 fn install_panic_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

@@ -1,7 +1,6 @@
-//! A run: turmoil's simulation, the machines in it and the nemesis that plagues them.
+//! One run: the turmoil simulation, its machines and the nemesis that injects faults.
 //!
-//! In: a seed, what runs on the machines, what the clients do. Out: whether all clients finished
-//! in time. It is the only place that steps the simulation.
+//! This is the only module that steps the simulation. A run succeeds if all clients finish in time.
 
 use crate::dice::Dice;
 use crate::machine::{Life, Machine};
@@ -17,8 +16,7 @@ use turmoil::Sim;
 /// How much time passes per step.
 const TICK: Duration = Duration::from_millis(1);
 
-/// Segments in flight per stream, and connections that wait to be accepted, before turmoil
-/// objects.
+/// turmoil's limit on in-flight segments per stream and on pending connections.
 const STREAM_CAPACITY: usize = 4096;
 
 /// A simulation under construction, then running.
@@ -32,7 +30,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// A simulation that may take so long, in simulated time.
+    /// Creates a simulation with this limit on simulated time.
     pub fn new(seed: u64, at_most: Duration) -> Self {
         let sim = turmoil::Builder::new()
             .epoch(UNIX_EPOCH + EPOCH)
@@ -60,7 +58,7 @@ impl Simulation {
         self.sim.lookup(name)
     }
 
-    /// Adds a machine; `process` runs on it anew after every start.
+    /// Adds a machine that runs `process` after every start.
     pub fn machine<F, Fut>(&mut self, name: &str, process: F) -> Machine
     where
         F: Fn(Life) -> Fut + Clone + 'static,
@@ -83,7 +81,7 @@ impl Simulation {
         self.spectator(name, work);
     }
 
-    /// The same, but no fault of the network ever cuts it off.
+    /// Adds a client that network faults never affect.
     pub fn spectator<F, Fut>(&mut self, name: &str, work: F)
     where
         F: FnOnce(Life) -> Fut + 'static,
@@ -101,7 +99,7 @@ impl Simulation {
         self.run_with(plan, Rc::new(Blind))
     }
 
-    /// The same with a nemesis that knows what it strikes.
+    /// Like `run`, with a nemesis that can inspect the system to choose its targets.
     ///
     /// # Errors
     /// As [`Simulation::run`].

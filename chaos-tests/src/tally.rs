@@ -1,8 +1,6 @@
-//! What a run did, in numbers: faults by kind, operations by outcome, time. A thread's simulation
-//! counts here as its trace is kept there; [`Table`] adds up seeds.
+//! Statistics of a run: faults by kind, operations by outcome, and times.
 //!
-//! In: names and counts, on the simulation's thread. Out: sorted numbers, and a table for people.
-//! Counting changes nothing in a run.
+//! Counters are thread-local, like the trace, and do not affect the run. [`Table`] sums them over seeds.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,19 +10,19 @@ use std::time::Duration;
 /// Counts by name.
 pub type Counts = BTreeMap<String, u64>;
 
-/// What the names of faults begin with.
+/// Prefix of fault counters.
 const FAULT: &str = "fault ";
-/// What the names of faults begin with that struck while data moved between the nodes.
+/// Prefix of the counters of faults injected during a move.
 const MOVING: &str = "moving ";
-/// Says that every kind of fault must have struck while data moved.
+/// Marks a run that requires every kind of fault to occur during a move.
 const MUST_MOVE: &str = "must move";
 /// A kind that struck less often may have missed every move by chance.
 const OFTEN: u64 = 10;
-/// What the names of operations' outcomes begin with.
+/// Prefix of operation outcome counters.
 const OPERATION: &str = "operations ";
 /// Simulated milliseconds.
 const SIMULATED: &str = "simulated ms";
-/// What the names of longest times begin with, in milliseconds: of these the table shows the greatest.
+/// Prefix of maximum durations, in milliseconds. The table shows their maximum, not their sum.
 const LONGEST: &str = "longest ";
 
 thread_local! {
@@ -36,28 +34,28 @@ pub fn add(name: &str, number: u64) {
     COUNTS.with(|counts| *counts.borrow_mut().entry(name.to_owned()).or_default() += number);
 }
 
-/// A fault has struck, while data moved between the nodes or not.
+/// Counts a fault, and whether it occurred during a move.
 pub fn fault(kind: &str, moving: bool) {
     add(&format!("{FAULT}{kind}"), 1);
     add(&format!("{MOVING}{kind}"), u64::from(moving));
 }
 
-/// The run is one of those that are made for faults that strike while data moves.
+/// Requires every kind of fault to occur during a move.
 pub fn must_move() {
     add(MUST_MOVE, 1);
 }
 
-/// So many operations ended like this.
+/// Counts operations with this outcome.
 pub fn operations(outcome: &str, number: usize) {
     add(&format!("{OPERATION}{outcome}"), number as u64);
 }
 
-/// The run took so long in simulated time.
+/// Records the run's simulated duration.
 pub fn simulated(time: Duration) {
     add(SIMULATED, time.as_millis() as u64);
 }
 
-/// Something took so long.
+/// Records a duration, keeping the maximum.
 pub fn longest(what: &str, time: Duration) {
     let millis = time.as_millis() as u64;
     COUNTS.with(|counts| {
@@ -67,7 +65,7 @@ pub fn longest(what: &str, time: Duration) {
     });
 }
 
-/// Takes what this thread has counted, and begins anew.
+/// Returns this thread's counters and resets them.
 pub fn take() -> Counts {
     COUNTS.with(|counts| std::mem::take(&mut *counts.borrow_mut()))
 }
@@ -95,7 +93,7 @@ impl Table {
         self.counts.iter().filter_map(move |(name, number)| name.strip_prefix(head).map(|rest| (rest, *number)))
     }
 
-    /// Kinds of faults that struck often, and never while data moved, where that is what the runs were made for.
+    /// Kinds of faults that occurred often but never during a move, if the runs require that.
     pub fn never_moving(&self) -> Vec<&str> {
         let often = |kind: &str| self.counts.get(&format!("{FAULT}{kind}")).is_some_and(|number| *number >= OFTEN);
         let never = self.of(MOVING).filter(|(kind, number)| *number == 0 && often(kind)).map(|(kind, _)| kind);
@@ -163,7 +161,7 @@ mod tests {
             ("206".into(), "200".into(), "6.0 s".into())
         );
         assert_eq!(row("faults while data moved"), "1");
-        assert_eq!(table.never_moving(), Vec::<&str>::new(), "nobody asked for it");
+        assert_eq!(table.never_moving(), Vec::<&str>::new(), "the run does not require it");
         must_move();
         table.seed(&take(), 0);
         assert_eq!(table.never_moving(), ["pause"]);

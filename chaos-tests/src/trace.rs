@@ -1,8 +1,7 @@
-//! What happened in a run, in order: the thing that must be identical when a seed is run again.
+//! The ordered event trace of a run, which must be identical when a seed is replayed.
 //!
-//! In: events from clients, nemesis, network and observers, on the simulation's thread. Out: a
-//! digest over all of them, and their text if wanted. An event never carries anything that
-//! depends on the machine (addresses, wall time, hash order).
+//! Keeps a digest of all events and, optionally, their text. Events must not contain machine-dependent data (addresses,
+//! wall time, hash order).
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -45,7 +44,7 @@ pub struct Summary {
     pub lines: Vec<String>,
 }
 
-/// Starts this thread's trace anew.
+/// Starts a new trace on this thread.
 pub fn start(keep: Keep) {
     let trace =
         Trace { keep, now: Duration::ZERO, events: 0, digest: Xxh3::new(), lines: VecDeque::with_capacity(LAST_LINES) };
@@ -58,12 +57,12 @@ pub fn finish() -> Option<Summary> {
     Some(Summary { digest: trace.digest.digest(), events: trace.events, lines: trace.lines.into() })
 }
 
-/// Tells the time between the simulation's steps, when no host runs that could be asked.
+/// Sets the time to use between simulation steps, when no host is running.
 pub fn set_now(now: Duration) {
     with(|trace| trace.now = now);
 }
 
-/// The simulation's time: the running host's, else what [`set_now`] said last.
+/// The simulated time: the running host's, or else the last value given to [`set_now`].
 pub fn now() -> Duration {
     let told = TRACE.with(|current| current.borrow().as_ref().map_or(Duration::ZERO, |trace| trace.now));
     turmoil::sim_elapsed().unwrap_or(told)

@@ -1,5 +1,4 @@
-//! Real peers that die at some of their steps, and one whose disk is full. The whole suite is the command
-//! `crashes`.
+//! Crashes real peers at a few failpoints and fills one disk. The `crashes` command runs the whole suite.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! Each counterexample of the protocol's models is withstood, by the real code, with a few seeds.
+//! The real code passes each counterexample of the protocol models, with a few seeds.
 
 use chaos_tests::scenario::{Finding, findings};
 use std::collections::BTreeSet;

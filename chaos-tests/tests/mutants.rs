@@ -1,5 +1,4 @@
-//! Planted bugs are found by their checks: here those that a first seed finds. All of them, with whole peers, are
-//! the command `mutants`.
+//! The checks catch the planted bugs that seed 0 exposes. The `mutants` command tests all of them.
 
 use std::process::Command;
 

@@ -1,18 +1,18 @@
-//! Keystead's gRPC contract: the `.proto` files under `proto/` and the code generated from them.
-//! In: protobuf messages. Out: Rust types, clients and servers. Never any behaviour of its own.
+//! Keystead's gRPC contract: the `.proto` files under `proto/` and the Rust types, clients and servers generated from
+//! them. The crate has no logic of its own.
 
 /// Every `.proto` file, encoded, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/file_descriptor_set.bin"));
 
 /// The packages under `keystead`.
 pub mod keystead {
-    /// What clients use.
+    /// The client API.
     #[allow(missing_docs, unreachable_pub, clippy::all, clippy::large_futures)]
     pub mod v1 {
         tonic::include_proto!("keystead.v1");
     }
 
-    /// What only peers use among themselves.
+    /// The peer-to-peer protocol.
     pub mod peer {
         /// Version 1.
         #[allow(missing_docs, unreachable_pub, clippy::all, clippy::large_futures)]

@@ -1,13 +1,13 @@
-//! Histograms for openraft's own statistics, in the place of the crate `base2histogram`.
+//! A replacement for the crate `base2histogram`, for openraft's internal statistics.
 //!
-//! That crate fills tables of 25 MiB when the first histogram is made, and each histogram takes some KiB, of
-//! which every replica of every partition has fifteen. This one has the part of its interface that openraft
-//! uses, the same buckets (four to each power of two), no tables, and keeps only buckets that were counted in.
+//! That crate builds 25 MiB of tables for its first histogram, and each histogram takes several KiB, with fifteen per
+//! replica. This crate implements the part of the interface that openraft uses, with the same buckets (four per power
+//! of two) and no tables, and stores only non-empty buckets.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Bits that tell buckets apart: the leading one and two behind it.
+/// Significant bits per bucket: the leading one and the next two.
 const WIDTH: u32 = 3;
 const GROUP: u64 = 1 << (WIDTH - 1);
 
@@ -50,7 +50,7 @@ impl<T> Histogram<T> {
         self.record_n(value, 1);
     }
 
-    /// Counts a value so many times.
+    /// Counts a value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         if count == 0 {
             return;
@@ -125,19 +125,19 @@ pub struct AsciiChart {
 }
 
 impl AsciiChart {
-    /// Without a histogram.
+    /// An empty chart.
     pub fn new() -> Self {
         AsciiChart::default()
     }
 
-    /// With one more.
+    /// Adds a histogram.
     #[must_use]
     pub fn add(mut self, name: impl Into<String>, histogram: Histogram) -> Self {
         self.series.push((name.into(), histogram));
         self
     }
 
-    /// The text.
+    /// The chart, ready for display.
     #[must_use]
     pub fn detailed(self) -> Self {
         self

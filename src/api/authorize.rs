@@ -1,24 +1,23 @@
-//! The one place that decides whether a caller may do something. For now everybody may do
-//! everything that the listen address lets them reach; the seam is here so that a policy needs no
-//! change elsewhere.
+//! The single authorization check for all calls. Currently every caller that can reach the listen address may do
+//! everything; a policy can be added here without changes elsewhere.
 
 use crate::error::Result;
 
-/// Who asks.
+/// The identity of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Principal {
-    /// Nobody is authenticated yet.
+    /// An unauthenticated caller; currently all of them.
     Anonymous,
 }
 
-/// What is asked for.
+/// The kind of operation requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Reads entries.
     Read,
     /// Writes entries or runs a task.
     Write,
-    /// Looks at the grid: members, partitions, maps.
+    /// Inspects the grid: members, partitions, maps.
     Inspect,
     /// Creates a map.
     CreateMap,
@@ -26,7 +25,7 @@ pub enum Action {
     DropMap,
     /// Removes or drains a member.
     ChangeMember,
-    /// Pauses movement, or lets it go on.
+    /// Pauses or resumes replica moves.
     PauseMovement,
 }
 

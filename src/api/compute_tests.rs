@@ -1,4 +1,4 @@
-//! Broadcasts, scatters, job tasks and cancellations over real connections, against a grid in memory.
+//! Tests broadcasts, scatters, job tasks and cancellation over real connections, against an in-memory grid.
 
 use super::testing::{FakePeer, World};
 use super::tests::channel;
@@ -88,7 +88,7 @@ async fn the_client_broadcasts_scatters_and_runs_jobs() {
     assert_eq!(answers.len(), 2);
     assert!(answers[0].outcome.is_ok() && answers[1].outcome.is_err());
     assert_eq!(told.lock().expect("lock").len(), 2);
-    // Each submission has a number of its own.
+    // Each submission has its own sequence number.
     client.broadcast("mark", payload(), SubmitOptions::default()).await.expect("answers");
     let stamps: Vec<_> = peer.broadcasts.lock().expect("lock").iter().map(|seen| seen.stamp.clone()).collect();
     let numbers: Vec<u64> = stamps.into_iter().flatten().map(|stamp| stamp.number).collect();

@@ -1,8 +1,7 @@
-//! What every gRPC call passes first: whether it is meant for this grid, a limit on calls under way, and words for
-//! what tonic refuses by itself (a message over the limit, one that cannot be read).
+//! Admission control for gRPC calls: checks the grid id and limits the calls in flight.
 //!
-//! In: calls of clients. Out: the same, or a status with a code. A call counts until its last reply
-//! is out, so that streams count as long as they are open. Never looks into a message.
+//! Also gives error codes to the failures that tonic raises itself (an oversized or undecodable message). A call counts
+//! until its last reply is sent, so a stream counts while it is open. Message contents are never inspected.
 
 use super::details::Form;
 use super::wire;
@@ -21,42 +20,42 @@ use std::task::{Context, Poll};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
-/// The metadata in which a client names its grid, if it knows it: 32 hex digits.
+/// The metadata key under which a client sends its grid id, if known: 32 hex digits.
 pub const GRID_METADATA: &str = "keystead-grid";
 
-/// Lets so many calls in at once, and those for other grids not at all.
+/// Limits concurrent calls and rejects calls meant for another grid.
 #[derive(Clone)]
 pub(super) struct Guard {
     service: Arc<dyn GridService>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     most: usize,
 }
 
 impl Guard {
     pub(super) fn new(service: Arc<dyn GridService>, limits: &Limits) -> Self {
-        Guard { service, places: Arc::new(Semaphore::new(limits.max_calls)), most: limits.max_calls }
+        Guard { service, permits: Arc::new(Semaphore::new(limits.max_calls)), most: limits.max_calls }
     }
 }
 
-/// Refuses a call that names another grid than the peer's.
+/// Rejects a call whose grid id differs from this peer's.
 fn check_grid(service: &dyn GridService, request: &Request) -> Result<(), Error> {
     let Some(named) = request.headers().get(GRID_METADATA) else { return Ok(()) };
     match service.grid() {
         Some(here) if named.as_bytes() != here.to_string().as_bytes() => {
             let what = format!("this peer belongs to grid {here}, and the call is meant for another");
-            Err(Error::new(Code::ForeignGrid, what).remedy("connect anew, with an address of the grid that is meant"))
+            Err(Error::new(Code::ForeignGrid, what).remedy("reconnect with an address of the intended grid"))
         }
         _ => Ok(()),
     }
 }
 
-/// The refusal of what goes over a limit of this peer.
+/// The error for a request that exceeds a limit of this peer.
 pub(super) fn overloaded(most: usize, what: &str) -> Error {
     Error::new(Code::Overloaded, format!("this peer has {most} {what}, its limit"))
-        .remedy("close what is not needed, ask another peer, or raise the limit in the [limits] table")
+        .remedy("close unused streams and calls, use another peer, or raise the limit in the [limits] table")
 }
 
-/// Lets a call in, or refuses it.
+/// Admits or rejects a call.
 pub(super) async fn admit(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let form = Form::of_request(request.headers());
     let mut response = respond(guard, form, request, next).await;
@@ -68,19 +67,19 @@ async fn respond(guard: Guard, form: Form, request: Request, next: Next) -> Resp
     if let Err(error) = check_grid(&*guard.service, &request) {
         return wire::status(&error).into_http();
     }
-    let Ok(place) = guard.places.clone().try_acquire_owned() else {
-        return wire::status(&overloaded(guard.most, "calls under way")).into_http();
+    let Ok(permit) = guard.permits.clone().try_acquire_owned() else {
+        return wire::status(&overloaded(guard.most, "calls in flight")).into_http();
     };
     let response = next.run(request).await;
-    let refused = Status::from_header_map(response.headers()).and_then(|status| said_by_transport(&status));
+    let refused = Status::from_header_map(response.headers()).and_then(|status| transport_error(&status));
     match refused {
         Some(error) => wire::status(&error).into_http(),
-        None => response.map(|body| Body::new(Counted { body, form, _place: place })),
+        None => response.map(|body| Body::new(Counted { body, form, _permit: permit })),
     }
 }
 
-/// The error behind a status that tonic made itself; `None` for any other.
-pub(super) fn said_by_transport(status: &Status) -> Option<Error> {
+/// Converts a status that tonic generated itself to a coded error; `None` for any other status.
+pub(super) fn transport_error(status: &Status) -> Option<Error> {
     if !status.details().is_empty() {
         return None;
     }
@@ -90,23 +89,24 @@ pub(super) fn said_by_transport(status: &Status) -> Option<Error> {
         let [found, limit] = numbers[..] else { return Some(Error::new(Code::TooLarge, text)) };
         let what = format!("the message has {found} bytes; the limit is {limit}");
         return Some(Error::new(Code::TooLarge, what).remedy(
-            "send fewer entries at once; the bound is max_message_bytes in the [limits] table of the configuration file",
+            "send fewer entries per message; the limit is max_message_bytes in the [limits] table of the \
+             configuration file",
         ));
     }
     let unreadable = status.code() == tonic::Code::Internal && text.to_ascii_lowercase().contains("protobuf");
     unreadable.then(|| {
         let short: String = text.chars().take(200).collect();
         Error::new(Code::InvalidRequest, format!("the message cannot be read: {short}"))
-            .remedy("make the client from the .proto files of this version; reflection serves them")
+            .remedy("generate the client from this version's .proto files, which gRPC reflection serves")
     })
 }
 
-/// A body that keeps its call's place until it ends.
+/// A response body that holds its call's permit until it ends.
 struct Counted {
     body: Body,
     /// For a stream that ends with an error.
     form: Form,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl HttpBody for Counted {

@@ -11,10 +11,10 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-/// How often a watcher's peer is looked at.
+/// How often a health watch polls the peer's readiness.
 const WATCH_PERIOD: Duration = Duration::from_millis(500);
 
-/// The names that may be asked for; the empty one stands for the whole peer.
+/// The service names that can be checked; the empty name means the whole peer.
 const KNOWN: [&str; 5] = ["", "keystead.v1.Kv", "keystead.v1.Watch", "keystead.v1.Tasks", "keystead.v1.Cluster"];
 
 pub(super) struct ReadyHealth {

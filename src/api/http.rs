@@ -1,7 +1,7 @@
-//! The `--http` endpoints, for probes and Prometheus: `/healthz` (the process answers), `/readyz`
-//! (the peer serves; else 503 and why not), `/metrics`.
+//! The read-only `--http` endpoints for probes and Prometheus.
 //!
-//! In: HTTP requests without a body. Out: text. Never changes anything.
+//! They are `/healthz` (liveness), `/readyz` (readiness; 503 with the reason if the peer is not ready) and `/metrics`.
+//! All respond with text.
 
 use crate::net::{BoxIo, Listener};
 use crate::node::GridService;
@@ -20,7 +20,7 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 /// Serves the endpoints until `shutdown`.
 ///
 /// # Errors
-/// What the network says.
+/// I/O errors from the network.
 pub async fn serve(
     listener: Box<dyn Listener>,
     service: Arc<dyn GridService>,
@@ -48,7 +48,7 @@ async fn metrics(State(service): State<Arc<dyn GridService>>) -> impl IntoRespon
     ([(header::CONTENT_TYPE, OPENMETRICS)], service.metrics())
 }
 
-/// The network port's listener, as axum wants it.
+/// Adapts the network port's listener to axum.
 struct Port {
     listener: Box<dyn Listener>,
 }
@@ -63,7 +63,7 @@ impl axum::serve::Listener for Port {
                 Ok(accepted) => return accepted,
                 Err(error) => {
                     tracing::warn!(%error, "an HTTP connection could not be accepted");
-                    // The usual cause, too few file descriptors, does not pass at once.
+                    // The usual cause, running out of file descriptors, takes a while to clear.
                     crate::clock::sleep(std::time::Duration::from_millis(100)).await;
                 }
             }

@@ -22,7 +22,7 @@ impl Lane for KvLane {
     fn split(message: v1::KvBatch, limits: &Limits) -> Vec<((u64, Kind), Result<Request>)> {
         let one = |request: v1::KvRequest| match wire::kv_request_from_wire(request.op, limits) {
             Ok((kind, checked)) => ((request.id, kind), Ok(checked)),
-            // The kind is not looked at when the request has failed.
+            // The kind is ignored for a failed request.
             Err(error) => ((request.id, Kind::Get), Err(error)),
         };
         message.requests.into_iter().map(one).collect()

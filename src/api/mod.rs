@@ -1,9 +1,8 @@
-//! The gRPC services of `keystead.v1`, health, reflection, and the HTTP endpoints: thin
-//! translations over a [`GridService`].
+//! The gRPC services of `keystead.v1`, health, reflection and the HTTP endpoints, as thin adapters over a
+//! [`GridService`].
 //!
-//! In: calls and streams of clients. Out: requests to the grid, and its replies and errors in the
-//! client's terms. Never decides where a request runs, never keeps state of its own, and bounds
-//! what one stream may have in flight ([`Limits`]).
+//! They translate client calls and streams to grid requests, and replies and errors back. They do no routing and keep
+//! no state, and they bound the requests in flight per stream ([`Limits`]).
 
 pub mod authorize;
 mod cluster;
@@ -54,16 +53,16 @@ use v1::pipelines_server::PipelinesServer;
 use v1::tasks_server::TasksServer;
 use v1::watch_server::WatchServer;
 
-/// Time after a request's deadline at which the edge answers for a grid that did not: a stream's
-/// place is never lost to a request that hangs.
+/// How long after its deadline the edge times a request out itself, so that a hung request cannot occupy a stream's
+/// capacity forever.
 const DEADLINE_GRACE: Duration = Duration::from_millis(200);
 
-/// What the services share: the grid behind them, and the bounds.
+/// State shared by the services: the grid and the limits.
 #[derive(Clone)]
 struct Edge {
     service: Arc<dyn GridService>,
     limits: Arc<Limits>,
-    /// Places for streams, over all connections.
+    /// Permits for open streams, across all connections.
     streams: Arc<Semaphore>,
 }
 
@@ -82,10 +81,10 @@ impl Edge {
         }
     }
 
-    /// Takes a stream's request that the grid can execute here at once, and names its group.
+    /// Submits a stream's request directly to a local executor (the fast path) and returns its group.
     ///
     /// # Errors
-    /// Gives it back otherwise.
+    /// Returns the request if it cannot take the fast path.
     fn submit_here(&self, request: Request, reply: StreamReply) -> std::result::Result<GroupId, Box<Request>> {
         let resource = request.op.map().unwrap_or_default();
         let action = if request.op.is_read() { Action::Read } else { Action::Write };
@@ -101,14 +100,14 @@ impl Edge {
         Err(Box::new(request))
     }
 
-    /// Whether an answer of this size may be sent.
+    /// Checks a response's size against the limit.
     fn check_answer(&self, bytes: usize) -> Result<()> {
         if bytes <= self.limits.max_answer_bytes {
             return Ok(());
         }
         let what = format!("the answer has {bytes} bytes; the limit is {}", self.limits.max_answer_bytes);
         Err(Error::new(Code::TooLarge, what)
-            .remedy("ask for fewer keys at once, or raise max_answer_bytes in the config"))
+            .remedy("request fewer keys at a time, or raise max_answer_bytes in the config"))
     }
 }
 
@@ -145,9 +144,9 @@ fn assemble(
     };
     let unreadable = |error| Error::internal(format!("the embedded descriptors are not readable: {error}"));
     let current = reflection().build_v1().map_err(unreadable)?;
-    // Python's reflection package, for one, knows nothing newer than this.
+    // Some clients, such as Python's reflection package, support only v1alpha.
     let older = reflection().build_v1alpha().map_err(unreadable)?;
-    // What is sent is bounded by the limits of keys and values, not by this size.
+    // Responses are bounded by the key and value limits, not by the message size.
     let kv = KvServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let tasks = TasksServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let watch = WatchServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);

@@ -46,7 +46,7 @@ fn check_state(state: &str) -> Result<()> {
     state.splitn(2, '/').try_for_each(|part| wire::check_name("state", part))
 }
 
-/// Bounds work that should have ended by itself within `timeout`.
+/// Enforces `timeout` on work that should already observe it.
 async fn within<T>(timeout: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     clock::timeout(timeout + DEADLINE_GRACE, work).await.unwrap_or_else(|clock::Elapsed| {
         Err(Error::new(Code::DeadlineExceeded, "no answer within the deadline").remedy("try again; a retry is safe"))
@@ -64,7 +64,7 @@ impl PipelineEdge {
         Duration::from_millis(millis.min(limits.max_deadline_ms).into())
     }
 
-    /// The bound of a call that names no deadline.
+    /// The timeout of calls that have no deadline field.
     fn longest(&self) -> Duration {
         self.timeout(u32::MAX)
     }

@@ -39,10 +39,10 @@ impl Lane for TaskLane {
     }
 }
 
-/// Messages that may wait for a slow client.
+/// Messages buffered for a slow client.
 const WAITING: usize = 16;
 
-/// What comes through a channel, as a stream of messages. The channel is dropped with the stream.
+/// Forwards a channel as a message stream. Dropping the stream drops the channel.
 fn stream<T: Send + 'static, M: Send + 'static>(
     mut from: mpsc::Receiver<T>,
     message: impl Fn(T) -> Result<M, Status> + Send + 'static,
@@ -130,7 +130,10 @@ impl v1::tasks_server::Tasks for Edge {
     async fn cancel(&self, request: tonic::Request<v1::CancelRequest>) -> Call<v1::CancelReply> {
         let id = request.into_inner().task_id;
         if id == 0 {
-            let error = Error::new(Code::InvalidRequest, "a cancellation names the id of what it cancels; 0 is none");
+            let error = Error::new(
+                Code::InvalidRequest,
+                "task id 0 cannot be cancelled; pass the id that the task was submitted with",
+            );
             return Err(wire::status(&error));
         }
         authorize(&Principal::Anonymous, Action::Write, "").map_err(|error| wire::status(&error))?;

@@ -1,4 +1,4 @@
-//! Peers for tests: several over one [`World`], each with scripted trouble.
+//! Fake peers for tests. Several can share one [`World`], each with its own scripted faults.
 
 pub(crate) use super::testing_world::World;
 use crate::config::Limits;
@@ -21,40 +21,40 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// What happens to a request instead of the usual.
+/// A fault injected into one request.
 #[derive(Clone, Debug)]
-pub(crate) enum Trouble {
-    /// Refused before anything happens.
+pub(crate) enum Fault {
+    /// Rejected without being executed.
     Refuse(Error),
-    /// Executed, but the answer is this error.
+    /// Executed, but the response is this error.
     LoseAnswer(Error),
-    /// Executed, but never answered.
+    /// Executed, but no response is sent.
     Silence,
 }
 
-/// A peer of the world.
+/// A fake peer backed by a [`World`].
 pub(crate) struct FakePeer {
     pub(crate) world: Arc<World>,
     pub(crate) address: Mutex<String>,
-    /// Trouble for the next requests, one each.
-    pub(crate) script: Mutex<VecDeque<Option<Trouble>>>,
+    /// Faults for the next requests, one each.
+    pub(crate) script: Mutex<VecDeque<Option<Fault>>>,
     /// Why it is not ready, if it is not.
     pub(crate) not_ready: Mutex<Option<String>>,
-    /// Forwards what it does not lead, instead of naming the leader.
+    /// Whether a non-leader forwards requests instead of redirecting them to the leader.
     pub(crate) forwards: bool,
-    /// Requests that it was asked.
+    /// The number of requests received.
     pub(crate) asked: AtomicUsize,
-    /// While closed, requests wait.
-    pub(crate) door: tokio::sync::Semaphore,
+    /// Requests block while this has no permits.
+    pub(crate) gate: tokio::sync::Semaphore,
     pub(crate) inside: AtomicUsize,
     pub(crate) inside_max: AtomicUsize,
-    /// The number of its grid.
+    /// Its grid id.
     pub(crate) grid: AtomicUsize,
-    /// How many requests of a stream run at once; any number with 0.
+    /// The concurrency limit per stream; 0 means unlimited.
     pub(crate) at_once: AtomicUsize,
-    /// Requests as they came.
+    /// Requests in arrival order.
     pub(crate) seen: Mutex<Vec<Request>>,
-    /// Broadcasts as they came.
+    /// Broadcasts in arrival order.
     pub(crate) broadcasts: Mutex<Vec<crate::node::Broadcast>>,
     /// Ids that were cancelled.
     pub(crate) cancelled: Mutex<Vec<u64>>,
@@ -75,7 +75,7 @@ impl FakePeer {
             not_ready: Mutex::default(),
             forwards,
             asked: AtomicUsize::new(0),
-            door: tokio::sync::Semaphore::new(1 << 20),
+            gate: tokio::sync::Semaphore::new(1 << 20),
             inside: AtomicUsize::new(0),
             inside_max: AtomicUsize::new(0),
             grid: AtomicUsize::new(1),
@@ -87,7 +87,7 @@ impl FakePeer {
         }
     }
 
-    pub(crate) fn trouble(&self, troubles: impl IntoIterator<Item = Option<Trouble>>) {
+    pub(crate) fn trouble(&self, troubles: impl IntoIterator<Item = Option<Fault>>) {
         self.script.lock().expect("lock").extend(troubles);
     }
 
@@ -95,7 +95,7 @@ impl FakePeer {
         self.address.lock().expect("lock").clone()
     }
 
-    /// Serves it on a free port; the token stops it at once, connections included.
+    /// Serves on a free port. Cancelling the token stops the server and its connections immediately.
     pub(crate) async fn serve(self: &Arc<Self>) -> (String, CancellationToken) {
         self.serve_with(&Limits::default()).await
     }
@@ -114,7 +114,7 @@ impl FakePeer {
 
     async fn answer(&self, request: Request) -> Result<Reply> {
         let trouble = self.script.lock().expect("lock").pop_front().flatten();
-        if let Some(Trouble::Refuse(error)) = trouble {
+        if let Some(Fault::Refuse(error)) = trouble {
             return Err(error);
         }
         let (leader, term, revision) = {
@@ -127,8 +127,8 @@ impl FakePeer {
         }
         let body = self.world.execute(&request)?;
         match trouble {
-            Some(Trouble::LoseAnswer(error)) => return Err(error),
-            Some(Trouble::Silence) => std::future::pending().await,
+            Some(Fault::LoseAnswer(error)) => return Err(error),
+            Some(Fault::Silence) => std::future::pending().await,
             _ => {}
         }
         let time = HybridTime::from_ms(1_000_000 + revision);
@@ -142,7 +142,7 @@ impl FakePeer {
 
 #[async_trait::async_trait]
 impl GridService for FakePeer {
-    /// The short way is for keys that begin with "short".
+    /// Only keys that begin with "short" take the fast path.
     fn submit_here(
         &self,
         request: Request,
@@ -153,11 +153,11 @@ impl GridService for FakePeer {
         }
         self.seen.lock().expect("lock").push(request.clone());
         let outcome = match self.script.lock().expect("lock").pop_front().flatten() {
-            Some(Trouble::Refuse(error)) => Err(error),
+            Some(Fault::Refuse(error)) => Err(error),
             _ => self.world.execute(&request).map(|body| Reply { body, served: Served::default() }),
         };
         match outcome {
-            // Nobody answers it.
+            // Drop the request without a reply.
             Err(error) if error.code == Code::NoMajority => drop(reply),
             outcome => ReplyTo::Stream(reply).send(outcome, request),
         }
@@ -185,9 +185,9 @@ impl GridService for FakePeer {
         self.seen.lock().expect("lock").push(request.clone());
         let inside = self.inside.fetch_add(1, Ordering::SeqCst) + 1;
         self.inside_max.fetch_max(inside, Ordering::SeqCst);
-        self.door.acquire().await.expect("never closed").forget();
+        self.gate.acquire().await.expect("never closed").forget();
         let answer = self.answer(request).await;
-        self.door.add_permits(1);
+        self.gate.add_permits(1);
         self.inside.fetch_sub(1, Ordering::SeqCst);
         answer
     }

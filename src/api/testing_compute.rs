@@ -1,4 +1,4 @@
-//! User code on partitions, as the grid in memory has it.
+//! A fake compute service for the in-memory grid.
 
 use super::testing::FakePeer;
 use crate::error::{Code, Error, Result};
@@ -13,7 +13,7 @@ const PARTITIONS: u32 = 2;
 
 #[async_trait::async_trait]
 impl ComputeService for FakePeer {
-    /// Partition 0 answers what it was given, partition 1 fails; "wait" never answers.
+    /// Partition 0 echoes the payload and partition 1 fails.
     async fn broadcast(&self, request: Broadcast) -> Result<mpsc::Receiver<PartitionAnswer>> {
         let (sender, receiver) = mpsc::channel(8);
         self.broadcasts.lock().expect("lock").push(request.clone());
@@ -31,7 +31,7 @@ impl ComputeService for FakePeer {
         Ok(receiver)
     }
 
-    /// Half is done, then it is answered with what it was given.
+    /// Reports one of two partitions done, then echoes the payload.
     async fn scatter(&self, request: Scatter) -> Result<mpsc::Receiver<ScatterEvent>> {
         let (sender, receiver) = mpsc::channel(8);
         let part = request.parts.then(|| request.payload.data.clone());

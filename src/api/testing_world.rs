@@ -1,5 +1,6 @@
-//! The grid in memory that the peers of tests share: entries, maps, and sessions as a partition keeps them. In:
-//! requests. Out: what a partition would answer, and what was executed.
+//! The in-memory grid that fake peers share.
+//!
+//! Keeps entries, maps and sessions, replies as a partition would, and records the writes it executes.
 
 use crate::error::{Code, Error, Result};
 use crate::node::PauseInfo;
@@ -66,7 +67,7 @@ impl World {
         }
     }
 
-    /// As a partition executes: kept answers, order by predecessor, once.
+    /// Executes a request as a partition does: deduplicated, and ordered after its predecessor.
     pub(crate) fn execute(&self, request: &Request) -> Result<ReplyBody> {
         let mut state = self.state.lock().expect("lock");
         let state = &mut *state;
@@ -144,7 +145,7 @@ fn apply(state: &mut State, op: &Op) -> Result<ReplyBody> {
         Op::Scan { map, prefix, from, limit, .. } => {
             let id = state.maps.iter().find(|known| known.name == *map).map_or(MapId(0), |known| known.id);
             let after = from.as_ref().and_then(|from| from.after.clone());
-            // All in slot 0: the order of the keys.
+            // All entries count as slot 0, so the scan is in key order.
             let of_map = state.entries.iter().filter(|((of, key), _)| of == map && key.starts_with(prefix));
             let mut rest = of_map.filter(|((_, key), _)| after.as_ref().is_none_or(|after| key > after));
             let entries: Vec<_> =
@@ -175,7 +176,7 @@ fn apply(state: &mut State, op: &Op) -> Result<ReplyBody> {
                 return Ok(ReplyBody::ConditionFailed(present));
             }
             state.revision += 1;
-            // Time stands still here.
+            // The clock is fixed at 0.
             let expires_ms = ttl_ms.unwrap_or(0);
             let stored = StoredValue { expires_ms, ..StoredValue::new(state.revision, value.clone()) };
             state.entries.insert((map.clone(), key.clone()), stored);

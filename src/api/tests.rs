@@ -1,6 +1,6 @@
-//! The services over real loopback connections, against a grid in memory.
+//! Tests the services over real loopback connections, against an in-memory grid.
 
-use super::testing::{FakePeer, Trouble, World};
+use super::testing::{FakePeer, Fault, World};
 use super::wire::{CODE_METADATA, error_from_status};
 use crate::clock;
 use crate::config::Limits;
@@ -128,10 +128,10 @@ async fn exchanged(
 }
 
 #[tokio::test]
-async fn a_write_that_the_short_way_lost_is_not_said_to_have_been_refused() {
+async fn a_write_lost_on_the_fast_path_is_not_reported_as_rejected() {
     use v1::kv_reply::Result as Reply;
     use v1::kv_request::Op;
-    let refuse = |code| Some(Trouble::Refuse(Error::new(code, "x")));
+    let refuse = |code| Some(Fault::Refuse(Error::new(code, "x")));
     for (short, long, said) in [
         (Code::OutcomeUnknown, Code::NoMajority, "KS3008"),
         (Code::NotLeader, Code::NoMajority, "KS3013"),
@@ -145,7 +145,7 @@ async fn a_write_that_the_short_way_lost_is_not_said_to_have_been_refused() {
 }
 
 #[tokio::test]
-async fn requests_of_a_stream_start_in_its_order_whatever_way_they_go() {
+async fn stream_requests_start_in_order_on_either_path() {
     use v1::kv_request::Op;
     let peer = FakePeer::new(&World::new());
     let keys = ["long 1", "short 2", "long 3", "long 4", "short 5"];
@@ -160,7 +160,7 @@ async fn requests_of_a_stream_start_in_its_order_whatever_way_they_go() {
 async fn requests_in_flight_are_bounded_per_stream() {
     let peer = FakePeer::new(&World::new());
     let (address, _stop) = peer.serve_with(&Limits { stream_in_flight: 4, ..Limits::default() }).await;
-    peer.door.forget_permits(1 << 20);
+    peer.gate.forget_permits(1 << 20);
     let mut kv = v1::kv_client::KvClient::new(channel(&address).await);
     let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
     let mut replies = kv.exchange(UnboundedReceiverStream::new(receiver)).await.expect("opens").into_inner();
@@ -169,7 +169,7 @@ async fn requests_in_flight_are_bounded_per_stream() {
     while peer.inside.load(Ordering::SeqCst) < 4 {
         tokio::task::yield_now().await;
     }
-    peer.door.add_permits(1 << 20);
+    peer.gate.add_permits(1 << 20);
     let mut answered = 0;
     while answered < 32 {
         answered += replies.message().await.expect("message").expect("more").replies.len();
@@ -182,7 +182,7 @@ async fn fewer_requests_of_a_stream_run_while_the_peer_is_behind_and_more_when_i
     let peer = FakePeer::new(&World::new());
     peer.at_once.store(2, Ordering::SeqCst);
     let (address, _stop) = peer.serve().await;
-    peer.door.forget_permits(1 << 20);
+    peer.gate.forget_permits(1 << 20);
     let mut kv = v1::kv_client::KvClient::new(channel(&address).await);
     let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
     let _replies = kv.exchange(UnboundedReceiverStream::new(receiver)).await.expect("opens").into_inner();
@@ -195,37 +195,37 @@ async fn fewer_requests_of_a_stream_run_while_the_peer_is_behind_and_more_when_i
     };
     inside(2).await;
     assert_eq!(peer.inside_max.load(Ordering::SeqCst), 2);
-    // Nothing is answered: no reply tells the stream to go on.
+    // No request completes, so the stream must notice the higher limit by polling.
     peer.at_once.store(0, Ordering::SeqCst);
     inside(8).await;
 }
 
 #[tokio::test]
-async fn calls_under_way_are_bounded_over_all_connections() {
+async fn calls_in_flight_are_bounded_across_connections() {
     let peer = FakePeer::new(&World::new());
     let (address, _stop) = peer.serve_with(&Limits { max_calls: 2, ..Limits::default() }).await;
-    peer.door.forget_permits(1 << 20);
+    peer.gate.forget_permits(1 << 20);
     let call = |key: &'static str| {
         let address = address.clone();
         clock::spawn(async move { v1::kv_client::KvClient::new(channel(&address).await).get(get(key)).await })
     };
-    let under_way = [call("a"), call("b")];
+    let in_flight = [call("a"), call("b")];
     while peer.inside.load(Ordering::SeqCst) < 2 {
         tokio::task::yield_now().await;
     }
     let refused = call("c").await.expect("no panic").expect_err("over the limit");
     let error = error_from_status(&refused);
     assert_eq!((refused.code(), error.code), (tonic::Code::ResourceExhausted, Code::Overloaded));
-    assert!(error.what.contains("2 calls under way, its limit"), "{error}");
-    peer.door.add_permits(1 << 20);
-    for call in under_way {
+    assert!(error.what.contains("2 calls in flight, its limit"), "{error}");
+    peer.gate.add_permits(1 << 20);
+    for call in in_flight {
         call.await.expect("no panic").expect("is answered");
     }
-    call("d").await.expect("no panic").expect("its place is free again");
+    call("d").await.expect("no panic").expect("its permit was released");
 }
 
 #[tokio::test]
-async fn a_refusal_at_the_door_keeps_its_code_and_words() {
+async fn a_rejected_connection_keeps_its_code_and_message() {
     let mut status = tonic::Status::resource_exhausted("KS3006: this peer serves 2 connections, its limit; wait");
     status.metadata_mut().insert(CODE_METADATA, "KS3006".parse().expect("text"));
     let error = error_from_status(&status);
@@ -261,10 +261,10 @@ async fn answers_are_bounded_and_large_ones_travel_in_several_messages() {
 }
 
 #[tokio::test]
-async fn a_grid_that_hangs_is_answered_for_at_the_deadline() {
+async fn a_hung_request_times_out_at_the_deadline() {
     let peer = FakePeer::new(&World::new());
     let (address, _stop) = peer.serve().await;
-    peer.door.forget_permits(1 << 20);
+    peer.gate.forget_permits(1 << 20);
     let mut kv = v1::kv_client::KvClient::new(channel(&address).await);
     let options = || Some(v1::RequestOptions { deadline_ms: 50, ..Default::default() });
     let read = kv.get(v1::GetRequest { options: options(), ..get("k") }).await.expect_err("hangs");
@@ -317,7 +317,7 @@ async fn health_follows_readiness_and_reflection_names_the_services() {
     assert_eq!(watch.message().await.expect("message").expect("status").status(), ServingStatus::NotServing);
     assert_eq!(health.check(ask("other")).await.expect_err("unknown").code(), tonic::Code::NotFound);
 
-    // In both versions: there are clients that know the older one only.
+    // Check both versions: some clients support only the older one.
     macro_rules! services {
         ($version:ident) => {{
             use tonic_reflection::pb::$version as reflection;
@@ -353,7 +353,7 @@ async fn http_get(address: &str, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn http_tells_health_readiness_and_metrics() {
+async fn http_reports_health_readiness_and_metrics() {
     let peer = FakePeer::new(&World::new());
     let listener = TcpNetwork.listen("127.0.0.1:0").await.expect("listens");
     let address = listener.local_addr();

@@ -1,7 +1,8 @@
-//! The requests of one stream that are under way: those that go to a partition's executor here at
-//! once, and those that take the long way over the router. In: checked requests, in the stream's
-//! order. Out: replies, in the order in which they are ready. A request on the short way that fails
-//! goes the long way with the time it has left; one that is not answered in time is answered here.
+//! Tracks the in-flight requests of one stream.
+//!
+//! Validated requests start in stream order, either on the fast path (directly at a local executor) or through the
+//! router. Replies are returned in completion order. A request that fails on the fast path is retried through the
+//! router with its remaining time; one that gets no reply in time is timed out here.
 
 use super::exchange::Lane;
 use super::{DEADLINE_GRACE, Edge};
@@ -17,26 +18,26 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// How often requests are looked for that nobody has answered in time.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often fast-path requests are checked for timeouts.
+const TIMEOUT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A request at an executor.
+/// A fast-path request waiting at an executor.
 struct Open<T> {
     tag: T,
     is_read: bool,
     group: GroupId,
-    give_up: Instant,
+    timeout: Instant,
 }
 
-/// A stream's requests under way.
-pub(super) struct UnderWay<L: Lane> {
+/// A stream's in-flight requests.
+pub(super) struct InFlight<L: Lane> {
     edge: Edge,
-    long: FuturesUnordered<BoxFuture<'static, (L::Item, usize)>>,
-    short: BTreeMap<u64, Open<L::Tag>>,
+    routed: FuturesUnordered<BoxFuture<'static, (L::Item, usize)>>,
+    fast_path: BTreeMap<u64, Open<L::Tag>>,
     answers: mpsc::UnboundedReceiver<Answered>,
     sender: mpsc::UnboundedSender<Answered>,
     next: u64,
-    look: Pin<Box<clock::Sleep>>,
+    timeout_poll: Pin<Box<clock::Sleep>>,
 }
 
 /// A reply and its size.
@@ -49,13 +50,13 @@ fn item<L: Lane>(edge: &Edge, tag: &L::Tag, outcome: Result<Reply>) -> (L::Item,
     }
 }
 
-/// Whether the router would give the same answer.
+/// Whether a retry through the router would fail in the same way.
 fn is_final(error: &Error) -> bool {
     error.code.retry() == Retry::Never
         && !matches!(error.code, Code::NoSuchMap | Code::NoSuchTask | Code::MemberRemoved)
 }
 
-/// What is said of a request that its executor has not answered: what this peer can see of the cause.
+/// The error for a request that its executor did not reply to, with the cause if this peer knows it.
 fn unanswered<T>(edge: &Edge, open: &Open<T>, what: &str) -> Error {
     match edge.service.trouble(open.group) {
         Some(error) if open.is_read => error,
@@ -64,40 +65,47 @@ fn unanswered<T>(edge: &Edge, open: &Open<T>, what: &str) -> Error {
     }
 }
 
-impl<L: Lane> UnderWay<L> {
-    /// None yet.
+impl<L: Lane> InFlight<L> {
     pub(super) fn new(edge: Edge) -> Self {
         let (sender, answers) = mpsc::unbounded_channel();
-        let look = Box::pin(clock::sleep(LOOK));
-        UnderWay { edge, long: FuturesUnordered::new(), short: BTreeMap::new(), answers, sender, next: 0, look }
+        let timeout_poll = Box::pin(clock::sleep(TIMEOUT_POLL_INTERVAL));
+        InFlight {
+            edge,
+            routed: FuturesUnordered::new(),
+            fast_path: BTreeMap::new(),
+            answers,
+            sender,
+            next: 0,
+            timeout_poll,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.long.len() + self.short.len()
+        self.routed.len() + self.fast_path.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Begins one.
+    /// Starts a request.
     pub(super) fn begin(&mut self, tag: L::Tag, request: Result<Request>) {
         let request = match request {
             Ok(request) => request,
-            Err(error) => return self.go_long(tag, Err(error), false),
+            Err(error) => return self.route(tag, Err(error), false),
         };
         let ticket = self.next;
         self.next += 1;
         let is_read = request.op.is_read();
-        let give_up = Instant::now() + Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
+        let timeout = Instant::now() + Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
         match self.edge.submit_here(request, StreamReply::new(ticket, self.sender.clone())) {
-            Ok(group) => drop(self.short.insert(ticket, Open { tag, is_read, group, give_up })),
-            Err(request) => self.go_long(tag, Ok(*request), false),
+            Ok(group) => drop(self.fast_path.insert(ticket, Open { tag, is_read, group, timeout })),
+            Err(request) => self.route(tag, Ok(*request), false),
         }
     }
 
-    /// `unsure`: a write that went the short way may have reached a log.
-    fn go_long(&mut self, tag: L::Tag, request: Result<Request>, unsure: bool) {
+    /// Sends a request through the router. `unsure`: an earlier fast-path attempt of this write may have reached a log.
+    fn route(&mut self, tag: L::Tag, request: Result<Request>, unsure: bool) {
         let edge = self.edge.clone();
         let mut going: BoxFuture<'static, (L::Item, usize)> = Box::pin(async move {
             let outcome = match request {
@@ -107,14 +115,14 @@ impl<L: Lane> UnderWay<L> {
             let outcome = outcome.map_err(|error| if unsure { error.of_unsure_write() } else { error });
             item::<L>(&edge, &tag, outcome)
         });
-        // It starts here and now: what comes behind it may take the short way.
-        self.long.push(match (&mut going).now_or_never() {
+        // Poll it once now so that it starts before later requests, which may take the fast path.
+        self.routed.push(match (&mut going).now_or_never() {
             Some(item) => Box::pin(std::future::ready(item)),
             None => going,
         });
     }
 
-    /// The next reply and its size; never without one under way. May be dropped and called again.
+    /// Waits for the next reply and its size. Never completes if no request is in flight. Cancel-safe.
     pub(super) async fn next(&mut self) -> (L::Item, usize) {
         loop {
             tokio::select! {
@@ -124,10 +132,10 @@ impl<L: Lane> UnderWay<L> {
                         return item;
                     }
                 }
-                Some(item) = self.long.next(), if !self.long.is_empty() => return item,
-                () = &mut self.look => {
-                    self.look = Box::pin(clock::sleep(LOOK));
-                    if let Some(item) = self.give_up() {
+                Some(item) = self.routed.next(), if !self.routed.is_empty() => return item,
+                () = &mut self.timeout_poll => {
+                    self.timeout_poll = Box::pin(clock::sleep(TIMEOUT_POLL_INTERVAL));
+                    if let Some(item) = self.timeout() {
                         return item;
                     }
                 }
@@ -135,44 +143,44 @@ impl<L: Lane> UnderWay<L> {
         }
     }
 
-    /// A reply that is there already.
+    /// Returns a reply if one is ready, without waiting.
     pub(super) fn ready(&mut self) -> Option<(L::Item, usize)> {
         while let Ok(answered) = self.answers.try_recv() {
             if let Some(item) = self.take(answered) {
                 return Some(item);
             }
         }
-        self.long.next().now_or_never().flatten()
+        self.routed.next().now_or_never().flatten()
     }
 
-    /// What an executor answered, as a reply; `None` when the request goes on.
+    /// Converts an executor's result to a reply; `None` if the request was rerouted or has already timed out.
     fn take(&mut self, answered: Answered) -> Option<(L::Item, usize)> {
-        // One that was given up is not there any more.
-        let open = self.short.remove(&answered.ticket)?;
+        // A request that timed out has already been removed.
+        let open = self.fast_path.remove(&answered.ticket)?;
         let outcome = match answered.answer {
             Answer::Done(reply) => Ok(reply),
             Answer::Failed(error, _) if is_final(&error) => Err(error),
             Answer::Failed(error, mut request) => {
-                let left = open.give_up.saturating_duration_since(Instant::now()).saturating_sub(DEADLINE_GRACE);
+                let left = open.timeout.saturating_duration_since(Instant::now()).saturating_sub(DEADLINE_GRACE);
                 request.deadline_ms = (left.as_millis() as u32).max(1);
                 let unsure = !open.is_read && error.code == Code::OutcomeUnknown;
-                self.go_long(open.tag, Ok(*request), unsure);
+                self.route(open.tag, Ok(*request), unsure);
                 return None;
             }
             Answer::Dropped => {
-                Err(unanswered(&self.edge, &open, "the partition did not answer: it stopped, or had no time left"))
+                Err(unanswered(&self.edge, &open, "the partition did not respond: it stopped or the deadline passed"))
             }
         };
         Some(item::<L>(&self.edge, &open.tag, outcome))
     }
 
-    /// Answers one that has had its time.
-    fn give_up(&mut self) -> Option<(L::Item, usize)> {
+    /// Times out one overdue request.
+    fn timeout(&mut self) -> Option<(L::Item, usize)> {
         let now = Instant::now();
-        let ticket = self.short.iter().find(|(_, open)| open.give_up <= now).map(|(ticket, _)| *ticket)?;
-        // There may be more: the next look is soon.
-        self.look = Box::pin(clock::sleep(Duration::ZERO));
-        let open = self.short.remove(&ticket)?;
+        let ticket = self.fast_path.iter().find(|(_, open)| open.timeout <= now).map(|(ticket, _)| *ticket)?;
+        // More may be overdue, so check again immediately.
+        self.timeout_poll = Box::pin(clock::sleep(Duration::ZERO));
+        let open = self.fast_path.remove(&ticket)?;
         let error = unanswered(&self.edge, &open, "no answer within the deadline");
         Some(item::<L>(&self.edge, &open.tag, Err(error)))
     }

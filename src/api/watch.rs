@@ -1,5 +1,4 @@
-//! The `Watch` service: a stream of messages, pulled from the grid when the client's connection
-//! has room for the next one.
+//! The `Watch` service. Messages are pulled from the grid only when the client's connection can accept them.
 
 use super::authorize::{Action, Principal, authorize};
 use super::{Edge, wire};

@@ -39,12 +39,12 @@ Example:
   keystead put orders 42 open && keystead get orders 42"
 )]
 pub struct Cli {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What to do.
+/// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Start a peer
@@ -59,7 +59,7 @@ pub enum Command {
     Delete(DeleteArgs),
     /// Add to a number and print the sum
     Incr(IncrArgs),
-    /// Check and write several entries of one slot, all or nothing
+    /// Check and write several entries of one slot atomically
     Transact(TransactArgs),
     /// Print a map's entries
     Scan(ScanArgs),
@@ -67,36 +67,36 @@ pub enum Command {
     Size(SizeArgs),
     /// Delete all entries of a map
     Clear(ClearArgs),
-    /// List the maps and what they hold
+    /// List the maps and their sizes
     Maps(MapsArgs),
     /// Drop a map
     Drop(DropArgs),
-    /// Create a map, with limits and a time to live if it is to have them
+    /// Create a map, optionally with limits and a time to live
     CreateMap(CreateMapArgs),
-    /// Print a map's changes as they come
+    /// Stream a map's changes
     Watch(WatchArgs),
     /// List the grid's members
     Members(MembersArgs),
     /// List the partitions: leader, replicas, progress
     Partitions(PartitionsArgs),
-    /// Remove a member for good, dead or alive; what it holds moves away first, if another peer can take it
+    /// Permanently remove a member, dead or alive; its replicas move first if another peer can take them
     Remove(RemoveArgs),
-    /// Empty a member, which stays one
+    /// Move all replicas off a member without removing it
     Drain(DrainArgs),
-    /// Show what is lost when too many peers are gone for good, and go on with the rest
+    /// Show what a permanent loss of quorum has cost, and recover from the surviving replicas
     Recover(RecoverArgs),
-    /// Look at how data moves between the peers, or pause it
+    /// Inspect, plan or pause data movement between peers
     #[command(subcommand, after_help = "Example:\n  keystead rebalance status --json")]
     Rebalance(RebalanceCommand),
-    /// Tell what is wrong with the grid, and what to do about it
+    /// Diagnose problems of the grid and suggest fixes
     Doctor(DoctorArgs),
-    /// Tell where a key lives, and why there
+    /// Show where a key is stored, and why
     Explain(ExplainArgs),
-    /// Run a task beside a key and print its answer
+    /// Run a task on its key's partition and print the result
     Task(TaskArgs),
-    /// Run a partition task on every partition and print the answers
+    /// Run a partition task on every partition and print the results
     Broadcast(BroadcastArgs),
-    /// Run a scatter over all partitions and print its answer
+    /// Run a scatter over all partitions and print the result
     Scatter(ScatterArgs),
     /// Count the words of a map's values
     WordCount(WordCountArgs),
@@ -107,20 +107,20 @@ pub enum Command {
     Job(JobCommand),
     /// List the job tasks
     Jobs(JobsArgs),
-    /// Cancel what was submitted under an id
+    /// Cancel a submission by its id
     Cancel(CancelArgs),
     /// Measure throughput and latency in a closed loop
     Bench(BenchArgs),
     /// Run a rolling total on three peers, kill one, add one, and verify every output
     Demo(DemoArgs),
-    /// Run a grid of three peers here, with a live table; type `kill 2` or `add`
+    /// Run a local grid of three peers with a live table; type `kill 2` or `add`
     Dev(DevArgs),
 }
 
-/// Where the grid is, and how to print.
+/// Connection and output options.
 #[derive(Clone, Debug, Args)]
 pub struct Connection {
-    /// Peers to ask, with commas between; the first that answers is enough
+    /// Comma-separated peer addresses; one reachable peer is enough
     #[arg(
         long,
         env = "KEYSTEAD_ENDPOINT",
@@ -129,7 +129,7 @@ pub struct Connection {
         value_delimiter = ','
     )]
     pub endpoint: Vec<String>,
-    /// Time for each request to the grid, in seconds, retries included
+    /// Timeout for each request in seconds, including retries
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub timeout: u64,
     /// Print JSON

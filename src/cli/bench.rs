@@ -1,7 +1,7 @@
-//! `bench`: a closed loop over the client's streams.
+//! `bench`: a closed-loop benchmark over the client's streams.
 //!
-//! In: how many operations, how many at once, of which kind. Out: throughput and latencies as the
-//! caller sees them. With reads, the keys are written first, outside the measurement.
+//! Reports throughput and latency as the caller sees them. If the load includes reads, the keys are written before the
+//! measurement starts.
 
 use super::args::BenchArgs;
 use super::output;
@@ -24,12 +24,12 @@ const TOTALS: &str = "bench-totals";
 /// The tasks' window, in hours, and its first hour since 1970. It never moves, so no run's events are too late.
 const WINDOW_HOURS: u32 = 168;
 const FIRST_HOUR: u64 = 480_000;
-/// Entries written at once before the measurement.
+/// Entries per batch when preloading keys.
 const PRELOAD: u64 = 1000;
-/// Latencies above this count as this, in microseconds.
+/// Latencies are clamped to this many microseconds.
 const LONGEST_US: u64 = 60_000_000;
 
-/// A stream of numbers that looks random and is the same each time (splitmix64).
+/// A deterministic pseudo-random number generator (splitmix64).
 struct Numbers(u64);
 
 impl Numbers {
@@ -166,7 +166,7 @@ async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn W
     let workers: Vec<_> = (0..args.concurrency).map(spawn).collect();
     let mut all = Outcome { latencies: histogram()?, errors: 0, first_error: None };
     for worker in workers {
-        let one = worker.await.map_err(|error| Error::internal(format!("a worker ended: {error}")))??;
+        let one = worker.await.map_err(|error| Error::internal(format!("a benchmark worker failed: {error}")))??;
         all.latencies.add(&one.latencies).map_err(|error| Error::internal(error.to_string()))?;
         all.errors += one.errors;
         all.first_error = all.first_error.or(one.first_error);

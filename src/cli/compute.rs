@@ -1,4 +1,4 @@
-//! `broadcast`, `scatter`, `word-count`, `top-k`, `cancel`: tasks on all partitions, with a line of progress.
+//! `broadcast`, `scatter`, `word-count`, `top-k`, `cancel`: tasks on all partitions, with a progress line.
 
 use super::args::{BroadcastArgs, CancelArgs, ScatterArgs, ScatterOptions, TopKArgs, WordCountArgs};
 use super::{output, task};
@@ -12,7 +12,7 @@ use serde_json::json;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-/// Writes a line of progress over the last one; nothing where no person looks on.
+/// Redraws the progress line if standard error is a terminal.
 pub(super) fn show_progress(progress: Progress) {
     let mut errors = std::io::stderr();
     if errors.is_terminal() {
@@ -22,7 +22,7 @@ pub(super) fn show_progress(progress: Progress) {
     }
 }
 
-/// The id of a submission; one that was drawn is printed, so that it can be cancelled.
+/// Returns the submission id. A generated id is printed so that the user can cancel the submission.
 pub(super) fn submission_id(named: Option<u64>) -> u64 {
     named.unwrap_or_else(|| {
         let id = SystemRandom.next_u64().max(1);
@@ -34,28 +34,28 @@ pub(super) fn submission_id(named: Option<u64>) -> u64 {
     })
 }
 
-/// Partitions that follow each other and failed alike: they take one line.
+/// Consecutive partitions that failed with the same error, printed as one line.
 #[derive(Default)]
 struct Failures {
     from: u32,
     to: u32,
-    said: Option<String>,
+    message: Option<String>,
 }
 
 impl Failures {
-    fn take(&mut self, partition: u32, said: String, out: &mut (dyn Write + Send)) -> Result<()> {
-        if self.said.as_ref() != Some(&said) || self.to + 1 != partition {
+    fn take(&mut self, partition: u32, message: String, out: &mut (dyn Write + Send)) -> Result<()> {
+        if self.message.as_ref() != Some(&message) || self.to + 1 != partition {
             self.print(out)?;
             self.from = partition;
         }
-        (self.to, self.said) = (partition, Some(said));
+        (self.to, self.message) = (partition, Some(message));
         Ok(())
     }
 
     fn print(&mut self, out: &mut (dyn Write + Send)) -> Result<()> {
-        let Some(said) = self.said.take() else { return Ok(()) };
+        let Some(message) = self.message.take() else { return Ok(()) };
         let which = if self.from == self.to { self.to.to_string() } else { format!("{}-{}", self.from, self.to) };
-        output::line(out, &format!("{which:<5}  {said}"))
+        output::line(out, &format!("{which:<5}  {message}"))
     }
 }
 
@@ -117,15 +117,18 @@ async fn run(client: &Client, name: &str, payload: TaskPayload, how: &ScatterOpt
     client.scatter(name, payload, how.partial, options).await
 }
 
-/// The status of an answer that lacks partitions: what there is has been printed.
+/// Returns an error if the result, which has already been printed, is missing partitions.
 fn complete(name: &str, answer: &ScatterAnswer) -> Result<()> {
     let Some((partition, first)) = answer.failed.first() else { return Ok(()) };
-    let what =
-        format!("the answer lacks {} partitions; first partition {partition}: {}", answer.failed.len(), first.brief());
+    let what = format!(
+        "the result is missing {} partitions; first partition {partition}: {}",
+        answer.failed.len(),
+        first.brief()
+    );
     Err(Error::new(Code::PartitionsFailed, what).at(format!("scatter {name}")).remedy(""))
 }
 
-/// Prints an answer: as JSON with what it lacks, or by `table`.
+/// Prints a result as JSON, including the failed partitions, or with `table`.
 fn print(
     out: &mut (dyn Write + Send),
     json: bool,
@@ -148,7 +151,7 @@ pub(super) async fn scatter(client: &Client, args: &ScatterArgs, out: &mut (dyn 
     complete(&args.name, &answer)
 }
 
-/// Two columns of an answer's list.
+/// Extracts two columns from a result's `top` list.
 fn columns(
     answer: &serde_json::Value,
     cells: impl Fn(&serde_json::Value) -> [serde_json::Value; 2],

@@ -1,5 +1,5 @@
-//! `doctor`: one page that says what is wrong with the grid, and what to do. In: what the asked peer found.
-//! Out: findings and key figures; the exit status says whether something needs attention.
+//! `doctor`: prints the findings and key figures that the contacted peer collected. The exit status indicates whether
+//! anything needs attention.
 
 use super::paint::{Colour, Paint};
 use super::{escape, output};
@@ -8,14 +8,14 @@ use crate::error::{Error, Result};
 use crate::node::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
 use std::io::Write;
 
-/// Columns that the page takes.
+/// Page width in columns.
 const WIDTH: usize = 80;
-/// Where a finding's text begins.
+/// Indentation of a finding's text.
 const MARGIN: usize = 10;
 /// Exit status when something needs attention.
 const ATTENTION: u8 = 1;
 
-/// Asks and prints; gives the exit status.
+/// Requests and prints the report. Returns the exit status.
 pub(super) async fn doctor(client: &Client, as_json: bool, out: &mut (dyn Write + Send)) -> Result<u8> {
     let checkup = client.doctor().await?;
     let status = if checkup.is_well() { 0 } else { ATTENTION };
@@ -33,7 +33,7 @@ pub(super) async fn doctor(client: &Client, as_json: bool, out: &mut (dyn Write 
     Ok(status)
 }
 
-/// All but the table of the peers.
+/// Renders everything except the peer table.
 fn page(checkup: &Checkup, paint: Paint) -> String {
     let mut text = format!("{}\n", headline(checkup, paint));
     for finding in &checkup.findings {
@@ -66,9 +66,9 @@ fn headline(checkup: &Checkup, paint: Paint) -> String {
     }
     let verdict = match (critical, warnings) {
         (0, 0) => paint.paint(Colour::Green, "All is well."),
-        (0, some) => paint.paint(Colour::Yellow, &format!("{some} to mend.")),
+        (0, some) => paint.paint(Colour::Yellow, &format!("{some} to fix.")),
         (some, 0) => paint.paint(Colour::Red, &format!("{some} critical.")),
-        (some, more) => paint.paint(Colour::Red, &format!("{some} critical, {more} more to mend.")),
+        (some, more) => paint.paint(Colour::Red, &format!("{some} critical, {more} more to fix.")),
     };
     format!("{verdict}\n{}", wrapped(&grid, 0).trim_end())
 }
@@ -86,7 +86,7 @@ fn shown(finding: &Finding, paint: Paint) -> String {
     }
     text += &wrapped(&format!("=> {}", finding.remedy), MARGIN);
     if let Some(command) = &finding.command {
-        // Never broken: it is to be copied.
+        // Not wrapped, so that it can be copied.
         text += &format!("{:MARGIN$}   $ {}\n", "", escape::text(command));
     }
     text
@@ -101,7 +101,7 @@ fn busy(busiest: &BusyPartition) -> String {
     text
 }
 
-/// Lines that end within [`WIDTH`], all indented.
+/// Wraps text at [`WIDTH`] and indents every line.
 fn wrapped(text: &str, indent: usize) -> String {
     let lines = output::folded(text, WIDTH - indent);
     lines.into_iter().map(|line| format!("{:indent$}{line}\n", "")).collect()
@@ -185,7 +185,7 @@ CRITICAL  n2 (127.0.0.1:7402) is away, for 34 s, and this sentence goes on
     }
 
     #[test]
-    fn who_does_not_answer_has_no_figures() {
+    fn an_unresponsive_peer_has_no_figures() {
         assert_eq!(row(&checkup().peers[1])[1..], ["-", "0", "-", "-", "-", "-", "-"]);
     }
 }

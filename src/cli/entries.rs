@@ -18,7 +18,7 @@ pub(super) async fn descriptor(client: &Client, map: &str) -> Result<Option<MapD
     Ok(client.maps().await?.into_iter().find(|known| known.name == map))
 }
 
-/// A key's text as the map wants it; without a map, as text.
+/// Encodes a key with the map's codec, or as text if the map does not exist.
 pub(super) fn key_bytes(text: &str, map: Option<&MapDescriptor>) -> Result<Bytes> {
     match map.map(|map| map.key_codec) {
         Some(KeyCodec::I64) => {
@@ -32,11 +32,11 @@ pub(super) fn key_bytes(text: &str, map: Option<&MapDescriptor>) -> Result<Bytes
 
 fn not_of_codec(what: &str, text: &str, wanted: &str) -> Error {
     let shown: String = text.chars().take(40).collect();
-    Error::new(Code::WrongCodec, format!("the {what} \"{shown}\" is not {wanted}, which the map holds"))
-        .remedy("give what the map holds, or use another map")
+    Error::new(Code::WrongCodec, format!("the {what} \"{shown}\" is not {wanted}, as the map's codec requires"))
+        .remedy("pass data that matches the map's codec, or use another map")
 }
 
-/// A value's text as the map wants it; without a map, as text.
+/// Encodes a value with the map's codec, or as text if the map does not exist.
 pub(super) fn value_of(text: &str, map: Option<&MapDescriptor>) -> Result<Value> {
     let Some(map) = map else { return Ok(Value::utf8(text)) };
     let parsed = || serde_json::from_str::<serde_json::Value>(text).map_err(|_| not_of_codec("value", text, "JSON"));
@@ -62,7 +62,7 @@ fn no_such_key(map: &str, key: &str) -> Error {
     Error::new(Code::NoSuchKey, format!("there is no key \"{key}\"")).at(format!("map {map}"))
 }
 
-/// What a command demands of the present entry.
+/// Builds the write's condition from the options.
 fn condition(asked: &Conditions, map: Option<&MapDescriptor>) -> Result<Condition> {
     Ok(match asked {
         Conditions { if_absent: true, .. } => Condition::Absent,
@@ -114,7 +114,7 @@ pub(super) async fn put_value(
     let (revision, previous) = match &reply.body {
         ReplyBody::Written { revision, previous } => (*revision, previous.as_ref()),
         ReplyBody::ConditionFailed(present) => return Err(refused(&args.map, &args.key, present.as_ref())),
-        _ => return Err(Error::internal("a reply of another kind")),
+        _ => return Err(Error::internal("unexpected reply type")),
     };
     if args.connection.json {
         let fields = json!({ "map": args.map, "key": args.key, "revision": revision });
@@ -137,7 +137,7 @@ pub(super) async fn touch(client: &Client, args: &TouchArgs, out: &mut (dyn Writ
     let revision = match &reply.body {
         ReplyBody::Touched { existed: true, revision } => *revision,
         ReplyBody::Touched { .. } => return Err(no_such_key(&args.map, &args.key)),
-        _ => return Err(Error::internal("a reply of another kind")),
+        _ => return Err(Error::internal("unexpected reply type")),
     };
     if args.connection.json {
         let fields = json!({ "map": args.map, "key": args.key, "revision": revision });
@@ -147,7 +147,7 @@ pub(super) async fn touch(client: &Client, args: &TouchArgs, out: &mut (dyn Writ
     output::line(out, &format!("revision {revision} ({level})"))
 }
 
-/// `get --local`: the asked peer's copy of a replicated map, and the revision that it is of.
+/// `get --local`: reads the contacted peer's replica of a replicated map, and that replica's revision.
 async fn get_local(client: &Client, args: &KeyArgs, key: Bytes, out: &mut (dyn Write + Send)) -> Result<()> {
     let found = client.get_local(&args.map, key, args.at_least).await?;
     let entry = found.entry.ok_or_else(|| no_such_key(&args.map, &args.key))?;
@@ -165,13 +165,13 @@ pub(super) async fn get(client: &Client, args: &KeyArgs, out: &mut (dyn Write + 
     }
     let op = Op::Get { map: args.map.clone(), key: key_bytes(&args.key, map.as_ref())? };
     let reply = client.execute(op, args.affinity.options()).await?;
-    let ReplyBody::Entry(entry) = reply.body else { return Err(Error::internal("a reply of another kind")) };
+    let ReplyBody::Entry(entry) = reply.body else { return Err(Error::internal("unexpected reply type")) };
     let found = entry.ok_or_else(|| no_such_key(&args.map, &args.key))?;
     if args.connection.json {
         let mut fields =
             output::with(json!({ "map": args.map, "key": args.key }), output::served(&reply.served, false));
         if found.expires_ms != 0 {
-            // Both by the partition's time.
+            // Both are in partition time.
             fields["expires_ms"] = found.expires_ms.into();
             fields["ttl_ms"] = found.expires_ms.saturating_sub(reply.served.time.ms()).into();
         }
@@ -193,7 +193,7 @@ pub(super) async fn delete(client: &Client, args: &DeleteArgs, out: &mut (dyn Wr
         ReplyBody::Deleted { existed: true, revision, previous } => (*revision, previous.as_ref()),
         ReplyBody::Deleted { .. } | ReplyBody::ConditionFailed(None) => return Err(no_such_key(&args.map, &args.key)),
         ReplyBody::ConditionFailed(present) => return Err(refused(&args.map, &args.key, present.as_ref())),
-        _ => return Err(Error::internal("a reply of another kind")),
+        _ => return Err(Error::internal("unexpected reply type")),
     };
     if args.connection.json {
         let fields = json!({ "map": args.map, "key": args.key, "existed": true, "revision": revision });
@@ -215,7 +215,7 @@ pub(super) async fn incr(
     let map = descriptor(client, &args.map).await?;
     let reply = super::counter::increment(client, args, map.as_ref(), ttl).await?;
     let ReplyBody::Number { value, revision } = reply.body else {
-        return Err(Error::internal("a reply of another kind"));
+        return Err(Error::internal("unexpected reply type"));
     };
     if args.connection.json {
         let fields = json!({ "map": args.map, "key": args.key, "value": value, "revision": revision });

@@ -1,5 +1,4 @@
-//! Fuzz targets: what people type: keys, values and payloads, checks of transactions; and
-//! how values are shown.
+//! Fuzz targets for user input (keys, values, payloads and transaction checks) and for value rendering.
 
 use super::*;
 use crate::fuzzing::Fuzz;
@@ -36,7 +35,7 @@ fn typed_entry() {
     });
 }
 
-/// The first byte says the codec of what a peer holds.
+/// The first byte selects the codec of the stored value.
 #[test]
 fn shown_value() {
     let with = |codec: ValueCodec, data: &[u8]| [&[codec as u8], data].concat();

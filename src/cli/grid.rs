@@ -18,7 +18,7 @@ pub(super) fn state_name(state: MemberState) -> &'static str {
     }
 }
 
-/// Names of tasks that a table shows of one member; `--json` gives all.
+/// Task names shown per member in the table; `--json` lists all.
 const FEW: usize = 2;
 
 fn few(tasks: &[String]) -> String {

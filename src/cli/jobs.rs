@@ -9,7 +9,7 @@ use serde_json::json;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-/// Where a command's grid is.
+/// Returns a subcommand's connection options.
 pub(super) fn connection(command: &JobCommand) -> &Connection {
     match command {
         JobCommand::Start(args) => &args.connection,
@@ -47,7 +47,7 @@ async fn start(client: &Client, args: &JobStartArgs, out: &mut (dyn Write + Send
     }
 }
 
-/// A line of progress over the last one; nothing where no person looks on.
+/// Redraws the progress line if standard error is a terminal.
 fn show_progress(job: &JobInfo) {
     let mut errors = std::io::stderr();
     if errors.is_terminal() {

@@ -1,9 +1,8 @@
-//! The command line `keystead`.
+//! The `keystead` command line.
 //!
-//! In: arguments, variables, a grid reached through the client. Out: text or JSON on standard
-//! output, one line on standard error when something fails, and an exit status: 0 done, 1 failed,
-//! 2 usage, 3 not found. Never talks to a grid but through [`crate::client`]; `start` hands over
-//! to the node.
+//! Commands print text or JSON on standard output, and one line on standard error if they fail. The exit status is 0
+//! for success, 1 for failure, 2 for a usage error and 3 for not found. All access to a grid goes through
+//! [`crate::client`], except that `start` runs a node.
 
 pub mod args;
 mod bench;
@@ -61,9 +60,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     run_all(arguments.into_iter().collect())
 }
 
-/// Not generic, so that a peer is compiled once, with this crate, and not with each program that runs one.
+/// Not generic, so that the peer code is compiled once in this crate instead of in every calling program.
 fn run_all(arguments: Vec<OsString>) -> u8 {
-    // Also of a command that is not understood: what comes behind `--` is no option.
+    // Detected by hand so that it also applies if parsing fails. Arguments after `--` are not options.
     let json = arguments.iter().take_while(|argument| *argument != "--").any(|argument| argument == "--json");
     let invocation = match parse::parse(arguments) {
         Ok(invocation) => invocation,
@@ -74,24 +73,24 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
                 return 0;
             }
             if json {
-                let said = error.render().to_string();
-                let said = said.strip_prefix("error: ").unwrap_or(&said).lines().next().unwrap_or_default();
-                return failed(&Error::new(Code::InvalidConfig, said), true);
+                let message = error.render().to_string();
+                let message = message.strip_prefix("error: ").unwrap_or(&message).lines().next().unwrap_or_default();
+                return failed(&Error::new(Code::InvalidConfig, message), true);
             }
-            let said = match error.kind() {
-                // The help, since no command is named.
+            let message = match error.kind() {
+                // No command was given, so print the help.
                 ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
                     format!("{error}\nkeystead: {}: a command is missing\n", Code::InvalidConfig)
                 }
                 _ => usage(&error.render().to_string()),
             };
-            drop(write!(std::io::stderr(), "{said}"));
+            drop(write!(std::io::stderr(), "{message}"));
             return USAGE;
         }
     };
     let runtime = match runtime().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return failed(&Error::internal(format!("no runtime could be started: {error}")), json),
+        Err(error) => return failed(&Error::internal(format!("could not start the runtime: {error}")), json),
     };
     let out = &mut std::io::stdout();
     let status = match invocation {
@@ -109,8 +108,8 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
     status.unwrap_or_else(|error| failed(&error, json))
 }
 
-/// A runtime whose workers leave one core to the log's thread, which is never idle for long under
-/// writes; `TOKIO_WORKER_THREADS` says otherwise.
+/// Builds a runtime that leaves one core for the log thread, which is almost always busy under write load.
+/// `TOKIO_WORKER_THREADS` overrides this.
 fn runtime() -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
@@ -120,13 +119,13 @@ fn runtime() -> tokio::runtime::Builder {
     builder
 }
 
-/// What clap says of wrong usage (the option that was meant is in it), with the code in front.
-fn usage(said: &str) -> String {
-    let said = said.strip_prefix("error: ").unwrap_or(said);
-    format!("keystead: {}: {said}", Code::InvalidConfig)
+/// Prefixes clap's usage error, including its suggestions, with the error code.
+fn usage(message: &str) -> String {
+    let message = message.strip_prefix("error: ").unwrap_or(message);
+    format!("keystead: {}: {message}", Code::InvalidConfig)
 }
 
-/// One line on standard error, a JSON object for machines; the exit status of the error's code.
+/// Prints the error on standard error as one line of text or JSON. Returns the exit status for its code.
 fn failed(error: &Error, json: bool) -> u8 {
     let line = match json {
         true => escape::json(&output::error(error).to_string()),
@@ -140,7 +139,7 @@ async fn connect(connection: &Connection) -> Result<Client> {
     connect_with(connection, ClientConfig::default()).await
 }
 
-/// A client whose calls are at these levels.
+/// Connects a client with these read and acknowledgement levels.
 async fn connect_at(connection: &Connection, read: impl Into<ReadLevel>, ack: impl Into<AckLevel>) -> Result<Client> {
     connect_with(connection, ClientConfig { read: read.into(), ack: ack.into(), ..ClientConfig::default() }).await
 }
@@ -167,11 +166,11 @@ async fn incr(args: &args::IncrArgs, ttl: Option<Duration>, out: &mut (dyn Write
     entries::incr(&connect_at(&args.connection, Fresh::default(), args.ack).await?, args, ttl, out).await
 }
 
-/// Executes a command; what it prints goes to `out`. Gives the exit status: 0, or 1 where what was asked
-/// after is not well.
+/// Executes a command and writes its output to `out`. Returns the exit status: 0, or 1 if a health check found
+/// problems.
 ///
 /// # Errors
-/// What the grid answers; `NoSuchKey` for a key that is not there.
+/// Any error from the grid; `NoSuchKey` for a missing key.
 pub async fn execute(command: Command, out: &mut (dyn Write + Send)) -> Result<u8> {
     let done = match command {
         Command::Doctor(only) => {

@@ -12,8 +12,8 @@ use serde_json::json;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-/// Between two looks at how far it is.
-const LOOK: Duration = Duration::from_millis(200);
+/// Interval between progress polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a person at a terminal has to cancel a removal after a warning.
 const TIME_TO_CANCEL: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ pub(super) fn shown_state(member: &MemberInfo) -> &'static str {
     if is_drained(member) { "drained" } else { super::grid::state_name(member.state) }
 }
 
-/// A line for people; nothing where no person looks on.
+/// Redraws the progress line if standard error is a terminal.
 fn show_progress(replicas: u32) {
     let mut errors = std::io::stderr();
     if errors.is_terminal() {
@@ -38,28 +38,28 @@ fn show_progress(replicas: u32) {
     }
 }
 
-/// What is seen of the grid at one look.
-struct Sight {
+/// The state of the grid at one poll.
+struct GridStatus {
     members: Vec<MemberInfo>,
     partitions: Vec<PartitionInfo>,
-    /// Who has paused movement, if somebody has.
+    /// The user who paused movement, if it is paused.
     paused_by: Option<String>,
 }
 
-impl Sight {
-    async fn of(client: &Client) -> Result<Sight> {
-        // The members first: who goes among them goes in the later look, too.
+impl GridStatus {
+    async fn of(client: &Client) -> Result<GridStatus> {
+        // Fetch members first: a member that is leaving here is also leaving in the later partition list.
         let (members, partitions) = (client.members().await?, client.partitions().await?);
         let pause = client.rebalance().await?.pause;
-        Ok(Sight { members, partitions, paused_by: pause.map(|pause| pause.by) })
+        Ok(GridStatus { members, partitions, paused_by: pause.map(|pause| pause.by) })
     }
 
     fn member(&self, node: NodeId) -> Option<&MemberInfo> {
         self.members.iter().find(|member| member.id == node)
     }
 
-    /// Whether what a leaving member holds cannot move: it would leave fewer replicas than there are.
-    /// A removal goes without a replacement, as long as anybody is left at all.
+    /// Whether a leaving member's replicas cannot move without reducing the replica count. A removal proceeds without a
+    /// replacement as long as any other member remains.
     fn is_stuck(&self, node: NodeId) -> bool {
         let leaves = |member: &&MemberInfo| matches!(member.state, MemberState::Draining | MemberState::Removing);
         let Some(member) = self.member(node).filter(leaves) else { return false };
@@ -70,33 +70,33 @@ impl Sight {
     }
 }
 
-/// Waits until the member is as wanted; says how much it still holds when the time is over, and why
-/// where nobody can take it. A look that fails is no end: the grid moves on without being looked at.
+/// Waits until `done` accepts the member. Fails with the remaining replica count on timeout, or early if no peer can
+/// take the replicas. Failed polls are retried, because the moves continue regardless.
 async fn wait(
     name: &str,
     node: NodeId,
     within: Duration,
-    look: impl AsyncFn() -> Result<Sight>,
+    poll: impl AsyncFn() -> Result<GridStatus>,
     done: impl Fn(Option<&MemberInfo>) -> bool,
 ) -> Result<()> {
-    let give_up = Instant::now() + within;
+    let deadline = Instant::now() + within;
     let mut shown = None;
     let mut last = None;
-    let mut how = None;
+    let mut movement = None;
     loop {
-        match look().await {
-            Ok(sight) => {
-                let member = sight.member(node);
+        match poll().await {
+            Ok(status) => {
+                let member = status.member(node);
                 if done(member) {
                     return Ok(());
                 }
                 let held = member.map_or(0, |member| member.replicas);
-                if sight.is_stuck(node) {
-                    return Err(nobody_left(name, node, held, member.map(|member| member.state)));
+                if status.is_stuck(node) {
+                    return Err(no_peer_left(name, node, held, member.map(|member| member.state)));
                 }
-                let before = how.replace(How::of(&sight));
-                if let Some(How::Paused(by)) = how.as_ref().filter(|now| before.as_ref() != Some(now)) {
-                    let resume = "`keystead rebalance resume` lets it go on";
+                let before = movement.replace(Movement::of(&status));
+                if let Some(Movement::Paused(by)) = movement.as_ref().filter(|now| before.as_ref() != Some(now)) {
+                    let resume = "run `keystead rebalance resume` to continue";
                     drop(writeln!(std::io::stderr(), "movement is paused by {}: {resume}", escape::text(by)));
                 }
                 if shown != Some(held) {
@@ -106,50 +106,50 @@ async fn wait(
             }
             Err(error) => last = Some(error),
         }
-        if Instant::now() >= give_up {
+        if Instant::now() >= deadline {
             return Err(match (shown, last) {
                 (None, Some(error)) => error,
-                (held, _) => still_held(node, held.unwrap_or(0), how.unwrap_or(How::Moves)),
+                (held, _) => still_held(node, held.unwrap_or(0), movement.unwrap_or(Movement::Moves)),
             });
         }
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Whether anything moves, and why not.
+/// Whether replicas are moving, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum How {
+enum Movement {
     Moves,
-    Rests,
-    /// By whom.
+    Idle,
+    /// Paused by this user.
     Paused(String),
 }
 
-impl How {
-    fn of(sight: &Sight) -> How {
-        match &sight.paused_by {
-            Some(by) => How::Paused(by.clone()),
-            None if sight.partitions.iter().any(moves) => How::Moves,
-            None => How::Rests,
+impl Movement {
+    fn of(status: &GridStatus) -> Movement {
+        match &status.paused_by {
+            Some(by) => Movement::Paused(by.clone()),
+            None if status.partitions.iter().any(moves) => Movement::Moves,
+            None => Movement::Idle,
         }
     }
 }
 
-fn still_held(node: NodeId, held: u32, how: How) -> Error {
-    let (how, remedy) = match how {
-        How::Moves => ("the grid goes on moving them".to_owned(), "`keystead rebalance status` shows how far it is"),
-        How::Rests => ("nothing moves at the moment".to_owned(), "`keystead doctor` says what they wait for"),
-        How::Paused(by) => (format!("movement is paused by {by}"), "`keystead rebalance resume` lets it go on"),
+fn still_held(node: NodeId, held: u32, movement: Movement) -> Error {
+    let (movement, remedy) = match movement {
+        Movement::Moves => ("they are still being moved".to_owned(), "`keystead rebalance status` shows the progress"),
+        Movement::Idle => ("nothing moves at the moment".to_owned(), "`keystead doctor` shows what blocks them"),
+        Movement::Paused(by) => (format!("movement is paused by {by}"), "run `keystead rebalance resume` to continue"),
     };
-    let what = format!("the member still holds {held} replicas; {how}");
+    let what = format!("the member still holds {held} replicas; {movement}");
     Error::new(Code::DeadlineExceeded, what).at(node.to_string()).remedy(remedy)
 }
 
-fn nobody_left(name: &str, node: NodeId, held: u32, state: Option<MemberState>) -> Error {
+fn no_peer_left(name: &str, node: NodeId, held: u32, state: Option<MemberState>) -> Error {
     let what = format!("no peer is left to take the {held} replicas of the member, so they stay where they are");
     let remedy = match state {
-        Some(MemberState::Removing) => "start another peer: the removal then goes on".to_owned(),
-        _ => format!("start another peer: the drain then goes on; or take it back with `keystead drain {name} --undo`"),
+        Some(MemberState::Removing) => "start another peer to let the removal continue".to_owned(),
+        _ => format!("start another peer to let the drain continue, or cancel it with `keystead drain {name} --undo`"),
     };
     Error::new(Code::NotReady, what).at(node.to_string()).remedy(remedy)
 }
@@ -174,33 +174,33 @@ async fn warn_of_too_few_peers(client: &Client, member: &str) {
     }
 }
 
-/// Removes a member for good.
+/// Permanently removes a member.
 pub(super) async fn remove(client: &Client, args: &RemoveArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     warn_of_too_few_peers(client, &args.member).await;
     let node = client.remove_member(&args.member).await?;
     if !args.no_wait {
         let within = Duration::from_secs(args.within.into());
-        wait(&args.member, node, within, async || Sight::of(client).await, |member| member.is_none()).await?;
+        wait(&args.member, node, within, async || GridStatus::of(client).await, |member| member.is_none()).await?;
     }
     let state = if args.no_wait { "removing" } else { "removed" };
     report(out, args.connection.json, &args.member, node, state)?;
     if args.no_wait || args.connection.json {
         return Ok(());
     }
-    // A removal goes without a replacement where there is none: whoever asked for it may not have meant that.
-    // It has been done, whether anybody can say that or not.
+    // A removal proceeds even without a replacement, which the user may not expect, so warn about it. The removal has
+    // succeeded even if this check fails.
     let Ok(checkup) = client.doctor().await else { return Ok(()) };
     let missing = checkup.findings.iter().find(|finding| finding.kind == "too_few_replicas");
     missing.map_or(Ok(()), |finding| output::line(out, &format!("{}: {}", finding.what, finding.remedy)))
 }
 
-/// Empties a member, or lets it hold its share again.
+/// Drains a member, or undoes a drain.
 pub(super) async fn drain(client: &Client, args: &DrainArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let node = client.drain_member(&args.member, args.undo).await?;
     if !args.no_wait && !args.undo {
         let is_empty = |member: Option<&MemberInfo>| member.is_none_or(|m| m.replicas == 0 && m.leaders == 0);
         let within = Duration::from_secs(args.within.into());
-        wait(&args.member, node, within, async || Sight::of(client).await, is_empty).await?;
+        wait(&args.member, node, within, async || GridStatus::of(client).await, is_empty).await?;
     }
     let (state, may_stop) = match (args.undo, args.no_wait) {
         (true, _) => ("active", false),
@@ -235,7 +235,7 @@ fn report(out: &mut (dyn Write + Send), as_json: bool, member: &str, node: NodeI
     output::line(out, &format!("{member} ({node}) {state}"))
 }
 
-/// Whether a replica of the partition comes or goes.
+/// Whether a replica of the partition is being added or removed.
 fn moves(partition: &PartitionInfo) -> bool {
     partition.replicas.iter().any(|replica| replica.state != ReplicaState::Holding)
 }

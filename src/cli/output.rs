@@ -6,7 +6,7 @@ use crate::types::{Served, Value, ValueCodec};
 use serde_json::{Map, json};
 use std::io::{ErrorKind, Write};
 
-/// Writes bytes; a reader that has gone away (`| head`) is no failure.
+/// Writes bytes. A closed pipe (`| head`) is not an error.
 pub(super) fn print(out: &mut (dyn Write + Send), bytes: &[u8]) -> Result<()> {
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
@@ -21,7 +21,7 @@ pub(super) fn line(out: &mut (dyn Write + Send), text: &str) -> Result<()> {
     print(out, format!("{}\n", escape::text(text)).as_bytes())
 }
 
-/// Text in lines of at most so many columns; a word that is longer has a line of its own.
+/// Wraps text at `width` columns. A longer word gets its own line.
 pub(super) fn folded(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace().map(escape::text) {
@@ -41,7 +41,7 @@ pub(super) fn json(out: &mut (dyn Write + Send), value: &serde_json::Value) -> R
     line(out, &escape::json(&value.to_string()))
 }
 
-/// Writes an aligned table; columns named in `right` stand right-aligned.
+/// Writes an aligned table. Columns named in `right` are right-aligned.
 pub(super) fn table(out: &mut (dyn Write + Send), head: &[&str], right: &[&str], rows: &[Vec<String>]) -> Result<()> {
     let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| escape::text(cell)).collect()).collect();
     let width = |at: usize| {
@@ -64,7 +64,7 @@ pub(super) fn table(out: &mut (dyn Write + Send), head: &[&str], right: &[&str],
     print(out, text.as_bytes())
 }
 
-/// Bytes for people.
+/// Formats a byte count in human-readable units.
 pub(super) fn size(bytes: u64) -> String {
     match bytes {
         0..1024 => format!("{bytes} B"),
@@ -74,8 +74,7 @@ pub(super) fn size(bytes: u64) -> String {
     }
 }
 
-/// A value as JSON: text and numbers as themselves, JSON and MessagePack as what they hold, other
-/// bytes in hex.
+/// Converts a value to JSON: text and numbers directly, JSON and MessagePack decoded, other bytes as hex.
 pub(super) fn value_json(value: &Value) -> serde_json::Value {
     let text = || std::str::from_utf8(&value.data).ok();
     let shown = match value.codec {
@@ -96,8 +95,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What `get` prints: text with a line's end, a counter as a decimal; bytes and MessagePack
-/// exactly as they are.
+/// The output of `get`: text with a trailing newline, a counter in decimal, bytes and MessagePack unchanged.
 pub(super) fn raw(value: &Value) -> Vec<u8> {
     match value.codec {
         ValueCodec::Bytes | ValueCodec::Msgpack => value.data.to_vec(),
@@ -108,7 +106,7 @@ pub(super) fn raw(value: &Value) -> Vec<u8> {
     }
 }
 
-/// An error for machines.
+/// Converts an error to JSON.
 pub(super) fn error(error: &Error) -> serde_json::Value {
     let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     json!({ "error": {
@@ -121,7 +119,7 @@ pub(super) fn error(error: &Error) -> serde_json::Value {
     } })
 }
 
-/// Who served a request, for JSON output; the level only if something was written.
+/// JSON fields that describe how a request was served. The acknowledgement level is included only for writes.
 pub(super) fn served(served: &Served, wrote: bool) -> Map<String, serde_json::Value> {
     let mut fields = Map::new();
     fields.insert("served_by".into(), served.node.to_string().into());
@@ -134,7 +132,7 @@ pub(super) fn served(served: &Served, wrote: bool) -> Map<String, serde_json::Va
     fields
 }
 
-/// JSON: these fields and those of `more`.
+/// Adds the fields of `more` to a JSON object.
 pub(super) fn with(mut fields: serde_json::Value, more: Map<String, serde_json::Value>) -> serde_json::Value {
     if let serde_json::Value::Object(object) = &mut fields {
         object.extend(more);

@@ -1,31 +1,31 @@
-//! Colours, where a terminal shows them. What is painted says the same without colour.
+//! Terminal colours. Output must convey the same information without them.
 
 pub(super) use anstyle::AnsiColor as Colour;
 use std::io::IsTerminal;
 
-/// Lines of a terminal that does not say how many it has.
+/// Height assumed for a terminal that does not report one.
 const USUAL_HEIGHT: usize = 24;
 
-/// The lines of the terminal that the standard output is.
+/// Height of the terminal on standard output, in lines.
 pub(super) fn height_of_stdout() -> usize {
     let size = rustix::termios::tcgetwinsize(std::io::stdout());
     size.ok().map(|size| usize::from(size.ws_row)).filter(|rows| *rows > 0).unwrap_or(USUAL_HEIGHT)
 }
 
-/// Paints, or leaves text as it is.
+/// Colours text if colours are enabled.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Paint {
     colours: bool,
 }
 
 impl Paint {
-    /// With colours if the standard output is a terminal that shows them and nobody has said
-    /// otherwise (<https://no-color.org>).
+    /// Enables colours if standard output is a terminal that supports them and `NO_COLOR` is not set
+    /// (<https://no-color.org>).
     pub(super) fn for_stdout() -> Self {
         Paint::on(std::io::stdout().is_terminal())
     }
 
-    /// As [`Paint::for_stdout`], of the standard error.
+    /// Like [`Paint::for_stdout`], for standard error.
     pub(super) fn for_stderr() -> Self {
         Paint::on(std::io::stderr().is_terminal())
     }
@@ -36,7 +36,7 @@ impl Paint {
         Paint { colours: is_terminal && !dumb && !said("NO_COLOR") }
     }
 
-    /// With colours.
+    /// Always enables colours.
     #[cfg(test)]
     pub(super) fn always() -> Self {
         Paint { colours: true }

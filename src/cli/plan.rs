@@ -1,4 +1,4 @@
-//! `rebalance plan`: what would move if peers came or went.
+//! `rebalance plan`: previews the moves that adding, draining or removing peers would cause.
 
 use super::args::PlanArgs;
 use super::output::size;
@@ -9,10 +9,10 @@ use crate::types::NodeId;
 use serde_json::json;
 use std::io::Write;
 
-/// Characters of the longest bar.
+/// Length of the longest bar, in characters.
 const WIDTH: usize = 32;
 
-/// Asks a peer, which changes nothing.
+/// Requests and prints the plan. The grid is not changed.
 pub(super) async fn plan(args: &PlanArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let what_if = WhatIf {
         add: args.add.unwrap_or(0),
@@ -71,7 +71,7 @@ fn to_json(preview: &Preview) -> serde_json::Value {
     })
 }
 
-/// The replicas of a member: those that stay, those that go, those that come.
+/// Draws a member's replicas as a bar: kept, removed and added.
 fn bar((now, then): (usize, usize), most: usize) -> String {
     let length = |replicas: usize| (replicas * WIDTH).div_ceil(most.max(1));
     let (now, then) = (length(now), length(then));
@@ -79,7 +79,7 @@ fn bar((now, then): (usize, usize), most: usize) -> String {
     "#".repeat(now.min(then)) + &rest.to_string().repeat(now.abs_diff(then))
 }
 
-/// The plan for people.
+/// Renders the plan as text.
 fn picture(preview: &Preview, listed: usize) -> Result<String> {
     let mut out = Vec::new();
     let most = preview.members.iter().map(|m| m.replicas.0.max(m.replicas.1)).max().unwrap_or(0);
@@ -97,11 +97,11 @@ fn picture(preview: &Preview, listed: usize) -> Result<String> {
     let rows: Vec<Vec<String>> = preview.members.iter().map(member).collect();
     output::table(&mut out, &["MEMBER", "ZONE", "LEADERS", "REPLICAS", "# stays, - goes, + comes"], &[], &rows)?;
     let planned = |planned: &PreviewMove| {
-        let or_nobody = |names: Vec<String>| if names.is_empty() { "-".to_owned() } else { names.join(",") };
+        let or_dash = |names: Vec<String>| if names.is_empty() { "-".to_owned() } else { names.join(",") };
         vec![
             planned.partition.to_string(),
-            or_nobody(names(preview, &planned.leaving)),
-            or_nobody(names(preview, &planned.coming)),
+            or_dash(names(preview, &planned.leaving)),
+            or_dash(names(preview, &planned.coming)),
             planned.bytes.map_or_else(|| "?".to_owned(), size),
             planned.why.clone(),
         ]
@@ -128,13 +128,13 @@ fn sentences(preview: &Preview) -> Vec<String> {
         moves => format!("{moves} partitions would move, {copies} copies of {at_least}{} together", size(bytes)),
     }];
     if preview.under_way > 0 {
-        said.push(format!("{} partitions move already; this comes after them", preview.under_way));
+        said.push(format!("{} partitions are already moving; this plan starts after them", preview.under_way));
     }
     if preview.missing > 0 {
         said.push(format!("{} replicas would be missing: there are too few peers", preview.missing));
     }
     for member in preview.members.iter().filter(|member| member.is_away) {
-        said.push(format!("{} is away and taken for gone; what it holds stays if it comes back soon", member.name));
+        said.push(format!("{} is unreachable and assumed dead; it keeps its replicas if it returns soon", member.name));
     }
     said.push("this is a plan: nothing was changed".to_owned());
     said

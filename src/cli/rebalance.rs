@@ -15,8 +15,8 @@ use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
 
-/// Between two looks with `--watch`.
-const LOOK: Duration = Duration::from_secs(1);
+/// Refresh interval of `--watch`.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn rebalance(command: &RebalanceCommand, out: &mut (dyn Write + Send)) -> Result<()> {
     match command {
@@ -53,64 +53,64 @@ fn pause_json(pause: &PauseInfo) -> serde_json::Value {
 
 fn pause_sentence(pause: &PauseInfo) -> String {
     let repairs = match pause.repairs_too {
-        true => "what was lost is not created anew, either",
-        false => "what was lost is created anew all the same",
+        true => "re-creation of lost replicas is also paused",
+        false => "lost replicas are still re-created",
     };
     format!("paused by {}; {repairs}", pause.by)
 }
 
-/// What one look shows.
-struct Sight {
+/// The rebalance state at one poll.
+struct GridStatus {
     info: RebalanceInfo,
     partitions: usize,
-    /// Members that are to be empty.
-    going: Vec<MemberInfo>,
+    /// Members that are being drained or removed.
+    leaving_members: Vec<MemberInfo>,
     missing: u32,
-    /// Moves that are to follow, and the bytes that they will send.
+    /// The number of queued moves, and the bytes that they will send.
     later: (usize, u64),
 }
 
-impl Sight {
-    async fn of(client: &Client) -> Result<Sight> {
+impl GridStatus {
+    async fn of(client: &Client) -> Result<GridStatus> {
         let (info, partitions) = (client.rebalance().await?, client.partitions().await?);
-        let mut going = client.members().await?;
-        going.retain(|member| matches!(member.state, MemberState::Draining | MemberState::Removing));
+        let mut leaving_members = client.members().await?;
+        leaving_members.retain(|member| matches!(member.state, MemberState::Draining | MemberState::Removing));
         let missing = partitions.iter().map(|partition| partition.under_replicated).sum();
         let rest = client.plan_rebalance(&WhatIf::default()).await?.moves;
         let later = (rest.len(), rest.iter().filter_map(|planned| planned.bytes).sum());
-        Ok(Sight { info, partitions: partitions.len(), going, missing, later })
+        Ok(GridStatus { info, partitions: partitions.len(), leaving_members, missing, later })
     }
 
-    /// Bytes that are still to be sent, of all moves.
+    /// Bytes remaining across all moves.
     fn bytes_left(&self) -> u64 {
         let left = |one: &MoveInfo| one.bytes.1.saturating_sub(one.bytes.0);
         self.info.moves.iter().map(left).sum::<u64>() + self.later.1
     }
 
-    /// The seconds that all of them will take at the rate of those under way, if that can be said.
+    /// Estimated seconds until all moves finish at the current transfer rate; `None` if nothing is being sent.
     fn seconds_left(&self) -> Option<u64> {
         let rate: u64 = self.info.moves.iter().filter(|one| !one.paused).map(|one| one.rate).sum();
         (rate > 0).then(|| self.bytes_left().div_ceil(rate))
     }
 }
 
-/// The moves under way, the members that are to be empty, and how much is missing.
+/// Prints the moves in flight, the leaving members and the number of missing replicas.
 async fn status(args: &RebalanceStatusArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let client = connect(&args.connection).await?;
     loop {
-        let sight = Sight::of(&client).await?;
+        let grid = GridStatus::of(&client).await?;
         match args.connection.json {
-            true => output::json(out, &sight_json(&sight))?,
-            false => print(&sight, out)?,
+            true => output::json(out, &status_json(&grid))?,
+            false => print(&grid, out)?,
         }
         if !args.watch {
             return Ok(());
         }
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn sight_json(sight: &Sight) -> serde_json::Value {
+fn status_json(grid: &GridStatus) -> serde_json::Value {
     let one = |one: &MoveInfo| {
         json!({
             "partition": one.partition.0,
@@ -135,15 +135,15 @@ fn sight_json(sight: &Sight) -> serde_json::Value {
             "leaders": m.leaders,
         })
     };
-    let budgets = sight.info.budgets.iter().map(|budget| (budget.peer.clone(), json!(budget.rate)));
+    let budgets = grid.info.budgets.iter().map(|budget| (budget.peer.clone(), json!(budget.rate)));
     json!({
-        "moves": sight.info.moves.iter().map(one).collect::<Vec<_>>(),
-        "members": sight.going.iter().map(member).collect::<Vec<_>>(),
-        "missing": sight.missing,
-        "moves_to_follow": sight.later.0,
-        "bytes_left": sight.bytes_left(),
-        "seconds_left": sight.seconds_left(),
-        "pause": sight.info.pause.as_ref().map(pause_json),
+        "moves": grid.info.moves.iter().map(one).collect::<Vec<_>>(),
+        "members": grid.leaving_members.iter().map(member).collect::<Vec<_>>(),
+        "missing": grid.missing,
+        "moves_to_follow": grid.later.0,
+        "bytes_left": grid.bytes_left(),
+        "seconds_left": grid.seconds_left(),
+        "pause": grid.info.pause.as_ref().map(pause_json),
         "budgets": budgets.collect::<serde_json::Map<_, _>>(),
     })
 }
@@ -164,33 +164,33 @@ fn row(one: &MoveInfo) -> Vec<String> {
     vec![one.partition.to_string(), leaving, coming, sender, step, rate, left, one.why.to_string()]
 }
 
-fn print(sight: &Sight, out: &mut (dyn Write + Send)) -> Result<()> {
-    let moves = &sight.info.moves;
+fn print(grid: &GridStatus, out: &mut (dyn Write + Send)) -> Result<()> {
+    let moves = &grid.info.moves;
     if !moves.is_empty() {
         let head = ["PARTITION", "LEAVES", "COMES TO", "SENT BY", "STEP", "RATE", "LEFT", "WHY"];
         output::table(out, &head, &["PARTITION", "RATE", "LEFT"], &moves.iter().map(row).collect::<Vec<_>>())?;
     }
-    for member in &sight.going {
+    for member in &grid.leaving_members {
         let held = format!("{} replicas, {} leaderships", member.replicas, member.leaders);
         output::line(out, &format!("{} is {}: {held}", member.name, shown_state(member)))?;
     }
-    let mut sentence = format!("{} of {} partitions move", moves.len(), sight.partitions);
-    if sight.later.0 > 0 {
-        sentence.push_str(&format!(", {} are to follow", sight.later.0));
+    let mut sentence = format!("{} of {} partitions move", moves.len(), grid.partitions);
+    if grid.later.0 > 0 {
+        sentence.push_str(&format!(", {} are queued", grid.later.0));
     }
-    if sight.bytes_left() > 0 {
-        sentence.push_str(&format!("; {} are left to copy", size(sight.bytes_left())));
+    if grid.bytes_left() > 0 {
+        sentence.push_str(&format!("; {} are left to copy", size(grid.bytes_left())));
     }
-    if let Some(seconds) = sight.seconds_left() {
+    if let Some(seconds) = grid.seconds_left() {
         sentence.push_str(&format!(", about {seconds} s"));
     }
-    if sight.missing > 0 {
-        sentence.push_str(&format!("; {} replicas are missing or away", sight.missing));
+    if grid.missing > 0 {
+        sentence.push_str(&format!("; {} replicas are missing or unreachable", grid.missing));
         if moves.is_empty() {
-            sentence.push_str(" (`keystead doctor` says what they wait for)");
+            sentence.push_str(" (`keystead doctor` shows what blocks them)");
         }
     }
-    if let Some(pause) = &sight.info.pause {
+    if let Some(pause) = &grid.info.pause {
         sentence.push_str(&format!("; {}", pause_sentence(pause)));
     }
     output::line(out, &sentence)

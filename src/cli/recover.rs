@@ -1,4 +1,4 @@
-//! `recover`: what is lost, in words; and the order to go on with the rest, until that is done.
+//! `recover`: reports what a permanent loss of quorum has cost, and drives forced recovery to completion.
 
 use super::args::RecoverArgs;
 use super::output;
@@ -11,15 +11,15 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
-/// Between two looks at how far it is.
-const LOOK: Duration = Duration::from_millis(300);
+/// Interval between progress polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-const DONE: &str = "done: everything has a majority again, and more copies are made where peers are left";
+const DONE: &str = "done: every group has a quorum again, and replicas are being re-created on the remaining peers";
 
-/// Shows what is lost; with the order to, goes on until everything has a majority again.
+/// Reports the loss. With `--accept-data-loss`, also recovers until every group has a quorum again.
 pub(super) async fn recover(client: &Client, args: &RecoverArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let give_up = Instant::now() + Duration::from_secs(args.within.into());
-    let mut lost = look(client, args.accept_data_loss.then_some(give_up)).await?;
+    let deadline = Instant::now() + Duration::from_secs(args.within.into());
+    let mut lost = dry_run(client, args.accept_data_loss.then_some(deadline)).await?;
     if !args.connection.json {
         for line in lines(&lost, args.accept_data_loss) {
             output::line(out, &line)?;
@@ -29,7 +29,7 @@ pub(super) async fn recover(client: &Client, args: &RecoverArgs, out: &mut (dyn 
         if let Some(why) = &lost.waits_for {
             return Err(Error::new(Code::NotReady, why.clone()).remedy("wait, or start the peers that are missing"));
         }
-        lost = until_whole(client, lost, give_up).await?;
+        lost = until_whole(client, lost, deadline).await?;
         if !args.connection.json {
             output::line(out, DONE)?;
         }
@@ -40,20 +40,22 @@ pub(super) async fn recover(client: &Client, args: &RecoverArgs, out: &mut (dyn 
     }
 }
 
-/// What is lost before anything is done. The order itself may be carried out though its answer is lost, and the next
-/// answer would then say that nothing is lost: so the order is not what tells.
-async fn look(client: &Client, give_up: Option<Instant>) -> Result<RecoveryReport> {
+/// Fetches the loss report with a dry run. The recovery request cannot provide it: if the request takes effect but its
+/// response is lost, the retry reports that nothing is lost.
+async fn dry_run(client: &Client, deadline: Option<Instant>) -> Result<RecoveryReport> {
     loop {
         match client.recover(false).await {
-            Err(error) if may_pass(&error) && give_up.is_some_and(|at| Instant::now() < at) => clock::sleep(LOOK).await,
+            Err(error) if is_retryable(&error) && deadline.is_some_and(|at| Instant::now() < at) => {
+                clock::sleep(POLL_INTERVAL).await
+            }
             answer => return answer,
         }
     }
 }
 
-/// Gives the order again and again, since one step follows from the other: the meta group first, then the partitions.
-/// Gives all that was lost.
-async fn until_whole(client: &Client, first: RecoveryReport, give_up: Instant) -> Result<RecoveryReport> {
+/// Repeats the recovery request, because recovery proceeds in steps: first the meta group, then the partitions. Returns
+/// the accumulated loss.
+async fn until_whole(client: &Client, first: RecoveryReport, deadline: Instant) -> Result<RecoveryReport> {
     let mut all = first;
     loop {
         let error = match client.recover(true).await {
@@ -62,20 +64,20 @@ async fn until_whole(client: &Client, first: RecoveryReport, give_up: Instant) -
                 let known: Vec<_> = all.partitions.iter().map(|partition| partition.id).collect();
                 all.partitions.extend(report.partitions.into_iter().filter(|partition| !known.contains(&partition.id)));
                 let why = report.waits_for.map(|why| format!(": {why}")).unwrap_or_default();
-                Error::new(Code::DeadlineExceeded, format!("not everything has a majority yet{why}"))
+                Error::new(Code::DeadlineExceeded, format!("some groups have no quorum yet{why}"))
             }
-            Err(error) if !may_pass(&error) => return Err(error),
+            Err(error) if !is_retryable(&error) => return Err(error),
             Err(error) => error,
         };
-        if Instant::now() >= give_up {
-            return Err(error.remedy("run the command again: it goes on where it was"));
+        if Instant::now() >= deadline {
+            return Err(error.remedy("run the command again to resume the recovery"));
         }
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Whether it is worth asking again. The order may be given twice, so an unknown outcome is no reason to stop.
-fn may_pass(error: &Error) -> bool {
+/// Whether to retry. The request is idempotent, so an unknown outcome is retried too.
+fn is_retryable(error: &Error) -> bool {
     error.code.retry() != Retry::Never
 }
 
@@ -83,16 +85,16 @@ fn names(names: impl Iterator<Item = String>) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// The report in words.
+/// Renders the report as lines of text.
 fn lines(report: &RecoveryReport, accepted: bool) -> Vec<String> {
     if report.is_whole() {
-        return vec!["nothing is lost: every partition and the meta group have a majority".to_owned()];
+        return vec!["nothing is lost: every partition and the meta group have a quorum".to_owned()];
     }
     let mut lines = Vec::new();
     if report.meta_lost {
         lines.push(match &report.meta_best {
-            Some(best) => format!("the meta group has lost its majority; {best} has most of it"),
-            None => "the meta group has lost its majority, and no copy of it is left".to_owned(),
+            Some(best) => format!("the meta group has lost its quorum; {best} has the newest replica"),
+            None => "the meta group has lost its quorum, and no replica of it is left".to_owned(),
         });
     }
     let mut by_peer: BTreeMap<(Option<&str>, bool), Vec<&LostPartition>> = BTreeMap::new();
@@ -105,27 +107,29 @@ fn lines(report: &RecoveryReport, accepted: bool) -> Vec<String> {
         lines.push(match best {
             None => {
                 let ids = names(partitions.iter().map(|partition| partition.id.to_string()));
-                format!("{count} partitions have no copy left, and begin empty: {ids}")
+                format!("{count} partitions have no replica left, and begin empty: {ids}")
             }
-            Some(best) if whole => format!("{count} partitions have lost their majority; {best} has most of: {ids}"),
+            Some(best) if whole => {
+                format!("{count} partitions have lost their quorum; {best} has the newest replica of: {ids}")
+            }
             Some(best) => {
-                format!("{count} partitions have a copy on {best} that was being made, with older entries: {ids}")
+                format!("{count} partitions have an incomplete replica on {best}, with older entries: {ids}")
             }
         });
     }
     if report.under_way > 0 {
-        lines.push(format!("{} groups are being founded anew", report.under_way));
+        lines.push(format!("{} groups are being force-recovered", report.under_way));
     }
     if !report.members.is_empty() {
         let members =
-            names(report.members.iter().map(|member| format!("{} (away for {} s)", member.name, member.away_s)));
-        lines.push(format!("removed for good, with what only they have: {members}"));
+            names(report.members.iter().map(|member| format!("{} (unreachable for {} s)", member.name, member.away_s)));
+        lines.push(format!("permanently removed, along with any data that only they hold: {members}"));
     }
     if !accepted {
-        lines.push("what was acknowledged behind those indexes would be lost; nothing was changed".to_owned());
+        lines.push("writes acknowledged after those indexes would be lost; nothing was changed".to_owned());
         lines.push(match &report.waits_for {
             Some(why) => format!("it cannot be done yet: {why}"),
-            None => "to go on with what is left: keystead recover --accept-data-loss".to_owned(),
+            None => "to recover from the surviving replicas: keystead recover --accept-data-loss".to_owned(),
         });
     }
     lines
@@ -155,7 +159,7 @@ mod tests {
     use crate::types::{NodeId, PartitionId};
 
     #[test]
-    fn what_is_lost_is_said_in_words() {
+    fn the_report_describes_the_loss() {
         let partition = |id, best: Option<&str>| LostPartition {
             id: PartitionId(id),
             best: best.map(str::to_owned),
@@ -172,9 +176,9 @@ mod tests {
         };
         let said = lines(&report, false).join("\n");
         for part in [
-            "n3 has most of: 1 (to index 41), 5 (to index 45)",
+            "n3 has the newest replica of: 1 (to index 41), 5 (to index 45)",
             "begin empty: 2",
-            "n1 (away for 80 s)",
+            "n1 (unreachable for 80 s)",
             "--accept-data-loss",
         ] {
             assert!(said.contains(part), "{part:?} in {said}");

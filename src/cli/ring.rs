@@ -1,22 +1,21 @@
-//! The ring as a picture: a track for each peer, bent round, so that the slots go clockwise from the
-//! upper left corner. In: the partitions, the peers, and lines for the middle. Out: text of 74 columns at
-//! most, which says the same with and without colour. Pure.
+//! Draws the ring with one track per peer and the slots running clockwise from the upper left corner. The picture is at
+//! most 74 columns wide and is readable without colour. No I/O.
 
 use super::paint::{Colour, Paint};
 use crate::node::{PartitionInfo, ReplicaState};
 
-/// Cells of the upper half, at most; the lower one has as many, or one less.
+/// Maximum number of cells in the upper half. The lower half has the same number or one fewer.
 const HALF: usize = 32;
-/// Columns between the ring's sides, at most.
+/// Maximum number of columns between the ring's sides.
 pub(super) const INSIDE: usize = 2 * HALF;
-/// Peers that have a track each; of more only the leaders are shown, on one track.
+/// Maximum number of tracks. With more peers, a single track shows only the leaders.
 pub(super) const TRACKS: usize = 6;
 /// Columns for a peer's name.
 const NAME: usize = 5;
 const COLOURS: [Colour; TRACKS] =
     [Colour::Green, Colour::Blue, Colour::Magenta, Colour::Yellow, Colour::Cyan, Colour::Red];
 
-/// What the signs mean.
+/// Explains the symbols.
 pub(super) const LEGEND: &str = "██ leads  ░░ holds a copy  ++ a copy comes  -- a copy goes  ·· peer away";
 
 /// A peer on the ring.
@@ -24,21 +23,21 @@ pub(super) const LEGEND: &str = "██ leads  ░░ holds a copy  ++ a copy co
 pub(super) struct Track {
     /// Its name.
     pub(super) name: String,
-    /// Whether it is there.
-    pub(super) is_there: bool,
+    /// Whether it is reachable.
+    pub(super) is_reachable: bool,
 }
 
 /// The partitions that share some columns.
 type Cell<'a> = &'a [PartitionInfo];
 
-/// How a peer stands to a cell: of several partitions, the one that tells most.
+/// A peer's role in a cell. If the cell has several partitions, the first applicable variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Sign {
     Coming,
     Leaving,
     Leads,
     Holds,
-    Away,
+    Unreachable,
     Nothing,
 }
 
@@ -48,7 +47,7 @@ impl Sign {
             return Sign::Nothing;
         };
         match replica.state {
-            _ if !peer.is_there => Sign::Away,
+            _ if !peer.is_reachable => Sign::Unreachable,
             _ if partition.leader.as_ref() == Some(&peer.name) => Sign::Leads,
             ReplicaState::Coming => Sign::Coming,
             ReplicaState::Leaving => Sign::Leaving,
@@ -62,13 +61,13 @@ impl Sign {
             Sign::Leaving => '-',
             Sign::Leads => '█',
             Sign::Holds => '░',
-            Sign::Away => '·',
+            Sign::Unreachable => '·',
             Sign::Nothing => ' ',
         }
     }
 }
 
-/// The ring with these lines in its middle.
+/// Draws the ring around the lines in `middle`.
 pub(super) fn picture(partitions: &[PartitionInfo], peers: &[Track], middle: &[String], paint: Paint) -> String {
     let each = partitions.len().div_ceil(2 * HALF).max(1);
     let cells = partitions.len().div_ceil(each).div_ceil(2).max(1);
@@ -90,7 +89,7 @@ pub(super) fn picture(partitions: &[PartitionInfo], peers: &[Track], middle: &[S
 struct Shape {
     /// Cells of the upper half.
     cells: usize,
-    /// Columns of each.
+    /// Columns per cell.
     columns: usize,
     paint: Paint,
 }
@@ -109,13 +108,13 @@ impl Shape {
         let of_peer = |(peer, colour): (&Track, Colour)| {
             let sign = |cell: &Cell<'_>| cell.iter().map(|one| Sign::of(peer, one)).min().unwrap_or(Sign::Nothing);
             let signs = half.iter().flat_map(|cell| std::iter::repeat_n(sign(cell).letter(), self.columns));
-            let colour = if peer.is_there { colour } else { Colour::BrightBlack };
+            let colour = if peer.is_reachable { colour } else { Colour::BrightBlack };
             self.track(&peer.name, colour, &signs.collect::<String>())
         };
         peers.iter().zip(COLOURS).map(of_peer).collect()
     }
 
-    /// Where the lower half has a cell less, its right end still stands below the upper one's.
+    /// Right-aligns the track, so that both halves end in the same column if the lower one has one cell fewer.
     fn track(self, name: &str, colour: Colour, signs: &str) -> String {
         let room = " ".repeat(self.width().saturating_sub(signs.chars().count()));
         let name = self.paint.paint(colour, &format!("{name:>NAME$}"));
@@ -141,7 +140,7 @@ fn edge(begin: char, left: &str, right: &str, end: char, width: usize) -> String
     format!("{:NAME$} {begin}─ {left} {line} {right} ─{end}\n", "")
 }
 
-/// The moves under way, in words, `most` lines at most.
+/// Describes the moves in flight in at most `most` lines.
 pub(super) fn moves(partitions: &[PartitionInfo], most: usize) -> Vec<String> {
     let names = |partition: &PartitionInfo, state| {
         let those = partition.replicas.iter().filter(|replica| replica.state == state);
@@ -200,7 +199,7 @@ mod tests {
     }
 
     fn peers(count: usize) -> Vec<Track> {
-        (1..=count).map(|number| Track { name: format!("n{number}"), is_there: true }).collect()
+        (1..=count).map(|number| Track { name: format!("n{number}"), is_reachable: true }).collect()
     }
 
     fn ring(holds: &[&str], peers: &[Track], middle: &[String]) -> String {
@@ -214,7 +213,7 @@ mod tests {
     #[test]
     fn the_slots_go_round_clockwise() {
         let mut peers = peers(4);
-        peers[3].is_there = false;
+        peers[3].is_reachable = false;
         let holds = ["n1*,n2", "n1*,n2", "n2*,n1", "n2*,n4", "n2*,-n1,+n3", "n3*,n1", "n1,n3*", "n3,n2"];
         let expected = "      ╭─ slot 0 ────────────────────────────────────────────────── 8191 ─╮
    n1 │ ████████████████████████████████░░░░░░░░░░░░░░░░                 │

@@ -1,4 +1,4 @@
-//! Being told to stop: SIGTERM and Ctrl-C.
+//! Shutdown signals: SIGTERM and Ctrl-C.
 
 use crate::error::{Code, Error, Result};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -10,18 +10,19 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    /// Listens from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// `Internal` when the system does not let it.
+    /// `Internal` if a handler cannot be installed.
     pub(super) fn new() -> Result<Self> {
         let listen = |kind| {
-            signal(kind).map_err(|error| Error::new(Code::Internal, format!("no signals can be heard: {error}")))
+            signal(kind)
+                .map_err(|error| Error::new(Code::Internal, format!("could not install signal handlers: {error}")))
         };
         Ok(Signals { terminate: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())? })
     }
 
-    /// Waits for one of them; its name.
+    /// Waits for a signal and returns its name.
     pub(super) async fn wait(&mut self) -> &'static str {
         tokio::select! {
             biased;

@@ -1,4 +1,4 @@
-//! `start`: gathers the configuration and runs a peer until it is told to stop.
+//! `start`: loads the configuration and runs a peer until it receives a shutdown signal.
 
 use super::args::StartArgs;
 use super::local::exit_with_parent;
@@ -42,7 +42,7 @@ pub(super) fn configuration(
         memory_limit: args.memory_limit,
         zone: args.zone,
         weight: args.weight,
-        // Only its presence says something.
+        // An absent flag must not override the other sources.
         insecure: args.insecure.then_some(true),
         limits: None,
     };
@@ -66,13 +66,13 @@ pub(super) async fn run(args: StartArgs, log_limit: Option<String>) -> Result<()
     serve(configuration, from).await
 }
 
-/// The log goes to standard error; `RUST_LOG` says how much of it, `info` by default.
+/// Logs to standard error at the level set by `RUST_LOG`, `info` by default.
 fn log_to_stderr() {
     let asked = std::env::var("RUST_LOG").ok().filter(|asked| !asked.is_empty());
-    // Of two directives for a target the later counts: whoever asks for openraft's words gets them.
+    // The last directive for a target wins, so `RUST_LOG` can re-enable openraft's logs.
     let filter = format!("openraft=off,chitchat=error,{}", asked.as_deref().unwrap_or("info"));
     let filter = tracing_subscriber::EnvFilter::builder().parse_lossy(filter);
-    // A library user may have set a subscriber: then theirs stays.
+    // Keeps a subscriber that an embedding program has already installed.
     drop(
         tracing_subscriber::fmt()
             .with_env_filter(filter)
@@ -84,10 +84,10 @@ fn log_to_stderr() {
     );
 }
 
-/// How long a peer that starts says nothing before it says what it waits for.
+/// How long a starting peer waits before it reports why it is not ready.
 const REPORT_AFTER: Duration = Duration::from_secs(10);
 
-/// How often a peer that has started looks whether partitions lack replicas.
+/// How often a newly started peer checks for under-replicated partitions.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
@@ -135,21 +135,21 @@ fn announce(text: &str) {
 }
 
 /// Says so if a partition count was given and the grid has another.
-fn unheeded(given: Option<u32>, has: usize) -> Option<String> {
+fn partition_count_warning(given: Option<u32>, has: usize) -> Option<String> {
     let given = given.filter(|given| *given as usize != has)?;
     Some(format!("the grid keeps the {has} partitions that it was founded with, and not {given}"))
 }
 
 async fn report_ready(grid: &Grid, name: &str, partitions: Option<u32>) {
     while let Err(error) = grid.wait_ready(REPORT_AFTER).await {
-        tracing::info!("{name} does not serve yet: {}", error.what);
+        tracing::info!("{name} is not ready yet: {}", error.what);
     }
     announce(&format!("{name} is ready"));
     let has = grid.node().partitions().await.map_or(0, |partitions| partitions.len());
-    if let Some(why) = unheeded(partitions, has).filter(|_| has > 0) {
+    if let Some(why) = partition_count_warning(partitions, has).filter(|_| has > 0) {
         announce(&format!("{name}: {why}"));
     }
-    // A peer that has just started does not know of all the others yet.
+    // A newly started peer may not have discovered all the others yet.
     let until = Instant::now() + REPORT_AFTER;
     loop {
         let partitions = grid.node().partitions().await.unwrap_or_default();
@@ -160,7 +160,8 @@ async fn report_ready(grid: &Grid, name: &str, partitions: Option<u32>) {
         if Instant::now() >= until {
             let of = partitions.len();
             announce(&format!(
-                "{name}: {short} of {of} partitions lack replicas: peers are missing or away; see `keystead members`"
+                "{name}: {short} of {of} partitions lack replicas: peers are missing or unreachable; see `keystead \
+                 members`"
             ));
             return;
         }
@@ -180,10 +181,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_of_partitions_that_the_grid_does_not_have_is_spoken_of() {
-        assert!(unheeded(Some(8), 4).is_some_and(|why| why.contains("the 4 partitions") && why.contains("not 8")));
-        assert_eq!(unheeded(Some(8), 8), None);
-        assert!(unheeded(Some(NodeConfig::default().partitions), 8).is_some());
-        assert_eq!(unheeded(None, 8), None, "nobody asked for them");
+    fn a_different_partition_count_causes_a_warning() {
+        assert!(
+            partition_count_warning(Some(8), 4)
+                .is_some_and(|why| why.contains("the 4 partitions") && why.contains("not 8"))
+        );
+        assert_eq!(partition_count_warning(Some(8), 8), None);
+        assert!(partition_count_warning(Some(NodeConfig::default().partitions), 8).is_some());
+        assert_eq!(partition_count_warning(None, 8), None, "the default is not an explicit setting");
     }
 }

@@ -1,4 +1,4 @@
-//! `task`: runs a task beside its key and prints its answer.
+//! `task`: runs a task on its key's partition and prints the result.
 
 use super::args::TaskArgs;
 use super::output;
@@ -16,9 +16,9 @@ pub(super) async fn task(client: &Client, args: &TaskArgs, out: &mut (dyn Write 
     let mut answer = run().await;
     let missing = answer.as_ref().is_err_and(|error| error.code == Code::NoSuchMap);
     if let Some(map) = map_of_rolling_total(args).filter(|_| missing) {
-        // As the first put creates its map, the first event creates that of its sub-windows.
+        // The first event creates the map of sub-windows, just as the first put creates its map.
         client.create_map(&map, KeyCodec::Utf8, ValueCodec::Msgpack, 1).await?;
-        // The leader has heard of it when it answers a read of it.
+        // A successful read guarantees that the leader knows the new map.
         client.get(&map, &args.key).await?;
         answer = run().await;
     }
@@ -39,7 +39,7 @@ pub(super) fn payload(json: &str) -> Result<TaskPayload> {
     Ok(TaskPayload { codec: ValueCodec::Json, data: Bytes::copy_from_slice(json.as_bytes()) })
 }
 
-/// An answer as JSON.
+/// Converts a task result to JSON.
 pub(super) fn shown(answer: TaskPayload) -> serde_json::Value {
     output::value_json(&Value { codec: answer.codec, schema: 0, data: answer.data })
 }

@@ -63,7 +63,7 @@ fn wrong_usage_is_status_2_and_help_is_0() {
     assert_eq!(status(&["drain", "n1", "--within", "18446744073709551615"]), 2);
     assert_eq!(status(&["create-map", "m", "--ttl", "10"]), 2);
     assert_eq!(status(&["create-map", "m", "--eviction", "fifo"]), 2);
-    assert_eq!(status(&["rebalance", "plan", "--zone", "b"]), 2, "whose zone?");
+    assert_eq!(status(&["rebalance", "plan", "--zone", "b"]), 2, "--zone requires --add");
     assert_eq!(status(&["rebalance", "plan", "--add", "1", "--weight", "0"]), 2);
     assert_eq!(status(&["put", "--help"]), 0);
     assert_eq!(status(&["start", "--listen", "0.0.0.0:1", "--data", "/nowhere"]), 2);
@@ -172,17 +172,17 @@ async fn a_rebalance_is_planned() {
 }
 
 #[tokio::test]
-async fn movement_is_paused_in_a_name_and_goes_on() {
+async fn movement_is_paused_by_a_named_user_and_resumed() {
     let (address, _stop) = FakePeer::new(&World::new()).serve().await;
     let at = |arguments: &'static [&'static str]| run_at(&address, arguments);
     let paused = at(&["rebalance", "pause", "--by", "ann"]).await.expect("paused");
-    assert_eq!(paused, "paused by ann; what was lost is created anew all the same\n");
+    assert_eq!(paused, "paused by ann; lost replicas are still re-created\n");
     assert!(at(&["rebalance", "status"]).await.expect("shown").contains("; paused by ann;"));
     let paused = json(&at(&["rebalance", "pause", "--by", "bob", "--repairs-too", "--json"]).await.expect("paused"));
     assert_eq!((&paused["pause"]["by"], &paused["pause"]["repairs_too"]), (&"bob".into(), &true.into()));
     let refused = at(&["rebalance", "pause", "--by", "no such name"]).await.expect_err("a name with spaces");
     assert_eq!(refused.code, Code::InvalidName);
-    assert_eq!(at(&["rebalance", "resume"]).await.expect("goes on"), "data moves\n");
+    assert_eq!(at(&["rebalance", "resume"]).await.expect("resumes"), "data moves\n");
 }
 
 #[tokio::test]

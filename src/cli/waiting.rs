@@ -1,6 +1,4 @@
-//! `members --wait`: waits until one more peer may be away, before the next one is restarted, say.
-//!
-//! In: looks at the grid through the client. Out: nothing, or what was still missing when the time was over.
+//! `members --wait`: polls until the grid can tolerate losing another peer, for example during a rolling restart.
 
 use crate::client::Client;
 use crate::clock::{self, Instant};
@@ -8,40 +6,40 @@ use crate::error::{Code, Error, Result};
 use crate::node::{MemberInfo, MemberState, PartitionInfo, ReplicaState};
 use std::time::Duration;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(200);
+/// Interval between polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits until every member is there, fit and caught up, and no partition lacks a replica that a member could hold.
 ///
 /// # Errors
 /// `NotReady` with what is missing, when the time is over; what the last look said if none succeeded.
 pub(super) async fn until_whole(client: &Client, within: Duration) -> Result<()> {
-    let give_up = Instant::now() + within;
+    let deadline = Instant::now() + within;
     loop {
-        let look = async {
+        let poll = async {
             let members = client.members().await?;
             Ok(missing(&members, &client.partitions().await?))
         };
-        let found: Result<Option<String>> = look.await;
+        let found: Result<Option<String>> = poll.await;
         let error = match found {
             Ok(None) => return Ok(()),
-            Ok(Some(what)) => Error::new(Code::NotReady, what).remedy("wait, or look at the peer that is named"),
+            Ok(Some(what)) => Error::new(Code::NotReady, what).remedy("wait, or check the named peer"),
             Err(error) => error,
         };
-        if Instant::now() >= give_up {
+        if Instant::now() >= deadline {
             return Err(error);
         }
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// What is in the way; `None` if nothing is.
+/// Returns the first unmet condition, if any.
 fn missing(members: &[MemberInfo], partitions: &[PartitionInfo]) -> Option<String> {
     for member in members {
         if let Some(trouble) = &member.trouble {
             return Some(format!("{}: {trouble}", member.name));
         }
-        // One that is away and holds nothing is missed by nobody: it was drained, say, and switched off.
+        // An unreachable member without replicas does not matter: it may have been drained and shut down.
         let is_missed = match member.state {
             MemberState::Unreachable => member.replicas > 0,
             state => state == MemberState::Joining,

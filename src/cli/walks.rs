@@ -63,7 +63,7 @@ async fn print_pages(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Se
         let limit = args.limit.unwrap_or(0);
         let page = client.scan_page(&args.map, &args.prefix, from, limit, ReadLevel::Linearizable).await?;
         let Page { entries, next, .. } = page;
-        // One object a line, so that a large map needs no memory here.
+        // One object per line, so that a large map does not have to be buffered.
         for (key, entry) in &entries {
             if args.connection.json {
                 Object::new(json!({})).key(key, map.as_ref()).entry(entry).print(out)?;
@@ -109,7 +109,7 @@ pub(super) async fn drop(client: &Client, args: &DropArgs, out: &mut (dyn Write 
     }
     let note = match pending {
         0 => String::new(),
-        some => format!("; {some} partitions could not be asked yet and will follow"),
+        some => format!("; {some} partitions could not be reached and will be cleared later"),
     };
     output::line(out, &format!("dropped{note}"))
 }
@@ -119,7 +119,7 @@ pub(super) async fn maps(client: &Client, args: &MapsArgs, out: &mut (dyn Write 
     for map in client.maps().await? {
         match client.size(&map.name).await {
             Ok(size) => sized.push((map, size)),
-            // Dropped meanwhile.
+            // Dropped concurrently.
             Err(error) if error.code == Code::NoSuchMap => {}
             Err(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! `watch`: prints a map's changes as they come.
+//! `watch`: streams a map's changes.
 
 use super::args::WatchArgs;
 use super::pipe::Pipe;

@@ -1,17 +1,16 @@
-//! Tasks on all partitions, and cancelling tasks.
+//! Broadcasts, scatters and task cancellation.
 //!
-//! In: a task's name and payload. Out: an answer per partition, with progress on the way. A
-//! submission has one stamp, with which it is sent again to another peer when one is lost: it
-//! runs once on each partition all the same.
+//! These calls take a task's name and payload, report progress, and return results from all partitions. A broadcast
+//! keeps its session stamp when it is retried through another peer, so it still runs once on each partition.
 
 use super::core::Peer;
-use super::peers::{Line, error_of, share};
+use super::peers::{GridChannel, error_of, share};
 use super::{Client, TaskAnswer};
 use crate::api::wire;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
 use crate::node::{Broadcast, CancelReport, PartitionAnswer, Scatter, ScatterAnswer, ScatterEvent};
-use crate::types::{Op, PartitionId, Reach, ReplyBody, TaskPayload, ValueCodec};
+use crate::types::{Op, PartitionId, ReplyBody, SlotSet, TaskPayload, ValueCodec};
 use bytes::Bytes;
 use grid_proto::keystead::v1;
 use serde::Serialize;
@@ -20,37 +19,37 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use v1::tasks_client::TasksClient;
 
-/// How far a submission is, as far as the asked peer has said.
+/// The progress of a submission, as reported by the contacted peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Partitions that are done.
     pub done: u32,
-    /// Partitions in all.
+    /// The total number of partitions.
     pub of: u32,
 }
 
-/// Told of progress.
+/// A progress callback.
 pub type OnProgress<'a> = &'a (dyn Fn(Progress) + Send + Sync);
 
-/// How a task is to be submitted.
+/// Options for submitting a task.
 #[derive(Clone, Copy, Default)]
 pub struct SubmitOptions<'a> {
-    /// What [`Client::cancel`] names it by; 0 when nobody will cancel it. Choose it at random.
+    /// The id to pass to [`Client::cancel`]; 0 if the task will not be cancelled. Choose it at random.
     pub id: u64,
-    /// Time for it, retries included. `None`: the client's.
+    /// The time limit, including retries. `None` uses the client's default.
     pub deadline: Option<Duration>,
-    /// Told of progress, for what runs on many partitions.
+    /// Called with the progress of a task that runs on many partitions.
     pub progress: Option<OnProgress<'a>>,
 }
 
-/// A typed payload, as MessagePack with field names.
+/// Encodes a typed payload as MessagePack with field names.
 pub(super) fn encode<In: Serialize>(input: &In) -> Result<TaskPayload> {
     let data = rmp_serde::to_vec_named(input)
         .map_err(|error| Error::new(Code::TaskCodec, format!("the payload cannot be encoded: {error}")))?;
     Ok(TaskPayload { codec: ValueCodec::Msgpack, data: data.into() })
 }
 
-/// A typed answer.
+/// Decodes a typed result.
 pub(super) fn decode<Out: DeserializeOwned>(answer: &TaskPayload) -> Result<Out> {
     let bad = |error: String| Error::new(Code::TaskCodec, format!("the answer cannot be decoded: {error}"));
     match answer.codec {
@@ -59,18 +58,18 @@ pub(super) fn decode<Out: DeserializeOwned>(answer: &TaskPayload) -> Result<Out>
     }
 }
 
-/// A peer has not answered in the time that it had.
+/// The error for a peer that did not respond in time.
 fn silent(peer: &Peer) -> Error {
     Error::new(Code::PeerUnreachable, "no answer in time").at(&**peer)
 }
 
 impl Client {
-    /// Runs a partition task on every partition, at its leader: once on each, whatever fails in
-    /// between. Gives each partition's answer or error, by partition.
+    /// Runs a partition task on the leader of every partition, once each despite failures. Returns each partition's
+    /// result or error, in partition order.
     ///
     /// # Errors
-    /// What the grid answers to the whole; `DeadlineExceeded` and `OutcomeUnknown` stand in the
-    /// partitions' own answers.
+    /// The grid's error for the broadcast as a whole. Per-partition `DeadlineExceeded` and `OutcomeUnknown` errors are
+    /// in the partitions' results.
     pub async fn broadcast(
         &self,
         name: &str,
@@ -79,7 +78,7 @@ impl Client {
     ) -> Result<Vec<PartitionAnswer>> {
         let expires = Instant::now() + options.deadline.unwrap_or(self.shared.config.deadline);
         let now = self.time().await?;
-        let stamped = self.shared.submissions.stamp(now, Reach::new())?;
+        let stamped = self.shared.submissions.stamp(now, SlotSet::new())?;
         let mut answers = BTreeMap::new();
         let mut turn = 0;
         loop {
@@ -114,8 +113,8 @@ impl Client {
         }
     }
 
-    /// One attempt through one peer; what came before it broke stays in `answers`. `again`: an
-    /// earlier attempt may have reached partitions whose answers are not known.
+    /// Makes one attempt through one peer. Results received before a failure stay in `answers`. `again`: an earlier
+    /// attempt may have reached partitions whose results are unknown.
     async fn broadcast_once(
         &self,
         peer: Peer,
@@ -135,7 +134,7 @@ impl Client {
             if let Some(progress) = progress {
                 progress(Progress { done: answer.done, of: answer.of });
             }
-            // What has run stays so, whatever became of the partition since.
+            // Keep an earlier success, even if the partition has failed since.
             if answers.get(&answer.partition).is_none_or(|known| known.outcome.is_err()) {
                 if again {
                     answer.outcome = answer.outcome.map_err(Error::of_unsure_write);
@@ -145,15 +144,18 @@ impl Client {
         }
         match of {
             Some(of) if answers.len() >= of as usize => Ok(()),
-            _ => Err(Error::new(Code::PeerUnreachable, "the peer ended before all partitions had answered").at(&*peer)),
+            _ => {
+                Err(Error::new(Code::PeerUnreachable, "the peer closed the stream before all partitions had responded")
+                    .at(&*peer))
+            }
         }
     }
 
-    /// Runs a scatter: a step on every partition, reduced to one answer. With `partial` the answer
-    /// may lack partitions, which it then names.
+    /// Runs a scatter: a step on every partition, reduced to one result. With `partial`, the result may omit
+    /// partitions, which it then lists.
     ///
     /// # Errors
-    /// What the scatter answers; `PartitionsFailed` when partitions gave nothing.
+    /// The scatter's error; `PartitionsFailed` when some partitions returned no result.
     pub async fn scatter(
         &self,
         name: &str,
@@ -165,18 +167,18 @@ impl Client {
         self.scatter_parts(request, options, &mut |_| ()).await
     }
 
-    /// Runs a scatter with typed payload and answer; all partitions must give something.
+    /// Runs a scatter with a typed payload and result. All partitions must succeed.
     ///
     /// # Errors
-    /// As [`Client::scatter`]; `TaskCodec` when payload or answer cannot be encoded or decoded.
+    /// As [`Client::scatter`]; `TaskCodec` when the payload cannot be encoded or the result decoded.
     pub async fn scatter_typed<In: Serialize, Out: DeserializeOwned>(&self, name: &str, input: &In) -> Result<Out> {
         let options = SubmitOptions { deadline: Some(self.shared.config.scatter_deadline), ..SubmitOptions::default() };
         let answer = self.scatter(name, encode(input)?, false, options).await?.answer;
         decode(&answer.ok_or_else(|| Error::internal("a scatter ended without an answer"))?)
     }
 
-    /// Runs a scatter whose parts this process reduces: each peer's combined parts, decoded, in
-    /// any order. Partitions that gave nothing are named.
+    /// Runs a scatter that the caller reduces. Returns each peer's combined part, decoded, in any order, and the
+    /// partitions that failed.
     ///
     /// # Errors
     /// As [`Client::scatter`]; `TaskCodec` when a part cannot be decoded.
@@ -199,8 +201,8 @@ impl Client {
         Ok((parts, answer.failed))
     }
 
-    /// Asks peers by turns; `take` is given each part, and `None` when it all begins again: a
-    /// scatter only reads, so that running it again does no harm.
+    /// Tries the peers in turn. `take` receives each part, and `None` when the scatter restarts. A scatter only reads,
+    /// so retrying it is safe.
     async fn scatter_parts(
         &self,
         mut request: Scatter,
@@ -229,12 +231,12 @@ impl Client {
                 Code::PeerUnreachable => {}
                 _ => lacking = None,
             }
-            // Every peer was asked twice, and those that are there say that it takes another.
-            let in_vain = lacking.is_some() && turn >= 2 * self.known_peers();
+            // Every peer was tried twice, and the reachable ones do not have the task registered.
+            let exhausted = lacking.is_some() && turn >= 2 * self.known_peers();
             if error.code.retry() == Retry::Never {
                 return Err(error);
             }
-            if in_vain || Instant::now() >= expires {
+            if exhausted || Instant::now() >= expires {
                 return Err(lacking.unwrap_or(error));
             }
             clock::sleep(self.shared.config.backoff_max).await;
@@ -264,21 +266,22 @@ impl Client {
                 }
             }
         }
-        Err(Error::new(Code::PeerUnreachable, "the peer ended before the scatter did").at(&**peer))
+        Err(Error::new(Code::PeerUnreachable, "the peer closed the stream before the scatter finished").at(&**peer))
     }
 
     fn known_peers(&self) -> usize {
-        self.shared.sight.read().map_or(0, |sight| sight.peers.len())
+        self.shared.routing_view.read().map_or(0, |routing_view| routing_view.peers.len())
     }
 
-    /// The peer of a turn.
+    /// The peer for attempt number `turn`, in round-robin order.
     pub(super) fn peer(&self, turn: usize) -> Result<Peer> {
-        let peers: Vec<Peer> = self.shared.sight.read().map(|sight| sight.peers.clone()).unwrap_or_default();
+        let peers: Vec<Peer> =
+            self.shared.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default();
         let none = || Error::new(Code::PeerUnreachable, "no peer is known");
         if peers.is_empty() { Err(none()) } else { Ok(peers[turn % peers.len()].clone()) }
     }
 
-    /// Forgets the connection to a peer that is gone, or silent.
+    /// Drops the cached connection if `error` says that the peer is unreachable.
     pub(super) fn lost(&self, peer: &Peer, error: Error) -> Error {
         if error.code == Code::PeerUnreachable {
             self.shared.peers.forget(peer);
@@ -286,8 +289,12 @@ impl Client {
         error
     }
 
-    /// Asks peers by turns, as the codes advise, until one answers or the time is over.
-    pub(super) async fn ask_tasks<T, F>(&self, expires: Instant, call: impl Fn(TasksClient<Line>) -> F) -> Result<T>
+    /// Tries the peers in turn, retrying as the error codes advise, until one responds or the deadline passes.
+    pub(super) async fn ask_tasks<T, F>(
+        &self,
+        expires: Instant,
+        call: impl Fn(TasksClient<GridChannel>) -> F,
+    ) -> Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
@@ -298,8 +305,8 @@ impl Client {
                 let answer = call(self.shared.peers.tasks(&peer).await?).await;
                 answer.map(tonic::Response::into_inner).map_err(|status| error_of(&status))
             };
-            // A peer that hangs leaves half of the time to the next, and its connection goes: it may be
-            // one to a machine that has lost its power.
+            // A hung peer leaves half of the time for the next one. Its connection is dropped, since the machine may
+            // have lost power.
             let further = self.known_peers().saturating_sub(turn + 1);
             let error = match clock::timeout(share(expires, further), asked).await {
                 Ok(Ok(answer)) => return Ok(answer),
@@ -317,11 +324,10 @@ impl Client {
         }
     }
 
-    /// Runs a partition task on every partition, with typed payload and answers; the first
-    /// failure of a partition is the whole's.
+    /// Runs a partition task on every partition, with a typed payload and results. Fails if any partition fails.
     ///
     /// # Errors
-    /// As [`Client::broadcast`]; `PartitionsFailed` when it failed on some partitions.
+    /// As [`Client::broadcast`]; `PartitionsFailed`, with the first failure, when it failed on some partitions.
     pub async fn broadcast_typed<In: Serialize, Out: DeserializeOwned>(
         &self,
         name: &str,
@@ -338,7 +344,7 @@ impl Client {
         answers.into_iter().map(answer).collect()
     }
 
-    /// Runs a task beside its key that can be cancelled by an id.
+    /// Runs a task at the leader of its key's partition, with an id for cancelling it.
     ///
     /// # Errors
     /// As [`Client::execute`]; `TaskCancelled`.
@@ -353,18 +359,19 @@ impl Client {
         let reply = self.execute(op, Default::default()).await?;
         match reply.body {
             ReplyBody::Task(payload) => Ok(TaskAnswer { payload, served: reply.served }),
-            _ => Err(Error::internal("a task got an answer of another kind")),
+            _ => Err(Error::internal("a task got a reply of the wrong kind")),
         }
     }
 
-    /// Cancels whatever was submitted under an id: what has not run does not run, and of what is
-    /// running nothing takes effect unless it was committed already. Its caller is told which.
+    /// Cancels the submissions with this id. Queued work does not run, and running work has no effect unless it was
+    /// already committed. The submitter's result shows which happened.
     ///
     /// # Errors
     /// `InvalidRequest` for id 0; `PeerUnreachable`.
     pub async fn cancel(&self, id: u64) -> Result<CancelReport> {
         let expires = Instant::now() + self.shared.config.deadline;
-        let ask = |mut tasks: TasksClient<Line>| async move { tasks.cancel(v1::CancelRequest { task_id: id }).await };
+        let ask =
+            |mut tasks: TasksClient<GridChannel>| async move { tasks.cancel(v1::CancelRequest { task_id: id }).await };
         let reply = self.ask_tasks(expires, ask).await?;
         Ok(CancelReport { told: reply.told, unreachable: reply.unreachable })
     }

@@ -1,8 +1,7 @@
-//! Executes the core's decisions: one task per client that owns the core, its streams and the
-//! callers that wait.
+//! The client's I/O task, which owns the core, the streams and the waiting callers.
 //!
-//! In: calls, replies, ends of streams, placements. Out: messages on streams, answers. Requests
-//! that are due together travel together.
+//! It feeds calls, replies, stream failures and placement updates to the core and executes the resulting effects.
+//! Requests that are due at the same time are batched into one message.
 
 use super::config::ClientConfig;
 use super::core::{Call, Core, Effect, LaneKey};
@@ -18,28 +17,28 @@ use std::sync::{Arc, RwLock};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-/// Inputs taken before what they led to is sent.
-const INPUTS_AT_ONCE: usize = 1024;
-/// Of fewer calls in the queue nobody looks whether their callers have gone.
-const TIDY_LEAST: usize = 1024;
+/// The maximum number of inputs received per batch.
+const INPUT_BATCH_SIZE: usize = 1024;
+/// The minimum queue length at which cancelled calls are pruned.
+const MIN_PRUNE_LEN: usize = 1024;
 
-/// What the driver is told.
+/// An event for the driver.
 pub(super) enum Input {
-    /// A call, and who waits for it.
+    /// A call and the channel for its outcome.
     Call { call: Call, waiter: Waiter },
-    /// Replies came.
+    /// Replies arrived on a stream.
     Replies { lane: LaneKey, epoch: u64, replies: Vec<(u64, Result<Reply>)> },
-    /// A stream ended; `connected`: it had a connection, so that something may have been sent.
+    /// A stream ended. `connected`: it had a connection, so requests may have been sent.
     LaneDown { lane: LaneKey, epoch: u64, error: Error, connected: bool },
-    /// A placement came, or did not.
+    /// A placement refresh finished; `None` if it failed.
     Placement { table: Option<PlacementTable> },
-    /// A peer's sight of the grid's time.
+    /// The grid's time as reported by a peer.
     Time(HybridTime),
 }
 
-/// What callers see of the core without asking the driver.
+/// A snapshot of the routing state that callers read without going through the driver.
 #[derive(Default)]
-pub(super) struct Sight {
+pub(super) struct RoutingView {
     /// First slots of the partitions, ascending.
     pub(super) boundaries: Vec<u16>,
     /// Known peers.
@@ -54,7 +53,7 @@ struct Lane {
     task: JoinHandle<()>,
 }
 
-/// Takes a call's outcome.
+/// Delivers a call's outcome.
 pub(super) struct Waiter {
     pub(super) answer: oneshot::Sender<Result<Reply>>,
     /// Kept here and not by the caller, because a write goes on when its caller has gone.
@@ -77,15 +76,15 @@ pub(super) struct Driver {
     config: ClientConfig,
     core: Core,
     peers: Arc<Peers>,
-    sight: Arc<RwLock<Sight>>,
+    routing_view: Arc<RwLock<RoutingView>>,
     inputs: mpsc::UnboundedSender<Input>,
     waiters: BTreeMap<u64, Waiter>,
-    /// Calls beyond the outstanding ones, in the order in which they began: so writes to a slot take effect.
+    /// Calls beyond the in-flight limit, in submission order, which is the order in which writes to a slot take effect.
     queue: VecDeque<(Call, Waiter)>,
-    /// None of them has to end before.
-    queue_ends: Option<Instant>,
-    /// With so many in the queue those are thrown away whose callers have gone.
-    tidy_at: usize,
+    /// A lower bound on the deadlines of the queued calls.
+    queue_deadline: Option<Instant>,
+    /// The queue length at which cancelled calls are next pruned.
+    prune_at: usize,
     lanes: BTreeMap<LaneKey, Lane>,
     next_id: u64,
     flush_at: Option<Instant>,
@@ -96,19 +95,19 @@ impl Driver {
         config: ClientConfig,
         core: Core,
         peers: Arc<Peers>,
-        sight: Arc<RwLock<Sight>>,
+        routing_view: Arc<RwLock<RoutingView>>,
         inputs: mpsc::UnboundedSender<Input>,
     ) -> Self {
         let mut driver = Driver {
             config,
             core,
             peers,
-            sight,
+            routing_view,
             inputs,
             waiters: BTreeMap::new(),
             queue: VecDeque::new(),
-            queue_ends: None,
-            tidy_at: TIDY_LEAST,
+            queue_deadline: None,
+            prune_at: MIN_PRUNE_LEN,
             lanes: BTreeMap::new(),
             next_id: 1,
             flush_at: None,
@@ -119,17 +118,17 @@ impl Driver {
 
     /// Runs until the client is dropped.
     pub(super) async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Input>, stop: CancellationToken) {
-        let mut taken = Vec::with_capacity(INPUTS_AT_ONCE);
+        let mut taken = Vec::with_capacity(INPUT_BATCH_SIZE);
         loop {
-            let wakeup = [self.core.next_wakeup(), self.flush_at, self.queue_ends].into_iter().flatten().min();
+            let wakeup = [self.core.next_wakeup(), self.flush_at, self.queue_deadline].into_iter().flatten().min();
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                _ = inputs.recv_many(&mut taken, INPUTS_AT_ONCE) => {}
+                _ = inputs.recv_many(&mut taken, INPUT_BATCH_SIZE) => {}
                 () = until(wakeup) => {}
             }
             self.take(&mut taken);
-            // Callers that were just answered often have a next request: it shall travel along.
+            // Callers that just got a reply often send another request: let it join this batch.
             tokio::task::yield_now().await;
             while let Ok(input) = inputs.try_recv() {
                 taken.push(input);
@@ -156,7 +155,7 @@ impl Driver {
         self.settle(now);
     }
 
-    /// Executes what the core has decided, and begins the calls for which that has made room.
+    /// Executes the core's effects and starts queued calls as capacity frees up.
     fn settle(&mut self, now: Instant) {
         self.end_overdue(now);
         loop {
@@ -167,7 +166,7 @@ impl Driver {
             while self.waiters.len() < self.config.max_outstanding
                 && let Some((call, waiter)) = self.queue.pop_front()
             {
-                // Of a call whose caller has gone nothing was sent.
+                // A call that was cancelled while queued is never sent.
                 if !waiter.is_closed() {
                     self.waiters.insert(self.next_id, waiter);
                     self.core.submit(self.next_id, call, now);
@@ -176,19 +175,19 @@ impl Driver {
             }
         }
         if self.queue.is_empty() {
-            self.queue_ends = None;
+            self.queue_deadline = None;
         }
     }
 
-    /// Answers the calls in the queue whose time is over.
+    /// Fails the queued calls whose deadline has passed.
     fn end_overdue(&mut self, now: Instant) {
-        if self.queue_ends.is_none_or(|ends| now < ends) {
+        if self.queue_deadline.is_none_or(|ends| now < ends) {
             return;
         }
         let all = std::mem::take(&mut self.queue).into_iter();
         let (over, rest): (VecDeque<_>, VecDeque<_>) = all.partition(|(call, _)| call.deadline <= now);
         self.queue = rest;
-        self.queue_ends = self.queue.iter().map(|(call, _)| call.deadline).min();
+        self.queue_deadline = self.queue.iter().map(|(call, _)| call.deadline).min();
         for (_, waiter) in over {
             waiter.send(Err(Error::new(Code::DeadlineExceeded, "too many requests are outstanding")));
         }
@@ -197,16 +196,16 @@ impl Driver {
     fn on_input(&mut self, input: Input, now: Instant) {
         match input {
             Input::Call { call, waiter } => {
-                let ends = self.queue_ends.map_or(call.deadline, |ends| ends.min(call.deadline));
-                self.queue_ends = Some(ends);
+                let ends = self.queue_deadline.map_or(call.deadline, |ends| ends.min(call.deadline));
+                self.queue_deadline = Some(ends);
                 self.queue.push_back((call, waiter));
-                if self.queue.len() >= self.tidy_at {
+                if self.queue.len() >= self.prune_at {
                     self.queue.retain(|(_, waiter)| !waiter.is_closed());
-                    self.tidy_at = (self.queue.len() * 2).max(TIDY_LEAST);
+                    self.prune_at = (self.queue.len() * 2).max(MIN_PRUNE_LEN);
                 }
             }
             Input::Replies { lane, epoch, replies } => {
-                // A stream that was given up may still talk.
+                // An abandoned stream may still deliver replies.
                 if self.lanes.get(&lane).is_some_and(|known| known.epoch == epoch) {
                     for (wire_id, outcome) in replies {
                         self.core.on_reply(&lane, wire_id, outcome, now);
@@ -225,8 +224,8 @@ impl Driver {
     }
 
     fn show(&mut self) {
-        if let Ok(mut sight) = self.sight.write() {
-            *sight = Sight { boundaries: self.core.boundaries(), peers: self.core.peers() };
+        if let Ok(mut routing_view) = self.routing_view.write() {
+            *routing_view = RoutingView { boundaries: self.core.boundaries(), peers: self.core.peers() };
         }
     }
 
@@ -257,7 +256,7 @@ impl Driver {
                 }
                 Effect::Answer { id, outcome } => {
                     if let Some(waiter) = self.waiters.remove(&id) {
-                        // The caller may have gone; its write stands all the same.
+                        // The caller may have dropped the call; its write still takes effect.
                         waiter.send(outcome);
                     }
                 }
@@ -307,7 +306,7 @@ async fn until(wakeup: Option<Instant>) {
     }
 }
 
-/// About what an operation takes on the wire.
+/// The approximate encoded size of an operation.
 pub(super) fn size_of_op(op: &Op) -> usize {
     let of_op = match op {
         Op::Get { key, .. } | Op::Delete { key, .. } | Op::Increment { key, .. } | Op::Touch { key, .. } => key.len(),

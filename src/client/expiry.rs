@@ -1,4 +1,4 @@
-//! Times to live: writes that end by themselves. All of it goes by the partition's time.
+//! Writes with a time to live, measured by the partition's clock.
 
 use super::ops::unexpected;
 use super::{Client, Conditional, Touched, Written};
@@ -8,11 +8,11 @@ use bytes::Bytes;
 use std::time::Duration;
 
 impl Client {
-    /// Writes an entry that lives so long (rounded up to a millisecond; zero: for good), whatever
-    /// its map says. Without conditions; [`Client::put_as`] takes one.
+    /// Writes an entry that expires after `ttl` (rounded up to a millisecond; zero means never), overriding the map's
+    /// default. For a conditional write use [`Client::put_as`].
     ///
     /// # Errors
-    /// `InvalidRequest` for a time over a hundred years; as [`Client::execute`].
+    /// `InvalidRequest` for a time to live over a hundred years; otherwise as [`Client::execute`].
     pub async fn put_with_ttl(&self, map: &str, key: impl AsRef<[u8]>, value: Value, ttl: Duration) -> Result<Written> {
         match self.put_as(map, key, value, Condition::Always, Some(ttl)).await? {
             Conditional::Written(written) => Ok(written),
@@ -20,7 +20,7 @@ impl Client {
         }
     }
 
-    /// Writes an entry under a condition, with a time to live (`None`: its map's; zero: for good).
+    /// Writes an entry under a condition, with a time to live (`None` uses the map's default; zero never expires).
     ///
     /// # Errors
     /// As [`Client::put_with_ttl`].
@@ -45,8 +45,8 @@ impl Client {
         }
     }
 
-    /// Gives an entry a new time to live from now on (`None`: its map's; zero: for good) and keeps
-    /// its value. This is a write: the entry gets a new revision.
+    /// Resets an entry's time to live (`None` uses the map's default; zero never expires) and keeps its value. This is
+    /// a write: the entry gets a new revision.
     ///
     /// # Errors
     /// As [`Client::put_with_ttl`].

@@ -1,8 +1,8 @@
-//! Job tasks: starting, watching, cancelling them.
+//! Starting, monitoring and cancelling job tasks.
 
 use super::Client;
 use super::compute::{decode, encode};
-use super::peers::Line;
+use super::peers::GridChannel;
 use crate::api::wire;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
@@ -15,8 +15,8 @@ use serde::de::DeserializeOwned;
 use std::time::Duration;
 use v1::tasks_client::TasksClient;
 
-/// How often a job that is waited for is looked at.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often [`Client::wait_job`] polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn job(reply: v1::JobReply) -> Result<JobInfo> {
     let job = reply.job.ok_or_else(|| Error::internal("a reply without the job"))?;
@@ -24,11 +24,11 @@ fn job(reply: v1::JobReply) -> Result<JobInfo> {
 }
 
 impl Client {
-    /// Starts a job task beside the leader of its key's partition; it may take `time` in all. Gives
-    /// it as soon as it is kept: it will run at least once, whatever fails.
+    /// Starts a job task at the leader of its key's partition, with a total time limit of `time`. Returns once the job
+    /// is committed; it then runs at least once despite failures.
     ///
     /// # Errors
-    /// What the grid answers; `Overloaded` when the partition keeps too many jobs.
+    /// `Overloaded` when the partition holds too many jobs, or another error from the grid.
     pub async fn start_job(
         &self,
         name: &str,
@@ -40,46 +40,47 @@ impl Client {
             name: name.to_owned(),
             key: Bytes::copy_from_slice(key.as_ref()),
             payload,
-            // The same at every retry, so that it is started once.
+            // Retries reuse this value, so the job starts only once.
             random: self.shared.random.next_u64().max(1),
             time_ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         });
-        let ask = |mut tasks: TasksClient<Line>| {
+        let ask = |mut tasks: TasksClient<GridChannel>| {
             let request = request.clone();
             async move { tasks.start_job(request).await }
         };
         self.ask_tasks(Instant::now() + self.shared.config.deadline, ask).await.and_then(job)
     }
 
-    /// A job task as it stands.
+    /// Returns the current state of a job task.
     ///
     /// # Errors
-    /// `NoSuchJob`; what else the grid answers.
+    /// `NoSuchJob`, or another error from the grid.
     pub async fn job(&self, id: JobId) -> Result<JobInfo> {
-        let ask = |mut tasks: TasksClient<Line>| async move { tasks.get_job(v1::JobRequest { id: id.0 }).await };
+        let ask = |mut tasks: TasksClient<GridChannel>| async move { tasks.get_job(v1::JobRequest { id: id.0 }).await };
         self.ask_tasks(Instant::now() + self.shared.config.deadline, ask).await.and_then(job)
     }
 
-    /// Asks a job task to end.
+    /// Requests cancellation of a job task.
     ///
     /// # Errors
-    /// `NoSuchJob`; what else the grid answers.
+    /// `NoSuchJob`, or another error from the grid.
     pub async fn cancel_job(&self, id: JobId) -> Result<JobInfo> {
-        let ask = |mut tasks: TasksClient<Line>| async move { tasks.cancel_job(v1::JobRequest { id: id.0 }).await };
+        let ask =
+            |mut tasks: TasksClient<GridChannel>| async move { tasks.cancel_job(v1::JobRequest { id: id.0 }).await };
         self.ask_tasks(Instant::now() + self.shared.config.deadline, ask).await.and_then(job)
     }
 
-    /// All job tasks that are known, the oldest first.
+    /// Lists all known job tasks, oldest first.
     ///
     /// # Errors
-    /// What the grid answers.
+    /// The grid's error.
     pub async fn jobs(&self) -> Result<Vec<JobInfo>> {
-        let ask = |mut tasks: TasksClient<Line>| async move { tasks.list_jobs(v1::ListJobsRequest {}).await };
+        let ask = |mut tasks: TasksClient<GridChannel>| async move { tasks.list_jobs(v1::ListJobsRequest {}).await };
         let reply = self.ask_tasks(Instant::now() + self.shared.config.deadline, ask).await?;
         reply.jobs.into_iter().map(wire::job_from_wire).collect()
     }
 
-    /// Waits for a job task's end; `seen` is told how it stands on the way.
+    /// Waits for a job task to end, calling `seen` with its state at each poll.
     ///
     /// # Errors
     /// As [`Client::job`]; `DeadlineExceeded` when it has not ended within `at_most`.
@@ -92,17 +93,17 @@ impl Client {
                 return Ok(job);
             }
             if Instant::now() >= until {
-                let what = format!("job {id} has not ended yet; it goes on");
-                return Err(Error::new(Code::DeadlineExceeded, what).remedy("ask for it again with its id"));
+                let what = format!("job {id} has not ended yet; it keeps running");
+                return Err(Error::new(Code::DeadlineExceeded, what).remedy("query it again by its id"));
             }
-            clock::sleep(LOOK).await;
+            clock::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Runs a job task with typed payload and answer, and waits for its end.
+    /// Runs a job task with a typed payload and result, and waits for it to end.
     ///
     /// # Errors
-    /// As [`Client::start_job`] and [`Client::wait_job`]; the job's.
+    /// As [`Client::start_job`] and [`Client::wait_job`], or the job's own error.
     pub async fn run_job<In: Serialize, Out: DeserializeOwned>(
         &self,
         name: &str,

@@ -1,18 +1,18 @@
-//! What a typed map's key can be: encodings that are the same everywhere and keep the keys' order.
+//! Key types of typed maps, with portable, order-preserving encodings.
 
 use crate::types::KeyCodec;
 use bytes::Bytes;
 
-/// What a map's key can be: its encoding is the same everywhere and keeps the keys' order.
+/// A map key with a portable, order-preserving encoding.
 pub trait MapKey {
     /// The codec of maps with such keys.
     const CODEC: KeyCodec;
-    /// The key as a scan gives it.
+    /// The owned key type that scans return.
     type Owned: Send + 'static;
 
     /// The key's bytes.
     fn to_key(&self) -> Bytes;
-    /// The key of these bytes; `None` if they are none.
+    /// Decodes a key; `None` if the bytes are not a valid encoding.
     fn read_key(bytes: &[u8]) -> Option<Self::Owned>;
 }
 
@@ -109,7 +109,7 @@ impl<K: MapKey + ?Sized> MapKey for &K {
     }
 }
 
-/// A key for people, as its map's codec has it.
+/// Formats a key for display according to its map's codec.
 pub fn shown_key(codec: KeyCodec, key: &[u8]) -> String {
     match (codec, i64::read_key(key)) {
         (KeyCodec::I64, Some(number)) => number.to_string(),

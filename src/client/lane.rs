@@ -13,18 +13,18 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
 
-/// Requests on their way into a stream, with the ids that their replies will carry. Unbounded
-/// channels carry them: what is in them is bounded by the client's outstanding requests.
+/// Requests for a stream, with the ids that their replies will carry. Their channels can be unbounded because the
+/// client limits its requests in flight.
 pub(super) type Requests = Vec<(u64, Request)>;
 
-/// What a lane's driver keeps of it.
+/// The driver's sending end of a lane.
 pub(super) enum Outgoing {
     Kv(mpsc::UnboundedSender<v1::KvBatch>),
     Tasks(mpsc::UnboundedSender<v1::TaskBatch>),
 }
 
 impl Outgoing {
-    /// Sends requests as one message. A lane that has ended drops them; it reports its end.
+    /// Sends requests as one message. A closed lane drops them; its task reports the failure.
     pub(super) fn send(&self, requests: Requests) {
         match self {
             Outgoing::Kv(sender) => {
@@ -39,7 +39,7 @@ impl Outgoing {
     }
 }
 
-/// The two ends of a new lane: what the driver keeps, and the task to spawn.
+/// Creates a lane. Returns the driver's sending end and the task to spawn.
 pub(super) fn open(
     peers: Arc<Peers>,
     lane: LaneKey,

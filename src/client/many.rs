@@ -1,4 +1,4 @@
-//! Operations on many entries: split by partition, executed at once, merged in order.
+//! Multi-entry operations: split by partition, executed concurrently, merged in input order.
 
 use super::ops::unexpected;
 use super::{CallOptions, Client, Written};
@@ -7,18 +7,18 @@ use crate::types::{Op, ReplyBody, Slot, StoredValue, Value, affinity_of, slot_of
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Most entries of one request.
-const MOST_ENTRIES: usize = 1024;
-/// Bytes of values at which a request is full; all of it becomes one log entry.
-const MOST_BYTES: usize = 512 << 10;
+/// The maximum number of entries per request.
+const MAX_GROUP_ENTRIES: usize = 1024;
+/// The size in bytes at which a request is full; a request becomes one log entry.
+const MAX_GROUP_BYTES: usize = 512 << 10;
 
-/// Positions that go together in one request.
+/// The input positions that form one request.
 type Group = Vec<usize>;
 
-/// Groups positions by partition and bounds each group. Positions of one slot stay together, in
-/// order, whatever their size: a request for one slot is atomic and not for the client to cut.
+/// Groups positions by partition and bounds each group. Positions of one slot stay together and in order regardless of
+/// size, because a single-slot request is atomic and must not be split.
 fn groups(slots: &[Slot], sizes: &[usize], boundaries: &[u16]) -> Vec<Group> {
-    // While no partition is known, each slot is taken for one of its own.
+    // Until the partitions are known, treat each slot as its own partition.
     let partition = |slot: Slot| match boundaries {
         [] => usize::from(slot.0),
         known => known.partition_point(|first| *first <= slot.0),
@@ -32,7 +32,9 @@ fn groups(slots: &[Slot], sizes: &[usize], boundaries: &[u16]) -> Vec<Group> {
         let bytes: usize = group.iter().map(|at| sizes[*at]).sum();
         match all.last_mut() {
             Some((of, so_far, last))
-                if *of == partition && last.len() + group.len() <= MOST_ENTRIES && *so_far + bytes <= MOST_BYTES =>
+                if *of == partition
+                    && last.len() + group.len() <= MAX_GROUP_ENTRIES
+                    && *so_far + bytes <= MAX_GROUP_BYTES =>
             {
                 *so_far += bytes;
                 last.extend(group);
@@ -50,13 +52,13 @@ fn slots_of_keys<'a>(keys: impl Iterator<Item = &'a Bytes>) -> Vec<Slot> {
 impl Client {
     /// The partitions' first slots, ascending, as far as known.
     pub(super) fn boundaries(&self) -> Vec<u16> {
-        self.shared.sight.read().map(|sight| sight.boundaries.clone()).unwrap_or_default()
+        self.shared.routing_view.read().map(|routing_view| routing_view.boundaries.clone()).unwrap_or_default()
     }
 
-    /// Reads entries, linearizably each; one request per partition, answers in the keys' order.
+    /// Reads entries, each linearizably, with one request per partition. Results are in the order of `keys`.
     ///
     /// # Errors
-    /// The first partition's that failed.
+    /// The error of the first partition that failed.
     pub async fn get_many<K: AsRef<[u8]>>(&self, map: &str, keys: &[K]) -> Result<Vec<Option<StoredValue>>> {
         let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key.as_ref())).collect();
         let groups = groups(&slots_of_keys(keys.iter()), &vec![0; keys.len()], &self.boundaries());
@@ -79,12 +81,12 @@ impl Client {
         Ok(merged)
     }
 
-    /// Writes entries; one request per partition (several if there are very many). Atomic only
-    /// when all keys share a slot; otherwise some may be written although an error is returned.
-    /// The result has one element per entry, in order. Entries live as long as their map says.
+    /// Writes entries with one request per partition (several for very many entries). Atomic only when all keys share a
+    /// slot; otherwise some entries may be written although an error is returned. Returns one result per entry, in
+    /// order. Entries get the map's default time to live.
     ///
     /// # Errors
-    /// The first partition's that failed.
+    /// The error of the first partition that failed.
     pub async fn put_many<K: AsRef<[u8]>>(
         &self,
         map: &str,

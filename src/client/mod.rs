@@ -1,11 +1,10 @@
-//! The Rust client: what other processes link, and the command line uses.
+//! The Rust client, used by applications and by the command line.
 //!
-//! In: operations on maps, tasks and questions about the grid. Out: answers that name who served
-//! them and how. It caches where partitions are led and goes straight to the leader, gathers
-//! requests into messages by count and time, and retries through failover without running a write
-//! twice: each write keeps its session number until it is answered. Never reads the wall clock,
-//! never retries what the error table calls final, and keeps a bounded number of requests
-//! outstanding.
+//! It runs map operations, tasks and cluster queries; replies identify the peer that served them and how. The client
+//! caches partition leaders and sends requests directly to them, batched by count and time. It retries through
+//! failovers without executing a write twice, because each write keeps its session number until it gets a reply. It
+//! never reads the wall clock, never retries errors that the error table marks as final, and bounds the requests in
+//! flight.
 
 mod cluster;
 mod compute;
@@ -53,7 +52,7 @@ use crate::net::{Network, TcpNetwork};
 use crate::node::Stamper;
 use crate::types::{AckLevel, Op, ReadLevel, Reply, Request, Slot, Target, affinity_of, slot_of};
 use core::{Call, Core, GridTime, Peer, Routes, Timing};
-use driver::{Driver, Input, Sight, Waiter};
+use driver::{Driver, Input, RoutingView, Waiter};
 use futures::future::BoxFuture;
 use local::Local;
 use peers::{Peers, share};
@@ -64,10 +63,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 struct Shared {
     config: ClientConfig,
     peers: Arc<Peers>,
-    sight: Arc<RwLock<Sight>>,
+    routing_view: Arc<RwLock<RoutingView>>,
     inputs: mpsc::UnboundedSender<Input>,
     random: Arc<dyn Random>,
-    /// The session of what runs on many partitions.
+    /// The session for submissions that run on many partitions.
     submissions: Stamper,
     /// Set for the client behind the maps and tasks of an embedded peer.
     local: Option<Local>,
@@ -81,7 +80,7 @@ pub struct Client {
     shared: Arc<Shared>,
 }
 
-/// Makes a [`Client`] over ports of one's own, such as the simulator's.
+/// Builds a [`Client`] with custom ports, such as the simulator's.
 pub struct ClientBuilder {
     network: Arc<dyn Network>,
     random: Arc<dyn Random>,
@@ -118,12 +117,12 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects to the first of these peers that answers.
+    /// Connects to the first of these peers that responds.
     ///
     /// # Errors
-    /// `InvalidRequest` without endpoints; `PeerUnreachable` when none answers in time.
+    /// `InvalidRequest` without endpoints; `PeerUnreachable` when none responds in time.
     pub fn connect(self, endpoints: Vec<String>) -> BoxFuture<'static, Result<Client>> {
-        // Not `async`: a client's work is compiled once, with this crate, and not with each that has one.
+        // Boxed rather than `async`, so that the client is compiled once in this crate and not again in every caller.
         Box::pin(self.connected(endpoints))
     }
 
@@ -142,14 +141,14 @@ impl ClientBuilder {
         let submissions = Stamper::new(&*self.random);
         let core = Core::new(timing, self.random.clone(), routes, time);
         let (inputs, receiver) = mpsc::unbounded_channel();
-        let sight = Arc::new(RwLock::new(Sight::default()));
+        let routing_view = Arc::new(RwLock::new(RoutingView::default()));
         let stop = CancellationToken::new();
-        let driver = Driver::new(self.config.clone(), core, peers.clone(), sight.clone(), inputs.clone());
+        let driver = Driver::new(self.config.clone(), core, peers.clone(), routing_view.clone(), inputs.clone());
         clock::spawn(driver.run(receiver, stop.clone()));
         let shared = Shared {
             config: self.config,
             peers,
-            sight,
+            routing_view,
             inputs,
             random: self.random,
             submissions,
@@ -160,26 +159,26 @@ impl ClientBuilder {
     }
 }
 
-/// Asks the endpoints by turns for time and placement until one answers.
+/// Requests the time and placement from each endpoint in turn until one responds.
 async fn find_peer(peers: &Peers, endpoints: &[Peer], config: &ClientConfig) -> Result<(Routes, GridTime)> {
-    let give_up = Instant::now() + config.connect_deadline;
+    let deadline = Instant::now() + config.connect_deadline;
     loop {
         let mut last = Error::internal("no endpoint was asked");
         for (peer, further) in endpoints.iter().zip((0..endpoints.len()).rev()) {
             let asked = async {
-                let time = peers.time(peer, share(give_up, further)).await?;
-                Ok((time, peers.placement(peer, share(give_up, further)).await?))
+                let time = peers.time(peer, share(deadline, further)).await?;
+                Ok((time, peers.placement(peer, share(deadline, further)).await?))
             };
             match asked.await {
                 Ok((time, table)) => {
-                    peers.belong_to(table.grid);
+                    peers.bind_to_grid(table.grid);
                     let time = GridTime::new(time, Instant::now());
                     return Ok((Routes::new(endpoints.to_vec(), table), time));
                 }
                 Err(error) => last = error,
             }
         }
-        if Instant::now() >= give_up || last.code.retry() == crate::error::Retry::Never {
+        if Instant::now() >= deadline || last.code.retry() == crate::error::Retry::Never {
             let list: Vec<&str> = endpoints.iter().map(|peer| &**peer).collect();
             return Err(Error::new(Code::PeerUnreachable, format!("no peer answers: {}", last.what))
                 .at(list.join(","))
@@ -190,7 +189,7 @@ async fn find_peer(peers: &Peers, endpoints: &[Peer], config: &ClientConfig) -> 
 }
 
 impl Client {
-    /// Connects over TCP to the first of these peers that answers.
+    /// Connects over TCP to the first of these peers that responds.
     ///
     /// # Errors
     /// As [`ClientBuilder::connect`].
@@ -198,7 +197,7 @@ impl Client {
         Client::builder().config(config).connect(endpoints).await
     }
 
-    /// A builder: TCP, the machine's random numbers and default settings until replaced.
+    /// Returns a builder that defaults to TCP, system randomness and the default settings.
     pub fn builder() -> ClientBuilder {
         ClientBuilder {
             network: Arc::new(TcpNetwork),
@@ -208,12 +207,12 @@ impl Client {
         }
     }
 
-    /// Executes one operation: one entry, a task, or entries of one partition. Writes to a slot
-    /// take effect in the order in which their calls began.
+    /// Executes one operation: on one entry, a task, or entries of one partition. Writes to a slot take effect in the
+    /// order in which their calls began.
     ///
     /// # Errors
-    /// What the grid answers; `DeadlineExceeded` when the time is over and nothing was written,
-    /// `OutcomeUnknown` when a write was sent and its answer never came.
+    /// The grid's error; `DeadlineExceeded` when the deadline passed and nothing was written; `OutcomeUnknown` when a
+    /// write was sent but no reply arrived.
     pub async fn execute(&self, op: Op, options: CallOptions) -> Result<Reply> {
         let deadline = Instant::now() + options.deadline.unwrap_or(self.shared.config.deadline);
         let slots = slots_of(&op, &options)?;

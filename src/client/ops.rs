@@ -10,8 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
-/// Pause before a write to a map that was just created is tried again: the leader's copy of the
-/// map list follows the meta group.
+/// The delay before retrying a write to a newly created map: the leader's map list may lag the meta group.
 const MAP_PAUSE: Duration = Duration::from_millis(20);
 
 fn copied(bytes: impl AsRef<[u8]>) -> Bytes {
@@ -19,21 +18,21 @@ fn copied(bytes: impl AsRef<[u8]>) -> Bytes {
 }
 
 pub(super) fn unexpected(reply: &Reply) -> Error {
-    Error::internal(format!("a reply of another kind than its request: {:?}", reply.body))
+    Error::internal(format!("the reply's kind does not match its request: {:?}", reply.body))
 }
 
 impl Client {
-    /// Executes a write; creates its map first if there is none and the settings say so.
+    /// Executes a write, creating a missing map first if `create_maps` is set.
     pub(crate) async fn write(&self, op: Op, codec: Option<ValueCodec>) -> Result<Reply> {
         self.write_with(op, codec, CallOptions::default()).await
     }
 
-    /// The same, with options.
+    /// As [`Client::write`], with options.
     pub(crate) async fn write_with(&self, op: Op, codec: Option<ValueCodec>, options: CallOptions) -> Result<Reply> {
-        let give_up = Instant::now() + self.shared.config.deadline;
+        let deadline = Instant::now() + self.shared.config.deadline;
         let mut outcome = self.execute(op.clone(), options.clone()).await;
         let Some(codec) = codec.filter(|_| self.shared.config.create_maps) else { return outcome };
-        while outcome.as_ref().is_err_and(|error| error.code == Code::NoSuchMap) && Instant::now() < give_up {
+        while outcome.as_ref().is_err_and(|error| error.code == Code::NoSuchMap) && Instant::now() < deadline {
             let Some(map) = op.map() else { break };
             self.create_map(map, KeyCodec::Utf8, codec, 0).await?;
             outcome = self.execute(op.clone(), options.clone()).await;
@@ -71,7 +70,7 @@ impl Client {
         self.conditional(map, copied(key), value, Condition::Present).await
     }
 
-    /// Writes an entry and gives the one that was there before.
+    /// Writes an entry and returns the previous one.
     ///
     /// # Errors
     /// As [`Client::execute`].
@@ -152,7 +151,7 @@ impl Client {
         }
     }
 
-    /// Deletes an entry and gives it.
+    /// Deletes an entry and returns it.
     ///
     /// # Errors
     /// As [`Client::execute`].
@@ -199,7 +198,7 @@ impl Client {
         }
     }
 
-    /// Runs a task beside its key.
+    /// Runs a task at the leader of its key's partition.
     ///
     /// # Errors
     /// As [`Client::execute`].
@@ -212,10 +211,11 @@ impl Client {
         }
     }
 
-    /// Runs a task beside its key, with typed payload and answer (MessagePack with field names).
+    /// Runs a task at the leader of its key's partition, with a typed payload and result (MessagePack with field
+    /// names).
     ///
     /// # Errors
-    /// As [`Client::execute`]; `TaskCodec` when payload or answer cannot be encoded or decoded.
+    /// As [`Client::execute`]; `TaskCodec` when the payload cannot be encoded or the result decoded.
     pub async fn submit<In: Serialize, Out: DeserializeOwned>(
         &self,
         name: &str,

@@ -19,22 +19,22 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use v1::cluster_client::ClusterClient;
 
-/// The most time for one request to a peer about the grid.
+/// The maximum duration of one `Cluster` call to a peer.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The time for one of the requests of a round, of which `further` peers are still to be asked: a
-/// peer that hangs leaves at least half of what there is to the next.
-pub(super) fn share(give_up: Instant, further: usize) -> Duration {
-    let left = give_up.saturating_duration_since(Instant::now());
+/// The timeout for one peer when `further` peers remain to be tried: a hung peer leaves at least half of the remaining
+/// time for the next.
+pub(super) fn share(deadline: Instant, further: usize) -> Duration {
+    let left = deadline.saturating_duration_since(Instant::now());
     if further == 0 { left } else { left / 2 }
 }
 
-/// Names the client's grid on each request, once it is known. A dead peer's address may be another grid's by now;
-/// whoever is there refuses, instead of taking what is meant for this one.
+/// Adds the client's grid id, once known, to each request. A dead peer's address may since have been reused by another
+/// grid, whose peer then rejects the request instead of executing it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Named(Arc<OnceLock<MetadataValue<Ascii>>>);
+pub(super) struct GridIdInterceptor(Arc<OnceLock<MetadataValue<Ascii>>>);
 
-impl Interceptor for Named {
+impl Interceptor for GridIdInterceptor {
     fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
         if let Some(grid) = self.0.get() {
             request.metadata_mut().insert(GRID_METADATA, grid.clone());
@@ -43,10 +43,10 @@ impl Interceptor for Named {
     }
 }
 
-/// A connection on which each request names the grid.
-pub(super) type Line = InterceptedService<Channel, Named>;
+/// A connection that adds the grid id to each request.
+pub(super) type GridChannel = InterceptedService<Channel, GridIdInterceptor>;
 
-/// The error behind a status. Who belongs to another grid is nobody that this client knows.
+/// Converts a status to an error. A peer of another grid counts as unreachable.
 pub(super) fn error_of(status: &tonic::Status) -> Error {
     let error = crate::api::wire::error_from_status(status);
     if error.code == Code::ForeignGrid {
@@ -55,18 +55,18 @@ pub(super) fn error_of(status: &tonic::Status) -> Error {
     error
 }
 
-/// Whether a peer of another grid has refused, and so has taken nothing.
+/// Whether a peer of another grid rejected the call, in which case nothing was executed.
 pub(super) fn is_foreign(status: &tonic::Status) -> bool {
     crate::api::wire::error_from_status(status).code == Code::ForeignGrid
 }
 
-/// Connections by address, made when first asked for.
+/// Connections by address, opened on first use.
 pub(super) struct Peers {
     network: Arc<dyn Network>,
     grpc: GrpcConfig,
     max_message_bytes: usize,
     channels: Mutex<BTreeMap<Peer, Channel>>,
-    named: Named,
+    grid_id: GridIdInterceptor,
     /// The peer in this process, if the client is its embedded one.
     in_process: Option<Arc<InProcess>>,
 }
@@ -80,7 +80,7 @@ impl Peers {
             grpc,
             max_message_bytes: config.max_message_bytes,
             channels,
-            named: Named::default(),
+            grid_id: GridIdInterceptor::default(),
             in_process,
         }
     }
@@ -90,13 +90,13 @@ impl Peers {
         self.in_process.as_deref().filter(|local| local.address() == &**peer)
     }
 
-    /// From now on only peers of this grid may answer. The first one counts.
-    pub(super) fn belong_to(&self, grid: GridId) {
+    /// Binds the client to a grid, so that only its peers accept requests. Only the first call has an effect.
+    pub(super) fn bind_to_grid(&self, grid: GridId) {
         if grid != GridId::default()
             && let Ok(name) = grid.to_string().parse()
         {
-            // A client has one grid for life.
-            drop(self.named.0.set(name));
+            // A client never changes its grid.
+            drop(self.grid_id.0.set(name));
         }
     }
 
@@ -113,31 +113,31 @@ impl Peers {
         Ok(self.channels().entry(peer.clone()).or_insert(channel).clone())
     }
 
-    async fn line(&self, peer: &Peer) -> Result<Line> {
-        Ok(InterceptedService::new(self.channel(peer).await?, self.named.clone()))
+    async fn line(&self, peer: &Peer) -> Result<GridChannel> {
+        Ok(InterceptedService::new(self.channel(peer).await?, self.grid_id.clone()))
     }
 
-    /// Forgets the connection to a peer: the next request makes a new one.
+    /// Drops the cached connection to a peer; the next request reconnects.
     pub(super) fn forget(&self, peer: &Peer) {
         self.channels().remove(peer);
     }
 
-    pub(super) async fn kv(&self, peer: &Peer) -> Result<v1::kv_client::KvClient<Line>> {
+    pub(super) async fn kv(&self, peer: &Peer) -> Result<v1::kv_client::KvClient<GridChannel>> {
         let client = v1::kv_client::KvClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
 
-    pub(super) async fn tasks(&self, peer: &Peer) -> Result<v1::tasks_client::TasksClient<Line>> {
+    pub(super) async fn tasks(&self, peer: &Peer) -> Result<v1::tasks_client::TasksClient<GridChannel>> {
         let client = v1::tasks_client::TasksClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
 
-    pub(super) async fn watch(&self, peer: &Peer) -> Result<v1::watch_client::WatchClient<Line>> {
+    pub(super) async fn watch(&self, peer: &Peer) -> Result<v1::watch_client::WatchClient<GridChannel>> {
         let client = v1::watch_client::WatchClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
 
-    pub(super) async fn pipelines(&self, peer: &Peer) -> Result<v1::pipelines_client::PipelinesClient<Line>> {
+    pub(super) async fn pipelines(&self, peer: &Peer) -> Result<v1::pipelines_client::PipelinesClient<GridChannel>> {
         let client = v1::pipelines_client::PipelinesClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
@@ -147,7 +147,7 @@ impl Peers {
         &self,
         peer: &Peer,
         within: Duration,
-        call: impl FnOnce(ClusterClient<Line>) -> F,
+        call: impl FnOnce(ClusterClient<GridChannel>) -> F,
     ) -> Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -169,12 +169,13 @@ impl Peers {
     }
 
     pub(super) async fn placement(&self, peer: &Peer, within: Duration) -> Result<PlacementTable> {
-        let ask = |mut client: ClusterClient<Line>| async move { client.placement(v1::PlacementRequest {}).await };
+        let ask =
+            |mut client: ClusterClient<GridChannel>| async move { client.placement(v1::PlacementRequest {}).await };
         self.cluster(peer, within, ask).await.and_then(crate::api::wire::placement_from_wire)
     }
 
     pub(super) async fn time(&self, peer: &Peer, within: Duration) -> Result<HybridTime> {
-        let ask = |mut client: ClusterClient<Line>| async move { client.time(v1::TimeRequest {}).await };
+        let ask = |mut client: ClusterClient<GridChannel>| async move { client.time(v1::TimeRequest {}).await };
         self.cluster(peer, within, ask).await.map(|reply| HybridTime(reply.time))
     }
 }

@@ -1,41 +1,41 @@
-//! What calls take and give besides operations and values.
+//! Call options and result types.
 
 use crate::types::{AckLevel, Cursor, ReadLevel, Served, StoredValue, TaskPayload};
 use bytes::Bytes;
 use std::time::Duration;
 
-/// How a call is to be executed.
+/// Options for one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallOptions {
-    /// What decides where the keys live; `None`: each key's own `{tag}`, or the whole key.
+    /// The bytes that determine the keys' slot. `None` uses each key's `{tag}`, or the whole key.
     pub affinity: Option<Bytes>,
-    /// How fresh a read must be. Default: as the client's settings say, which is linearizable.
+    /// The read level. Defaults to the client's setting, which is linearizable.
     pub read: ReadLevel,
-    /// When a write is acknowledged. Default: as the client's settings say, which is majority-fsync.
+    /// The acknowledgement level of a write. Defaults to the client's setting, which is majority-fsync.
     pub ack: AckLevel,
-    /// Time for the call, retries included. `None`: the client's.
+    /// The time limit, including retries. `None` uses the client's default.
     pub deadline: Option<Duration>,
 }
 
-/// A write that happened. [`Served::ack`] names the level of its acknowledgement.
+/// A successful write. [`Served::ack`] is its acknowledgement level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     /// Revision of the write in its partition.
     pub revision: u64,
-    /// Who acknowledged it, and how.
+    /// The serving peer and the acknowledgement level.
     pub served: Served,
 }
 
-/// What came of a conditional write.
+/// The outcome of a conditional write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Conditional {
     /// The condition held.
     Written(Written),
-    /// It did not; nothing was written.
+    /// The condition failed; nothing was written.
     Refused {
-        /// What is there instead.
+        /// The current entry.
         present: Option<StoredValue>,
-        /// Who says so.
+        /// The serving peer.
         served: Served,
     },
 }
@@ -47,25 +47,25 @@ impl Conditional {
     }
 }
 
-/// What came of a deletion.
+/// The outcome of a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deleted {
     /// Whether there was an entry.
     pub existed: bool,
     /// Revision of the deletion in its partition; 0 if there was no entry.
     pub revision: u64,
-    /// Who acknowledged it, and how.
+    /// The serving peer and the acknowledgement level.
     pub served: Served,
 }
 
-/// What came of a new time to live. It is a write: [`Served::ack`] names its level.
+/// The outcome of resetting a time to live. This is a write; [`Served::ack`] is its acknowledgement level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Touched {
     /// Whether there was an entry.
     pub existed: bool,
     /// Revision of the change in its partition; 0 if there was no entry.
     pub revision: u64,
-    /// Who acknowledged it, and how.
+    /// The serving peer and the acknowledgement level.
     pub served: Served,
 }
 
@@ -76,20 +76,20 @@ pub struct Number {
     pub value: i64,
     /// Revision of the write in its partition.
     pub revision: u64,
-    /// Who acknowledged it, and how.
+    /// The serving peer and the acknowledgement level.
     pub served: Served,
 }
 
-/// A task's answer.
+/// A task's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskAnswer {
-    /// The answer.
+    /// The value that the task returned.
     pub payload: TaskPayload,
-    /// Who ran it, and how it was acknowledged.
+    /// The peer that ran it and the acknowledgement level.
     pub served: Served,
 }
 
-/// A write that gave back what was there before.
+/// A write that returned the previous entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replaced {
     /// The entry before the write.
@@ -98,21 +98,21 @@ pub struct Replaced {
     pub written: Written,
 }
 
-/// What came of a conditional deletion.
+/// The outcome of a conditional deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Removed {
     /// The condition held.
     Deleted(Deleted),
-    /// It did not; nothing was deleted.
+    /// The condition failed; nothing was deleted.
     Refused {
-        /// What is there.
+        /// The current entry.
         present: Option<StoredValue>,
-        /// Who says so.
+        /// The serving peer.
         served: Served,
     },
 }
 
-/// What came of a transaction.
+/// The outcome of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Transacted {
     /// All checks held; everything was written, at one revision.
@@ -121,9 +121,9 @@ pub enum Transacted {
     Refused {
         /// The key of the first check that failed.
         key: Bytes,
-        /// What is there under that key.
+        /// The current entry for that key.
         present: Option<StoredValue>,
-        /// Who says so.
+        /// The serving peer.
         served: Served,
     },
 }
@@ -135,15 +135,15 @@ pub struct Page {
     pub entries: Vec<(Bytes, StoredValue)>,
     /// Where the next page begins; `None` after the last.
     pub next: Option<Cursor>,
-    /// Who answered.
+    /// The serving peer.
     pub served: Served,
 }
 
-/// How much a map holds.
+/// The size of a map.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     /// Entries.
     pub entries: u64,
-    /// Bytes that they take as stored: keys, values, and what stands beside them.
+    /// Stored bytes: keys, values and their metadata.
     pub bytes: u64,
 }

@@ -1,7 +1,7 @@
-//! The client over real loopback connections, against peers in memory with scripted trouble.
+//! Tests the client over real loopback connections, against in-memory peers with scripted faults.
 
 use super::*;
-use crate::api::testing::{FakePeer, Trouble, World};
+use crate::api::testing::{FakePeer, Fault, World};
 use crate::types::{AckLevel, Condition, KeyCodec, ReadLevel, TaskPayload, Value, ValueCodec};
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -102,13 +102,13 @@ async fn conditions_previous_entries_and_transactions() {
 }
 
 #[tokio::test]
-async fn another_grid_at_a_known_address_is_asked_nothing() {
+async fn another_grid_at_a_known_address_executes_nothing() {
     let peer = FakePeer::new(&World::new());
     let (address, _stop) = peer.serve().await;
     let config = ClientConfig { deadline: Duration::from_millis(400), ..quick() };
     let client = Client::connect(vec![address], config).await.expect("connects");
     peer.grid.store(2, Ordering::SeqCst);
-    let put = client.put("m", "k", Value::utf8("1")).await.expect_err("nobody takes it");
+    let put = client.put("m", "k", Value::utf8("1")).await.expect_err("no peer accepts it");
     assert_eq!(put.code, Code::DeadlineExceeded, "it has certainly not been executed: {put}");
     assert!(put.what.contains("belongs to grid"), "{put}");
     assert_eq!(client.members().await.expect_err("refused").code, Code::PeerUnreachable);
@@ -206,13 +206,13 @@ async fn when_the_leader_dies_writes_go_on_elsewhere_once_each_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_asked_for_again_with_the_same_number() {
+async fn a_write_whose_reply_is_lost_is_retried_with_the_same_number() {
     let world = World::new();
     let peer = FakePeer::new(&world);
     let (address, _stop) = peer.serve().await;
     let client = client(&[&address]).await;
-    let lost = || Some(Trouble::LoseAnswer(Error::new(Code::OutcomeUnknown, "lost")));
-    peer.trouble([lost(), lost(), Some(Trouble::Silence), None]);
+    let lost = || Some(Fault::LoseAnswer(Error::new(Code::OutcomeUnknown, "lost")));
+    peer.trouble([lost(), lost(), Some(Fault::Silence), None]);
     assert_eq!(client.increment("m", "k", 1).await.expect("increment").value, 1);
     let seen = peer.seen.lock().expect("lock").clone();
     let stamps: Vec<_> = seen.iter().filter_map(|request| request.stamp.clone()).collect();
@@ -231,7 +231,7 @@ async fn order_per_slot_survives_refusals_in_the_middle() {
     let peer = FakePeer::new(&world);
     let (address, _stop) = peer.serve().await;
     let client = client(&[&address]).await;
-    let refuse = || Some(Trouble::Refuse(Error::new(Code::NoLeader, "not now")));
+    let refuse = || Some(Fault::Refuse(Error::new(Code::NoLeader, "not now")));
     peer.trouble((0..300).map(|at| if at % 3 == 0 { refuse() } else { None }));
     let writes = (1..=100i64).map(|at| {
         let client = client.clone();
@@ -256,12 +256,12 @@ async fn an_ended_session_reaches_the_caller_and_the_next_write_has_another() {
 async fn outstanding_requests_are_bounded_and_the_deadline_holds() {
     let peer = FakePeer::new(&World::new());
     let (address, _stop) = peer.serve().await;
-    peer.door.forget_permits(1 << 20);
+    peer.gate.forget_permits(1 << 20);
     let config = ClientConfig { max_outstanding: 3, deadline: Duration::from_millis(700), ..quick() };
     let client = Client::connect(vec![address], config).await.expect("connects");
     let reads = futures::future::join_all((0..9).map(|_| client.get("m", "k")));
-    // Looked at while the first ones wait: a peer may hear late that a request was given up, and by then the
-    // next ones have come.
+    // Sample while the first requests are waiting: the peer may notice late that a request was abandoned, and by then
+    // the next ones have arrived.
     let most = async {
         while peer.inside.load(Ordering::SeqCst) < 3 {
             clock::sleep(Duration::from_millis(2)).await;
@@ -277,10 +277,10 @@ async fn outstanding_requests_are_bounded_and_the_deadline_holds() {
 }
 
 #[tokio::test]
-async fn writes_keep_their_order_where_there_is_no_room_for_them() {
+async fn queued_writes_keep_their_order() {
     let peer = FakePeer::new(&World::new());
     let (address, _stop) = peer.serve().await;
-    peer.door.forget_permits(1 << 20);
+    peer.gate.forget_permits(1 << 20);
     let config = ClientConfig { max_outstanding: 2, ..quick() };
     let client = Client::connect(vec![address], config).await.expect("connects");
     let reads = (0..2).map(|_| {
@@ -293,18 +293,18 @@ async fn writes_keep_their_order_where_there_is_no_room_for_them() {
     }
     let mut first = Box::pin(client.put("m", "k", Value::utf8("old")));
     assert!(futures::poll!(&mut first).is_pending());
-    peer.door.add_permits(1000);
+    peer.gate.add_permits(1000);
     for read in reads {
         read.await.expect("runs").expect("reads");
     }
-    // There is room for both now, and the second is looked at first.
+    // Both fit now, and the second is polled first.
     let (second, first) = tokio::join!(client.put("m", "k", Value::utf8("new")), first);
     assert!(first.is_ok() && second.is_ok());
     assert_eq!(client.get("m", "k").await.expect("gets").map(|entry| entry.value), Some(Value::utf8("new")));
 }
 
 #[tokio::test]
-async fn requests_that_wait_together_travel_together() {
+async fn lingering_requests_are_batched() {
     let peer = FakePeer::new(&World::new());
     let (address, _stop) = peer.serve().await;
     let config = ClientConfig { linger: Duration::from_millis(50), max_batch_requests: 1000, ..quick() };
@@ -320,13 +320,13 @@ async fn no_peer_is_an_error_that_says_so() {
     let listener = TcpNetwork.listen("127.0.0.1:0").await.expect("listens");
     let address = listener.local_addr();
     drop(listener);
-    let error = Client::connect(vec![address.clone()], quick()).await.err().expect("nobody there");
+    let error = Client::connect(vec![address.clone()], quick()).await.err().expect("no peer is listening");
     assert_eq!(error.code, Code::PeerUnreachable);
     assert!(error.to_string().contains(&address) && error.to_string().contains("keystead start"), "{error}");
 }
 
 #[tokio::test]
-async fn empty_batches_are_answered_without_asking() {
+async fn empty_batches_need_no_request() {
     let (address, _stop) = FakePeer::new(&World::new()).serve().await;
     let client = client(&[&address]).await;
     assert_eq!(client.get_many::<&str>("m", &[]).await.expect("nothing"), []);
@@ -358,7 +358,7 @@ async fn a_local_read_goes_on_to_a_peer_that_can_answer() {
         let client = client.clone();
         async move { client.get_local("m", "k", 7).await }
     });
-    // Once when it could answer, and again and again since it cannot.
+    // One request while the peer was ready, then repeated retries while it is not.
     let asks = async {
         while there.asked.load(Ordering::SeqCst) < 3 {
             clock::sleep(Duration::from_millis(2)).await;

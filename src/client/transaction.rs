@@ -1,4 +1,4 @@
-//! Several entries of one slot, checked and written all at once.
+//! Atomic checks and writes on several entries of one slot.
 
 use super::ops::unexpected;
 use super::{Client, Transacted, Written};
@@ -28,31 +28,31 @@ fn copied(key: impl AsRef<[u8]>) -> Bytes {
 }
 
 impl Transaction<'_> {
-    /// Demands that a key's entry has exactly this revision.
+    /// Requires that a key's entry has exactly this revision.
     pub fn check(mut self, key: impl AsRef<[u8]>, revision: u64) -> Self {
         self.checks.push((copied(key), Condition::Revision(revision)));
         self
     }
 
-    /// Demands that a key has no entry.
+    /// Requires that a key has no entry.
     pub fn check_absent(mut self, key: impl AsRef<[u8]>) -> Self {
         self.checks.push((copied(key), Condition::Absent));
         self
     }
 
-    /// Demands that a key has an entry, whatever it holds.
+    /// Requires that a key has an entry, with any value.
     pub fn check_present(mut self, key: impl AsRef<[u8]>) -> Self {
         self.checks.push((copied(key), Condition::Present));
         self
     }
 
-    /// Demands that a key's entry has exactly this value, codec and bytes.
+    /// Requires that a key's entry has exactly this value, codec and bytes.
     pub fn check_value(mut self, key: impl AsRef<[u8]>, value: Value) -> Self {
         self.checks.push((copied(key), Condition::Value(value)));
         self
     }
 
-    /// Writes an entry, which lives as long as its map says.
+    /// Writes an entry with the map's default time to live.
     pub fn put(mut self, key: impl AsRef<[u8]>, value: Value) -> Self {
         self.writes.push((copied(key), Some(value)));
         self
@@ -80,7 +80,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Said here rather than by a peer, so that the two keys are named.
+    /// Checked on the client so that the error can name the two conflicting keys.
     fn one_slot(&self) -> Result<()> {
         let keys = self.checks.iter().map(|(key, _)| key).chain(self.writes.iter().map(|(key, _)| key));
         let placed: Vec<(&Bytes, Slot)> = keys.map(|key| (key, slot_of(affinity_of(key)))).collect();

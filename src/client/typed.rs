@@ -1,10 +1,9 @@
-//! Maps of typed keys and values over a [`Client`].
+//! Maps with typed keys and values, on top of a [`Client`].
 //!
-//! In: keys that have a canonical, order-preserving encoding, and values of a [`Codec`]. Out: entries
-//! that say their codec and the schema version of the program that wrote them. Programs of several
-//! versions share a map: a field that came later has a default in the newer program and is kept by
-//! the older one when it updates an entry. A stored value that is not of the expected kind is an
-//! error that names map, key and versions, never a guess.
+//! Keys have a canonical, order-preserving encoding, and values use a [`Codec`]. Each entry records its codec and its
+//! writer's schema version. Different program versions can share a map: a field added later has a default in the newer
+//! program, and the older program preserves it in updates. A stored value of an unexpected type is an error that names
+//! the map, key and versions.
 
 mod stored;
 
@@ -16,21 +15,21 @@ use futures::stream::{BoxStream, StreamExt};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-/// How often an update is worked out again when other writes come first.
+/// The maximum number of attempts of an update that conflicts with concurrent writes.
 const UPDATE_ATTEMPTS: usize = 1000;
 
-/// How a program stands to a map's values.
+/// Schema versions and creation options of a typed map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TypedOptions {
     /// The schema version of the values that this program writes. Default 0.
     pub schema: u32,
-    /// The newest schema version that it reads. Default: any, since fields are found by name.
+    /// The newest schema version that it reads. Default: any, since fields are matched by name.
     pub accepts_up_to: Option<u32>,
-    /// What the map is to be if it has to be created; `None`: without limits.
+    /// The options used if the map has to be created; `None` means no limits.
     pub map: Option<MapOptions>,
 }
 
-/// An entry with what is known of its writer.
+/// A value with its revision and its writer's schema version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry<V> {
     /// The value.
@@ -41,7 +40,7 @@ pub struct Entry<V> {
     pub schema: u32,
 }
 
-/// A map whose keys are `K` and whose values are `V`, encoded as `C` says. Clones share the client.
+/// A map with keys `K` and values `V`, encoded by the codec `C`. Clones share the client.
 pub struct TypedMap<K: ?Sized, V, C = Msgpack> {
     client: Client,
     name: String,
@@ -69,19 +68,18 @@ impl<K: MapKey + ?Sized, V> TypedMap<K, V>
 where
     Msgpack: Codec<V>,
 {
-    /// The map of that name, with values in MessagePack; created if there is none.
+    /// Opens a map with MessagePack values, creating it if necessary.
     ///
     /// # Errors
-    /// `MapExists` when there is one whose keys or values are of other codecs; what else the grid
-    /// answers.
+    /// `MapExists` when it exists with other key or value codecs, or another error from the grid.
     pub async fn open(client: Client, name: &str) -> Result<Self> {
         Self::open_with(client, name, TypedOptions::default()).await
     }
 }
 
 impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
-    /// The map of that name; created if there is none. One that was created by a program with another
-    /// schema version is taken as it is.
+    /// Opens a map, creating it if necessary. An existing map is accepted even if it was created with another schema
+    /// version.
     ///
     /// # Errors
     /// As [`TypedMap::open`].
@@ -112,8 +110,8 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
     /// Reads an entry, linearizably.
     ///
     /// # Errors
-    /// `WrongCodec`, `NewerSchema`, `ValueMismatch` when the stored value is not what this program
-    /// reads; what else the grid answers.
+    /// `WrongCodec`, `NewerSchema` or `ValueMismatch` when this program cannot read the stored value, or another error
+    /// from the grid.
     pub async fn get(&self, key: &K) -> Result<Option<V>> {
         Ok(self.entry(key).await?.map(|entry| entry.value))
     }
@@ -128,18 +126,18 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
         stored.map(|stored| self.decode(&key, &stored)).transpose()
     }
 
-    /// Writes an entry, whatever was there; returns its revision. Fields that only another version
-    /// knows are gone: see [`TypedMap::update`].
+    /// Overwrites an entry and returns its revision. Fields that only another version knows are lost;
+    /// [`TypedMap::update`] preserves them.
     ///
     /// # Errors
-    /// `ValueMismatch` when the value cannot be encoded; what else the grid answers.
+    /// `ValueMismatch` when the value cannot be encoded, or another error from the grid.
     pub async fn put(&self, key: &K, value: &V) -> Result<u64> {
         let key = key.to_key();
         let value = self.encode(&key, value)?;
         Ok(self.client.put(&self.name, key, value).await?.revision)
     }
 
-    /// Writes an entry that lives so long (zero: for good), whatever the map says; returns its revision.
+    /// Writes an entry that expires after `ttl` (zero means never), overriding the map's default. Returns its revision.
     ///
     /// # Errors
     /// As [`TypedMap::put`].
@@ -149,10 +147,11 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
         Ok(self.client.put_with_ttl(&self.name, key, value, ttl).await?.revision)
     }
 
-    /// Gives an entry a new time to live (`None`: the map's; zero: for good); whether there was one.
+    /// Resets an entry's time to live (`None` uses the map's default; zero never expires). Returns whether the entry
+    /// existed.
     ///
     /// # Errors
-    /// What the grid answers.
+    /// The grid's error.
     pub async fn touch(&self, key: &K, ttl: Option<Duration>) -> Result<bool> {
         Ok(self.client.touch(&self.name, key.to_key(), ttl).await?.existed)
     }
@@ -187,25 +186,25 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
         Ok(self.client.compare_and_set_revision(&self.name, key, revision, value).await?.is_written())
     }
 
-    /// Writes an entry and gives the value that was there before.
+    /// Writes an entry and returns the previous value.
     ///
     /// # Errors
-    /// As [`TypedMap::put`] and [`TypedMap::get`]; the write stands even if the old value is not
-    /// readable.
+    /// As [`TypedMap::put`] and [`TypedMap::get`]; the write takes effect even if the old value cannot be decoded.
     pub async fn get_and_put(&self, key: &K, value: &V) -> Result<Option<V>> {
         let key = key.to_key();
         let replaced = self.client.get_and_put(&self.name, &key, self.encode(&key, value)?).await?;
         replaced.previous.map(|stored| Ok(self.decode(&key, &stored)?.value)).transpose()
     }
 
-    /// Reads an entry, changes it, and writes it back, again and again until no other write came
-    /// between. `None` in is no entry, `None` out deletes it. What the present value holds beside
-    /// what `V` knows stays, and with it the newer of the two schema versions: so an older program
-    /// updates entries of a newer one without harm. Its time to live begins anew, as with a put. Gives
-    /// what was written.
+    /// Reads, changes and writes back an entry, retrying on conflicts with concurrent writes. Returns the written
+    /// value.
+    ///
+    /// `change` receives `None` for a missing entry and returns `None` to delete it. Fields unknown to `V` and the
+    /// newer of the two schema versions are preserved, so an older program can safely update a newer one's entries. The
+    /// time to live restarts, as with a put.
     ///
     /// # Errors
-    /// As [`TypedMap::get`]; `Overloaded` when other writes always come first.
+    /// As [`TypedMap::get`]; `Overloaded` when every attempt conflicts.
     pub async fn update(&self, key: &K, change: impl Fn(Option<V>) -> Option<V>) -> Result<Option<V>> {
         let key = key.to_key();
         for _ in 0..UPDATE_ATTEMPTS {
@@ -230,39 +229,40 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
                 return Ok(Some(value));
             }
         }
-        Err(Error::new(Code::Overloaded, "other writes always came first").at(self.place(&key)))
+        Err(Error::new(Code::Overloaded, "every update attempt conflicted with a concurrent write")
+            .at(self.place(&key)))
     }
 
-    /// Deletes an entry; whether there was one.
+    /// Deletes an entry and returns whether it existed.
     ///
     /// # Errors
-    /// What the grid answers.
+    /// The grid's error.
     pub async fn delete(&self, key: &K) -> Result<bool> {
         Ok(self.client.delete(&self.name, key.to_key()).await?.existed)
     }
 
-    /// Deletes an entry and gives its value.
+    /// Deletes an entry and returns its value.
     ///
     /// # Errors
-    /// As [`TypedMap::get`]; the deletion stands even if the value is not readable.
+    /// As [`TypedMap::get`]; the deletion takes effect even if the value cannot be decoded.
     pub async fn get_and_delete(&self, key: &K) -> Result<Option<V>> {
         let key = key.to_key();
         let deleted = self.client.get_and_delete(&self.name, &key).await?;
         deleted.map(|stored| Ok(self.decode(&key, &stored)?.value)).transpose()
     }
 
-    /// Deletes an entry if the condition holds of it; whether it was deleted. A value to compare with
-    /// is of this map's codec: see [`TypedMap::remove_if_is`].
+    /// Deletes an entry if the condition holds, and returns whether it was deleted. A value in the condition must use
+    /// this map's codec: see [`TypedMap::remove_if_is`].
     ///
     /// # Errors
-    /// What the grid answers.
+    /// The grid's error.
     pub async fn remove_if(&self, key: &K, condition: Condition) -> Result<bool> {
         let removed = self.client.remove_if(&self.name, key.to_key(), condition).await?;
         Ok(matches!(removed, super::Removed::Deleted(deleted) if deleted.existed))
     }
 
-    /// Deletes an entry if it holds exactly this value, as this program writes it; whether it was
-    /// deleted. One with fields that only another version knows is another value.
+    /// Deletes an entry if it equals this value as this program encodes it, and returns whether it was deleted. An
+    /// entry with fields that only another version knows does not match.
     ///
     /// # Errors
     /// As [`TypedMap::put`].
@@ -271,8 +271,8 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
         self.remove_if(key, Condition::Value(value)).await
     }
 
-    /// Reads an entry of a replicated map from some peer's copy, that reflects at least the revision
-    /// `at_least`; 0 takes what is there. Also gives the map's revision that the copy is of.
+    /// Reads an entry of a replicated map from a peer's local replica, once that has reached revision `at_least` (0
+    /// accepts any). Also returns the replica's revision.
     ///
     /// # Errors
     /// As [`TypedMap::get`] and [`Client::get_local`].
@@ -283,7 +283,7 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
         Ok((value.map(|entry| entry.value), local.revision))
     }
 
-    /// Deletes all entries; gives their number. What is written meanwhile may stay.
+    /// Deletes all entries and returns their number. Concurrent writes may survive.
     ///
     /// # Errors
     /// As [`Client::clear`].
@@ -300,8 +300,7 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
         self.scan_prefix(b"")
     }
 
-    /// The entries whose encoded keys start with these bytes, as [`TypedMap::scan`]: for keys of text
-    /// the text's beginning.
+    /// As [`TypedMap::scan`], for entries whose encoded keys start with `prefix`. For text keys this is a text prefix.
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<(K::Owned, V)>>
     where
         K: 'static,
@@ -322,7 +321,7 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
     /// Counts the entries.
     ///
     /// # Errors
-    /// What the grid answers.
+    /// The grid's error.
     pub async fn size(&self) -> Result<Size> {
         self.client.size(&self.name).await
     }

@@ -1,4 +1,4 @@
-//! Whole maps: scans page by page, sizes, clearing, dropping.
+//! Whole-map operations: paged scans, size, clear and drop.
 
 use super::ops::unexpected;
 use super::{CallOptions, Client, Page, Size};
@@ -11,12 +11,12 @@ use grid_proto::keystead::v1;
 use std::collections::VecDeque;
 
 const LAST: Slot = Slot(SLOTS - 1);
-/// Partitions that are cleared at once: as many as a grid has by default, so that those that fail do
-/// so in the time of one call.
-const CLEARS_AT_ONCE: usize = 64;
+/// The number of partitions cleared concurrently. Equals the default partition count, so that failing partitions all
+/// time out within one call's deadline.
+const CLEAR_CONCURRENCY: usize = 64;
 
-/// What lies from a cursor on, by partition: where each part begins, and its last slot. One whole where
-/// the partitions are not known.
+/// Splits the slots from a cursor onwards by partition, into start cursors and last slots. Returns a single range if
+/// the partitions are unknown.
 fn ranges(from: &Cursor, boundaries: &[u16]) -> Vec<(Cursor, Slot)> {
     let behind = boundaries.iter().copied().filter(|first| *first > from.slot.0);
     let mut parts = vec![(from.clone(), LAST)];
@@ -31,12 +31,11 @@ fn ranges(from: &Cursor, boundaries: &[u16]) -> Vec<(Cursor, Slot)> {
 }
 
 impl Client {
-    /// Reads a page of a map's entries whose keys start with `prefix`: at most `limit` (0 is the
-    /// peer's default), from where the last page ended. A page may be short, even empty, and not be
-    /// the last: `next` says.
+    /// Reads a page of a map's entries whose keys start with `prefix`: at most `limit` (0 is the peer's default), from
+    /// where the last page ended. A short or empty page need not be the last: check `next`.
     ///
     /// # Errors
-    /// As [`Client::execute`]; `InvalidRequest` when the cursor is of another map.
+    /// As [`Client::execute`]; `InvalidRequest` when the cursor belongs to another map.
     pub async fn scan_page(
         &self,
         map: &str,
@@ -54,16 +53,15 @@ impl Client {
         }
     }
 
-    /// All entries of a map whose keys start with `prefix`, by partition, slot and key, fetched page
-    /// by page. Each page is linearizable; the whole is not one snapshot. Goes on through failovers;
-    /// ends with the first error.
+    /// Streams all entries whose keys start with `prefix`, ordered by partition, slot and key. Each page is
+    /// linearizable, but the scan is not a snapshot. It continues through failovers and ends at the first error.
     pub fn scan(&self, map: &str, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<(Bytes, StoredValue)>> {
         struct Walk {
             client: Client,
             map: String,
             prefix: Bytes,
             page: VecDeque<(Bytes, StoredValue)>,
-            /// `None` behind the last page.
+            /// `None` after the last page.
             next: Option<Option<Cursor>>,
         }
         let prefix = Bytes::copy_from_slice(prefix.as_ref());
@@ -82,7 +80,7 @@ impl Client {
         .boxed()
     }
 
-    /// Counts a map's entries: exact in each partition, at a moment of its own.
+    /// Counts a map's entries. Each partition's count is exact, but they are taken at different times.
     ///
     /// # Errors
     /// As [`Client::execute`].
@@ -94,25 +92,25 @@ impl Client {
         }
     }
 
-    /// Deletes all entries of a map, a bounded piece at a time, in several partitions side by side; says
-    /// how many. What is written meanwhile may stay. A partition that fails does not keep others from
-    /// being emptied; its error is given then. After that it can be called again: what is gone stays gone.
+    /// Deletes all entries of a map in bounded chunks, in several partitions concurrently, and returns their number.
+    /// Concurrent writes may survive. If a partition fails, the others are still cleared before its error is returned.
+    /// The call is safe to repeat.
     ///
     /// # Errors
-    /// As [`Client::execute`]; the first partition's that failed.
+    /// As [`Client::execute`], for the first partition that failed.
     pub async fn clear(&self, map: &str) -> Result<u64> {
         let known = self.maps().await?.into_iter().find(|known| known.name == map);
         match known.and_then(|known| Cursor::at_slot(known.id, 0)) {
             None => self.clear_from(map, None).await,
             Some(begin) => match self.clear_from(map, Some(begin)).await {
-                // It was of a map that is no more: another has its name, unheard of where the maps were asked for.
+                // The map list was stale: the map was dropped and re-created under the same name.
                 Err(error) if error.code == Code::InvalidRequest => self.clear_from(map, None).await,
                 outcome => outcome,
             },
         }
     }
 
-    /// Empties what lies behind a cursor. Without one the grid's first answer says which map it is.
+    /// Clears the map from a cursor onwards. Without a cursor, the first reply supplies the map's id.
     async fn clear_from(&self, map: &str, begin: Option<Cursor>) -> Result<u64> {
         let (first, next) = match begin {
             Some(begin) => (0, Some(begin)),
@@ -120,7 +118,7 @@ impl Client {
         };
         let parts = next.map_or_else(Vec::new, |next| ranges(&next, &self.boundaries()));
         let parts: Vec<_> = parts.into_iter().map(|(from, last)| self.clear_range(map, from, last)).collect();
-        let ended: Vec<(u64, Result<()>)> = stream::iter(parts).buffered(CLEARS_AT_ONCE).collect().await;
+        let ended: Vec<(u64, Result<()>)> = stream::iter(parts).buffered(CLEAR_CONCURRENCY).collect().await;
         let all = first + ended.iter().map(|(deleted, _)| deleted).sum::<u64>();
         match ended.into_iter().find_map(|(_, outcome)| outcome.err()) {
             None => Ok(all),
@@ -131,7 +129,7 @@ impl Client {
         }
     }
 
-    /// Empties a range of slots; says how far it came, too, when it fails.
+    /// Clears a range of slots. Returns the number of deleted entries even on failure.
     async fn clear_range(&self, map: &str, from: Cursor, last: Slot) -> (u64, Result<()>) {
         let (mut all, mut next) = (0, Some(from));
         while let Some(from) = next.take().filter(|from| from.slot <= last) {
@@ -143,7 +141,7 @@ impl Client {
         (all, Ok(()))
     }
 
-    /// Deletes a bounded number of entries in one partition; how many, and where to go on.
+    /// Deletes a bounded number of entries in one partition. Returns their number and the next cursor.
     async fn clear_piece(&self, map: &str, from: Option<Cursor>) -> Result<(u64, Option<Cursor>)> {
         let op = Op::Clear { map: map.to_owned(), from, until: LAST, limit: 0 };
         let reply = self.execute(op, CallOptions::default()).await?;
@@ -153,14 +151,14 @@ impl Client {
         }
     }
 
-    /// Drops a map: nothing is written to it any more, its entries are deleted in the background,
-    /// and a later map of the same name is another one. Gives what it was, and the number of
-    /// partitions that have not confirmed it yet.
+    /// Drops a map: it accepts no more writes, and its entries are deleted in the background. A later map of the same
+    /// name is a different map. Returns the descriptor and the number of partitions that have not yet confirmed the
+    /// drop.
     ///
     /// # Errors
-    /// `NoSuchMap`; what else the grid answers.
+    /// `NoSuchMap`, or another error from the grid.
     pub async fn drop_map(&self, name: &str) -> Result<(MapDescriptor, u32)> {
-        // By its id from here on: an attempt that comes late must not drop a map that was made anew.
+        // Drop by id, so that a delayed attempt cannot drop a re-created map of the same name.
         let fresh = self.ask(|mut client| async move { client.maps(v1::MapsRequest { fresh: true }).await }).await?;
         let known = fresh.maps.into_iter().find(|map| map.name == name);
         let missing = || Error::new(Code::NoSuchMap, format!("there is no map {name:?}"));

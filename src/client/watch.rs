@@ -1,7 +1,7 @@
-//! Following a map's changes: a watch that connects again, through whichever peer answers, and
-//! goes on behind the last message that it gave. In: what to follow. Out: messages, each change
-//! once. It holds one message at a time: who does not ask for the next one is not sent more than
-//! the connection's window.
+//! Watches a map's changes, delivering each change once.
+//!
+//! A watch reconnects through any reachable peer and resumes after the last message it returned. It holds one message
+//! at a time, so a slow consumer buffers at most the connection's flow-control window.
 
 use super::core::Peer;
 use super::peers::{error_of, share};
@@ -23,12 +23,12 @@ use std::marker::PhantomData;
 use std::time::Duration;
 use tonic::Streaming;
 
-/// A peer that says nothing for so long is given up: it should report progress every few seconds.
-const SILENCE: Duration = Duration::from_secs(15);
-/// A peer may answer so much after the deadline that it was given.
+/// A peer that sends nothing for this long is considered unreachable; it should report progress every few seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long after its deadline a peer's response is still accepted.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// What to follow: the whole map from now on, until said otherwise.
+/// Configures a watch. By default it covers the whole map from now on.
 #[derive(Clone)]
 pub struct WatchBuilder {
     client: Client,
@@ -45,39 +45,40 @@ impl Client {
 }
 
 impl Client {
-    /// An entry of a replicated map from the copy of the first peer that answers, which should be
-    /// the one beside the caller; once the copy is of `at_least` this revision, that of one's own
-    /// last write, say.
+    /// Reads an entry of a replicated map from the local replica of the first peer that responds, ideally the one
+    /// nearest to the caller. Waits until the replica has reached revision `at_least`, for example that of the caller's
+    /// last write.
     ///
     /// # Errors
     /// `NoSuchMap`, `NoLocalCopy`, `DeadlineExceeded`, or `PeerUnreachable`.
     pub async fn get_local(&self, map: &str, key: impl AsRef<[u8]>, at_least: u64) -> Result<LocalEntry> {
-        let give_up = Instant::now() + self.shared.config.deadline;
+        let retry_until = Instant::now() + self.shared.config.deadline;
         let key = Bytes::copy_from_slice(key.as_ref());
         loop {
-            let known: Vec<Peer> = self.shared.sight.read().map(|sight| sight.peers.clone()).unwrap_or_default();
+            let known: Vec<Peer> =
+                self.shared.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default();
             let mut last = Error::new(Code::PeerUnreachable, "no peer is known");
             for (peer, further) in known.iter().zip((0..known.len()).rev()) {
-                // One that is to wait for a revision may be silent for all of the time.
+                // A peer that waits for a revision may need all of the remaining time.
                 let within = match at_least {
-                    0 => share(give_up, further).min(self.shared.config.attempt_timeout),
-                    _ => share(give_up, 0),
+                    0 => share(retry_until, further).min(self.shared.config.attempt_timeout),
+                    _ => share(retry_until, 0),
                 };
                 match self.get_local_at(peer, map, &key, at_least, within).await {
                     Err(error) if error.code.retry() == Retry::OtherPeer => last = error,
-                    // It has no copy yet; another may.
+                    // This peer has no replica yet; another may.
                     Err(error) if at_least == 0 && error.code == Code::DeadlineExceeded => last = error,
                     answer => return answer,
                 }
             }
-            if Instant::now() >= give_up {
+            if Instant::now() >= retry_until {
                 return Err(last);
             }
             clock::sleep(self.shared.config.backoff_max).await;
         }
     }
 
-    /// As [`Client::get_local`], from this peer's copy.
+    /// As [`Client::get_local`], from this peer's replica.
     async fn get_local_at(
         &self,
         peer: &Peer,
@@ -86,7 +87,7 @@ impl Client {
         at_least: u64,
         within: Duration,
     ) -> Result<LocalEntry> {
-        // The peer's own word of what it lacks says more than that it has not answered in time.
+        // Let the peer time out first: its error is more informative than a client-side timeout.
         let (at_peer, grace) = if at_least == 0 { (within * 3 / 4, Duration::ZERO) } else { (within, GRACE) };
         let deadline_ms = u32::try_from(at_peer.as_millis()).unwrap_or(u32::MAX).max(1);
         let request = v1::GetLocalRequest { map: map.to_owned(), key: key.clone(), at_least, deadline_ms };
@@ -120,23 +121,22 @@ impl WatchBuilder {
         self
     }
 
-    /// What decides where the keys live, if their writes named it.
+    /// The affinity of the keys, if their writes set one.
     #[must_use]
     pub fn affinity(mut self, affinity: impl Into<Bytes>) -> Self {
         self.request.affinity = Some(affinity.into());
         self
     }
 
-    /// Goes on where another watch of the map ended.
+    /// Resumes from the token of an earlier watch of the same map.
     #[must_use]
     pub fn from(mut self, token: WatchToken) -> Self {
         self.request.start = WatchStart::Token(token);
         self
     }
 
-    /// Begins with the entries that are there, unless a token says where; and whenever the history
-    /// has passed where the watch stands, a partition begins anew after a [`WatchKind::Reset`],
-    /// where the watch would else fail with `Compacted`.
+    /// Starts with the existing entries, unless a token is given. Also, if the watch falls behind a partition's
+    /// retained history, that partition restarts with a [`WatchKind::Reset`] instead of failing with `Compacted`.
     #[must_use]
     pub fn snapshot(mut self) -> Self {
         self.request.resnapshot = true;
@@ -153,33 +153,32 @@ impl WatchBuilder {
         self
     }
 
-    /// Begins the watch; nothing is sent before the first message is asked for.
+    /// Creates the watch. Nothing is sent until the first message is requested.
     pub fn start(mut self) -> Watch {
         if self.request.resnapshot && self.request.start == WatchStart::Now {
             self.request.start = WatchStart::Snapshot;
         }
-        Watch { client: self.client, request: self.request, bind_tokens: self.bind_tokens, under_way: None, turn: 0 }
+        Watch { client: self.client, request: self.request, bind_tokens: self.bind_tokens, connection: None, turn: 0 }
     }
 }
 
-/// A watch under way. It ends with an error only; [`Watch::token`] says how far it came.
+/// An active watch. It ends only with an error; [`Watch::token`] returns its position.
 pub struct Watch {
     client: Client,
     request: WatchRequest,
     bind_tokens: bool,
-    under_way: Option<(Peer, Streaming<v1::WatchMessage>)>,
+    connection: Option<(Peer, Streaming<v1::WatchMessage>)>,
     turn: usize,
 }
 
 impl Watch {
-    /// The next message. A change comes once, whatever fails in between. May be dropped and called
-    /// again.
+    /// Returns the next message. Each change is delivered once despite failures. Cancel-safe.
     ///
     /// # Errors
-    /// What the codes call final, `Compacted` and `NoSuchMap` among them; the last peer's error when
-    /// none has answered for the client's deadline.
+    /// Non-retryable errors such as `Compacted` and `NoSuchMap`; the last peer's error when no peer responded within
+    /// the client's deadline.
     pub async fn next(&mut self) -> Result<WatchMessage> {
-        let mut give_up = None;
+        let mut retry_until = None;
         loop {
             let error = match self.attempt().await {
                 Ok(message) => {
@@ -188,7 +187,7 @@ impl Watch {
                 }
                 Err(error) => error,
             };
-            if let Some((peer, _)) = self.under_way.take()
+            if let Some((peer, _)) = self.connection.take()
                 && error.code == Code::PeerUnreachable
             {
                 self.client.shared.peers.forget(&peer);
@@ -197,7 +196,7 @@ impl Watch {
             if error.code.retry() == Retry::Never {
                 return Err(error);
             }
-            let deadline = *give_up.get_or_insert_with(|| Instant::now() + self.client.shared.config.deadline);
+            let deadline = *retry_until.get_or_insert_with(|| Instant::now() + self.client.shared.config.deadline);
             if Instant::now() >= deadline {
                 return Err(error);
             }
@@ -205,7 +204,7 @@ impl Watch {
         }
     }
 
-    /// How far the watch has come; `None` before its first message.
+    /// The watch's position; `None` before its first message.
     pub fn token(&self) -> Option<&WatchToken> {
         match &self.request.start {
             WatchStart::Token(token) => Some(token),
@@ -213,7 +212,7 @@ impl Watch {
         }
     }
 
-    /// The messages as a stream; it ends behind its first error.
+    /// Converts the watch to a stream, which ends after its first error.
     pub fn into_stream(self) -> impl Stream<Item = Result<WatchMessage>> {
         futures::stream::unfold(Some(self), |watch| async {
             let mut watch = watch?;
@@ -224,14 +223,14 @@ impl Watch {
     }
 
     async fn attempt(&mut self) -> Result<WatchMessage> {
-        if self.under_way.is_none() {
-            self.under_way = Some(self.connect().await?);
+        if self.connection.is_none() {
+            self.connection = Some(self.connect().await?);
         }
-        let Some((peer, messages)) = &mut self.under_way else {
+        let Some((peer, messages)) = &mut self.connection else {
             return Err(Error::internal("a watch without a connection"));
         };
         let lost = |what: &str| Error::new(Code::PeerUnreachable, what).at(&**peer);
-        match clock::timeout(SILENCE, messages.message()).await {
+        match clock::timeout(IDLE_TIMEOUT, messages.message()).await {
             Ok(Ok(Some(message))) => wire::watch_message_from_wire(message),
             Ok(Ok(None)) => Err(lost("the peer ended the watch")),
             Ok(Err(status)) => Err(error_of(&status)),
@@ -241,7 +240,8 @@ impl Watch {
 
     async fn connect(&self) -> Result<(Peer, Streaming<v1::WatchMessage>)> {
         let shared = &self.client.shared;
-        let known: Vec<Peer> = shared.sight.read().map(|sight| sight.peers.clone()).unwrap_or_default();
+        let known: Vec<Peer> =
+            shared.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default();
         let peer = known.get(self.turn % known.len().max(1)).cloned();
         let peer = peer.ok_or_else(|| Error::new(Code::PeerUnreachable, "no peer is known"))?;
         let asked = async {
@@ -271,7 +271,7 @@ impl Watch {
 
 /// A key that can be read back from its bytes.
 pub trait FromKey: MapKey + Sized {
-    /// The key of these bytes; `None` if they are not one.
+    /// Decodes a key; `None` if the bytes are not a valid encoding.
     fn from_key(bytes: &[u8]) -> Option<Self>;
 }
 
@@ -296,20 +296,20 @@ impl FromKey for Vec<u8> {
 /// What happened to a typed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TypedChange<K, V> {
-    /// It was there when the watch came by.
+    /// An existing entry from the snapshot.
     Entry(K, V),
     /// It was written.
     Put(K, V),
-    /// It went.
+    /// It was removed.
     Removed(K, RemovalCause),
-    /// Forget the partition's entries: those that are there follow.
+    /// Discard the partition's entries; a new snapshot of them follows.
     Reset,
 }
 
 /// One typed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypedEvent<K, V> {
-    /// Where it happened.
+    /// The partition of the change.
     pub partition: PartitionId,
     /// The revision of the change in its partition.
     pub revision: u64,
@@ -353,7 +353,7 @@ impl<K: FromKey, V: DeserializeOwned> TypedWatch<K, V> {
         }
     }
 
-    /// A token behind all events that were given, if none of a message wait; else `None`.
+    /// A token after all returned events; `None` while events of the current message are still buffered.
     pub fn token(&self) -> Option<&WatchToken> {
         self.watch.token().filter(|_| self.ready.is_empty())
     }

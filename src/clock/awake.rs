@@ -1,15 +1,15 @@
-//! Whether the monotonic clock has counted all time, or stood still while the machine slept.
+//! Detects whether the monotonic clock stopped while the machine was suspended.
 
 use super::Instant;
 use super::gate::Gate;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Two clocks that are read one after the other differ by less.
-const AT_ONCE: Duration = Duration::from_millis(1);
+/// Tolerance for clock readings taken back to back.
+const TOLERANCE: Duration = Duration::from_millis(1);
 
-/// For how long in all the monotonic clock has stood still; `None` where that is not known.
-fn stood_still() -> Option<Duration> {
+/// The total time for which the monotonic clock was stopped; `None` if unknown.
+fn suspended_time() -> Option<Duration> {
     match Gate::current() {
         Some(gate) => Some(gate.behind()),
         None => slept(),
@@ -23,8 +23,8 @@ fn slept() -> Option<Duration> {
     let before = read(ClockId::Monotonic)?;
     let all = read(ClockId::Boottime)?;
     let after = read(ClockId::Monotonic)?;
-    // Else this thread was held up in between, and they cannot be compared.
-    (after.saturating_sub(before) < AT_ONCE).then(|| all.saturating_sub(before))
+    // If this thread was preempted between the readings, they cannot be compared.
+    (after.saturating_sub(before) < TOLERANCE).then(|| all.saturating_sub(before))
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -32,12 +32,12 @@ fn slept() -> Option<Duration> {
     None
 }
 
-/// Notices when the monotonic clock has stood still.
+/// Detects pauses of the monotonic clock.
 #[derive(Debug)]
 pub struct Awake(Mutex<Option<(Duration, Instant)>>);
 
 impl Default for Awake {
-    /// Looks from now on.
+    /// Starts monitoring now.
     fn default() -> Self {
         let awake = Awake(Mutex::default());
         let _ = awake.since();
@@ -46,12 +46,12 @@ impl Default for Awake {
 }
 
 impl Awake {
-    /// The clock has counted all time from this moment until the call; `None` where nobody can say so.
+    /// The instant since which the clock has run without a pause; `None` if that cannot be determined.
     pub fn since(&self) -> Option<Instant> {
-        let still = stood_still()?;
+        let still = suspended_time()?;
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match *known {
-            Some((before, since)) if before.abs_diff(still) < 2 * AT_ONCE => Some(since),
+            Some((before, since)) if before.abs_diff(still) < 2 * TOLERANCE => Some(since),
             _ => {
                 let now = Instant::now();
                 *known = Some((still, now));
@@ -69,7 +69,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_clock_that_stood_still_is_noticed() {
         let gate = Gate::new();
-        let (sender, mut looks) = tokio::sync::mpsc::unbounded_channel();
+        let (sender, mut samples) = tokio::sync::mpsc::unbounded_channel();
         let node = clock::spawn(gate.clone().run(async move {
             let awake = Awake::default();
             let began = Instant::now();
@@ -82,15 +82,15 @@ mod tests {
             clock::sleep(Duration::from_millis(500)).await;
             gate.open();
         };
-        assert_eq!(looks.recv().await, Some(Duration::ZERO));
+        assert_eq!(samples.recv().await, Some(Duration::ZERO));
         pause(false).await;
         for _ in 0..3 {
-            assert_eq!(looks.recv().await, Some(Duration::ZERO), "the clock went on");
+            assert_eq!(samples.recv().await, Some(Duration::ZERO), "the clock went on");
         }
         pause(true).await;
-        let after = looks.recv().await.expect("runs");
+        let after = samples.recv().await.expect("runs");
         assert!(after > Duration::from_millis(500), "{after:?}");
-        assert_eq!(looks.recv().await, Some(after));
+        assert_eq!(samples.recv().await, Some(after));
         node.abort();
     }
 
@@ -98,9 +98,9 @@ mod tests {
     #[test]
     fn a_machine_that_is_awake_stays_so() {
         let awake = Awake::default();
-        // A thread that is held up in between cannot tell.
-        let mut looks = std::iter::repeat_with(|| awake.since()).take(1000).flatten();
-        let first = looks.next().expect("this system tells");
-        assert!(looks.all(|since| since == first));
+        // A reading is `None` if the thread was preempted during it.
+        let mut samples = std::iter::repeat_with(|| awake.since()).take(1000).flatten();
+        let first = samples.next().expect("this system tells");
+        assert!(samples.all(|since| since == first));
     }
 }

@@ -1,4 +1,4 @@
-//! The gate round a node: while it is shut, no task of the node is polled.
+//! The gate that pauses a simulated node: while it is shut, none of the node's tasks is polled.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,14 +16,14 @@ tokio::task_local! {
 #[derive(Default)]
 struct GateState {
     shut: bool,
-    /// Set while the clock is to stand still: the tokio time at which it stopped.
+    /// The tokio time at which the clock was frozen, while it is frozen.
     frozen_at: Option<tokio::time::Instant>,
-    /// How long the clock has stood still in all.
+    /// The total time for which the clock was frozen.
     behind: Duration,
     waiting: Vec<Waker>,
 }
 
-/// Holds back a node's tasks, and if asked its clock. Only the simulator makes one.
+/// Pauses a node's tasks and optionally its clock. Only the simulator creates one.
 #[derive(Default)]
 pub struct Gate {
     state: Mutex<GateState>,

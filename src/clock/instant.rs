@@ -81,7 +81,7 @@ impl Future for Sleep {
             if self.deadline.0 + behind <= tokio::time::Instant::now() {
                 return Poll::Ready(());
             }
-            // The clock stood still meanwhile: wait for the rest.
+            // The clock was frozen meanwhile: wait for the remainder.
             let again = self.deadline.0 + behind;
             self.inner.as_mut().reset(again);
         }
@@ -98,9 +98,9 @@ pub fn sleep_until(deadline: Instant) -> Sleep {
     Sleep { deadline, inner: Box::pin(tokio::time::sleep_until(deadline.0 + behind())) }
 }
 
-/// The time given to [`timeout`] is over.
+/// The deadline of a [`timeout`] has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the time is over")]
+#[error("timed out")]
 pub struct Elapsed;
 
 /// Future of [`timeout`] and [`timeout_at`].
@@ -120,12 +120,12 @@ impl<F: Future> Future for Timeout<F> {
     }
 }
 
-/// Gives a future at most so long.
+/// Runs a future with a timeout.
 pub fn timeout<F: Future>(duration: Duration, future: F) -> Timeout<F> {
     timeout_at(Instant::now() + duration, future)
 }
 
-/// Gives a future until a point of the node's time.
+/// Runs a future with a deadline on the node's clock.
 pub fn timeout_at<F: Future>(deadline: Instant, future: F) -> Timeout<F> {
     Timeout { future: Box::pin(future), sleep: sleep_until(deadline) }
 }

@@ -1,10 +1,9 @@
 //! Time, randomness and threads as ports, so that the simulator runs the same code.
 //!
-//! Everything that waits, spawns or reads a monotonic clock goes through this module; the wall
-//! clock, random numbers and threads are passed in as [`WallClock`], [`Random`] and [`Threads`].
-//! Inside a [`Gate`] (the simulator puts one round each node) tasks stop being polled while the
-//! node is paused, and the node's clock can stand still; without one nothing is added but a check
-//! at spawn.
+//! All sleeps, spawns and monotonic clock reads go through this module; the wall clock, random numbers and threads are
+//! injected as [`WallClock`], [`Random`] and [`Threads`]. The simulator wraps each node in a [`Gate`], which stops
+//! polling its tasks while it is paused and can freeze its clock. Without a gate, the only overhead is a check at
+//! spawn.
 
 mod awake;
 #[allow(clippy::disallowed_methods)]

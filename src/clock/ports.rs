@@ -45,15 +45,15 @@ pub enum ThreadKind {
     Log,
     /// Runs user code.
     Task,
-    /// Reads and writes files for somebody who waits.
+    /// Does file I/O that a caller is waiting for.
     Backend,
-    /// Writes whole states, or copies them: gives way to all that clients wait for.
+    /// Writes or transfers whole states, at a lower priority than client work.
     Bulk,
 }
 
 impl ThreadKind {
-    /// For work on whole states. What is urgent does not give way: where clients fill the processors, it would be left a
-    /// tenth of its share.
+    /// The thread kind for work on whole states. Urgent work keeps normal priority: with clients saturating the CPUs,
+    /// it would otherwise get a tenth of its share.
     pub fn bulk_unless(is_urgent: bool) -> Self {
         if is_urgent { ThreadKind::Backend } else { ThreadKind::Bulk }
     }
@@ -64,38 +64,38 @@ pub trait Threads: Send + Sync + 'static {
     /// Runs a job on a thread of its kind. The simulator runs it before it returns.
     fn run(&self, kind: ThreadKind, job: Box<dyn FnOnce() + Send>);
 
-    /// Whether [`Threads::run`] runs the job before it returns: then a job must never wait for
-    /// another, and a loop that lives on belongs into a task.
+    /// Whether [`Threads::run`] runs the job before it returns. If so, a job must never wait for another, and
+    /// long-running loops must be tasks.
     fn inline(&self) -> bool;
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Real threads. Work on files comes in many small jobs, for which threads are used again; other
-/// jobs get a new one each, and pools stand above (see `compute`).
+/// OS threads. File I/O consists of many small jobs and reuses threads. Every other job gets a new thread; higher
+/// layers add pools (see `compute`).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemThreads;
 
-/// Threads of one kind that are used again: an allocator keeps a heap per thread, so few should do the work.
+/// Reusable threads of one kind. The allocator keeps a heap per thread, so the work should stay on few threads.
 struct Pool {
     name: &'static str,
-    /// How much they give way to others, as `nice` has it.
+    /// The threads' `nice` increment.
     nice: i32,
-    /// Those that wait for a job, the last to become idle at the end. It is taken first.
+    /// Idle threads, reused in LIFO order.
     idle: Mutex<Vec<Idle>>,
 }
 
 static BACKEND: Pool = Pool { name: "keystead-backend", nice: 0, idle: Mutex::new(Vec::new()) };
-/// A thread that computes for some tens of milliseconds on each core would let every request wait for as long, at
-/// each of the threads that it passes.
+/// At normal priority, bulk work that occupies every core for tens of milliseconds would delay each request by that
+/// much at every thread handoff.
 static BULK: Pool = Pool { name: "keystead-bulk", nice: 10, idle: Mutex::new(Vec::new()) };
 
-/// More of them end when they have nothing to do...
-const MOST_IDLE: usize = 16;
-/// ... and so do these after a while.
-const IDLE_FOR: Duration = Duration::from_secs(10);
+/// Maximum number of idle threads; further ones exit.
+const MAX_IDLE: usize = 16;
+/// An idle thread exits after this time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A thread that waits, and where its next job goes.
+/// An idle thread and the channel for its next job.
 struct Idle {
     thread: ThreadId,
     jobs: mpsc::SyncSender<Job>,
@@ -117,26 +117,26 @@ impl Pool {
         }
     }
 
-    /// A thread's life: its first job, and those that come while it is wanted.
+    /// The worker loop: runs `first`, then further jobs until the thread is no longer needed.
     fn work(&self, first: Job) {
-        give_way(self.nice);
+        lower_priority(self.nice);
         let mut job = first;
         loop {
             job();
             let (sender, jobs) = mpsc::sync_channel(1);
             {
                 let mut idle = self.idle();
-                if idle.len() >= MOST_IDLE {
+                if idle.len() >= MAX_IDLE {
                     return;
                 }
                 idle.push(Idle { thread: std::thread::current().id(), jobs: sender });
             }
-            job = match jobs.recv_timeout(IDLE_FOR) {
+            job = match jobs.recv_timeout(IDLE_TIMEOUT) {
                 Ok(next) => next,
                 Err(_) => {
                     let me = std::thread::current().id();
                     self.idle().retain(|other| other.thread != me);
-                    // Whoever had taken it from there sends a job now.
+                    // If another thread has already claimed this worker, its job is about to arrive.
                     match jobs.recv() {
                         Ok(next) => next,
                         Err(_) => return,
@@ -148,13 +148,13 @@ impl Pool {
 }
 
 /// Lowers this thread's priority. Linux has one for each thread; elsewhere it would be the whole process's.
-fn give_way(nice: i32) {
+fn lower_priority(nice: i32) {
     #[cfg(target_os = "linux")]
-    // On top of what the process was started with, as `nice` does it.
+    // Relative to the process's initial priority, as with `nice`.
     if nice > 0
         && let Err(error) = rustix::process::nice(nice)
     {
-        tracing::debug!(%error, "a thread keeps its priority");
+        tracing::debug!(%error, "could not lower a thread's priority");
     }
     #[cfg(not(target_os = "linux"))]
     let _ = nice;
@@ -172,7 +172,7 @@ impl Threads for SystemThreads {
             }
         };
         if let Err(error) = std::thread::Builder::new().name(name.to_owned()).spawn(job) {
-            tracing::error!(%error, name, "no thread could be started; the work is given up");
+            tracing::error!(%error, name, "could not start a thread; the job is dropped");
         }
     }
 
@@ -181,7 +181,7 @@ impl Threads for SystemThreads {
     }
 }
 
-/// Threads as in the simulator: each job runs where it is asked for.
+/// Runs each job on the calling thread, as the simulator does.
 #[cfg(test)]
 pub(crate) struct Inline;
 
@@ -196,11 +196,11 @@ impl Threads for Inline {
     }
 }
 
-/// Runs a future on a thread for user code and waits for its result: its own work then keeps no
-/// other task waiting. Where threads run inline it is a task like any other.
+/// Runs a future on a user-code thread, so that it cannot block other tasks, and waits for its result. Where threads
+/// run inline, it is an ordinary task.
 ///
 /// # Errors
-/// `Internal` when no thread could be had, or the future panicked.
+/// `Internal` when no thread could be started or the future panicked.
 pub async fn run_future<T: Send + 'static>(
     threads: &Arc<dyn Threads>,
     future: impl Future<Output = T> + Send + 'static,
@@ -219,7 +219,7 @@ pub async fn run_future<T: Send + 'static>(
 /// Runs a job on a thread and waits for its result.
 ///
 /// # Errors
-/// `Internal` when the job panicked or no thread could be had.
+/// `Internal` when the job panicked or no thread could be started.
 pub async fn run_on<T: Send + 'static>(
     threads: &Arc<dyn Threads>,
     kind: ThreadKind,
@@ -241,7 +241,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn whoever_copies_states_gives_way_and_nobody_else_does() {
+    async fn only_bulk_threads_run_at_lower_priority() {
         let nice = || rustix::process::getpriority_process(None);
         let own = nice().expect("has one");
         for (kind, more) in [(ThreadKind::Bulk, 10), (ThreadKind::Backend, 0), (ThreadKind::Task, 0)] {
@@ -258,7 +258,7 @@ mod tests {
             seen.insert(run_on(&threads, ThreadKind::Backend, || std::thread::current().id()).await.expect("runs"));
         }
         assert!(seen.len() < 100, "{} threads for 200 jobs", seen.len());
-        // Each of them waits for the last: with fewer threads than jobs nothing would come back.
+        // Each job waits for all others, so this would deadlock with fewer threads than jobs.
         let barrier = Arc::new(std::sync::Barrier::new(20));
         let waiting = (0..20).map(|_| {
             let barrier = barrier.clone();

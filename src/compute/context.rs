@@ -1,10 +1,10 @@
-//! What a handler sees of the grid: its slot.
+//! A task handler's view of the grid: its slot.
 
 use super::TaskError;
 use super::overlay::Overlay;
 use super::replicated::Replicated;
 use crate::error::{Code, Error, Result};
-use crate::partition::{Place, SlotView, TaskCall, TaskWrite};
+use crate::partition::{EntryPosition, SlotView, TaskCall, TaskWrite};
 use crate::types::{Schema, Slot, Value, ValueCodec, affinity_of, read_value, rewrite_value, slot_of, write_value};
 use bytes::Bytes;
 use serde::Serialize;
@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 /// Keys and values.
 pub type Entries = Vec<(Bytes, Value)>;
 
-/// The entries of a task's slot, with the writes of earlier calls of the same turn and its own
-/// laid over them. Its own writes count only if the handler succeeds.
+/// The entries of a task's slot, overlaid with the writes of earlier calls in the same turn and with its own. Its own
+/// writes take effect only if the handler succeeds.
 pub struct TaskContext<'a> {
     view: &'a dyn SlotView,
     earlier: &'a Overlay,
@@ -23,7 +23,7 @@ pub struct TaskContext<'a> {
     max_write_bytes: usize,
     own: Overlay,
     /// Keys in the order in which they were first written.
-    order: Vec<(String, Place)>,
+    order: Vec<(String, EntryPosition)>,
     written_bytes: usize,
     /// The map that was last found to exist.
     known_map: Option<String>,
@@ -50,7 +50,7 @@ impl<'a> TaskContext<'a> {
         }
     }
 
-    /// The key that the task was submitted by.
+    /// The key that the task was submitted with.
     pub fn key(&self) -> &[u8] {
         &self.call.key
     }
@@ -61,7 +61,7 @@ impl<'a> TaskContext<'a> {
         self.call.now_ms
     }
 
-    /// A replicated map, as this peer's copy has it: to read beyond the task's slot.
+    /// This peer's replica of a replicated map, for reading outside the task's slot.
     pub fn replicated(&self, map: &str) -> Replicated<'a> {
         Replicated { view: self.view, map: map.to_owned() }
     }
@@ -75,12 +75,12 @@ impl<'a> TaskContext<'a> {
         self.call.slots()
     }
 
-    /// How many entries this call has read: one for each get, and each entry that a scan gave.
+    /// How many entries this call has read: one for each get and each entry returned by a scan.
     pub fn reads(&self) -> u64 {
         self.reads
     }
 
-    /// The slot of a key that the task may touch.
+    /// Returns the key's slot, or an error if the task may not access it.
     fn check_key(&self, map: &str, key: &[u8]) -> Result<Slot> {
         if let Some(slot) = self.call.slot_of(key) {
             return Ok(slot);
@@ -126,7 +126,7 @@ impl<'a> TaskContext<'a> {
         self.get_as(Schema::default(), map, key)
     }
 
-    /// As [`TaskContext::get`], for a program that says which versions it reads.
+    /// Like [`TaskContext::get`], with explicit schema versions.
     ///
     /// # Errors
     /// As [`TaskContext::get`]; `NewerSchema`.
@@ -143,12 +143,12 @@ impl<'a> TaskContext<'a> {
         self.write(map, key, Some(value))
     }
 
-    /// Writes a value in the map's codec, whatever was there, with the map's schema version. Fields that
-    /// only another version of the program knows are gone: see [`TaskContext::update`].
+    /// Overwrites an entry using the map's codec and schema version. Fields known only to another version of the
+    /// program are lost; [`TaskContext::update`] preserves them.
     ///
     /// # Errors
-    /// As [`TaskContext::put_value`]; `ValueMismatch` when it cannot be encoded; `WrongCodec` for a
-    /// map of raw bytes.
+    /// As [`TaskContext::put_value`]; `ValueMismatch` if the value cannot be encoded; `WrongCodec` for a map of raw
+    /// bytes.
     pub fn put<T: Serialize + ?Sized>(&mut self, map: &str, key: &[u8], value: &T) -> Result<()> {
         let known = self.view.descriptor(map).map(|map| (map.schema, map.value_codec));
         let (schema, codec) = known.unwrap_or((0, ValueCodec::Msgpack));
@@ -156,7 +156,7 @@ impl<'a> TaskContext<'a> {
         self.put_value(map, key, value)
     }
 
-    /// As [`TaskContext::put`], for a program that says which version it writes.
+    /// Like [`TaskContext::put`], with an explicit schema version.
     ///
     /// # Errors
     /// As [`TaskContext::put`].
@@ -166,9 +166,9 @@ impl<'a> TaskContext<'a> {
         self.put_value(map, key, value)
     }
 
-    /// Reads an entry, changes it, and writes it back. `None` in is no entry, `None` out deletes it. What
-    /// the present value holds beside what `T` knows stays, and with it the newer of the two schema
-    /// versions, as with `TypedMap::update`. Gives what was written.
+    /// Reads, modifies and writes an entry, and returns the new value. `change` receives `None` for a missing entry and
+    /// returns `None` to delete it. As with `TypedMap::update`, fields unknown to `T` are preserved and the newer of
+    /// the two schema versions is kept.
     ///
     /// # Errors
     /// As [`TaskContext::get`] and [`TaskContext::put`].
@@ -181,7 +181,7 @@ impl<'a> TaskContext<'a> {
         self.update_as(Schema::default(), map, key, change)
     }
 
-    /// As [`TaskContext::update`], for a program that says which versions it writes and reads.
+    /// Like [`TaskContext::update`], with explicit schema versions.
     ///
     /// # Errors
     /// As [`TaskContext::update`]; `NewerSchema`.
@@ -218,7 +218,7 @@ impl<'a> TaskContext<'a> {
     fn write(&mut self, map: &str, key: &[u8], value: Option<Value>) -> Result<()> {
         let slot = self.check_key(map, key)?;
         if self.known_map.as_deref() != Some(map) {
-            // A write to a map that is not there must fail here, not when the batch is made.
+            // A write to a missing map must fail here, not when the batch is built.
             self.view.get(slot, map, key)?;
             self.note_map(map);
         }
@@ -245,7 +245,7 @@ impl<'a> TaskContext<'a> {
         let slot = self.call.slot;
         let mut written: BTreeMap<&Bytes, &Option<Value>> = self.earlier.prefixed(slot, map, prefix).collect();
         written.extend(self.own.prefixed(slot, map, prefix));
-        // Each deleted entry may take the place of one that is there.
+        // Each deletion may hide a stored entry, so fetch that many more.
         let deleted = written.values().filter(|value| value.is_none()).count();
         let stored = self.view.scan(slot, map, prefix, limit.saturating_add(deleted))?;
         let mut found: Entries = stored.into_iter().map(|(key, stored)| (key, stored.value)).collect();
@@ -260,13 +260,18 @@ impl<'a> TaskContext<'a> {
         Ok(found)
     }
 
-    /// Some entries of a map, in the order of the partition's slots, after a place. Says where the
-    /// next page begins; `None` at the end.
-    pub(super) fn page(&mut self, map: &str, after: Option<&Place>, limit: usize) -> Result<(Entries, Option<Place>)> {
+    /// Returns a page of a map's entries after the given position, in slot order, and the position of the next page
+    /// (`None` at the end).
+    pub(super) fn page(
+        &mut self,
+        map: &str,
+        after: Option<&EntryPosition>,
+        limit: usize,
+    ) -> Result<(Entries, Option<EntryPosition>)> {
         let (slots, limit) = (self.call.slots(), limit.max(1));
         let stored = self.view.page(slots, map, after, limit)?;
         let end = stored.entries.last().map(|(place, _)| place.clone()).filter(|_| stored.more);
-        let mut found: BTreeMap<Place, Value> =
+        let mut found: BTreeMap<EntryPosition, Value> =
             stored.entries.into_iter().map(|(place, stored)| (place, stored.value)).collect();
         for written in [self.earlier, &self.own] {
             for (place, value) in written.between(slots, map, after, end.as_ref()) {
@@ -283,7 +288,7 @@ impl<'a> TaskContext<'a> {
     /// The writes, in the order in which their keys were first written.
     pub(super) fn into_writes(self) -> Vec<TaskWrite> {
         let TaskContext { own, order, .. } = self;
-        let write = |(map, (slot, key)): (String, Place)| {
+        let write = |(map, (slot, key)): (String, EntryPosition)| {
             let value = own.get(slot, &map, &key).cloned().flatten();
             TaskWrite { map, slot, key, value }
         };
@@ -291,7 +296,7 @@ impl<'a> TaskContext<'a> {
     }
 }
 
-/// Where an entry is, for errors.
+/// Formats an entry's location for errors.
 pub(super) fn place(map: &str, key: &[u8]) -> String {
     format!("map {map:?}, key {:?}", String::from_utf8_lossy(key))
 }

@@ -1,5 +1,5 @@
-//! `count-entries`: how many entries a partition holds of a map, and their bytes. A partition
-//! task: a broadcast gives the counts of all partitions.
+//! `count-entries`: a partition task that counts a map's entries and bytes in one partition. Broadcast it to get the
+//! counts of all partitions.
 
 use super::context::Handled;
 use super::{Cursor, PartitionContext};
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 /// The task's registered name.
 pub const NAME: &str = "count-entries";
 
-/// A payload, for those whose own is wrong.
+/// An example payload, shown to callers that send an invalid one.
 pub(super) const EXAMPLE: &str = r#"{"map": "orders"}"#;
 
-/// Entries that are looked at at once.
+/// Entries read per page.
 const PAGE: usize = 256;
 
 /// What to count.

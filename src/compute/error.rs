@@ -1,29 +1,29 @@
-//! How a handler fails.
+//! Errors of task handlers.
 
 use crate::error::{Code, Error};
 use std::fmt;
 
-/// A handler's error: its own, or one of the grid's that it passes on.
+/// A handler's error: an application error, or a grid error that it propagates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskError {
-    /// The handler's own; reaches the caller as `TaskFailed`.
+    /// An application error. The caller receives it as `TaskFailed`.
     Failed {
         /// A code of the user's choice.
         code: String,
         /// What happened.
         message: String,
     },
-    /// An error of the grid, passed on with its code.
+    /// A grid error, propagated with its code.
     Grid(Error),
 }
 
 impl TaskError {
-    /// An error of the handler's own.
+    /// Creates an application error.
     pub fn new(code: impl Into<String>, message: impl Into<String>) -> Self {
         TaskError::Failed { code: code.into(), message: message.into() }
     }
 
-    /// As the caller sees it; names the task.
+    /// Converts to the error that the caller receives, which names the task.
     pub(super) fn into_error(self, task: &str) -> Error {
         let error = match self {
             TaskError::Failed { code, message } => Error::new(Code::TaskFailed, format!("{code}: {message}")),

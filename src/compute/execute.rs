@@ -1,8 +1,8 @@
 //! Runs one call on the current thread.
 
-use super::inside::Marked;
+use super::inside::InsideTaskGuard;
 use super::overlay::Overlay;
-use super::registry::Given;
+use super::registry::Invocation;
 use super::{Registry, TaskContext};
 use crate::error::{Code, Error};
 use crate::partition::{SlotView, TaskCall, TaskOutcome};
@@ -10,7 +10,7 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counters of what ran.
+/// Execution counters.
 #[derive(Default)]
 pub(super) struct Counters {
     pub(super) calls: AtomicU64,
@@ -24,7 +24,7 @@ pub(super) fn failed(error: Error) -> TaskOutcome {
     TaskOutcome { answer: Err(error), writes: Vec::new() }
 }
 
-/// Runs a call's handler; a panic ends here.
+/// Runs a call's handler and catches panics.
 pub(super) fn execute(
     registry: &Registry,
     view: &dyn SlotView,
@@ -40,10 +40,10 @@ pub(super) fn execute(
     };
     let mut context = TaskContext::new(view, earlier, call, max_write_bytes);
     let result = {
-        let _marked = Marked::new();
-        // The context is dropped unread after a panic, so that no half-made state is seen.
-        let given = Given { name: &call.name, example, payload: &call.payload };
-        catch_unwind(AssertUnwindSafe(|| handler(&mut context, &given)))
+        let _guard = InsideTaskGuard::new();
+        // After a panic the context's writes are discarded, so that no partial state is visible.
+        let invocation = Invocation { name: &call.name, example, payload: &call.payload };
+        catch_unwind(AssertUnwindSafe(|| handler(&mut context, &invocation)))
     };
     counters.state_reads.fetch_add(context.reads(), Ordering::Relaxed);
     match result {
@@ -56,10 +56,10 @@ pub(super) fn execute(
     }
 }
 
-/// What a panic of user code is to the caller.
+/// Converts a panic in user code to the caller's error.
 pub(super) fn panicked(task: &str, panic: &(dyn Any + Send)) -> Error {
     let message = panic_message(panic);
-    tracing::error!(task, message, "a task panicked; nothing that it wrote takes effect");
+    tracing::error!(task, message, "a task panicked; its writes are discarded");
     Error::new(Code::TaskPanicked, format!("the handler panicked: {message}")).at(format!("task {task}"))
 }
 

@@ -1,7 +1,7 @@
 //! A partition's entries for tests.
 
 use crate::error::{Code, Error, Result};
-use crate::partition::{Page, Place, SlotView, TaskCall, TaskOutcome};
+use crate::partition::{EntryPosition, Page, SlotView, TaskCall, TaskOutcome};
 use crate::types::{Slot, StoredValue, TaskPayload, Value, ValueCodec, affinity_of, slot_of};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ impl FakeView {
         entries.insert((slot, Bytes::from(key.to_owned())), StoredValue::new(1, value));
     }
 
-    /// Does what an executor does with an outcome.
+    /// Applies an outcome's writes, as an executor would.
     pub(super) fn apply(&self, outcome: &TaskOutcome) {
         let mut maps = self.maps.write().expect("not poisoned");
         for write in &outcome.writes {
@@ -72,13 +72,14 @@ impl SlotView for FakeView {
         Ok(found.take(limit).map(|((_, key), value)| (key.clone(), value.clone())).collect())
     }
 
-    fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&Place>, limit: usize) -> Result<Page> {
+    fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&EntryPosition>, limit: usize) -> Result<Page> {
         let maps = self.maps.read().expect("not poisoned");
         let entries = maps.get(map).ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map \"{map}\"")))?;
-        let inside = |place: &Place| (slots.0..=slots.1).contains(&place.0) && after.is_none_or(|after| place > after);
+        let inside =
+            |place: &EntryPosition| (slots.0..=slots.1).contains(&place.0) && after.is_none_or(|after| place > after);
         let found: Vec<_> = entries.iter().filter(|(place, _)| inside(place)).collect();
         let more = found.len() > limit;
-        let entry = |(place, stored): (&Place, &StoredValue)| (place.clone(), stored.clone());
+        let entry = |(place, stored): (&EntryPosition, &StoredValue)| (place.clone(), stored.clone());
         Ok(Page { entries: found.into_iter().take(limit).map(entry).collect(), more })
     }
 }

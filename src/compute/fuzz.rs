@@ -30,7 +30,7 @@ const PAYLOADS: [&str; 5] = [
     r#"[null, {"a": [1.5, "x"]}]"#,
 ];
 
-/// Many fields, none of which the task knows and one of which is wrong.
+/// A payload with many unknown fields and one invalid field.
 fn wide() -> String {
     let fields: String = (0..3000).map(|number| format!("\"f{number}\":1,")).collect();
     format!("{{{fields}\"map\":7}}")
@@ -54,7 +54,7 @@ fn payload_msgpack() {
     });
 }
 
-/// The first byte says the codec.
+/// The first byte selects the codec.
 #[test]
 fn task_value() {
     let with = |codec: ValueCodec, data: &[u8]| [&[codec as u8], data].concat();

@@ -1,5 +1,5 @@
-//! Whether the running code is a task's handler: remote and blocking calls are refused there,
-//! since a handler that waits for its own partition would wait for ever.
+//! Tracks whether the current thread is running a task handler. Remote and blocking calls are refused there, because a
+//! handler that waits for its own partition would deadlock.
 
 use crate::error::{Code, Error, Result};
 use std::cell::Cell;
@@ -24,18 +24,18 @@ pub fn refuse_inside_task(what: &str) -> Result<()> {
     Ok(())
 }
 
-/// Marks this thread while it lives; a panic unmarks it too.
-pub(super) struct Marked {
+/// Marks this thread as inside a task until dropped, including by a panic.
+pub(super) struct InsideTaskGuard {
     before: bool,
 }
 
-impl Marked {
+impl InsideTaskGuard {
     pub(super) fn new() -> Self {
-        Marked { before: INSIDE.replace(true) }
+        InsideTaskGuard { before: INSIDE.replace(true) }
     }
 }
 
-impl Drop for Marked {
+impl Drop for InsideTaskGuard {
     fn drop(&mut self) {
         INSIDE.set(self.before);
     }

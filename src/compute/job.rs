@@ -1,14 +1,14 @@
-//! What a job task sees: the grid, as a client does, and the rows of its own partition at hand.
+//! A job task's view of the grid: client-style access, plus local reads of its own partition.
 //!
-//! A job is asynchronous and runs on a thread of its own beside the executor. What it writes it
-//! writes by commands, each atomic in itself, under a session of its attempt. When its peer loses
-//! the partition's leadership the job is begun again on the next leader: so it runs *at least
-//! once*, and must bear that, by writing what is absolute or by asking what is there.
+//! A job is asynchronous and runs on its own thread, outside the executor. It writes through individually atomic
+//! commands, under one session per attempt. If its peer loses the partition's leadership, the job restarts on the next
+//! leader. It therefore runs *at least once* and must be idempotent, for example by writing absolute values or checking
+//! the current state.
 
 use super::context::{Entries, place};
 use super::{Cursor, payload};
 use crate::error::{Code, Error, Result};
-use crate::partition::{Page, Place};
+use crate::partition::{EntryPosition, Page};
 use crate::types::{
     Condition, JobId, MapDescriptor, Op, Reply, ReplyBody, Schema, Slot, StoredValue, Value, ValueCodec, affinity_of,
     read_value, rewrite_value, slot_of, write_value,
@@ -26,47 +26,47 @@ pub trait JobGrid: Send + Sync + 'static {
     /// Executes a command under the attempt's session.
     async fn execute(&self, op: Op) -> Result<Reply>;
 
-    /// Waits until all that was acknowledged before is applied in the job's partition.
+    /// Waits until all previously acknowledged writes are applied in the job's partition.
     async fn confirm(&self) -> Result<()>;
 
-    /// What a map is; `None` where that is not known.
+    /// The map's descriptor, if known.
     fn descriptor(&self, _map: &str) -> Option<MapDescriptor> {
         None
     }
 
     /// Entries of the job's partition, from its leader's applied rows.
-    fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&Place>, limit: usize) -> Result<Page>;
+    fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&EntryPosition>, limit: usize) -> Result<Page>;
 }
 
-/// Who a job is.
+/// Identifies a job and its attempt.
 #[derive(Clone, Debug)]
 pub struct JobIdentity {
     /// The job.
     pub id: JobId,
     /// The attempt, from 1.
     pub attempt: u32,
-    /// The key that it was started by.
+    /// The key that it was started with.
     pub key: Bytes,
     /// Its partition's first and last slot.
     pub slots: (Slot, Slot),
 }
 
-/// How far a job says that it is.
+/// The progress that a job has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobProgress {
     /// In thousandths.
     pub permille: u16,
-    /// In words; cut at [`MAX_TEXT`] bytes.
+    /// A description, truncated to [`MAX_TEXT`] bytes.
     pub text: String,
 }
 
-/// How often an update is worked out again when other writes come first.
+/// Maximum attempts of an update that conflicts with other writes.
 const UPDATE_ATTEMPTS: usize = 1000;
 
-/// The longest text of a job's progress.
+/// Maximum length of a job's progress text, in bytes.
 pub const MAX_TEXT: usize = 256;
 
-/// A text's first bytes, whole characters.
+/// Truncates text to at most `bytes` bytes, at a character boundary.
 pub fn cut(mut text: String, bytes: usize) -> String {
     let mut end = text.len().min(bytes);
     while !text.is_char_boundary(end) {
@@ -76,7 +76,7 @@ pub fn cut(mut text: String, bytes: usize) -> String {
     text
 }
 
-/// A job task's view of the grid. Clones are the same.
+/// A job task's view of the grid. Clones share the same state.
 #[derive(Clone)]
 pub struct JobContext {
     identity: Arc<JobIdentity>,
@@ -86,7 +86,7 @@ pub struct JobContext {
 }
 
 impl JobContext {
-    /// A job's context; `ending` is cancelled when the job is asked to end.
+    /// Creates a job's context. `ending` is cancelled when the job must stop.
     pub fn new(
         identity: JobIdentity,
         grid: Arc<dyn JobGrid>,
@@ -96,17 +96,17 @@ impl JobContext {
         JobContext { identity: Arc::new(identity), grid, ending, progress }
     }
 
-    /// Which job.
+    /// The job's id.
     pub fn id(&self) -> JobId {
         self.identity.id
     }
 
-    /// How often it has been begun, this time included.
+    /// The attempt number, starting at 1.
     pub fn attempt(&self) -> u32 {
         self.identity.attempt
     }
 
-    /// The key that it was started by.
+    /// The key that the job was started with.
     pub fn key(&self) -> &[u8] {
         &self.identity.key
     }
@@ -116,24 +116,24 @@ impl JobContext {
         self.identity.slots
     }
 
-    /// Says how far the job is, from 0 to 1, and in words. Written down twice a second at most.
+    /// Reports progress as a fraction from 0 to 1 and a description. It is persisted at most twice a second.
     pub fn progress(&self, fraction: f64, text: impl Into<String>) {
         let text = cut(text.into(), MAX_TEXT);
         self.progress.send_replace(JobProgress { permille: (fraction.clamp(0.0, 1.0) * 1000.0) as u16, text });
     }
 
-    /// Whether the job is to end: it was cancelled, its time is over, or its peer leads no more.
+    /// Whether the job must stop: it was cancelled, it timed out, or its peer lost the leadership.
     pub fn is_ending(&self) -> bool {
         self.ending.is_cancelled()
     }
 
-    /// Waits until the job is to end; for `select!` with what it calls outside of the grid.
+    /// Waits until the job must stop. Use it in `select!` with calls to external systems.
     pub async fn ending(&self) {
         self.ending.cancelled().await;
     }
 
     /// # Errors
-    /// `TaskCancelled` when the job is to end.
+    /// `TaskCancelled` if the job must stop.
     pub fn check(&self) -> Result<()> {
         match self.is_ending() {
             true => Err(Error::new(Code::TaskCancelled, format!("job {} was asked to end", self.id()))),
@@ -141,10 +141,10 @@ impl JobContext {
         }
     }
 
-    /// Executes a command: one entry, or several of one partition, atomically; or a task.
+    /// Executes a command: an atomic operation on one entry or on several of one partition, or a task.
     ///
     /// # Errors
-    /// `TaskCancelled` when the job is to end; what the grid answers.
+    /// `TaskCancelled` if the job must stop; any error from the grid.
     pub async fn execute(&self, op: Op) -> Result<Reply> {
         self.check()?;
         self.grid.execute(op).await
@@ -158,7 +158,7 @@ impl JobContext {
         let reply = self.execute(Op::Get { map: map.to_owned(), key: Bytes::copy_from_slice(key) }).await?;
         match reply.body {
             ReplyBody::Entry(entry) => Ok(entry),
-            _ => Err(Error::internal("a read got an answer of another kind")),
+            _ => Err(Error::internal("unexpected reply type for a read")),
         }
     }
 
@@ -181,12 +181,11 @@ impl JobContext {
         self.execute(Op::Put { map, key, value, condition, previous: false, ttl_ms: None }).await.map(drop)
     }
 
-    /// Writes a value in the map's codec, whatever was there, with the map's schema version. Fields that
-    /// only another version of the program knows are gone: see [`JobContext::update`].
+    /// Overwrites an entry using the map's codec and schema version. Fields known only to another version of the
+    /// program are lost; [`JobContext::update`] preserves them.
     ///
     /// # Errors
-    /// As [`JobContext::execute`]; `ValueMismatch` when it cannot be encoded; `WrongCodec` for a map
-    /// of raw bytes.
+    /// As [`JobContext::execute`]; `ValueMismatch` if the value cannot be encoded; `WrongCodec` for a map of raw bytes.
     pub async fn put<T: Serialize + Sync + ?Sized>(&self, map: &str, key: &[u8], value: &T) -> Result<()> {
         let schema = Schema::of(self.grid.descriptor(map).map_or(0, |map| map.schema));
         self.put_value(map, key, self.written(schema, map, key, value)?).await
@@ -197,14 +196,12 @@ impl JobContext {
         write_value(schema, codec, value).map_err(|error| error.at(place(map, key)))
     }
 
-    /// Reads an entry, changes it, and writes it back, again and again until no other write came
-    /// between. `None` in is no entry, `None` out deletes it. What the present value holds beside what
-    /// `T` knows stays, and with it the newer of the two schema versions, as with `TypedMap::update`.
-    /// Gives what was written.
+    /// Reads, modifies and writes an entry, retrying on conflict, and returns the new value. `change` receives `None`
+    /// for a missing entry and returns `None` to delete it. As with `TypedMap::update`, fields unknown to `T` are
+    /// preserved and the newer of the two schema versions is kept.
     ///
     /// # Errors
-    /// As [`JobContext::get`] and [`JobContext::put`]; `NewerSchema`; `Overloaded` when other writes
-    /// always come first.
+    /// As [`JobContext::get`] and [`JobContext::put`]; `NewerSchema`; `Overloaded` if every attempt conflicts.
     pub async fn update<T: Serialize + DeserializeOwned>(
         &self,
         schema: Schema,
@@ -233,13 +230,13 @@ impl JobContext {
                 return Ok(new);
             }
         }
-        Err(at(Error::new(Code::Overloaded, "other writes always came first")))
+        Err(at(Error::new(Code::Overloaded, "every update attempt conflicted with a concurrent write")))
     }
 
-    /// Runs a task beside its key.
+    /// Runs a task on the leader of its key's partition.
     ///
     /// # Errors
-    /// As [`JobContext::execute`]; the task's.
+    /// As [`JobContext::execute`]; the task's own errors.
     pub async fn submit<In: Serialize + Sync, Out: DeserializeOwned>(
         &self,
         name: &str,
@@ -250,16 +247,16 @@ impl JobContext {
         let op = Op::Task { name: name.to_owned(), key: Bytes::copy_from_slice(key), payload, id: 0 };
         match self.execute(op).await?.body {
             ReplyBody::Task(answer) => payload::decode(name, "", &answer),
-            _ => Err(Error::internal("a task got an answer of another kind")),
+            _ => Err(Error::internal("unexpected reply type for a task")),
         }
     }
 
-    /// The next entries of the job's own partition, at most `limit` and about 256 KiB, by slot and
-    /// key: read here, without a way over the network but for one at the first page, after which
-    /// nothing that was acknowledged before it is missed. Not a snapshot.
+    /// Returns the next entries of the job's own partition, at most `limit` and about 256 KiB, ordered by slot and key.
+    /// Reads are local, except for one round trip before the first page, which ensures that all previously acknowledged
+    /// writes are visible. The scan is not a snapshot.
     ///
     /// # Errors
-    /// `TaskCancelled` when the job is to end; `NoSuchMap`, `NotLeader`.
+    /// `TaskCancelled` if the job must stop; `NoSuchMap`, `NotLeader`.
     pub async fn page(&self, map: &str, cursor: &mut Cursor, limit: usize) -> Result<Entries> {
         self.check()?;
         if cursor.ended {

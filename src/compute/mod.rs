@@ -1,11 +1,10 @@
-//! Tasks: named functions that run beside their key, on the leader of its partition.
+//! Tasks: named functions that run on the leader of their key's partition.
 //!
-//! In: calls from a partition's executor, and its entries through a `SlotView`. Out: for each
-//! call an answer or a coded error, and the writes it made. A [`Registry`] holds the handlers; a
-//! [`ThreadPoolRunner`] runs them on threads of its own. A handler sees nothing but its slot,
-//! through its [`TaskContext`]; it is synchronous, and may be non-deterministic, since only its
-//! results are replicated. Nothing here writes state, commits, or knows Raft; user code never
-//! runs on the threads of Raft, network and log.
+//! A partition's executor passes in calls and a `SlotView` of its entries, and gets back each call's result or error
+//! and its writes. A [`Registry`] holds the handlers, and a [`ThreadPoolRunner`] runs them on dedicated threads. A
+//! handler sees only its slot, through its [`TaskContext`]. It is synchronous, and may be non-deterministic because
+//! only its results are replicated. This module does not write state, commit, or depend on Raft, and user code never
+//! runs on the Raft, network or log threads.
 
 mod context;
 pub mod count_entries;
@@ -35,7 +34,11 @@ pub use partition_context::{Cursor, PartitionContext};
 pub use registry::{Registry, RunningJob};
 pub use replicated::Replicated;
 pub use runner::{RunnerConfig, RunnerStats, ThreadPoolRunner};
-pub use scatter::{GoOn, PartitionScan, Reduced, ResultMap, Scatter};
+pub use scatter::{CancellationCheck, PartitionScan, Reduced, ResultMap, Scatter};
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::CancellationCheck as GoOn;
 
 #[cfg(test)]
 mod fake_view;

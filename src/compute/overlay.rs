@@ -1,6 +1,6 @@
-//! Writes that are not in the partition yet, laid over its entries.
+//! Pending writes, overlaid on a partition's entries.
 
-use crate::partition::{Place, TaskWrite};
+use crate::partition::{EntryPosition, TaskWrite};
 use crate::types::{Slot, Value};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ impl Overlay {
         self.slots.get(&slot)?.get(map)?.get(key)
     }
 
-    /// Writes; says whether the key had not been written before.
+    /// Records a write. Returns whether it is the first write to the key.
     pub(super) fn insert(&mut self, slot: Slot, map: &str, key: Bytes, value: Option<Value>) -> bool {
         let maps = self.slots.entry(slot).or_default();
         if let Some(entries) = maps.get_mut(map) {
@@ -45,15 +45,15 @@ impl Overlay {
             .take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// The written entries of a map in some slots, first and last, after a place and up to one,
-    /// in the order of pages.
+    /// The written entries of a map within an inclusive slot range, after position `after` and up to `to`, in page
+    /// order.
     pub(super) fn between<'a>(
         &'a self,
         slots: (Slot, Slot),
         map: &'a str,
-        after: Option<&'a Place>,
-        to: Option<&'a Place>,
-    ) -> impl Iterator<Item = (Place, &'a Option<Value>)> {
+        after: Option<&'a EntryPosition>,
+        to: Option<&'a EntryPosition>,
+    ) -> impl Iterator<Item = (EntryPosition, &'a Option<Value>)> {
         let of_slot = move |(slot, maps): (&Slot, &'a BTreeMap<String, Entries>)| {
             let slot = *slot;
             let entries = maps.get(map).into_iter().flatten();
@@ -65,7 +65,7 @@ impl Overlay {
             .filter(move |(place, _)| after.is_none_or(|after| place > after) && to.is_none_or(|to| place <= to))
     }
 
-    /// Takes over what a call wrote.
+    /// Adds a call's writes.
     pub(super) fn absorb(&mut self, writes: &[TaskWrite]) {
         for write in writes {
             self.insert(write.slot, &write.map, write.key.clone(), write.value.clone());

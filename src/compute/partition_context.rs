@@ -1,14 +1,13 @@
-//! What a partition task sees of the grid: all slots of its partition.
+//! A partition task's view of the grid: all slots of its partition.
 //!
-//! It runs in the partition's turn, like any task: whatever else the partition has to do waits
-//! for it, and it overruns at the same deadline. So it is for short work; what reads a whole
-//! partition that may be large belongs into a scatter or a job task, which run beside the turn.
+//! Like any task, it runs in the partition's turn, blocks the partition's other commands and has the same deadline, so
+//! it is meant for short work. To read a large partition, use a scatter or a job task, which run outside the turn.
 
 use super::TaskContext;
 use super::context::Entries;
 use super::replicated::Replicated;
 use crate::error::Result;
-use crate::partition::Place;
+use crate::partition::EntryPosition;
 use crate::types::{Schema, Slot, Value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,7 +15,7 @@ use serde::de::DeserializeOwned;
 /// Where the next page of a partition begins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
-    pub(super) after: Option<Place>,
+    pub(super) after: Option<EntryPosition>,
     pub(super) ended: bool,
 }
 
@@ -26,14 +25,14 @@ impl Cursor {
         self.ended
     }
 
-    pub(super) fn advance(&mut self, next: Option<Place>) {
+    pub(super) fn advance(&mut self, next: Option<EntryPosition>) {
         self.ended = next.is_none();
         self.after = next;
     }
 }
 
-/// The entries of a task's partition. It may read and write every key whose slot lies in the
-/// partition; all that it writes commits in one log entry, with its answer.
+/// The entries of a task's partition. The task may read and write every key whose slot lies in the partition. All its
+/// writes commit in one log entry, together with its result.
 pub struct PartitionContext<'c, 'a> {
     inner: &'c mut TaskContext<'a>,
 }
@@ -53,7 +52,7 @@ impl<'c, 'a> PartitionContext<'c, 'a> {
         self.inner.now_ms()
     }
 
-    /// A replicated map, as this peer's copy has it.
+    /// This peer's replica of a replicated map.
     pub fn replicated(&self, map: &str) -> Replicated<'a> {
         self.inner.replicated(map)
     }

@@ -1,6 +1,5 @@
-//! Payloads of user code: decoding what callers send, and saying in plain words what is wrong
-//! with it. What a handler expects is known from serde's errors alone; they are put into the
-//! words of people who send JSON, with the field, and with the example that the task gives.
+//! Decodes the payloads of user code and explains invalid ones. serde's errors are the only source for what a handler
+//! expects, so they are translated into JSON terms, with the field name and the task's example payload.
 
 use crate::error::{Code, Error, Result};
 use crate::types::{TaskPayload, ValueCodec};
@@ -57,15 +56,15 @@ fn explain<In: DeserializeOwned>(payload: &TaskPayload, error: &str) -> String {
     }
 }
 
-/// Where JSON ended to be JSON.
+/// Extracts the position of a JSON syntax error.
 fn position(error: &str) -> String {
     error.find(" at line ").map_or_else(String::new, |at| format!(": it is broken{}", &error[at..]))
 }
 
-/// Objects of more fields are not searched for the one that is wrong: each is tried on a copy.
+/// Larger objects are not searched for the invalid field, because each try copies the object.
 const FIELDS_TRIED: usize = 64;
 
-/// The field of an object whose value is the trouble: without it the error is another one.
+/// Finds the field whose value causes the error: removing that field changes the error.
 fn first_wrong_field<In: DeserializeOwned>(value: &serde_json::Value) -> Option<(String, String)> {
     let object = value.as_object().filter(|object| object.len() <= FIELDS_TRIED)?;
     let whole = serde_json::from_value::<In>(value.clone()).err()?.to_string();
@@ -81,7 +80,7 @@ fn first_wrong_field<In: DeserializeOwned>(value: &serde_json::Value) -> Option<
     None
 }
 
-/// Names of types, as serde says them and as people do.
+/// serde's type names and their plain descriptions.
 const WORDS: &[(&str, &str)] = &[
     ("i8", "a whole number from -128 to 127"),
     ("i16", "a whole number from -32768 to 32767"),
@@ -132,7 +131,7 @@ pub(super) fn plain(message: &str) -> String {
     let unknown = |kind: &str, noun: &str| {
         let (found, known) = quoted.strip_prefix(kind)?.split_once(", ")?;
         let known = known.strip_prefix("expected ").map(|known| known.strip_prefix("one of ").unwrap_or(known));
-        // Where there are no fields, serde says that.
+        // For a type without fields, serde's message has no list of expected names.
         let known = known.map_or_else(String::new, |known| format!("; known: {known}"));
         Some(format!("{noun}{found} is not known{known}"))
     };
@@ -162,10 +161,11 @@ fn found_words(found: &str) -> String {
     if value.is_empty() { words.to_owned() } else { format!("{words} {value}") }
 }
 
-/// Encodes an answer with the codec that its payload came in.
+/// Encodes a result with the codec of the request's payload.
 pub(super) fn encode<Out: Serialize>(codec: ValueCodec, output: &Out) -> Result<TaskPayload> {
     let name = codec_name(codec);
-    let bad = |error: String| Error::new(Code::TaskCodec, format!("the task's answer cannot be {name}: {error}"));
+    let bad =
+        |error: String| Error::new(Code::TaskCodec, format!("the task's result cannot be encoded as {name}: {error}"));
     let data = match codec {
         ValueCodec::Json => serde_json::to_vec(output).map_err(|error| bad(error.to_string()))?,
         ValueCodec::Msgpack => rmp_serde::to_vec_named(output).map_err(|error| bad(error.to_string()))?,

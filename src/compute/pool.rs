@@ -1,9 +1,8 @@
 //! The threads that run user code, and the queue that feeds them.
 //!
-//! A turn (a list of calls) goes to one thread, which runs it call by call and publishes how far
-//! it is. Whoever waits for the turn may give it up at an overrun: then that thread counts as
-//! stuck, another may be started in its place, and when it comes back its result is discarded
-//! and it ends. Lock order: a turn's state before the pool's.
+//! One thread runs a turn (a list of calls) call by call and publishes its progress. If a call overruns its deadline,
+//! the waiter gives up on the turn: the thread counts as stuck and may be replaced, and if it ever returns, its result
+//! is discarded and it exits. Lock order: a turn's state before the pool's.
 
 use super::Registry;
 use super::execute::{Counters, execute};
@@ -17,7 +16,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Some calls on their way through a thread.
+/// A list of calls that one thread runs in order.
 pub(super) struct Turn {
     pub(super) view: Arc<dyn SlotView>,
     pub(super) calls: Arc<[TaskCall]>,
@@ -31,17 +30,17 @@ pub(super) struct Turn {
 #[derive(Default)]
 struct Progress {
     outcomes: Vec<TaskOutcome>,
-    /// The call that is being run, and since when.
+    /// The running call and its start time.
     running: Option<(usize, Instant)>,
-    /// The call that is running has overrun: its thread is on its own.
-    given_up: bool,
-    /// Nobody waits any more: no further call is begun.
+    /// The running call has overrun its deadline, so its outcome will be discarded.
+    overran: bool,
+    /// The waiter is gone, so no further call is started.
     abandoned: bool,
 }
 
-/// How a turn stands.
-pub(super) enum Standing {
-    /// Look again after this.
+/// The result of checking a turn's deadline.
+pub(super) enum DeadlineCheck {
+    /// Check again after this time.
     Wait(Duration),
     /// This call has overrun its deadline. Its thread is counted as stuck.
     Overrun(usize),
@@ -57,7 +56,7 @@ impl Turn {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The outcomes so far; the turn's thread adds none after it was given up.
+    /// The outcomes so far. The turn's thread adds none after an overrun.
     pub(super) fn take_outcomes(&self) -> Vec<TaskOutcome> {
         std::mem::take(&mut self.state().outcomes)
     }
@@ -66,23 +65,23 @@ impl Turn {
         self.state().abandoned = true;
     }
 
-    /// Looks for an overrun. To miss none by more than a moment, wait at most `at_most`, the
-    /// shortest deadline of the turn, between two looks.
-    pub(super) fn look(&self, pool: &Pool, at_most: Duration) -> Standing {
+    /// Checks for an overrun. To detect one promptly, the caller must check at least every `at_most`, the shortest
+    /// deadline in the turn.
+    pub(super) fn check_deadline(&self, pool: &Pool, at_most: Duration) -> DeadlineCheck {
         let mut state = self.state();
-        let Some((index, since)) = state.running else { return Standing::Wait(at_most) };
+        let Some((index, since)) = state.running else { return DeadlineCheck::Wait(at_most) };
         let deadline = self.calls.get(index).map_or(at_most, |call| call.deadline);
         let spent = since.elapsed();
         if spent < deadline {
-            return Standing::Wait(at_most.min(deadline - spent));
+            return DeadlineCheck::Wait(at_most.min(deadline - spent));
         }
-        state.given_up = true;
-        // Counted before the thread can see that it was given up, and count itself out.
+        state.overran = true;
+        // Increment the stuck count before the thread can notice the overrun and decrement it.
         pool.count_stuck();
-        Standing::Overrun(index)
+        DeadlineCheck::Overrun(index)
     }
 
-    /// Begins a call, unless nobody wants it.
+    /// Starts a call, unless the turn was abandoned.
     fn begin(&self, index: usize) -> bool {
         let mut state = self.state();
         if state.abandoned {
@@ -92,10 +91,10 @@ impl Turn {
         true
     }
 
-    /// Publishes a call's outcome; false when it comes too late.
+    /// Publishes a call's outcome. Returns false if the call has overrun.
     fn end(&self, outcome: TaskOutcome) -> bool {
         let mut state = self.state();
-        if state.given_up {
+        if state.overran {
             return false;
         }
         state.running = None;
@@ -103,7 +102,7 @@ impl Turn {
         true
     }
 
-    /// Runs the calls; false when the turn was given up meanwhile.
+    /// Runs the calls. Returns false if one of them overran.
     fn run(&self, env: &Environment) -> bool {
         let mut earlier = self.earlier.clone();
         for (index, call) in self.calls.iter().enumerate().skip(self.first) {
@@ -121,14 +120,14 @@ impl Turn {
     }
 }
 
-/// What every thread needs.
+/// State shared by all threads.
 pub(super) struct Environment {
     pub(super) registry: Arc<Registry>,
     pub(super) config: RunnerConfig,
     pub(super) counters: Counters,
 }
 
-/// A turn in the queue. Dropping it tells whoever waits that no more outcomes will come.
+/// A queued turn. Dropping it signals the waiter that no more outcomes will come.
 struct Job {
     turn: Arc<Turn>,
     _done: oneshot::Sender<()>,
@@ -137,7 +136,7 @@ struct Job {
 #[derive(Default)]
 struct PoolState {
     queue: VecDeque<Job>,
-    /// Threads that take work, idle ones included, stuck ones not.
+    /// Worker threads, including idle ones and excluding stuck ones.
     live: usize,
     idle: usize,
     stuck: usize,
@@ -164,7 +163,7 @@ impl Pool {
         self.state().stuck
     }
 
-    /// Queues a turn. The receiver ends when nothing more will come of it.
+    /// Queues a turn. The receiver closes when the turn will produce no more outcomes.
     pub(super) fn submit(self: &Arc<Self>, turn: Arc<Turn>) -> Result<oneshot::Receiver<()>> {
         let (sender, receiver) = oneshot::channel();
         {
@@ -196,8 +195,8 @@ impl Pool {
             }
             state.live += 1;
         }
-        let seat = Seat { pool: self.clone(), late: false };
-        self.threads.run(ThreadKind::Task, Box::new(move || seat.work()));
+        let permit = WorkerPermit { pool: self.clone(), late: false };
+        self.threads.run(ThreadKind::Task, Box::new(move || permit.work()));
     }
 
     fn count_stuck(&self) {
@@ -206,7 +205,7 @@ impl Pool {
         state.stuck += 1;
     }
 
-    /// The next turn; `None` when the thread is to end.
+    /// Waits for the next turn; `None` if the thread must exit.
     fn next(&self) -> Option<Job> {
         let mut state = self.state();
         loop {
@@ -222,7 +221,7 @@ impl Pool {
         }
     }
 
-    /// Ends all threads that are not stuck; what waits gets no outcome.
+    /// Stops all threads that are not stuck. Queued turns get no outcome.
     pub(super) fn close(&self) {
         let queue = {
             let mut state = self.state();
@@ -234,14 +233,14 @@ impl Pool {
     }
 }
 
-/// A thread's place in the pool; given back when the thread ends, or could not be started.
-struct Seat {
+/// A thread's permit in the pool. It is released when the thread exits or fails to start.
+struct WorkerPermit {
     pool: Arc<Pool>,
-    /// The thread was counted as stuck and has come back.
+    /// The thread was counted as stuck and has returned.
     late: bool,
 }
 
-impl Seat {
+impl WorkerPermit {
     fn work(mut self) {
         while let Some(job) = self.pool.next() {
             if !job.turn.run(&self.pool.env) {
@@ -252,7 +251,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for WorkerPermit {
     fn drop(&mut self) {
         let orphaned = {
             let mut state = self.pool.state();
@@ -261,7 +260,7 @@ impl Drop for Seat {
                 return;
             }
             state.live -= 1;
-            // The last thread could not be started: nobody would ever take what waits.
+            // The last thread failed to start, so queued turns would never run.
             if state.live == 0 { std::mem::take(&mut state.queue) } else { VecDeque::new() }
         };
         drop(orphaned);

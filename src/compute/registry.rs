@@ -2,7 +2,7 @@
 
 use super::context::Handled;
 use super::execute::panicked;
-use super::inside::Marked;
+use super::inside::InsideTaskGuard;
 use super::scatter::{AnyScatter, PartitionScan, Reduced, Scatter};
 use super::{
     JobContext, PartitionContext, TaskContext, TaskError, count_entries, payload, rolling_total, top_k, word_count,
@@ -20,20 +20,20 @@ use std::sync::Arc;
 
 const MAX_NAME: usize = 128;
 
-/// What a handler is called with besides its context.
-pub(super) struct Given<'a> {
+/// A handler's arguments besides its context.
+pub(super) struct Invocation<'a> {
     pub(super) name: &'a str,
     pub(super) example: &'a str,
     pub(super) payload: &'a TaskPayload,
 }
 
-impl Given<'_> {
+impl Invocation<'_> {
     pub(super) fn decode<In: DeserializeOwned>(&self) -> Result<In> {
         payload::decode(self.name, self.example, self.payload)
     }
 }
 
-type Run = Arc<dyn Fn(&mut TaskContext<'_>, &Given<'_>) -> Handled<TaskPayload> + Send + Sync>;
+type Run = Arc<dyn Fn(&mut TaskContext<'_>, &Invocation<'_>) -> Handled<TaskPayload> + Send + Sync>;
 
 type RunJob =
     Arc<dyn Fn(JobContext, String, String, TaskPayload) -> BoxFuture<'static, Handled<TaskPayload>> + Send + Sync>;
@@ -41,21 +41,21 @@ type RunJob =
 /// What kind of user code a name stands for.
 #[derive(Clone)]
 pub(super) enum Work {
-    /// Runs beside a key.
+    /// Runs on a key's slot.
     Key(Run),
     /// Runs on a whole partition.
     Partition(Run),
-    /// Runs beside all partitions.
+    /// Runs on all partitions, outside their turns.
     Scatter(Arc<dyn AnyScatter>),
-    /// Runs beside one partition.
+    /// Runs on one partition's leader, outside its turns.
     Job(RunJob),
 }
 
 impl Work {
-    /// What it is called, and how it is run.
+    /// The kind's name and how to run it, for errors.
     fn words(&self) -> (&'static str, &'static str) {
         match self {
-            Work::Key(_) => ("a task beside a key", "submit it by a key: `keystead task`"),
+            Work::Key(_) => ("a keyed task", "submit it by a key: `keystead task`"),
             Work::Partition(_) => ("a partition task", "run it on all partitions: `keystead broadcast`"),
             Work::Job(_) => ("a job task", "start it: `keystead job start`"),
             Work::Scatter(_) => ("a scatter", "run it on all partitions: `keystead scatter`"),
@@ -83,10 +83,10 @@ impl Registry {
         Registry::default()
     }
 
-    /// The tasks that every peer carries: `rolling-total`, `count-entries`, `word-count`, `top-k`.
+    /// The tasks that every peer registers: `rolling-total`, `count-entries`, `word-count`, `top-k`.
     ///
     /// # Errors
-    /// None that can happen; see [`Registry::register`].
+    /// Never fails in practice; see [`Registry::register`].
     pub fn with_builtins() -> Result<Self> {
         let mut registry = Registry::new();
         registry.register(rolling_total::NAME, rolling_total::handle)?;
@@ -107,44 +107,44 @@ impl Registry {
         }
         if self.entries.contains_key(name) {
             return Err(Error::new(Code::InvalidName, format!("two tasks are named \"{name}\""))
-                .remedy("register each task once, under a name of its own"));
+                .remedy("register each task once, under a unique name"));
         }
         self.entries.insert(name.to_owned(), Entry { work, example: String::new() });
         Ok(())
     }
 
-    /// Registers a handler. Its payload and answer travel as MessagePack with field names, or
-    /// as JSON when the payload came so.
+    /// Registers a handler. Its payload and result are encoded as MessagePack with field names, or as JSON if the
+    /// caller sent JSON.
     ///
     /// # Errors
-    /// `InvalidName` when the name is not allowed or already taken.
+    /// `InvalidName` if the name is invalid or already taken.
     pub fn register<In, Out, F>(&mut self, name: &str, handler: F) -> Result<()>
     where
         In: DeserializeOwned + 'static,
         Out: Serialize + 'static,
         F: Fn(&mut TaskContext<'_>, In) -> std::result::Result<Out, TaskError> + Send + Sync + 'static,
     {
-        let typed = move |context: &mut TaskContext<'_>, given: &Given<'_>| {
-            let output = handler(context, given.decode()?)?;
-            Ok(payload::encode(given.payload.codec, &output)?)
+        let typed = move |context: &mut TaskContext<'_>, invocation: &Invocation<'_>| {
+            let output = handler(context, invocation.decode()?)?;
+            Ok(payload::encode(invocation.payload.codec, &output)?)
         };
         self.insert(name, Work::Key(Arc::new(typed)))
     }
 
-    /// Registers a partition task: a broadcast runs it once on each partition, in the partition's
-    /// turn. Payload and answer as for [`Registry::register`].
+    /// Registers a partition task: a broadcast runs it once on each partition, in the partition's turn. Payload and
+    /// result are encoded as for [`Registry::register`].
     ///
     /// # Errors
-    /// `InvalidName` when the name is not allowed or already taken.
+    /// `InvalidName` if the name is invalid or already taken.
     pub fn register_partition<In, Out, F>(&mut self, name: &str, handler: F) -> Result<()>
     where
         In: DeserializeOwned + 'static,
         Out: Serialize + 'static,
         F: Fn(&mut PartitionContext<'_, '_>, In) -> std::result::Result<Out, TaskError> + Send + Sync + 'static,
     {
-        let typed = move |context: &mut TaskContext<'_>, given: &Given<'_>| {
-            let output = handler(&mut PartitionContext::new(context), given.decode()?)?;
-            Ok(payload::encode(given.payload.codec, &output)?)
+        let typed = move |context: &mut TaskContext<'_>, invocation: &Invocation<'_>| {
+            let output = handler(&mut PartitionContext::new(context), invocation.decode()?)?;
+            Ok(payload::encode(invocation.payload.codec, &output)?)
         };
         self.insert(name, Work::Partition(Arc::new(typed)))
     }
@@ -157,11 +157,11 @@ impl Registry {
         self.insert(name, Work::Scatter(Arc::new(scatter)))
     }
 
-    /// Registers a job task: it runs beside a partition's leader, may take long, and is begun
-    /// again where its peer is lost.
+    /// Registers a job task: it runs on a partition's leader, may take long, and is restarted on another peer if its
+    /// peer fails.
     ///
     /// # Errors
-    /// `InvalidName` when the name is not allowed or already taken.
+    /// `InvalidName` if the name is invalid or already taken.
     pub fn register_job<In, Out, F, R>(&mut self, name: &str, handler: F) -> Result<()>
     where
         In: DeserializeOwned + Send + 'static,
@@ -173,7 +173,7 @@ impl Registry {
         let typed = move |context: JobContext, name: String, example: String, payload: TaskPayload| {
             let handler = handler.clone();
             async move {
-                let input = Given { name: &name, example: &example, payload: &payload }.decode()?;
+                let input = Invocation { name: &name, example: &example, payload: &payload }.decode()?;
                 let codec = payload.codec;
                 let output = handler(context, input).await?;
                 Ok(payload::encode(codec, &output)?)
@@ -183,7 +183,7 @@ impl Registry {
         self.insert(name, Work::Job(Arc::new(typed)))
     }
 
-    /// Gives a task an example of its payload, in JSON: callers whose payload is wrong are shown it.
+    /// Sets an example JSON payload for a task. It is shown to callers that send an invalid payload.
     pub fn example(&mut self, name: &str, json: &str) {
         if let Some(entry) = self.entries.get_mut(name) {
             entry.example = json.to_owned();
@@ -209,7 +209,7 @@ impl Registry {
     }
 }
 
-/// A job's handler under way; gives its answer or its coded error.
+/// A running job handler. Resolves to its result or error.
 pub type RunningJob = BoxFuture<'static, Result<TaskPayload>>;
 
 impl Registry {
@@ -224,7 +224,7 @@ impl Registry {
         }
     }
 
-    /// A job's handler, to be run where user code may.
+    /// Creates a job's future, which must be run on a thread for user code.
     ///
     /// # Errors
     /// `NoSuchTask`, `InvalidRequest`.
@@ -267,19 +267,19 @@ impl Registry {
         &self,
         name: &str,
         payload: &TaskPayload,
-        step: impl FnOnce(&dyn AnyScatter, &Given<'_>) -> Handled<T>,
+        step: impl FnOnce(&dyn AnyScatter, &Invocation<'_>) -> Handled<T>,
     ) -> Result<T> {
         let (scatter, example) = self.scatter(name)?;
-        let given = Given { name, example, payload };
-        guarded(name, || step(scatter, &given))
+        let invocation = Invocation { name, example, payload };
+        guarded(name, || step(scatter, &invocation))
     }
 
-    /// A scatter's step on one partition; gives an encoded part.
+    /// Runs a scatter's step on one partition and returns the encoded part.
     ///
     /// # Errors
-    /// The handler's, coded; `TaskPanicked`.
+    /// The handler's error; `TaskPanicked`.
     pub fn scatter_map(&self, name: &str, payload: &TaskPayload, scan: &mut PartitionScan<'_>) -> Result<Bytes> {
-        self.step(name, payload, |scatter, given| scatter.map(scan, given))
+        self.step(name, payload, |scatter, invocation| scatter.map(scan, invocation))
     }
 
     /// Puts encoded parts together.
@@ -287,28 +287,28 @@ impl Registry {
     /// # Errors
     /// `TaskCodec`, `TaskPanicked`.
     pub fn scatter_combine(&self, name: &str, payload: &TaskPayload, parts: Vec<Bytes>) -> Result<Bytes> {
-        self.step(name, payload, |scatter, given| scatter.combine(given, parts))
+        self.step(name, payload, |scatter, invocation| scatter.combine(invocation, parts))
     }
 
-    /// Makes the answer of all parts together.
+    /// Reduces the combined parts to the result.
     ///
     /// # Errors
-    /// The handler's, coded; `TaskPanicked`.
+    /// The handler's error; `TaskPanicked`.
     pub fn scatter_reduce(&self, name: &str, payload: &TaskPayload, all: Option<Bytes>) -> Result<Reduced> {
-        self.step(name, payload, |scatter, given| scatter.reduce(given, all))
+        self.step(name, payload, |scatter, invocation| scatter.reduce(invocation, all))
     }
 }
 
-/// Runs user code on the current thread; a panic ends here.
+/// Runs user code on the current thread and catches panics.
 fn guarded<T>(name: &str, run: impl FnOnce() -> Handled<T>) -> Result<T> {
-    let _marked = Marked::new();
+    let _guard = InsideTaskGuard::new();
     match catch_unwind(AssertUnwindSafe(run)) {
         Ok(outcome) => outcome.map_err(|error| error.into_error(name)),
         Err(panic) => Err(panicked(name, panic.as_ref())),
     }
 }
 
-/// A name was called as what it is not.
+/// The error for calling a task as the wrong kind.
 fn wrong_kind(name: &str, work: &Work) -> Error {
     let (kind, remedy) = work.words();
     Error::new(Code::InvalidRequest, format!("\"{name}\" is {kind}")).at(format!("task {name}")).remedy(remedy)

@@ -1,5 +1,5 @@
-//! What a handler sees of replicated maps: the copy that its peer holds. The one way to read
-//! beyond one's slot; it never leaves the process, and nothing is written this way.
+//! A handler's read-only view of its peer's replicas of replicated maps. This is the only way to read outside the
+//! task's slot, and it never uses the network.
 
 use super::context::place;
 use crate::error::{Error, Result};
@@ -7,18 +7,18 @@ use crate::partition::SlotView;
 use crate::types::{Schema, Value, read_value};
 use serde::de::DeserializeOwned;
 
-/// A replicated map, as this peer's copy has it at the moment of each read. A task that runs again
-/// after a failure may find a newer copy: what depends on it is fixed by the first run's commit.
+/// This peer's replica of a replicated map, as of each read. A task that is re-run after a failure may see a newer
+/// revision; the first run that commits determines the result.
 pub struct Replicated<'a> {
     pub(super) view: &'a dyn SlotView,
     pub(super) map: String,
 }
 
 impl Replicated<'_> {
-    /// The value of a key, and the revision of the map that the copy is of.
+    /// Returns the value of a key and the replica's revision.
     ///
     /// # Errors
-    /// `NoSuchMap`; `NoLocalCopy` for a map that is not replicated, or not yet here.
+    /// `NoSuchMap`; `NoLocalCopy` if the map is not replicated or has not reached this peer yet.
     pub fn get_value(&self, key: &[u8]) -> Result<(Option<Value>, u64)> {
         let (entry, revision) = self.view.replicated(&self.map, key)?;
         Ok((entry.map(|entry| entry.value), revision))

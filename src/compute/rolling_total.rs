@@ -23,11 +23,11 @@ use serde::{Deserialize, Serialize};
 /// The task's registered name.
 pub const NAME: &str = "rolling-total";
 
-/// A payload, for those whose own is wrong.
+/// An example payload, shown to callers that send an invalid one.
 pub(super) const EXAMPLE: &str =
     r#"{"map": "totals", "time_s": 1700000000, "amount": 250, "bucket_s": 3600, "buckets": 168}"#;
 
-/// Most buckets of a window.
+/// Maximum number of buckets in a window.
 pub const MAX_BUCKETS: u32 = 100_000;
 
 /// An event.
@@ -37,7 +37,7 @@ pub struct Input {
     pub map: String,
     /// The event's time, Unix seconds.
     pub time_s: i64,
-    /// What it adds; may be negative.
+    /// The amount to add; may be negative.
     pub amount: i64,
     /// A bucket's length in seconds.
     pub bucket_s: i64,
@@ -45,7 +45,7 @@ pub struct Input {
     pub buckets: u32,
 }
 
-/// The answer.
+/// The result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Output {
     /// The sum over the window that ends with the event's bucket.
@@ -73,7 +73,7 @@ pub fn handle(context: &mut TaskContext<'_>, event: Input) -> Handled<Output> {
     let before = kept.iter().find(|&&(at, _)| at == bucket).map_or(0, |&(_, amount)| amount);
     let own = before.checked_add(event.amount).ok_or_else(|| overflow("a bucket's sum"))?;
     let in_window = |at: i64| at < bucket && i128::from(at) > i128::from(bucket) - span;
-    // Summed in 128 bits, so that only the total must fit, not every sum on the way.
+    // Summed in 128 bits, so that only the total must fit, not the intermediate sums.
     let others: i128 = kept.iter().filter(|&&(at, _)| in_window(at)).map(|&(_, amount)| i128::from(amount)).sum();
     let total = i64::try_from(others + i128::from(own)).map_err(|_| overflow("the window's total"))?;
     ring.write(context, bucket, own)?;

@@ -1,12 +1,12 @@
-//! The task runner: hands turns to the pool's threads and watches their deadlines.
+//! The task runner: dispatches turns to the pool's threads and enforces their deadlines.
 //!
-//! Where threads run inline (the simulator) a turn runs within the call, and an overrun cannot be
-//! interrupted or even noticed: a handler that never returns hangs the simulation.
+//! With inline threads (the simulator), a turn runs within the call and an overrun cannot be detected, so a handler
+//! that never returns hangs the simulation.
 
 use super::Registry;
 use super::execute::{Counters, execute, failed};
 use super::overlay::Overlay;
-use super::pool::{Environment, Pool, Standing, Turn};
+use super::pool::{DeadlineCheck, Environment, Pool, Turn};
 use crate::clock::{ThreadKind, Threads, run_on, sleep, spawn};
 use crate::error::{Code, Error};
 use crate::partition::{SlotView, TaskCall, TaskOutcome, TaskRunner};
@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 pub struct RunnerConfig {
     /// Threads that run tasks, stuck ones not counted. Default: 2.
     pub threads: usize,
-    /// At this many stuck threads further calls answer `Overloaded`. Default: 8.
+    /// At this many stuck threads, further calls fail with `Overloaded`. Default: 8.
     pub max_stuck: usize,
     /// Turns that may wait for a thread; one per partition at most. Default: 1024.
     pub max_queued_turns: usize,
@@ -37,7 +37,7 @@ impl Default for RunnerConfig {
 /// Counts since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunnerStats {
-    /// Calls begun.
+    /// Calls started.
     pub calls: u64,
     /// Calls that overran their deadline.
     pub overruns: u64,
@@ -49,7 +49,7 @@ pub struct RunnerStats {
     pub stuck_threads: usize,
 }
 
-/// Runs tasks on a bounded pool of threads of their own.
+/// Runs tasks on a bounded pool of dedicated threads.
 pub struct ThreadPoolRunner {
     pool: Arc<Pool>,
     threads: Arc<dyn Threads>,
@@ -111,7 +111,7 @@ impl ThreadPoolRunner {
                 }
                 Ended::Done if outcomes.len() == calls.len() => break,
                 Ended::Done => {
-                    let error = Error::new(Code::Overloaded, "no thread could be had for the task");
+                    let error = Error::new(Code::Overloaded, "no thread is available for the task");
                     outcomes.resize_with(calls.len(), || failed(error.clone()));
                 }
                 Ended::Refused(error) => outcomes.resize_with(calls.len(), || failed(error.clone())),
@@ -157,16 +157,16 @@ impl Drop for ThreadPoolRunner {
 
 /// How waiting for a turn ended.
 enum Ended {
-    /// Its thread is through with it, or it was dropped from the queue.
+    /// Its thread has finished it, or it was dropped from the queue.
     Done,
     /// A call overran; the turn's thread is stuck.
     Overrun(usize),
-    /// It was not taken.
+    /// The pool rejected it.
     Refused(Error),
 }
 
-/// Waits for a turn. If whoever runs it goes away in the middle, the watch goes on in the
-/// background, so that a thread that gets stuck is still replaced and counted.
+/// Waits for a turn. If the waiting future is dropped, deadline checks continue in the background, so that a stuck
+/// thread is still counted and replaced.
 struct Watch {
     turn: Arc<Turn>,
     pool: Arc<Pool>,
@@ -210,9 +210,9 @@ async fn watch(turn: &Turn, pool: &Arc<Pool>, done: &mut oneshot::Receiver<()>) 
             _ = &mut *done => return Ended::Done,
             () = sleep(wait) => {}
         }
-        match turn.look(pool, at_most) {
-            Standing::Wait(rest) => wait = rest.max(SHORTEST),
-            Standing::Overrun(index) => {
+        match turn.check_deadline(pool, at_most) {
+            DeadlineCheck::Wait(remaining) => wait = remaining.max(SHORTEST),
+            DeadlineCheck::Overrun(index) => {
                 pool.env.counters.overruns.fetch_add(1, Ordering::Relaxed);
                 pool.fill_up();
                 return Ended::Overrun(index);

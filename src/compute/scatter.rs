@@ -1,9 +1,9 @@
-//! Scatter-gather: a step on every partition, combined on each peer, reduced at the peer that was
-//! asked. The steps run beside the partitions' turns, on threads of their own: they may take long,
-//! and they only read. A step that was lost with its peer is run again on the next leader.
+//! Scatter-gather: a step on every partition, combined on each peer, and reduced on the peer that received the request.
+//! Steps are read-only and run on their own threads, outside the partitions' turns, so they may take long. If a peer
+//! fails, its steps are re-run on the next leader.
 
 use super::context::{Entries, Handled};
-use super::registry::Given;
+use super::registry::Invocation;
 use super::{Cursor, payload};
 use crate::error::{Code, Error, Result};
 use crate::partition::SlotView;
@@ -12,29 +12,29 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// User code in three steps. `Part` is what travels between them; it should stay small.
+/// User code in three steps. `Part` is sent between them and should stay small.
 pub trait Scatter: Send + Sync + 'static {
-    /// What the caller gives.
+    /// The caller's input.
     type Input: DeserializeOwned;
-    /// What one partition, or several together, give.
+    /// The partial result of one or more partitions.
     type Part: Serialize + DeserializeOwned;
-    /// What the caller gets.
+    /// The final result.
     type Output: Serialize;
 
     /// Reads one partition.
     ///
     /// # Errors
-    /// Its own, and those of reading.
+    /// Application errors and read errors.
     fn map(&self, partition: &mut PartitionScan<'_>, input: &Self::Input) -> Handled<Self::Part>;
 
-    /// Puts two parts together. Parts come in any order and any grouping.
+    /// Merges two parts. Parts arrive in any order and any grouping.
     fn combine(&self, input: &Self::Input, into: &mut Self::Part, other: Self::Part);
 
-    /// Makes the answer; `None` when no partition gave a part. What it writes is written before
-    /// the answer leaves, perhaps more than once.
+    /// Computes the result. `all` is `None` if no partition produced a part. Entries added to `into` are written,
+    /// possibly more than once, before the result is returned.
     ///
     /// # Errors
-    /// Its own.
+    /// Application errors.
     fn reduce(&self, input: &Self::Input, all: Option<Self::Part>, into: &mut Vec<ResultMap>) -> Handled<Self::Output>;
 }
 
@@ -43,46 +43,51 @@ pub trait Scatter: Send + Sync + 'static {
 pub struct ResultMap {
     /// The map.
     pub map: String,
-    /// Its keys' codec, should it be created.
+    /// The key codec, used if the map has to be created.
     pub key_codec: KeyCodec,
     /// Its values' codec.
     pub value_codec: ValueCodec,
-    /// What is written.
+    /// The entries to write.
     pub entries: Entries,
 }
 
-/// An answer with what goes to maps before it leaves.
+/// A result, and the map writes that must complete before it is returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reduced {
-    /// The answer.
+    /// The result.
     pub answer: TaskPayload,
-    /// What is written.
+    /// The map writes.
     pub writes: Vec<ResultMap>,
 }
 
-/// Asked between pages whether to go on.
-pub type GoOn<'a> = &'a (dyn Fn() -> Result<()> + Send + Sync);
+/// Called between pages. An error aborts the scan.
+pub type CancellationCheck<'a> = &'a (dyn Fn() -> Result<()> + Send + Sync);
 
-/// One partition's entries, read beside its turns: each entry as it is when its page is read, and
-/// no older than the scatter's begin. Not a snapshot: what is written meanwhile may be seen or not.
+/// One partition's entries, read outside its turns. Each entry is as of the read of its page, and no older than the
+/// start of the scatter. The scan is not a snapshot: concurrent writes may or may not be visible.
 pub struct PartitionScan<'a> {
     view: &'a dyn SlotView,
     partition: PartitionId,
     slots: (Slot, Slot),
-    go_on: GoOn<'a>,
+    check_cancelled: CancellationCheck<'a>,
     reads: u64,
 }
 
-/// Entries that [`PartitionScan::each`] holds at once.
+/// Page size of [`PartitionScan::each`].
 const PAGE: usize = 256;
 
 impl<'a> PartitionScan<'a> {
     /// Reads `view`, which holds these slots.
-    pub fn new(view: &'a dyn SlotView, partition: PartitionId, slots: (Slot, Slot), go_on: GoOn<'a>) -> Self {
-        PartitionScan { view, partition, slots, go_on, reads: 0 }
+    pub fn new(
+        view: &'a dyn SlotView,
+        partition: PartitionId,
+        slots: (Slot, Slot),
+        check_cancelled: CancellationCheck<'a>,
+    ) -> Self {
+        PartitionScan { view, partition, slots, check_cancelled, reads: 0 }
     }
 
-    /// Which partition.
+    /// The partition's id.
     pub fn partition(&self) -> PartitionId {
         self.partition
     }
@@ -97,15 +102,15 @@ impl<'a> PartitionScan<'a> {
         self.reads
     }
 
-    /// The next entries of a map, at most `limit` and about 256 KiB, by slot and key.
+    /// The next entries of a map, at most `limit` and about 256 KiB, ordered by slot and key.
     ///
     /// # Errors
-    /// `NoSuchMap`, `CorruptRow`; `TaskCancelled` and others when it is not to go on.
+    /// `NoSuchMap`, `CorruptRow`; `TaskCancelled` and others if the scan is aborted.
     pub fn page(&mut self, map: &str, cursor: &mut Cursor, limit: usize) -> Result<Entries> {
         if cursor.ended {
             return Ok(Entries::new());
         }
-        (self.go_on)()?;
+        (self.check_cancelled)()?;
         let page = self.view.page(self.slots, map, cursor.after.as_ref(), limit.max(1))?;
         self.reads += page.entries.len() as u64;
         let end = page.entries.last().map(|(place, _)| place.clone()).filter(|_| page.more);
@@ -128,11 +133,11 @@ impl<'a> PartitionScan<'a> {
     }
 }
 
-/// A [`Scatter`] with its types hidden.
+/// A type-erased [`Scatter`].
 pub(super) trait AnyScatter: Send + Sync {
-    fn map(&self, scan: &mut PartitionScan<'_>, given: &Given<'_>) -> Handled<Bytes>;
-    fn combine(&self, given: &Given<'_>, parts: Vec<Bytes>) -> Handled<Bytes>;
-    fn reduce(&self, given: &Given<'_>, all: Option<Bytes>) -> Handled<Reduced>;
+    fn map(&self, scan: &mut PartitionScan<'_>, invocation: &Invocation<'_>) -> Handled<Bytes>;
+    fn combine(&self, invocation: &Invocation<'_>, parts: Vec<Bytes>) -> Handled<Bytes>;
+    fn reduce(&self, invocation: &Invocation<'_>, all: Option<Bytes>) -> Handled<Reduced>;
 }
 
 /// Parts travel as MessagePack with field names.
@@ -147,12 +152,12 @@ fn decode_part<P: DeserializeOwned>(bytes: &[u8]) -> Result<P> {
 }
 
 impl<S: Scatter> AnyScatter for S {
-    fn map(&self, scan: &mut PartitionScan<'_>, given: &Given<'_>) -> Handled<Bytes> {
-        Ok(encode_part(&Scatter::map(self, scan, &given.decode()?)?)?)
+    fn map(&self, scan: &mut PartitionScan<'_>, invocation: &Invocation<'_>) -> Handled<Bytes> {
+        Ok(encode_part(&Scatter::map(self, scan, &invocation.decode()?)?)?)
     }
 
-    fn combine(&self, given: &Given<'_>, parts: Vec<Bytes>) -> Handled<Bytes> {
-        let input = given.decode()?;
+    fn combine(&self, invocation: &Invocation<'_>, parts: Vec<Bytes>) -> Handled<Bytes> {
+        let input = invocation.decode()?;
         let mut parts = parts.into_iter();
         let Some(first) = parts.next() else { return Err(Error::internal("no parts to combine").into()) };
         if parts.len() == 0 {
@@ -165,10 +170,10 @@ impl<S: Scatter> AnyScatter for S {
         Ok(encode_part(&all)?)
     }
 
-    fn reduce(&self, given: &Given<'_>, all: Option<Bytes>) -> Handled<Reduced> {
+    fn reduce(&self, invocation: &Invocation<'_>, all: Option<Bytes>) -> Handled<Reduced> {
         let all = all.map(|all| decode_part(&all)).transpose()?;
         let mut writes = Vec::new();
-        let output = Scatter::reduce(self, &given.decode()?, all, &mut writes)?;
-        Ok(Reduced { answer: payload::encode(given.payload.codec, &output)?, writes })
+        let output = Scatter::reduce(self, &invocation.decode()?, all, &mut writes)?;
+        Ok(Reduced { answer: payload::encode(invocation.payload.codec, &output)?, writes })
     }
 }

@@ -32,7 +32,7 @@ impl Latch {
     }
 }
 
-/// A machine that has no thread to give.
+/// A system that cannot start any thread.
 struct NoThreads;
 
 impl Threads for NoThreads {
@@ -169,7 +169,7 @@ async fn at_the_limit_of_stuck_threads_calls_are_refused() {
 }
 
 #[tokio::test]
-async fn a_thread_that_nobody_waits_for_is_still_counted() {
+async fn a_stuck_thread_without_a_waiter_is_still_counted() {
     let (runner, latch) = runner(SystemThreads, RunnerConfig { threads: 1, ..RunnerConfig::default() });
     let run = runner.run(view(), vec![TaskCall { deadline: Duration::from_millis(100), ..blocking() }]);
     assert!(timeout(Duration::from_millis(10), run).await.is_err());
@@ -189,7 +189,7 @@ async fn a_full_queue_and_missing_threads_are_refused() {
 }
 
 #[tokio::test]
-async fn many_turns_at_once_all_end() {
+async fn many_concurrent_turns_all_finish() {
     let (runner, _latch) = runner(SystemThreads, RunnerConfig::default());
     let runs = (0..200).map(|n| runner.run(view(), vec![call("add", "k", &n), call("add", "k", &1)]));
     for (n, outcomes) in futures::future::join_all(runs).await.into_iter().enumerate() {
@@ -261,8 +261,8 @@ fn a_grid_error_keeps_its_code() {
 }
 
 proptest! {
-    /// Gets and scans equal a map to which all was written, whether it stands in the partition,
-    /// in an earlier call or in this one.
+    /// Gets and scans match a model map, whether an entry is stored in the partition, written by an earlier call or
+    /// written by this one.
     #[test]
     fn reads_equal_a_model(
         stored in proptest::collection::vec((0u8..30, any::<i64>()), 0..30),

@@ -1,8 +1,7 @@
-//! `top-k`: the entries of a map with the largest numbers. A scatter.
+//! `top-k`: a scatter that finds the entries of a map with the largest numbers.
 //!
-//! The number is the value itself, or a field of it: an i64, a decimal in utf8, or a number in
-//! JSON or MessagePack. Each partition, and each peer, passes on its own k largest, so what travels
-//! does not grow with the map.
+//! The number is the value itself or one of its fields: an i64, a decimal in utf8, or a number in JSON or MessagePack.
+//! Each partition and each peer forwards only its k largest, so network traffic does not grow with the map.
 
 use super::TaskError;
 use super::context::Handled;
@@ -15,13 +14,13 @@ use std::cmp::Ordering;
 /// The registered name.
 pub const NAME: &str = "top-k";
 
-/// Most entries that may be asked for.
+/// Maximum value of `k`.
 pub const MAX_K: u32 = 10_000;
 
-/// A payload, for those whose own is wrong.
+/// An example payload, shown to callers that send an invalid one.
 pub(super) const EXAMPLE: &str = r#"{"map": "orders", "k": 10, "field": "total"}"#;
 
-/// What is wanted.
+/// The query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Input {
@@ -29,8 +28,7 @@ pub struct Input {
     pub map: String,
     /// How many entries.
     pub k: u32,
-    /// The field of the value that holds the number, with dots between names; without it the
-    /// value is the number.
+    /// Dot-separated path of the numeric field. If absent, the value itself is the number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
 }
@@ -39,9 +37,9 @@ pub struct Input {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Number {
-    /// A whole one.
+    /// An integer.
     Int(i64),
-    /// Any other; never NaN.
+    /// Any other number; never NaN.
     Float(f64),
 }
 
@@ -57,7 +55,7 @@ impl Number {
     }
 }
 
-/// A whole number against another, without rounding.
+/// Compares an integer with a float, without rounding.
 fn against(int: i64, float: f64) -> Ordering {
     const END: f64 = 9_223_372_036_854_775_808.0;
     if float >= END {
@@ -70,7 +68,7 @@ fn against(int: i64, float: f64) -> Ordering {
     int.cmp(&(float.trunc() as i64)).then(0.0.partial_cmp(&rest).unwrap_or(Ordering::Equal))
 }
 
-/// An entry of the answer.
+/// An entry of the result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Ranked {
     /// Its key, as text.
@@ -79,12 +77,12 @@ pub struct Ranked {
     pub value: Number,
 }
 
-/// What partitions pass on, and the answer.
+/// A partial or final result.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Output {
-    /// The largest first; equal numbers in the keys' order.
+    /// Largest first, with ties in key order.
     pub top: Vec<Ranked>,
-    /// Entries that hold no number there.
+    /// Entries without a number at the given field.
     pub skipped: u64,
 }
 
@@ -194,7 +192,7 @@ mod tests {
 
     #[test]
     fn whole_numbers_are_not_rounded() {
-        let big = 9_007_199_254_740_993; // 2^53 + 1, which no float is
+        let big = 9_007_199_254_740_993; // 2^53 + 1, not representable as an f64
         assert_eq!(Number::Int(big).compare(Number::Float(9_007_199_254_740_992.0)), Ordering::Greater);
         assert_eq!(Number::Int(-2).compare(Number::Float(-2.5)), Ordering::Greater);
         assert_eq!(Number::Float(2.5).compare(Number::Int(2)), Ordering::Greater);

@@ -1,8 +1,7 @@
-//! `word-count`: how often each word stands in the values of a map. A scatter.
+//! `word-count`: a scatter that counts the words in a map's values.
 //!
-//! A word is a longest run of letters and digits, in lower case. Text is counted as it is; of
-//! JSON and MessagePack the texts that they hold, without the names of fields; numbers and bytes
-//! that are no text hold no words.
+//! A word is a maximal run of letters and digits, converted to lower case. In JSON and MessagePack values, strings are
+//! counted but field names are not. Numbers and bytes that are not text contain no words.
 
 use super::context::Handled;
 use super::scatter::{PartitionScan, ResultMap, Scatter};
@@ -14,7 +13,7 @@ use std::collections::BTreeMap;
 /// The registered name.
 pub const NAME: &str = "word-count";
 
-/// A payload, for those whose own is wrong.
+/// An example payload, shown to callers that send an invalid one.
 pub(super) const EXAMPLE: &str = r#"{"map": "articles", "top": 20}"#;
 
 /// What to count.
@@ -23,10 +22,10 @@ pub(super) const EXAMPLE: &str = r#"{"map": "articles", "top": 20}"#;
 pub struct Input {
     /// The map whose values are counted.
     pub map: String,
-    /// How many words the answer names, the most frequent first.
+    /// Number of words to return, most frequent first.
     #[serde(default = "default_top")]
     pub top: u32,
-    /// A map that takes the counts of all words: utf8 keys, i64 values; created if there is none.
+    /// A map to store all word counts in, with utf8 keys and i64 values. Created if it does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub into: Option<String>,
 }
@@ -35,14 +34,14 @@ fn default_top() -> u32 {
     20
 }
 
-/// The answer.
+/// The result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Output {
-    /// Words in all.
+    /// Total number of words.
     pub words: u64,
-    /// Different words.
+    /// Number of distinct words.
     pub distinct: u64,
-    /// The most frequent words with their counts; equal counts in the words' order.
+    /// The most frequent words with their counts, with ties in word order.
     pub top: Vec<(String, u64)>,
 }
 
@@ -85,7 +84,7 @@ impl Scatter for WordCount {
             });
         }
         let mut top: Vec<(String, u64)> = all.into_iter().collect();
-        // Stable: words of equal counts stay in their own order.
+        // The sort is stable, so ties stay in word order.
         top.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         top.truncate(input.top as usize);
         Ok(Output { words, distinct, top })

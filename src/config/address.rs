@@ -1,14 +1,14 @@
-//! `host:port` texts: checked, never resolved.
+//! Validates `host:port` strings without resolving them.
 
 use super::sources::split_list;
 use crate::error::{Code, Error, Result};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// How to mend an address.
+/// The remedy for an invalid address.
 const REMEDY: &str = "write HOST:PORT, as 127.0.0.1:7401 or [::1]:7401";
 
-/// The host and port of `host:port`; an IPv6 host stands in brackets. Else what is wrong with it.
+/// Splits `host:port`, where an IPv6 host is in brackets. The error describes the problem.
 pub(super) fn split(address: &str) -> Result<(&str, u16), &'static str> {
     if address.contains("://") {
         return Err("it begins with a scheme");
@@ -17,8 +17,8 @@ pub(super) fn split(address: &str) -> Result<(&str, u16), &'static str> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let host = match bare {
         Some(inside) => inside,
-        // A colon in a host without brackets: an IPv6 address whose last group is no port.
-        None if host.contains(':') => return Err("an IPv6 address stands in brackets"),
+        // A colon in an unbracketed host means an IPv6 address whose last group is not a port.
+        None if host.contains(':') => return Err("an IPv6 address must be in brackets"),
         None => host,
     };
     if host.is_empty() {
@@ -28,7 +28,7 @@ pub(super) fn split(address: &str) -> Result<(&str, u16), &'static str> {
     if !host.chars().all(allowed) {
         return Err("its host has characters that no host name has");
     }
-    // Rust would take "+1" for a number.
+    // Rust's parser would accept "+1".
     if !port.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("its port is not a number from 0 to 65535");
     }

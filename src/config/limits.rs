@@ -1,41 +1,40 @@
-//! Bounds of a node, each with its default; the `[limits]` table of the configuration file.
+//! A node's limits and their defaults: the `[limits]` table of the configuration file.
 
 use crate::error::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
-/// Bounds of a node. Every one can be set in the `[limits]` table.
+/// A node's limits. Each can be set in the `[limits]` table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// The longest key or affinity, in bytes. Default 64 KiB, which is also the most.
+    /// The longest key or affinity, in bytes. Default and maximum 64 KiB.
     pub max_key_bytes: usize,
     /// The longest value, in bytes. Default 512 KiB, at most 768 KiB: with its key, of which every
     /// byte may have to be escaped, it must fit into one log entry of 1 MiB.
     pub max_value_bytes: usize,
     /// The longest task payload, in bytes. Default 512 KiB.
     pub max_payload_bytes: usize,
-    /// Keys and values of one request that writes several entries, in bytes: they become one log
-    /// entry. Default 960 KiB, which is also the most.
+    /// Total bytes of keys and values in a multi-entry write, which becomes one log entry. Default and maximum 960 KiB.
     pub max_write_bytes: usize,
-    /// Most keys or entries of one request. Default 4096.
+    /// Maximum keys or entries per request. Default 4096.
     pub max_keys_per_request: usize,
-    /// Most entries of a page of a scan, and of one piece of clearing a map. Default 4096.
+    /// Maximum entries per scan page, and per step of clearing a map. Default 4096.
     pub max_page_entries: usize,
     /// Bytes of keys and values at which a page of a scan is full. Default 1 MiB.
     pub max_page_bytes: usize,
-    /// The largest gRPC message that is taken, in bytes. Default 16 MiB.
+    /// The largest accepted gRPC message, in bytes. Default 16 MiB.
     pub max_message_bytes: usize,
-    /// Requests in flight per client stream; further ones wait in the network. Default 4096.
+    /// Requests in flight per client stream; backpressure holds further ones. Default 4096.
     pub stream_in_flight: usize,
-    /// Most replies in one message of a client stream. Default 256.
+    /// Maximum replies per message of a client stream. Default 256.
     pub stream_reply_batch: usize,
     /// Bytes at which a message of replies is full. Default 1 MiB.
     pub stream_reply_bytes: usize,
-    /// The largest answer to one request, in bytes; a larger one becomes an error. Default 32 MiB.
+    /// The largest response to one request, in bytes; a larger one becomes an error. Default 32 MiB.
     pub max_answer_bytes: usize,
-    /// Time to answer a request that names none, in milliseconds. Default 10 s.
+    /// Deadline of a request that specifies none, in milliseconds. Default 10 s.
     pub default_deadline_ms: u32,
-    /// Longest time to answer that a request may ask for, in milliseconds. Default 60 s.
+    /// The longest deadline that a request may specify, in milliseconds. Default 60 s.
     pub max_deadline_ms: u32,
     /// Longest time that a scatter may take, in milliseconds. Default 10 min.
     pub max_scatter_deadline_ms: u32,
@@ -45,63 +44,61 @@ pub struct Limits {
     /// partition is watched and for 10 minutes afterwards. Otherwise it keeps its last 2 s of changes, or an equal
     /// share of 8 MiB (of 1/32 of `feed_bytes_per_node`, if that is more), whichever is longer.
     pub feed_bytes_per_partition: usize,
-    /// History of changes of all partitions that a peer holds, in bytes; the largest give way first.
-    /// Default 256 MiB; beside a memory limit never more than a sixteenth of that.
+    /// Change history of all partitions on a peer, in bytes; the largest histories are trimmed first. Default 256 MiB;
+    /// with a memory limit, at most a sixteenth of that limit.
     pub feed_bytes_per_node: usize,
-    /// Watches that a peer serves at once. Default 1024.
+    /// Watches that a peer serves concurrently. Default 1024.
     pub max_watches: usize,
-    /// Bytes of events at which a message of a watch is full; at most the half of
-    /// `max_message_bytes`. Default 1 MiB.
+    /// Bytes of events at which a watch message is full; at most half of `max_message_bytes`. Default 1 MiB.
     pub watch_message_bytes: usize,
-    /// A watch hears at least so often how far it has come, in milliseconds. Default 2 s.
+    /// Maximum interval between a watch's progress notifications, in milliseconds. Default 2 s.
     pub watch_progress_ms: u32,
-    /// Pulls of other peers' watches that a peer answers at once. Default 1024.
+    /// Pull requests from other peers' watches that a peer serves concurrently. Default 1024.
     pub max_watch_pulls: usize,
     /// Bytes of keys and values that a replicated map may hold; every peer has a copy. Default 64 MiB.
     pub replicated_map_bytes: usize,
-    /// Bytes of RAM that a peer's copies of all replicated maps may take. Default 512 MiB; beside a
-    /// memory limit never more than a quarter of that. A copy for which there is no room is given up.
+    /// Bytes of RAM for a peer's copies of all replicated maps. Default 512 MiB; with a memory limit, at most a quarter
+    /// of that limit. A copy that does not fit is dropped.
     pub replicated_bytes_per_node: usize,
-    /// Client streams (`Exchange`) served at once, over all connections; further ones are refused.
-    /// Default 4096.
+    /// Concurrent client streams (`Exchange`) over all connections; further ones are refused. Default 4096.
     pub max_streams: usize,
-    /// Unary calls under way at once, over all connections; further ones are refused. Default 8192.
+    /// Unary calls in flight over all connections; further ones are refused. Default 8192.
     pub max_calls: usize,
-    /// Streams and calls that one connection may have open; HTTP/2 tells the client. Default 1024.
+    /// Streams and calls that one connection may have open; advertised to the client through HTTP/2. Default 1024.
     pub max_streams_per_connection: u32,
-    /// Connections of clients; further ones are refused. Connections of peers have places of their
-    /// own. Default 4096, and never more than half of the files that the process may open.
+    /// Client connections; further ones are refused. Peer connections have a separate reserve. Default 4096, and at
+    /// most half of the process's file descriptor limit.
     pub max_connections: usize,
-    /// A client that takes no replies for so long loses its stream, in milliseconds. Default 30 s.
+    /// A client that reads no replies for this long loses its stream, in milliseconds. Default 30 s.
     pub slow_client_ms: u32,
-    /// How long a partition must be without writes until its replicas are parked, in milliseconds: then they
-    /// send no heartbeats and cost nothing. Default 5 s; 0: never.
+    /// Time without writes after which a partition's replicas are parked, in milliseconds. Parked replicas send no
+    /// heartbeats and use no CPU time. Default 5 s; 0 disables parking.
     pub park_after_ms: u64,
-    /// For how long after a majority has answered it a partition's leader answers reads without asking whether it
-    /// still leads, in milliseconds. Default 400, which is the most: voters hold for a leader for 500 ms. 0: it asks
-    /// for each read, as machines need that are stopped from outside together with all their clocks.
+    /// How long after a quorum's acknowledgement a leader serves reads without confirming its leadership, in
+    /// milliseconds. Default and maximum 400, since the voters' lease is 500 ms. 0 confirms every read, which is
+    /// required on machines that can be frozen together with all their clocks.
     pub read_lease_ms: u64,
-    /// Partitions that move at once in the whole grid, beside those that have lost their majority. Default 64.
+    /// Concurrent partition moves in the whole grid, not counting partitions that have lost their quorum. Default 64.
     pub moves_per_grid: usize,
-    /// Partitions that move at once to or from one peer; sixteen times as many where lost replicas are created anew.
-    /// Default 3: each move costs its clients a moment, and more at once are hardly faster.
+    /// Concurrent partition moves to or from one peer; sixteen times as many when re-creating lost replicas. Default 3:
+    /// each move briefly delays its clients, and more concurrency is hardly faster.
     pub moves_per_node: usize,
-    /// How long the members must have been the same before anything moves, in milliseconds: peers that are
-    /// started together make one plan. Default 250.
+    /// How long membership must be stable before moves start, in milliseconds, so that peers started together cause
+    /// only one plan. Default 250.
     pub move_settle_ms: u64,
-    /// How long a peer may be away before its replicas are created elsewhere, in milliseconds. Default 60 s.
+    /// How long a peer may be unreachable before its replicas are re-created elsewhere, in milliseconds. Default 60 s.
     pub move_replace_after_ms: u64,
     /// How long a move waits for a new replica that is down or does not answer the partition's leader, in
     /// milliseconds. Default 10 s.
     pub move_abandon_after_ms: u64,
-    /// Bytes a second that copies of partitions may always take on a peer, sent and received together,
-    /// however much its clients wait. Default 2 MiB; lost replicas are created anew faster.
+    /// Guaranteed snapshot transfer rate per peer in bytes per second, sent plus received, regardless of client
+    /// latency. Default 2 MiB; lost replicas are re-created faster.
     pub copy_bytes_min: u64,
-    /// Bytes a second that they may never exceed; 0: no bound but the clients' wait. Default 0.
+    /// Maximum snapshot transfer rate per peer in bytes per second; with 0, only client latency limits it. Default 0.
     pub copy_bytes_max: u64,
 }
 
-/// A log entry's own share of 1 MiB.
+/// The part of a 1 MiB log entry that is available for keys and values.
 const MAX_WRITE: usize = (1 << 20) - (64 << 10);
 
 impl Default for Limits {

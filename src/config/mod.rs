@@ -1,9 +1,8 @@
-//! A node's configuration: one struct, filled from the command line, `KEYSTEAD_*` variables, a TOML
-//! file and defaults, in this order of precedence, and checked as a whole.
+//! A node's configuration: one struct, filled from the command line, `KEYSTEAD_*` variables, a TOML file and defaults,
+//! in this order of precedence, and validated as a whole.
 //!
-//! In: option texts from the four sources. Out: a [`NodeConfig`] that is usable, or an error that
-//! names the option. Never reads the environment by itself (the caller passes a look-up), never
-//! opens a port or a data directory.
+//! The result is a usable [`NodeConfig`] or an error that names the option. This module never reads the environment
+//! directly (the caller passes a lookup function) and never opens a port or a data directory.
 
 mod address;
 #[cfg(test)]

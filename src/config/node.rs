@@ -40,12 +40,11 @@ pub struct NodeConfig {
     /// The node's name, for people. Default: `n` and the port of its address, then the host unless that is the
     /// local one, as in `n7401` and `n7401-10.0.0.5`.
     pub name: String,
-    /// Where clients and peers are listened for: TCP, and UDP on the same number for gossip.
-    /// Default 127.0.0.1:7401.
+    /// The listen address for clients and peers: TCP, and UDP on the same port for gossip. Default 127.0.0.1:7401.
     pub listen: String,
-    /// Where others reach the node. `None`: as listened on, with the port that was given for 0.
+    /// The address at which others reach the node. `None`: the listen address, with the assigned port if that is 0.
     pub advertise: Option<String>,
-    /// Where `/healthz`, `/readyz` and `/metrics` are served. `None`: nowhere.
+    /// The address for `/healthz`, `/readyz` and `/metrics`. `None` disables them.
     pub http: Option<String>,
     /// Addresses to find the grid by. Peers with the same seeds create one grid, whatever the order and whether or
     /// not they list themselves; a name stands for all its addresses. Empty: a grid of one.
@@ -61,25 +60,25 @@ pub struct NodeConfig {
     /// Bytes of RAM that the state of this node's partitions may take; `None`: no limit. With sled,
     /// values beyond it are served from disk; keys always stay in RAM.
     pub memory_limit: Option<u64>,
-    /// The zone (rack, room, region) that the node stands in.
+    /// The node's zone (rack, room or region).
     pub zone: Option<String>,
     /// The node's share of partitions, relative to the others'. Default 1.
     pub weight: u32,
     /// Allows an address that is open to the network although nothing is encrypted.
     pub insecure: bool,
-    /// Bounds.
+    /// The node's limits.
     pub limits: Limits,
 }
 
 /// Partitions of a new grid. Few Raft groups batch well, and 12 divides evenly among 1, 2, 3, 4, 6 and 12 peers.
 pub(crate) const DEFAULT_PARTITIONS: u32 = 12;
-/// More partitions than this cost more than they spread.
+/// Beyond this, the overhead of more partitions outweighs the better distribution.
 pub(crate) const MAX_PARTITIONS: u32 = 4096;
 /// With less than this the indexes alone would fill the limit.
 const MIN_MEMORY: u64 = 16 << 20;
 /// Raft groups of more voters than this are slower, not safer.
 const MAX_REPLICAS: u32 = 9;
-/// Each unit of weight is so many points on the ring: more would cost more than it says.
+/// The maximum weight. Each unit adds points to the ring, so more would cost memory and time for little gain.
 pub const MAX_WEIGHT: u32 = 100;
 
 fn invalid(option: &str, what: impl Into<String>) -> Error {
@@ -111,11 +110,11 @@ impl Default for NodeConfig {
 }
 
 impl NodeConfig {
-    /// Fills what the options leave open, and checks the whole.
+    /// Fills in defaults and validates the result.
     ///
     /// # Errors
-    /// `InvalidConfig` with the option named; `PublicAddress` for an address that is open to the
-    /// network without `insecure`.
+    /// `InvalidConfig` with the option named; `PublicAddress` for an address that is open to the network without
+    /// `insecure`.
     pub fn from_options(options: Options) -> Result<Self> {
         let default = NodeConfig::default();
         let listen = options.listen.unwrap_or(default.listen);
@@ -123,7 +122,7 @@ impl NodeConfig {
         let data = match options.data {
             Some(data) => data,
             None => default_data_dir(port)
-                .ok_or_else(|| invalid("data", "the platform names no data directory; name one"))?,
+                .ok_or_else(|| invalid("data", "the platform has no default data directory; specify one"))?,
         };
         let config = NodeConfig {
             name: options.name.unwrap_or_else(|| default_name(options.advertise.as_deref().unwrap_or(&listen))),

@@ -1,5 +1,4 @@
-//! The sources of options and their order: an option of the command line beats a variable, which
-//! beats the file.
+//! The sources of options and their precedence: command line, then environment variables, then the file.
 
 use super::nearest::nearest;
 use super::{Backend, Limits};
@@ -8,7 +7,7 @@ use serde::{Deserialize, Deserializer};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-/// The options of one source, or of several merged; `None` where nothing is said.
+/// The options of one source, or of several merged; `None` where unset.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Options {
@@ -75,17 +74,17 @@ fn list_or_text<'de, D: Deserializer<'de>>(source: D) -> Result<Option<Vec<Strin
     }))
 }
 
-/// The parts of a text with commas; blanks round them and empty parts are dropped.
+/// Splits a comma-separated list, trimming whitespace and dropping empty parts.
 pub(super) fn split_list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
 }
 
 impl Options {
-    /// Reads a TOML text; `place` names it in errors.
+    /// Parses TOML; `place` names the source in errors.
     ///
     /// # Errors
-    /// `InvalidConfig` for what is no TOML, for an unknown key (the nearest known one is named)
-    /// and for a value of the wrong type.
+    /// `InvalidConfig` for invalid TOML, an unknown key (the nearest known one is suggested) or a value of the wrong
+    /// type.
     pub fn from_toml(text: &str, place: &str) -> Result<Self> {
         let bad = |error: toml::de::Error| {
             let what = error.message().lines().next().unwrap_or("not readable").to_owned();
@@ -136,7 +135,7 @@ impl Options {
         })
     }
 
-    /// These options, and where they say nothing, those.
+    /// These options, falling back to `those` where unset.
     #[must_use]
     pub fn or(self, those: Options) -> Self {
         Options {
@@ -157,11 +156,11 @@ impl Options {
         }
     }
 
-    /// Merges the command line's options with the variables and the file. The file is the one that
-    /// the command line names, else `KEYSTEAD_CONFIG`, else none.
+    /// Merges the command line's options with the variables and the file. The file is the one that the command line
+    /// names, else `KEYSTEAD_CONFIG`, else none.
     ///
     /// # Errors
-    /// What the sources say.
+    /// Errors from reading or parsing the sources.
     pub fn gather(self, config_file: Option<PathBuf>, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
         Ok(self.gather_with_text(config_file, variable)?.0)
     }

@@ -1,4 +1,4 @@
-//! Precedence, refusals, and the words they come with.
+//! Tests of precedence, validation and error messages.
 
 use super::*;
 use crate::error::Code;

@@ -1,4 +1,4 @@
-//! Texts of durations (`90s`, `10m`, `7d`) and sizes (`64MiB`, `1GB`) as options take them. Pure.
+//! Parses durations (`90s`, `10m`, `7d`) and sizes (`64MiB`, `1GB`) in options.
 
 use std::time::Duration;
 

@@ -1,27 +1,28 @@
-//! Failpoints as a test has armed them, over the crate `fail`. In: a step's name and what is to be done
-//! there, in that crate's words (`3*off->return(crash)`: the fourth time). Out: the end of the process
-//! as kill -9 would bring it, or an error of the disk. Asks nobody before the first step is armed.
+//! Active failpoints, built on the crate `fail`.
+//!
+//! A test arms a point with actions in that crate's syntax (`3*off->return(crash)` fires on the fourth hit). The point
+//! then aborts the process as `kill -9` would, or returns a disk error. The registry is not consulted until the first
+//! point is armed.
 
 use super::POINTS;
 use crate::error::{Code, Error, Result};
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The variable that arms steps of a peer from its start: `point=actions;point=actions`.
+/// The environment variable that arms points at startup: `point=actions;point=actions`.
 const VARIABLE: &str = "FAILPOINTS";
 
-/// Whether any step was ever armed.
+/// Whether any point was ever armed.
 static ARMED: AtomicBool = AtomicBool::new(false);
 
 fn refused(what: String) -> Error {
     Error::new(Code::InvalidConfig, what).remedy("name a point of src/failpoint.rs")
 }
 
-/// Arms a step: `return(crash)` ends the process there, `return(full)` and `return(error)` are errors of
-/// the disk.
+/// Arms a point: `return(crash)` aborts the process there; `return(full)` and `return(error)` inject disk errors.
 ///
 /// # Errors
-/// `InvalidConfig` for a step that is not there, or actions that cannot be read.
+/// `InvalidConfig` for an unknown point or malformed actions.
 pub fn arm(point: &str, actions: &str) -> Result<()> {
     if !POINTS.contains(&point) {
         return Err(refused(format!("there is no failpoint {point:?}")));
@@ -34,12 +35,12 @@ fn set(point: &str, actions: &str) -> Result<()> {
     fail::cfg(point, actions).map_err(|error| refused(format!("failpoint {point}: {error}")))
 }
 
-/// Lets a step do nothing again.
+/// Disarms a point.
 pub fn disarm(point: &str) {
     fail::remove(point);
 }
 
-/// Arms what the variable `FAILPOINTS` names.
+/// Arms the points listed in `FAILPOINTS`.
 ///
 /// # Errors
 /// As [`arm`].
@@ -52,8 +53,8 @@ pub fn arm_from_environment() -> Result<()> {
     Ok(())
 }
 
-/// What a test wants to be done at a step, now that it is reached.
-fn asked(point: &str) -> Option<String> {
+/// Evaluates a point and returns the action that fires, if any.
+fn fired_action(point: &str) -> Option<String> {
     if !ARMED.load(Ordering::Relaxed) {
         return None;
     }
@@ -61,19 +62,19 @@ fn asked(point: &str) -> Option<String> {
     None
 }
 
-/// A step at which the process may die.
+/// A point at which the process may crash.
 pub fn reach(point: &'static str) {
-    if asked(point).is_some() {
+    if fired_action(point).is_some() {
         die(point);
     }
 }
 
-/// A step at which the disk may have no room, and the process may die.
+/// A point at which the disk may fail or the process may crash.
 ///
 /// # Errors
-/// `StorageFull` or `Other` where a test has asked for it.
+/// `StorageFull` or `Other` if a test has armed it so.
 pub fn disk(point: &'static str) -> io::Result<()> {
-    match asked(point).as_deref() {
+    match fired_action(point).as_deref() {
         None => Ok(()),
         Some("full") => Err(io::Error::new(io::ErrorKind::StorageFull, format!("failpoint {point}"))),
         Some("error") => Err(io::Error::other(format!("failpoint {point}"))),
@@ -81,14 +82,14 @@ pub fn disk(point: &'static str) -> io::Result<()> {
     }
 }
 
-/// Whether a test has armed a step: then it is worth going in two.
+/// Whether a point is armed; callers split a write in two only then.
 pub fn is_armed(point: &'static str) -> bool {
     ARMED.load(Ordering::Relaxed) && fail::list().iter().any(|(name, actions)| name == point && !actions.is_empty())
 }
 
-/// Ends the process at once: nothing is flushed, nobody is told, nothing is dropped.
+/// Aborts the process immediately, without flushing, notifying peers or running destructors.
 fn die(point: &str) -> ! {
-    // Whoever watches the process learns at which step it died.
+    // Reports the point to the supervising test.
     drop(writeln!(io::stderr(), "failpoint {point}: the process ends here"));
     std::process::abort()
 }
@@ -99,9 +100,9 @@ mod tests {
 
     #[test]
     fn a_step_is_an_error_from_the_time_on_that_was_asked_for() {
-        // Not one of the sources': other tests come to those.
+        // Not a real point, since other tests reach those.
         const HERE: &str = "a-test";
-        assert!(disk(HERE).is_ok() && !is_armed(HERE), "nobody has armed it");
+        assert!(disk(HERE).is_ok() && !is_armed(HERE), "it is not armed yet");
         set(HERE, "2*off->return(full)").expect("armed");
         let full: Vec<bool> = (0..4).map(|_| disk(HERE).is_err()).collect();
         assert_eq!(full, [false, false, true, true]);

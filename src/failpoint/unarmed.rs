@@ -1,12 +1,12 @@
-//! Failpoints without the feature: nothing, so that the code around them is as it would be without.
+//! No-op failpoints, used without the feature `failpoints`.
 
 use std::io;
 
-/// A step at which the process may die: it does not.
+/// A crash point; does nothing.
 #[inline(always)]
 pub fn reach(_point: &'static str) {}
 
-/// A step at which the disk may have no room: it has.
+/// A disk error point; always succeeds.
 ///
 /// # Errors
 /// None.
@@ -15,7 +15,7 @@ pub fn disk(_point: &'static str) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether a test has armed a step: none has.
+/// Whether a point is armed; always `false`.
 #[inline(always)]
 pub fn is_armed(_point: &'static str) -> bool {
     false

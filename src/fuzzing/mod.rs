@@ -1,13 +1,12 @@
-//! Runs fuzz targets on stable Rust. In: a target's name, seeds, and a function of bytes. Out: nothing, or a
-//! panic that names the file with the bytes that broke it. For tests alone; each target stands in a file
-//! `fuzz.rs` beside the parsers that it is about.
+//! Runs fuzz targets on stable Rust; for tests only. A target has a name, seeds and a function of bytes, and lives in a
+//! file `fuzz.rs` beside the parsers that it tests. A failure panics with the path of the saved input.
 //!
-//! A target must not panic, must not take memory out of proportion to its input, must come to an end, and
-//! asserts what else has to hold. It answers with a word or an error's text: an input with a text that was
-//! not seen before is mutated further, which leads from one refusal to the next.
+//! A target must not panic, must not allocate out of proportion to its input, must terminate, and asserts its own
+//! invariants. It returns a label or an error message. Inputs that produce a new one are mutated further, which guides
+//! the fuzzer past successive validation errors.
 //!
-//! Each run takes, in this order: the files below `tests/fuzz/corpus/<target>`, the seeds, and mutations of
-//! both, always the same ones. `tests/fuzz/README.md` has the commands for long runs and for a find.
+//! Each run executes the files below `tests/fuzz/corpus/<target>`, then the seeds, then deterministic mutations of
+//! both. `tests/fuzz/README.md` has the commands for long runs and for reproducing a failure.
 
 mod mutate;
 mod protobuf;
@@ -21,30 +20,29 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Mutations that a target runs through when nothing else is asked for.
+/// Default number of mutations per target.
 const CASES: u64 = 1500;
-/// What a target may take whatever its input: serde makes room for 1 MiB of a list that is announced.
+/// Memory allowed regardless of input size: serde preallocates up to 1 MiB for a list's declared length.
 const FLAT_BYTES: u64 = 4 << 20;
-/// What a target may ask for in all, as a multiple of what it may hold: a measure of its work that does not
-/// depend on the machine.
+/// Limit on total allocation, as a multiple of the peak limit: a machine-independent bound on work.
 const WORK: u64 = 64;
 /// The longest input that mutations make.
 const LONGEST: usize = 64 << 10;
-/// Inputs that are mutated, at most.
+/// Maximum size of the mutation pool.
 const POOL: usize = 600;
-/// One input may take so many of the watchdog's seconds, which stand still when the process does.
-const PATIENCE: u32 = 180;
+/// Timeout per input, in one-second watchdog ticks, which pause while the process is stopped.
+const TIMEOUT_SECS: u32 = 180;
 
-/// What a run is to do, from the environment.
+/// The settings of a run, from the environment.
 struct Plan {
     cases: u64,
     seconds: Option<u64>,
     seed: u64,
     /// One input, and nothing else.
     input: Option<PathBuf>,
-    /// Where each input is written before it runs, for what ends the process.
+    /// A directory to which each input is written before it runs, for diagnosing aborts.
     trace: Option<PathBuf>,
-    /// Whether inputs that say something new go into the corpus.
+    /// Whether inputs with a new outcome are added to the corpus.
     keep: bool,
 }
 
@@ -94,7 +92,7 @@ impl Fuzz {
         self
     }
 
-    /// Mends the checksums of half of the mutations, so that what stands behind them is read too.
+    /// Fixes the checksums of half of the mutations, so that the code behind the checksum tests is reached.
     pub(crate) fn reseal(mut self, reseal: fn(&mut Vec<u8>)) -> Self {
         self.reseal = Some(reseal);
         self
@@ -112,7 +110,7 @@ impl Fuzz {
         self
     }
 
-    /// A target that takes long: so many times fewer cases.
+    /// Divides the number of cases, for a slow target.
     pub(crate) fn slow(mut self, divisor: u64) -> Self {
         self.divisor = divisor;
         self
@@ -124,7 +122,7 @@ impl Fuzz {
     /// At the first input that breaks it, which is then in a file that the message names.
     pub(crate) fn run(self, target: impl Fn(&[u8]) -> String) {
         let plan = Plan::from_environment();
-        let watch = Watch::begin(self.name);
+        let watch = Watchdog::begin(self.name);
         let case = |input: &[u8]| self.case(&plan, &watch, input, &target);
         if let Some(path) = &plan.input {
             case(&std::fs::read(path).expect("KEYSTEAD_FUZZ_INPUT is readable"));
@@ -156,8 +154,8 @@ impl Fuzz {
             if let Some(reseal) = self.reseal.filter(|_| done % 2 == 0) {
                 reseal(&mut input);
             }
-            let said = without_digits(&case(&input));
-            if seen.len() < POOL && seen.insert(said) {
+            let outcome = without_digits(&case(&input));
+            if seen.len() < POOL && seen.insert(outcome) {
                 if plan.keep && input.len() <= 2048 {
                     keep(self.name, &input);
                 }
@@ -170,26 +168,26 @@ impl Fuzz {
         }
     }
 
-    /// Runs one input; gives what the target said of it.
-    fn case(&self, plan: &Plan, watch: &Watch, input: &[u8], target: &impl Fn(&[u8]) -> String) -> String {
+    /// Runs one input and returns the target's outcome.
+    fn case(&self, plan: &Plan, watch: &Watchdog, input: &[u8], target: &impl Fn(&[u8]) -> String) -> String {
         if let Some(dir) = &plan.trace {
             std::fs::write(dir.join(self.name), input).expect("KEYSTEAD_FUZZ_TRACE is a directory");
         }
-        watch.look_at(Some(input));
-        let mut said = None;
-        let taken = allocation_counter::measure(|| said = Some(catch_unwind(AssertUnwindSafe(|| target(input)))));
-        watch.look_at(None);
+        watch.set_input(Some(input));
+        let mut outcome = None;
+        let taken = allocation_counter::measure(|| outcome = Some(catch_unwind(AssertUnwindSafe(|| target(input)))));
+        watch.set_input(None);
         let allowed = FLAT_BYTES + self.bytes_per_byte * input.len() as u64;
-        match said {
-            Some(Ok(said)) if taken.bytes_max > allowed => {
-                let what = format!("took {} bytes of RAM for {} ({said})", taken.bytes_max, input.len());
+        match outcome {
+            Some(Ok(outcome)) if taken.bytes_max > allowed => {
+                let what = format!("took {} bytes of RAM for {} ({outcome})", taken.bytes_max, input.len());
                 panic!("{}", report(self.name, input, &what));
             }
-            Some(Ok(said)) if taken.bytes_total > WORK * allowed => {
-                let what = format!("asked for {} bytes of RAM, one after another ({said})", taken.bytes_total);
+            Some(Ok(outcome)) if taken.bytes_total > WORK * allowed => {
+                let what = format!("allocated {} bytes of RAM in total ({outcome})", taken.bytes_total);
                 panic!("{}", report(self.name, input, &what));
             }
-            Some(Ok(said)) => said,
+            Some(Ok(outcome)) => outcome,
             Some(Err(cause)) => {
                 let text = cause.downcast_ref::<String>().cloned();
                 let text = text.or_else(|| cause.downcast_ref::<&str>().map(|text| (*text).to_owned()));
@@ -200,15 +198,15 @@ impl Fuzz {
     }
 }
 
-/// Ends the process when an input takes too long: nothing else would say which one it was.
-struct Watch {
+/// A watchdog that exits the process and reports the input when a case times out.
+struct Watchdog {
     now: Arc<Mutex<(u64, Option<Vec<u8>>)>>,
     ended: Arc<AtomicBool>,
 }
 
-impl Watch {
-    fn begin(name: &'static str) -> Watch {
-        let watch = Watch { now: Arc::default(), ended: Arc::default() };
+impl Watchdog {
+    fn begin(name: &'static str) -> Watchdog {
+        let watch = Watchdog { now: Arc::default(), ended: Arc::default() };
         let (now, ended) = (watch.now.clone(), watch.ended.clone());
         let dog = move || {
             let (mut seen, mut ticks) = (0, 0);
@@ -217,8 +215,8 @@ impl Watch {
                 let now = now.lock().unwrap_or_else(PoisonError::into_inner);
                 ticks = if now.0 == seen && now.1.is_some() { ticks + 1 } else { 0 };
                 seen = now.0;
-                if let (true, Some(input)) = (ticks > PATIENCE, &now.1) {
-                    eprintln!("{}", report(name, input, &format!("took longer than {PATIENCE} s")));
+                if let (true, Some(input)) = (ticks > TIMEOUT_SECS, &now.1) {
+                    eprintln!("{}", report(name, input, &format!("took longer than {TIMEOUT_SECS} s")));
                     std::process::exit(101);
                 }
             }
@@ -227,14 +225,14 @@ impl Watch {
         watch
     }
 
-    fn look_at(&self, input: Option<&[u8]>) {
+    fn set_input(&self, input: Option<&[u8]>) {
         let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         now.0 += 1;
         now.1 = input.map(<[u8]>::to_vec);
     }
 }
 
-impl Drop for Watch {
+impl Drop for Watchdog {
     fn drop(&mut self) {
         self.ended.store(true, Relaxed);
     }
@@ -269,21 +267,21 @@ fn report(name: &str, input: &[u8], what: &str) -> String {
     let path = path.display();
     let shown: String = input.iter().take(64).map(|byte| format!("{byte:02x}")).collect();
     format!(
-        "fuzz target {name}: {what}\n  input ({} bytes, {saved:?}): {path}\n  begins: {shown}\n  \
-         again: KEYSTEAD_FUZZ_INPUT={path} cargo test -p keystead --lib fuzz::{name}\n  \
-         for good: cp {path} tests/fuzz/corpus/{name}/crash-{}",
+        "fuzz target {name}: {what}\n  input ({} bytes, {saved:?}): {path}\n  begins: {shown}\n  again: \
+         KEYSTEAD_FUZZ_INPUT={path} cargo test -p keystead --lib fuzz::{name}\n  to keep: cp {path} \
+         tests/fuzz/corpus/{name}/crash-{}",
         input.len(),
         file_name(input)
     )
 }
 
-/// What was said, less numbers: two refusals that differ only in them are one.
-fn without_digits(said: &str) -> String {
-    said.chars().filter(|c| !c.is_ascii_digit()).take(200).collect()
+/// Strips digits from an outcome, so that errors that differ only in numbers count as one.
+fn without_digits(outcome: &str) -> String {
+    outcome.chars().filter(|c| !c.is_ascii_digit()).take(200).collect()
 }
 
-/// Puts the checksum right of what is kept as a version byte, a checksum and JSON.
-#[allow(clippy::ptr_arg, reason = "what puts checksums right may change the length elsewhere")]
+/// Recomputes the checksum of a record that consists of a version byte, a checksum and JSON.
+#[allow(clippy::ptr_arg, reason = "other reseal functions may change the length")]
 pub(crate) fn reseal_json(bytes: &mut Vec<u8>) {
     if let Some((head, json)) = bytes.split_first_chunk_mut::<5>() {
         head[1..].copy_from_slice(&crc32fast::hash(json).to_le_bytes());
@@ -315,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn room_out_of_proportion_is_found() {
+    fn excessive_allocation_is_found() {
         let message = broken(|input| {
             let room = if input.windows(4).any(|window| window == b"room") { 8 << 20 } else { 0 };
             format!("{}", Vec::<u8>::with_capacity(room).capacity())

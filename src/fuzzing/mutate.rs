@@ -1,11 +1,11 @@
-//! Makes inputs from inputs: flips, cuts, splices, repeats, numbers at their ends, deep nesting. In: a pool.
-//! Out: bytes that are mostly right. The same seed gives the same inputs.
+//! Derives mostly valid inputs from a pool by bit flips, truncation, splicing, repetition, boundary values and deep
+//! nesting. Deterministic for a given seed.
 
 use super::protobuf;
 use rand::rngs::StdRng;
 use rand::{Rng, RngCore, SeedableRng};
 
-/// Numbers at which lengths, counts and ids go wrong.
+/// Boundary values for lengths, counts and ids.
 const NUMBERS: [u64; 22] = [
     0,
     1,
@@ -31,13 +31,13 @@ const NUMBERS: [u64; 22] = [
     u64::MAX,
 ];
 
-/// What opens a level in some format: JSON, TOML, MessagePack, a protobuf field of length 127.
+/// Tokens that open a nesting level in JSON, TOML, MessagePack or protobuf (a field of length 127).
 const OPENERS: [&[u8]; 9] =
     [b"[", b"{\"a\":", b"a=[", b"a={", b"\x91", b"\x81\xa1a", b"\x81\xc0", b"\x81\x91", b"\x0a\x7f"];
 
 const DEPTHS: [usize; 7] = [64, 127, 128, 500, 1023, 1025, 6000];
 
-/// Draws inputs.
+/// Generates inputs.
 pub(super) struct Mutator {
     pub(super) random: StdRng,
     words: &'static [&'static str],
@@ -72,7 +72,7 @@ impl Mutator {
         pool.get(at).map_or(&[], Vec::as_slice)
     }
 
-    /// An input from one of the pool, or from nothing.
+    /// A mutated pool input, or random bytes.
     pub(super) fn bytes(&mut self, pool: &[Vec<u8>]) -> Vec<u8> {
         if self.below(16) == 0 {
             return self.noise(300);
@@ -94,7 +94,7 @@ impl Mutator {
         input
     }
 
-    /// Changes something.
+    /// Applies one random mutation.
     pub(super) fn change(&mut self, input: &mut Vec<u8>, pool: &[Vec<u8>]) {
         let at = self.below(input.len() + 1);
         match self.below(13) {

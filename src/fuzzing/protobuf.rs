@@ -1,5 +1,5 @@
-//! Mutates protobuf messages and keeps them whole: fields are dropped, doubled, renumbered, taken from
-//! another message, and their contents changed, with all lengths put right.
+//! Structure-aware mutation of protobuf messages: drops, duplicates, renumbers, splices and modifies fields while
+//! keeping all lengths valid.
 
 use super::mutate::Mutator;
 
@@ -39,7 +39,7 @@ fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// The fields of a message; `None` for what is none.
+/// The fields of a message; `None` if it is malformed.
 fn parse(mut input: &[u8]) -> Option<Vec<Field>> {
     let mut fields = Vec::new();
     while !input.is_empty() {

@@ -1,4 +1,4 @@
-//! Describes an embedded peer and starts it.
+//! Configures and starts an embedded peer.
 
 use super::Grid;
 use crate::api;
@@ -26,14 +26,14 @@ use xxhash_rust::xxh3::xxh3_64;
 
 type Adjust = Box<dyn FnOnce(&mut NodeSettings) + Send>;
 
-/// Describes an embedded peer.
+/// Configures an embedded peer.
 pub struct GridBuilder {
     config: NodeConfig,
     /// Whether these were set explicitly, even if to their defaults.
     name_given: bool,
     partitions_given: bool,
     registry: Result<Registry>,
-    /// What distinguishes the tasks of this program: versions given, and types seen.
+    /// The declared version and the type fingerprint of each task.
     marks: BTreeMap<String, TaskMark>,
     pipelines: Vec<(String, Factory)>,
     ports: Option<Ports>,
@@ -62,7 +62,7 @@ impl Default for GridBuilder {
 }
 
 impl GridBuilder {
-    /// Takes a whole configuration.
+    /// Replaces the whole configuration.
     #[must_use]
     pub fn config(mut self, config: NodeConfig) -> Self {
         (self.config, self.name_given, self.partitions_given) = (config, false, false);
@@ -113,8 +113,8 @@ impl GridBuilder {
         self
     }
 
-    /// Keeps state in RAM with checkpoints in snapshot files, in a temporary directory that goes
-    /// with the peer: for tests and caches.
+    /// Keeps state in RAM and checkpoints it to snapshot files in a temporary directory that is removed with the peer.
+    /// For tests and caches.
     #[must_use]
     pub fn memory(mut self) -> Self {
         self.config.backend = Backend::Memory;
@@ -122,7 +122,7 @@ impl GridBuilder {
         self
     }
 
-    /// Registers a task: a function beside its key, typed by serde.
+    /// Registers a task: a function that runs on the leader of its key's partition, with serde input and output.
     #[must_use]
     pub fn task<In, Out, F>(mut self, name: &str, handler: F) -> Self
     where
@@ -148,8 +148,8 @@ impl GridBuilder {
         self.register(|registry| registry.register_partition(name, handler))
     }
 
-    /// Registers a job task: it runs beside a partition's leader, may take long, and is begun
-    /// again where its peer is lost.
+    /// Registers a job task: it runs on a partition's leader, may take long, and is restarted on another peer if its
+    /// peer fails.
     #[must_use]
     pub fn job<In, Out, F, R>(self, name: &str, handler: F) -> Self
     where
@@ -185,7 +185,7 @@ impl GridBuilder {
         self
     }
 
-    /// Gives a task an example of its payload, in JSON: callers whose payload is wrong are shown it.
+    /// Sets an example JSON payload for a task. It is shown to callers that send an invalid payload.
     #[must_use]
     pub fn example(self, name: &str, json: &str) -> Self {
         self.register(|registry| {
@@ -203,8 +203,8 @@ impl GridBuilder {
         self
     }
 
-    /// Says which version of a task this program has; 1 without. Once a peer carries a later one,
-    /// partitions are led by peers that have it.
+    /// Declares this program's version of a task; the default is 1. Once a peer registers a later version, leadership
+    /// moves to peers that have it.
     #[must_use]
     pub fn task_version(mut self, name: &str, version: u32) -> Self {
         self.mark(name).version = version;
@@ -216,14 +216,14 @@ impl GridBuilder {
         self.marks.entry(name.to_owned()).or_insert_with(new)
     }
 
-    /// Uses other ports than the machine's: the simulator's.
+    /// Replaces the system ports, for example with the simulator's.
     #[must_use]
     pub fn ports(mut self, ports: Ports) -> Self {
         self.ports = Some(ports);
         self
     }
 
-    /// Adjusts timing and bounds of the parts before the start.
+    /// Adjusts the timeouts and limits of the node's components before it starts.
     #[must_use]
     pub fn adjust(mut self, adjust: impl FnOnce(&mut NodeSettings) + Send + 'static) -> Self {
         self.adjust = Some(Box::new(adjust));
@@ -253,12 +253,12 @@ impl GridBuilder {
         self
     }
 
-    /// Starts the peer. It serves when this returns; whether its grid does, `wait_ready` tells.
+    /// Starts the peer. It accepts connections when this returns; use `wait_ready` to wait for the grid.
     ///
     /// # Errors
-    /// A configuration that cannot be used, an address that is taken, a data directory in use.
+    /// If the configuration is invalid, or the address or the data directory is in use.
     pub fn start(self) -> BoxFuture<'static, Result<Grid>> {
-        // Not `async`: a peer is compiled once, with this crate, and not with each that starts one.
+        // Not `async`, so that the peer code is compiled once in this crate instead of in every calling crate.
         Box::pin(self.started())
     }
 
@@ -285,12 +285,12 @@ impl GridBuilder {
         if let Some(bytes) = self.log_limit {
             settings.log.limit_to(crate::config::check_log_limit(bytes)?);
         }
-        // Log and database need files too: clients must not take them all.
+        // Reserve file descriptors for the log and the database.
         if let Some(files) = open_files_limit() {
             let connections = &mut settings.peer.grpc.max_connections;
             *connections = (*connections).min(files / 2);
         }
-        // Every peer carries the built-in ones.
+        // Every peer registers the built-in tasks.
         let builtins = Registry::with_builtins()?.names();
         for name in registry.names().into_iter().filter(|name| !builtins.contains(name)) {
             let plain = TaskMark { name: name.clone(), version: 1, fingerprint: 0 };

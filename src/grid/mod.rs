@@ -1,5 +1,5 @@
-//! The embedded face: a peer inside the user's process. [`Grid::builder`] collects settings and
-//! tasks, wires node, services and HTTP together, and gives a handle with clients and a shutdown.
+//! The embedding API: a peer inside the user's process. [`Grid::builder`] collects settings and tasks, wires up the
+//! node, its services and HTTP, and returns a handle for creating clients and shutting down.
 
 mod builder;
 
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 /// How long a shutdown waits for the last replies to embedded calls.
 const LAST_REPLIES: Duration = Duration::from_secs(3);
 
-/// A running peer, embedded.
+/// A running embedded peer.
 pub struct Grid {
     node: Arc<Node>,
     ports: Ports,
@@ -39,7 +39,7 @@ pub struct Grid {
 }
 
 impl Grid {
-    /// Starts to describe a peer.
+    /// Returns a builder for a peer.
     pub fn builder() -> GridBuilder {
         GridBuilder::default()
     }
@@ -49,7 +49,7 @@ impl Grid {
         self.node.address()
     }
 
-    /// Where `/healthz`, `/readyz` and `/metrics` are served, if they are.
+    /// The address of `/healthz`, `/readyz` and `/metrics`, if enabled.
     pub fn http_address(&self) -> Option<&str> {
         self.http.as_deref()
     }
@@ -59,18 +59,18 @@ impl Grid {
         &self.node
     }
 
-    /// Waits until the peer serves.
+    /// Waits until the peer is ready to serve requests.
     ///
     /// # Errors
-    /// `NotReady` with the reason, when the time is over.
+    /// `NotReady` with the reason, on timeout.
     pub async fn wait_ready(&self, at_most: Duration) -> Result<()> {
         self.node.wait_ready(at_most).await
     }
 
-    /// A client of this grid, through this peer first.
+    /// Connects a client to this grid, using this peer as its first endpoint.
     ///
     /// # Errors
-    /// `RemoteCallInTask` inside a task's handler; what connecting says.
+    /// `RemoteCallInTask` inside a task handler; any connection error.
     pub async fn client(&self) -> Result<Client> {
         compute::refuse_inside_task("connecting a client")?;
         self.client_builder().connect(vec![self.address().to_owned()]).await
@@ -114,8 +114,8 @@ impl Grid {
         TypedMap::open_with(self.own_client().await?.clone(), name, options).await
     }
 
-    /// An entry of a replicated map from this peer's own copy, once that is of `at_least` this
-    /// revision; 0 does not wait for any. The answer names the revision that the copy is of.
+    /// Reads an entry from this peer's replica of a replicated map, once the replica has reached revision `at_least` (0
+    /// does not wait). The result includes the replica's revision.
     ///
     /// # Errors
     /// `NoSuchMap`, `NoLocalCopy`, `DeadlineExceeded`.
@@ -137,7 +137,7 @@ impl Grid {
         Ok(self.own_client().await?.watch(map))
     }
 
-    /// Runs a task beside its key, wherever that is led.
+    /// Runs a task on the leader of its key's partition.
     ///
     /// # Errors
     /// As [`Client::submit`] and [`Grid::client`].
@@ -149,7 +149,7 @@ impl Grid {
         self.own_client().await?.submit(name, key, input).await
     }
 
-    /// Runs a partition task on every partition: once on each, whatever fails in between.
+    /// Runs a partition task exactly once on every partition, even if peers fail.
     ///
     /// # Errors
     /// As [`Client::broadcast_typed`] and [`Grid::client`].
@@ -161,7 +161,7 @@ impl Grid {
         self.own_client().await?.broadcast_typed(name, input).await
     }
 
-    /// Runs a scatter: a step on every partition, reduced to one answer.
+    /// Runs a scatter: a step on every partition, reduced to one result.
     ///
     /// # Errors
     /// As [`Client::scatter_typed`] and [`Grid::client`].
@@ -169,7 +169,7 @@ impl Grid {
         self.own_client().await?.scatter_typed(name, input).await
     }
 
-    /// Runs a job task beside the leader of its key's partition, and waits for its end.
+    /// Runs a job task on the leader of its key's partition and waits for it to finish.
     ///
     /// # Errors
     /// As [`Client::run_job`] and [`Grid::client`].
@@ -181,7 +181,7 @@ impl Grid {
         self.own_client().await?.run_job(name, key, input, time).await
     }
 
-    /// Launches a pipeline that is named after its kind. Every peer may do so: launching twice is launching once.
+    /// Launches a pipeline that is named after its kind. Launching is idempotent, so every peer may do it.
     ///
     /// # Errors
     /// As [`Grid::launch_as`].
@@ -212,12 +212,12 @@ impl Grid {
         Ok(pipeline)
     }
 
-    /// Waits for the end of the peer's life, by failure or [`Grid::shutdown`].
+    /// Waits until the peer stops, because of a failure or [`Grid::shutdown`].
     pub async fn ended(&self) -> Ended {
         self.node.ended().await
     }
 
-    /// Hands leaderships over and stops cleanly.
+    /// Transfers this peer's leaderships and stops cleanly.
     pub async fn shutdown(self) {
         self.node.shutdown().await;
         self.in_process.drained(LAST_REPLIES).await;

@@ -1,11 +1,10 @@
-//! Gossip by chitchat: the only module that names it.
+//! Gossip using chitchat; the only module that depends on that crate.
 //!
-//! In: the own entry, and datagrams from peers through a transport (UDP, or the simulator's). Out: the
-//! set of live peers, as a watch. Every peer is shown, whatever its grid: who must not talk to a peer
-//! of another grid looks at its grid id. Nothing here decides anything about members or data.
+//! It publishes this peer's entry over a transport (UDP, or the simulator's) and exposes the live peers as a watch.
+//! Peers of all grids are listed, so callers must check the grid id. It makes no decisions about members or data.
 //!
-//! chitchat runs on tasks and a clock of its own. Inside a [`Gate`] its datagrams wait while the gate
-//! is shut, which stops it with the rest of the node.
+//! chitchat has its own tasks and clock. Inside a [`Gate`], its datagrams wait while the gate is shut, which pauses it
+//! with the rest of the node.
 
 use super::{Gossip, GossipConfig, LivePeers, Membership, PeerGossip};
 use crate::clock::{self, Gate, JoinHandle};
@@ -22,7 +21,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Peers of another protocol do not hear each other. The number grows with incompatible changes only.
+/// Peers with different cluster ids ignore each other. Increment the number only for incompatible changes.
 const CLUSTER: &str = "keystead-gossip-1";
 
 const NAME: &str = "name";
@@ -33,13 +32,13 @@ const FULL: &str = "full";
 /// Set by a peer that stops on purpose.
 const LEAVING: &str = "leaving";
 
-/// How to gossip.
+/// Gossip settings.
 #[derive(Clone, Copy, Debug)]
 pub struct ChitchatOptions {
-    /// Time between rounds. Default: 400 ms; each costs as much as some heartbeats.
+    /// Time between rounds, each of which costs about as much as a few heartbeats. Default: 400 ms.
     pub interval: Duration,
-    /// A peer is held for dead after so many mean intervals without a heartbeat. Default: 5, which
-    /// with 400 ms takes 1 to 2 s. Elections do not wait for that.
+    /// A peer is considered dead after this many mean intervals without a heartbeat. Default: 5, which takes 1 to 2 s
+    /// at 400 ms. Elections do not wait for it.
     pub phi: f64,
     /// A dead peer's entry is forgotten after this. Default: one hour.
     pub forget_after: Duration,
@@ -51,7 +50,7 @@ impl Default for ChitchatOptions {
     }
 }
 
-/// Starts gossips over a transport.
+/// Starts gossip instances over a transport.
 pub struct ChitchatMembership {
     transport: Arc<dyn Transport>,
     options: ChitchatOptions,
@@ -69,11 +68,10 @@ impl ChitchatMembership {
         ChitchatMembership { transport, options }
     }
 
-    /// Starts to gossip. Port 0 picks a free one, which is then also what others are told if the
-    /// advertised port is 0.
+    /// Starts gossip. Listen port 0 picks a free port, which is also advertised if the advertised port is 0.
     ///
     /// # Errors
-    /// `AddressInUse`; `InvalidConfig` when an address cannot be resolved or listened on.
+    /// `AddressInUse`; `InvalidConfig` when an address cannot be resolved or bound.
     pub async fn launch(&self, config: GossipConfig) -> Result<Arc<ChitchatGossip>> {
         let refused = |what: String| Error::new(Code::InvalidConfig, what).at("gossip");
         let listen = resolve(&config.listen, None).await.map_err(refused)?;
@@ -147,7 +145,7 @@ impl Membership for ChitchatMembership {
     }
 }
 
-/// A running gossip. Dropped, it falls silent without telling anyone, as in a crash.
+/// A running gossip instance. Dropping it stops it without notifying peers, like a crash.
 pub struct ChitchatGossip {
     handle: ChitchatHandle,
     me: watch::Sender<PeerGossip>,
@@ -158,12 +156,12 @@ pub struct ChitchatGossip {
 }
 
 impl ChitchatGossip {
-    /// The address that others gossip with, with the port that was given for port 0.
+    /// The advertised gossip address, with port 0 resolved.
     pub fn advertised(&self) -> SocketAddr {
         self.advertise
     }
 
-    /// Gossips a value about oneself, or nothing under that name any more.
+    /// Sets or deletes a key in this peer's gossip state.
     async fn say(&self, name: &str, value: Option<String>) {
         let say = |chitchat: &mut chitchat::Chitchat| {
             let state = chitchat.self_node_state();
@@ -202,15 +200,15 @@ impl Gossip for ChitchatGossip {
 
     async fn seek(&self, address: &str) {
         match resolve(address, Some(self.advertise)).await {
-            // Gossip that has ended greets nobody.
+            // Fails only if gossip has stopped.
             Ok(found) => drop(self.handle.gossip(found)),
-            Err(error) => tracing::debug!(%error, "a peer cannot be looked for"),
+            Err(error) => tracing::debug!(%error, "cannot resolve a peer's gossip address"),
         }
     }
 
     async fn leave(&self) {
         self.handle.with_chitchat(|chitchat| chitchat.self_node_state().set(LEAVING, "1")).await;
-        // Two rounds carry the word to the first peers; they carry it on.
+        // Two rounds reach the first peers, which then spread the update.
         clock::sleep(2 * self.interval).await;
         let stopped = self.handle.initiate_shutdown().is_ok()
             && clock::timeout(Duration::from_secs(1), self.handle.termination_watcher()).await.is_ok();
@@ -220,7 +218,7 @@ impl Gossip for ChitchatGossip {
     }
 }
 
-/// Keeps the live set up to date for as long as chitchat runs and someone may look.
+/// Keeps the live set up to date while chitchat and the gossip handle exist.
 async fn follow(
     mut seen: watch::Receiver<BTreeMap<ChitchatId, NodeState>>,
     mut me: watch::Receiver<PeerGossip>,
@@ -243,13 +241,13 @@ async fn follow(
     }
 }
 
-/// The own entry as it is now, whatever gossip says of this node.
+/// Inserts this peer's current entry, overriding the gossiped one.
 fn with_me(mut peers: LivePeers, me: &PeerGossip) -> LivePeers {
     peers.insert(me.node, me.clone());
     peers
 }
 
-/// What gossip holds for alive, less who is leaving; of two incarnations the higher.
+/// The live peers, excluding those that are leaving. The highest incarnation of a node wins.
 fn peers_of(seen: &BTreeMap<ChitchatId, NodeState>) -> LivePeers {
     let mut latest: BTreeMap<NodeId, (Incarnation, &NodeState)> = BTreeMap::new();
     for (id, state) in seen {

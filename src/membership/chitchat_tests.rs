@@ -1,4 +1,4 @@
-//! Gossips on loopback, each on a port of its own choice.
+//! Gossip tests on loopback with ephemeral ports.
 
 use super::*;
 use crate::clock::timeout;
@@ -66,7 +66,7 @@ async fn peers_whose_seeds_are_gone_find_each_other_when_one_is_told_where_to_lo
 }
 
 #[tokio::test]
-async fn announcements_spread_and_are_seen_at_home_at_once() {
+async fn announcements_spread_and_are_visible_locally_immediately() {
     let [first, second, third] = three().await;
     for gossip in [&first, &second, &third] {
         until(gossip, |peers| peers.len() == 3).await;
@@ -83,7 +83,7 @@ async fn announcements_spread_and_are_seen_at_home_at_once() {
 }
 
 #[tokio::test]
-async fn who_leaves_is_gone_before_its_silence_tells() {
+async fn a_leaving_peer_disappears_before_failure_detection() {
     let options = ChitchatOptions { phi: 1e9, interval: Duration::from_millis(50), ..ChitchatOptions::default() };
     let patient = ChitchatMembership::new(Arc::new(UdpTransport), options);
     let address = "127.0.0.1:0".to_owned();
@@ -97,12 +97,12 @@ async fn who_leaves_is_gone_before_its_silence_tells() {
 }
 
 #[tokio::test]
-async fn a_peer_that_comes_back_is_seen_in_its_new_life() {
+async fn a_restarted_peer_is_seen_with_its_new_incarnation() {
     let first = start(peer(1, 1), &[]).await;
     let seeds = [first.advertised().to_string()];
     let old = start(peer(2, 4), &seeds).await;
     until(&first, |peers| peers.contains_key(&NodeId(2))).await;
-    // Both lives are alive for gossip, for a while: the higher counts.
+    // Gossip briefly reports both incarnations as alive; the higher one wins.
     let new = start(peer(2, 5), &seeds).await;
     until(&first, |peers| peers.get(&NodeId(2)).map(|peer| peer.incarnation) == Some(Incarnation(5))).await;
     assert_eq!(new.live().borrow()[&NodeId(2)].incarnation, Incarnation(5));

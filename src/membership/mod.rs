@@ -1,5 +1,5 @@
-//! Gossip behind a port: who seems to be there, at which address, in which incarnation. It
-//! suggests; Raft decides. Nothing here moves data or changes a group's members.
+//! The gossip port: which peers appear alive, with their addresses and incarnations. Gossip is only a hint and Raft is
+//! authoritative, so nothing here moves data or changes a group's membership.
 
 mod chitchat;
 
@@ -11,61 +11,61 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// What gossip tells of a peer.
+/// A peer's gossiped state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerGossip {
     /// The peer.
     pub node: NodeId,
-    /// Which of its lives.
+    /// Its incarnation.
     pub incarnation: Incarnation,
-    /// Its name, for people.
+    /// Its display name.
     pub name: String,
     /// Where clients and peers reach it.
     pub address: String,
     /// Its zone, if it names one.
     pub zone: Option<String>,
-    /// The grid it belongs to; `None` before it has founded or joined one.
+    /// Its grid; `None` before it has bootstrapped or joined one.
     pub grid: Option<GridId>,
-    /// Whether its disk is full, so that it can take in nothing.
+    /// Whether its disk is full, so that it cannot accept data.
     pub is_full: bool,
 }
 
-/// The peers that gossip holds for alive, this one included; of two incarnations the higher.
+/// The peers that gossip reports as alive, including this one. The highest incarnation of a node wins.
 pub type LivePeers = BTreeMap<NodeId, PeerGossip>;
 
-/// What to gossip about oneself, and whom to ask first.
+/// This peer's gossip entry, addresses and seeds.
 #[derive(Clone, Debug)]
 pub struct GossipConfig {
-    /// The own entry.
+    /// This peer's entry.
     pub me: PeerGossip,
     /// UDP address to listen on.
     pub listen: String,
     /// UDP address that others reach.
     pub advertise: String,
-    /// Addresses to ask first.
+    /// Addresses to contact first.
     pub seeds: Vec<String>,
 }
 
-/// A running gossip.
+/// A running gossip instance.
 #[async_trait::async_trait]
 pub trait Gossip: Send + Sync + 'static {
-    /// The live peers, and every change.
+    /// Subscribes to the set of live peers.
     fn live(&self) -> watch::Receiver<Arc<LivePeers>>;
 
-    /// Replaces the own grid.
+    /// Announces this peer's grid id.
     async fn announce_grid(&self, grid: Option<GridId>);
 
-    /// Says whether the own disk is full.
+    /// Announces whether this peer's disk is full.
     async fn announce_full(&self, is_full: bool);
 
-    /// Greets whoever gossips at an address: a peer that the seed list does not lead to.
+    /// Contacts the peer at an address that cannot be discovered through the seed list.
     async fn seek(&self, address: &str);
 
-    /// Stops and tells the others.
+    /// Notifies the other peers and stops.
     async fn leave(&self);
 }
 
-/// Starts gossips: chitchat in production and, over simulated datagrams, in `chaos-tests`.
+/// Starts gossip: chitchat in production and, over simulated datagrams, in `chaos-tests`.
 #[async_trait::async_trait]
 pub trait Membership: Send + Sync + 'static {
     /// Starts to gossip.

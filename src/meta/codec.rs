@@ -1,5 +1,5 @@
-//! How meta rows become bytes: a format version (1), then JSON. Fields that this version does not
-//! know are kept in the row's `extra` and written back, so that an older peer does not undo a newer one.
+//! Encoding of meta rows: a format version (1), then JSON. Unknown fields are kept in the row's `extra` and written
+//! back, so that an older peer does not erase a newer peer's data.
 
 use crate::error::{Code, Error, Result};
 use bytes::Bytes;
@@ -14,10 +14,10 @@ pub trait Row: Serialize + DeserializeOwned {
     /// Its format version; raised only when older peers must not read it.
     const VERSION: u8 = 1;
 
-    /// The row's bytes.
+    /// Encodes the row.
     ///
     /// # Errors
-    /// `Internal`: a row that is no JSON is a bug.
+    /// `Internal` if JSON serialisation fails, which is a bug.
     fn encode(&self) -> Result<Bytes> {
         let mut bytes = vec![Self::VERSION];
         serde_json::to_writer(&mut bytes, self)
@@ -41,7 +41,7 @@ pub trait Row: Serialize + DeserializeOwned {
     }
 }
 
-/// Identifiers as the text that people see: a JSON number cannot hold all of them everywhere.
+/// Serialises identifiers in their display form, because not every JSON parser preserves such large numbers.
 pub(super) mod text {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};

@@ -1,8 +1,8 @@
-//! Dropping maps: which rows to write. Pure.
+//! Computes the row changes that drop a map. Pure.
 //!
-//! A drop takes the map's row away and leaves a note with its id; the note goes when no partition
-//! has an entry of the map any more and whoever missed the answer has had time to ask again. Ids are
-//! never given again, so what is left of a map can never show up in a later one of the same name.
+//! A drop deletes the map's row and leaves a tombstone with its id. The tombstone is removed once no partition has
+//! entries of the map and clients have had time to retry. Ids are never reused, so leftover entries cannot appear in a
+//! later map of the same name.
 
 use super::keys::MetaKey;
 use super::planner::RowChange;
@@ -11,10 +11,10 @@ use super::view::MetaView;
 use crate::error::{Code, Error, Result};
 use crate::types::{MapDescriptor, MapId};
 
-/// A map that is to be dropped.
+/// A planned drop of a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DroppedMap {
-    /// What it was.
+    /// The map's descriptor.
     pub descriptor: MapDescriptor,
     /// The changes that drop it.
     pub changes: Vec<RowChange>,
@@ -36,8 +36,8 @@ pub fn drop_map(view: &MetaView, name: &str) -> Result<DroppedMap> {
     Ok(DroppedMap { descriptor, changes })
 }
 
-/// The map of that name that is there, or, if there is none, the last one that a note tells of: who
-/// asks for a drop again is answered as before. Where an id is named, only the map of that id.
+/// Finds the map that a drop refers to: the existing map of that name, or else the latest tombstone, so that a retry
+/// gets the same response. With `id`, only that map matches.
 ///
 /// # Errors
 /// `NoSuchMap`.
@@ -51,7 +51,7 @@ pub fn to_drop(view: &MetaView, name: &str, id: Option<MapId>) -> Result<MapDesc
     view.map(name).filter(meant).or_else(noted).cloned().ok_or_else(missing)
 }
 
-/// Nothing is left of a dropped map: takes the note away, if it is there.
+/// Removes a dropped map's tombstone, if any, once all its entries are deleted.
 pub fn forgotten(view: &MetaView, map: MapId) -> Option<RowChange> {
     view.dropped.get(&map).map(|note| RowChange::delete(&MetaKey::Dropped(map), note.revision))
 }
@@ -86,7 +86,7 @@ mod tests {
         assert!(view.map("m").is_none());
         assert_eq!(view.dropped[&MapId(4)].row.name, "m");
 
-        assert_eq!(to_drop(&view, "m", None), Ok(made.descriptor), "whoever asks again is told of the same map");
+        assert_eq!(to_drop(&view, "m", None), Ok(made.descriptor), "a retry gets the same map");
 
         let later = new_map(&view, &spec).expect("new");
         assert_eq!(later.descriptor.id, MapId(5));

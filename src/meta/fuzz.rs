@@ -1,4 +1,4 @@
-//! Fuzz targets: keys and rows of the grid's facts, and the founding record.
+//! Fuzz targets for metadata keys, rows and the bootstrap record.
 
 use super::*;
 use crate::error::Code;
@@ -17,7 +17,7 @@ const ROWS: [&str; 9] = [
     r#"map-ids={"next":4294967295}"#,
 ];
 
-/// A row as one input: the key, `=`, and what the row's bytes are behind the version.
+/// Encodes a row as one fuzz input: the key, `=`, the version byte and the JSON.
 fn sealed(text: &str) -> Vec<u8> {
     let (key, json) = text.split_once('=').expect("a row");
     [key.as_bytes(), b"=\x01", json.as_bytes()].concat()
@@ -30,7 +30,7 @@ fn meta_row() {
         let at = input.iter().position(|byte| *byte == b'=').unwrap_or(input.len());
         let key = String::from_utf8_lossy(&input[..at]);
         if let Some(parsed) = MetaKey::parse(&key) {
-            assert_eq!(parsed.to_string(), key, "one spelling");
+            assert_eq!(parsed.to_string(), key, "the encoding is canonical");
         }
         let mut view = MetaView::default();
         match view.set(&key, 3, input.get(at + 1..)) {
@@ -54,7 +54,7 @@ fn meta_row() {
     });
 }
 
-fn record() -> FoundingRecord {
+fn record() -> BootstrapRecord {
     let json = concat!(
         r#"{"grid":"00000000000000000000000000000007","founders":["#,
         r#"{"node":"0000000000000001","name":"n1","address":"h1:7000","weight":1},"#,
@@ -67,10 +67,10 @@ fn record() -> FoundingRecord {
 #[test]
 fn founding_record() {
     let seed = record().encode().expect("encodes");
-    Fuzz::new("founding_record", [seed]).reseal(reseal_json).run(|input| match FoundingRecord::decode(input) {
+    Fuzz::new("founding_record", [seed]).reseal(reseal_json).run(|input| match BootstrapRecord::decode(input) {
         Ok(record) => {
             let again = record.encode().expect("encodes");
-            assert_eq!(FoundingRecord::decode(&again).as_ref(), Ok(&record));
+            assert_eq!(BootstrapRecord::decode(&again).as_ref(), Ok(&record));
             let seeds = record.founder_list.clone();
             format!("a record, {}", record.check_settings(&seeds, record.partitions, 3).is_ok())
         }
@@ -91,7 +91,7 @@ fn founding_record_flipped_bits() {
         let mut bad = whole.to_vec();
         bad[at] ^= mask;
         let bad = if mask == 0 { &bad[..at] } else { &bad[..] };
-        let error = FoundingRecord::decode(bad).expect_err("noticed");
+        let error = BootstrapRecord::decode(bad).expect_err("noticed");
         // Only the version is not covered by the checksum.
         let expected = if at == 0 && mask != 0 { Code::UnknownFormat } else { Code::CorruptRow };
         assert_eq!(error.code, expected, "{error}");

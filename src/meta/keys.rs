@@ -1,28 +1,28 @@
-//! Keys of meta rows. Text, so that the built-in map can be read by people.
+//! Keys of meta rows. They are text so that the built-in map is human-readable.
 
 use crate::types::{GroupId, MapId, NodeId, PartitionId};
 use std::fmt;
 
-/// Which row.
+/// The key of a meta row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MetaKey {
     /// `grid`: the grid itself.
     Grid,
     /// `member/<node>`: a member.
     Member(NodeId),
-    /// `placement/<partition>`, or `placement/meta`: who should hold a group.
+    /// `placement/<partition>` or `placement/meta`: a group's desired placement.
     Placement(GroupId),
     /// `map/<name>`: a map.
     Map(String),
     /// `dropped/<id>`: a map that was dropped, whose entries are still being deleted.
     Dropped(MapId),
-    /// `removed/<node>`: a node that was removed for good.
+    /// `removed/<node>`: a permanently removed node.
     Removed(NodeId),
-    /// `replica-ids`: the issuer of replica ids.
+    /// `replica-ids`: the replica id allocator.
     ReplicaIds,
-    /// `map-ids`: the issuer of map ids.
+    /// `map-ids`: the map id allocator.
     MapIds,
-    /// `pause`: somebody has paused movement.
+    /// `pause`: present while movement is paused.
     Pause,
 }
 
@@ -66,7 +66,7 @@ impl MetaKey {
             Some(("map", name)) => MetaKey::Map(name.to_owned()),
             Some(_) => return None,
         };
-        // One spelling per row: two keys must never mean the same one.
+        // Accept only the canonical form, so that two keys never name the same row.
         (parsed.to_string() == key).then_some(parsed)
     }
 }

@@ -1,4 +1,4 @@
-//! Members that come and go. Pure: rows in, row changes out.
+//! Computes the row changes that drain and remove members. Pure.
 
 use super::codec::Extra;
 use super::keys::MetaKey;
@@ -29,7 +29,7 @@ pub fn find_member<'a>(view: &'a MetaView, who: &str) -> Result<&'a Versioned<Me
     }
 }
 
-/// The node that was removed under this id or name; of several of the name, the last.
+/// Finds a removed node by id or name; the most recently removed if several share the name.
 fn find_removed(view: &MetaView, who: &str) -> Option<NodeId> {
     if let Some(node) = who.parse().ok().filter(|node: &NodeId| view.removed.contains_key(node)) {
         return Some(node);
@@ -38,12 +38,11 @@ fn find_removed(view: &MetaView, who: &str) -> Option<NodeId> {
     named.max_by_key(|removed| removed.revision).map(|removed| removed.row.node)
 }
 
-/// Writes down what is to become of a member. No changes when its row says so already, or when it
-/// is to be removed and has been: whoever asks again missed the answer.
+/// Sets a member's intent. Idempotent: there are no changes if the row already has it, or if a removal has already
+/// completed.
 ///
 /// # Errors
-/// `NoSuchMember`; `InvalidRequest` for the last member, which cannot go, and for one that is
-/// being removed, which cannot be kept.
+/// `NoSuchMember`; `InvalidRequest` when draining or removing the last active member, or undoing a removal.
 pub fn intend(view: &MetaView, who: &str, intent: MemberIntent) -> Result<(NodeId, Vec<RowChange>)> {
     let found = find_member(view, who);
     if let (Err(error), MemberIntent::Removing) = (&found, intent)
@@ -71,11 +70,11 @@ pub fn intend(view: &MetaView, who: &str, intent: MemberIntent) -> Result<(NodeI
     Ok((row.node, vec![change]))
 }
 
-/// Ends the removal of a member that holds nothing any more: its rows go, and a note stays that
-/// refuses it if it comes back. `voters` are the nodes that vote in the meta group, committed.
+/// Completes the removal of a member that has no replicas left: deletes its rows and leaves a tombstone that prevents
+/// it from rejoining. `voters` are the nodes of the meta group's committed voters.
 ///
 /// # Errors
-/// `NotReady` before the grid is founded.
+/// `NotReady` before bootstrap.
 pub fn removed(view: &MetaView, voters: &BTreeSet<NodeId>) -> Result<Vec<RowChange>> {
     let placed = view.placement.get(&GroupId::META).ok_or_else(|| missing(&MetaKey::Placement(GroupId::META)))?;
     let is_free = |member: &&Versioned<MemberRow>| {

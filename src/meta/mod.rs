@@ -1,13 +1,12 @@
-//! The grid's facts: who belongs to it, who should hold which partition, which maps there are.
+//! Cluster metadata: members, partition placement and maps.
 //!
-//! They are rows of one built-in map of the meta group, which is a Raft group like any other. Each
-//! row is written on the condition that it has not changed since it was read, so that any peer may
-//! work out a change and only one of two that contradict each other takes effect.
+//! The metadata is stored as rows of a built-in map in the meta group, an ordinary Raft group. Each write is
+//! conditional on the revision that was read, so any peer may compute a change and only one of two conflicting changes
+//! takes effect.
 //!
-//! In: rows as the meta group holds them (key, revision, bytes), and facts from outside (a founding
-//! record, a lost replica, a committed membership). Out: a [`MetaView`] to look things up in, and
-//! [`RowChange`]s to write. What is here is pure: it never writes a row itself, never talks to a
-//! peer, and reads no clock.
+//! This module decodes rows (key, revision, bytes) into a [`MetaView`], and computes [`RowChange`]s from a view and
+//! external inputs such as a bootstrap record, a lost replica or a committed membership. It is pure: it writes no rows,
+//! contacts no peers and reads no clock.
 
 mod codec;
 mod drops;
@@ -31,23 +30,32 @@ mod wishes;
 
 pub use codec::Row;
 pub use drops::{DroppedMap, drop_map, forgotten, to_drop};
-pub use founding::{FOUNDERS_MAX, Founder, FoundingRecord, founder_list};
+pub use founding::{BootstrapPeer, BootstrapRecord, MAX_BOOTSTRAP_PEERS, founder_list};
 pub use keys::MetaKey;
 pub use members::{find_member, intend, removed};
 pub(crate) use moves::{Avoided, abandon_move, plan_moves_avoiding};
-pub use moves::{MoveLimits, MovePlan, PlannedMove, Standing, moved, plan_moves, switching, switching_still};
+pub use moves::{Liveness, MoveLimits, MovePlan, PlannedMove, moved, plan_moves, switching, switching_still};
 pub use pause::{MoveReason, PauseRow, pause, resume};
 pub use pipelines::Pipelines;
 pub use planner::{
-    Learners, NewMap, Replacement, RowChange, formed, founding_rows, joined, member_change, missing_learners, new_map,
+    Learners, NewMap, Replacement, RowChange, bootstrap_rows, formed, joined, member_change, missing_learners, new_map,
     replacement,
 };
 pub use preview::{PREVIEW_ADDS_MAX, Preview, PreviewMember, PreviewMove, WhatIf, preview};
 pub(crate) use recovery::losses_without;
-pub use recovery::{Loss, Remains, losses, meta_founded_anew, partitions_founded_anew};
+pub use recovery::{Loss, SurvivingReplica, force_recovered_meta, force_recovered_partitions, losses};
 pub use rows::{
-    DroppedRow, GridFounder, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, RemovedRow,
+    DroppedRow, GridBootstrapPeer, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, RemovedRow,
     ReplicaIdsRow, TaskMark,
 };
 pub use view::{MetaView, Versioned};
 pub use voters::{META_VOTERS_MAX, meta_voters, spare_voters};
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::{
+    BootstrapPeer as Founder, BootstrapRecord as FoundingRecord, GridBootstrapPeer as GridFounder,
+    Liveness as Standing, MAX_BOOTSTRAP_PEERS as FOUNDERS_MAX, SurvivingReplica as Remains,
+    bootstrap_rows as founding_rows, force_recovered_meta as meta_founded_anew,
+    force_recovered_partitions as partitions_founded_anew,
+};

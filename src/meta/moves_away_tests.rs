@@ -1,9 +1,9 @@
-//! Who takes the places of peers that are away, and who does not.
+//! Tests of how the replicas of unreachable peers are replaced.
 
 use super::*;
 
 #[test]
-fn who_joins_while_another_is_away_takes_its_place() {
+fn a_joining_peer_replaces_an_unreachable_one() {
     let mut rows = grid(3, 64, 3);
     let mut standing = all_alive(&rows);
     let away = NodeId(22);
@@ -12,14 +12,14 @@ fn who_joins_while_another_is_away_takes_its_place() {
     standing.alive.insert(NodeId(44));
     let begun = settle(&mut rows, &standing, &LIMITS);
     let before = held(&rows.view());
-    assert_eq!((before[&NodeId(11)], before[&NodeId(33)]), (64, 64), "no living copy goes");
+    assert_eq!((before[&NodeId(11)], before[&NodeId(33)]), (64, 64), "no live replica is removed");
     assert!(before[&NodeId(44)] == begun && begun >= 43, "{before:?}");
     standing.gone.insert(away);
     assert_eq!(begun + settle(&mut rows, &standing, &LIMITS), 64, "nothing is copied twice");
 }
 
 #[test]
-fn who_was_started_in_place_of_another_takes_all_its_places_at_once() {
+fn a_replacement_peer_takes_all_replicas_immediately() {
     let mut rows = grid(3, 64, 3);
     let mut standing = all_alive(&rows);
     standing.alive.remove(&NodeId(22));
@@ -29,19 +29,19 @@ fn who_was_started_in_place_of_another_takes_all_its_places_at_once() {
     assert_eq!(settle(&mut rows, &standing, &LIMITS), 64);
     let held_now = held(&rows.view());
     assert_eq!([11, 33, 44].map(|id| held_now[&NodeId(id)]), [64; 3], "{held_now:?}");
-    assert_eq!(settle(&mut rows, &standing, &LIMITS), 0, "nor does any of it go back while the other is away");
+    assert_eq!(settle(&mut rows, &standing, &LIMITS), 0, "nothing moves back while the peer is unreachable");
 
-    // It is back: everybody has his share again.
+    // The peer returns, and every member gets its share again.
     standing = all_alive(&rows);
     settle(&mut rows, &standing, &LIMITS);
     assert!(held(&rows.view()).values().all(|count| (43..=53).contains(count)), "{:?}", held(&rows.view()));
 }
 
 #[test]
-fn lost_copies_are_not_given_to_a_peer_that_is_away() {
+fn lost_replicas_are_not_placed_on_an_unreachable_peer() {
     let mut rows = grid(4, 64, 3);
     let mut standing = all_alive(&rows);
-    // Most of its places are taken, so that it would have more room than anybody.
+    // Most of its replicas move away, which makes it the least loaded peer.
     standing.alive.remove(&NodeId(22));
     join(&mut rows, 55, None);
     standing.alive.insert(NodeId(55));
@@ -52,12 +52,12 @@ fn lost_copies_are_not_given_to_a_peer_that_is_away() {
     let view = rows.view();
     let partitions = view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META);
     let is_left =
-        |row: &PlacementRow| has_majority(&standing, row) && row.replicas.iter().any(|(_, node)| *node == NodeId(33));
+        |row: &PlacementRow| has_quorum(&standing, row) && row.replicas.iter().any(|(_, node)| *node == NodeId(33));
     assert_eq!(partitions.filter(|row| is_left(row)).count(), 0, "{:?}", held(&view));
 }
 
 #[test]
-fn who_joins_while_the_only_peer_of_a_zone_is_away_leaves_the_copies_there() {
+fn replicas_stay_on_the_unreachable_sole_peer_of_a_zone() {
     let mut rows = grid(3, 32, 3);
     for (id, zone) in [(11, "a"), (22, "b"), (33, "c")] {
         join(&mut rows, id, Some(zone));

@@ -1,4 +1,4 @@
-//! The movement planner whatever happens, in any order: the placement becomes the target.
+//! Property test: the placement converges to the target under any sequence of events.
 
 use super::*;
 use proptest::prelude::*;
@@ -31,8 +31,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
-    /// Whatever happens on the way, in the end every partition has its copies, on living nodes
-    /// that stay, each zone at most its part, and nothing moves any more.
+    /// In the end every partition is fully replicated on live, remaining nodes, no zone exceeds its share, and nothing
+    /// moves.
     #[test]
     fn the_placement_becomes_the_target_whatever_happens_on_the_way(founders in 1u64..=3, events in events()) {
         let mut rows = grid(founders, 12, 3);
@@ -76,7 +76,7 @@ proptest! {
             let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
             rows.write_all(&plan.changes);
         }
-        // Peace: whoever is away is back.
+        // All unreachable peers return.
         standing = all_alive(&rows);
         settle(&mut rows, &standing, &LIMITS);
         let view = rows.view();

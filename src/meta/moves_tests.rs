@@ -1,5 +1,5 @@
-//! The movement planner against a small stand-in for the meta group's map: nodes come, go and die,
-//! moves end in any order, and the placement becomes the target.
+//! Tests of the move planner against a fake meta map: nodes join, leave and die, moves finish in any order, and the
+//! placement converges to the target.
 
 use super::super::members::{intend, removed};
 use super::super::meta_voters;
@@ -30,13 +30,13 @@ fn join(rows: &mut Rows, id: u64, zone: Option<&str>) {
     rows.write_all(&change);
 }
 
-fn all_alive(rows: &Rows) -> Standing {
-    Standing { alive: rows.view().members.keys().copied().collect(), ..Standing::default() }
+fn all_alive(rows: &Rows) -> Liveness {
+    Liveness { alive: rows.view().members.keys().copied().collect(), ..Liveness::default() }
 }
 
-/// Checks what must hold at every moment, of every row; `begun` moves were added by the latest plan.
-fn check(view: &MetaView, standing: &Standing, limits: &MoveLimits, begun: usize) {
-    // Moves that had lost their majority, and have it back, may be more than are begun.
+/// Checks the invariants of every row; `begun` is the number of moves that the latest plan started.
+fn check(view: &MetaView, standing: &Liveness, limits: &MoveLimits, begun: usize) {
+    // Moves that regain their quorum may exceed the limit, so check it only when moves were started.
     let moving = Load::of(view, standing).grid;
     assert!(begun == 0 || moving <= limits.per_grid, "{moving} moves at once");
     for row in view.placement.values().map(|placed| &placed.row) {
@@ -52,7 +52,7 @@ fn check(view: &MetaView, standing: &Standing, limits: &MoveLimits, begun: usize
 }
 
 /// Plans and ends moves until nothing is left to do; gives how many moves began.
-fn settle(rows: &mut Rows, standing: &Standing, limits: &MoveLimits) -> usize {
+fn settle(rows: &mut Rows, standing: &Liveness, limits: &MoveLimits) -> usize {
     let mut begun = 0;
     for round in 0.. {
         assert!(round < 1000, "the plan never comes to an end");
@@ -140,7 +140,7 @@ fn a_node_that_is_gone_is_replaced_where_there_is_another_and_stays_where_there_
 }
 
 #[test]
-fn a_dead_node_that_was_drained_or_removed_is_replaced_at_once() {
+fn a_dead_node_that_was_drained_or_removed_is_replaced_immediately() {
     for (intent, waits) in
         [(MemberIntent::Active, true), (MemberIntent::Draining, false), (MemberIntent::Removing, false)]
     {
@@ -149,7 +149,7 @@ fn a_dead_node_that_was_drained_or_removed_is_replaced_at_once() {
         settle(&mut rows, &standing, &LIMITS);
         let dead = NodeId(11);
         rows.write_all(&intend(&rows.view(), &dead.to_string(), intent).expect("planned").1);
-        // Dead, and not for so long that it counts as gone.
+        // Unreachable, but not yet declared dead.
         standing.alive.remove(&dead);
         let begun = plan_moves(&rows.view(), &standing, &LIMITS).expect("planned").begun;
         assert_eq!(begun.is_empty(), waits, "{intent:?}");
@@ -205,7 +205,7 @@ fn partitions_that_lost_their_majority_take_no_place_from_those_that_can_be_repa
     let (stuck, begun) = (with(&rows, 1), settle(&mut rows, &standing, &MoveLimits { per_grid: 2, per_node: 1 }));
     assert!(stuck > 2 && begun > 0, "{stuck} {begun}");
     assert_eq!((with(&rows, 1), with(&rows, 2)), (stuck, 0), "every partition that has a majority has three copies");
-    // One that loses its majority on the way gives its place back.
+    // A move that loses its quorum stops counting against the limit.
     standing.alive.extend([11, 22].map(NodeId));
     let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
     rows.write_all(&plan.changes);
@@ -216,7 +216,7 @@ fn partitions_that_lost_their_majority_take_no_place_from_those_that_can_be_repa
 }
 
 #[test]
-fn nobody_moves_to_a_node_that_is_away() {
+fn nothing_moves_to_an_unreachable_node() {
     let mut rows = grid(3, 16, 3);
     join(&mut rows, 44, None);
     let mut standing = all_alive(&rows);
@@ -225,7 +225,7 @@ fn nobody_moves_to_a_node_that_is_away() {
 }
 
 #[test]
-fn a_move_whose_newcomer_is_lost_is_given_up_and_planned_anew() {
+fn a_move_whose_target_is_lost_is_abandoned_and_replanned() {
     let mut rows = grid(3, 16, 3);
     join(&mut rows, 44, None);
     let mut standing = all_alive(&rows);
@@ -239,7 +239,7 @@ fn a_move_whose_newcomer_is_lost_is_given_up_and_planned_anew() {
     assert!(!rows.view().placement.values().any(|placed| placed.row.is_moving()));
     let newcomer = plan.begun[0].coming[0].0;
     assert!(rows.view().is_given_up(plan.begun[0].group, newcomer));
-    assert!(!rows.view().is_given_up(plan.begun[0].group, 1_000_000), "an id that this view has not heard of");
+    assert!(!rows.view().is_given_up(plan.begun[0].group, 1_000_000), "an id unknown to this view");
     standing = all_alive(&rows);
     assert!(settle(&mut rows, &standing, &LIMITS) > 0);
 }
@@ -248,12 +248,12 @@ fn a_move_whose_newcomer_is_lost_is_given_up_and_planned_anew() {
 fn nothing_is_sent_to_a_peer_whose_disk_is_full() {
     let mut rows = grid(3, 16, 3);
     join(&mut rows, 44, None);
-    let full = Standing { full: [NodeId(44)].into(), ..all_alive(&rows) };
+    let full = Liveness { full: [NodeId(44)].into(), ..all_alive(&rows) };
     let plan = plan_moves(&rows.view(), &full, &LIMITS).expect("a plan");
     assert!(plan.begun.is_empty(), "{plan:?}");
     // The others move among themselves all the same.
     join(&mut rows, 55, None);
-    let full = Standing { full: [NodeId(44)].into(), ..all_alive(&rows) };
+    let full = Liveness { full: [NodeId(44)].into(), ..all_alive(&rows) };
     let plan = plan_moves(&rows.view(), &full, &LIMITS).expect("a plan");
     let to: BTreeSet<NodeId> = plan.begun.iter().flat_map(|begun| &begun.coming).map(|(_, node)| *node).collect();
     assert_eq!(to, BTreeSet::from([NodeId(55)]));
@@ -281,7 +281,7 @@ fn lost_copies_go_where_there_is_room() {
 }
 
 #[test]
-fn a_newcomer_that_may_be_a_voter_already_is_not_given_up() {
+fn a_new_replica_that_may_already_vote_is_not_abandoned() {
     let mut rows = grid(3, 16, 3);
     join(&mut rows, 44, None);
     let mut standing = all_alive(&rows);
@@ -297,7 +297,7 @@ fn a_newcomer_that_may_be_a_voter_already_is_not_given_up() {
     assert!(giving_up.iter().any(|change| rows.write(change).is_err()));
 
     assert_eq!(switching(&rows.view(), group, true), Ok(None), "it is written already");
-    // A leader that is one no more wants to take its mark back; the next one has marked the row once more.
+    // A deposed leader tries to clear its mark after its successor has rewritten it.
     let late = switching(&rows.view(), group, false).expect("encodes").expect("it is marked");
     let again = switching_still(&rows.view(), group).expect("encodes").expect("it is marked");
     rows.write_all(&[again]);
@@ -305,7 +305,7 @@ fn a_newcomer_that_may_be_a_voter_already_is_not_given_up() {
     assert_eq!(plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").abandoned, []);
     standing.gone = BTreeSet::from([NodeId(44)]);
     let others = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").abandoned;
-    assert!(!others.is_empty() && !others.contains(&group), "its node gone or not: {others:?}");
+    assert!(!others.is_empty() && !others.contains(&group), "even if its node is declared dead: {others:?}");
     assert!(!rows.view().is_given_up(group, plan.begun[0].coming[0].0));
 
     let unmark = switching(&rows.view(), group, false).expect("encodes").expect("it is marked");
@@ -315,7 +315,7 @@ fn a_newcomer_that_may_be_a_voter_already_is_not_given_up() {
     rows.write_all(&given_up.changes);
     assert_eq!(switching(&rows.view(), group, true), Ok(None), "nothing moves");
     assert_eq!(switching_still(&rows.view(), group), Ok(None), "nothing is marked");
-    assert!(rows.write(&mark).is_err(), "a leader that has not heard of it changes nothing");
+    assert!(rows.write(&mark).is_err(), "a leader with a stale view changes nothing");
 }
 
 #[test]
@@ -355,13 +355,13 @@ fn a_removed_member_holds_nothing_and_leaves_a_note() {
     assert!(view.held_by(node).next().is_none());
     assert_eq!(member_change(&view, &member(node.0)).map_err(|error| error.code), Err(Code::MemberRemoved));
 
-    // A copy of the facts that knows neither that it came nor that it went cannot bring it back.
+    // A stale view that has seen neither its join nor its removal cannot bring it back.
     let mut old = before;
     old.members.remove(&node);
     let back = member_change(&old, &member(node.0)).expect("encodes");
     assert!(back.iter().any(|change| rows.clone().write(change).is_err()), "{back:?}");
 
-    // Whoever missed the answer asks again, by name or id; nobody else is meant by it.
+    // A retry by name or id succeeds and affects no other member.
     for who in ["n4", &node.to_string()] {
         assert_eq!(intend(&view, who, MemberIntent::Removing), Ok((node, Vec::new())), "{who}");
         let kept = intend(&view, who, MemberIntent::Draining).map_err(|error| error.code);
@@ -390,7 +390,7 @@ fn three_copies_become_two_when_a_third_of_the_grid_is_removed_and_drained_ones_
 }
 
 #[test]
-fn a_removal_that_was_to_leave_a_copy_on_a_peer_that_is_lost_is_planned_anew() {
+fn a_removal_that_keeps_a_replica_on_a_lost_peer_is_replanned() {
     let mut rows = grid(3, 8, 3);
     let mut standing = all_alive(&rows);
     let removing = |rows: &mut Rows, name| {
@@ -412,7 +412,7 @@ fn a_removal_that_was_to_leave_a_copy_on_a_peer_that_is_lost_is_planned_anew() {
     let (group, marked) = (moving[0], moving[1]);
     assert_eq!(row(&rows, group).target().len(), 2);
 
-    // As long as there is nobody else, the copy that is away is waited for.
+    // With no other member available, the move waits for the unreachable replica.
     standing.alive.remove(&NodeId(11));
     standing.gone.insert(NodeId(11));
     assert_eq!(plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").abandoned, []);
@@ -429,7 +429,7 @@ fn a_removal_that_was_to_leave_a_copy_on_a_peer_that_is_lost_is_planned_anew() {
         let table = rows.view().table();
         table.iter().map(|row| row.iter().copied().collect()).collect()
     };
-    // The copy that is away may come back, and is kept. Where it is one of two, nothing can change without it.
+    // The unreachable replica may return, so it is kept. If it is one of two, there is no quorum without it.
     let [stuck, two, three] =
         [&[11, 33][..], &[33, 44], &[11, 33, 44]].map(|ids| ids.iter().copied().map(NodeId).collect());
     assert_eq!(nodes(&rows), BTreeSet::from([BTreeSet::clone(&stuck), three]));
@@ -459,7 +459,7 @@ fn a_living_peer_that_is_removed_keeps_its_copies_while_one_that_may_take_them_i
     let plan = plan_moves(&rows.view(), &back, &LIMITS).expect("a plan");
     assert!(!plan.begun.is_empty() && plan.begun.iter().all(|begun| begun.coming.len() == 1), "{plan:?}");
     for lost in [&removed, &newcomer] {
-        // A dead peer's copy is none, and who is away for long is not waited for.
+        // A dead peer's replica does not count, and a peer declared dead is not waited for.
         let mut standing = standing.clone();
         standing.alive.remove(lost);
         standing.gone.extend((lost == &newcomer).then_some(newcomer));
@@ -469,7 +469,7 @@ fn a_living_peer_that_is_removed_keeps_its_copies_while_one_that_may_take_them_i
 }
 
 #[test]
-fn only_peers_that_carry_the_tasks_are_to_lead() {
+fn only_peers_with_all_tasks_registered_lead() {
     use super::super::rows::TaskMark;
     // More partitions than one plan reorders.
     let mut rows = grid(3, 160, 3);
@@ -490,7 +490,7 @@ fn only_peers_that_carry_the_tasks_are_to_lead() {
 }
 
 #[test]
-fn what_only_a_dead_peer_carried_keeps_nobody_from_leading() {
+fn a_task_registered_only_on_a_dead_peer_does_not_block_leadership() {
     use super::super::rows::TaskMark;
     let mut rows = grid(4, 16, 3);
     let mark = |name: &str| TaskMark { name: name.to_owned(), version: 1, fingerprint: 1 };
@@ -507,7 +507,7 @@ fn what_only_a_dead_peer_carried_keeps_nobody_from_leading() {
     };
     assert_eq!((may_lead(11, None), may_lead(22, None), may_lead(44, None)), (true, false, false));
     assert_eq!((may_lead(22, Some(11)), may_lead(44, Some(11))), (true, false));
-    // Given up for good, its partitions are led by those that carry the rest.
+    // Once it is declared dead, the peers that have the remaining tasks lead its partitions.
     let mut standing = all_alive(&rows);
     standing.alive.remove(&NodeId(11));
     standing.gone.insert(NodeId(11));
@@ -517,7 +517,7 @@ fn what_only_a_dead_peer_carried_keeps_nobody_from_leading() {
 }
 
 #[test]
-fn while_movement_is_paused_only_lost_replicas_are_created_anew() {
+fn only_repairs_proceed_while_movement_is_paused() {
     let mut rows = grid(4, 16, 3);
     join(&mut rows, 55, None);
     let mut standing = all_alive(&rows);
@@ -528,8 +528,8 @@ fn while_movement_is_paused_only_lost_replicas_are_created_anew() {
     let pausing = super::super::pause(&rows.view(), "ann", 5, false).expect("encodes");
     rows.write_all(&pausing);
     let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
-    assert!(plan.begun.is_empty() && plan.abandoned.is_empty(), "what is under way rests where it is: {plan:?}");
-    // A peer is lost: whatever it held is created anew, also of partitions whose move rests.
+    assert!(plan.begun.is_empty() && plan.abandoned.is_empty(), "moves in progress are only paused: {plan:?}");
+    // A peer is lost: all its replicas are re-created, including those of partitions with a paused move.
     standing.alive.remove(&NodeId(22));
     standing.gone.insert(NodeId(22));
     let lost = rows.view().held_by(NodeId(22)).filter(|(group, _)| *group != GroupId::META).count();

@@ -1,7 +1,7 @@
-//! Why data moves, and whether it may. Pure: rows and an operator's wish go in, a row change comes out.
+//! Reasons for moves, and the operator's pause. Pure.
 //!
-//! While movement is paused no move begins, and the copying for moves under way stands still. What was
-//! lost is created anew all the same, unless the pause says that this waits, too.
+//! While movement is paused, no move starts and the transfers of moves in progress are suspended. Lost replicas are
+//! still re-created unless the pause includes repairs.
 
 use super::codec::{Extra, Row};
 use super::keys::MetaKey;
@@ -16,25 +16,25 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveReason {
-    /// A replica's node is gone.
+    /// A replica's node is declared dead.
     Lost,
     /// There were fewer nodes than replicas.
     Missing,
-    /// A replica's node is away.
+    /// A replica's node is unreachable.
     Away,
-    /// A replica's node is being removed, and lives.
+    /// A replica's node is alive and being removed.
     Removed,
     /// A replica's node is being drained.
     Drained,
-    /// Every node gets its share.
+    /// Rebalancing, so that every node gets its share.
     Share,
-    /// A reason of later versions.
+    /// A reason added by a later version.
     #[serde(other)]
     Other,
 }
 
 impl MoveReason {
-    /// Whether it brings back what was lost: a pause does not stop that by itself.
+    /// Whether the move restores lost redundancy. By default a pause does not stop such moves.
     pub fn is_repair(self) -> bool {
         matches!(self, MoveReason::Lost | MoveReason::Missing | MoveReason::Away)
     }
@@ -66,12 +66,12 @@ impl MoveReason {
         MoveReason::ALL.into_iter().find(|reason| reason.name() == name).unwrap_or(MoveReason::Other)
     }
 
-    /// The reason as people read it.
+    /// A human-readable description.
     pub fn sentence(self) -> &'static str {
         match self {
-            MoveReason::Lost => "a replica's peer is gone",
+            MoveReason::Lost => "a replica's peer is declared dead",
             MoveReason::Missing => "there were fewer peers than replicas",
-            MoveReason::Away => "a replica's peer is away",
+            MoveReason::Away => "a replica's peer is unreachable",
             MoveReason::Removed => "a replica's peer is being removed",
             MoveReason::Drained => "a replica's peer is being drained",
             MoveReason::Share => "every peer gets its share",
@@ -86,14 +86,14 @@ impl fmt::Display for MoveReason {
     }
 }
 
-/// Somebody has paused movement. There is no such row while nobody has.
+/// The row that exists while movement is paused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseRow {
-    /// Who did, as they named themselves.
+    /// Who paused it (self-reported).
     pub by: String,
     /// When: Unix milliseconds.
     pub since_ms: u64,
-    /// Whether what was lost waits, too.
+    /// Whether repairs are paused too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repairs_too: bool,
     /// Fields of later versions.
@@ -104,29 +104,29 @@ pub struct PauseRow {
 impl Row for PauseRow {}
 
 impl PauseRow {
-    /// Whether a move of this kind may begin and go on.
+    /// Whether a move with this reason may start or continue.
     pub fn allows(&self, why: MoveReason) -> bool {
         why.is_repair() && !self.repairs_too
     }
 }
 
 impl MetaView {
-    /// Whether moves of this kind may begin and go on.
+    /// Whether moves with this reason may start or continue.
     pub fn may_move(&self, why: MoveReason) -> bool {
         self.pause.as_ref().is_none_or(|pause| pause.row.allows(why))
     }
 
-    /// Whether the copying for a placement row's newcomers may go on. What is no move, a replica that
-    /// has fallen behind, is never held up.
+    /// Whether snapshot transfers for this row may proceed. A transfer to a lagging replica outside a move is never
+    /// paused.
     pub fn may_copy(&self, row: &PlacementRow) -> bool {
         !row.is_moving() || row.why.is_none_or(|why| self.may_move(why))
     }
 }
 
-/// Pauses movement, or says of a pause that there is who asked for it last.
+/// Pauses movement, or updates an existing pause with the latest request.
 ///
 /// # Errors
-/// `Internal`, when the row cannot be encoded.
+/// `Internal` when the row cannot be encoded.
 pub fn pause(view: &MetaView, by: &str, now_ms: u64, repairs_too: bool) -> Result<Vec<RowChange>> {
     let present = view.pause.as_ref();
     if present.is_some_and(|pause| pause.row.by == by && pause.row.repairs_too == repairs_too) {
@@ -137,7 +137,7 @@ pub fn pause(view: &MetaView, by: &str, now_ms: u64, repairs_too: bool) -> Resul
     RowChange::of(&MetaKey::Pause, present.map(|pause| pause.revision), &row).map(|change| vec![change])
 }
 
-/// Lets everything move again; no change when nobody has paused it.
+/// Resumes movement; no change if it is not paused.
 pub fn resume(view: &MetaView) -> Vec<RowChange> {
     view.pause.iter().map(|pause| RowChange::delete(&MetaKey::Pause, pause.revision)).collect()
 }

@@ -114,7 +114,7 @@ pub struct Pipelines {
 }
 
 impl Pipelines {
-    /// Takes in a meta row, if it is one of these.
+    /// Applies a meta row if it belongs to pipelines.
     pub(super) fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
         if let Some(name) = key.strip_prefix(PREFIX) {
             put(&mut self.rows, name.to_owned(), read(key, revision, bytes)?);

@@ -1,9 +1,11 @@
-//! Works out which rows to write. Pure: facts in, row changes out.
+//! Computes the row changes for bootstrap, members, replica replacement and new maps. Pure.
 
 use super::codec::{Extra, Row};
-use super::founding::{Founder, FoundingRecord};
+use super::founding::{BootstrapPeer, BootstrapRecord};
 use super::keys::MetaKey;
-use super::rows::{GridFounder, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, ReplicaIdsRow};
+use super::rows::{
+    GridBootstrapPeer, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, ReplicaIdsRow,
+};
 use super::view::{MetaView, Versioned};
 use crate::error::{Code, Error, Result};
 use crate::ring::{self, RingNode};
@@ -18,9 +20,9 @@ const ACTIVE_VERSION: u32 = 1;
 /// Map id 0 is the meta group's built-in map.
 const FIRST_MAP_ID: u32 = 1;
 
-/// One conditional write of a row. Of a list, each is written only if those before it were; when one
-/// is refused, the whole is worked out again from a newer view. What was written before then does no
-/// harm: an id that nobody uses.
+/// A conditional write of one row. In a list, each change is written only if the preceding ones were. If one is
+/// rejected, the whole list is recomputed from a newer view. Earlier writes are harmless: at worst they leave an unused
+/// id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowChange {
     /// The row.
@@ -42,18 +44,18 @@ impl RowChange {
         RowChange { key: key.to_string(), condition: Condition::Revision(revision), value: None }
     }
 
-    /// Changes nothing: what goes with it is only written while there is no such row.
+    /// A guard that changes nothing: the accompanying changes are written only if this row is absent.
     pub(super) fn absent(key: &MetaKey) -> Self {
         RowChange { key: key.to_string(), condition: Condition::Absent, value: None }
     }
 }
 
-/// The rows of a new grid. Replica ids count from 1: first the meta group's, one per founder in the
-/// founders' order, then the partitions'. The grid's own row comes last: who sees it sees them all.
+/// The rows of a new grid. Replica ids start at 1: first the meta group's, one per bootstrap peer in order, then the
+/// partitions'. The grid row comes last, so a reader that sees it sees all rows.
 ///
 /// # Errors
-/// `Internal`, when a row cannot be encoded.
-pub fn founding_rows(record: &FoundingRecord) -> Result<Vec<(String, Bytes)>> {
+/// `Internal` when a row cannot be encoded.
+pub fn bootstrap_rows(record: &BootstrapRecord) -> Result<Vec<(String, Bytes)>> {
     let mut next: ReplicaId = 1;
     let mut placed = |group: GroupId, nodes: Vec<NodeId>, formed: bool| {
         let replicas: Vec<(ReplicaId, NodeId)> = (next..).zip(nodes).collect();
@@ -74,7 +76,7 @@ pub fn founding_rows(record: &FoundingRecord) -> Result<Vec<(String, Bytes)>> {
     };
     let founders = record.founders.iter().map(|founder| founder.node).collect();
     let mut placement = vec![placed(GroupId::META, founders, true)];
-    let ring_node = |f: &Founder| RingNode { node: f.node, weight: f.weight, zone: f.zone.clone(), leads: true };
+    let ring_node = |f: &BootstrapPeer| RingNode { node: f.node, weight: f.weight, zone: f.zone.clone(), leads: true };
     let nodes: Vec<RingNode> = record.founders.iter().map(ring_node).collect();
     let target = ring::place(&nodes, record.partitions, record.replicas, &[]);
     for (partition, nodes) in (0..).map(PartitionId).zip(target.replicas) {
@@ -94,7 +96,7 @@ pub fn founding_rows(record: &FoundingRecord) -> Result<Vec<(String, Bytes)>> {
     Ok(rows)
 }
 
-fn first_member_row(founder: &Founder, since: u64) -> MemberRow {
+fn first_member_row(founder: &BootstrapPeer, since: u64) -> MemberRow {
     MemberRow {
         node: founder.node,
         name: founder.name.clone(),
@@ -109,8 +111,8 @@ fn first_member_row(founder: &Founder, since: u64) -> MemberRow {
     }
 }
 
-fn grid_row(record: &FoundingRecord) -> GridRow {
-    let founder = |founder: &Founder| GridFounder { node: founder.node, address: founder.address.clone() };
+fn grid_row(record: &BootstrapRecord) -> GridRow {
+    let founder = |founder: &BootstrapPeer| GridBootstrapPeer { node: founder.node, address: founder.address.clone() };
     GridRow {
         grid: record.grid,
         founders: record.founders.iter().map(founder).collect(),
@@ -122,7 +124,7 @@ fn grid_row(record: &FoundingRecord) -> GridRow {
     }
 }
 
-/// Issues `count` replica ids: the first of them, and the change that issues them.
+/// Allocates `count` replica ids. Returns the first id and the change that allocates them.
 pub(super) fn issue(view: &MetaView, count: u64) -> Result<(ReplicaId, RowChange)> {
     let issuer = view.replica_ids.as_ref();
     let Versioned { revision, row } = issuer.ok_or_else(|| missing(&MetaKey::ReplicaIds))?;
@@ -145,11 +147,11 @@ pub struct Replacement {
     pub changes: Vec<RowChange>,
 }
 
-/// Replaces a lost replica by one under a new id, on the same node. `None` when the group does not
-/// want that replica any more: it has been replaced already.
+/// Replaces a lost replica with one under a new id on the same node. `None` if the placement no longer lists it because
+/// it was already replaced.
 ///
 /// # Errors
-/// `NotReady` before the grid is founded.
+/// `NotReady` before bootstrap.
 pub fn replacement(view: &MetaView, group: GroupId, lost: ReplicaId) -> Result<Option<Replacement>> {
     let Some(Versioned { revision, row }) = view.placement.get(&group) else { return Ok(None) };
     let (new, issued) = issue(view, 1)?;
@@ -159,7 +161,7 @@ pub fn replacement(view: &MetaView, group: GroupId, lost: ReplicaId) -> Result<O
     let Some((replica, node)) = all.find(|(replica, _)| *replica == lost) else { return Ok(None) };
     *replica = new;
     let node = *node;
-    // One that was on its way out goes at once: nothing is issued in its place.
+    // A replica that was leaving anyway is removed immediately, without a replacement.
     if row.leaving.contains(&lost) {
         row.leaving.retain(|id| *id != lost);
         row.replicas.retain(|(id, _)| *id != new);
@@ -171,22 +173,22 @@ pub fn replacement(view: &MetaView, group: GroupId, lost: ReplicaId) -> Result<O
     Ok(Some(Replacement { node, new, changes: vec![issued, replaced] }))
 }
 
-/// What the meta group's membership lacks.
+/// Differences between the meta group's desired and committed membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Learners {
-    /// Ids for members that have none yet: to be written, in this order, before anything is added.
+    /// Allocates ids for members that have none. Write these, in order, before adding learners.
     pub changes: Vec<RowChange>,
     /// Wanted and not in the membership: to be added as learners.
     pub add: Vec<(ReplicaId, NodeId)>,
-    /// In the membership and not wanted: to be removed, once what replaces it votes.
+    /// In the membership but not in the placement: to be removed once its replacement is a voter.
     pub remove: Vec<ReplicaId>,
 }
 
-/// Compares the meta group's committed membership (voters and learners) with the members: each
-/// member follows the meta group, so that it has the grid's facts at hand.
+/// Compares the meta group's committed membership (voters and learners) with the grid's members. Every member
+/// replicates the meta group, so that it has the metadata locally.
 ///
 /// # Errors
-/// `NotReady` before the grid is founded.
+/// `NotReady` before bootstrap.
 pub fn missing_learners(view: &MetaView, membership: &BTreeMap<ReplicaId, NodeId>) -> Result<Learners> {
     let key = MetaKey::Placement(GroupId::META);
     let Versioned { revision, row } = view.placement.get(&GroupId::META).ok_or_else(|| missing(&key))?;
@@ -208,18 +210,18 @@ pub fn missing_learners(view: &MetaView, membership: &BTreeMap<ReplicaId, NodeId
     Ok(learners)
 }
 
-/// Writes down a member that joins, or that has come back with another name, address, zone, weight
-/// or incarnation. Nothing when the row says so already, or tells of a later incarnation.
+/// Records a member that joins, or returns with a different name, address, zone, weight or incarnation. No changes if
+/// the row is up to date or has a later incarnation.
 ///
 /// # Errors
-/// `MemberRemoved` for a node that was removed; `Internal`, when the row cannot be encoded.
+/// `MemberRemoved` for a removed node; `Internal` when the row cannot be encoded.
 pub fn member_change(view: &MetaView, member: &MemberRow) -> Result<Vec<RowChange>> {
     let key = MetaKey::Member(member.node);
     if view.removed.contains_key(&member.node) {
         return Err(Error::new(Code::MemberRemoved, "this node was removed from the grid").at(&*member.name));
     }
     let Some(Versioned { revision, row }) = view.members.get(&member.node) else {
-        // An old copy may know neither that it came nor that it was removed since.
+        // A stale view may have missed both the node's join and its removal.
         return Ok(vec![RowChange::of(&key, None, member)?, RowChange::absent(&MetaKey::Removed(member.node))]);
     };
     let extra = row.extra.clone().into_iter().chain(member.extra.clone()).collect();
@@ -230,17 +232,17 @@ pub fn member_change(view: &MetaView, member: &MemberRow) -> Result<Vec<RowChang
     Ok(vec![RowChange::of(&key, Some(*revision), &changed)?])
 }
 
-/// As [`member_change`] for a node that asks to be taken in. It says nothing of its tasks yet: those of
-/// a member that comes once more stay as they are until it reports in.
+/// Like [`member_change`], for a join request. The request lists no tasks, so a returning member keeps its recorded
+/// tasks until it reports them.
 ///
 /// # Errors
-/// As [`member_change`].
+/// See [`member_change`].
 pub fn joined(view: &MetaView, member: &MemberRow) -> Result<Vec<RowChange>> {
     let tasks = view.member(member.node).map(|row| row.tasks.clone()).unwrap_or_default();
     member_change(view, &MemberRow { tasks, ..member.clone() })
 }
 
-/// Writes down that a group has been initialized. `None` when the row says so already.
+/// Records that a group has been initialized. `None` if that is already recorded.
 ///
 /// # Errors
 /// `NotReady` when there is no such group.
@@ -254,7 +256,7 @@ pub fn formed(view: &MetaView, group: GroupId) -> Result<Option<RowChange>> {
     RowChange::of(&key, Some(*revision), &row).map(Some)
 }
 
-/// A map that is wanted.
+/// A planned creation of a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewMap {
     /// Its descriptor: the present one, or the one that the changes create.
@@ -263,11 +265,11 @@ pub struct NewMap {
     pub changes: Vec<RowChange>,
 }
 
-/// Creates a map unless it is there.
+/// Creates a map unless it exists.
 ///
 /// # Errors
-/// `MapExists` when it is there with other codecs, schema or options; `InvalidRequest` for options
-/// that make no sense; `NotReady` before the grid is founded.
+/// `MapExists` when it exists with other codecs, schema or options; `InvalidRequest` for invalid options; `NotReady`
+/// before bootstrap.
 pub fn new_map(view: &MetaView, wanted: &MapSpec) -> Result<NewMap> {
     if let Some(present) = view.map(&wanted.name) {
         if !wanted.matches(present) {
@@ -275,7 +277,7 @@ pub fn new_map(view: &MetaView, wanted: &MapSpec) -> Result<NewMap> {
                 format!("{} keys and {} values, schema {}, {}", d.key_codec, d.value_codec, d.schema, d.options)
             };
             let asked = wanted.descriptor(present.id);
-            let what = format!("map {:?} has {}; asked for were {}", wanted.name, describe(present), describe(&asked));
+            let what = format!("map {:?} has {}; the request has {}", wanted.name, describe(present), describe(&asked));
             return Err(Error::new(Code::MapExists, what));
         }
         return Ok(NewMap { descriptor: present.clone(), changes: Vec::new() });

@@ -1,4 +1,4 @@
-//! The planner against a small stand-in for the meta group's map.
+//! Tests of the planner against a fake meta map.
 
 use super::super::rows::TaskMark;
 use super::super::testing::{Rows, member};

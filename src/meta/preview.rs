@@ -1,9 +1,9 @@
-//! What would move if members came, were drained or were removed. Pure: the rows, who stands where and how
-//! large partitions are go in; what each member would hold, and the moves in the order in which they would
-//! begin, come out. It runs the same planner as the grid, on a copy of its rows: nothing is written.
+//! Previews the effect of adding, draining or removing members. From the meta rows, member liveness and partition
+//! sizes, it computes each member's resulting load and the moves in start order. It runs the real planner on a copy of
+//! the rows and writes nothing.
 
 use super::members::intend;
-use super::moves::{MoveLimits, MovePlan, PlannedMove, Standing, moved, plan_all};
+use super::moves::{Liveness, MoveLimits, MovePlan, PlannedMove, moved, plan_all};
 use super::planner::{RowChange, joined, missing};
 use super::rows::{MemberIntent, MemberRow, PlacementRow, TaskMark};
 use super::view::MetaView;
@@ -12,39 +12,39 @@ use crate::error::{Code, Error, Result};
 use crate::types::{GroupId, Incarnation, NodeId, PartitionId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Members that a preview may add.
+/// Maximum members that a preview may add.
 pub const PREVIEW_ADDS_MAX: u32 = 1000;
 
-/// Plans that a preview makes one after the other: the second finds nothing to do, or hardly anything.
+/// Maximum planning rounds. The second usually finds little or nothing to do.
 const ROUNDS_MAX: usize = 16;
 
-/// What is to be imagined.
+/// The hypothetical changes to preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WhatIf {
     /// New members.
     pub add: u32,
-    /// Their zones, in turns; none: each is alone.
+    /// Their zones, assigned round-robin. If empty, each member is its own zone.
     pub zones: Vec<String>,
     /// The weight of each.
     pub weight: u32,
-    /// Members, by name or id, that are to hold nothing.
+    /// Members to drain, by name or id.
     pub drain: Vec<String>,
-    /// Members, by name or id, that are to go for good.
+    /// Members to remove, by name or id.
     pub remove: Vec<String>,
 }
 
 /// A member before and after.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreviewMember {
-    /// Its id; a made-up one if it is new.
+    /// Its id; synthetic for a new member.
     pub node: NodeId,
     /// Its name.
     pub name: String,
     /// Its zone.
     pub zone: Option<String>,
-    /// Whether it is only imagined.
+    /// Whether it is hypothetical.
     pub is_new: bool,
-    /// Whether it is away: the preview takes it for gone.
+    /// Whether it is unreachable; the preview treats it as dead.
     pub is_away: bool,
     /// Replicas that it holds now, and afterwards.
     pub replicas: (usize, usize),
@@ -55,56 +55,56 @@ pub struct PreviewMember {
 /// A partition that would move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreviewMove {
-    /// Which.
+    /// The partition.
     pub partition: PartitionId,
-    /// Who would get a copy.
+    /// Nodes that would gain a replica.
     pub coming: Vec<NodeId>,
-    /// Who would give theirs up.
+    /// Nodes that would lose their replica.
     pub leaving: Vec<NodeId>,
-    /// Why, for people.
+    /// A human-readable reason.
     pub why: String,
     /// Bytes that would be sent, if the partition's size is known.
     pub bytes: Option<u64>,
 }
 
-/// What would happen.
+/// The result of a preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Preview {
-    /// All members, by name, the imagined ones last.
+    /// All members, sorted by name, with hypothetical ones last.
     pub members: Vec<PreviewMember>,
     /// The moves, in the order in which they would begin.
     pub moves: Vec<PreviewMove>,
-    /// Partitions that move already; the preview begins behind them.
+    /// Moves already in progress; the preview assumes that they complete.
     pub under_way: usize,
-    /// Replicas that would be missing afterwards, for want of members.
+    /// Replicas that would be missing afterwards because there are too few members.
     pub missing: usize,
 }
 
-/// Works out what would happen. `sizes` are the bytes of partitions, as far as they are known.
+/// Computes a preview. `sizes` holds the known partition sizes in bytes.
 ///
 /// # Errors
-/// `NotReady` before the grid is founded; `NoSuchMember`; `InvalidRequest` for what makes no sense.
+/// `NotReady` before bootstrap; `NoSuchMember`; `InvalidRequest` for an invalid request.
 pub fn preview(
     view: &MetaView,
-    standing: &Standing,
+    standing: &Liveness,
     limits: &MoveLimits,
     what_if: &WhatIf,
     sizes: &BTreeMap<GroupId, u64>,
 ) -> Result<Preview> {
     let grid = view.grid.as_ref().ok_or_else(|| missing(&MetaKey::Grid))?;
-    let (mut imagined, mut standing) = (view.clone(), standing.clone());
-    // What would move if it may.
-    imagined.pause = None;
-    let new = add(&mut imagined, what_if)?;
+    let (mut simulated, mut standing) = (view.clone(), standing.clone());
+    // A preview ignores any pause.
+    simulated.pause = None;
+    let new = add(&mut simulated, what_if)?;
     standing.alive.extend(&new);
     for (members, intent) in [(&what_if.drain, MemberIntent::Draining), (&what_if.remove, MemberIntent::Removing)] {
         for member in members {
-            let (_, changes) = intend(&imagined, member, intent)?;
-            write(&mut imagined, &changes)?;
+            let (_, changes) = intend(&simulated, member, intent)?;
+            write(&mut simulated, &changes)?;
         }
     }
-    let under_way = finish(&mut imagined)?;
-    let moves = in_turns(run(&mut imagined, &standing)?, limits);
+    let under_way = finish(&mut simulated)?;
+    let moves = in_start_order(run(&mut simulated, &standing)?, limits);
     let one = |planned: PlannedMove| {
         let nodes = |replicas: &[(ReplicaId, NodeId)]| replicas.iter().map(|(_, node)| *node).collect::<Vec<_>>();
         let copies = planned.coming.len() as u64;
@@ -116,19 +116,19 @@ pub fn preview(
             bytes: if copies == 0 { Some(0) } else { sizes.get(&planned.group).map(|bytes| bytes * copies) },
         }
     };
-    let copies = imagined.table().iter().flatten().filter(|node| !standing.gone.contains(node)).count();
+    let copies = simulated.table().iter().flatten().filter(|node| !standing.gone.contains(node)).count();
     Ok(Preview {
-        members: members(view, &imagined, &standing, &new),
+        members: members(view, &simulated, &standing, &new),
         moves: moves.into_iter().map(one).collect(),
         under_way,
         missing: (grid.row.partitions as usize * grid.row.replicas).saturating_sub(copies),
     })
 }
 
-/// Adds the imagined members: they carry every task, as if they ran the same program.
+/// Adds the hypothetical members with every task registered, as if they ran the same program.
 fn add(view: &mut MetaView, what_if: &WhatIf) -> Result<Vec<NodeId>> {
     if what_if.add > PREVIEW_ADDS_MAX {
-        let what = format!("a plan can add {PREVIEW_ADDS_MAX} members at once, {} were asked for", what_if.add);
+        let what = format!("a plan can add at most {PREVIEW_ADDS_MAX} members, but {} were requested", what_if.add);
         return Err(Error::new(Code::InvalidRequest, what));
     }
     let mark = |(name, version): (&str, u32)| TaskMark { name: name.to_owned(), version, fingerprint: 0 };
@@ -160,7 +160,7 @@ fn add(view: &mut MetaView, what_if: &WhatIf) -> Result<Vec<NodeId>> {
     Ok(free)
 }
 
-/// Takes changes in as if the meta group had written them.
+/// Applies changes as if the meta group had written them.
 fn write(view: &mut MetaView, changes: &[RowChange]) -> Result<()> {
     for change in changes {
         let revision = view.version + 1;
@@ -169,7 +169,7 @@ fn write(view: &mut MetaView, changes: &[RowChange]) -> Result<()> {
     Ok(())
 }
 
-/// Ends all moves under way; how many there were.
+/// Completes all moves in progress and returns their number.
 fn finish(view: &mut MetaView) -> Result<usize> {
     let moving: Vec<GroupId> =
         view.placement.values().map(|placed| &placed.row).filter(|row| row.is_moving()).map(|row| row.group).collect();
@@ -183,7 +183,7 @@ fn finish(view: &mut MetaView) -> Result<usize> {
 }
 
 /// Plans and ends moves until nothing is left to do.
-fn run(view: &mut MetaView, standing: &Standing) -> Result<Vec<PlannedMove>> {
+fn run(view: &mut MetaView, standing: &Liveness) -> Result<Vec<PlannedMove>> {
     let mut begun = Vec::new();
     for _ in 0..ROUNDS_MAX {
         let MovePlan { changes, begun: more, .. } = plan_all(view, standing)?;
@@ -197,9 +197,9 @@ fn run(view: &mut MetaView, standing: &Standing) -> Result<Vec<PlannedMove>> {
     Ok(begun)
 }
 
-/// The order in which moves begin if each ends as soon as all that began with it have: one that finds a node
-/// busy is passed by others.
-fn in_turns(moves: Vec<PlannedMove>, limits: &MoveLimits) -> Vec<PlannedMove> {
+/// Orders moves by start time, assuming that they run in waves that finish together. A move whose node is busy is
+/// deferred to a later wave.
+fn in_start_order(moves: Vec<PlannedMove>, limits: &MoveLimits) -> Vec<PlannedMove> {
     let mut ordered = Vec::with_capacity(moves.len());
     let mut waiting = VecDeque::from(moves);
     while !waiting.is_empty() {
@@ -220,7 +220,7 @@ fn in_turns(moves: Vec<PlannedMove>, limits: &MoveLimits) -> Vec<PlannedMove> {
     ordered
 }
 
-fn members(before: &MetaView, after: &MetaView, standing: &Standing, new: &[NodeId]) -> Vec<PreviewMember> {
+fn members(before: &MetaView, after: &MetaView, standing: &Liveness, new: &[NodeId]) -> Vec<PreviewMember> {
     let ((held, led), (then_held, then_led)) = (counts(before, standing), counts(after, standing));
     let count = |counts: &BTreeMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
     let member = |row: &MemberRow| PreviewMember {
@@ -233,13 +233,13 @@ fn members(before: &MetaView, after: &MetaView, standing: &Standing, new: &[Node
         leaders: (count(&led, row.node), count(&then_led, row.node)),
     };
     let mut members: Vec<PreviewMember> = after.members.values().map(|placed| member(&placed.row)).collect();
-    // Names count as people count: n2 before n10.
+    // Natural order: n2 before n10.
     members.sort_by(|a, b| (a.is_new, a.name.len(), &a.name, a.node).cmp(&(b.is_new, b.name.len(), &b.name, b.node)));
     members
 }
 
 /// Per node the replicas that it holds, and the partitions that it is to lead: none without a quorum.
-fn counts(view: &MetaView, standing: &Standing) -> (BTreeMap<NodeId, usize>, BTreeMap<NodeId, usize>) {
+fn counts(view: &MetaView, standing: &Liveness) -> (BTreeMap<NodeId, usize>, BTreeMap<NodeId, usize>) {
     let (mut held, mut led) = (BTreeMap::new(), BTreeMap::new());
     for row in view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META) {
         row.replicas.iter().for_each(|(_, node)| *held.entry(*node).or_default() += 1);

@@ -1,4 +1,4 @@
-//! Previews of a small grid: what is shown is what the planner then does.
+//! Tests that previews of a small grid match what the planner then does.
 
 use super::super::testing::Rows;
 use super::super::{formed, plan_moves};
@@ -6,14 +6,14 @@ use super::*;
 
 const LIMITS: MoveLimits = MoveLimits { per_grid: 8, per_node: 4 };
 
-fn grid(founders: u64, partitions: u32) -> (Rows, Standing) {
+fn grid(founders: u64, partitions: u32) -> (Rows, Liveness) {
     let mut rows = Rows::founded_with(founders, partitions, 3);
     for partition in 0..partitions {
         let change = formed(&rows.view(), PartitionId(partition).group()).expect("a group").expect("not yet");
         rows.write_all(&[change]);
     }
     let alive = rows.view().members.keys().copied().collect();
-    (rows, Standing { alive, ..Standing::default() })
+    (rows, Liveness { alive, ..Liveness::default() })
 }
 
 fn what_if(add: u32, drain: &[&str], remove: &[&str]) -> WhatIf {
@@ -21,7 +21,7 @@ fn what_if(add: u32, drain: &[&str], remove: &[&str]) -> WhatIf {
     WhatIf { add, weight: 1, drain: names(drain), remove: names(remove), ..WhatIf::default() }
 }
 
-fn shown(rows: &Rows, standing: &Standing, what_if: &WhatIf) -> Result<Preview> {
+fn shown(rows: &Rows, standing: &Liveness, what_if: &WhatIf) -> Result<Preview> {
     let sizes = (0..64).map(|partition| (PartitionId(partition).group(), 100)).collect();
     preview(&rows.view(), standing, &LIMITS, what_if, &sizes)
 }
@@ -70,7 +70,7 @@ fn the_moves_stand_in_the_order_in_which_the_planner_begins_them() {
 }
 
 #[test]
-fn a_removal_without_anybody_to_take_over_says_what_is_missing() {
+fn a_removal_without_a_replacement_reports_missing_replicas() {
     let (rows, standing) = grid(3, 16);
     let preview = shown(&rows, &standing, &what_if(0, &[], &["n3"])).expect("a preview");
     assert_eq!((preview.missing, then(&preview, "n3").0), (16, 0));
@@ -79,7 +79,7 @@ fn a_removal_without_anybody_to_take_over_says_what_is_missing() {
 }
 
 #[test]
-fn a_dead_member_is_taken_for_gone_and_moves_under_way_for_done() {
+fn a_preview_replaces_dead_members_and_completes_running_moves() {
     let (mut rows, mut standing) = grid(4, 16);
     let (_, changes) = intend(&rows.view(), "n1", MemberIntent::Draining).expect("a member");
     rows.write_all(&changes);

@@ -1,6 +1,5 @@
-//! What is left of the grid's groups when peers are lost for good, and the rows with which they are founded
-//! anew. Pure: what the surviving peers have goes in; losses and row changes come out. It never decides
-//! that a peer is lost: people do.
+//! Plans forced recovery after a permanent loss of peers. From the survivors' replicas, it computes which groups lost
+//! their quorum and the row changes that recover them. Pure. Only an operator decides that a peer is lost.
 
 use super::codec::Extra;
 use super::keys::MetaKey;
@@ -13,70 +12,70 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a surviving peer has of one group.
+/// A surviving peer's replica of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Remains {
+pub struct SurvivingReplica {
     /// The group.
     pub group: GroupId,
     /// The peer.
     pub node: NodeId,
     /// Its replica.
     pub replica: ReplicaId,
-    /// Term and index of its last entry; `None` of one that never had any.
+    /// Term and index of its last entry; `None` if it never had one.
     pub last: Option<(u64, u64)>,
     /// The group's voters, as this replica knows: two sets in a joint change, none if it does not run.
     pub voters: Vec<BTreeMap<ReplicaId, NodeId>>,
-    /// Whether its rows are of one moment: a copy that was being made may not have got that far.
+    /// Whether its rows are consistent, which may not hold after an interrupted snapshot transfer.
     pub whole: bool,
 }
 
-/// A group that has lost the majority of its voters.
+/// A group that has lost its quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
     /// The group.
     pub group: GroupId,
-    /// The replica that has most of it; `None` where no copy is left.
-    pub best: Option<Remains>,
-    /// The voters' nodes that are not there.
+    /// The most up-to-date surviving replica, if any.
+    pub best: Option<SurvivingReplica>,
+    /// The nodes of the missing voters.
     pub gone: BTreeSet<NodeId>,
 }
 
-/// The groups that none of the surviving replicas can go on with, each with what is left of it.
-pub fn losses(groups: impl IntoIterator<Item = GroupId>, remains: &[Remains]) -> Vec<Loss> {
+/// The groups in which no surviving replica can reach a quorum, each with its best survivor.
+pub fn losses(groups: impl IntoIterator<Item = GroupId>, remains: &[SurvivingReplica]) -> Vec<Loss> {
     losses_without(groups, remains, &BTreeSet::new())
 }
 
 /// As [`losses`], where the `fenced` replicas still have their data but cannot vote.
 pub(crate) fn losses_without(
     groups: impl IntoIterator<Item = GroupId>,
-    remains: &[Remains],
+    remains: &[SurvivingReplica],
     fenced: &BTreeSet<ReplicaId>,
 ) -> Vec<Loss> {
-    let mut by_group: BTreeMap<GroupId, Vec<&Remains>> = BTreeMap::new();
+    let mut by_group: BTreeMap<GroupId, Vec<&SurvivingReplica>> = BTreeMap::new();
     for one in remains {
         by_group.entry(one.group).or_default().push(one);
     }
     let loss = |group: GroupId| {
         let left = by_group.get(&group).map_or(&[][..], Vec::as_slice);
         let is_there = |id: &ReplicaId| !fenced.contains(id) && left.iter().any(|one| one.replica == *id);
-        let has_majority =
+        let has_quorum =
             |voters: &BTreeMap<ReplicaId, NodeId>| voters.keys().filter(|id| is_there(id)).count() > voters.len() / 2;
-        if left.iter().any(|one| !one.voters.is_empty() && one.voters.iter().all(has_majority)) {
+        if left.iter().any(|one| !one.voters.is_empty() && one.voters.iter().all(has_quorum)) {
             return None;
         }
         let voters = left.iter().flat_map(|one| &one.voters).flatten();
         let gone = voters.filter(|(id, _)| !is_there(id)).map(|(_, node)| *node).collect();
-        // Of two logs the one with the later last term has all that was committed before it, whatever their
-        // lengths. The rest makes the choice the same wherever it is made.
-        let rank = |one: &&&Remains| (one.whole, one.last, Reverse(one.node));
+        // The log with the later last term has everything committed before that term, regardless of length. The node id
+        // makes the choice deterministic.
+        let rank = |one: &&&SurvivingReplica| (one.whole, one.last, Reverse(one.node));
         let best = left.iter().filter(|one| one.last.is_some()).max_by_key(rank).map(|one| (*one).clone());
         Some(Loss { group, best, gone })
     };
     groups.into_iter().filter_map(loss).collect()
 }
 
-/// The lost peers are members no more, whatever they still were to hold, and refused if they come back.
-fn cut_off(view: &MetaView, lost: &BTreeSet<NodeId>) -> Result<Vec<RowChange>> {
+/// Marks the lost peers as removed, whatever replicas are still assigned to them, so that they cannot rejoin.
+fn remove_lost_peers(view: &MetaView, lost: &BTreeSet<NodeId>) -> Result<Vec<RowChange>> {
     let mut changes = Vec::new();
     for Versioned { revision, row } in view.members.values().filter(|member| lost.contains(&member.row.node)) {
         if row.intent != MemberIntent::Removing {
@@ -91,12 +90,12 @@ fn cut_off(view: &MetaView, lost: &BTreeSet<NodeId>) -> Result<Vec<RowChange>> {
     Ok(changes)
 }
 
-/// The meta group goes on with one voter, and without any member but the survivors, which get new replicas.
-/// Nothing when the rows say so already.
+/// Force-recovers the meta group with a single voter. Only the survivors remain members, and they get new replicas. No
+/// changes if this is already recorded.
 ///
 /// # Errors
-/// `NotReady` before the grid is founded.
-pub fn meta_founded_anew(
+/// `NotReady` before bootstrap.
+pub fn force_recovered_meta(
     view: &MetaView,
     (replica, node): (ReplicaId, NodeId),
     survivors: &BTreeSet<NodeId>,
@@ -107,7 +106,7 @@ pub fn meta_founded_anew(
         return Ok(Vec::new());
     }
     let lost = view.members.keys().copied().filter(|member| !survivors.contains(member)).collect();
-    let mut changes = cut_off(view, &lost)?;
+    let mut changes = remove_lost_peers(view, &lost)?;
     let alone = founded(row, (replica, node), None);
     changes.push(RowChange::of(&key, Some(*revision), &PlacementRow { formed: true, ..alone })?);
     let ids = view.replica_ids.as_ref().ok_or_else(|| missing(&MetaKey::ReplicaIds))?;
@@ -131,13 +130,13 @@ fn founded(row: &PlacementRow, first: (ReplicaId, NodeId), from: Option<ReplicaI
     }
 }
 
-/// Partitions go on with one voter each, made of the best that is left, or of nothing on one of the
-/// `survivors`; the peers of their lost voters are cut off. Those that are founded anew already, on a peer
-/// that is there, are left alone.
+/// Force-recovers partitions with a single voter each, from the best surviving replica or else empty on one of the
+/// `survivors`. The peers of their lost voters are removed. Partitions already being recovered on a surviving peer are
+/// skipped.
 ///
 /// # Errors
-/// `NotReady` before the grid is founded.
-pub fn partitions_founded_anew(
+/// `NotReady` before bootstrap.
+pub fn force_recovered_partitions(
     view: &MetaView,
     losses: &[Loss],
     survivors: &BTreeSet<NodeId>,
@@ -154,7 +153,7 @@ pub fn partitions_founded_anew(
         let placed = placed.row.all().map(|(_, node)| node);
         loss.gone.iter().copied().chain(placed).filter(|node| !survivors.contains(node))
     });
-    let mut changes = cut_off(view, &gone.collect())?;
+    let mut changes = remove_lost_peers(view, &gone.collect())?;
     let (first, issued) = issue(view, wanted.len() as u64)?;
     changes.push(issued);
     for (at, (loss, placed)) in wanted.into_iter().enumerate() {

@@ -6,11 +6,11 @@ mod members;
 use super::codec::{Extra, Row, placed};
 use super::pause::MoveReason;
 use crate::types::{GroupId, MapDescriptor, NodeId, ReplicaId};
-pub use grid::{GridFounder, GridRow};
+pub use grid::{GridBootstrapPeer, GridRow};
 pub use members::{MemberIntent, MemberRow, RemovedRow, TaskMark};
 use serde::{Deserialize, Serialize};
 
-/// Who should hold a group. It is intent: the group's committed membership is the fact.
+/// A group's desired placement. The group's committed membership is authoritative.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementRow {
     /// The group: a partition's, or the meta group.
@@ -20,7 +20,7 @@ pub struct PlacementRow {
     /// The voters, the preferred leader first.
     #[serde(with = "placed")]
     pub replicas: Vec<(ReplicaId, NodeId)>,
-    /// Replicas that follow without a vote: a move's newcomers; of the meta group every other member.
+    /// Non-voting replicas: a move's new replicas or, in the meta group, all other members.
     #[serde(with = "placed", default, skip_serializing_if = "Vec::is_empty")]
     pub learners: Vec<(ReplicaId, NodeId)>,
     /// While a partition moves: the voters that the learners replace.
@@ -29,8 +29,8 @@ pub struct PlacementRow {
     /// While a partition moves: the replica that is to be the preferred leader afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead: Option<ReplicaId>,
-    /// While a partition moves: its leader may have begun to change the voters. From then on the
-    /// newcomers may be voters, so that they are not given up any more.
+    /// While a partition moves: whether its leader may have started to change the voters. The new replicas may then be
+    /// voters, so the move can no longer be abandoned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub switching: bool,
     /// While a partition moves: why.
@@ -38,8 +38,7 @@ pub struct PlacementRow {
     pub why: Option<MoveReason>,
     /// Whether the group has been initialized: it is never initialized again.
     pub formed: bool,
-    /// While a group is founded anew whose majority was lost: the replica whose state the first voter
-    /// begins with; 0 where no copy was left.
+    /// During forced recovery: the replica whose state the first voter starts from, or 0 if none survived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founded_from: Option<ReplicaId>,
     /// Fields of later versions.
@@ -53,8 +52,7 @@ impl PlacementRow {
         self.group != GroupId::META && !(self.learners.is_empty() && self.leaving.is_empty())
     }
 
-    /// The voters that are wanted in the end, the preferred leader first. The meta group's learners
-    /// stay learners; a partition's are on their way in.
+    /// The target voters, preferred leader first. A partition's learners are included; the meta group's stay learners.
     pub fn target(&self) -> Vec<(ReplicaId, NodeId)> {
         let staying = self.replicas.iter().filter(|(id, _)| !self.leaving.contains(id));
         let coming = self.learners.iter().filter(|_| self.group != GroupId::META);
@@ -64,7 +62,7 @@ impl PlacementRow {
         target
     }
 
-    /// Every replica that may exist: voters, newcomers, and those on their way out.
+    /// Every replica that may exist: voters, including leaving ones, and learners.
     pub fn all(&self) -> impl Iterator<Item = (ReplicaId, NodeId)> {
         self.replicas.iter().chain(&self.learners).copied()
     }
@@ -73,7 +71,7 @@ impl PlacementRow {
 /// A map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapRow {
-    /// What it is.
+    /// The map's descriptor.
     #[serde(flatten)]
     pub descriptor: MapDescriptor,
     /// Fields of later versions.
@@ -86,7 +84,7 @@ pub struct MapRow {
 pub struct DroppedRow {
     /// The name that it had.
     pub name: String,
-    /// What it was: the answer to who asks for the drop again. Notes of older peers lack it.
+    /// The map's descriptor, returned when the drop is retried. Rows written by older peers lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub map: Option<MapDescriptor>,
     /// Fields of later versions.
@@ -94,7 +92,7 @@ pub struct DroppedRow {
     pub extra: Extra,
 }
 
-/// The issuer of replica ids. An id is issued by raising `next`, and never again.
+/// The replica id allocator. Ids are allocated by incrementing `next` and never reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaIdsRow {
     /// The next id to issue.
@@ -104,7 +102,7 @@ pub struct ReplicaIdsRow {
     pub extra: Extra,
 }
 
-/// The issuer of map ids.
+/// The map id allocator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapIdsRow {
     /// The next id to issue.
@@ -136,7 +134,7 @@ mod tests {
     #[test]
     fn rows_have_golden_bytes() {
         let extra = Extra::new();
-        let founders = vec![GridFounder { node: NodeId(1), address: "a:1".to_owned() }];
+        let founders = vec![GridBootstrapPeer { node: NodeId(1), address: "a:1".to_owned() }];
         golden(
             &GridRow {
                 grid: GridId(u128::MAX - 1),
@@ -335,7 +333,7 @@ mod tests {
         ) {
             let row = GridRow {
                 grid: GridId(grid),
-                founders: vec![GridFounder { node: NodeId(node), address: text.clone() }],
+                founders: vec![GridBootstrapPeer { node: NodeId(node), address: text.clone() }],
                 partitions: number,
                 replicas: 3,
                 created_ms,

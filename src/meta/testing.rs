@@ -1,7 +1,7 @@
-//! A small stand-in for the meta group's map, for the planners' tests.
+//! A fake meta map for the planners' tests.
 
-use super::founding::{Founder, FoundingRecord};
-use super::planner::{RowChange, founding_rows};
+use super::founding::{BootstrapPeer, BootstrapRecord};
+use super::planner::{RowChange, bootstrap_rows};
 use super::rows::{MemberIntent, MemberRow};
 use super::view::MetaView;
 use crate::types::{Condition, GridId, Incarnation, NodeId};
@@ -22,8 +22,8 @@ impl Rows {
 
     pub(super) fn founded_with(founders: u64, partitions: u32, replicas: usize) -> Self {
         let mut rows = Rows::default();
-        let record = FoundingRecord { partitions, replicas, ..record(founders) };
-        for (key, value) in founding_rows(&record).expect("rows") {
+        let record = BootstrapRecord { partitions, replicas, ..record(founders) };
+        for (key, value) in bootstrap_rows(&record).expect("rows") {
             rows.write(&RowChange { key, condition: Condition::Absent, value: Some(value) }).expect("absent");
         }
         rows
@@ -57,15 +57,15 @@ impl Rows {
     }
 }
 
-pub(super) fn record(founders: u64) -> FoundingRecord {
-    let founder = |id: u64| Founder {
+pub(super) fn record(founders: u64) -> BootstrapRecord {
+    let founder = |id: u64| BootstrapPeer {
         node: NodeId(id * 11),
         name: format!("n{id}"),
         address: format!("h{id}:7000"),
         zone: None,
         weight: 1,
     };
-    FoundingRecord {
+    BootstrapRecord {
         grid: GridId(7),
         founders: (1..=founders).map(founder).collect(),
         founder_list: (1..=founders).map(|id| format!("h{id}:7000")).collect(),

@@ -1,4 +1,4 @@
-//! All meta rows, decoded, to look things up in.
+//! A decoded view of all meta rows.
 
 use super::codec::Row;
 use super::keys::MetaKey;
@@ -21,28 +21,28 @@ pub struct Versioned<R> {
     pub row: R,
 }
 
-/// The grid's facts at one moment. Rows of kinds that this version does not know are left out.
+/// The cluster metadata at one point in time. Rows of kinds unknown to this version are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetaView {
     /// The highest revision seen.
     pub version: u64,
-    /// The grid; `None` before it is founded.
+    /// The grid row; `None` before bootstrap.
     pub grid: Option<Versioned<GridRow>>,
     /// The members.
     pub members: BTreeMap<NodeId, Versioned<MemberRow>>,
-    /// Who should hold each group, the meta group included.
+    /// The desired placement of each group, including the meta group.
     pub placement: BTreeMap<GroupId, Versioned<PlacementRow>>,
     /// The maps, by name.
     pub maps: BTreeMap<String, Versioned<MapRow>>,
-    /// Maps that were dropped and are not gone everywhere.
+    /// Dropped maps whose cleanup is not complete.
     pub dropped: BTreeMap<MapId, Versioned<DroppedRow>>,
-    /// Nodes that were removed for good.
+    /// Permanently removed nodes.
     pub removed: BTreeMap<NodeId, Versioned<RemovedRow>>,
-    /// The issuer of replica ids.
+    /// The replica id allocator.
     pub replica_ids: Option<Versioned<ReplicaIdsRow>>,
-    /// The issuer of map ids.
+    /// The map id allocator.
     pub map_ids: Option<Versioned<MapIdsRow>>,
-    /// Somebody has paused movement.
+    /// Present while movement is paused.
     pub pause: Option<Versioned<PauseRow>>,
     /// The pipelines.
     pub pipelines: Pipelines,
@@ -61,10 +61,10 @@ impl MetaView {
         Ok(view)
     }
 
-    /// Takes in a row's new bytes, or its deletion, at a revision.
+    /// Applies a row's new value, or its deletion, at a revision.
     ///
     /// # Errors
-    /// `CorruptRow`, naming the row; the view is then as before.
+    /// `CorruptRow`, naming the row; the view is then unchanged.
     pub fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
         match MetaKey::parse(key) {
             None => self.pipelines.set(key, revision, bytes)?,
@@ -82,18 +82,18 @@ impl MetaView {
         Ok(())
     }
 
-    /// Partitions of the grid; 0 before it is founded.
+    /// The number of partitions; 0 before bootstrap.
     pub fn partitions(&self) -> u32 {
         self.grid.as_ref().map_or(0, |grid| grid.row.partitions)
     }
 
-    /// The partition that holds a slot; `None` before the grid is founded.
+    /// The partition that holds a slot; `None` before bootstrap.
     pub fn partition_of(&self, slot: Slot) -> Option<PartitionId> {
         let partitions = self.partitions();
         (partitions > 0).then(|| ring::partition_of(slot, partitions))
     }
 
-    /// Who should hold a group.
+    /// A group's desired placement.
     pub fn placement_of(&self, group: GroupId) -> Option<&PlacementRow> {
         self.placement.get(&group).map(|placed| &placed.row)
     }
@@ -110,9 +110,9 @@ impl MetaView {
         })
     }
 
-    /// Whether a replica has been given up for good: its id was issued, and no placement names it
-    /// any more. An id and the placement that names it are written together, so a view that knows
-    /// of the one knows of the other. While a group is founded anew, all that is left of it is kept.
+    /// Whether a replica id is retired: it was allocated, and no placement lists it any more. An id and its placement
+    /// are written together, so a view has both or neither. During a group's forced recovery, all its surviving
+    /// replicas are kept.
     pub fn is_given_up(&self, group: GroupId, replica: ReplicaId) -> bool {
         let issued = self.replica_ids.as_ref().is_some_and(|ids| ids.row.next > replica);
         let names = |row: &PlacementRow| row.founded_from.is_some() || row.all().any(|(id, _)| id == replica);
@@ -140,12 +140,12 @@ impl MetaView {
         self.maps.values().map(|map| &map.row.descriptor).find(|descriptor| descriptor.id == id)
     }
 
-    /// The members as the ring takes them.
+    /// The members as ring nodes.
     pub fn ring_nodes(&self) -> Vec<RingNode> {
         self.ring_nodes_of(self.members.values().map(|member| &member.row), |_| true)
     }
 
-    /// Some members as the ring takes them; `counts` as in [`MetaView::needed_tasks`].
+    /// The given members as ring nodes; `counts` as in [`MetaView::needed_tasks`].
     pub(super) fn ring_nodes_of<'a>(
         &self,
         rows: impl Iterator<Item = &'a MemberRow>,
@@ -157,20 +157,20 @@ impl MetaView {
             node: row.node,
             weight: weight(row),
             zone: row.zone.clone(),
-            leads: carries_all(row, &needed) && self.runs_pipelines(row, &counts),
+            leads: has_all_tasks(row, &needed) && self.runs_pipelines(row, &counts),
         };
         rows.map(node).collect()
     }
 
-    /// Whether a member carries every task and pipeline that the grid needs: the others only follow. `counts` as in
-    /// [`MetaView::needed_tasks`].
+    /// Whether a member has registered every task and pipeline that the grid needs; other members only follow. `counts`
+    /// as in [`MetaView::needed_tasks`].
     pub fn may_lead(&self, member: &MemberRow, counts: impl Fn(NodeId) -> bool) -> bool {
-        carries_all(member, &self.needed_tasks(&counts)) && self.runs_pipelines(member, counts)
+        has_all_tasks(member, &self.needed_tasks(&counts)) && self.runs_pipelines(member, counts)
     }
 
-    /// The tasks that the grid needs, each in the highest version that a member carries. Only members
-    /// that `counts` are asked: what none but a dead one carries runs nowhere, and must not keep those
-    /// from leading that carry the rest.
+    /// The tasks that the grid needs, each at the highest registered version. Only members accepted by `counts` are
+    /// considered: a task registered only on a dead member cannot run anywhere, and must not prevent the others from
+    /// leading.
     pub fn needed_tasks(&self, counts: impl Fn(NodeId) -> bool) -> BTreeMap<&str, u32> {
         let mut needed = BTreeMap::new();
         let members = self.members.values().filter(|member| counts(member.row.node));
@@ -189,7 +189,7 @@ impl MetaView {
     }
 }
 
-fn carries_all(member: &MemberRow, needed: &BTreeMap<&str, u32>) -> bool {
+fn has_all_tasks(member: &MemberRow, needed: &BTreeMap<&str, u32>) -> bool {
     let carries =
         |name: &str, version: u32| member.tasks.iter().any(|task| task.name == name && task.version >= version);
     needed.iter().all(|(name, version)| carries(name, *version))

@@ -1,11 +1,11 @@
-//! Who votes in the meta group: three members, or five where there are many, in as many zones as there
-//! are. Pure: the rows and who stands where go in, the next change comes out.
+//! Chooses the meta group's voters: three members, or five in a large grid, spread over as many zones as possible.
+//! Pure: computes the next change from the meta rows and member liveness.
 //!
-//! Every member follows the meta group, so a newcomer is a follower that gets a vote, and who loses it
-//! follows on. One change is made at a time, and none leaves a group that bears fewer losses than before.
+//! Every member replicates the meta group, so a change only promotes learners and demotes voters. Changes are made one
+//! at a time, and none reduces the number of failures that the group tolerates.
 
 use super::keys::MetaKey;
-use super::moves::Standing;
+use super::moves::Liveness;
 use super::planner::{RowChange, missing};
 use super::rows::{MemberIntent, PlacementRow};
 use super::view::{MetaView, Versioned};
@@ -13,32 +13,32 @@ use crate::error::Result;
 use crate::types::{GroupId, NodeId, ReplicaId};
 use std::collections::BTreeSet;
 
-/// Members that vote in the meta group of a large grid.
+/// Number of meta voters in a large grid.
 pub const META_VOTERS_MAX: usize = 5;
-/// Members that vote in the meta group of a small one, if there are as many.
+/// Number of meta voters in a small grid, given enough members.
 const FEW: usize = 3;
-/// From so many members on five vote. They go on doing so while there are five: who comes and goes
-/// near this number changes nothing.
+/// From this many members on, five vote. Five keep voting as long as five are available, so that joins and departures
+/// near the threshold cause no churn.
 const MANY_MEMBERS: usize = 7;
 
 type Voter = (ReplicaId, NodeId);
 
-/// How many more of a group's voters may fail before it stands still; below 0 it does already. Every member
-/// has a copy of the meta group, so that this, and not the number of copies, says how safe its voters are.
+/// How many more voters may fail before a group loses its quorum; negative if it already has. Every member replicates
+/// the meta group, so this measures its safety better than the replica count.
 pub fn spare_voters(alive: usize, voters: usize) -> isize {
     alive as isize - (voters / 2 + 1) as isize
 }
 
-/// The next change of the meta group's voters, given those that are committed.
+/// The next change of the meta group's voters, given the committed ones.
 ///
 /// # Errors
-/// `NotReady` before the grid is founded.
-pub fn meta_voters(view: &MetaView, standing: &Standing, voters: &BTreeSet<ReplicaId>) -> Result<Option<RowChange>> {
+/// `NotReady` before bootstrap.
+pub fn meta_voters(view: &MetaView, standing: &Liveness, voters: &BTreeSet<ReplicaId>) -> Result<Option<RowChange>> {
     let key = MetaKey::Placement(GroupId::META);
     let Versioned { revision, row } = view.placement.get(&GroupId::META).ok_or_else(|| missing(&key))?;
     let electorate = Electorate { view, standing, row, committed: voters };
     let Some(next) = electorate.next() else { return Ok(None) };
-    // The change before this one may not be made yet: it may be taken back, but not added to.
+    // The previous change may not be committed yet: it may be reverted, but not extended.
     let unmade = |all: &[Voter]| all.iter().filter(|(id, _)| !voters.contains(id)).count();
     if unmade(&row.replicas) > 0 && unmade(&next) > unmade(&row.replicas) {
         return Ok(None);
@@ -48,12 +48,12 @@ pub fn meta_voters(view: &MetaView, standing: &Standing, voters: &BTreeSet<Repli
     RowChange::of(&key, Some(*revision), &changed).map(Some)
 }
 
-/// Those who vote, and those who could.
+/// The current voters and the candidates.
 struct Electorate<'a> {
     view: &'a MetaView,
-    standing: &'a Standing,
+    standing: &'a Liveness,
     row: &'a PlacementRow,
-    /// Those that vote already; the row may name others that are to.
+    /// The committed voters; the row may list others whose promotion is pending.
     committed: &'a BTreeSet<ReplicaId>,
 }
 
@@ -62,22 +62,23 @@ impl Electorate<'_> {
     fn next(&self) -> Option<Vec<Voter>> {
         let voters = &self.row.replicas;
         let unfit: Vec<Voter> = voters.iter().copied().filter(|(_, node)| !self.may_vote(*node)).collect();
-        // First those that do not vote yet: in the place of one that does, nobody could come beside them.
+        // Replace pending voters first: replacing a committed voter would add a second pending one, which is not
+        // allowed.
         if let Some(old) = unfit.iter().min_by_key(|(id, _)| self.committed.contains(id)) {
             return self.replaced(*old).or_else(|| self.without(&unfit));
         }
         self.more().or_else(|| self.spread())
     }
 
-    /// Another member in the place of a voter.
+    /// Replaces a voter with another member.
     fn replaced(&self, old: Voter) -> Option<Vec<Voter>> {
         let others: Vec<Voter> = self.row.replicas.iter().copied().filter(|voter| *voter != old).collect();
         let new = self.candidate(&others)?;
         Some(self.row.replicas.iter().map(|voter| if *voter == old { new } else { *voter }).collect())
     }
 
-    /// Nobody can take the place of those that are unfit. One that is being removed goes all the same; so do two
-    /// of five that are gone. Three voters are left then, not four, which bear no more losses.
+    /// Handles unfit voters that have no replacement. One that is being removed is dropped anyway, as are two dead
+    /// voters out of five. Three voters then remain rather than four, which tolerate no more failures.
     fn without(&self, unfit: &[Voter]) -> Option<Vec<Voter>> {
         let voters = &self.row.replicas;
         let goes = |voter: &Voter| self.is_leaving(voter.1) && !self.is_waited_for(voter.1);
@@ -95,7 +96,7 @@ impl Electorate<'_> {
         Some(staying)
     }
 
-    /// More voters, where the grid has grown: five instead of three at once, since four are no better.
+    /// Adds voters when the grid has grown, going directly from three to five since four are no better.
     fn more(&self) -> Option<Vec<Voter>> {
         let mut voters = self.row.replicas.clone();
         let members = self.view.members.keys().filter(|node| self.may_vote(**node)).count();
@@ -110,7 +111,7 @@ impl Electorate<'_> {
         Some(voters)
     }
 
-    /// Another member in the place of a voter whose zone has too many, if its own has two fewer.
+    /// Replaces a voter of the most crowded zone with a member whose zone has at least two voters fewer.
     fn spread(&self) -> Option<Vec<Voter>> {
         let voters = &self.row.replicas;
         let crowded = self.most_crowded(voters)?;
@@ -120,8 +121,7 @@ impl Electorate<'_> {
         (in_zone(new.1) < in_zone(crowded.1)).then(|| self.replaced(crowded)).flatten()
     }
 
-    /// The member that should vote beside `voters`: alive, of the zone that has the fewest of them; the oldest
-    /// replica of those.
+    /// The best member to add to `voters`: alive, from the least represented zone, and with the oldest replica.
     fn candidate(&self, voters: &[Voter]) -> Option<Voter> {
         let is_fit = |(_, node): &Voter| self.standing.alive.contains(node) && self.may_vote(*node);
         let others = self.row.all().filter(|replica| !self.row.replicas.contains(replica) && !voters.contains(replica));
@@ -133,7 +133,7 @@ impl Electorate<'_> {
         voters.iter().copied().max_by_key(|(id, node)| (self.in_zone(voters, *node), *id))
     }
 
-    /// Voters that fail together with a node; one without a zone is a zone of its own.
+    /// The number of voters in a node's zone. A node without a zone is its own zone.
     fn in_zone(&self, voters: &[Voter], node: NodeId) -> usize {
         let zone = |node| self.view.member(node).and_then(|row| row.zone.as_ref());
         voters
@@ -144,7 +144,7 @@ impl Electorate<'_> {
 
     fn may_vote(&self, node: NodeId) -> bool {
         let is_active = self.view.member(node).is_some_and(|row| row.intent == MemberIntent::Active);
-        // Whoever came in its place votes in its place: the next loss may be soon.
+        // A replacement member takes over the vote immediately, because the next failure may come soon.
         let is_replaced = self.standing.heir.is_some() && !self.standing.alive.contains(&node);
         is_active && !is_replaced && !self.standing.gone.contains(&node)
     }
@@ -153,7 +153,7 @@ impl Electorate<'_> {
         self.view.member(node).is_none_or(|row| row.intent == MemberIntent::Removing)
     }
 
-    /// Whether a living voter stays until a member that is away only for a moment can take its place.
+    /// Whether a live voter should stay until a temporarily unreachable member can replace it.
     fn is_waited_for(&self, voter: NodeId) -> bool {
         let votes = |node: &NodeId| self.row.replicas.iter().any(|(_, at)| at == node);
         let may_come = |node: &NodeId| !votes(node) && self.may_vote(*node);

@@ -1,4 +1,4 @@
-//! The meta group's voters while members come, go and die.
+//! Tests of the meta group's voters as members join, leave and die.
 
 use super::super::member_change;
 use super::super::members::intend;
@@ -8,16 +8,16 @@ use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-/// A founded grid, and who is there.
+/// A bootstrapped grid with its member liveness.
 struct Grid {
     rows: Rows,
-    standing: Standing,
+    standing: Liveness,
 }
 
 impl Grid {
-    /// The founders, of the first zones; none for `""`.
+    /// Bootstraps one peer per entry of `zones`; `""` means no zone.
     fn of(zones: &[&str]) -> Grid {
-        let mut grid = Grid { rows: Rows::founded(zones.len() as u64), standing: Standing::default() };
+        let mut grid = Grid { rows: Rows::founded(zones.len() as u64), standing: Liveness::default() };
         grid.standing.alive = grid.rows.view().members.keys().copied().collect();
         let founders: Vec<NodeId> = grid.standing.alive.iter().copied().collect();
         founders.into_iter().zip(zones).for_each(|(node, zone)| grid.write_member(node.0, zone));
@@ -33,7 +33,7 @@ impl Grid {
         self.rows.write_all(&member_change(&view, &row).expect("encodes"));
     }
 
-    /// A member comes, and follows the meta group.
+    /// Adds a member as a learner of the meta group.
     fn join(&mut self, id: u64, zone: &str) {
         self.write_member(id, zone);
         self.standing.alive.insert(NodeId(id));
@@ -63,7 +63,7 @@ impl Grid {
         nodes
     }
 
-    /// One change, made at once; whether there was one.
+    /// Makes and commits one change; returns whether there was one.
     fn step(&mut self) -> bool {
         let committed = self.voters().into_iter().map(|(id, _)| id).collect();
         let change = meta_voters(&self.rows.view(), &self.standing, &committed).expect("a grid");
@@ -98,7 +98,7 @@ impl Grid {
 }
 
 #[test]
-fn who_came_in_place_of_a_voter_that_is_away_votes_at_once() {
+fn a_replacement_for_an_unreachable_voter_votes_immediately() {
     let mut grid = Grid::of(&["", "", ""]);
     grid.join(44, "");
     grid.standing.alive.remove(&NodeId(22));
@@ -123,7 +123,7 @@ fn five_vote_from_seven_members_on_and_as_long_as_there_are_five() {
         assert_eq!((grid.settle(), grid.voters().len()), (changes, 5));
     }
     grid.go(22, MemberIntent::Removing);
-    assert_eq!((grid.settle(), grid.voters().len()), (1, 3), "four bear no more losses than three");
+    assert_eq!((grid.settle(), grid.voters().len()), (1, 3), "four tolerate no more failures than three");
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn voters_spread_over_zones_that_come_later() {
 }
 
 #[test]
-fn a_change_waits_for_the_one_before_it_but_not_for_a_dead_newcomer() {
+fn a_change_waits_for_the_previous_one_but_not_for_a_dead_pending_voter() {
     let mut grid = Grid::of(&["", "", ""]);
     (101..=104).for_each(|id| grid.join(id, ""));
     let committed: BTreeSet<ReplicaId> = grid.voters().into_iter().map(|(id, _)| id).collect();
@@ -170,7 +170,7 @@ fn a_change_waits_for_the_one_before_it_but_not_for_a_dead_newcomer() {
     grid.rows.write_all(next(&grid).as_slice());
     assert_eq!(grid.voters().len(), 5);
     grid.die(11);
-    assert_eq!(next(&grid), None, "two newcomers are on their way already");
+    assert_eq!(next(&grid), None, "two promotions are already pending");
     grid.standing.gone.clear();
     grid.die(101);
     grid.rows.write_all(next(&grid).as_slice());
@@ -178,7 +178,7 @@ fn a_change_waits_for_the_one_before_it_but_not_for_a_dead_newcomer() {
 }
 
 #[test]
-fn a_newcomer_that_dies_before_it_votes_does_not_keep_a_lost_voter_from_being_replaced() {
+fn a_dead_pending_voter_does_not_block_replacing_a_lost_voter() {
     let mut grid = Grid::of(&["", "", ""]);
     (101..=103).for_each(|id| grid.join(id, ""));
     let mut committed: BTreeSet<ReplicaId> = grid.voters().into_iter().map(|(id, _)| id).collect();
@@ -188,7 +188,7 @@ fn a_newcomer_that_dies_before_it_votes_does_not_keep_a_lost_voter_from_being_re
     };
     grid.rows.write_all(next(&grid, &committed).as_slice());
     assert_eq!(grid.nodes(), [11, 22, 101]);
-    // 101 does not vote yet when it dies, and with it one that does.
+    // 101 dies before it becomes a voter, together with a committed voter.
     [22, 101].into_iter().for_each(|id| grid.die(id));
     grid.rows.write_all(next(&grid, &committed).as_slice());
     assert_eq!(grid.nodes(), [11, 22, 102]);
@@ -217,8 +217,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 }
 
 proptest! {
-    /// Whatever happens, no change bears fewer losses than before (checked at each), and in peace there are
-    /// three voters or five, if there are as many members, spread over the zones.
+    /// No change reduces fault tolerance (checked at each step). Once stable, there are three or five voters, given
+    /// enough members, spread over the zones.
     #[test]
     fn voters_are_as_many_and_as_far_apart_as_can_be(founders in 1usize..=3, events in events()) {
         let mut grid = Grid::of(&["", "a", "a"][..founders]);
@@ -241,7 +241,7 @@ proptest! {
             }
             grid.step();
         }
-        grid.standing = Standing { alive: grid.rows.view().members.keys().copied().collect(), ..Standing::default() };
+        grid.standing = Liveness { alive: grid.rows.view().members.keys().copied().collect(), ..Liveness::default() };
         grid.settle();
         let view = grid.rows.view();
         let fit: Vec<&MemberRow> = view.members.values().map(|m| &m.row).filter(|m| m.intent == MemberIntent::Active).collect();

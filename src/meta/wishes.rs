@@ -1,60 +1,60 @@
-//! What should become of one partition. Pure: its row, the target placement's nodes and who stands where go in;
-//! who shall hold it comes out, with who must come for that, who goes, and why.
+//! Computes the desired placement of one partition from its row, the ring's target and member liveness: the nodes to
+//! add, the replicas to remove, and the reason. Pure.
 
-use super::moves::{Standing, is_lost};
+use super::moves::{Liveness, is_lost};
 use super::pause::MoveReason;
 use super::rows::{MemberIntent, MemberRow, PlacementRow};
 use super::view::{MetaView, Versioned};
 use crate::types::{NodeId, ReplicaId};
 use std::collections::BTreeSet;
 
-/// What should become of one partition.
-pub(super) struct Wish<'a> {
-    /// As it is.
+/// The desired placement of one partition.
+pub(super) struct DesiredPlacement<'a> {
+    /// The current row.
     pub(super) placed: &'a Versioned<PlacementRow>,
-    /// Who shall hold it, the preferred leader first.
+    /// The desired nodes, preferred leader first.
     pub(super) wanted: Vec<NodeId>,
-    /// Those of them that do not yet.
+    /// Desired nodes that have no replica yet.
     pub(super) coming: Vec<NodeId>,
-    /// Replicas that go.
+    /// Replicas to remove.
     pub(super) leaving: Vec<(ReplicaId, NodeId)>,
-    /// The smallest first.
+    /// Lower is more urgent.
     pub(super) urgency: u8,
-    /// Why it is to move.
+    /// The reason for the move.
     pub(super) why: MoveReason,
 }
 
-/// From the nodes that the target placement names, the preferred leader first.
-pub(super) fn wish<'a>(
+/// Computes the desired placement from the ring's target nodes, preferred leader first.
+pub(super) fn desired<'a>(
     view: &MetaView,
-    standing: &Standing,
+    standing: &Liveness,
     placed: &'a Versioned<PlacementRow>,
     mut wanted: Vec<NodeId>,
     replicas: usize,
-) -> Wish<'a> {
+) -> DesiredPlacement<'a> {
     let present = &placed.row.replicas;
-    take_place_of_away(view, standing, &mut wanted, present);
+    replace_unreachable(view, standing, &mut wanted, present);
     let is_removing = |node: NodeId| view.member(node).is_none_or(|row| row.intent == MemberIntent::Removing);
-    // Where nodes are missing, what is there stays, even on a node that is away or is to be empty:
-    // only a removal takes a replica without another in its place. The living first: those are copies.
+    // With too few nodes, existing replicas stay even on unreachable or draining nodes; only a removal drops a replica
+    // without a replacement. Live replicas are preferred.
     let (there, away): (Vec<&_>, Vec<&_>) = present.iter().partition(|(_, node)| standing.alive.contains(node));
     for (_, node) in there.into_iter().chain(away) {
         if wanted.len() < replicas.min(present.len()) && !wanted.contains(node) && !is_removing(*node) {
             wanted.push(*node);
         }
     }
-    // Nor is a copy taken from a living peer while another, away only for a moment, may take its place.
+    // A live peer also keeps its replica while a temporarily unreachable peer could later replace it.
     let living: Vec<NodeId> = present.iter().map(|(_, node)| *node).filter(|node| is_removing(*node)).collect();
     let living = living.into_iter().filter(|node| standing.alive.contains(node));
     let short = replicas.min(present.len()).saturating_sub(wanted.len());
     if short > 0 {
-        let room = short.min(takers(view, standing).saturating_sub(wanted.len()));
+        let room = short.min(eligible_member_count(view, standing).saturating_sub(wanted.len()));
         wanted.extend(living.take(room));
     }
     let holds = |node: &NodeId| present.iter().any(|(_, at)| at == node);
     let goes_dead = |(_, node): &(ReplicaId, NodeId)| !wanted.contains(node) && !standing.alive.contains(node);
     if present.len() < wanted.len() || present.iter().any(goes_dead) {
-        find_room(view, standing, &mut wanted, holds);
+        redirect_to_available(view, standing, &mut wanted, holds);
     }
     let coming: Vec<NodeId> = wanted.iter().copied().filter(|node| !holds(node)).collect();
     let leaving: Vec<_> = present.iter().copied().filter(|(_, node)| !wanted.contains(node)).collect();
@@ -70,13 +70,13 @@ pub(super) fn wish<'a>(
         () if leaving.iter().any(drained) => (2, MoveReason::Drained),
         () => (3, MoveReason::Share),
     };
-    Wish { placed, wanted, coming, leaving, urgency, why }
+    DesiredPlacement { placed, wanted, coming, leaving, urgency, why }
 }
 
-/// A newcomer takes the place of a copy that is away, rather than of a living one that would go for the sake of balance:
-/// every partition then has all its copies soon. If it was started in place of the peer that is away, it takes all that
-/// one's places, more than its share of them. Not where that would leave the copies in fewer zones.
-fn take_place_of_away(view: &MetaView, standing: &Standing, wanted: &mut [NodeId], present: &[(ReplicaId, NodeId)]) {
+/// Lets a joining peer replace an unreachable replica rather than a live one that would move only for balance, which
+/// restores full replication sooner. A peer started to replace the unreachable one takes all of its replicas, even
+/// beyond its share. Skipped if the replicas would span fewer zones.
+fn replace_unreachable(view: &MetaView, standing: &Liveness, wanted: &mut [NodeId], present: &[(ReplicaId, NodeId)]) {
     let holds = |node: &NodeId| present.iter().any(|(_, at)| at == node);
     let lives = |node: &NodeId| standing.alive.contains(node);
     let coming = wanted.iter().filter(|node| !holds(node) && lives(node)).count();
@@ -84,7 +84,7 @@ fn take_place_of_away(view: &MetaView, standing: &Standing, wanted: &mut [NodeId
         |node: &NodeId| lives(node) && view.member(*node).is_some_and(|row| row.intent == MemberIntent::Active);
     let going: Vec<NodeId> =
         present.iter().map(|(_, node)| *node).filter(|node| !wanted.contains(node) && may_stay(node)).collect();
-    // A node without a zone is one of its own.
+    // A node without a zone is its own zone.
     let zone = |node: &NodeId| view.member(*node).and_then(|row| row.zone.clone()).ok_or(*node);
     let zones = |nodes: &[NodeId]| nodes.iter().map(zone).collect::<BTreeSet<_>>().len();
     let away: Vec<usize> = (0..wanted.len()).filter(|at| holds(&wanted[*at]) && !lives(&wanted[*at])).collect();
@@ -97,16 +97,16 @@ fn take_place_of_away(view: &MetaView, standing: &Standing, wanted: &mut [NodeId
     }
 }
 
-/// Members that may hold data, now or when they are back.
-fn takers(view: &MetaView, standing: &Standing) -> usize {
+/// The number of members eligible for data, including temporarily unreachable ones.
+fn eligible_member_count(view: &MetaView, standing: &Liveness) -> usize {
     let may =
         |row: &&MemberRow| row.intent == MemberIntent::Active && row.weight > 0 && !standing.gone.contains(&row.node);
     view.members.values().map(|member| &member.row).filter(may).count()
 }
 
-/// Lost copies do not wait for a peer that is away, or without room, while others have some: one of those takes its place, as long as
-/// it has none. It is a copy like any other, and goes where the target wants it as soon as there is room.
-fn find_room(view: &MetaView, standing: &Standing, wanted: &mut [NodeId], holds: impl Fn(&NodeId) -> bool) {
+/// Redirects repairs from a peer that is unreachable or out of disk space to one that is available. The result is an
+/// ordinary replica, which moves to the ring's target once that peer can accept it.
+fn redirect_to_available(view: &MetaView, standing: &Liveness, wanted: &mut [NodeId], holds: impl Fn(&NodeId) -> bool) {
     let zone = |node: &NodeId| view.member(*node).and_then(|row| row.zone.as_ref());
     for at in 0..wanted.len() {
         let takes = standing.alive.contains(&wanted[at]) && !standing.full.contains(&wanted[at]);

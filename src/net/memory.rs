@@ -1,4 +1,4 @@
-//! A network in memory for tests: streams by address, and faults on request.
+//! An in-memory network for tests, with fault injection.
 
 use super::{BoxIo, Listener, Network};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ struct Shared {
 pub(crate) struct MemoryNetwork(Arc<Shared>);
 
 impl MemoryNetwork {
-    /// While set, written bytes vanish and attempts hang. A stream that lost bytes never works again.
+    /// While set, written bytes are dropped and connection attempts hang. A stream that lost bytes never works again.
     pub(crate) fn swallow(&self, on: bool) {
         self.0.swallowing.store(on, SeqCst);
     }

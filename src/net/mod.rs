@@ -1,5 +1,5 @@
-//! Connections between processes. [`Network`] is the port: TCP in production, simulated in
-//! `chaos-tests`. What the bytes mean is decided above.
+//! Connections between processes. [`Network`] is the port: TCP in production, simulated in `chaos-tests`. Higher layers
+//! define the protocols.
 
 pub mod grpc;
 #[cfg(test)]
@@ -25,10 +25,10 @@ pub trait Listener: Send + 'static {
     /// The next connection, with the caller's address.
     ///
     /// # Errors
-    /// What the network says; the listener stays usable.
+    /// Any I/O error; the listener stays usable.
     async fn accept(&mut self) -> io::Result<(BoxIo, String)>;
 
-    /// The address that is listened on, with the port that was given for port 0.
+    /// The listening address, with the assigned port if port 0 was requested.
     fn local_addr(&self) -> String;
 }
 
@@ -38,13 +38,13 @@ pub trait Network: Send + Sync + 'static {
     /// Connects to `host:port`.
     ///
     /// # Errors
-    /// What the network says.
+    /// Any I/O error.
     async fn connect(&self, address: &str) -> io::Result<BoxIo>;
 
     /// Listens on `host:port`; port 0 picks a free one.
     ///
     /// # Errors
-    /// What the network says.
+    /// Any I/O error.
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>>;
 
     /// All addresses of `host:port`, in any order. By default a name stands for itself.

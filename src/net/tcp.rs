@@ -1,4 +1,4 @@
-//! TCP, as the machine has it.
+//! The TCP implementation of the network port.
 
 use super::{BoxIo, Listener, Network};
 use socket2::{SockRef, TcpKeepalive};
@@ -7,30 +7,30 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// How many files and connections this process may have open, where the system says so.
+/// This process's file descriptor limit, if the OS reports it.
 pub fn open_files_limit() -> Option<usize> {
     let limits = std::fs::read_to_string("/proc/self/limits").ok()?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// After so long without a byte the system asks whether the other machine is there, again and again.
-const SILENCE: Duration = Duration::from_secs(10);
-/// What was sent and is not acknowledged for so long ends a connection; the system's own patience is a quarter of an hour.
+/// TCP keepalive idle time and probe interval.
+const KEEPALIVE: Duration = Duration::from_secs(10);
+/// Closes a connection whose sent data is unacknowledged for this long; the OS default is about 15 minutes.
 #[cfg(target_os = "linux")]
-const UNACKNOWLEDGED: Duration = Duration::from_secs(20);
+const USER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Lets small messages go at once, and notices machines that are gone.
+/// Disables Nagle's algorithm and enables detection of dead hosts.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE).with_interval(SILENCE))?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
+    socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
     Ok(())
 }
 
-/// The machine's network.
+/// TCP through the operating system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpNetwork;
 
@@ -51,8 +51,7 @@ impl Network for TcpNetwork {
     }
 }
 
-/// The same, with outgoing connections that come from one of the machine's addresses: whoever stands
-/// between two peers can tell by it who calls.
+/// TCP with a fixed source address for outgoing connections, so that a proxy between peers can identify the caller.
 #[derive(Clone, Copy, Debug)]
 pub struct TcpFrom(pub IpAddr);
 

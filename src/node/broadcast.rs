@@ -1,7 +1,7 @@
-//! Broadcasts: one partition task on every partition, each at its leader, under one stamp.
+//! Broadcasts: runs one partition task on every partition, at each leader, under a single stamp.
 //!
-//! A session's numbers are counted in each partition by itself, so the same stamp makes the task
-//! run once in each, through whichever peer and however often it is sent.
+//! Each partition deduplicates session sequence numbers independently, so the same stamp runs the task exactly once per
+//! partition, however often and through whichever peer the request is sent.
 
 use super::compute_service::{Broadcast, PartitionAnswer};
 use super::grid_node::Node;
@@ -11,24 +11,24 @@ use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
 use crate::ring;
 use crate::types::{
-    AckLevel, Op, PartitionId, Reach, ReadLevel, Reply, ReplyBody, Request, SessionStamp, Slot, TaskPayload,
+    AckLevel, Op, PartitionId, ReadLevel, Reply, ReplyBody, Request, SessionStamp, Slot, SlotSet, TaskPayload,
 };
 use futures::StreamExt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Partitions that are asked at once.
-const AT_ONCE: usize = 64;
+/// Maximum number of partitions called concurrently.
+const MAX_CONCURRENT: usize = 64;
 
-/// Answers that may wait for a slow reader.
-const WAITING: usize = 64;
+/// Responses buffered for a slow reader.
+const BUFFER_SIZE: usize = 64;
 
-/// A partition with its slots, first and last.
-pub(super) type Ranged = (PartitionId, (Slot, Slot));
+/// A partition with its first and last slot.
+pub(super) type PartitionSlots = (PartitionId, (Slot, Slot));
 
-/// All partitions with their slots.
-pub(super) fn partitions(node: &Node) -> Result<Vec<Ranged>> {
+/// All partitions with their slot ranges.
+pub(super) fn partitions(node: &Node) -> Result<Vec<PartitionSlots>> {
     let count = node.directory.view().partitions();
     if count == 0 {
         return Err(Error::new(Code::NotReady, "this peer does not know its grid's partitions yet"));
@@ -40,18 +40,18 @@ pub(super) fn partitions(node: &Node) -> Result<Vec<Ranged>> {
     Ok((0..count).map(ranged).collect())
 }
 
-/// Starts a broadcast; its answers come through the receiver.
+/// Starts a broadcast and returns the receiver of the per-partition responses.
 pub(super) fn start(node: &Node, request: Broadcast) -> Result<mpsc::Receiver<PartitionAnswer>> {
     let partitions = partitions(node)?;
-    let (sender, receiver) = mpsc::channel(WAITING);
+    let (sender, receiver) = mpsc::channel(BUFFER_SIZE);
     let (router, canceller) = (node.router.clone(), node.canceller.clone());
     clock::spawn(async move {
-        let (id, theirs) = (request.id, request.stamp.is_some());
+        let (id, has_session) = (request.id, request.stamp.is_some());
         tokio::select! {
             biased;
-            // A client with a session may come back for the answers; any other has given up.
+            // A client with a session may retry to fetch the responses; any other client has abandoned the request.
             () = sender.closed() => {
-                if !theirs && id != 0 {
+                if !has_session && id != 0 {
                     canceller.cancel(id).await;
                 }
             }
@@ -64,14 +64,14 @@ pub(super) fn start(node: &Node, request: Broadcast) -> Result<mpsc::Receiver<Pa
 async fn run(
     router: &Arc<Router>,
     request: Broadcast,
-    partitions: Vec<Ranged>,
+    partitions: Vec<PartitionSlots>,
     answers: &mpsc::Sender<PartitionAnswer>,
 ) {
     let expires = Instant::now() + Duration::from_millis(request.deadline_ms.into());
     let of = partitions.len() as u32;
     let stamped = match request.stamp {
         Some(_) => None,
-        None => match router.stamp(Reach::new()) {
+        None => match router.stamp(SlotSet::new()) {
             Ok(stamped) => Some(stamped),
             Err(error) => return refuse_all(partitions, &error, answers).await,
         },
@@ -80,7 +80,7 @@ async fn run(
         (Some(stamp), _) => Some(SessionStamp { previous: None, ..stamp.clone() }),
         (None, stamped) => stamped.as_ref().map(|stamped| stamped.stamp()),
     };
-    let one = |(partition, slots): Ranged| {
+    let one = |(partition, slots): PartitionSlots| {
         let op =
             Op::PartitionTask { name: request.name.clone(), slots, payload: request.payload.clone(), id: request.id };
         let request = Request {
@@ -93,7 +93,7 @@ async fn run(
         };
         async move { (partition, execute(router, (partition, slots), request, expires).await) }
     };
-    let mut running = futures::stream::iter(partitions).map(one).buffer_unordered(AT_ONCE);
+    let mut running = futures::stream::iter(partitions).map(one).buffer_unordered(MAX_CONCURRENT);
     let mut done = 0;
     let mut errors = Vec::new();
     while let Some((partition, reply)) = running.next().await {
@@ -111,7 +111,12 @@ async fn run(
 }
 
 /// Runs the task on one partition, unless that has no quorum.
-async fn execute(router: &Router, (partition, (slot, _)): Ranged, request: Request, expires: Instant) -> Result<Reply> {
+async fn execute(
+    router: &Router,
+    (partition, (slot, _)): PartitionSlots,
+    request: Request,
+    expires: Instant,
+) -> Result<Reply> {
     // Checked first, so that the caller learns for certain that the task did not run.
     if let Some(error) = quorum::missing(router, partition, slot, expires).await {
         return Err(error);
@@ -123,7 +128,7 @@ async fn execute(router: &Router, (partition, (slot, _)): Ranged, request: Reque
     }
 }
 
-async fn refuse_all(partitions: Vec<Ranged>, error: &Error, answers: &mpsc::Sender<PartitionAnswer>) {
+async fn refuse_all(partitions: Vec<PartitionSlots>, error: &Error, answers: &mpsc::Sender<PartitionAnswer>) {
     let of = partitions.len() as u32;
     for ((partition, _), done) in partitions.into_iter().zip(1..) {
         let answer = PartitionAnswer { partition, done, of, outcome: Err(error.clone()), served: None };
@@ -136,6 +141,6 @@ async fn refuse_all(partitions: Vec<Ranged>, error: &Error, answers: &mpsc::Send
 fn answer(reply: Reply) -> Result<TaskPayload> {
     match reply.body {
         ReplyBody::Task(answer) => Ok(answer),
-        _ => Err(Error::internal("a task got an answer of another kind")),
+        _ => Err(Error::internal("unexpected response type for a task")),
     }
 }

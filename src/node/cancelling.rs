@@ -1,5 +1,5 @@
-//! Cancelling tasks: every peer is told the id, since any may be running the task, or be asked to
-//! in a moment. Executors look ids up before they run a task and before they commit what it did.
+//! Task cancellation. The id is sent to every peer, because any of them may be running the task or about to receive it.
+//! Executors check for a cancellation before they run a task and before they commit its writes.
 
 use super::compute_service::CancelReport;
 use super::directory::Directory;
@@ -11,8 +11,8 @@ use crate::types::{GroupId, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time to tell one peer.
-const TELL: Duration = Duration::from_secs(1);
+/// Timeout for notifying one peer.
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Cancels tasks.
 pub struct Canceller {
@@ -22,22 +22,22 @@ pub struct Canceller {
 }
 
 impl Canceller {
-    /// Notes a cancellation here and tells all other peers.
+    /// Records a cancellation locally and sends it to all other peers.
     pub async fn cancel(&self, id: u64) -> CancelReport {
         self.cancelled.insert(id);
         let (me, view) = (self.directory.me(), self.directory.view());
         let others: Vec<NodeId> = view.members.keys().copied().filter(|node| *node != me).collect();
         let Ok(payload) = wire::encode(&id) else { return CancelReport::default() };
-        let tell = others
-            .into_iter()
-            .map(|node| self.transport.call(node, Lane::Request, GroupId::META, kind::CANCEL, payload.clone(), TELL));
-        let told = futures::future::join_all(tell).await;
+        let calls = others.into_iter().map(|node| {
+            self.transport.call(node, Lane::Request, GroupId::META, kind::CANCEL, payload.clone(), NOTIFY_TIMEOUT)
+        });
+        let told = futures::future::join_all(calls).await;
         let reached = told.iter().filter(|answer| answer.is_ok()).count() as u32;
         CancelReport { told: reached + 1, unreachable: told.len() as u32 - reached }
     }
 }
 
-/// Cancels a task when it is dropped, unless it was disarmed.
+/// Guard that cancels a task on drop, unless it was disarmed.
 pub(super) struct CancelOnDrop {
     canceller: Arc<Canceller>,
     id: u64,
@@ -48,7 +48,7 @@ impl CancelOnDrop {
         CancelOnDrop { canceller, id }
     }
 
-    /// The task has been answered.
+    /// Disarms the guard: the task has completed.
     pub(super) fn disarm(mut self) {
         self.id = 0;
     }
@@ -56,7 +56,7 @@ impl CancelOnDrop {
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
-        // Without a runtime the process is ending.
+        // Without a runtime the process is exiting.
         if self.id != 0 && tokio::runtime::Handle::try_current().is_ok() {
             let (canceller, id) = (self.canceller.clone(), self.id);
             drop(clock::spawn(async move { canceller.cancel(id).await }));

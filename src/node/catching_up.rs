@@ -1,7 +1,8 @@
-//! After a start: waits until the replicas here have everything that was acknowledged before. In: how far
-//! the groups' leaders are, as their peers report it after the start. Out: how many replicas lag still. Until
-//! there are none the peer is not ready, so that nobody stops the next one, and gets no leaderships back. It
-//! asks each peer once for all groups, and never holds up requests: those go to whoever leads.
+//! Tracks, after a start, whether the local replicas have applied everything that was acknowledged earlier.
+//!
+//! The target of each replica is its leader's applied index, as reported after the start; one request per peer covers
+//! all groups. While any replica lags, the peer is not ready, so that a rolling restart does not stop the next peer,
+//! and no leadership is transferred back to it. Requests are never delayed: they go to the current leaders.
 
 use super::directory::Directory;
 use super::hosting::Hosting;
@@ -12,14 +13,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between the first two looks, and at most between two.
-const LOOK: Duration = Duration::from_millis(50);
-const LOOK_MOST: Duration = Duration::from_secs(1);
-/// A replica that has not caught up by then keeps the peer from nothing any more: its group may have no
-/// majority, or it gets a large snapshot.
-const AT_MOST: Duration = Duration::from_secs(120);
+/// Initial and maximum polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// After this time a lagging replica no longer blocks readiness: its group may have no quorum, or it may be receiving a
+/// large snapshot.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Follows the replicas of a peer that has just started.
+/// Tracks the replicas of a peer that has just started.
 pub(super) struct CatchingUp {
     pub(super) directory: Arc<Directory>,
     pub(super) hosting: Arc<Hosting>,
@@ -27,41 +28,41 @@ pub(super) struct CatchingUp {
 }
 
 impl CatchingUp {
-    /// Works until all have caught up.
+    /// Runs until all replicas have caught up.
     pub(super) async fn work(&self) {
         let mut view = self.directory.watch_view();
         if view.wait_for(|view| view.grid.is_some()).await.is_err() {
             return;
         }
         let me = self.directory.me();
-        // Each with the index that it has to reach, once its leader has named one.
+        // The lagging groups, each with its target index once its leader has reported one.
         let held: Vec<GroupId> = self.directory.view().held_by(me).map(|(group, _)| group).collect();
-        let mut behind: BTreeMap<GroupId, Option<u64>> = held.into_iter().map(|group| (group, None)).collect();
-        let (until, mut pause) = (Instant::now() + AT_MOST, LOOK);
-        while !behind.is_empty() && Instant::now() < until {
-            if behind.values().any(Option::is_none) {
+        let mut lagging: BTreeMap<GroupId, Option<u64>> = held.into_iter().map(|group| (group, None)).collect();
+        let (until, mut pause) = (Instant::now() + TIMEOUT, POLL_INTERVAL);
+        while !lagging.is_empty() && Instant::now() < until {
+            if lagging.values().any(Option::is_none) {
                 let led = self.status.applied_by_leaders().await;
-                for (group, goal) in behind.iter_mut().filter(|(_, goal)| goal.is_none()) {
+                for (group, goal) in lagging.iter_mut().filter(|(_, goal)| goal.is_none()) {
                     *goal = led.get(group).copied();
                 }
             }
-            behind.retain(|group, goal| !self.has_reached(*group, *goal));
-            self.directory.set_behind(behind.len());
-            if !behind.is_empty() {
+            lagging.retain(|group, goal| !self.has_reached(*group, *goal));
+            self.directory.set_lagging(lagging.len());
+            if !lagging.is_empty() {
                 clock::sleep(pause).await;
-                pause = (pause * 5 / 4).min(LOOK_MOST);
+                pause = (pause * 5 / 4).min(MAX_POLL_INTERVAL);
             }
         }
-        if !behind.is_empty() {
-            tracing::warn!(groups = ?behind.keys(), "these replicas have not caught up since the start");
+        if !lagging.is_empty() {
+            tracing::warn!(groups = ?lagging.keys(), "these replicas have not caught up since the start");
         }
-        self.directory.set_behind(0);
+        self.directory.set_lagging(0);
     }
 
     fn has_reached(&self, group: GroupId, goal: Option<u64>) -> bool {
         match self.hosting.get(group) {
             Some(hosted) => goal.is_some_and(|goal| hosted.state.applied_now() >= goal),
-            // One that has moved away lags no more.
+            // A replica that has moved to another peer no longer counts as lagging.
             None => !self.directory.view().held_by(self.directory.me()).any(|(held, _)| held == group),
         }
     }

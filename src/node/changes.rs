@@ -1,5 +1,5 @@
-//! Starts and stops of replicas: one of a group at a time, of all groups a bounded number. In: who
-//! wants to begin. Out: leave to, for as long as it is held. It starts and stops nothing itself.
+//! Limits concurrent replica starts and stops: one per group, and a bounded number in total. This module only issues
+//! the permits; the callers start and stop the replicas.
 
 use crate::error::{Code, Error, Result};
 use crate::types::GroupId;
@@ -7,51 +7,51 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 
-/// No settings allow more at a time.
-const MOST: usize = 1024;
+/// Upper limit on concurrency, whatever the settings say.
+const MAX_CONCURRENT: usize = 1024;
 
-/// Starts and stops of replicas.
+/// Issues permits for starting and stopping replicas.
 pub(super) struct Changes {
-    at_once: usize,
-    /// So many entries as there ever were groups here.
+    max_concurrent: usize,
+    /// One lock for each group that this peer has ever hosted.
     groups: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
-/// Held while a group is started or stopped.
+/// Guard held while a group's replica starts or stops.
 pub(super) struct Change<'a> {
     _group: OwnedMutexGuard<()>,
-    _place: SemaphorePermit<'a>,
+    _permit: SemaphorePermit<'a>,
 }
 
 impl Changes {
-    /// At most so many at a time; one at least.
-    pub(super) fn new(at_once: usize) -> Self {
-        let at_once = at_once.clamp(1, MOST);
-        Changes { at_once, groups: Mutex::default(), places: Semaphore::new(at_once) }
+    /// Allows the given number of concurrent changes, and at least one.
+    pub(super) fn new(max_concurrent: usize) -> Self {
+        let max_concurrent = max_concurrent.clamp(1, MAX_CONCURRENT);
+        Changes { max_concurrent, groups: Mutex::default(), permits: Semaphore::new(max_concurrent) }
     }
 
-    /// How many there may be at a time.
-    pub(super) fn at_once(&self) -> usize {
-        self.at_once
+    /// The maximum number of concurrent changes.
+    pub(super) fn max_concurrent(&self) -> usize {
+        self.max_concurrent
     }
 
-    /// Waits for the group's other changes, then for a place.
+    /// Waits for the group's other changes, then for a permit.
     ///
     /// # Errors
     /// `ShuttingDown` after [`Changes::end`].
     pub(super) async fn begin(&self, group: GroupId) -> Result<Change<'_>> {
         let one = self.groups.lock().unwrap_or_else(PoisonError::into_inner).entry(group).or_default().clone();
         let one = one.lock_owned().await;
-        let ended = |_| Error::new(Code::ShuttingDown, "the peer stops");
-        Ok(Change { _group: one, _place: self.places.acquire().await.map_err(ended)? })
+        let ended = |_| Error::new(Code::ShuttingDown, "the peer is shutting down");
+        Ok(Change { _group: one, _permit: self.permits.acquire().await.map_err(ended)? })
     }
 
-    /// Waits for those under way, and lets no other begin.
+    /// Waits for the changes in progress and rejects all further ones.
     pub(super) async fn end(&self) {
-        // An error says that this was called before: then none is under way.
-        let all = self.places.acquire_many(self.at_once as u32).await;
-        self.places.close();
+        // An error means that this was already called, so no change is in progress.
+        let all = self.permits.acquire_many(self.max_concurrent as u32).await;
+        self.permits.close();
         drop(all);
     }
 }
@@ -62,13 +62,13 @@ mod tests {
     use futures::FutureExt;
 
     #[tokio::test]
-    async fn as_many_groups_as_there_are_places_change_at_a_time_and_each_once() {
+    async fn changes_are_limited_in_total_and_to_one_per_group() {
         let changes = Changes::new(2);
         let one = changes.begin(GroupId(1)).now_or_never().expect("free").expect("not ended");
         let mut again = Box::pin(changes.begin(GroupId(1)));
-        assert!(again.as_mut().now_or_never().is_none(), "the group changes already");
-        let two = changes.begin(GroupId(2)).now_or_never().expect("who waits for a group takes no place");
-        assert!(changes.begin(GroupId(3)).now_or_never().is_none(), "there is no third place");
+        assert!(again.as_mut().now_or_never().is_none(), "the group is already changing");
+        let two = changes.begin(GroupId(2)).now_or_never().expect("waiting for a group takes no permit");
+        assert!(changes.begin(GroupId(3)).now_or_never().is_none(), "there is no third permit");
         drop(one);
         let one = again.await.expect("not ended");
         drop(two);
@@ -77,11 +77,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_waits_for_what_is_under_way_and_is_final() {
+    async fn end_waits_for_changes_in_progress_and_is_final() {
         let changes = Changes::new(2);
         let one = changes.begin(GroupId(1)).await.expect("free");
         let mut end = Box::pin(changes.end());
-        assert!(end.as_mut().now_or_never().is_none(), "one is under way");
+        assert!(end.as_mut().now_or_never().is_none(), "a change is in progress");
         drop(one);
         end.await;
         assert_eq!(changes.begin(GroupId(1)).await.err().map(|error| error.code), Some(Code::ShuttingDown));

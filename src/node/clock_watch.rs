@@ -1,5 +1,5 @@
-//! Compares this node's wall clock with the other members': an offset is reported, and at
-//! [`MAX_AHEAD_MS`] the peer is unfit to lead (DESIGN section 3, "Time is a row").
+//! Compares this node's wall clock with those of the other members. An offset is logged, and from [`MAX_AHEAD_MS`] on
+//! the peer is unfit to lead, because a leader's clock advances the replicated time of its partitions.
 
 use super::status::Status;
 use crate::clock;
@@ -9,24 +9,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-/// Between two comparisons.
+/// Interval between comparisons.
 const PERIOD: Duration = Duration::from_secs(5);
-/// From this offset on it is reported, in milliseconds.
+/// Offsets of at least this many milliseconds are logged.
 const REPORT_MS: i64 = 500;
 
-/// Watches the wall clock.
+/// Monitors the offset of the wall clock.
 pub struct ClockWatch {
     status: Arc<Status>,
     offset_ms: AtomicI64,
 }
 
 impl ClockWatch {
-    /// Has compared nothing yet.
+    /// Creates a monitor with an offset of 0.
     pub fn new(status: Arc<Status>) -> Self {
         ClockWatch { status, offset_ms: AtomicI64::new(0) }
     }
 
-    /// How far the own clock was ahead of the members' median at the last comparison.
+    /// How far the local clock was ahead of the members' median at the last comparison.
     pub fn offset_ms(&self) -> i64 {
         self.offset_ms.load(Ordering::Relaxed)
     }
@@ -36,12 +36,12 @@ impl ClockWatch {
         self.offset_ms().unsigned_abs() >= MAX_AHEAD_MS
     }
 
-    /// Whether another node says that it is fit to lead; one that says nothing is not.
-    pub async fn says_fit(&self, node: NodeId) -> bool {
+    /// Whether another node reports that it is fit to lead. A node that does not respond counts as unfit.
+    pub async fn reports_fit(&self, node: NodeId) -> bool {
         self.status.report_of(node, false).await.is_some_and(|report| report.trouble.is_none())
     }
 
-    /// Works until it is dropped.
+    /// Runs until the future is dropped.
     pub async fn work(&self) {
         let mut tick = clock::interval(PERIOD);
         loop {
@@ -51,14 +51,15 @@ impl ClockWatch {
             if offset.abs() >= REPORT_MS {
                 let code = Code::ClockAhead;
                 tracing::warn!(%code, offset_ms = offset, limit_ms = MAX_AHEAD_MS,
-                    "this peer's clock differs from the members' median; set it: from the limit on it leads nothing");
+                    "this peer's clock differs from the members' median; set it, or the peer stops leading when the \
+                     offset reaches the limit");
             }
         }
     }
 }
 
-/// How far the own clock is ahead of the median of all, given how far each other clock is ahead of
-/// the own one. With an even number the median that is nearer to the own clock counts.
+/// How far the local clock is ahead of the median of all clocks, given how far each other clock is ahead of the local
+/// one. With an even count, the median closer to the local clock is used.
 fn offset(mut others_ahead: Vec<i64>) -> i64 {
     others_ahead.push(0);
     others_ahead.sort_unstable();
@@ -75,6 +76,6 @@ mod tests {
         assert_eq!(offset(vec![]), 0);
         assert_eq!(offset(vec![5, 900_000]), -5);
         assert_eq!(offset(vec![-20_000, -20_010]), 20_000);
-        assert_eq!(offset(vec![20_000]), 0, "of two clocks nobody knows which is right");
+        assert_eq!(offset(vec![20_000]), 0, "with two clocks, either may be right");
     }
 }

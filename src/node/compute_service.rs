@@ -1,4 +1,4 @@
-//! What the edges see of user code that is not submitted by a key: broadcasts, cancellations.
+//! The service interface for user code that is not routed by a key: broadcasts, scatters, job tasks and cancellations.
 
 use crate::error::{Error, Result};
 use crate::types::{JobId, JobInfo, PartitionId, Served, SessionStamp, TaskPayload};
@@ -6,163 +6,160 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-/// A partition task for all partitions.
+/// A request to run a partition task on all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broadcast {
     /// The task's registered name.
     pub name: String,
-    /// What each partition's handler is given.
+    /// The input of each partition's handler.
     pub payload: TaskPayload,
-    /// What a cancellation names it by; 0 when nobody will.
+    /// The id by which it can be cancelled; 0 if it will not be.
     pub id: u64,
-    /// Makes it run once on each partition however often, and through whichever peers, it is
-    /// sent. Without one the asked peer's own retries are covered, not the client's.
+    /// Makes the task run once per partition, however often and through whichever peers the request is sent. Without a
+    /// stamp, the coordinating peer's retries are deduplicated but the client's are not.
     pub stamp: Option<SessionStamp>,
-    /// Milliseconds that are left to answer.
+    /// Time left until the deadline, in milliseconds.
     pub deadline_ms: u32,
 }
 
-/// One partition's answer to a broadcast.
+/// One partition's response to a broadcast.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionAnswer {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
-    /// Partitions that have answered so far, this one included.
+    /// Number of partitions that have responded so far, including this one.
     pub done: u32,
-    /// Partitions in all.
+    /// Total number of partitions.
     pub of: u32,
-    /// What its handler said, or why it did not run.
+    /// The handler's result, or the reason it did not run.
     pub outcome: Result<TaskPayload>,
-    /// Who ran it, if it ran.
+    /// Where the task ran, if it did.
     pub served: Option<Served>,
 }
 
-/// Whom a cancellation reached.
+/// How many peers a cancellation reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CancelReport {
-    /// Peers that know of it now.
+    /// Number of peers that recorded the cancellation.
     pub told: u32,
-    /// Peers that could not be told.
+    /// Number of peers that could not be reached.
     pub unreachable: u32,
 }
 
-/// A scatter.
+/// A request to run a scatter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scatter {
     /// The registered name.
     pub name: String,
-    /// What every step is given.
+    /// The input of every step.
     pub payload: TaskPayload,
-    /// What a cancellation names it by; 0 when nobody will.
+    /// The id by which it can be cancelled; 0 if it will not be.
     pub id: u64,
-    /// Whether an answer without some partitions is better than none.
+    /// Whether to accept a result that omits failed partitions.
     pub partial: bool,
-    /// Give the peers' parts instead of the answer: the caller reduces them.
+    /// Return the peers' partial results instead of the final one, for the caller to reduce.
     pub parts: bool,
-    /// Milliseconds that are left to answer.
+    /// Time left until the deadline, in milliseconds.
     pub deadline_ms: u32,
 }
 
-/// What comes of a scatter, in order.
+/// An event in the ordered output of a scatter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScatterEvent {
-    /// More partitions are done.
+    /// More partitions have finished.
     Progress {
-        /// Partitions that have given something.
+        /// Number of partitions that have returned a result.
         done: u32,
-        /// Partitions in all.
+        /// Total number of partitions.
         of: u32,
-        /// What they gave together, as MessagePack, if the caller wants the parts.
+        /// Their combined result as MessagePack, if the caller requested partial results.
         part: Option<Bytes>,
     },
-    /// The end.
+    /// The final event.
     End(Result<ScatterAnswer>),
 }
 
-/// A scatter's answer.
+/// The result of a scatter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScatterAnswer {
-    /// The answer; `None` if the caller wanted the parts.
+    /// The reduced result; `None` if the caller requested partial results.
     pub answer: Option<TaskPayload>,
-    /// Partitions that it knows nothing of, with the reason. Empty unless a partial answer was
-    /// allowed.
+    /// Partitions missing from the result, each with the reason. Empty unless the request allowed missing partitions.
     pub failed: Vec<(PartitionId, Error)>,
 }
 
-/// A scatter's step, as one peer asks another to run it.
+/// A request from one peer to another to run a scatter's step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapCall {
     /// The registered name.
     pub name: String,
-    /// What the step is given.
+    /// The input of the step.
     pub payload: TaskPayload,
-    /// On which partitions; the asked peer leads them, as far as the asking one knows.
+    /// The partitions to run on. The sender believes that the receiver leads them.
     pub partitions: Vec<PartitionId>,
-    /// What a cancellation names the scatter by.
+    /// The id by which the scatter can be cancelled.
     pub id: u64,
-    /// Milliseconds that are left.
+    /// Time left until the deadline, in milliseconds.
     pub deadline_ms: u32,
 }
 
-/// What steps gave on one peer.
+/// The results of a scatter's steps on one peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapReply {
-    /// The parts of the partitions that are done, combined.
+    /// The combined result of the partitions that finished.
     pub part: Option<Bytes>,
-    /// Those partitions.
+    /// The partitions that finished.
     pub done: Vec<PartitionId>,
-    /// The others, with the reason.
+    /// The partitions that failed, each with the reason.
     pub failed: Vec<(PartitionId, Error)>,
 }
 
-/// A job task that is to be started.
+/// A request to start a job task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartJob {
     /// The registered name.
     pub name: String,
-    /// The key beside whose partition's leader it runs.
+    /// The routing key: the job runs on the leader of this key's partition.
     pub key: Bytes,
-    /// What it is given.
+    /// The job's input.
     pub payload: TaskPayload,
-    /// Random bits for its id: the same at every retry; 0 when the asked peer is to draw them.
+    /// Random bits for the job id, identical in every retry; 0 lets the receiving peer generate them.
     pub random: u64,
-    /// How long it may take in all, in milliseconds.
+    /// Total time limit, in milliseconds.
     pub time_ms: u64,
 }
 
-/// User code on many partitions, or beside them.
+/// Runs user code on many partitions, or outside their executors.
 #[async_trait::async_trait]
 pub trait ComputeService: Send + Sync + 'static {
-    /// Runs a partition task on every partition, at its leader: once on each, whatever fails in
-    /// between. The answers come in any order; when the receiver is dropped what has not begun is
-    /// not begun any more.
+    /// Runs a partition task on every partition, at its leader, exactly once per partition despite failures. Responses
+    /// arrive in any order. After the receiver is dropped, the task is not started on further partitions.
     ///
     /// # Errors
-    /// `NotReady` when the peer does not know its grid's partitions yet.
+    /// `NotReady` if the peer does not know its grid's partitions yet.
     async fn broadcast(&self, request: Broadcast) -> Result<mpsc::Receiver<PartitionAnswer>>;
 
-    /// Runs a scatter's step on every partition, beside its leader's executor, and reduces what
-    /// comes. When the receiver is dropped it is cancelled.
+    /// Runs a scatter's step on every partition, at the leader but outside its executor, and reduces the results.
+    /// Dropping the receiver cancels the scatter.
     ///
     /// # Errors
-    /// `NotReady` when the peer does not know its grid's partitions yet.
+    /// `NotReady` if the peer does not know its grid's partitions yet.
     async fn scatter(&self, request: Scatter) -> Result<mpsc::Receiver<ScatterEvent>>;
 
-    /// Starts a job task beside the leader of its key's partition; gives it as it stands if it is
-    /// there already.
+    /// Starts a job task on the leader of its key's partition. If the job already exists, returns its current state.
     async fn start_job(&self, job: StartJob) -> Result<JobInfo>;
 
-    /// A job task as it stands.
+    /// The current state of a job task.
     async fn job(&self, id: JobId) -> Result<JobInfo>;
 
-    /// All job tasks that are known, by id.
+    /// All known job tasks, ordered by submission time and id.
     async fn jobs(&self) -> Result<Vec<JobInfo>>;
 
-    /// Asks a job task to end.
+    /// Requests the cancellation of a job task.
     async fn cancel_job(&self, id: JobId) -> Result<JobInfo>;
 
-    /// Cancels whatever was submitted under an id: what has not run does not run, and of what is
-    /// running nothing that it wrote takes effect, unless it has been committed already.
+    /// Cancels everything submitted under an id. Work that has not started does not run, and the writes of running work
+    /// are discarded unless they are already committed.
     async fn cancel(&self, id: u64) -> CancelReport;
 }
 
@@ -173,7 +170,7 @@ mod tests {
     use crate::types::ValueCodec;
 
     #[test]
-    fn what_peers_ask_of_each_other_has_golden_bytes() {
+    fn peer_compute_messages_have_golden_bytes() {
         let hex = |bytes: Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let payload = TaskPayload { codec: ValueCodec::Json, data: Bytes::from_static(b"1") };
         let call = MapCall { name: "n".into(), payload, partitions: vec![PartitionId(3)], id: 4, deadline_ms: 5 };

@@ -1,6 +1,5 @@
-//! Feeds the copies of replicated maps: each by a watch of its own, as any client's, that begins
-//! with the entries that are there. In: the grid's maps. Out: copies that follow them, and local
-//! reads of them. It never writes.
+//! Maintains this peer's local copies of replicated maps and serves reads from them. Each copy is fed by an ordinary
+//! watch that starts with a snapshot of the existing entries. This module never writes to a map.
 
 use super::directory::Directory;
 use super::watching::Watching;
@@ -15,37 +14,37 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A watch that failed is begun again after this.
-const PAUSE: Duration = Duration::from_millis(200);
-/// A copy for which there was no room is tried again after this: each try reads the whole map.
-const PAUSE_WHEN_FULL: Duration = Duration::from_secs(10);
+/// Backoff before a failed watch is restarted.
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// Backoff after a copy did not fit in memory. It is long because each attempt reads the whole map.
+const FULL_BACKOFF: Duration = Duration::from_secs(10);
 
-/// An entry as the asked peer's copy has it.
+/// An entry read from the serving peer's local copy of a replicated map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalEntry {
-    /// The entry; `None`: there is none at that revision.
+    /// The entry; `None` if the key does not exist at that revision.
     pub entry: Option<StoredValue>,
-    /// The revision of the map's partition that the copy is of.
+    /// The revision of the map's partition that the copy reflects.
     pub revision: u64,
 }
 
-/// Feeds a node's copies.
-pub struct Copying {
+/// Maintains a node's local copies of replicated maps.
+pub struct ReplicatedMaps {
     directory: Arc<Directory>,
     watching: Arc<Watching>,
     max_bytes: usize,
     pool: Arc<CopyPool>,
 }
 
-impl Copying {
-    /// Copies nothing yet.
+impl ReplicatedMaps {
+    /// Creates the component; [`ReplicatedMaps::work`] fills the copies.
     pub fn new(directory: Arc<Directory>, watching: Arc<Watching>, memory: Arc<Memory>) -> Arc<Self> {
         let config = watching.config();
         let (max_bytes, per_node) = (config.replicated_map_bytes, config.replicated_bytes_per_node);
-        Arc::new(Copying { directory, watching, max_bytes, pool: CopyPool::new(memory, per_node) })
+        Arc::new(ReplicatedMaps { directory, watching, max_bytes, pool: CopyPool::new(memory, per_node) })
     }
 
-    /// Bytes of RAM that all copies take.
+    /// Bytes of RAM used by all copies.
     pub fn bytes(&self) -> usize {
         self.pool.used()
     }
@@ -54,7 +53,7 @@ impl Copying {
         self.directory.copies()
     }
 
-    /// Works until it is dropped.
+    /// Runs until the future is dropped.
     pub async fn work(&self) {
         let mut view = self.directory.watch_view();
         let mut feeding: FuturesUnordered<BoxFuture<'_, MapId>> = FuturesUnordered::new();
@@ -76,19 +75,19 @@ impl Copying {
         }
     }
 
-    /// Feeds one copy until its map is dropped.
+    /// Keeps one copy up to date until its map is dropped.
     async fn feed(&self, map: MapDescriptor) -> MapId {
         let copy = Arc::new(MapCopy::new(map.id, self.max_bytes, self.pool.clone()));
         self.copies().insert(&map.name, copy.clone());
         let mut token = None;
         while self.directory.view().map_by_id(map.id).is_some() {
-            let mut pause = PAUSE;
+            let mut pause = RETRY_BACKOFF;
             if let Err(error) = self.follow(&map, &copy, &mut token).await {
-                tracing::debug!(map = map.name, %error, "the copy of a replicated map begins again");
+                tracing::debug!(map = map.name, %error, "restarting the watch that feeds the local copy of a replicated map");
                 if error.code == Code::ReplicatedFull {
-                    tracing::warn!(map = map.name, %error, "there is no room for the copy of a replicated map");
+                    tracing::warn!(map = map.name, %error, "not enough memory for the local copy of a replicated map");
                     token = None;
-                    pause = PAUSE_WHEN_FULL;
+                    pause = FULL_BACKOFF;
                 }
             }
             clock::sleep(pause).await;
@@ -103,21 +102,21 @@ impl Copying {
         }
         let start = token.clone().map_or(WatchStart::Snapshot, WatchStart::Token);
         let request = WatchRequest { map: map.name.clone(), start, resnapshot: true, ..WatchRequest::default() };
-        let mut messages = self.watching.watch_inside(request).await?;
+        let mut messages = self.watching.watch_internal(request).await?;
         while let Some(message) = messages.next().await {
             let message = message?;
-            let behind = message.token.clone();
+            let next_token = message.token.clone();
             copy.take(message)?;
-            *token = Some(behind);
+            *token = Some(next_token);
         }
         Ok(())
     }
 
-    /// An entry from this peer's copy, once that is of `at_least` this revision.
+    /// Reads an entry from the local copy, once the copy has reached revision `at_least`.
     ///
     /// # Errors
-    /// `NoSuchMap`; `NoLocalCopy` for a map that is not replicated; `DeadlineExceeded` when the copy
-    /// is not that far in time; `ReplicatedFull` when there is no room for it.
+    /// `NoSuchMap`; `NoLocalCopy` if the map is not replicated; `DeadlineExceeded` if the copy does not reach the
+    /// revision in time; `ReplicatedFull` if it does not fit in memory.
     pub async fn get(&self, map: &str, key: &[u8], at_least: u64, at_most: Duration) -> Result<LocalEntry> {
         let until = Instant::now() + at_most;
         let copy = loop {
@@ -133,21 +132,21 @@ impl Copying {
                     return Err(Error::new(Code::NoSuchMap, format!("there is no map {map:?}")));
                 }
                 _ if Instant::now() >= until => {
-                    return Err(Error::new(Code::NoLocalCopy, format!("there is no copy of {map:?} here yet")));
+                    return Err(Error::new(Code::NoLocalCopy, format!("this peer has no local copy of {map:?} yet")));
                 }
                 _ => clock::sleep(Duration::from_millis(5)).await,
             }
         };
         let mut revision = copy.revision();
-        let there = revision.wait_for(|now| now.is_some_and(|now| now >= at_least));
-        if clock::timeout_at(until, there).await.is_err() {
+        let reached = revision.wait_for(|now| now.is_some_and(|now| now >= at_least));
+        if clock::timeout_at(until, reached).await.is_err() {
             if let Some(trouble) = copy.trouble() {
                 return Err(Error::new(Code::ReplicatedFull, trouble).at(format!("map {map:?}")));
             }
             let now = *copy.revision().borrow();
             let what = match now {
-                Some(now) => format!("the copy is of revision {now}, not of {at_least} yet"),
-                None => "the copy is not whole yet".to_owned(),
+                Some(now) => format!("the local copy is at revision {now} and has not reached {at_least} yet"),
+                None => "the local copy is still loading".to_owned(),
             };
             return Err(Error::new(Code::DeadlineExceeded, what).at(format!("map {map:?}")));
         }

@@ -1,11 +1,11 @@
-//! What this node knows of the grid: its own identity, gossip's live peers, and the local copy of
-//! the meta group's facts. Others ask here for addresses and maps.
+//! This node's view of the grid: its own identity, the live peers according to gossip, and the local copy of the
+//! cluster metadata. Other components look up addresses and maps here.
 
 use super::identity::Identity;
 use super::rollback::History;
 use crate::error::{Code, Error};
 use crate::membership::{Gossip, LivePeers};
-use crate::meta::{FoundingRecord, MemberRow, MetaView};
+use crate::meta::{BootstrapRecord, MemberRow, MetaView};
 use crate::net::peer::{AddressBook, PeerIdentity};
 use crate::partition::{MapCopies, MapCopy, MapDirectory};
 use crate::types::{GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, ReplicaId, Request, ValueCodec};
@@ -28,7 +28,7 @@ pub fn meta_map() -> MapDescriptor {
     }
 }
 
-/// What a node knows of the grid.
+/// A node's view of the grid.
 pub struct Directory {
     name: Arc<str>,
     identity: RwLock<Identity>,
@@ -37,22 +37,22 @@ pub struct Directory {
     copies: MapCopies,
     /// The index up to which `view` reflects the meta group's log.
     reflected: watch::Sender<u64>,
-    /// Why this node gives up its leaderships, while it does.
+    /// The health fault that makes this node give up its leaderships, if any.
     trouble: RwLock<Option<String>>,
-    /// Which groups here seem to have lost their majority for good.
-    forsaken: RwLock<Option<String>>,
-    /// Replicas here that have not caught up since the start; more than there can be before they are counted.
-    behind: AtomicUsize,
-    /// Whether this node hands everything over and ends.
+    /// Describes the local groups that appear to have lost their quorum permanently.
+    lost_quorum: RwLock<Option<String>>,
+    /// Number of local replicas that have not caught up since the start; `usize::MAX` until they are first counted.
+    lagging: AtomicUsize,
+    /// Whether this node is transferring its leaderships and shutting down.
     stopping: AtomicBool,
-    /// Whether the meta group's replica here has been started, or cannot be.
+    /// Whether the local meta group replica has started or failed to start.
     tried_meta: AtomicBool,
     /// Notified when a task would like to write a format that the active version does not allow yet.
     pub(super) version_wanted: Notify,
 }
 
 impl Directory {
-    /// Knows only who the node is.
+    /// Creates a directory that holds only the node's identity.
     pub fn new(name: &str, identity: Identity) -> Arc<Self> {
         let view = watch::Sender::new(Arc::default());
         Arc::new(Directory {
@@ -63,20 +63,20 @@ impl Directory {
             copies: MapCopies::default(),
             reflected: watch::Sender::new(0),
             trouble: RwLock::default(),
-            forsaken: RwLock::default(),
-            behind: AtomicUsize::new(usize::MAX),
+            lost_quorum: RwLock::default(),
+            lagging: AtomicUsize::new(usize::MAX),
             stopping: AtomicBool::new(false),
             tried_meta: AtomicBool::new(false),
             version_wanted: Notify::new(),
         })
     }
 
-    /// The node's identity now.
+    /// The node's current identity.
     pub fn identity(&self) -> Identity {
         self.identity.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Replaces the identity; it must be on disk already.
+    /// Replaces the identity, which must already be persisted.
     pub fn set_identity(&self, identity: Identity) {
         *self.identity.write().unwrap_or_else(PoisonError::into_inner) = identity;
     }
@@ -91,12 +91,12 @@ impl Directory {
         self.history(|history| history.is_fenced(group, replica))
     }
 
-    /// The own node.
+    /// This node's id.
     pub fn me(&self) -> NodeId {
         self.identity.read().unwrap_or_else(PoisonError::into_inner).node
     }
 
-    /// How the node greets others. It has a grid once the founding is sure.
+    /// The identity that this node presents in handshakes. It includes the grid id once bootstrap is confirmed.
     pub fn greeting(&self) -> PeerIdentity {
         let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
         PeerIdentity {
@@ -107,151 +107,153 @@ impl Directory {
         }
     }
 
-    /// Whether a node has no part in the meta group that is being founded anew with this one.
-    pub fn is_left_out(&self, node: NodeId) -> bool {
+    /// Whether a node is excluded from the forced recovery of the meta group that this node takes part in.
+    pub fn is_excluded(&self, node: NodeId) -> bool {
         let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
-        let founds = identity.founds_anew.as_ref().map(|begun| &begun.survivors);
-        let survivors = founds.or(identity.promise.as_ref().map(|promise| &promise.survivors));
+        let recovering = identity.founds_anew.as_ref().map(|begun| &begun.survivors);
+        let survivors = recovering.or(identity.promise.as_ref().map(|promise| &promise.survivors));
         survivors.is_some_and(|survivors| !survivors.contains(&node))
     }
 
-    /// The grid's founding record, once the founding is sure.
-    pub fn record(&self) -> Option<FoundingRecord> {
+    /// The grid's bootstrap record, once bootstrap is confirmed.
+    pub fn record(&self) -> Option<BootstrapRecord> {
         let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
         identity.record.clone().filter(|_| identity.founded)
     }
 
-    /// Why this node gives up its leaderships; `None` while it is fit to lead.
+    /// The health fault that makes this node give up its leaderships; `None` while it is fit to lead.
     pub fn trouble(&self) -> Option<String> {
         self.trouble.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Notes whether this node is fit to lead; says whether that is news.
+    /// Sets or clears the health fault. Returns whether the node's fitness to lead changed.
     pub fn set_trouble(&self, trouble: Option<String>) -> bool {
         let mut known = self.trouble.write().unwrap_or_else(PoisonError::into_inner);
-        // An offset that changes a little is no news.
-        let news = known.is_some() != trouble.is_some();
+        // A different text, such as a slightly different clock offset, does not count as a change.
+        let changed = known.is_some() != trouble.is_some();
         *known = trouble;
-        news
+        changed
     }
 
-    /// Why this node should not lead more than it does, if there is a reason: it is not fit, it stops, or
-    /// it has not caught up since its start.
-    pub fn reluctance(&self) -> Option<String> {
+    /// Why this node should not take on more leaderships, if there is a reason: it is unfit, is shutting down, or has
+    /// not caught up since its start.
+    pub fn reason_not_to_lead(&self) -> Option<String> {
         if self.stopping.load(Relaxed) {
             return Some("this peer is stopping".to_owned());
         }
         if self.history(History::is_rebuilding) {
             return Some(super::rollback::REBUILDING.to_owned());
         }
-        self.trouble().or_else(|| match self.behind.load(Relaxed) {
+        self.trouble().or_else(|| match self.lagging.load(Relaxed) {
             0 => None,
             usize::MAX => Some("this peer is starting".to_owned()),
-            behind => Some(format!("this peer is starting: {behind} replicas are still catching up")),
+            lagging => Some(format!("this peer is starting: {lagging} replicas are still catching up")),
         })
     }
 
-    /// This node takes nothing over any more.
+    /// Marks this node as shutting down, so that it accepts no more leaderships.
     pub fn set_stopping(&self) {
         self.stopping.store(true, Relaxed);
     }
 
-    /// Notes how many replicas here have to catch up after the start.
-    pub fn set_behind(&self, replicas: usize) {
-        self.behind.store(replicas, Relaxed);
+    /// Records how many local replicas still have to catch up after the start.
+    pub fn set_lagging(&self, replicas: usize) {
+        self.lagging.store(replicas, Relaxed);
     }
 
-    /// Notes that the meta group's replica here has been started, or cannot be.
+    /// Records that the local meta group replica has started or failed to start.
     pub fn set_tried_meta(&self) {
         self.tried_meta.store(true, Relaxed);
     }
 
-    /// Whether that is so: before, nobody knows here what is lost.
+    /// Whether the local meta group replica has started or failed to start. Until then this node cannot know which
+    /// groups are lost.
     pub fn has_tried_meta(&self) -> bool {
         self.tried_meta.load(Relaxed)
     }
 
-    /// Which groups here seem to have lost their majority for good, in words.
-    pub fn forsaken(&self) -> Option<String> {
-        self.forsaken.read().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Describes the local groups that appear to have lost their quorum permanently.
+    pub fn lost_quorum(&self) -> Option<String> {
+        self.lost_quorum.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Notes which groups seem to have lost their majority for good; says whether that is news.
-    pub fn set_forsaken(&self, forsaken: Option<String>) -> bool {
-        let mut known = self.forsaken.write().unwrap_or_else(PoisonError::into_inner);
-        std::mem::replace(&mut *known, forsaken) != *known
+    /// Records which groups appear to have lost their quorum permanently. Returns whether that changed.
+    pub fn set_lost_quorum(&self, lost_quorum: Option<String>) -> bool {
+        let mut known = self.lost_quorum.write().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *known, lost_quorum) != *known
     }
 
-    /// Gossip, once it runs.
+    /// Installs the gossip handle once gossip is running.
     pub fn set_gossip(&self, gossip: Arc<dyn Gossip>) {
-        // Set once, at start; a second one would be a bug and is ignored.
+        // Set once, at startup; a second call would be a bug and is ignored.
         let _ = self.gossip.set(gossip);
     }
 
-    /// Gossip, if it runs.
+    /// The gossip handle, if gossip is running.
     pub fn gossip(&self) -> Option<&Arc<dyn Gossip>> {
         self.gossip.get()
     }
 
-    /// The peers that gossip holds for alive.
+    /// The peers that gossip considers alive.
     pub fn live(&self) -> Arc<LivePeers> {
         self.gossip.get().map_or_else(Arc::default, |gossip| gossip.live().borrow().clone())
     }
 
-    /// Whether gossip holds a node for alive; this node always is.
+    /// Whether gossip considers a node alive. Always true for this node.
     pub fn is_alive(&self, node: NodeId) -> bool {
         node == self.me() || self.live().contains_key(&node)
     }
 
-    /// The grid's facts, as far as they have come here.
+    /// The local copy of the cluster metadata.
     pub fn view(&self) -> Arc<MetaView> {
         self.view.borrow().clone()
     }
 
-    /// The grid's facts, and every change.
+    /// Subscribes to the local copy of the cluster metadata.
     pub fn watch_view(&self) -> watch::Receiver<Arc<MetaView>> {
         self.view.subscribe()
     }
 
-    /// Takes in newer facts.
+    /// Publishes newer metadata.
     pub fn set_view(&self, view: MetaView) {
         self.view.send_replace(Arc::new(view));
     }
 
-    /// The copies of replicated maps.
+    /// The local copies of replicated maps.
     pub fn copies(&self) -> &MapCopies {
         &self.copies
     }
 
-    /// The log index up to which the facts here reflect the meta group, and every change of it.
+    /// Subscribes to the meta group log index that the local metadata reflects.
     pub fn reflected(&self) -> watch::Receiver<u64> {
         self.reflected.subscribe()
     }
 
-    /// Notes that the facts here reflect the meta group's log up to an index.
+    /// Records that the local metadata reflects the meta group's log up to an index.
     pub fn set_reflected(&self, index: u64) {
         self.reflected.send_if_modified(|at| std::mem::replace(at, index.max(*at)) < index);
     }
 
-    /// Says of a task that this peer does not carry, and others do, why it does not run: leadership
-    /// is handed to a peer that carries it as soon as one is there.
-    pub fn not_carried(&self, error: Error, request: &Request) -> Error {
+    /// Explains the failure of a task that is registered on other peers but not on this one. Leadership is transferred
+    /// to a peer that has the task as soon as one is available.
+    pub fn explain_unregistered(&self, error: Error, request: &Request) -> Error {
         let (Op::Task { name, .. } | Op::PartitionTask { name, .. }) = &request.op else { return error };
-        self.lacking(error, name, "leads the partition and ")
+        self.unregistered_error(error, name, "leads the partition and ")
     }
 
-    /// Says of anything registered by name that this peer lacks, and others carry, who does; `role`
-    /// is what makes this peer matter, if anything. Other errors, and names that no member carries,
-    /// stay as they are.
-    pub fn lacking(&self, error: Error, name: &str, role: &str) -> Error {
+    /// Turns `NoSuchTask` into an error that lists the members on which the name is registered. `role` describes why
+    /// this peer was involved, and may be empty. Other errors, and names that no member has registered, are returned
+    /// unchanged.
+    pub fn unregistered_error(&self, error: Error, name: &str, role: &str) -> Error {
         let view = self.view();
-        let carries = |row: &&MemberRow| row.tasks.iter().any(|task| task.name == name);
-        let carriers: Vec<&MemberRow> = view.members.values().map(|member| &member.row).filter(carries).collect();
-        if error.code != Code::NoSuchTask || carriers.is_empty() {
+        let has_tasks = |row: &&MemberRow| row.tasks.iter().any(|task| task.name == name);
+        let registered_on: Vec<&MemberRow> =
+            view.members.values().map(|member| &member.row).filter(has_tasks).collect();
+        if error.code != Code::NoSuchTask || registered_on.is_empty() {
             return error;
         }
-        let standing = |row: &MemberRow| {
-            let alive = if self.is_alive(row.node) { "alive" } else { "away" };
+        let describe = |row: &MemberRow| {
+            let alive = if self.is_alive(row.node) { "alive" } else { "unreachable" };
             let lacks = if view.may_lead(row, |node| self.counts(node)) {
                 ""
             } else {
@@ -259,17 +261,21 @@ impl Directory {
             };
             format!("{} ({alive}{lacks})", row.name)
         };
-        let carriers: Vec<String> = carriers.into_iter().map(standing).collect();
-        let what = format!("peer {} {role}does not carry task {name:?}; carried by {}", self.name, carriers.join(", "));
+        let registered_on: Vec<String> = registered_on.into_iter().map(describe).collect();
+        let what = format!(
+            "peer {} {role}has not registered task {name:?}; it is registered on {}",
+            self.name,
+            registered_on.join(", ")
+        );
         Error::new(Code::TaskNotCarried, what)
     }
 
-    /// Whether what a node carries counts when it is asked who may lead: it is there.
+    /// Whether a node's registered tasks count when deciding which peers may lead: only those of live nodes do.
     pub fn counts(&self, node: NodeId) -> bool {
         node == self.me() || self.is_alive(node)
     }
 
-    /// A node's name, for people; its id if it is unknown.
+    /// A node's display name, or its id if the name is unknown.
     pub fn name_of(&self, node: NodeId) -> String {
         let live = self.live();
         let known = live.get(&node).map(|peer| peer.name.clone());

@@ -1,11 +1,11 @@
-//! Dropping maps: the grid's facts first, then every partition, then what is left of the entries.
+//! Drops maps: first in the cluster metadata, then in every partition, and finally deletes the remaining entries.
 //!
-//! In: a map's name; notes in the grid's facts. Out: requests to partition leaders, which mark the
-//! map as gone and delete its entries in bounded pieces. The peer that leads the meta group drives
-//! the deletion; another takes over where it left off, since each piece can be asked for again.
+//! A drop leaves a tombstone in the metadata. Partition leaders then mark the map as dropped and delete its entries in
+//! bounded chunks. The meta group's leader drives the deletion. Chunk requests are idempotent, so a new leader
+//! continues where the previous one stopped.
 
 use super::directory::Directory;
-use super::facts::Facts;
+use super::facts::MetaStore;
 use super::hosting::Hosting;
 use super::router::Router;
 use crate::clock::{self, Instant};
@@ -18,58 +18,58 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Entries that one piece deletes.
-const PIECE: u32 = 500;
-/// Time for one piece.
-const PIECE_TIME: Duration = Duration::from_secs(3);
-/// Pause between two pieces in a partition: other commands go first.
-const PIECE_PAUSE: Duration = Duration::from_millis(5);
-/// Partitions that are asked at once.
-const AT_ONCE: usize = 8;
-/// Pause before what could not be done is tried again, or looked at by a new leader.
+/// Entries deleted per chunk.
+const CHUNK_ENTRIES: u32 = 500;
+/// Timeout for one chunk.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause between two chunks in a partition, so that other commands run first.
+const CHUNK_PAUSE: Duration = Duration::from_millis(5);
+/// Maximum number of partitions called concurrently.
+const MAX_CONCURRENT: usize = 8;
+/// Interval at which failed deletions are retried and a new leader picks up pending ones.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long a note stays when all entries are gone: until then a drop that is asked for again, its
-/// answer having been lost, is answered as it was. Longer than clients ask by themselves.
-const NOTE_STAYS: Duration = Duration::from_secs(10);
+/// How long a tombstone is kept after all entries are deleted. During that time, a retry of a drop whose response was
+/// lost gets the original result. Longer than clients retry automatically.
+const TOMBSTONE_RETENTION: Duration = Duration::from_secs(10);
 
 /// Drops maps.
 pub struct Drops {
-    /// What the node knows of the grid.
+    /// This node's view of the grid.
     pub directory: Arc<Directory>,
     /// The node's replicas.
     pub hosting: Arc<Hosting>,
-    /// Requests to partitions.
+    /// Routes requests to partitions.
     pub router: Arc<Router>,
-    /// The grid's facts.
-    pub facts: Arc<Facts>,
+    /// The cluster metadata.
+    pub facts: Arc<MetaStore>,
 }
 
 impl Drops {
-    /// Drops a map. When this returns, no partition writes to it any more, but for the number that
-    /// is given, which could not be asked yet. Asked for again, it gives the same, while the note stands.
+    /// Drops a map. Returns its descriptor and the number of partitions that could not be reached yet; all other
+    /// partitions no longer write to the map. Idempotent while the tombstone exists.
     ///
     /// # Errors
-    /// `NoSuchMap`; what the meta group answers.
+    /// `NoSuchMap`; errors from the meta group.
     pub async fn drop_map(&self, name: &str, id: Option<MapId>) -> Result<(MapDescriptor, u32)> {
-        // It may have been made, or dropped and made again, a moment ago through another peer: what is there
-        // is only said by rows that are not older than the question.
+        // Another peer may just have created the map, or dropped and re-created it. Only metadata at least as new as
+        // this request is authoritative.
         self.facts.catch_up().await?;
         let known = meta::to_drop(&self.directory.view(), name, id)?;
         let plan = |view: &meta::MetaView| match view.map(name) {
             Some(map) if map.id == known.id => meta::drop_map(view, name).map(|dropped| ((), dropped.changes)),
-            // Dropped meanwhile: by an earlier attempt whose answer was lost, or by somebody else.
+            // Already dropped, by an earlier attempt whose response was lost or by another client.
             _ => Ok(((), Vec::new())),
         };
         self.facts.change(plan).await?;
-        let marked = self.in_all_partitions(|partition| self.piece(known.id, partition)).await;
+        let marked = self.in_all_partitions(|partition| self.delete_chunk(known.id, partition)).await;
         let pending = marked.iter().filter(|outcome| outcome.is_err()).count();
         Ok((known, pending as u32))
     }
 
-    /// Deletes what is left of dropped maps, as long as the node lives.
+    /// Deletes the remaining entries of dropped maps. Runs for the lifetime of the node.
     pub async fn work(&self) {
         let mut view = self.directory.watch_view();
-        // Maps whose entries are gone, and since when this node knows that.
+        // Maps whose entries are all deleted, with the time at which this node found that out.
         let mut empty: BTreeMap<MapId, Instant> = BTreeMap::new();
         loop {
             let dropped: Vec<MapId> = view.borrow_and_update().dropped.keys().copied().collect();
@@ -77,8 +77,8 @@ impl Drops {
             empty.retain(|map, _| leads && dropped.contains(map));
             for map in dropped.iter().filter(|_| leads) {
                 let since = empty.get(map).copied();
-                if since.is_some_and(|since| since.elapsed() >= NOTE_STAYS) {
-                    self.forget(*map).await;
+                if since.is_some_and(|since| since.elapsed() >= TOMBSTONE_RETENTION) {
+                    self.remove_tombstone(*map).await;
                 } else if since.is_none() && self.delete(*map).await {
                     empty.insert(*map, Instant::now());
                 }
@@ -94,38 +94,38 @@ impl Drops {
         }
     }
 
-    /// Deletes a map's entries everywhere; says whether all are gone.
+    /// Deletes a map's entries in all partitions. Returns whether none remain.
     async fn delete(&self, map: MapId) -> bool {
         let outcomes = self.in_all_partitions(|partition| self.delete_in(map, partition)).await;
         match outcomes.into_iter().sum::<Result<u64>>() {
             Ok(deleted) => {
-                tracing::info!(%map, deleted, "the entries of a dropped map are gone");
+                tracing::info!(%map, deleted, "deleted all entries of a dropped map");
                 true
             }
             Err(error) => {
-                tracing::debug!(%map, %error, "a dropped map is not gone everywhere yet");
+                tracing::debug!(%map, %error, "a dropped map still has entries in some partitions");
                 false
             }
         }
     }
 
-    /// Takes the note of a map away.
-    async fn forget(&self, map: MapId) {
+    /// Removes a dropped map's tombstone.
+    async fn remove_tombstone(&self, map: MapId) {
         let plan = |view: &meta::MetaView| Ok(((), meta::forgotten(view, map).into_iter().collect()));
         if let Err(error) = self.facts.change(plan).await {
-            tracing::debug!(%map, %error, "a dropped map's note stays for now");
+            tracing::debug!(%map, %error, "could not remove a dropped map's tombstone yet");
         }
     }
 
     async fn delete_in(&self, map: MapId, partition: PartitionId) -> Result<u64> {
         let mut all = 0;
         loop {
-            let (deleted, more) = self.piece(map, partition).await?;
+            let (deleted, more) = self.delete_chunk(map, partition).await?;
             all += deleted;
             if !more {
                 return Ok(all);
             }
-            clock::sleep(PIECE_PAUSE).await;
+            clock::sleep(CHUNK_PAUSE).await;
         }
     }
 
@@ -135,25 +135,25 @@ impl Drops {
     {
         let partitions = self.directory.view().partitions();
         let asked: Vec<F> = (0..partitions).map(|partition| ask(PartitionId(partition))).collect();
-        stream::iter(asked).buffered(AT_ONCE).collect().await
+        stream::iter(asked).buffered(MAX_CONCURRENT).collect().await
     }
 
-    /// One piece in one partition: how many entries went, and whether there are more.
-    async fn piece(&self, map: MapId, partition: PartitionId) -> Result<(u64, bool)> {
+    /// Deletes one chunk in one partition. Returns the number of deleted entries and whether more remain.
+    async fn delete_chunk(&self, map: MapId, partition: PartitionId) -> Result<(u64, bool)> {
         let slot = Slot(*ring::slot_range(partition, self.directory.view().partitions()).start());
         let request = Request {
             affinity: None,
-            op: Op::Forget { map, slot, limit: PIECE },
+            op: Op::Forget { map, slot, limit: CHUNK_ENTRIES },
             read: ReadLevel::Linearizable,
             ack: AckLevel::MajorityFsync,
             stamp: None,
-            deadline_ms: PIECE_TIME.as_millis() as u32,
+            deadline_ms: CHUNK_TIMEOUT.as_millis() as u32,
         };
-        let expires = Instant::now() + PIECE_TIME;
+        let expires = Instant::now() + CHUNK_TIMEOUT;
         let reply = self.router.execute_in(partition.group(), request, None, 0, expires).await?;
         match reply.body {
             ReplyBody::Cleared { deleted, next } => Ok((deleted, next.is_some())),
-            _ => Err(Error::internal("a deletion got an answer of another kind")),
+            _ => Err(Error::internal("unexpected response type for a deletion")),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The meta group from this node: keeps the local copy of the grid's facts up to date, and writes
-//! changes of them, each on the condition that nothing has changed meanwhile.
+//! This node's access to the meta group: keeps the local copy of the cluster metadata up to date, and writes changes
+//! with optimistic concurrency control.
 
 use super::directory::{Directory, META_MAP, meta_map};
 use super::hosting::Hosting;
@@ -15,31 +15,31 @@ use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a change of the grid's facts may take.
-const WRITE_TIME: Duration = Duration::from_secs(5);
-/// How often a change is worked out again when another came first.
+/// Timeout for a metadata write.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a change is recomputed after conflicting with a concurrent one.
 const ATTEMPTS: usize = 20;
 
-/// How long the meta group's replica is looked for again while it is being started.
+/// Polling interval while the local meta group replica is starting.
 const RESTART_WAIT: Duration = Duration::from_millis(50);
 
-/// All of the meta group's rows lie in the slot of the empty affinity.
+/// All rows of the meta group are in the slot of the empty affinity.
 const AFFINITY: Bytes = Bytes::from_static(b"");
 
-/// Reads and writes the grid's facts.
-pub struct Facts {
+/// Reads and writes the cluster metadata.
+pub struct MetaStore {
     directory: Arc<Directory>,
     router: Arc<Router>,
     hosting: Arc<Hosting>,
 }
 
-impl Facts {
-    /// Facts through this node's replica of the meta group.
+impl MetaStore {
+    /// Creates a store that reads from this node's meta group replica.
     pub fn new(directory: Arc<Directory>, router: Arc<Router>, hosting: Arc<Hosting>) -> Self {
-        Facts { directory, router, hosting }
+        MetaStore { directory, router, hosting }
     }
 
-    /// Rebuilds the view whenever the meta group's replica here has applied something.
+    /// Rebuilds the view whenever the local meta group replica has applied entries.
     pub async fn follow(&self) {
         loop {
             let Some(meta) = self.hosting.get(GroupId::META) else {
@@ -52,16 +52,17 @@ impl Facts {
             while let Some(state) = state.upgrade() {
                 let at = *applied.borrow_and_update();
                 match read_view(&state) {
-                    // The rows are of different moments until the scan's end is passed.
+                    // After a fuzzy snapshot, the rows are inconsistent until the log is applied past the end of the
+                    // scan.
                     _ if !state.may_serve() => {}
-                    // A replica that starts anew has less than was known: that is no news.
+                    // A restarted replica may be behind the current view: never go backwards.
                     Ok(view) if view.version >= self.directory.view().version && view != *self.directory.view() => {
                         self.directory.set_view(view);
                         self.directory.set_reflected(at);
                     }
                     Ok(view) if view.version == self.directory.view().version => self.directory.set_reflected(at),
                     Ok(_) => {}
-                    Err(error) => tracing::error!(%error, "the local copy of the grid's facts cannot be read"),
+                    Err(error) => tracing::error!(%error, "cannot read the local copy of the cluster metadata"),
                 }
                 drop(state);
                 if applied.changed().await.is_err() {
@@ -71,7 +72,7 @@ impl Facts {
         }
     }
 
-    /// What the node knows of the grid.
+    /// This node's view of the grid.
     pub fn directory(&self) -> &Arc<Directory> {
         &self.directory
     }
@@ -83,19 +84,19 @@ impl Facts {
             read: ReadLevel::Linearizable,
             ack: AckLevel::MajorityFsync,
             stamp: None,
-            deadline_ms: WRITE_TIME.as_millis() as u32,
+            deadline_ms: WRITE_TIMEOUT.as_millis() as u32,
         }
     }
 
     async fn execute(&self, op: Op) -> Result<Reply> {
-        let expires = Instant::now() + WRITE_TIME;
+        let expires = Instant::now() + WRITE_TIMEOUT;
         self.router.execute_in(GroupId::META, self.request(op), Some(meta_map()), 0, expires).await
     }
 
-    /// Writes changes all at once, if none of their rows has changed.
+    /// Writes changes atomically, provided that none of their rows has changed.
     ///
     /// # Errors
-    /// `RowChanged`; `OutcomeUnknown` when the meta group's leader was lost meanwhile.
+    /// `RowChanged`; `OutcomeUnknown` if the meta group lost its leader during the write.
     pub async fn write(&self, changes: Vec<RowChange>) -> Result<()> {
         if changes.is_empty() {
             return Ok(());
@@ -104,7 +105,7 @@ impl Facts {
         for change in changes {
             let key = Bytes::from(change.key);
             if !matches!(change.condition, Condition::Absent | Condition::Revision(_)) {
-                return Err(Error::internal("a change of a meta row is conditional on its revision"));
+                return Err(Error::internal("a metadata change must be conditional on the row's revision"));
             }
             let is_check = change.condition == Condition::Absent && change.value.is_none();
             checks.push((key.clone(), change.condition));
@@ -115,26 +116,29 @@ impl Facts {
         let reply = self.execute(Op::Transact { map: META_MAP.to_owned(), checks, writes }).await?;
         match reply.body {
             ReplyBody::Written { revision, .. } => self.wait_for(revision).await,
-            _ => Err(Error::new(Code::RowChanged, "a row of the meta group has changed meanwhile")),
+            _ => Err(Error::new(Code::RowChanged, "a metadata row was changed concurrently")),
         }
     }
 
-    /// Waits until the local copy is at least so new.
+    /// Waits until the local copy has reached a revision.
     async fn wait_for(&self, revision: u64) -> Result<()> {
         let mut view = self.directory.watch_view();
-        match clock::timeout(WRITE_TIME, view.wait_for(|view| view.version >= revision)).await {
+        match clock::timeout(WRITE_TIMEOUT, view.wait_for(|view| view.version >= revision)).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(Error::new(Code::NotReady, "the local copy of the grid's facts lags behind")),
+            _ => Err(Error::new(Code::NotReady, "the local copy of the cluster metadata is lagging")),
         }
     }
 
-    /// Works out a change from the present facts and writes it, again and again if another change
-    /// comes first. `plan` gives what it wants to know afterwards, and the changes.
+    /// Computes a change from the current metadata and writes it, retrying on conflicts. `plan` returns the caller's
+    /// result and the row changes.
     ///
     /// # Errors
-    /// What `plan` says; `RowChanged` when others always come first.
+    /// Errors from `plan`; `RowChanged` if every attempt conflicts.
     pub async fn change<T>(&self, plan: impl Fn(&MetaView) -> Result<(T, Vec<RowChange>)>) -> Result<T> {
-        let mut last = Error::new(Code::RowChanged, "the grid's facts change all the time");
+        let mut last = Error::new(
+            Code::RowChanged,
+            "could not update cluster metadata: every attempt conflicted with a concurrent change",
+        );
         for attempt in 0..ATTEMPTS {
             let (wanted, changes) = plan(&self.directory.view())?;
             if changes.is_empty() {
@@ -142,7 +146,7 @@ impl Facts {
             }
             match self.write(changes).await {
                 Ok(()) => return Ok(wanted),
-                // Worked out anew: a change that did happen is found to be there.
+                // Safe to retry: if the change did take effect, the recomputed plan finds it in place.
                 Err(error) if matches!(error.code, Code::RowChanged | Code::OutcomeUnknown | Code::NotReady) => {
                     last = error;
                 }
@@ -154,23 +158,24 @@ impl Facts {
         Err(last)
     }
 
-    /// Makes sure that what was created before this call, anywhere, is known here.
+    /// Tries to bring the local copy up to date with every change made on any peer before this call.
     pub async fn refresh(&self) {
-        // Without an answer the copy stays as it is, and the change is refused if it is too old.
+        // On failure the copy stays as it is; a change based on a stale copy is rejected.
         let _ = self.catch_up().await;
     }
 
-    /// As [`Facts::refresh`], for what must not be done on an old copy.
+    /// Like [`MetaStore::refresh`], for callers that must not act on a stale copy.
     ///
     /// # Errors
-    /// When the meta group does not answer; `NotReady` when the local copy lags behind.
+    /// If the meta group does not respond; `NotReady` if the local copy is lagging.
     pub async fn catch_up(&self) -> Result<()> {
         self.router.catch_up().await
     }
 }
 
 fn read_view(state: &crate::partition::ReplicaState) -> Result<MetaView> {
-    // Read before the rows: what they show is at least so new. A deletion leaves no row to tell.
+    // Read the revision first, so that the rows are at least this new. The rows alone cannot give it, because a
+    // deletion leaves no row.
     let newest = state.get(&rows::partition_row(PartitionRow::Revision))?.and_then(|row| rows::decode_number(&row));
     let prefix = rows::map_prefix(slot_of(&AFFINITY), MapId(0), b"");
     let mut view = MetaView { version: newest.unwrap_or(0), ..MetaView::default() };

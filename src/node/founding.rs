@@ -18,25 +18,25 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How long one question to a seed may take.
-const ASK: Duration = Duration::from_millis(1500);
-/// How long it may take to be taken in.
-const JOIN_TIME: Duration = Duration::from_secs(10);
-/// Whoever takes this node in is asked so often whether it is still there, and has as long to answer.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
-/// Between two rounds of questions.
+/// Timeout for one request to a seed.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Timeout for a join request.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval and timeout of the liveness probes sent to the peer that handles this node's join request.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause between two discovery rounds.
 const ROUND: Duration = Duration::from_millis(200);
-/// Between two questions whether this node still belongs to the grid.
+/// Interval between checks that this node is still a member of the grid.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Checks after the start in which a grid of one stops if a seed belongs to another grid.
 const STARTUP_CHECKS: usize = 15;
 
-/// What a node was started with, as far as founding goes.
+/// The node settings that bootstrap needs.
 #[derive(Clone, Debug)]
-pub struct FoundingSettings {
-    /// Its name.
+pub struct BootstrapSettings {
+    /// The node's name.
     pub name: String,
-    /// Where it is reached.
+    /// Its advertised address.
     pub address: String,
     /// Its zone.
     pub zone: Option<String>,
@@ -46,38 +46,38 @@ pub struct FoundingSettings {
     pub seeds: Vec<String>,
     /// The partition count, if one was given.
     pub partitions: Option<u32>,
-    /// Replicas per partition, if it is founded.
+    /// Replicas per partition, if a new grid is bootstrapped.
     pub replicas: usize,
 }
 
-/// Takes part in founding.
-pub struct Founding {
-    /// What the node was started with.
-    pub settings: FoundingSettings,
-    /// The node.
+/// Bootstraps or joins a grid.
+pub struct Bootstrap {
+    /// The node's settings.
+    pub settings: BootstrapSettings,
+    /// This node's view of the grid.
     pub directory: Arc<Directory>,
-    /// Its identity on disk.
+    /// The node's identity file.
     pub file: Arc<IdentityFile>,
-    /// Connections to others.
+    /// Connections to other peers.
     pub transport: Arc<PeerTransport>,
     /// Resolves the seeds' names.
     pub network: Arc<dyn Network>,
     /// How far the bootstrap has come.
     pub progress: Mutex<bootstrap::Progress>,
-    /// Threads for the disk.
+    /// Threads for disk I/O.
     pub threads: Arc<dyn Threads>,
-    /// Mints the grid's id.
+    /// Generates the grid id.
     pub random: Arc<dyn Random>,
-    /// Dates the record.
+    /// Timestamps the bootstrap record.
     pub clock: Arc<dyn WallClock>,
-    /// What was reported last: the same trouble is said once, however often it is met.
+    /// The last error logged, so that a recurring error is logged only once.
     pub reported: Mutex<String>,
-    /// One change of the identity at a time.
+    /// Serializes changes to the identity.
     pub changing: tokio::sync::Mutex<()>,
 }
 
-impl Founding {
-    /// What this node answers to who asks.
+impl Bootstrap {
+    /// This node's response to a hello request.
     pub fn hello(&self) -> Hello {
         let settings = &self.settings;
         // One read: a record that is committed meanwhile must not look as if it had been withdrawn.
@@ -99,11 +99,11 @@ impl Founding {
         }
     }
 
-    /// Logs why founding does not get on, once per reason.
+    /// Logs why bootstrap cannot proceed, once per reason.
     fn report(&self, error: &Error) {
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         if *reported != error.what {
-            tracing::error!(%error, "the founders' settings differ: no grid is founded");
+            tracing::error!(%error, "cannot bootstrap a grid: the settings of the bootstrap peers differ");
             reported.clone_from(&error.what);
         }
     }
@@ -115,11 +115,11 @@ impl Founding {
         Ok(())
     }
 
-    /// Changes the identity on disk, then here; `change` says whether there is anything to change, or why
-    /// it must not be.
+    /// Updates the identity on disk and then in memory. `change` returns whether it modified the identity, or an error
+    /// to abort.
     ///
     /// # Errors
-    /// What `change` says; the disk's.
+    /// Errors from `change`; disk errors.
     pub(super) async fn change_identity(&self, change: impl FnOnce(&mut Identity) -> Result<bool>) -> Result<()> {
         let _one = self.changing.lock().await;
         let mut identity = self.directory.identity();
@@ -134,7 +134,7 @@ impl Founding {
     ///
     /// A peer of another grid is ignored, since it may have taken over a member's address. The exception is a grid
     /// that has only ever had this one member: its seeds can only mean that it was expected to join them.
-    pub async fn check_standing(&self) -> Error {
+    pub async fn check_membership(&self) -> Error {
         let mut foreign = None;
         for seed in &self.settings.seeds {
             match self.ask(seed).await {
@@ -143,7 +143,7 @@ impl Founding {
                 _ => {}
             }
         }
-        let mut strangers = BTreeSet::new();
+        let mut foreign_peers = BTreeSet::new();
         for turn in 0.. {
             clock::sleep(CHECK_EVERY).await;
             if let Some(seed) = foreign.filter(|_| turn < STARTUP_CHECKS && self.was_always_alone()) {
@@ -157,41 +157,43 @@ impl Founding {
             let Some(address) = addresses.iter().nth(turn % addresses.len().max(1)) else { continue };
             match self.ask(address).await {
                 Err(error) if error.code == Code::MemberRemoved => return error,
-                Err(error) if error.code == Code::ForeignGrid && strangers.insert(address.clone()) => {
+                Err(error) if error.code == Code::ForeignGrid && foreign_peers.insert(address.clone()) => {
                     tracing::warn!(address, "ignoring a peer of another grid: {}", error.what);
                 }
                 _ => {}
             }
         }
-        Error::internal("the peer's standing is checked no more")
+        Error::internal("the membership check ended unexpectedly")
     }
 
     /// Whether the grid has never had another member. Until the peer has caught up, its view may lack some.
     fn was_always_alone(&self) -> bool {
         let view = self.directory.view();
-        self.directory.reluctance().is_none() && view.members.len() == 1 && view.removed.is_empty()
+        self.directory.reason_not_to_lead().is_none() && view.members.len() == 1 && view.removed.is_empty()
     }
 
     async fn ask(&self, seed: &str) -> Result<Hello> {
-        let call = self.transport.call_address(seed, Lane::Control, GroupId::META, kind::HELLO, Bytes::new(), ASK);
+        let call =
+            self.transport.call_address(seed, Lane::Control, GroupId::META, kind::HELLO, Bytes::new(), REQUEST_TIMEOUT);
         wire::decode(&call.await?.1)
     }
 
-    pub(super) async fn ask_in(&self, address: &str, lost: Option<ReplicaId>) -> Result<Welcome> {
+    pub(super) async fn request_join(&self, address: &str, lost: Option<ReplicaId>) -> Result<Welcome> {
         let join = Join { hello: self.hello(), incarnation: self.directory.identity().incarnation.0, lost };
         let payload = wire::encode(&join)?;
-        // A peer that loses its power while it is asked says nothing more: another one is asked soon.
+        // A peer that loses power during the call never responds; the probes detect that, so another peer is tried
+        // soon.
         let call = LongCall {
             kind: kind::JOIN,
             payload,
-            deadline: JOIN_TIME,
+            deadline: JOIN_TIMEOUT,
             sign: (kind::HELLO, Bytes::new()),
-            every: SIGN_OF_LIFE,
+            every: PROBE_INTERVAL,
         };
         wire::decode(&self.transport.call_address_long(address, Lane::Control, GroupId::META, call).await?)
     }
 
-    async fn settle_in(&self, welcome: Welcome) -> Result<()> {
+    async fn persist_join(&self, welcome: Welcome) -> Result<()> {
         let _one = self.changing.lock().await;
         let mut identity = self.directory.identity();
         identity.record = Some(welcome.record);
@@ -200,11 +202,11 @@ impl Founding {
         self.save(identity).await
     }
 
-    /// Gets a new id for this node's replica of the meta group, whose log is lost, from any peer
-    /// that answers; waits until one does.
+    /// Obtains a new id for this node's meta group replica, whose log is lost. Retries all known peers until one
+    /// responds.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk errors.
     pub async fn replace_meta_replica(&self, lost: ReplicaId) -> Result<()> {
         loop {
             let mut addresses: Vec<String> = self.directory.live().values().map(|peer| peer.address.clone()).collect();
@@ -214,8 +216,8 @@ impl Founding {
                 }),
             );
             for address in addresses.iter().filter(|address| **address != self.settings.address) {
-                match self.ask_in(address, Some(lost)).await {
-                    Ok(welcome) => return self.settle_in(welcome).await,
+                match self.request_join(address, Some(lost)).await {
+                    Ok(welcome) => return self.persist_join(welcome).await,
                     Err(error) => tracing::debug!(%error, address, "no new id for the meta replica yet"),
                 }
             }
@@ -224,8 +226,8 @@ impl Founding {
     }
 }
 
-/// Waiting does not mend these.
-fn is_final(error: &Error) -> bool {
+/// Whether an error is permanent, so that retrying is pointless.
+fn is_permanent(error: &Error) -> bool {
     matches!(error.code, Code::ForeignGrid | Code::MemberRemoved)
 }
 

@@ -1,15 +1,15 @@
-//! Who says that a node does not belong to its grid, and when that counts.
+//! Tests of the membership check: which peers may reject a node, and when that stops it.
 
 use super::*;
 use crate::clock::{SystemClock, SystemRandom, SystemThreads};
-use crate::meta::{Founder, FoundingRecord, MetaView, founding_rows};
+use crate::meta::{BootstrapPeer, BootstrapRecord, MetaView, bootstrap_rows};
 use crate::net::memory::MemoryNetwork;
 use crate::net::peer::{IncomingFrame, PeerConfig, PeerHandler, PeerIdentity};
 use crate::net::{Network, grpc};
 use crate::storage::disk::StdDisk;
 use crate::types::{GridId, Incarnation, NodeId};
 
-/// Tells everybody of the own grid that he was removed.
+/// A handler that tells every caller from its grid that the caller was removed.
 struct Removed;
 
 #[async_trait::async_trait]
@@ -19,7 +19,7 @@ impl PeerHandler for Removed {
     }
 }
 
-/// Loses its power as soon as it is asked to take somebody in.
+/// A handler that simulates a power loss on receiving a join request.
 struct Dies(MemoryNetwork);
 
 #[async_trait::async_trait]
@@ -31,25 +31,25 @@ impl PeerHandler for Dies {
     }
 }
 
-fn record() -> FoundingRecord {
-    let founder = |id: u64| Founder {
+fn record() -> BootstrapRecord {
+    let founder = |id: u64| BootstrapPeer {
         node: NodeId(id),
         name: format!("n{id}"),
         address: format!("h{id}:7000"),
         zone: None,
         weight: 1,
     };
-    let founders: Vec<Founder> = (1..=3).map(founder).collect();
+    let founders: Vec<BootstrapPeer> = (1..=3).map(founder).collect();
     let founder_list = founders.iter().map(|founder| founder.address.clone()).collect();
-    FoundingRecord { grid: GridId(7), founders, founder_list, partitions: 1, replicas: 3, created_ms: 9 }
+    BootstrapRecord { grid: GridId(7), founders, founder_list, partitions: 1, replicas: 3, created_ms: 9 }
 }
 
-/// A peer at an address that says that others were removed.
+/// Starts a peer at an address that reports every caller as removed.
 async fn serve(network: &Arc<dyn Network>, book: &Arc<Directory>, address: &str, node: u64, grid: u128) {
     serve_by(network, book, address, (node, grid), Arc::new(Removed)).await;
 }
 
-/// A peer that answers at an address: which node, of which grid, and how.
+/// Starts a peer at an address, with the given node id, grid id and handler.
 async fn serve_by(
     network: &Arc<dyn Network>,
     book: &Arc<Directory>,
@@ -70,8 +70,8 @@ async fn serve_by(
     clock::spawn(grpc::serve(listener, services, grpc::GrpcConfig::default(), std::future::pending()));
 }
 
-/// Node 1 of grid 7, whose facts name three members.
-fn founding(network: &Arc<dyn Network>, seeds: &[&str]) -> Founding {
+/// Node 1 of grid 7, whose metadata lists three members.
+fn bootstrap(network: &Arc<dyn Network>, seeds: &[&str]) -> Bootstrap {
     let identity = Identity {
         node: NodeId(1),
         incarnation: Incarnation(1),
@@ -85,14 +85,14 @@ fn founding(network: &Arc<dyn Network>, seeds: &[&str]) -> Founding {
         history: Default::default(),
     };
     let directory = Directory::new("n1", identity);
-    let rows = founding_rows(&record()).expect("rows");
+    let rows = bootstrap_rows(&record()).expect("rows");
     let rows = rows.iter().map(|(key, value)| (key.as_str(), 1, &value[..]));
     directory.set_view(MetaView::build(rows).expect("readable"));
     let greeting = directory.clone();
     let me = Arc::new(move || greeting.greeting());
     let transport = PeerTransport::new(me, network.clone(), directory.clone(), PeerConfig::default());
-    Founding {
-        settings: FoundingSettings {
+    Bootstrap {
+        settings: BootstrapSettings {
             name: "n1".into(),
             address: "h1:7000".into(),
             zone: None,
@@ -115,45 +115,46 @@ fn founding(network: &Arc<dyn Network>, seeds: &[&str]) -> Founding {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stranger_at_a_members_address_stops_nobody() {
+async fn a_foreign_peer_at_a_members_address_does_not_stop_the_node() {
     let memory = MemoryNetwork::default();
     let network: Arc<dyn Network> = Arc::new(memory.clone());
-    let founding = founding(&network, &[]);
-    serve(&network, &founding.directory, "h2:7000", 2, 99).await;
-    let stopped = clock::timeout(CHECK_EVERY * 20, founding.check_standing()).await;
+    let bootstrap = bootstrap(&network, &[]);
+    serve(&network, &bootstrap.directory, "h2:7000", 2, 99).await;
+    let stopped = clock::timeout(CHECK_EVERY * 20, bootstrap.check_membership()).await;
     assert!(stopped.is_err(), "{stopped:?}");
-    assert!(memory.attempts() >= 10, "it goes on asking: {}", memory.attempts());
-    serve(&network, &founding.directory, "h3:7000", 3, 7).await;
-    let stopped = clock::timeout(CHECK_EVERY * 20, founding.check_standing()).await.expect("the own grid says so");
+    assert!(memory.attempts() >= 10, "the check continues: {}", memory.attempts());
+    serve(&network, &bootstrap.directory, "h3:7000", 3, 7).await;
+    let stopped =
+        clock::timeout(CHECK_EVERY * 20, bootstrap.check_membership()).await.expect("its own grid reports the removal");
     assert_eq!(stopped.code, Code::MemberRemoved);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stranger_at_a_seed_address_stops_only_a_grid_of_one() {
     let network: Arc<dyn Network> = Arc::new(MemoryNetwork::default());
-    let founding = founding(&network, &["h2:7000"]);
-    serve(&network, &founding.directory, "h2:7000", 2, 99).await;
-    founding.directory.set_behind(0);
-    let stopped = clock::timeout(CHECK_EVERY * 20, founding.check_standing()).await;
+    let bootstrap = bootstrap(&network, &["h2:7000"]);
+    serve(&network, &bootstrap.directory, "h2:7000", 2, 99).await;
+    bootstrap.directory.set_lagging(0);
+    let stopped = clock::timeout(CHECK_EVERY * 20, bootstrap.check_membership()).await;
     assert!(stopped.is_err(), "{stopped:?}");
 
     let mut alone = record();
     alone.founders.truncate(1);
-    let rows = founding_rows(&alone).expect("rows");
+    let rows = bootstrap_rows(&alone).expect("rows");
     let rows = rows.iter().map(|(key, value)| (key.as_str(), 1, &value[..]));
-    founding.directory.set_view(MetaView::build(rows).expect("readable"));
-    let stopped = clock::timeout(CHECK_EVERY * 20, founding.check_standing()).await.expect("stops");
+    bootstrap.directory.set_view(MetaView::build(rows).expect("readable"));
+    let stopped = clock::timeout(CHECK_EVERY * 20, bootstrap.check_membership()).await.expect("stops");
     assert_eq!(stopped.code, Code::ForeignGrid);
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_joins_does_not_wait_for_a_seed_that_has_lost_its_power() {
+async fn a_join_does_not_wait_for_a_seed_that_has_lost_power() {
     let memory = MemoryNetwork::default();
     let network: Arc<dyn Network> = Arc::new(memory.clone());
-    let founding = founding(&network, &[]);
-    serve_by(&network, &founding.directory, "h2:7000", (2, 7), Arc::new(Dies(memory.clone()))).await;
+    let bootstrap = bootstrap(&network, &[]);
+    serve_by(&network, &bootstrap.directory, "h2:7000", (2, 7), Arc::new(Dies(memory.clone()))).await;
     let begun = clock::Instant::now();
-    let refused = founding.ask_in("h2:7000", None).await.expect_err("nobody answers");
+    let refused = bootstrap.request_join("h2:7000", None).await.expect_err("no response arrives");
     assert_eq!(refused.code, Code::OutcomeUnknown, "{refused}");
-    assert!(begun.elapsed() < JOIN_TIME / 3, "after {:?}", begun.elapsed());
+    assert!(begun.elapsed() < JOIN_TIMEOUT / 3, "after {:?}", begun.elapsed());
 }

@@ -1,4 +1,4 @@
-//! Fuzz targets: the identity file, and what nodes say to each other above Raft.
+//! Fuzz targets for the identity file and the non-Raft messages between nodes.
 
 use super::identity::{Identity, decode as decode_identity};
 use super::watching::{Pull, Pulled};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-fn record() -> crate::meta::FoundingRecord {
+fn record() -> crate::meta::BootstrapRecord {
     let json = r#"{"grid":"00000000000000000000000000000007","founders":[{"node":"0000000000000001","name":"n","address":"h:1","weight":1}],"founder_list":[],"partitions":64,"replicas":3,"created_ms":9}"#;
     serde_json::from_str(json).expect("a record")
 }
@@ -85,7 +85,7 @@ fn requests() -> Vec<Request> {
     ops.into_iter().map(request).collect()
 }
 
-/// Decodes, encodes, decodes: gives what came, if it is such a message.
+/// Checks the decode, encode, decode round trip. Returns the message if the input is a valid one.
 fn again<T: Serialize + DeserializeOwned>(input: &[u8]) -> Result<T, String> {
     match wire::decode::<T>(input) {
         Ok(message) => {
@@ -193,7 +193,7 @@ fn node_message() {
             again::<MapReply>(input).map(|_| "mapped"),
             again::<Vec<(PartitionId, Pulled)>>(input).map(|_| "pulled"),
             again::<Pull>(input).map(|pull| {
-                // Whatever number a partition has, its group is not the meta group.
+                // No partition id may map to the meta group.
                 let groups = pull.positions.iter().map(|(partition, _)| partition.group());
                 assert!(groups.into_iter().all(|group| group != GroupId::META));
                 "pull"

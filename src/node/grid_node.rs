@@ -1,20 +1,20 @@
-//! A peer: built from its ports, supervised, shut down in order.
+//! A running peer: construction from its ports, supervision and orderly shutdown.
 
 use super::cancelling::Canceller;
 use super::clock_watch::ClockWatch;
-use super::copying::Copying;
+use super::copying::ReplicatedMaps;
 use super::directory::Directory;
 use super::doctor::Doctor;
 use super::elections::Elections;
-use super::facts::Facts;
-use super::founding::{Founding, FoundingSettings};
+use super::facts::MetaStore;
+use super::founding::{Bootstrap, BootstrapSettings};
 use super::hosting::{Hosting, HostingParts};
 use super::housekeeping::{Housekeeper, HousekeepingConfig};
 use super::jobs::Jobs;
 use super::mapping::Mapper;
 use super::memory_keeper::MemoryKeeper;
 use super::movement::{Movement, MovementStats};
-use super::opening::{keeps_its_backend, listen, open_backend, open_identity, open_log, open_spool, prepare_dir};
+use super::opening::{backend_is_recorded, listen, open_backend, open_identity, open_log, open_spool, prepare_dir};
 use super::parking::Parking;
 use super::peer_calls::PeerCalls;
 use super::ports::Ports;
@@ -33,7 +33,7 @@ use crate::net::Listener;
 use crate::net::grpc::{self, Routes};
 use crate::net::peer::PeerTransport;
 use crate::partition::{FeedPool, Memory, TaskRunner};
-use crate::raft::network::{Receptions, Transfers};
+use crate::raft::network::{IncomingSnapshots, Transfers};
 use crate::storage::disk::DirLock;
 use crate::storage::log::{Recovery, SharedLog};
 use crate::stream::{Kinds, Runtime};
@@ -44,18 +44,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// How long leaderships may take to be handed over at a shutdown.
-const HAND_OVER: Duration = Duration::from_secs(3);
+/// Timeout for the leadership transfers at shutdown.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the last requests may take at a shutdown.
-const LAST_ANSWERS: Duration = Duration::from_secs(2);
+/// Timeout for in-flight requests at shutdown.
+const IN_FLIGHT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How a peer's life ended.
+/// How a peer terminated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It was asked to stop.
+    /// It was shut down on request.
     Stopped,
-    /// It could not go on.
+    /// It stopped because of a fatal error.
     Failed(Error),
 }
 
@@ -68,11 +68,11 @@ pub struct Node {
     pub(super) hosting: Arc<Hosting>,
     pub(super) router: Arc<Router>,
     pub(super) watching: Arc<Watching>,
-    pub(super) copying: Arc<Copying>,
-    pub(super) facts: Arc<Facts>,
+    pub(super) replicated_maps: Arc<ReplicatedMaps>,
+    pub(super) facts: Arc<MetaStore>,
     pub(super) status: Arc<Status>,
     pub(super) settings: NodeSettings,
-    pub(super) founding: Arc<Founding>,
+    pub(super) bootstrap: Arc<Bootstrap>,
     pub(super) housekeeper: Arc<Housekeeper>,
     pub(super) clock_watch: Arc<ClockWatch>,
     pub(super) movement: Arc<Movement>,
@@ -88,7 +88,7 @@ pub struct Node {
     pub(crate) pipelines: Arc<Runtime>,
     /// Set by `GridBuilder::allow_small_map_limits`.
     pub(crate) allows_small_map_limits: std::sync::atomic::AtomicBool,
-    /// Itself, for what goes on after the call that began it.
+    /// A handle to this node, for background work that outlives the call that started it.
     pub(super) myself: Weak<Node>,
     transport: Arc<PeerTransport>,
     pub(super) log: SharedLog,
@@ -101,11 +101,11 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a peer and serves at its address. `routes` makes the services for clients; the
-    /// peers' own is added to them. Founding or joining goes on behind: see `wait_ready`.
+    /// Starts a peer and serves at its address. `routes` builds the client-facing services; the peer-to-peer service is
+    /// added to them. Bootstrap or joining continues in the background: see `wait_ready`.
     ///
     /// # Errors
-    /// `DataDirBusy`, damage that cannot be repaired, an address that cannot be listened on.
+    /// `DataDirBusy`, unrepairable corruption, or a failure to listen on the address.
     pub async fn start(
         settings: NodeSettings,
         ports: Ports,
@@ -129,12 +129,12 @@ impl Node {
         let lock = prepare_dir(&ports, &settings.data).await?;
         let (file, mut identity) = open_identity(&ports, &settings.data).await?;
         let spool = open_spool(&ports, &settings.data).await?;
-        // Both read most of what a restart reads: they do it side by side.
+        // Open both concurrently: they account for most of the reads of a restart.
         let opened =
             futures::future::join(open_backend(&ports, &settings.data), open_log(&ports, &settings, &identity));
         let (backend, log) = opened.await;
         let (backend, (log, recovery)) = (backend?, log?);
-        keeps_its_backend(&identity, backend.name(), &settings.data)?;
+        backend_is_recorded(&identity, backend.name(), &settings.data)?;
         (identity.log_created, identity.backend) = (true, Some(backend.name().to_owned()));
         rollback::check_start(&mut identity, log.opened_at(), &settings, &ports).await?;
         identity.history.address = Some(settings.advertise.clone().unwrap_or_else(|| settings.listen.clone()));
@@ -162,29 +162,29 @@ impl Node {
             transport: transport.clone(),
             gate: Arc::new(Gate::new(directory.clone(), transport.clone())),
             transfers: transfers.clone(),
-            receptions: Receptions::new(settings.receptions.clone())
+            receptions: IncomingSnapshots::new(settings.receptions.clone())
                 .spooling(spool, ports.threads.clone())
                 .counted(transfers.clone()),
             tasks,
             group_config: settings.group.clone(),
             network_config: settings.raft_network.clone(),
             executor_config: settings.executor.clone(),
-            changes_at_once: settings.starts_at_once,
+            max_concurrent_changes: settings.starts_at_once,
             feeds: FeedPool::new(settings.watch.feed_limits(memory.limit()), memory.clone()),
         }));
         let router = Arc::new(Router::new(hosting.clone(), directory.clone()));
         let stop = CancellationToken::new();
         let watching = Watching::new(hosting.clone(), router.clone(), settings.watch.clone(), stop.clone());
-        let copying = Copying::new(directory.clone(), watching.clone(), memory.clone());
-        let facts = Arc::new(Facts::new(directory.clone(), router.clone(), hosting.clone()));
+        let replicated_maps = ReplicatedMaps::new(directory.clone(), watching.clone(), memory.clone());
+        let facts = Arc::new(MetaStore::new(directory.clone(), router.clone(), hosting.clone()));
         let status = Arc::new(Status {
             directory: directory.clone(),
             hosting: hosting.clone(),
             router: router.clone(),
             transport: transport.clone(),
         });
-        let founding = Arc::new(Founding {
-            settings: FoundingSettings {
+        let bootstrap = Arc::new(Bootstrap {
+            settings: BootstrapSettings {
                 name: settings.name.clone(),
                 address: address.clone(),
                 zone: settings.zone.clone(),
@@ -238,7 +238,7 @@ impl Node {
             directory: directory.clone(),
             hosting: hosting.clone(),
             facts: facts.clone(),
-            founding: founding.clone(),
+            bootstrap: bootstrap.clone(),
             transport: transport.clone(),
             absence: Absence::new(directory.clone(), hosting.clone(), settings.movement.replace_after),
             one: tokio::sync::Mutex::new(()),
@@ -250,11 +250,11 @@ impl Node {
             hosting,
             router,
             watching,
-            copying,
+            replicated_maps,
             facts,
             status,
             settings,
-            founding,
+            bootstrap,
             housekeeper,
             clock_watch,
             movement,
@@ -288,7 +288,7 @@ impl Node {
             node.keep(clock::spawn(MemoryKeeper::new(memory).work()));
         }
         let living = node.clone();
-        node.keep(clock::spawn(async move { living.live().await }));
+        node.keep(clock::spawn(async move { living.supervise().await }));
         Ok(node)
     }
 
@@ -298,7 +298,7 @@ impl Node {
 
     fn serve(&self, listener: Box<dyn Listener>, routes: Routes) {
         let calls = PeerCalls {
-            founding: self.founding.clone(),
+            bootstrap: self.bootstrap.clone(),
             hosting: self.hosting.clone(),
             router: self.router.clone(),
             watching: self.watching.clone(),
@@ -315,17 +315,17 @@ impl Node {
         self.keep(clock::spawn(grpc::serve(listener, services, config, stop.cancelled_owned())));
     }
 
-    /// Where clients and peers reach it.
+    /// The address at which clients and peers reach this peer.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Which node it is.
+    /// This peer's node id.
     pub fn id(&self) -> NodeId {
         self.directory.me()
     }
 
-    /// Waits for the end of the peer's life.
+    /// Waits until the peer terminates.
     pub async fn ended(&self) -> Ended {
         let mut ended = self.ended.subscribe();
         match ended.wait_for(Option::is_some).await {
@@ -335,7 +335,7 @@ impl Node {
     }
 
     pub(super) fn fail(&self, error: Error) {
-        tracing::error!(%error, "the peer cannot go on");
+        tracing::error!(%error, "the peer is stopping after a fatal error");
         self.ended.send_if_modified(|ended| {
             let first = ended.is_none();
             if first {
@@ -346,28 +346,28 @@ impl Node {
         self.stop.cancel();
     }
 
-    /// Hands leaderships over, tells the others, and stops cleanly.
+    /// Transfers all leaderships, announces the departure to the other peers, and stops cleanly.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.hand_over_and_stop())
+        Box::pin(self.transfer_leaderships_and_stop())
     }
 
-    async fn hand_over_and_stop(&self) {
-        // From here on nobody hands a leadership to this peer, and whoever asks hears that it is not ready.
+    async fn transfer_leaderships_and_stop(&self) {
+        // From here on the peer reports that it is not ready, and no leadership is transferred to it.
         self.directory.set_stopping();
-        self.housekeeper.hand_over_all(HAND_OVER).await;
-        // Requests go on to those that lead now, until all others know that this peer leaves.
+        self.housekeeper.transfer_all_leaderships(TRANSFER_TIMEOUT).await;
+        // Keep forwarding requests to the new leaders until all other peers know that this one is leaving.
         if let Some(gossip) = self.directory.gossip() {
             gossip.leave().await;
         }
         self.stop.cancel();
-        self.router.settled(LAST_ANSWERS).await;
+        self.router.settled(IN_FLIGHT_TIMEOUT).await;
         self.stop().await;
         self.ended.send_if_modified(|ended| ended.is_none().then(|| *ended = Some(Ended::Stopped)).is_some());
     }
 
     async fn stop(&self) {
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
-        // The first task is the server: it ends by itself, the requests under way first.
+        // The first task is the server. It is not aborted: it exits after finishing its in-flight requests.
         let mut tasks = tasks.into_iter();
         let server = tasks.next();
         tasks.for_each(|task| task.abort());
@@ -382,13 +382,13 @@ impl Node {
         self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 
-    /// The replicas that vote in a group, as the replica here knows; empty without one.
+    /// A group's voters according to the local replica; empty if there is no local replica.
     pub fn votes_in(&self, group: GroupId) -> Vec<ReplicaId> {
         let hosted = self.hosting.get(group);
         hosted.map(|hosted| hosted.group.status().voters.keys().copied().collect()).unwrap_or_default()
     }
 
-    /// The groups whose replicas here are parked, and whether they lead.
+    /// The groups whose local replicas are parked, and whether each is the leader.
     pub fn parked(&self) -> Vec<(GroupId, bool)> {
         let parked = self.hosting.all().into_iter().filter(|(_, hosted)| hosted.group.is_parked());
         parked.map(|(group, hosted)| (group, hosted.leadership().is_me)).collect()
@@ -400,22 +400,22 @@ impl Node {
         leadership.is_me.then_some(leadership.term)
     }
 
-    /// Peers that gossip holds for alive, this one included.
+    /// The number of peers that gossip considers alive, including this one.
     pub fn living(&self) -> usize {
         self.directory.live().len()
     }
 
-    /// The index up to which the log of a group's replica here has been purged; 0 without one.
+    /// The index up to which the local replica of a group has purged its log; 0 if there is no local replica.
     pub fn purged_to(&self, group: GroupId) -> u64 {
         self.hosting.get(group).map_or(0, |hosted| hosted.group.status().purged)
     }
 
-    /// The grid's facts as this node knows them, and every change, for tests.
+    /// Subscribes to this node's copy of the cluster metadata; for tests.
     pub fn watch_facts(&self) -> tokio::sync::watch::Receiver<Arc<crate::meta::MetaView>> {
         self.directory.watch_view()
     }
 
-    /// A group's replica here: its id, applied index, and all rows in order; for tests.
+    /// The id, applied index and ordered rows of a group's local replica; for tests.
     pub fn replica_rows(&self, group: GroupId) -> Option<ReplicaRows> {
         let hosted = self.hosting.get(group)?;
         let applied = *hosted.state.applied_index().borrow();
@@ -423,24 +423,24 @@ impl Node {
         Some((hosted.group.replica(), applied, rows))
     }
 
-    /// Timing of housekeeping, for tests.
+    /// The housekeeping settings; for tests.
     pub fn housekeeping(&self) -> &HousekeepingConfig {
         &self.settings.housekeeping
     }
 
-    /// What went over the network to other peers, by kind of frame.
+    /// Network traffic to other peers, by frame kind.
     pub fn network_stats(&self) -> Vec<crate::net::peer::KindStats> {
         self.transport.stats()
     }
 
-    /// Reads of entries that this peer sent to another, as the transport counted them. Tasks make
-    /// none: they read their own slot, which is here.
+    /// The number of entry reads that this peer forwarded to other peers, as counted by the transport. Tasks cause
+    /// none, because they read only their own slot, which is local.
     pub fn remote_state_reads(&self) -> u64 {
         let reads = |stats: &crate::net::peer::KindStats| stats.kind == super::wire::kind::FORWARD_READ;
         self.transport.stats().iter().filter(|stats| reads(stats)).map(|stats| stats.frames_out).sum()
     }
 
-    /// Counters of the log.
+    /// The shared log's counters.
     pub fn log_stats(&self) -> crate::storage::log::LogStats {
         self.log.stats()
     }

@@ -1,4 +1,4 @@
-//! [`GridService`] for a running node: what the edges see.
+//! Implements [`GridService`], the interface that the API layers use, for a running node.
 
 use super::broadcast;
 use super::cancelling::CancelOnDrop;
@@ -32,8 +32,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 impl Node {
-    /// A task without a session is cancelled when nobody waits for it any more: its client will
-    /// not come back for the answer. One with a session may be on its way again already.
+    /// Returns a guard that cancels a task without a session when its caller stops waiting, because that client will
+    /// not retry. A task with a session is not cancelled: its retry may already be in flight.
     fn cancel_if_dropped(&self, request: &mut Request) -> Option<CancelOnDrop> {
         let Op::Task { id, .. } = &mut request.op else { return None };
         if request.stamp.is_some() {
@@ -45,7 +45,7 @@ impl Node {
         Some(CancelOnDrop::new(self.canceller.clone(), *id))
     }
 
-    /// The map that a result goes to; created if there is none.
+    /// The output map of a result; created if it does not exist.
     pub(super) async fn map_for_result(&self, result: &ResultMap) -> Result<MapDescriptor> {
         let known = self.directory.view().map(&result.map).cloned();
         if let Some(map) = known {
@@ -88,8 +88,9 @@ impl ComputeService for Node {
 
     async fn jobs(&self) -> Result<Vec<JobInfo>> {
         let partitions = broadcast::partitions(self)?;
-        let list =
-            |(partition, _): broadcast::Ranged| self.jobs.step(partition.group(), JobId::default(), JobStep::List);
+        let list = |(partition, _): broadcast::PartitionSlots| {
+            self.jobs.step(partition.group(), JobId::default(), JobStep::List)
+        };
         let lists = futures::future::try_join_all(partitions.into_iter().map(list)).await;
         let lists = lists.map_err(|error| self.router.for_clients(error))?;
         let jobs = |list| match list {
@@ -146,7 +147,7 @@ impl GridService for Node {
     }
 
     async fn get_local(&self, map: &str, key: Bytes, at_least: u64, at_most: Duration) -> Result<LocalEntry> {
-        self.copying.get(map, &key, at_least, at_most).await
+        self.replicated_maps.get(map, &key, at_least, at_most).await
     }
 
     async fn ensure_map(&self, wanted: MapSpec) -> Result<MapDescriptor> {
@@ -154,16 +155,16 @@ impl GridService for Node {
         let name = wanted.name.as_str();
         let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
         if name == META_MAP || !(1..=128).contains(&name.len()) || !name.chars().all(allowed) {
-            return Err(Error::new(Code::InvalidName, format!("{name:?} cannot be a map's name")));
+            return Err(Error::new(Code::InvalidName, format!("{name:?} is not a valid map name")));
         }
         if let Some(error) = self.router.trouble(GroupId::META) {
             return Err(error);
         }
         match self.directory.view().map(name).is_some() {
-            // It may have been created a moment ago, through another peer.
+            // Another peer may just have created the map.
             false => self.facts.refresh().await,
-            // It may have been dropped a moment ago, through another peer: that it is there is only said by
-            // rows that are not older than the question.
+            // Another peer may just have dropped the map. Only metadata at least as new as this request proves that it
+            // exists.
             true => self.facts.catch_up().await.map_err(|error| self.router.for_clients(error))?,
         }
         let plan = |view: &meta::MetaView| {
@@ -185,7 +186,7 @@ impl GridService for Node {
 
     async fn drop_map(&self, name: &str, id: Option<MapId>) -> Result<(MapDescriptor, u32)> {
         if name == META_MAP {
-            return Err(Error::new(Code::InvalidName, "the grid's own map cannot be dropped"));
+            return Err(Error::new(Code::InvalidName, "the internal metadata map cannot be dropped"));
         }
         self.drops().drop_map(name, id).await.map_err(|error| self.router.for_clients(error))
     }
@@ -195,8 +196,7 @@ impl GridService for Node {
     }
 
     async fn intend(&self, member: &str, intent: MemberIntent) -> Result<NodeId> {
-        // Two requests that meet are told apart by the newest rows, and a peer that joined a moment ago is
-        // only known to them.
+        // Use the latest metadata: it orders concurrent requests, and only it lists a peer that has just joined.
         self.facts.catch_up().await.map_err(|error| self.router.for_clients(error))?;
         let change = self.facts.change(|view| meta::intend(view, member, intent)).await;
         change.map_err(|error| self.router.for_clients(error))
@@ -222,8 +222,8 @@ impl GridService for Node {
         };
         self.facts.change(plan).await.map_err(|error| self.router.for_clients(error))?;
         match &wanted {
-            Some((by, repairs_too)) => tracing::info!(by, repairs_too, "movement is paused"),
-            None => tracing::info!("movement goes on"),
+            Some((by, repairs_too)) => tracing::info!(by, repairs_too, "rebalancing paused"),
+            None => tracing::info!("rebalancing resumed"),
         }
         Ok(pause_of(&self.directory.view()))
     }
@@ -270,10 +270,10 @@ impl GridService for Node {
         }
         let view = self.directory.view();
         if view.grid.is_none() {
-            let cause = self.founding.obstacle().map(|cause| format!(": {cause}")).unwrap_or_default();
+            let cause = self.bootstrap.obstacle().map(|cause| format!(": {cause}")).unwrap_or_default();
             return Err(format!("no grid has been founded or joined yet{cause}"));
         }
-        if let Some(why) = self.directory.forsaken().or_else(|| self.directory.trouble()) {
+        if let Some(why) = self.directory.lost_quorum().or_else(|| self.directory.trouble()) {
             return Err(why);
         }
         for (group, replica) in view.held_by(self.id()) {
@@ -285,13 +285,13 @@ impl GridService for Node {
                 return Err(format!("group {group} has no leader at the moment"));
             }
             if leadership.is_me && !*hosted.executor.leads().borrow() {
-                return Err(format!("group {group} begins a run"));
+                return Err(format!("the executor of group {group} is starting"));
             }
         }
         if !view.held_by(self.id()).any(|(group, _)| group == GroupId::META) {
-            return Err("this peer has no place in the meta group yet".to_owned());
+            return Err("this peer has no meta group replica yet".to_owned());
         }
-        self.directory.reluctance().map_or(Ok(()), Err)
+        self.directory.reason_not_to_lead().map_or(Ok(()), Err)
     }
 
     fn stopping(&self) -> CancellationToken {
@@ -318,14 +318,14 @@ impl GridService for Node {
     }
 }
 
-/// A replicated map without a limit gets that of the configuration, and none gets more: every peer
-/// holds all of it in RAM.
+/// Applies the configured size limit to a replicated map, as its default and as its maximum, because every peer holds
+/// the whole map in RAM.
 fn bounded(mut wanted: MapSpec, limit: u64) -> Result<MapSpec> {
     let Some(options) = wanted.options.as_mut().filter(|options| options.replicated) else { return Ok(wanted) };
     match options.max_bytes {
         0 => options.max_bytes = limit,
         asked if asked > limit => {
-            let what = format!("a replicated map may hold {limit} bytes, {asked} were asked for");
+            let what = format!("a replicated map may hold at most {limit} bytes, but {asked} were requested");
             return Err(Error::new(Code::ReplicatedFull, what).at(format!("map {:?}", wanted.name)));
         }
         _ => {}

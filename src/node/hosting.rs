@@ -1,10 +1,10 @@
-//! The replicas that this node holds: starting, finding and stopping them.
+//! Starts, looks up and stops the replicas that this node hosts.
 
 mod refound;
 
 use super::changes::Changes;
 use super::directory::Directory;
-use super::parking::Doubts;
+use super::parking::Suspects;
 use super::ports::Ports;
 use super::rollback::{Gate, REBUILDING};
 use crate::clock::{self, Instant, ThreadKind, run_on};
@@ -14,8 +14,8 @@ use crate::flow::FlowControl;
 use crate::net::peer::PeerTransport;
 use crate::partition::executor::{Executor, ExecutorConfig, ExecutorParts, ExecutorStats, Pacer};
 use crate::partition::{Cancelled, FeedPool, Memory, ReplicaMachine, ReplicaState, TaskRunner};
-use crate::raft::network::{GroupNetwork, RaftNetworkConfig, Receptions, Transfers};
-use crate::raft::{Confirmer, Group, GroupConfig, Leadership, LogStore, PULSE};
+use crate::raft::network::{GroupNetwork, IncomingSnapshots, RaftNetworkConfig, Transfers};
+use crate::raft::{Confirmer, Group, GroupConfig, Leadership, LogStore, TICK_INTERVAL};
 use crate::storage::backend::{ReplicaKey, StateBackend};
 use crate::storage::log::{GroupLog, SharedLog};
 use crate::types::{GroupId, ReplicaId};
@@ -25,21 +25,21 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// So few replicas that are awake cost next to nothing with timers of their own.
+/// Up to this many unparked replicas run their own timers, which costs almost nothing.
 const FEW_AWAKE: usize = 16;
 
-/// Between two pulses while only the meta group is awake, whose times are longer: most of what an idle peer does is to
-/// wake up.
-const PULSE_AT_REST: Duration = PULSE.saturating_mul(2);
+/// Tick interval while only the meta group, which has longer timeouts, is unparked. Wake-ups are most of the work of an
+/// idle peer.
+const IDLE_TICK: Duration = TICK_INTERVAL.saturating_mul(2);
 
-/// After the removal of a replica's state comes a pause of so many times as long.
-const TIDY_REST: u32 = 3;
-/// A removal that failed is tried again after this.
-const TIDY_AGAIN: Duration = Duration::from_secs(1);
+/// After removing a replica's state, the cleanup sleeps for this multiple of the time that the removal took.
+const CLEANUP_PAUSE_FACTOR: u32 = 3;
+/// Backoff after a failed removal.
+const CLEANUP_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A replica that this node holds.
+/// A replica hosted on this node.
 pub struct Hosted {
-    /// Its group.
+    /// Its Raft group.
     pub group: Arc<Group>,
     /// Its state.
     pub state: Arc<ReplicaState>,
@@ -48,18 +48,17 @@ pub struct Hosted {
 }
 
 impl Hosted {
-    /// Who leads, as this replica knows.
+    /// The group's leadership, as known to this replica.
     pub fn leadership(&self) -> Leadership {
         *self.group.leadership().borrow()
     }
 
-    /// Lets the log forget entries up to this index, but none that a checkpoint has not made durable. Only the
-    /// state knows that: to its group a replica that has started has a snapshot of all that it applied again from
-    /// its log.
+    /// Purges the log up to an index, but never beyond the last durable checkpoint. Only the state knows that
+    /// checkpoint: after a restart, the Raft group treats everything replayed from the log as covered by a snapshot.
     ///
     /// # Errors
-    /// When the group has stopped.
-    pub async fn forget(&self, upto: u64) -> Result<()> {
+    /// If the group has stopped.
+    pub async fn purge_log(&self, upto: u64) -> Result<()> {
         match self.state.checkpoint_index().map_or(0, |durable| durable.min(upto)) {
             0 => Ok(()),
             upto => self.group.purge(upto).await,
@@ -67,11 +66,11 @@ impl Hosted {
     }
 }
 
-/// What replicas are made of.
+/// The dependencies shared by all replicas.
 pub struct HostingParts {
     /// The node's ports.
     pub ports: Ports,
-    /// What the node knows of the grid.
+    /// This node's view of the grid.
     pub directory: Arc<Directory>,
     /// The node's data directory, for messages.
     pub data: PathBuf,
@@ -79,41 +78,41 @@ pub struct HostingParts {
     pub log: SharedLog,
     /// The node's state backend.
     pub backend: Arc<dyn StateBackend>,
-    /// The account of the RAM that all replicas take.
+    /// Accounts for the RAM used by all replicas.
     pub memory: Arc<Memory>,
     /// Connections to the other peers.
     pub transport: Arc<PeerTransport>,
     /// The same for Raft's messages.
     pub gate: Arc<Gate>,
-    /// Snapshots that are being sent, and what they may take.
+    /// Outgoing snapshot transfers and their rate limit.
     pub transfers: Arc<Transfers>,
-    /// Snapshots that are being received.
-    pub receptions: Receptions,
+    /// Incoming snapshot transfers.
+    pub receptions: IncomingSnapshots,
     /// Runs user code.
     pub tasks: Arc<dyn TaskRunner>,
-    /// Timing of the groups.
+    /// Raft timing.
     pub group_config: GroupConfig,
-    /// Bounds of the groups' messages.
+    /// Limits on Raft messages.
     pub network_config: RaftNetworkConfig,
-    /// Bounds of the executors.
+    /// Executor limits.
     pub executor_config: ExecutorConfig,
-    /// The history of changes that the replicas keep.
+    /// The replicas' change feeds.
     pub feeds: Arc<FeedPool>,
-    /// Starts and stops at the same time, at most.
-    pub changes_at_once: usize,
+    /// Maximum number of concurrent replica starts and stops.
+    pub max_concurrent_changes: usize,
 }
 
-/// The replicas that this node holds.
+/// The replicas hosted on this node.
 pub struct Hosting {
-    /// What they are made of.
+    /// Their shared dependencies.
     pub parts: HostingParts,
-    /// Counts of all executors together.
+    /// Counters summed over all executors.
     pub stats: Arc<ExecutorStats>,
-    /// Tasks that somebody has cancelled.
+    /// The ids of cancelled tasks.
     pub cancelled: Arc<Cancelled>,
-    /// Parked groups whose leaders somebody misses.
-    pub doubts: Doubts,
-    /// Asks other nodes which leaders their replicas follow.
+    /// Parked groups whose leaders are suspected to have failed.
+    pub suspects: Suspects,
+    /// Queries other nodes for the leaders that their replicas follow.
     pub confirmer: Arc<Confirmer>,
     /// The load monitor and the flow-control policies.
     pub(super) flow: Arc<FlowControl>,
@@ -122,38 +121,38 @@ pub struct Hosting {
     pacer: Arc<Pacer>,
     hosted: RwLock<BTreeMap<GroupId, Arc<Hosted>>>,
     changes: Changes,
-    /// The backend may still have the state of a replica that was given up.
-    untidy: Notify,
+    /// Notified when the backend may still hold the state of a retired replica.
+    cleanup_needed: Notify,
 }
 
 impl Hosting {
-    /// Holds nothing yet.
+    /// Creates a host without replicas.
     pub fn new(parts: HostingParts) -> Self {
         let confirmer = Arc::new(Confirmer::new(parts.transport.clone()));
         let flow = Arc::<FlowControl>::default();
         let pacer = parts.executor_config.pacer(flow.clone());
-        let changes = Changes::new(parts.changes_at_once);
+        let changes = Changes::new(parts.max_concurrent_changes);
         Hosting {
             parts,
             stats: Arc::default(),
             cancelled: Arc::default(),
-            doubts: Doubts::default(),
+            suspects: Suspects::default(),
             confirmer,
             flow,
             run_began: Arc::default(),
             pacer,
             hosted: RwLock::default(),
             changes,
-            untidy: Notify::new(),
+            cleanup_needed: Notify::new(),
         }
     }
 
-    /// Starts and stops at the same time, at most.
-    pub fn changes_at_once(&self) -> usize {
-        self.changes.at_once()
+    /// Maximum number of concurrent replica starts and stops.
+    pub fn max_concurrent_changes(&self) -> usize {
+        self.changes.max_concurrent()
     }
 
-    /// The replica of a group, if this node holds one.
+    /// The local replica of a group, if there is one.
     pub fn get(&self, group: GroupId) -> Option<Arc<Hosted>> {
         self.hosted.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
     }
@@ -164,26 +163,24 @@ impl Hosting {
         hosted.iter().map(|(group, hosted)| (*group, hosted.clone())).collect()
     }
 
-    /// Somebody misses the leader of a group: if the replica here is parked, it asks for it.
-    pub fn doubt(&self, group: GroupId) {
+    /// Marks a group's leader as suspected. If the local replica is parked, it probes the leader.
+    pub fn suspect(&self, group: GroupId) {
         if self.get(group).is_some_and(|hosted| hosted.group.is_parked()) {
-            self.doubts.raise(group);
+            self.suspects.raise(group);
         }
     }
 
-    /// The replicas that are not parked: where something may be to do though nothing has happened.
+    /// The replicas that are not parked. Only these can need periodic work without an external event.
     pub fn awake(&self) -> Vec<(GroupId, Arc<Hosted>)> {
         let hosted = self.hosted.read().unwrap_or_else(PoisonError::into_inner);
         let awake = hosted.iter().filter(|(_, hosted)| !hosted.group.is_parked());
         awake.map(|(group, hosted)| (*group, hosted.clone())).collect()
     }
 
-    /// Starts a replica unless it runs. One of the same group under another id is stopped and
-    /// given up for ever.
+    /// Starts a replica unless it is already running. An older replica of the same group is stopped and its id retired.
     ///
     /// # Errors
-    /// `InvalidRequest` for an id that was given up, `CorruptLog` for a damaged one; `ShuttingDown`;
-    /// the disk's.
+    /// `InvalidRequest` for a retired id, `CorruptLog` for a damaged replica; `ShuttingDown`; disk errors.
     pub async fn ensure(&self, group: GroupId, replica: ReplicaId) -> Result<Arc<Hosted>> {
         let _change = self.changes.begin(group).await?;
         if let Some(hosted) = self.get(group) {
@@ -191,11 +188,11 @@ impl Hosting {
                 return Ok(hosted);
             }
             if hosted.group.replica() > replica {
-                return Err(Error::new(Code::InvalidRequest, "a newer replica of the group runs here"));
+                return Err(Error::new(Code::InvalidRequest, "a newer replica of the group is running on this peer"));
             }
             let old = hosted.group.replica();
             self.stop(group).await;
-            self.give_up(group, old).await?;
+            self.retire_id(group, old).await?;
         }
         let hosted = Arc::new(self.start(group, replica).await?);
         self.hosted.write().unwrap_or_else(PoisonError::into_inner).insert(group, hosted.clone());
@@ -213,7 +210,7 @@ impl Hosting {
         let threads = parts.ports.threads.clone();
         let load = move || ReplicaState::load(key, backend, threads, memory);
         let state = run_on(&parts.ports.threads, ThreadKind::Backend, load).await??;
-        check_whole(&log, &state)?;
+        check_state_complete(&log, &state)?;
         if group != GroupId::META {
             state.keep_feed(parts.feeds.feed());
         }
@@ -233,7 +230,7 @@ impl Hosting {
         let executor = ExecutorParts {
             group: started.clone(),
             confirmer: self.confirmer.clone(),
-            // The grid's own facts wait for nobody's data.
+            // The meta group has its own pacer, so that metadata writes never queue behind data writes.
             pacer: if group == GroupId::META { Pacer::new(&parts.executor_config) } else { self.pacer.clone() },
             replica: state.clone(),
             maps: parts.directory.clone(),
@@ -250,7 +247,7 @@ impl Hosting {
         Ok(Hosted { group: started, state, executor })
     }
 
-    /// Starts a replica again whose group has stopped by itself, after the disk was full, say.
+    /// Restarts a replica whose Raft group has stopped on an error, such as a full disk.
     ///
     /// # Errors
     /// As [`Hosting::ensure`].
@@ -275,77 +272,77 @@ impl Hosting {
         self.parts.receptions.forget(group);
     }
 
-    /// Stops a replica that its group does not name any more, if it runs, and gives its id up.
+    /// Stops a replica that is no longer a member of its group, if it is running, and retires its id.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk errors.
     pub async fn retire(&self, group: GroupId, replica: ReplicaId) -> Result<()> {
         let _change = self.changes.begin(group).await?;
         if self.get(group).is_some_and(|hosted| hosted.group.replica() == replica) {
             self.stop(group).await;
         }
-        self.give_up(group, replica).await
+        self.retire_id(group, replica).await
     }
 
-    /// Gives a replica's id up for ever: its log goes, and its state when its turn comes; its tombstone stays.
+    /// Retires a replica id permanently: writes its tombstone, drops its log, and schedules the removal of its state.
     ///
     /// # Errors
-    /// The disk's.
-    pub async fn give_up(&self, group: GroupId, replica: ReplicaId) -> Result<()> {
+    /// Disk errors.
+    pub async fn retire_id(&self, group: GroupId, replica: ReplicaId) -> Result<()> {
         failpoint::reach("replica-before-tombstone");
         self.parts.log.tombstone(group, replica).await?;
-        self.untidy.notify_one();
+        self.cleanup_needed.notify_one();
         Ok(())
     }
 
-    /// Gives the replicas that are awake their pulse, where there are many or nothing else goes on. Works until it
-    /// is dropped.
-    pub async fn beat(&self) {
-        let mut pause = PULSE;
+    /// Drives the unparked replicas from one shared tick when there are many of them or the peer is idle. Runs until
+    /// the future is dropped.
+    pub async fn run_ticks(&self) {
+        let mut pause = TICK_INTERVAL;
         loop {
             let due = Instant::now() + pause;
             clock::sleep_until(due).await;
             self.flow.on_tick(due.elapsed());
             let awake = self.awake();
-            let rests = awake.iter().all(|(group, _)| *group == GroupId::META);
-            pause = if rests { PULSE_AT_REST } else { PULSE };
+            let all_parked = awake.iter().all(|(group, _)| *group == GroupId::META);
+            pause = if all_parked { IDLE_TICK } else { TICK_INTERVAL };
             for (_, hosted) in &awake {
-                let pulsed = rests || awake.len() > FEW_AWAKE;
-                if pulsed { hosted.group.pulse() } else { hosted.group.mind_own_timers() }
+                let shared_tick = all_parked || awake.len() > FEW_AWAKE;
+                if shared_tick { hosted.group.pulse() } else { hosted.group.mind_own_timers() }
             }
         }
     }
 
-    /// Removes what the backend still has of replicas that were given up: those with a tombstone, and
-    /// no others. What the log does not know at all may be all that is left of it. Works until it is dropped, one
-    /// replica after the other with pauses: large ones take a while, and nobody waits for it.
-    pub async fn tidy(&self) {
+    /// Removes the backend state of retired replicas. Only replicas with a tombstone are removed: state that the log
+    /// does not know at all may be the last surviving data of a replica. Removes one replica at a time, with pauses,
+    /// because large ones take a while and nothing waits for the result. Runs until the future is dropped.
+    pub async fn remove_retired_states(&self) {
         loop {
-            // At the start, too: a crash may have come between a tombstone and the removal.
+            // Also runs at startup: the process may have crashed between writing a tombstone and the removal.
             loop {
                 let begun = Instant::now();
                 match self.remove_leftover().await {
                     Ok(None) => break,
                     Ok(Some(key)) => {
-                        tracing::debug!(%key, "what was left of a replica that was given up is removed");
-                        clock::sleep(begun.elapsed() * TIDY_REST).await;
+                        tracing::debug!(%key, "removed the state of a retired replica");
+                        clock::sleep(begun.elapsed() * CLEANUP_PAUSE_FACTOR).await;
                     }
                     Err(error) if error.code == Code::ShuttingDown => return,
                     Err(error) => {
-                        tracing::warn!(%error, "what is left of replicas that were given up could not be removed");
-                        clock::sleep(TIDY_AGAIN).await;
+                        tracing::warn!(%error, "could not remove the state of retired replicas");
+                        clock::sleep(CLEANUP_BACKOFF).await;
                     }
                 }
             }
-            self.untidy.notified().await;
+            self.cleanup_needed.notified().await;
         }
     }
 
-    /// Removes one of them; `None` when there is none.
+    /// Removes the state of one retired replica; `None` if there is none.
     async fn remove_leftover(&self) -> Result<Option<ReplicaKey>> {
-        let (backend, given_up) = (self.parts.backend.clone(), self.parts.log.tombstones());
+        let (backend, retired) = (self.parts.backend.clone(), self.parts.log.tombstones());
         let work = move || {
-            let is_left = |key: &ReplicaKey| given_up.binary_search(&(key.group, key.replica)).is_ok();
+            let is_left = |key: &ReplicaKey| retired.binary_search(&(key.group, key.replica)).is_ok();
             let left = backend.replicas()?.into_iter().find(is_left);
             if let Some(key) = left {
                 failpoint::reach("replica-before-remove");
@@ -357,7 +354,7 @@ impl Hosting {
         run_on(&self.parts.ports.threads, ThreadKind::Bulk, work).await?
     }
 
-    /// Waits for starts and stops under way, and stops all replicas for good; logs and states stay.
+    /// Waits for starts and stops in progress, then stops all replicas permanently. Logs and states stay on disk.
     pub async fn stop_all(&self) {
         self.changes.end().await;
         for (group, _) in self.all() {
@@ -366,14 +363,14 @@ impl Hosting {
     }
 }
 
-/// The log forgets only what a checkpoint has made durable: a state that is older than what the
-/// log still has was lost.
-fn check_whole(log: &GroupLog, state: &ReplicaState) -> Result<()> {
-    let Some((forgotten, _)) = log.extent().purged else { return Ok(()) };
+/// Detects lost state. The log is purged only up to a durable checkpoint, so a gap between the state and the start of
+/// the log means that a checkpoint is missing.
+fn check_state_complete(log: &GroupLog, state: &ReplicaState) -> Result<()> {
+    let Some((purged_to, _)) = log.extent().purged else { return Ok(()) };
     let applied = state.checkpoint_index().unwrap_or(0);
-    if state.checkpoint_index().is_some_and(|index| forgotten <= index) {
+    if state.checkpoint_index().is_some_and(|index| purged_to <= index) {
         return Ok(());
     }
-    let what = format!("the replica's state ends at {applied}, its log begins after {forgotten}: the state was lost");
+    let what = format!("the replica's state ends at {applied}, its log begins after {purged_to}: the state was lost");
     Err(Error::new(Code::CorruptLog, what))
 }

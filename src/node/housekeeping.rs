@@ -1,11 +1,11 @@
-//! What a node does from time to time: checkpoints and purges of its groups, spreading leaders,
-//! watching the disk and the threads of user code.
+//! A node's periodic maintenance: checkpoints, log purges, leader balancing, and health checks of the disk, the clock
+//! and the user code threads.
 
 use super::clock_watch::ClockWatch;
 use super::directory::Directory;
 use super::hosting::{Hosted, Hosting};
 use super::leading::Leading;
-use super::log_room::LogRoom;
+use super::log_room::LogSpace;
 use crate::clock::{self, Instant};
 use crate::error::Code;
 use crate::storage::log::LogHealth;
@@ -14,23 +14,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Timing and bounds of housekeeping.
+/// Timing and limits of housekeeping.
 #[derive(Clone, Debug)]
 pub struct HousekeepingConfig {
-    /// Between two rounds.
+    /// Interval between rounds.
     pub period: Duration,
-    /// A group is checkpointed when so many log bytes were applied since the last time...
+    /// A group is checkpointed after this many log bytes have been applied since its last checkpoint.
     pub checkpoint_bytes: u64,
-    /// ... or its share of these, if that is more: what a start may have to replay over all groups.
-    /// A peer with few groups would write each row much more often than it has to.
+    /// Log bytes that a restart may have to replay, over all groups. A group's share replaces `checkpoint_bytes` if it
+    /// is larger; otherwise a peer with few groups would rewrite each row far more often than necessary.
     pub replay_bytes: u64,
-    /// The last entries stay in the log, for replicas that lag a little: so many...
+    /// Number of trailing entries kept in the log for slightly lagging replicas.
     pub keep_entries: u64,
-    /// ... and of no more bytes.
+    /// Maximum size of those trailing entries, in bytes.
     pub keep_bytes: usize,
-    /// The log is kept for a lagging replica up to so many entries; beyond it gets a snapshot.
+    /// The log is retained for a replica that lags by up to this many entries; beyond that, the replica gets a
+    /// snapshot.
     pub max_lag_entries: u64,
-    /// A leader hands over to the preferred one when it has led for so long.
+    /// How long a replica leads before it transfers leadership to the preferred leader.
     pub settle: Duration,
 }
 
@@ -48,45 +49,45 @@ impl Default for HousekeepingConfig {
     }
 }
 
-/// Keeps the node's house.
+/// Runs a node's periodic maintenance.
 pub struct Housekeeper {
-    /// What the node knows of the grid.
+    /// This node's view of the grid.
     pub directory: Arc<Directory>,
     /// The node's replicas.
     pub hosting: Arc<Hosting>,
-    /// Compares the clock with the others'.
+    /// Monitors the offset of the wall clock.
     pub clock: Arc<ClockWatch>,
-    /// Timing and bounds.
+    /// Timing and limits.
     pub config: HousekeepingConfig,
 }
 
 impl Housekeeper {
-    /// The others are to send no replicas here while the disk is full.
-    async fn tell_room(&self, is_full: bool) {
-        let told = self.directory.live().get(&self.directory.me()).is_none_or(|me| me.is_full == is_full);
-        if let Some(gossip) = self.directory.gossip().filter(|_| !told) {
+    /// Announces through gossip whether the disk is full, so that no replicas are placed here while it is.
+    async fn announce_disk_full(&self, is_full: bool) {
+        let announced = self.directory.live().get(&self.directory.me()).is_none_or(|me| me.is_full == is_full);
+        if let Some(gossip) = self.directory.gossip().filter(|_| !announced) {
             gossip.announce_full(is_full).await;
         }
     }
 
-    /// Works until it is dropped, or until the log has failed for good; gives the reason.
+    /// Runs until the future is dropped or the log fails permanently. Returns the reason for the failure.
     pub async fn work(&self) -> String {
         let mut tick = clock::interval(self.config.period);
         let mut health = self.hosting.parts.log.health();
         let mut led_since: BTreeMap<GroupId, Instant> = BTreeMap::new();
         let mut before = (self.directory.view(), self.directory.live());
-        let mut log_room = LogRoom::new();
-        // Each group's checkpoint as of the round that last looked at it.
+        let mut log_space = LogSpace::new();
+        // Each group's checkpoint index as of the last round that examined it.
         let mut checkpoints: BTreeMap<GroupId, u64> = BTreeMap::new();
         loop {
             let now = health.borrow_and_update().clone();
-            self.tell_room(now == LogHealth::DiskFull).await;
+            self.announce_disk_full(now == LogHealth::DiskFull).await;
             let unfit = match now {
                 LogHealth::Failed(error) => return error.to_string(),
                 LogHealth::DiskFull => {
                     let dir = self.hosting.parts.data.display();
                     Some(format!(
-                        "{}: the disk of {dir} is full; make room: the peer goes on by itself",
+                        "{}: the disk of {dir} is full; free disk space and the peer resumes automatically",
                         Code::DiskFull
                     ))
                 }
@@ -109,36 +110,36 @@ impl Housekeeper {
             let mut fit: BTreeMap<NodeId, bool> = BTreeMap::new();
             let all = self.hosting.all();
             let state_bytes = || all.iter().map(|(_, hosted)| hosted.state.size().1 as u64).sum();
-            let needs = log_room.needs(&self.hosting.parts.log, state_bytes);
+            let needs = log_space.needs(&self.hosting.parts.log, state_bytes);
             let due = self.config.checkpoint_bytes.max(self.config.replay_bytes / all.len().max(1) as u64);
-            // Of a parked group nothing is to be done unless something has changed around it.
+            // A parked group needs no work unless the metadata, the live peers or this peer's health changed.
             let now = (self.directory.view(), self.directory.live());
             let changed = unfit.is_some() || !Arc::ptr_eq(&now.0, &before.0) || !Arc::ptr_eq(&now.1, &before.1);
             before = now;
-            let mut wanting = Vec::new();
+            let mut due_groups = Vec::new();
             for (group, hosted) in all {
                 let pinned = needs.pinned.contains(&(group, hosted.group.replica()));
                 if hosted.group.is_parked() && !changed && !pinned && !hosted.group.has_stopped() {
                     continue;
                 }
                 if unfit.is_none() && hosted.group.has_stopped() {
-                    tracing::warn!(%group, "a replica had stopped; it is started again");
+                    tracing::warn!(%group, "restarting a replica that had stopped");
                     if let Err(error) = self.hosting.restart(group).await {
-                        tracing::error!(%group, %error, "a replica could not be started again");
+                        tracing::error!(%group, %error, "could not restart a replica");
                     }
                     continue;
                 }
                 let log_bytes = hosted.state.size().2;
                 let checkpoint = hosted.state.checkpoint_index().unwrap_or(0);
-                // A checkpoint made for memory lets nothing be purged, and leaves `log_bytes` as it was.
+                // A checkpoint triggered by memory pressure allows no purge and does not reset `log_bytes`.
                 let behind = hosted.group.status().applied > checkpoint || log_bytes > 0;
-                // The purge that follows a new checkpoint may be all that the log needs.
+                // The purge that follows a new checkpoint may already free enough of the log.
                 let is_new = checkpoints.insert(group, checkpoint).is_some_and(|before| before != checkpoint);
                 let needed = self.needed_by_others(&hosted, needs.lag_bytes.filter(|_| pinned));
                 if log_bytes >= due || (pinned && behind && !is_new && needed >= checkpoint) {
-                    wanting.push((log_bytes, hosted.clone()));
+                    due_groups.push((log_bytes, hosted.clone()));
                 }
-                self.forget(group, &hosted, pinned, needed.min(checkpoint)).await;
+                self.purge_log(group, &hosted, pinned, needed.min(checkpoint)).await;
                 if !hosted.leadership().is_me {
                     led_since.remove(&group);
                     continue;
@@ -146,37 +147,35 @@ impl Housekeeper {
                 let since = *led_since.entry(group).or_insert_with(Instant::now);
                 if let Some(why) = &unfit {
                     tracing::debug!(%group, why, "giving up a leadership");
-                    self.hand_over(&hosted).await;
+                    self.transfer_to_successor(&hosted).await;
                 } else if hosted.executor.is_unreadable() {
                     tracing::warn!(%group, "giving up a leadership: the replica's state cannot be read");
-                    self.hand_over(&hosted).await;
-                } else if since.elapsed() >= self.config.settle
-                    || Leading::of(&self.directory, &hosted).is_out_of_place()
-                {
+                    self.transfer_to_successor(&hosted).await;
+                } else if since.elapsed() >= self.config.settle || Leading::of(&self.directory, &hosted).lacks_tasks() {
                     self.prefer(group, &hosted, &mut fit).await;
                 }
             }
-            for hosted in of_this_round(wanting, needs.all_at_once) {
-                // A group that has stopped is found in the next round.
+            for hosted in select_checkpoints(due_groups, needs.all_at_once) {
+                // The next round handles a group that has stopped.
                 let _ = hosted.group.checkpoint().await;
             }
             tokio::select! {
                 biased;
                 () = tick.tick() => {}
-                changed = health.changed() => if changed.is_err() { return "the log has ended".to_owned() },
+                changed = health.changed() => if changed.is_err() { return "the log has shut down".to_owned() },
             }
         }
     }
 
-    /// The index after which the log is kept for replicas that lag or are receiving a snapshot. With `lag_bytes`,
-    /// those that lag by more than that are left to get a snapshot, and snapshots count for living peers only.
+    /// The index after which the log is retained for replicas that lag or are receiving a snapshot. With `lag_bytes`,
+    /// replicas that lag by more than that must catch up by snapshot, and only snapshots for live peers retain the log.
     fn needed_by_others(&self, hosted: &Hosted, lag_bytes: Option<usize>) -> u64 {
         let status = hosted.group.status();
         let matched = status.matched.values().map(|at| at.unwrap_or(0));
         let lagging = matched.filter(|at| at + self.config.max_lag_entries > status.last_log).min();
         let (lagging, held) = (lagging.unwrap_or(u64::MAX), hosted.state.held_from().unwrap_or(u64::MAX));
         let Some(lag_bytes) = lag_bytes else { return lagging.min(held) };
-        // Each attempt to send a snapshot holds the log for a while, also one to a dead peer.
+        // Every snapshot attempt retains the log for a while, even an attempt to reach a dead peer.
         let live = self.directory.live();
         let members = status.voters.iter().chain(&status.learners);
         let living = members.filter(|(_, node)| live.contains_key(node)).filter_map(|(id, _)| status.matched.get(id));
@@ -184,62 +183,62 @@ impl Housekeeper {
         lagging.max(hosted.group.log().before_last(u64::MAX, lag_bytes)).min(held.max(slowest_living))
     }
 
-    /// Lets the log forget entries up to `needed`, which a checkpoint has made unnecessary.
-    async fn forget(&self, group: GroupId, hosted: &Hosted, pinned: bool, needed: u64) {
+    /// Purges the log up to `needed`, which a checkpoint covers.
+    async fn purge_log(&self, group: GroupId, hosted: &Hosted, pinned: bool, needed: u64) {
         let HousekeepingConfig { keep_entries, keep_bytes, .. } = self.config;
         let upto = |kept: u64| match pinned {
             true => needed,
             false => needed.min(hosted.group.log().before_last(keep_entries * kept, keep_bytes * kept as usize)),
         };
-        // Twice as much may gather, so that the log is not cut all the time.
+        // Let twice the retained amount accumulate, so that the log is not purged in every round.
         if needed > 0 && upto(2) > hosted.group.status().purged {
-            tracing::debug!(%group, upto = upto(1), "the log forgets");
-            let _ = hosted.forget(upto(1)).await;
+            tracing::debug!(%group, upto = upto(1), "purging the log");
+            let _ = hosted.purge_log(upto(1)).await;
         }
     }
 
-    /// Hands leadership to a replica that should rather have it, if one is fit. `fit` holds what
-    /// other nodes have said of themselves in this round.
+    /// Transfers leadership to a preferred replica, if one is fit to lead. `fit` caches the fitness that other nodes
+    /// reported in this round.
     async fn prefer(&self, group: GroupId, hosted: &Hosted, fit: &mut BTreeMap<NodeId, bool>) {
         let Some((better, node)) = Leading::of(&self.directory, hosted).better() else { return };
-        // A parked group is looked at only when something has changed, and this may take several looks.
+        // Wake the group: a parked group is examined only after a change, and the transfer may take several rounds.
         hosted.group.rouse();
-        // Its clients would wait behind the copies there, and the copies behind them.
-        let is_copied_to = self.hosting.parts.transfers.hurries_to(node);
-        if (is_copied_to || !self.hosting.flow.may_transfer_leadership())
-            && !Leading::of(&self.directory, hosted).is_out_of_place()
+        // On a node that is receiving repair snapshots, client requests and snapshots would delay each other.
+        let receives_repairs = self.hosting.parts.transfers.hurries_to(node);
+        if (receives_repairs || !self.hosting.flow.may_transfer_leadership())
+            && !Leading::of(&self.directory, hosted).lacks_tasks()
         {
             return;
         }
-        // One with a full disk or a wrong clock would give it back at once.
-        let says = match fit.get(&node) {
+        // A node with a full disk or a wrong clock would transfer the leadership back immediately.
+        let is_fit = match fit.get(&node) {
             Some(known) => *known,
-            None => self.clock.says_fit(node).await,
+            None => self.clock.reports_fit(node).await,
         };
-        fit.insert(node, says);
-        if says {
-            tracing::debug!(%group, %better, "handing over to a replica that should rather lead");
+        fit.insert(node, is_fit);
+        if is_fit {
+            tracing::debug!(%group, %better, "transferring leadership to a preferred replica");
             let _ = hosted.group.transfer_leadership(better).await;
         }
     }
 
-    /// Hands leadership to the best living voter; none if there is no other.
-    pub async fn hand_over(&self, hosted: &Hosted) -> bool {
+    /// Transfers leadership to the best live voter. Returns false if there is none.
+    pub async fn transfer_to_successor(&self, hosted: &Hosted) -> bool {
         match Leading::of(&self.directory, hosted).successor() {
             Some(id) => hosted.group.transfer_leadership(id).await.is_ok(),
             None => false,
         }
     }
 
-    /// Hands over all leaderships, and waits until they are gone or the time is over.
-    pub async fn hand_over_all(&self, at_most: Duration) {
+    /// Transfers all leaderships and waits until that is done or the timeout expires.
+    pub async fn transfer_all_leaderships(&self, at_most: Duration) {
         let until = Instant::now() + at_most;
         loop {
             let led: Vec<_> = self.hosting.all().into_iter().filter(|(_, hosted)| hosted.leadership().is_me).collect();
             let mut asked = false;
             for (_, hosted) in &led {
-                // While its members change a group takes no other leader, but soon will.
-                asked |= self.hand_over(hosted).await || !hosted.group.status().settled;
+                // A group accepts no transfer during a membership change, but will soon: keep trying.
+                asked |= self.transfer_to_successor(hosted).await || !hosted.group.status().settled;
             }
             if !asked || Instant::now() >= until {
                 return;
@@ -249,14 +248,14 @@ impl Housekeeper {
     }
 }
 
-/// Those of the groups that are to be checkpointed whose turn it is. After much was written, or when the log has
-/// got too long, nearly all want to be at once, and clients would wait for the processor and the disk; an eighth
-/// a round brings them all within some ten seconds. The grid's own facts are small and first.
-fn of_this_round(mut wanting: Vec<(u64, Arc<Hosted>)>, all: bool) -> impl Iterator<Item = Arc<Hosted>> {
-    let most = if all { wanting.len() } else { wanting.len().div_ceil(8) + 1 };
-    wanting.sort_by_key(|(log_bytes, hosted)| (hosted.group.id() != GroupId::META, std::cmp::Reverse(*log_bytes)));
-    wanting.into_iter().take(most).map(|(_, hosted)| hosted)
+/// Selects which of the groups that need a checkpoint get one in this round. After heavy writes, or when the log is too
+/// long, nearly all need one at the same time, and clients would wait for the CPU and the disk. Taking an eighth per
+/// round covers all of them in about ten seconds. The meta group is small and goes first.
+fn select_checkpoints(mut due_groups: Vec<(u64, Arc<Hosted>)>, all: bool) -> impl Iterator<Item = Arc<Hosted>> {
+    let most = if all { due_groups.len() } else { due_groups.len().div_ceil(8) + 1 };
+    due_groups.sort_by_key(|(log_bytes, hosted)| (hosted.group.id() != GroupId::META, std::cmp::Reverse(*log_bytes)));
+    due_groups.into_iter().take(most).map(|(_, hosted)| hosted)
 }
 
-/// Stuck threads at which a peer gives up its leaderships.
+/// Number of stuck threads at which a peer gives up its leaderships.
 const MAX_STUCK: usize = 8;

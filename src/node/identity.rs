@@ -1,10 +1,10 @@
-//! Who this node is: persisted in its data directory, because identity is the disk and not the
-//! address. A wiped disk is a new node.
+//! This node's identity, persisted in its data directory. Identity belongs to the disk, not to the address: a wiped
+//! disk makes a new node.
 
 use super::rollback::History;
 use crate::clock::Random;
 use crate::error::{Code, Error, Result};
-use crate::meta::FoundingRecord;
+use crate::meta::BootstrapRecord;
 use crate::storage::disk::{Disk, is_full};
 use crate::types::{Incarnation, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -17,28 +17,28 @@ const FILE: &str = "node";
 /// Version 2 has the content of version 1. It keeps release 0.1.0 out of a directory whose checkpoints it cannot read.
 const VERSION: u8 = 2;
 
-/// What is on disk: version (1) | crc32 of the rest (4, LE) | JSON of this.
+/// The on-disk format is: version (1) | crc32 of the rest (4, LE) | this struct as JSON.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The node's identity.
+    /// The node id.
     pub node: NodeId,
-    /// Its present life.
+    /// The current incarnation.
     pub incarnation: Incarnation,
-    /// The grid it belongs to, or has agreed to found.
-    pub record: Option<FoundingRecord>,
-    /// Whether all founders have acknowledged the record, as far as this node knows.
+    /// The bootstrap record of the grid that the node belongs to or has agreed to bootstrap.
+    pub record: Option<BootstrapRecord>,
+    /// Whether all bootstrap peers have acknowledged the record, as far as this node knows.
     pub founded: bool,
-    /// The id of its replica of the meta group, for a node that joined.
+    /// The id of its meta group replica, for a node that joined.
     pub meta_replica: Option<ReplicaId>,
-    /// Whether the log has been created: without it, the disk has been wiped in part.
+    /// Whether the log has been created. If so, a missing log means that the disk was partly wiped.
     pub log_created: bool,
-    /// The backend that keeps the state: another one would find nothing, and take everything for lost.
+    /// The backend that stores the state. A different backend would find nothing and treat all state as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<String>,
-    /// While the meta group is founded anew from the replica here.
+    /// Set while the meta group is being force-recovered from the local replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub founds_anew: Option<FoundsAnew>,
-    /// The peer that founds the meta group anew, while this one waits for its place in it.
+    pub founds_anew: Option<ForcedRecovery>,
+    /// Set while another peer force-recovers the meta group and this node waits for its new replica id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promise: Option<Promise>,
     /// Its latest starts, by which an older copy of the directory is recognised.
@@ -47,40 +47,41 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The id of a founder's first replica of the meta group: they are numbered in the record's order.
-    pub fn founding_replica(&self) -> Option<ReplicaId> {
+    /// The id of a bootstrap peer's first meta group replica. These ids follow the order of the bootstrap record.
+    pub fn bootstrap_replica(&self) -> Option<ReplicaId> {
         let founders = self.record.iter().flat_map(|record| &record.founders);
         founders.zip(1..).find(|(founder, _)| founder.node == self.node).map(|(_, replica)| replica)
     }
 }
 
-/// The meta group is founded anew here: written down before it begins, so that it is brought to its end
-/// whatever happens, and never begun again differently.
+/// A forced recovery of the meta group on this node. It is persisted before it starts, so that it completes despite
+/// crashes and never restarts with different parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FoundsAnew {
-    /// The replica here that survived.
+pub struct ForcedRecovery {
+    /// The surviving local replica.
     pub from: ReplicaId,
-    /// The new group's first.
+    /// The first replica of the new group.
     pub to: ReplicaId,
-    /// The peers that are there; the other members are lost.
+    /// The surviving peers; all other members are lost.
     pub survivors: BTreeSet<NodeId>,
 }
 
-/// This node's replica of the meta group keeps silent, and never votes again, for the benefit of another's.
+/// A durable promise that this node's meta group replica stays stopped and never votes again, so that another peer can
+/// force-recover the group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
-    /// The peer that founds the group anew.
+    /// The peer that force-recovers the group.
     pub to: NodeId,
-    /// Where it is reached.
+    /// That peer's address.
     pub address: String,
-    /// The peers that are there; the other members are lost.
+    /// The surviving peers; all other members are lost.
     pub survivors: BTreeSet<NodeId>,
 }
 
 fn disk_error(error: &io::Error, path: &Path) -> Error {
     let what = format!("the node's identity cannot be read or written: {error}");
     let error = match error.kind() {
-        _ if is_full(error) => Error::new(Code::DiskFull, what).remedy("make room, and start the peer again"),
+        _ if is_full(error) => Error::new(Code::DiskFull, what).remedy("free disk space and restart the peer"),
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             Error::new(Code::DataDirUnwritable, what)
         }
@@ -96,17 +97,16 @@ pub struct IdentityFile {
 }
 
 impl IdentityFile {
-    /// The file in a data directory.
+    /// The identity file in the given data directory.
     pub fn new(disk: Arc<dyn Disk>, dir: &Path) -> Self {
         IdentityFile { disk, path: dir.join(FILE) }
     }
 
-    /// The identity for a new life: as on disk with the incarnation raised, or a new one. Durable
-    /// when it returns. Blocks.
+    /// Loads the identity, or creates one, and increments its incarnation. The result is durable on return. Blocks.
     ///
     /// # Errors
-    /// `CorruptLog` or `UnknownFormat` for a damaged or foreign file, `DiskFailed`.
-    pub fn begin_life(&self, random: &dyn Random) -> Result<Identity> {
+    /// `CorruptLog` or `UnknownFormat` for a damaged or foreign file; `DiskFailed`.
+    pub fn begin_incarnation(&self, random: &dyn Random) -> Result<Identity> {
         let mut identity = match self.disk.read(&self.path) {
             Ok(bytes) => decode(&bytes).map_err(|error| error.at(self.path.display().to_string()))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => fresh(random),
@@ -132,7 +132,7 @@ impl IdentityFile {
     }
 }
 
-/// A node that has never lived.
+/// The identity of a node that has never run.
 pub fn fresh(random: &dyn Random) -> Identity {
     Identity {
         node: NodeId(random.next_u64()),
@@ -151,7 +151,7 @@ pub fn fresh(random: &dyn Random) -> Identity {
 pub(super) fn decode(bytes: &[u8]) -> Result<Identity> {
     let damaged = || {
         Error::new(Code::CorruptLog, "the node's identity file is damaged").remedy(
-            "the replicas of this disk cannot be trusted: start with an empty data directory to join as a new node",
+            "the replicas on this disk cannot be trusted: start with an empty data directory to join as a new node",
         )
     };
     match bytes {
@@ -172,11 +172,11 @@ mod tests {
     use crate::storage::disk::StdDisk;
 
     #[test]
-    fn a_life_raises_the_incarnation_and_keeps_the_node() {
+    fn a_restart_increments_the_incarnation_and_keeps_the_node_id() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = IdentityFile::new(Arc::new(StdDisk), dir.path());
-        let first = file.begin_life(&SystemRandom).expect("begins");
-        let second = file.begin_life(&SystemRandom).expect("begins again");
+        let first = file.begin_incarnation(&SystemRandom).expect("begins");
+        let second = file.begin_incarnation(&SystemRandom).expect("begins again");
         assert_eq!((second.node, second.incarnation), (first.node, Incarnation(2)));
     }
 
@@ -184,15 +184,15 @@ mod tests {
     fn damage_is_an_error_and_never_a_new_node() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = IdentityFile::new(Arc::new(StdDisk), dir.path());
-        file.begin_life(&SystemRandom).expect("begins");
+        file.begin_incarnation(&SystemRandom).expect("begins");
         let path = dir.path().join(FILE);
         let mut bytes = std::fs::read(&path).expect("reads");
         bytes[12] ^= 1;
         std::fs::write(&path, &bytes).expect("writes");
-        assert_eq!(file.begin_life(&SystemRandom).expect_err("damaged").code, Code::CorruptLog);
+        assert_eq!(file.begin_incarnation(&SystemRandom).expect_err("damaged").code, Code::CorruptLog);
         bytes[0] = 9;
         std::fs::write(&path, &bytes).expect("writes");
-        assert_eq!(file.begin_life(&SystemRandom).expect_err("foreign").code, Code::UnknownFormat);
+        assert_eq!(file.begin_incarnation(&SystemRandom).expect_err("foreign").code, Code::UnknownFormat);
     }
 
     #[test]
@@ -214,7 +214,8 @@ mod tests {
         let json =
             br#"{"node":7,"incarnation":2,"record":null,"founded":false,"meta_replica":null,"log_created":false}"#;
         std::fs::write(dir.path().join(FILE), [b"\x01\x94\x91\xea\x56".as_slice(), json].concat()).expect("writes");
-        let identity = IdentityFile::new(Arc::new(StdDisk), dir.path()).begin_life(&SystemRandom).expect("opens");
+        let identity =
+            IdentityFile::new(Arc::new(StdDisk), dir.path()).begin_incarnation(&SystemRandom).expect("opens");
         assert_eq!((identity.node, identity.incarnation), (NodeId(7), Incarnation(3)));
         assert_eq!(std::fs::read(dir.path().join(FILE)).expect("reads")[0], 2);
     }

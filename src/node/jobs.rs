@@ -1,9 +1,8 @@
-//! Job tasks on this peer: begins those whose partitions it leads, ends those whose leadership it
-//! lost, writes down their progress and what came of them.
+//! Runs job tasks on this peer: starts those whose partitions it leads, cancels those whose leadership it lost, and
+//! persists their progress and outcomes.
 //!
-//! In: the rows of jobs in the partitions led here. Out: attempts on threads of their own, and
-//! steps, which the partition's executor commits like any write. Rows are the truth: whatever is
-//! lost here is begun again by whoever leads next.
+//! Each attempt runs on its own thread. State changes are steps, which the partition's executor commits like any write.
+//! The job rows in the partition are the source of truth: the next leader restarts any attempt that is lost here.
 
 use super::hosting::{Hosted, Hosting};
 use super::job_run::{self, Attempt};
@@ -20,20 +19,20 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// How often the rows are looked at, besides when a job is known to have changed.
+/// Polling interval for the job rows; a known change triggers a poll immediately.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// Jobs that run at once on a peer; further ones wait as rows.
-pub const AT_ONCE: usize = 4;
+/// Maximum number of concurrent jobs per peer; further jobs stay queued in their rows.
+pub const MAX_CONCURRENT: usize = 4;
 
-/// Time for one step to be committed, tried again while this peer leads.
-const STEP: Duration = Duration::from_secs(5);
+/// Timeout for committing one step; the step is retried while this peer leads.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An attempt that runs here.
+/// An attempt running on this peer.
 struct Running {
     group: GroupId,
-    /// Asks it to end.
-    ending: CancellationToken,
+    /// Cancels the attempt.
+    cancellation: CancellationToken,
 }
 
 /// The job tasks of a peer.
@@ -42,21 +41,21 @@ pub struct Jobs {
     pub(super) router: Arc<Router>,
     pub(super) registry: Arc<Registry>,
     running: Mutex<BTreeMap<JobId, Running>>,
-    /// Groups whose waiting jobs are being told why.
-    telling: Mutex<BTreeSet<GroupId>>,
+    /// Groups for which the wait reasons of queued jobs are being written.
+    writing_reasons: Mutex<BTreeSet<GroupId>>,
     changed: Notify,
     pub(super) myself: Weak<Jobs>,
 }
 
 impl Jobs {
-    /// Runs what the registry holds in the partitions that `hosting` leads.
+    /// Runs the registry's jobs in the partitions that `hosting` leads.
     pub fn new(hosting: Arc<Hosting>, router: Arc<Router>, registry: Arc<Registry>) -> Arc<Self> {
         Arc::new_cyclic(|myself| Jobs {
             hosting,
             router,
             registry,
             running: Mutex::default(),
-            telling: Mutex::default(),
+            writing_reasons: Mutex::default(),
             changed: Notify::new(),
             myself: myself.clone(),
         })
@@ -66,42 +65,42 @@ impl Jobs {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many run here.
+    /// The number of jobs running on this peer.
     pub fn count(&self) -> usize {
         self.running().len()
     }
 
-    /// Asks all that runs here to end: the peer goes.
+    /// Cancels all local attempts because the peer is shutting down.
     pub fn stop(&self) {
-        self.running().values().for_each(|job| job.ending.cancel());
+        self.running().values().for_each(|job| job.cancellation.cancel());
     }
 
-    /// A job's row has changed: look now.
-    pub fn look(&self) {
+    /// Triggers a poll because a job's row has changed.
+    pub fn request_poll(&self) {
         self.changed.notify_one();
     }
 
     /// Runs until it is aborted.
     pub async fn work(&self) {
         loop {
-            // Whether it was woken or not: rows tell what is to be done.
+            // Notified or timed out, the rows determine the work.
             let _ = clock::timeout(PERIOD, self.changed.notified()).await;
-            // A leader with jobs does not rest; one that lost its leadership may, with an attempt under way.
+            // A leader with jobs never parks, but a former leader may park while an attempt is still running.
             let running: BTreeSet<GroupId> = self.running().values().map(|job| job.group).collect();
             let parked = running.into_iter().filter_map(|group| Some((group, self.hosting.get(group)?)));
             let parked: Vec<_> = parked.filter(|(_, hosted)| hosted.group.is_parked()).collect();
             for (group, hosted) in self.hosting.awake().into_iter().chain(parked) {
                 if group.partition().is_some() {
-                    self.look_at(group, &hosted);
+                    self.poll_group(group, &hosted);
                 }
             }
         }
     }
 
-    fn look_at(&self, group: GroupId, hosted: &Arc<Hosted>) {
+    fn poll_group(&self, group: GroupId, hosted: &Arc<Hosted>) {
         if !*hosted.executor.leads().borrow() {
             let running = self.running();
-            running.values().filter(|job| job.group == group).for_each(|job| job.ending.cancel());
+            running.values().filter(|job| job.group == group).for_each(|job| job.cancellation.cancel());
             return;
         }
         let now_ms = self.router.time().ms();
@@ -110,80 +109,82 @@ impl Jobs {
             let job = match rules::decode(&row) {
                 Ok(job) => job,
                 Err(error) => {
-                    tracing::error!(%error, %group, "a job cannot be read");
+                    tracing::error!(%error, %group, "cannot decode a job row");
                     continue;
                 }
             };
             match job.state {
-                JobState::Queued | JobState::Running => match self.waits(&job, now_ms) {
+                JobState::Queued | JobState::Running => match self.wait_reason(&job, now_ms) {
                     Some(text) if job.state == JobState::Queued && job.text == text => {}
                     Some(text) => waiting.push((job.id, JobStep::Wait { attempt: job.attempt, text })),
-                    None => self.take_up(group, job),
+                    None => self.start_or_cancel(group, job),
                 },
                 _ => old |= job.ended_ms + rules::KEEP_MS < now_ms,
             }
         }
         if !waiting.is_empty() {
-            self.tell(group, waiting);
+            self.write_wait_reasons(group, waiting);
         }
         if old && let Some(jobs) = self.myself.upgrade() {
             clock::spawn(async move { jobs.step(group, JobId::default(), JobStep::Forget).await });
         }
     }
 
-    /// Why a job is not begun here, though this peer leads: it lacks it, and another carries it, to
-    /// which the leadership goes when it is there. What is to end all the same is begun, and ends so.
-    fn waits(&self, job: &JobInfo, now_ms: u64) -> Option<String> {
+    /// Why this leader does not start a job: the job is registered only on other peers, and leadership moves to one of
+    /// them once it is available. A cancelled or expired job is started anyway, so that it ends with that outcome.
+    fn wait_reason(&self, job: &JobInfo, now_ms: u64) -> Option<String> {
         if job.cancelling || now_ms >= job.deadline_ms {
             return None;
         }
         let error = self.registry.check_job(&job.name).err()?;
-        let lacking = self.hosting.parts.directory.lacking(error, &job.name, "leads the partition and ");
-        (lacking.code == Code::TaskNotCarried).then(|| cut(format!("waits: {}", lacking.what), MAX_TEXT))
+        let unregistered_error =
+            self.hosting.parts.directory.unregistered_error(error, &job.name, "leads the partition and ");
+        (unregistered_error.code == Code::TaskNotCarried)
+            .then(|| cut(format!("waits: {}", unregistered_error.what), MAX_TEXT))
     }
 
-    /// Writes down why jobs wait, one after the other; what fails is tried at the next look.
-    fn tell(&self, group: GroupId, waiting: Vec<(JobId, JobStep)>) {
-        let telling = move |jobs: &Jobs, begins: bool| {
-            let mut telling = jobs.telling.lock().unwrap_or_else(PoisonError::into_inner);
-            if begins { telling.insert(group) } else { telling.remove(&group) }
+    /// Persists the wait reasons of jobs, one at a time. Failures are retried at the next poll.
+    fn write_wait_reasons(&self, group: GroupId, waiting: Vec<(JobId, JobStep)>) {
+        let writing_reasons = move |jobs: &Jobs, begins: bool| {
+            let mut writing_reasons = jobs.writing_reasons.lock().unwrap_or_else(PoisonError::into_inner);
+            if begins { writing_reasons.insert(group) } else { writing_reasons.remove(&group) }
         };
-        let Some(jobs) = self.myself.upgrade().filter(|jobs| telling(jobs, true)) else { return };
+        let Some(jobs) = self.myself.upgrade().filter(|jobs| writing_reasons(jobs, true)) else { return };
         clock::spawn(async move {
             for (id, step) in waiting {
                 if let Err(error) = jobs.step(group, id, step).await {
-                    tracing::debug!(%error, job = %id, "why a job waits could not be written down");
+                    tracing::debug!(%error, job = %id, "could not persist a job's wait reason");
                 }
             }
-            telling(&jobs, false);
+            writing_reasons(&jobs, false);
         });
     }
 
-    /// Begins a job, or passes on that it is to end.
-    fn take_up(&self, group: GroupId, job: JobInfo) {
+    /// Starts a job, or forwards a cancellation to its running attempt.
+    fn start_or_cancel(&self, group: GroupId, job: JobInfo) {
         let mut running = self.running();
         if let Some(known) = running.get(&job.id) {
             if job.cancelling {
-                known.ending.cancel();
+                known.cancellation.cancel();
             }
             return;
         }
-        let Some(jobs) = self.myself.upgrade().filter(|_| running.len() < AT_ONCE) else { return };
-        let ending = CancellationToken::new();
-        running.insert(job.id, Running { group, ending: ending.clone() });
+        let Some(jobs) = self.myself.upgrade().filter(|_| running.len() < MAX_CONCURRENT) else { return };
+        let cancellation = CancellationToken::new();
+        running.insert(job.id, Running { group, cancellation: cancellation.clone() });
         drop(running);
         clock::spawn(async move {
             let id = job.id;
-            job_run::attempt(&jobs, Attempt { group, job, ending }).await;
+            job_run::attempt(&jobs, Attempt { group, job, cancellation }).await;
             jobs.running().remove(&id);
-            jobs.look();
+            jobs.request_poll();
         });
     }
 
-    /// Has a step committed by the group's leader, wherever that is.
+    /// Commits a step through the group's leader, local or remote.
     ///
     /// # Errors
-    /// Coded; `NoSuchJob`.
+    /// Routing and execution errors; `NoSuchJob`.
     pub async fn step(&self, group: GroupId, id: JobId, step: JobStep) -> Result<ReplyBody> {
         let slot = match id {
             JobId(0) => self.first_slot(group),
@@ -195,14 +196,14 @@ impl Jobs {
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: None,
-            deadline_ms: STEP.as_millis() as u32,
+            deadline_ms: STEP_TIMEOUT.as_millis() as u32,
         };
-        let reply = self.router.execute_in(group, request, None, 0, Instant::now() + STEP).await?;
-        self.look();
+        let reply = self.router.execute_in(group, request, None, 0, Instant::now() + STEP_TIMEOUT).await?;
+        self.request_poll();
         Ok(reply.body)
     }
 
-    /// As [`Jobs::step`], of one job.
+    /// Like [`Jobs::step`], for a single job; returns the job's state.
     ///
     /// # Errors
     /// As [`Jobs::step`].
@@ -212,7 +213,7 @@ impl Jobs {
         let group = view.partition_of(id.slot()).ok_or_else(not_ready)?.group();
         match self.step(group, id, step).await? {
             ReplyBody::Job(job) => Ok(*job),
-            _ => Err(Error::internal("a job's step got an answer of another kind")),
+            _ => Err(Error::internal("unexpected response type for a job step")),
         }
     }
 
@@ -232,10 +233,10 @@ impl Jobs {
     }
 }
 
-/// The rows of a partition's jobs; none if they cannot be read, which is said.
+/// The job rows of a partition. A read error is logged and yields no rows.
 fn rows_of(hosted: &Hosted) -> Vec<(Bytes, Bytes)> {
     hosted.state.scan(&rows::job_prefix(), None, rules::MAX_JOBS).unwrap_or_else(|error| {
-        tracing::error!(%error, "jobs cannot be read");
+        tracing::error!(%error, "cannot read the job rows");
         Vec::new()
     })
 }

@@ -1,8 +1,8 @@
-//! A scatter's steps on the partitions that this peer leads, combined here before they travel.
+//! Runs a scatter's steps on the partitions that this peer leads, and combines their results before they are sent.
 //!
-//! Each step waits until its partition's leadership has been confirmed by a read that came after
-//! it, so that it misses nothing that was acknowledged before; then it reads the applied rows on
-//! a thread of its own. A handler that does not come back keeps its thread and its place.
+//! Each step first confirms its partition's leadership with a barrier read, so that it sees every write acknowledged
+//! earlier. It then reads the applied rows on its own thread. A handler that never returns keeps its thread and its
+//! permit.
 
 use super::compute_service::{MapCall, MapReply};
 use super::hosting::Hosting;
@@ -19,29 +19,35 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Steps that run at once on a peer; further ones wait.
-const AT_ONCE: usize = 2;
+/// Maximum number of concurrent steps per peer; further steps wait.
+const MAX_CONCURRENT: usize = 2;
 
-/// The largest part that travels.
+/// Maximum size of a combined partial result, in bytes.
 const MAX_PART: usize = 8 << 20;
 
-/// Runs scatters' steps.
+/// Runs the steps of scatters.
 pub struct Mapper {
     hosting: Arc<Hosting>,
     router: Arc<Router>,
     registry: Arc<Registry>,
-    places: Arc<Semaphore>,
-    /// Steps begun.
+    permits: Arc<Semaphore>,
+    /// Number of steps started.
     pub(super) steps: AtomicU64,
 }
 
 impl Mapper {
-    /// Runs what the registry holds on what `hosting` leads.
+    /// Runs the registry's scatters on the partitions that `hosting` leads.
     pub fn new(hosting: Arc<Hosting>, router: Arc<Router>, registry: Arc<Registry>) -> Self {
-        Mapper { hosting, router, registry, places: Arc::new(Semaphore::new(AT_ONCE)), steps: AtomicU64::new(0) }
+        Mapper {
+            hosting,
+            router,
+            registry,
+            permits: Arc::new(Semaphore::new(MAX_CONCURRENT)),
+            steps: AtomicU64::new(0),
+        }
     }
 
-    /// Runs a scatter's step on some partitions and combines what they give.
+    /// Runs a scatter's step on the given partitions and combines the results.
     pub async fn map(&self, call: MapCall) -> MapReply {
         let expires = Instant::now() + Duration::from_millis(call.deadline_ms.into());
         let (mut reply, mut parts) = (MapReply::default(), Vec::new());
@@ -66,22 +72,23 @@ impl Mapper {
         reply
     }
 
-    /// Combines parts, on a thread for user code.
+    /// Combines partial results on a user code thread.
     pub(super) async fn combine(&self, name: String, payload: TaskPayload, parts: Vec<Bytes>) -> Result<Bytes> {
         let registry = self.registry.clone();
         let combine = move || registry.scatter_combine(&name, &payload, parts);
         let part = run_on(&self.hosting.parts.ports.threads, ThreadKind::Task, combine).await??;
         if part.len() > MAX_PART {
-            let what = format!("the partitions' results have {} bytes together; the limit is {MAX_PART}", part.len());
-            return Err(Error::new(Code::TooLarge, what).remedy("ask for less, or of a smaller map"));
+            let what =
+                format!("the combined result of the partitions has {} bytes; the limit is {MAX_PART}", part.len());
+            return Err(Error::new(Code::TooLarge, what).remedy("request less data, or use a smaller map"));
         }
         Ok(part)
     }
 
-    /// Waits until everything that was acknowledged before is applied here, and this peer leads.
+    /// Confirms that this peer leads and has applied every write acknowledged earlier.
     async fn confirm(&self, partition: PartitionId, slot: Slot, expires: Instant) -> Result<()> {
         let request = Request::barrier(slot, expires.saturating_duration_since(Instant::now()));
-        // One hop has been taken: it is answered here or not at all.
+        // A hop count of 1 prevents forwarding: only this peer may confirm.
         self.router.execute_in(partition.group(), request, None, 1, expires).await.map(drop)
     }
 
@@ -90,30 +97,35 @@ impl Mapper {
         let range = ring::slot_range(partition, directory.view().partitions());
         let slots = (Slot(*range.start()), Slot(*range.end()));
         self.confirm(partition, slots.0, expires).await?;
-        // Only a leader that lacks it is in the way.
-        let lacking = |error| directory.lacking(error, &call.name, "leads the partition and ");
-        self.registry.check_scatter(&call.name).map_err(lacking)?;
-        let late = || Error::new(Code::DeadlineExceeded, "the scatter's time is over");
-        let place = clock::timeout_at(expires, self.places.clone().acquire_owned()).await;
-        let Ok(Ok(place)) = place else {
-            return Err(Error::new(Code::Overloaded, format!("{AT_ONCE} steps of scatters are running on the peer")));
+        // Checked after the barrier: a missing registration matters only on the leader.
+        let unregistered_error = |error| directory.unregistered_error(error, &call.name, "leads the partition and ");
+        self.registry.check_scatter(&call.name).map_err(unregistered_error)?;
+        let late = || Error::new(Code::DeadlineExceeded, "the scatter's deadline expired");
+        let permit = clock::timeout_at(expires, self.permits.clone().acquire_owned()).await;
+        let Ok(Ok(permit)) = permit else {
+            return Err(Error::new(
+                Code::Overloaded,
+                format!("{MAX_CONCURRENT} scatter steps are already running on the peer"),
+            ));
         };
-        let hosted =
-            self.hosting.get(partition.group()).ok_or_else(|| Error::new(Code::NotLeader, "the replica has gone"))?;
+        let hosted = self
+            .hosting
+            .get(partition.group())
+            .ok_or_else(|| Error::new(Code::NotLeader, "the replica is no longer on this peer"))?;
         self.steps.fetch_add(1, Ordering::Relaxed);
         let view = View::new(hosted.state.clone(), directory.clone());
         let (registry, cancelled) = (self.registry.clone(), self.hosting.cancelled.clone());
         let (name, payload, id) = (call.name.clone(), call.payload.clone(), call.id);
         let step = move || {
-            let _place = place;
-            let go_on = || match () {
+            let _permit = permit;
+            let check_continue = || match () {
                 () if cancelled.contains(id) => Err(Error::new(Code::TaskCancelled, "the scatter was cancelled")),
                 () if Instant::now() >= expires => Err(late()),
                 // A snapshot is being installed over the rows.
                 () if !hosted.state.may_serve() => Err(Error::new(Code::NotLeader, "the replica is being replaced")),
                 () => Ok(()),
             };
-            let mut scan = PartitionScan::new(&view, partition, slots, &go_on);
+            let mut scan = PartitionScan::new(&view, partition, slots, &check_continue);
             registry.scatter_map(&name, &payload, &mut scan)
         };
         let running = run_on(&self.hosting.parts.ports.threads, ThreadKind::Task, step);

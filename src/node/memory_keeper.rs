@@ -1,28 +1,29 @@
-//! Keeps the node's state within its memory limit: values of clean rows leave RAM, oldest use
-//! first (a clock with second chances, over all replicas in turn); rows that changed are
-//! checkpointed early, so that they become clean. In: the account of memory. Out: sweeps, and
-//! checkpoints beside them, one of each at a time. It runs only where there is a limit, and never
-//! decides about writes: those that wait or are refused ask the account.
+//! Keeps the node's state within its memory limit.
+//!
+//! Sweeps evict the values of clean rows from RAM, least recently used first (second-chance clock algorithm, over all
+//! replicas in turn). Dirty rows are checkpointed early so that they become evictable. One sweep and one checkpoint run
+//! concurrently. The keeper runs only if a limit is set. It does not stall or reject writes: the write path checks the
+//! memory account for that.
 
 use crate::clock;
 use crate::error::Code;
-use crate::partition::{Hand, Memory, ReplicaState};
+use crate::partition::{Memory, ReplicaState, SweepCursor};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Rows that one step of a sweep visits: for so long a replica's lock is held.
+/// Rows visited per sweep step. A replica's lock is held for one step.
 const STEP_ROWS: usize = 512;
-/// How often it looks when nobody wakes it.
+/// Polling interval in the absence of wake-ups.
 const PERIOD: Duration = Duration::from_millis(500);
-/// Between two wake-ups, at least: what wakes it may be over at once.
+/// Minimum pause between wake-ups, because the condition that caused one may clear immediately.
 const PAUSE: Duration = Duration::from_millis(5);
-/// After a checkpoint that wrote little though too much is used: what cannot leave RAM is more than
-/// should be, and without a rest a checkpoint of a few rows would follow the other.
-const GATHER: Duration = Duration::from_millis(100);
-/// This part of the limit is little.
-const LITTLE: u64 = 256;
-/// After a checkpoint that failed.
+/// Backoff after a small checkpoint while usage is still too high. The unevictable memory then exceeds the target, and
+/// without a backoff tiny checkpoints would run back to back.
+const SMALL_CHECKPOINT_BACKOFF: Duration = Duration::from_millis(100);
+/// A checkpoint is small if it writes less than the memory limit divided by this.
+const SMALL_CHECKPOINT_DIVISOR: u64 = 256;
+/// Backoff after a failed checkpoint.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Keeps the node's state within its memory limit.
@@ -31,29 +32,29 @@ pub struct MemoryKeeper {
     sweeper: Sweeper,
 }
 
-/// Where the sweeps stand.
+/// The position of the clock sweep.
 #[derive(Default)]
 struct Sweeper {
-    /// The replica at which the next sweep begins, and where in it.
+    /// The replica at which the next sweep starts; `hand` is the position within it.
     at: usize,
-    hand: Hand,
+    hand: SweepCursor,
 }
 
 impl MemoryKeeper {
-    /// A keeper for an account.
+    /// Creates a keeper for a memory account.
     pub fn new(memory: Arc<Memory>) -> Self {
         MemoryKeeper { memory, sweeper: Sweeper::default() }
     }
 
-    /// Works until it is dropped.
+    /// Runs until the future is dropped.
     pub async fn work(mut self) {
         loop {
             if self.memory.excess() == 0 && !self.memory.wants_checkpoints() {
-                // Either way it looks.
+                // Woken or timed out, the round runs.
                 let _ = clock::timeout(PERIOD, self.memory.wanted()).await;
             }
-            // Side by side: a checkpoint waits for the disk, and a sweep finds something to take for as
-            // long as others load values; neither may keep the other waiting.
+            // Run both concurrently, so that neither blocks the other: a checkpoint waits for the disk, and a sweep
+            // keeps finding values to evict as long as readers load them.
             let written = AtomicBool::new(false);
             let writing = async {
                 let bytes = checkpoint(&self.memory).await;
@@ -63,35 +64,35 @@ impl MemoryKeeper {
             let (swept, bytes) = futures::join!(self.sweeper.evict(&self.memory, &written), writing);
             let stuck = self.memory.excess() > 0 && !swept && bytes == 0;
             self.memory.set_exhausted(stuck);
-            let rest = rest(&self.memory, stuck, swept, bytes);
-            if !rest.is_zero() {
-                clock::sleep(rest).await;
+            let sleep_time = sleep_time(&self.memory, stuck, swept, bytes);
+            if !sleep_time.is_zero() {
+                clock::sleep(sleep_time).await;
             }
         }
     }
 }
 
-/// How long to wait before the next look, after a sweep that freed something or not and a checkpoint of
-/// so many bytes or none.
-fn rest(memory: &Memory, stuck: bool, swept: bool, bytes: usize) -> Duration {
-    let little = (bytes as u64) < memory.limit().unwrap_or(0) / LITTLE;
-    let in_need = memory.wants_checkpoints() || memory.is_stalled();
+/// How long to sleep before the next round, given whether the sweep freed memory and how many bytes the checkpoint
+/// wrote.
+fn sleep_time(memory: &Memory, stuck: bool, swept: bool, bytes: usize) -> Duration {
+    let is_small = (bytes as u64) < memory.limit().unwrap_or(0) / SMALL_CHECKPOINT_DIVISOR;
+    let under_pressure = memory.wants_checkpoints() || memory.is_stalled();
     match bytes {
-        _ if stuck => GATHER,
+        _ if stuck => SMALL_CHECKPOINT_BACKOFF,
         0 => PAUSE,
-        _ if little && !in_need && !swept => GATHER,
+        _ if is_small && !under_pressure && !swept => SMALL_CHECKPOINT_BACKOFF,
         _ => Duration::ZERO,
     }
 }
 
 impl Sweeper {
-    /// Sweeps until little enough is used or the next checkpoint can be made, for two rounds at most:
-    /// what the first one marked, the second takes. Whether any value left.
+    /// Sweeps until usage is low enough or the next checkpoint can start. Makes at most two passes: the second evicts
+    /// what the first marked. Returns whether any value was evicted.
     async fn evict(&mut self, memory: &Memory, written: &AtomicBool) -> bool {
         let replicas = memory.replicas();
         let (mut freed_any, mut swept) = (false, 0);
-        // Where changed rows take too much, the next checkpoint is not kept waiting. Elsewhere the sweep
-        // goes on: a step per checkpoint would fall behind those who load values.
+        // Stop early only if dirty rows use too much memory and the next checkpoint is waiting. Otherwise keep
+        // sweeping: one step per checkpoint would fall behind the readers that load values.
         let next_waits = || written.load(Relaxed) && memory.wants_checkpoints();
         let rounds = |swept: usize| if next_waits() { swept == 0 } else { swept <= 2 * replicas.len() };
         while memory.excess() > 0 && rounds(swept) && !replicas.is_empty() {
@@ -112,7 +113,7 @@ impl Sweeper {
     }
 }
 
-/// Checkpoints the replica with most to write, if that is due; how many bytes of it.
+/// Checkpoints the replica with the most to write, if a checkpoint is due. Returns that number of bytes.
 async fn checkpoint(memory: &Memory) -> usize {
     if !memory.wants_checkpoints() && memory.excess() == 0 {
         return 0;
@@ -130,10 +131,10 @@ async fn write(memory: &Memory, state: &Arc<ReplicaState>) -> bool {
     memory.made_room();
     match done {
         Ok(()) => true,
-        // It has stopped meanwhile, and gives its memory back by itself.
+        // The replica has stopped in the meantime, which releases its memory.
         Err(error) if error.code == Code::ShuttingDown => false,
         Err(error) => {
-            tracing::warn!(%error, "a checkpoint that memory asks for failed; it is tried again");
+            tracing::warn!(%error, "a checkpoint triggered by memory pressure failed; retrying");
             clock::sleep(RETRY).await;
             false
         }
@@ -158,21 +159,25 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_leave_ram_does_not_keep_the_keeper_busy() {
+    fn unevictable_memory_does_not_cause_a_busy_loop() {
         let memory = Memory::new(Some(64 << 20));
         memory.account(0, 50 << 20);
         assert!(memory.excess() > 0);
-        assert_eq!(rest(&memory, false, false, 10_000), GATHER, "a few rows");
-        assert_eq!(rest(&memory, false, true, 10_000), Duration::ZERO, "values leave: others load them");
-        assert_eq!(rest(&memory, false, false, 1 << 20), Duration::ZERO, "it gets somewhere");
-        assert_eq!(rest(&memory, false, false, 0), PAUSE);
-        assert_eq!(rest(&memory, true, false, 0), GATHER);
+        assert_eq!(sleep_time(&memory, false, false, 10_000), SMALL_CHECKPOINT_BACKOFF, "a few rows");
+        assert_eq!(
+            sleep_time(&memory, false, true, 10_000),
+            Duration::ZERO,
+            "values are evicted while readers load them"
+        );
+        assert_eq!(sleep_time(&memory, false, false, 1 << 20), Duration::ZERO, "the checkpoint makes progress");
+        assert_eq!(sleep_time(&memory, false, false, 0), PAUSE);
+        assert_eq!(sleep_time(&memory, true, false, 0), SMALL_CHECKPOINT_BACKOFF);
         memory.account(50 << 20, 65 << 20);
-        assert_eq!(rest(&memory, false, false, 10_000), Duration::ZERO, "others wait for room");
+        assert_eq!(sleep_time(&memory, false, false, 10_000), Duration::ZERO, "writers are waiting for memory");
     }
 
     #[tokio::test]
-    async fn a_sweep_ends_though_readers_bring_values_back_as_fast_as_they_leave() {
+    async fn a_sweep_ends_even_if_readers_reload_evicted_values() {
         let dir = tempfile::tempdir().expect("dir");
         let backend = Arc::new(SledBackend::open(dir.path(), SledConfig::default()).expect("opens"));
         let memory = Memory::new(Some(1 << 20));
@@ -184,7 +189,7 @@ mod tests {
         let writes = vec![RowWrite::put(row.clone(), Bytes::from_static(b"value"))];
         apply(&machine, 2, PartitionEntry::Batch(Batch { term: 1, run: RunId(7), number: 1, writes }));
         machine.checkpoint().await.expect("written");
-        // More than can ever leave, so that the sweep never has enough.
+        // More than can ever be evicted, so that the sweep never reaches its target.
         memory.account(0, 2 << 20);
         let (mut sweeper, written) = (Sweeper::default(), AtomicBool::new(false));
         let mut reads = 0;
@@ -194,21 +199,21 @@ mod tests {
                 if state.cold_rows() > 0 {
                     state.get(&row).expect("readable").expect("there");
                     reads += 1;
-                    assert!(reads < 10, "the sweep goes on for ever");
+                    assert!(reads < 10, "the sweep never ends");
                 }
                 tokio::task::yield_now().await;
             }
         }
-        assert!(reads > 0, "the value left at least once");
+        assert!(reads > 0, "the value was evicted at least once");
         written.store(true, Relaxed);
         let steps = |sweeper: &mut Sweeper| {
             let mut sweep = Box::pin(sweeper.evict(&memory, &written));
             std::iter::from_fn(|| sweep.as_mut().now_or_never().is_none().then_some(())).count()
         };
-        assert_eq!(steps(&mut sweeper), 3, "a checkpoint that nobody waits for does not end it");
+        assert_eq!(steps(&mut sweeper), 3, "the sweep continues if no further checkpoint is needed");
         let large = vec![RowWrite::put(row, vec![7; 300_000].into())];
         apply(&machine, 3, PartitionEntry::Batch(Batch { term: 1, run: RunId(7), number: 2, writes: large }));
         assert!(memory.wants_checkpoints());
-        assert_eq!(steps(&mut sweeper), 1, "it makes room for the next checkpoint");
+        assert_eq!(steps(&mut sweeper), 1, "the sweep yields to the next checkpoint");
     }
 }

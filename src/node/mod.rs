@@ -1,5 +1,5 @@
-//! The composition root: builds a peer, supervises it, shuts it down in order. [`GridService`] is
-//! what the edges (gRPC, HTTP, embedded use) see of it.
+//! The composition root: builds a peer, supervises it and shuts it down in order. The API layers (gRPC, HTTP, embedded
+//! use) access it through [`GridService`].
 
 mod broadcast;
 mod cancelling;

@@ -1,4 +1,4 @@
-//! Opens what a node lives on: its directory, identity, state backend, log and addresses.
+//! Opens a node's resources: its data directory, identity, state backend, log and listeners.
 
 use super::directory::Directory;
 use super::identity::{Identity, IdentityFile};
@@ -9,16 +9,16 @@ use crate::error::{Code, Error, Result};
 use crate::membership::{GossipConfig, PeerGossip};
 use crate::net::Listener;
 use crate::raft::SpoolDir;
-use crate::storage::backend::{LANDED, RUNS, StateBackend};
+use crate::storage::backend::{RUNS, STAGING_DIR, StateBackend};
 use crate::storage::disk::{DirLock, Disk, is_full};
 use crate::storage::log::{Recovery, SharedLog};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Damaged states that are kept for people to look at.
-const MAX_ASIDE: usize = 8;
-/// With port 0: how often another port is tried when its UDP twin is taken.
+/// Maximum number of damaged state directories kept for inspection.
+const MAX_DAMAGED_DIRS: usize = 8;
+/// With port 0: how many TCP ports are tried when the UDP port with the same number is taken.
 const PORT_ATTEMPTS: usize = 16;
 
 pub(super) async fn prepare_dir(ports: &Ports, data: &Path) -> Result<Box<dyn DirLock>> {
@@ -30,36 +30,37 @@ pub(super) async fn prepare_dir(ports: &Ports, data: &Path) -> Result<Box<dyn Di
     lock.await?.map_err(|error| unusable(&error).at(data.display().to_string()))
 }
 
-/// Why a data directory cannot be used.
+/// Converts an I/O error on the data directory into an error with a remedy.
 fn unusable(error: &io::Error) -> Error {
     use io::ErrorKind as Kind;
     match error.kind() {
-        Kind::WouldBlock => {
-            Error::new(Code::DataDirBusy, format!("the data directory is in use by another process{}", who(error)))
-        }
+        Kind::WouldBlock => Error::new(
+            Code::DataDirBusy,
+            format!("the data directory is in use by another process{}", lock_holder(error)),
+        ),
         Kind::PermissionDenied | Kind::ReadOnlyFilesystem => {
             Error::new(Code::DataDirUnwritable, format!("the data directory cannot be written: {error}"))
         }
         Kind::NotADirectory | Kind::AlreadyExists => {
-            Error::new(Code::InvalidConfig, format!("the data directory cannot be made: {error}"))
-                .remedy("name a directory with --data")
+            Error::new(Code::InvalidConfig, format!("the data directory cannot be created: {error}"))
+                .remedy("specify a directory with --data")
         }
         _ if is_full(error) => Error::new(Code::DiskFull, format!("the data directory cannot be written: {error}"))
-            .remedy("make room, and start the peer again"),
+            .remedy("free disk space and restart the peer"),
         _ => Error::new(Code::DiskFailed, format!("the data directory cannot be used: {error}"))
-            .remedy("look after the disk, or choose another --data"),
+            .remedy("check the disk, or choose another --data"),
     }
 }
 
-/// The holder of a lock, if the disk says who it is.
-fn who(error: &io::Error) -> String {
+/// The holder of a lock, if the error identifies it.
+fn lock_holder(error: &io::Error) -> String {
     error.get_ref().map_or_else(String::new, |holder| format!(" ({holder})"))
 }
 
 pub(super) async fn open_identity(ports: &Ports, data: &Path) -> Result<(Arc<IdentityFile>, Identity)> {
     let file = Arc::new(IdentityFile::new(ports.disk.clone(), data));
     let (opened, random) = (file.clone(), ports.random.clone());
-    let identity = run_on(&ports.threads, ThreadKind::Backend, move || opened.begin_life(&*random)).await??;
+    let identity = run_on(&ports.threads, ThreadKind::Backend, move || opened.begin_incarnation(&*random)).await??;
     Ok((file, identity))
 }
 
@@ -67,20 +68,19 @@ pub(super) async fn open_identity(ports: &Ports, data: &Path) -> Result<(Arc<Ide
 ///
 /// # Errors
 /// `InvalidConfig` when another one does.
-pub(super) fn keeps_its_backend(identity: &Identity, name: &str, data: &Path) -> Result<()> {
+pub(super) fn backend_is_recorded(identity: &Identity, name: &str, data: &Path) -> Result<()> {
     match identity.backend.as_deref() {
         Some(kept) if kept != name => {
-            let what =
-                format!("the state in the data directory is kept by the backend {kept}, and {name} is asked for");
-            let remedy = format!("start with --backend {kept}; or with an empty data directory, to join as a new peer");
+            let what = format!("the data directory was written by the backend {kept}, but {name} was requested");
+            let remedy = format!("start with --backend {kept}, or with an empty data directory to join as a new peer");
             Err(Error::new(Code::InvalidConfig, what).at(data.display().to_string()).remedy(remedy))
         }
         _ => Ok(()),
     }
 }
 
-/// Opens the state backend. One that is damaged as a whole is put aside, for people to look at, and
-/// an empty one is begun: whether the log or other peers have what was in it is found out later.
+/// Opens the state backend. A backend that is too damaged to open is moved aside for inspection and replaced by an
+/// empty one. Whether the log or other peers can restore its contents is determined later.
 pub(super) async fn open_backend(ports: &Ports, data: &Path) -> Result<Arc<dyn StateBackend>> {
     let (open, disk, data) = (ports.backend.clone(), ports.disk.clone(), data.to_owned());
     let work = move || {
@@ -89,44 +89,48 @@ pub(super) async fn open_backend(ports: &Ports, data: &Path) -> Result<Arc<dyn S
             Err(error) if error.code == Code::CorruptLog => error,
             opened => return opened,
         };
-        let aside = put_aside(&*disk, &data).map_err(|cause| {
-            let what = format!("{}; it cannot be put aside either: {cause}", error.what);
+        let aside = move_aside(&*disk, &data).map_err(|cause| {
+            let what = format!("{}; moving it aside also failed: {cause}", error.what);
             Error { what, ..error.clone() }
         })?;
-        tracing::error!(%error, "the state is damaged; it was put aside as {}, and is rebuilt", aside.display());
-        match [LANDED, RUNS].into_iter().try_for_each(|name| take_back(&*disk, name, &aside, &dir)) {
+        tracing::error!(%error, "the state is damaged; it was moved to {} and will be rebuilt", aside.display());
+        match [STAGING_DIR, RUNS].into_iter().try_for_each(|name| restore_files(&*disk, name, &aside, &dir)) {
             Ok(()) => open_or_panic(&open, &dir),
-            Err(error) => Err(Error::new(Code::DiskFailed, format!("sound states cannot be taken back: {error}"))
-                .at(aside.display().to_string())),
+            Err(error) => {
+                Err(Error::new(Code::DiskFailed, format!("cannot restore the undamaged state files: {error}"))
+                    .at(aside.display().to_string()))
+            }
         }
     };
     run_on(&ports.threads, ThreadKind::Backend, work).await?
 }
 
-/// A database that panics over its own files is a damaged one.
+/// Opens the backend, treating a panic while it reads its own files as damage.
 fn open_or_panic(open: &OpenBackend, dir: &Path) -> Result<Arc<dyn StateBackend>> {
     let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| open(dir)));
     let damaged = |what: String| Error::new(Code::CorruptLog, what).at(dir.display().to_string());
     match opened {
-        Err(_) => Err(damaged("the state's database cannot be opened".to_owned())),
-        // sled takes a file whose beginning it does not know for one of an old version of its own.
+        Err(_) => Err(damaged("the state database cannot be opened".to_owned())),
+        // sled reports a file with an unrecognized header as coming from an old sled version.
         Ok(Err(error)) if error.code == Code::Internal => Err(damaged(error.what)),
         Ok(opened) => opened,
     }
 }
 
-/// Renames the state's directory to the first name that is free.
-fn put_aside(disk: &dyn Disk, data: &Path) -> io::Result<PathBuf> {
+/// Renames the state directory to the first unused `state.damaged-N` name.
+fn move_aside(disk: &dyn Disk, data: &Path) -> io::Result<PathBuf> {
     let names = disk.list(data)?;
-    let name = (1..=MAX_ASIDE).map(|number| format!("state.damaged-{number}")).find(|name| !names.contains(name));
-    let name = name.ok_or_else(|| io::Error::other("there are too many damaged states beside it"))?;
+    let name =
+        (1..=MAX_DAMAGED_DIRS).map(|number| format!("state.damaged-{number}")).find(|name| !names.contains(name));
+    let name = name.ok_or_else(|| io::Error::other("too many damaged state directories already exist"))?;
     disk.rename(&data.join("state"), &data.join(&name))?;
     disk.sync_dir(data)?;
     Ok(data.join(name))
 }
 
-/// States in files of their own, each with checksums, are not damaged with the database beside them.
-fn take_back(disk: &dyn Disk, name: &str, aside: &Path, dir: &Path) -> io::Result<()> {
+/// Moves a subdirectory of state files back from a damaged state directory. Those files have their own checksums and
+/// are not affected by damage to the database.
+fn restore_files(disk: &dyn Disk, name: &str, aside: &Path, dir: &Path) -> io::Result<()> {
     if !disk.list(aside)?.iter().any(|listed| listed == name) {
         return Ok(());
     }
@@ -154,22 +158,22 @@ pub(super) async fn open_log(
     };
     let (log, recovery) = run_on(&threads, ThreadKind::Backend, open).await??;
     if identity.log_created && recovery.fresh {
-        let what = "the data directory has an identity, and no readable log: its votes are lost";
+        let what = "the data directory has an identity but no readable log: its votes are lost";
         let remedy = "start with an empty data directory: the peer joins as a new node";
         return Err(Error::new(Code::CorruptLog, what).at(dir.display().to_string()).remedy(remedy));
     }
     if recovery.votes_lost {
-        let what = "the log is damaged where votes may have been: none of its replicas may vote again";
+        let what = "the log is damaged in a region that may have held votes: none of its replicas may vote again";
         let remedy = "start with an empty data directory: the peer joins as a new node";
         return Err(Error::new(Code::CorruptLog, what).at(dir.display().to_string()).remedy(remedy));
     }
     if recovery.torn_tail_bytes > 0 {
-        tracing::info!(bytes = recovery.torn_tail_bytes, "a torn write at the log's end was cut off");
+        tracing::info!(bytes = recovery.torn_tail_bytes, "truncated a torn write at the end of the log");
     }
     Ok((log, recovery))
 }
 
-/// Listens on TCP, and gossips on UDP on the same number.
+/// Listens on TCP and starts gossip on the UDP port with the same number.
 pub(super) async fn listen(
     settings: &NodeSettings,
     ports: &Ports,

@@ -1,20 +1,20 @@
-//! Answers what other peers ask: Raft's messages, forwarded requests, founding and joining.
+//! Handles requests from other peers: Raft messages, forwarded requests, bootstrap and joins.
 
 use super::doctor::Doctor;
-use super::facts::Facts;
-use super::founding::Founding;
+use super::facts::MetaStore;
+use super::founding::Bootstrap;
 use super::hosting::Hosting;
 use super::mapping::Mapper;
 use super::parking::Parking;
 use super::recovery::Recover;
 use super::rollback;
-use super::router::{Router, serves_no_more};
+use super::router::{Router, removal_as_shutdown};
 use super::status::Status;
 use super::watching::Watching;
 use super::wire::{self, Join, Welcome, kind};
 use crate::clock;
 use crate::error::{Code, Error, Result};
-use crate::meta::{self, FoundingRecord, MemberRow};
+use crate::meta::{self, BootstrapRecord, MemberRow};
 use crate::net::peer::{IncomingFrame, PeerHandler, PeerIdentity};
 use crate::raft::{answer_questions, network};
 use crate::stream::Runtime;
@@ -23,32 +23,32 @@ use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a joining node waits for its place in the meta group.
-const JOIN_TIME: Duration = Duration::from_secs(8);
+/// How long a join request waits for the new member's meta group replica id.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Answers other peers.
+/// Handles requests from other peers.
 pub struct PeerCalls {
-    /// Founding and joining.
-    pub founding: Arc<Founding>,
+    /// Bootstrap and joins.
+    pub bootstrap: Arc<Bootstrap>,
     /// The node's replicas.
     pub hosting: Arc<Hosting>,
     /// Forwarded requests.
     pub router: Arc<Router>,
-    /// The grid's facts.
-    pub facts: Arc<Facts>,
-    /// Other peers' watches.
+    /// The cluster metadata.
+    pub facts: Arc<MetaStore>,
+    /// Serves the watches of other peers.
     pub watching: Arc<Watching>,
-    /// How the node stands.
+    /// Status reports.
     pub status: Arc<Status>,
-    /// Steps of scatters.
+    /// Runs scatter steps.
     pub mapper: Arc<Mapper>,
-    /// How the node stands, in detail.
+    /// Detailed health reports.
     pub doctor: Arc<Doctor>,
-    /// Replicas that rest.
+    /// Parks and wakes replicas.
     pub parking: Arc<Parking>,
-    /// What is lost, and founded anew.
+    /// Forced recovery after a loss of quorum.
     pub recover: Arc<Recover>,
-    /// Frames and queries of pipelines.
+    /// Pipeline frames and queries.
     pub pipelines: Arc<Runtime>,
 }
 
@@ -57,11 +57,11 @@ impl PeerHandler for PeerCalls {
     async fn handle(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
         self.refuse_removed(from)?;
         let answer = self.answer(from, frame).await;
-        // Who asks takes a removal for its own. What another has just told this peer is about this
-        // peer: it serves no more.
+        // The caller would take `MemberRemoved` to mean its own removal. If the error came from a third peer, it is
+        // about this peer, so report that this peer is shutting down.
         answer.map_err(|error| match self.refuse_removed(from) {
             Err(removed) if error.code == Code::MemberRemoved => removed,
-            _ => serves_no_more(error),
+            _ => removal_as_shutdown(error),
         })
     }
 }
@@ -69,7 +69,7 @@ impl PeerHandler for PeerCalls {
 impl PeerCalls {
     async fn answer(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
         if from.grid.is_none() && ![kind::HELLO, kind::RECORD, kind::JOIN].contains(&frame.kind) {
-            return Err(Error::new(Code::ForeignGrid, "a peer without a grid may only found or join one"));
+            return Err(Error::new(Code::ForeignGrid, "a peer without a grid may only bootstrap or join one"));
         }
         if frame.kind <= network::kind::LAST {
             self.refuse_superseded(from)?;
@@ -85,47 +85,47 @@ impl PeerCalls {
                 let hosted = self.hosting.get(frame.group).ok_or_else(|| {
                     Error::new(Code::NotReady, "this peer holds no replica of the group").at(frame.group.to_string())
                 })?;
-                if raft == network::kind::PRE_VOTE && self.parking.relies(frame.group) {
-                    // A replica that rests has no lease, and would let anybody take over from a leader that is there.
+                if raft == network::kind::PRE_VOTE && self.parking.trusts_leader(frame.group) {
+                    // A parked replica holds no lease and would grant the pre-vote even though the leader is alive.
                     match hosted.leadership().is_me {
                         true => drop(hosted.group.wake()),
-                        false => self.hosting.doubt(frame.group),
+                        false => self.hosting.suspect(frame.group),
                     }
-                    return Err(Error::new(Code::NotReady, "the group rests; its leader is asked first"));
+                    return Err(Error::new(Code::NotReady, "the group is parked; its leader is probed first"));
                 }
                 let receptions = &self.hosting.parts.receptions;
                 let answer = hosted.group.receive(from.node, receptions, frame.kind, frame.payload).await;
-                // Afterwards: with ticks, and without the lease that a leader's message renews, it would stand
-                // for election at once.
+                // Wake the replica only now: with its timers running but its lease not yet renewed by the leader's
+                // message, it would campaign immediately.
                 hosted.group.heard(raft);
                 answer
             }
-            // Their future is large, and would be allocated and copied for each of Raft's messages.
+            // Boxed because this future is large and would otherwise be allocated and copied for every Raft message.
             _ => Box::pin(self.answer_for_node(from, frame)).await,
         }
     }
 
-    /// Answers what is no message of Raft's.
+    /// Handles all messages other than Raft's.
     async fn answer_for_node(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
         match frame.kind {
-            kind::HELLO => wire::encode(&self.founding.hello()),
+            kind::HELLO => wire::encode(&self.bootstrap.hello()),
             kind::RECORD => {
-                self.founding.acknowledge(FoundingRecord::decode(&frame.payload)?).await?;
+                self.bootstrap.acknowledge(BootstrapRecord::decode(&frame.payload)?).await?;
                 Ok(Bytes::new())
             }
-            kind::JOIN => wire::encode(&self.take_in(wire::decode(&frame.payload)?).await?),
+            kind::JOIN => wire::encode(&self.admit(wire::decode(&frame.payload)?).await?),
             kind::FORWARD | kind::FORWARD_READ => {
                 let reply = self.router.execute_forwarded(frame.group, wire::decode(&frame.payload)?).await?;
                 wire::encode(&reply)
             }
             kind::WATCH => wire::encode(&self.watching.pulls().pull(wire::decode(&frame.payload)?).await?),
-            kind::REST => wire::encode(&self.parking.rest(from, &wire::decode::<Vec<_>>(&frame.payload)?)),
-            kind::KNOCK => wire::encode(&self.parking.answer(&wire::decode::<Vec<_>>(&frame.payload)?)),
+            kind::PARK => wire::encode(&self.parking.park_request(from, &wire::decode::<Vec<_>>(&frame.payload)?)),
+            kind::LEADER_PROBE => wire::encode(&self.parking.answer(&wire::decode::<Vec<_>>(&frame.payload)?)),
             kind::STATUS => wire::encode(&self.status.own_report(frame.payload.is_empty())),
             kind::DOCTOR => wire::encode(&self.doctor.report().await),
             kind::MAP => wire::encode(&self.mapper.map(wire::decode(&frame.payload)?).await),
-            kind::REMAINS => wire::encode(&self.recover.testify().await?),
-            kind::WITNESS => wire::encode(&rollback::testify(&self.hosting, from.node).await?),
+            kind::INVENTORY => wire::encode(&self.recover.inventory().await?),
+            kind::WITNESS => wire::encode(&rollback::inventory(&self.hosting, from.node).await?),
             kind::ORIGIN => wire::encode(&self.watching.is_own_history(wire::decode(&frame.payload)?)),
             kind::PROMISE => self.recover.promise(wire::decode(&frame.payload)?).await.map(|()| Bytes::new()),
             kind::RECOVER => self.recover.recover(true).await.map(|_| Bytes::new()),
@@ -135,15 +135,15 @@ impl PeerCalls {
                 self.hosting.cancelled.insert(wire::decode(&frame.payload)?);
                 Ok(Bytes::new())
             }
-            other => Err(Error::new(Code::ProtocolMismatch, format!("{other} is no kind of message"))),
+            other => Err(Error::new(Code::ProtocolMismatch, format!("unknown message kind {other}"))),
         }
     }
 
-    /// A node that was removed is told so, whatever it asks.
+    /// Rejects every request from a node that was removed, with an error that says so.
     fn refuse_removed(&self, from: &PeerIdentity) -> Result<()> {
         let directory = self.facts.directory();
-        if from.grid.is_some() && directory.is_left_out(from.node) {
-            return Err(Error::new(Code::NotReady, "the grid is being founded anew without this peer"));
+        if from.grid.is_some() && directory.is_excluded(from.node) {
+            return Err(Error::new(Code::NotReady, "the grid is being force-recovered without this peer"));
         }
         let view = directory.view();
         match view.removed.get(&from.node) {
@@ -165,8 +165,8 @@ impl PeerCalls {
         }
     }
 
-    /// Takes a node in: writes its member row, and waits for the id of its meta replica.
-    async fn take_in(&self, join: Join) -> Result<Welcome> {
+    /// Admits a node: writes its member row and waits for the id of its meta group replica.
+    async fn admit(&self, join: Join) -> Result<Welcome> {
         let directory = self.facts.directory();
         let record = directory.record().ok_or_else(|| Error::new(Code::NotReady, "this peer has no grid yet"))?;
         let hello = join.hello;
@@ -197,16 +197,17 @@ impl PeerCalls {
             let held = view.held_by(node).find(|(group, _)| *group == GroupId::META);
             held.map(|(_, replica)| replica).filter(|replica| Some(*replica) != join.lost)
         };
-        let found = clock::timeout(JOIN_TIME, view.wait_for(|view| placed(view).is_some())).await;
+        let found = clock::timeout(JOIN_TIMEOUT, view.wait_for(|view| placed(view).is_some())).await;
         let meta_replica = match found {
             Ok(Ok(view)) => placed(&view),
             _ => None,
         };
-        let meta_replica = meta_replica
-            .ok_or_else(|| Error::new(Code::NotReady, "the meta group has not given the new member a place in time"))?;
-        // Who asked while the group was founded anew may have got a place in the one before, which is none.
+        let meta_replica = meta_replica.ok_or_else(|| {
+            Error::new(Code::NotReady, "timed out waiting for the meta group to assign a replica id to the new member")
+        })?;
+        // A join during a forced recovery may have received an id in the old group, which is no longer valid.
         if directory.identity().founds_anew.is_some() || placed(&directory.view()) != Some(meta_replica) {
-            return Err(Error::new(Code::NotReady, "the meta group is being founded anew"));
+            return Err(Error::new(Code::NotReady, "the meta group is being force-recovered"));
         }
         Ok(Welcome { record, meta_replica })
     }

@@ -1,7 +1,7 @@
-//! Connects the runtime of pipelines to this peer's replicas, metadata and transport.
+//! Connects the pipeline runtime to this peer's replicas, metadata and transport.
 
 use super::directory::Directory;
-use super::facts::Facts;
+use super::facts::MetaStore;
 use super::hosting::Hosting;
 use super::router::Router;
 use super::wire::kind;
@@ -23,16 +23,16 @@ struct Peer {
     directory: Arc<Directory>,
     hosting: Arc<Hosting>,
     router: Arc<Router>,
-    metadata: Arc<Facts>,
+    metadata: Arc<MetaStore>,
 }
 
-pub(super) fn runtime(hosting: Arc<Hosting>, router: Arc<Router>, metadata: Arc<Facts>, kinds: Kinds) -> Runtime {
+pub(super) fn runtime(hosting: Arc<Hosting>, router: Arc<Router>, metadata: Arc<MetaStore>, kinds: Kinds) -> Runtime {
     let ports = &hosting.parts.ports;
     let ports = (ports.clock.clone(), ports.random.clone(), ports.threads.clone());
     Runtime::new(Arc::new(Peer { directory: metadata.directory().clone(), hosting, router, metadata }), kinds, ports)
 }
 
-/// Refuses peers that are older than the grid's active version. Runs until it is dropped.
+/// Rejects peers that are older than the grid's active version. Runs until the future is dropped.
 pub(super) async fn enforce_version(hosting: &Hosting) {
     let mut view = hosting.parts.directory.watch_view();
     loop {
@@ -44,7 +44,7 @@ pub(super) async fn enforce_version(hosting: &Hosting) {
 }
 
 /// Raises the grid's active version when a task asks for it. Runs until it is dropped.
-pub(super) async fn raise_version_on_request(metadata: &Facts) {
+pub(super) async fn raise_version_on_request(metadata: &MetaStore) {
     /// Tasks keep asking while a member runs an older release.
     const RETRY: Duration = Duration::from_secs(1);
     loop {
@@ -112,7 +112,7 @@ impl Cluster for Peer {
     }
 
     fn suspect_leader(&self, partition: u32) {
-        self.hosting.doubt(PartitionId(partition).group());
+        self.hosting.suspect(PartitionId(partition).group());
     }
 
     async fn call(&self, node: NodeId, call: Call, payload: Bytes, timeout: Duration) -> Result<Bytes> {
@@ -124,6 +124,6 @@ impl Cluster for Peer {
                 transport.call(node, Lane::Watch, GroupId::META, kind::PIPELINE_QUERY, payload, timeout).await
             }
         };
-        answer.map_err(super::router::serves_no_more)
+        answer.map_err(super::router::removal_as_shutdown)
     }
 }

@@ -1,12 +1,13 @@
-//! Everything that a node needs from outside, in one place: the machine's in production, the
-//! simulator's in `chaos-tests`.
+//! A node's external dependencies in one place: the real system in production, the simulator in `chaos-tests`.
 
 use crate::clock::{Random, SystemClock, SystemRandom, SystemThreads, Threads, WallClock};
 use crate::config::Backend;
 use crate::error::Result;
 use crate::membership::{ChitchatMembership, Membership};
 use crate::net::{Network, TcpNetwork};
-use crate::storage::backend::{LANDED, LandingBackend, MemoryBackend, SledConfig, StateBackend, open_durable_sled};
+use crate::storage::backend::{
+    MemoryBackend, STAGING_DIR, SledConfig, StagingBackend, StateBackend, open_durable_sled,
+};
 use crate::storage::disk::{Disk, StdDisk};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,10 +16,10 @@ use std::sync::Arc;
 /// checkpoint rewrites in some tens of milliseconds.
 const SMALL_STATE: u64 = 64 << 20;
 
-/// Opens a node's state backend in a directory below its data directory. Blocks.
+/// Opens a node's state backend in a subdirectory of its data directory. Blocks.
 pub type OpenBackend = Arc<dyn Fn(&Path) -> Result<Arc<dyn StateBackend>> + Send + Sync>;
 
-/// The ports of a node.
+/// The external dependencies of a node.
 #[derive(Clone)]
 pub struct Ports {
     /// The wall clock.
@@ -38,7 +39,7 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// The machine's own, with a state backend whose caches fit beside the memory limit.
+    /// The real system's ports, with a state backend whose caches are sized for the memory limit.
     pub fn with_backend(backend: Backend, memory_limit: Option<u64>) -> Self {
         match backend {
             Backend::Memory => {
@@ -52,14 +53,14 @@ impl Ports {
                 let open = move |dir: &Path| crate::storage::backend::FjallBackend::open(dir, config);
                 Ports::system(Arc::new(StdDisk), Arc::new(move |dir| Ok(Arc::new(open(dir)?))))
             }
-            // Without the feature fjall the configuration's check has refused it.
+            // Without the `fjall` feature, configuration validation has already rejected that backend.
             _ => {
                 let cache = memory_limit.map(|limit| SledConfig::within(Some(limit)));
                 let open = move |dir: &Path| -> Result<Arc<dyn StateBackend>> {
                     let database = Arc::new(open_durable_sled(dir, cache)?);
                     let landing =
-                        LandingBackend::open(database, Arc::new(StdDisk), &dir.join(LANDED))?.keeping(SMALL_STATE);
-                    // Files serve no single rows, which a node with a limit needs.
+                        StagingBackend::open(database, Arc::new(StdDisk), &dir.join(STAGING_DIR))?.keeping(SMALL_STATE);
+                    // State files cannot serve single-row reads, which a node with a memory limit needs.
                     if memory_limit.is_some() { landing.into_database() } else { Ok(Arc::new(landing)) }
                 };
                 Ports::system(Arc::new(StdDisk), Arc::new(open))

@@ -1,5 +1,5 @@
-//! What people see of movement: which partitions move, from where to where, how far, why, and whether
-//! somebody has paused it. In: the grid's facts, and what each peer says of its transfers. Out: one list.
+//! The rebalancing status shown to users: which partitions are moving, their source, destination, progress and reason,
+//! and whether rebalancing is paused. It combines the cluster metadata with each peer's transfer reports.
 
 use super::directory::Directory;
 use super::wire::StatusReport;
@@ -8,13 +8,13 @@ use crate::types::{NodeId, PartitionId, ReplicaId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How far a move is.
+/// The phase of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveStep {
-    /// The newcomers begin, or follow the log already.
+    /// The new replicas are starting or already replicate the log.
     Following,
-    /// A newcomer gets the partition's rows.
+    /// A new replica is receiving a snapshot of the partition.
     Copying,
     /// The voters are being changed.
     Switching,
@@ -25,70 +25,70 @@ pub enum MoveStep {
 pub struct MoveInfo {
     /// The partition.
     pub partition: PartitionId,
-    /// Why it moves.
+    /// The reason for the move.
     pub why: MoveReason,
-    /// The peers that get a replica.
+    /// The peers that gain a replica.
     pub coming: Vec<String>,
-    /// The peers that lose theirs.
+    /// The peers that lose their replica.
     pub leaving: Vec<String>,
-    /// The peer that sends the rows, while one does.
+    /// The peer that sends the snapshot, during a transfer.
     pub from: Option<String>,
-    /// How far it is.
+    /// The current phase.
     pub step: MoveStep,
-    /// Bytes of rows that have arrived, and about how many there are.
+    /// Row bytes transferred, and the estimated total.
     pub bytes: (u64, u64),
-    /// Bytes a second, on average so far.
+    /// The average rate so far, in bytes per second.
     pub rate: u64,
-    /// Copying stands still, because movement is paused.
+    /// Whether the transfer is suspended because rebalancing is paused.
     pub paused: bool,
 }
 
 impl MoveInfo {
-    /// The seconds that the copying will still take, if that can be said.
+    /// The estimated remaining transfer time in seconds, if known.
     pub fn seconds_left(&self) -> Option<u64> {
         let left = self.bytes.1.saturating_sub(self.bytes.0);
         (self.step == MoveStep::Copying && !self.paused && self.rate > 0).then(|| left.div_ceil(self.rate))
     }
 }
 
-/// Who has paused movement.
+/// Describes a pause of rebalancing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseInfo {
-    /// As they named themselves.
+    /// The name given by the user who paused it.
     pub by: String,
-    /// When: Unix milliseconds.
+    /// The start of the pause, in Unix milliseconds.
     pub since_ms: u64,
-    /// Whether the re-creation of lost replicas waits, too.
+    /// Whether the re-creation of lost replicas is paused too.
     pub repairs_too: bool,
 }
 
-/// What copies may take on one peer.
+/// The snapshot transfer rate limit of one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BudgetInfo {
     /// The peer.
     pub peer: String,
-    /// Bytes a second, sent and received together; `None`: any number.
+    /// Bytes per second, sent and received combined; `None` means unlimited.
     pub rate: Option<u64>,
 }
 
-/// How data moves.
+/// The rebalancing status of the grid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RebalanceInfo {
-    /// The moves under way, by partition.
+    /// The moves in progress, by partition.
     pub moves: Vec<MoveInfo>,
-    /// Who has paused movement, if somebody has.
+    /// The current pause, if rebalancing is paused.
     pub pause: Option<PauseInfo>,
-    /// What copies may take, by peer.
+    /// The snapshot transfer rate limits, by peer.
     pub budgets: Vec<BudgetInfo>,
 }
 
-/// Who has paused movement, as the rows say.
+/// The current pause according to the metadata.
 pub(super) fn pause_of(view: &MetaView) -> Option<PauseInfo> {
     let pause = &view.pause.as_ref()?.row;
     Some(PauseInfo { by: pause.by.clone(), since_ms: pause.since_ms, repairs_too: pause.repairs_too })
 }
 
-/// Puts together what is known of movement.
+/// Builds the rebalancing status from the metadata and the peers' reports.
 pub(super) fn gathered(directory: &Directory, reports: &BTreeMap<NodeId, StatusReport>) -> RebalanceInfo {
     let view = directory.view();
     let moving = view.placement.values().map(|placed| &placed.row).filter(|row| row.is_moving());
@@ -109,10 +109,10 @@ fn move_of(
     let names = |replicas: &mut dyn Iterator<Item = &(ReplicaId, NodeId)>| -> Vec<String> {
         replicas.map(|(_, node)| directory.name_of(*node)).collect()
     };
-    let is_newcomer = |replica: ReplicaId| row.learners.iter().any(|(id, _)| *id == replica);
+    let is_new_replica = |replica: ReplicaId| row.learners.iter().any(|(id, _)| *id == replica);
     let transfers = || {
         let all = reports.iter().flat_map(|(node, report)| report.transfers.iter().map(move |one| (node, one)));
-        all.filter(|(_, one)| one.group == row.group && is_newcomer(one.replica))
+        all.filter(|(_, one)| one.group == row.group && is_new_replica(one.replica))
     };
     let sum = |of: fn(&super::wire::TransferReport) -> u64| transfers().map(|(_, one)| of(one)).sum::<u64>();
     Some(MoveInfo {

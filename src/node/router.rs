@@ -1,5 +1,5 @@
-//! Routing: from a request to the executor of its group's leader, here or one hop away, with
-//! retries until the request's time is over.
+//! Routes a request to the executor of its group's leader, locally or over one hop, and retries until the request's
+//! deadline.
 
 mod attempt;
 mod direct;
@@ -9,15 +9,17 @@ mod split;
 use super::directory::{Directory, META_MAP, meta_map};
 use super::hosting::Hosting;
 use super::stamper::{Stamped, Stamper};
-use super::trouble::{self, place};
+use super::trouble::{self, group_name};
 use super::wire::Forward;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
 use crate::flow::Backoff;
 use crate::net::peer::AddressBook;
 use crate::partition::check_key;
-use crate::types::{AckLevel, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, Reach, ReadLevel, Reply, Request};
-use attempt::{Route, Tries};
+use crate::types::{
+    AckLevel, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, ReadLevel, Reply, Request, SlotSet,
+};
+use attempt::{Attempts, Route};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -25,62 +27,61 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long the local copy of the grid's facts may take to come up to the meta group's leader when
-/// a map is not known here.
+/// Timeout for the local metadata to catch up with the meta group's leader when a map is unknown here.
 const CATCH_UP: Duration = Duration::from_millis(1_000);
-/// How long a task that the leader's peer does not carry, or a write that it has no room for, waits
-/// for leadership to go elsewhere.
-pub(super) const CARRY_WAIT: Duration = Duration::from_secs(3);
+/// How long a request waits for leadership to move when the leader's peer has not registered the task or has no disk
+/// space for the write.
+pub(super) const LEADER_MOVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Routes requests.
 pub struct Router {
     hosting: Arc<Hosting>,
     directory: Arc<Directory>,
     stamper: Stamper,
-    /// Last known leaders of groups that are not held here.
+    /// The last known leaders of groups without a local replica.
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
-    /// Requests that were sent on to another peer.
+    /// Number of requests forwarded to another peer.
     pub forwarded: AtomicU64,
-    /// Requests of clients that are not answered yet.
-    under_way: watch::Sender<usize>,
+    /// Number of client requests in flight.
+    in_flight: watch::Sender<usize>,
     /// Referenced by each unanswered task that went straight to its executor, so that a shutdown can wait for it.
     streamed_tasks: Arc<()>,
 }
 
-/// A request that is counted until it is answered or dropped.
-struct UnderWay<'a>(&'a watch::Sender<usize>);
+/// Guard that counts a request as in flight until it completes or is dropped.
+struct InFlightGuard<'a>(&'a watch::Sender<usize>);
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         self.0.send_modify(|count| *count -= 1);
     }
 }
 
 impl Router {
-    /// Routes to what `hosting` holds, and elsewhere.
+    /// Creates a router for the replicas in `hosting` and those on other peers.
     pub fn new(hosting: Arc<Hosting>, directory: Arc<Directory>) -> Self {
         let stamper = Stamper::new(&*hosting.parts.ports.random);
-        let under_way = watch::Sender::new(0);
+        let in_flight = watch::Sender::new(0);
         Router {
             hosting,
             directory,
             stamper,
             leaders: Mutex::default(),
             forwarded: AtomicU64::new(0),
-            under_way,
+            in_flight,
             streamed_tasks: Arc::default(),
         }
     }
 
-    /// The grid's time, as far as this node knows it.
+    /// The grid time according to this node's clock.
     pub fn time(&self) -> HybridTime {
         HybridTime::from_ms(self.hosting.parts.ports.clock.unix_ms())
     }
 
-    /// A stamp of this peer's own session, for a client that has none: for a write to these slots.
+    /// Stamps a write to the given slots with this peer's own session, on behalf of a client without one.
     ///
     /// # Errors
     /// `SessionFull`.
-    pub(super) fn stamp(&self, reach: Reach) -> Result<Stamped<'_>> {
+    pub(super) fn stamp(&self, reach: SlotSet) -> Result<Stamped<'_>> {
         self.stamper.stamp(self.time(), reach)
     }
 
@@ -88,30 +89,30 @@ impl Router {
         self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until the requests under way are answered, at most for so long.
+    /// Waits until no requests are in flight or the timeout expires.
     pub async fn settled(&self, at_most: Duration) {
-        let mut under_way = self.under_way.subscribe();
+        let mut in_flight = self.in_flight.subscribe();
         let answered = async {
             while Arc::strong_count(&self.streamed_tasks) > 1 {
                 clock::sleep(Duration::from_millis(5)).await;
             }
-            let _ = under_way.wait_for(|count| *count == 0).await;
+            let _ = in_flight.wait_for(|count| *count == 0).await;
         };
-        // What is not answered by then gets no answer here.
+        // Requests still in flight after the timeout get no response from this peer.
         let _ = clock::timeout(at_most, answered).await;
     }
 
-    /// Notes who leads a group that is not held here.
+    /// Caches the leader of a group without a local replica.
     pub fn note_leader(&self, group: GroupId, leader: NodeId) {
         self.leaders().insert(group, leader);
     }
 
-    /// Forgets who leads a group that is not held here: a peer has said that it is another.
+    /// Drops the cached leader of a group, because a peer reported that it is stale.
     pub(super) fn forget_leader(&self, group: GroupId) {
         self.leaders().remove(&group);
     }
 
-    /// The node that leads a group, or, if that is not known, a live one that will know.
+    /// The node that leads a group or, if that is unknown, a live replica's node that will know the leader.
     pub(super) fn leader_or_replica(&self, group: GroupId) -> Option<NodeId> {
         self.leader_of(group).or_else(|| {
             let view = self.directory.view();
@@ -119,7 +120,7 @@ impl Router {
         })
     }
 
-    /// The node that leads a group, as far as known.
+    /// The node that leads a group, if known.
     pub fn leader_of(&self, group: GroupId) -> Option<NodeId> {
         match self.member_here(group).filter(|hosted| !hosted.group.has_stopped()) {
             Some(hosted) => hosted.leadership().leader.map(|(_, node)| node),
@@ -127,23 +128,23 @@ impl Router {
         }
     }
 
-    /// Executes a request wherever its slots' partitions are led.
+    /// Executes a request on the leaders of the partitions that it touches.
     ///
     /// # Errors
-    /// Coded; see the table in `error`.
+    /// See the table of codes in `error`.
     pub async fn execute(&self, request: Request, hops: u32) -> Result<Reply> {
         if request.op.map() == Some(META_MAP) {
-            return Err(Error::new(Code::InvalidName, "the grid's own map is not for requests"));
+            return Err(Error::new(Code::InvalidName, "the internal metadata map does not accept requests"));
         }
-        self.under_way.send_modify(|count| *count += 1);
-        let _counted = UnderWay(&self.under_way);
+        self.in_flight.send_modify(|count| *count += 1);
+        let _counted = InFlightGuard(&self.in_flight);
         let expires = Instant::now() + Duration::from_millis(u64::from(request.deadline_ms));
-        self.knows_the_grid(expires).await?;
+        self.wait_for_metadata(expires).await?;
         let map = self.map_of(&request).await?;
         let known = map.as_ref().map(|map| map.id);
         let request = by_map(request, map.as_ref());
         let answer = self.execute_with(request.clone(), map, hops, expires).await;
-        match self.later_map(&request, known, &answer).await? {
+        match self.recreated_map(&request, known, &answer).await? {
             Some(map) => {
                 let request = by_map(request, Some(&map));
                 self.execute_with(request, Some(map), hops, expires).await
@@ -152,9 +153,10 @@ impl Router {
         }
     }
 
-    /// The map of a request's name that was created after the one which this peer knew, and which has
-    /// been dropped: unheard of here. `None` if the answer is no such refusal, or true.
-    async fn later_map(
+    /// Handles a `NoSuchMap` caused by stale metadata: the map that this peer knew was dropped, and a new one was
+    /// created under the same name. Returns the new map; `None` if the response is not `NoSuchMap` or there is no new
+    /// map.
+    async fn recreated_map(
         &self,
         request: &Request,
         known: Option<MapId>,
@@ -162,7 +164,7 @@ impl Router {
     ) -> Result<Option<MapDescriptor>> {
         let refused = answer.as_ref().is_err_and(|error| error.code == Code::NoSuchMap);
         let Some(known) = known.filter(|_| refused) else { return Ok(None) };
-        self.catch_up().await.map_err(|error| unsure_of_map(request.op.map().unwrap_or_default(), &error))?;
+        self.catch_up().await.map_err(|error| map_unknown_error(request.op.map().unwrap_or_default(), &error))?;
         Ok(self.map_of(request).await?.filter(|map| map.id != known))
     }
 
@@ -190,8 +192,8 @@ impl Router {
         }
     }
 
-    /// A peer that has just started takes requests before it knows the grid's facts: they wait for those.
-    async fn knows_the_grid(&self, expires: Instant) -> Result<()> {
+    /// Waits for the cluster metadata. A peer that has just started accepts requests before it has loaded it.
+    async fn wait_for_metadata(&self, expires: Instant) -> Result<()> {
         if self.directory.view().grid.is_some() {
             return Ok(());
         }
@@ -208,7 +210,7 @@ impl Router {
         let map = match known() {
             Some(map) => map,
             None => {
-                self.catch_up().await.map_err(|error| unsure_of_map(name, &error))?;
+                self.catch_up().await.map_err(|error| map_unknown_error(name, &error))?;
                 known().ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))?
             }
         };
@@ -219,11 +221,11 @@ impl Router {
         Ok(Some(map))
     }
 
-    /// Brings the local copy of the grid's facts up to what the meta group's leader has now: what
-    /// was created or dropped before this call, anywhere, is known here afterwards.
+    /// Brings the local metadata up to date with the meta group's leader. Afterwards it reflects everything created or
+    /// dropped on any peer before this call.
     ///
     /// # Errors
-    /// What the meta group answers; `NotReady` when the copy lags.
+    /// Errors from the meta group; `NotReady` if the local copy is lagging.
     pub async fn catch_up(&self) -> Result<()> {
         let expires = Instant::now() + CATCH_UP;
         let request = Request {
@@ -234,24 +236,24 @@ impl Router {
             stamp: None,
             deadline_ms: CATCH_UP.as_millis() as u32,
         };
-        // Boxed: a request may ask for this, and this is a request.
+        // Boxed because the call is recursive: executing a request may call this, which executes a request.
         let reply = Box::pin(self.execute_in(GroupId::META, request, Some(meta_map()), 0, expires)).await?;
         let mut reflected = self.directory.reflected();
         match clock::timeout_at(expires, reflected.wait_for(|at| *at >= reply.served.applied)).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(Error::new(Code::NotReady, "the local copy of the grid's facts lags behind")),
+            _ => Err(Error::new(Code::NotReady, "the local copy of the cluster metadata is lagging")),
         }
     }
 
-    /// What this node knows of the grid.
+    /// This node's view of the grid.
     pub(super) fn directory(&self) -> &Directory {
         &self.directory
     }
 
-    /// Executes a request at the leader of its group.
+    /// Executes a request on the leader of its group.
     ///
     /// # Errors
-    /// Coded.
+    /// See the table of codes in `error`.
     pub async fn execute_in(
         &self,
         group: GroupId,
@@ -267,67 +269,70 @@ impl Router {
             return reply;
         }
         if request.stamp.is_some() || request.op.is_read() || group == GroupId::META {
-            return self.ask_until_answered(group, request, map, hops, expires, false).await;
+            return self.execute_with_retries(group, request, map, hops, expires, false).await;
         }
         let stamped = self.stamp(request.reach())?;
         request.stamp = Some(stamped.stamp());
-        let answer = self.ask_until_answered(group, request, map, hops, expires, true).await;
+        let answer = self.execute_with_retries(group, request, map, hops, expires, true).await;
         stamped.answered(&answer);
         answer
     }
 
-    /// Asks until there is an answer, or the time is over. `simple`: the request's stamp is this peer's.
-    async fn ask_until_answered(
+    /// Retries until there is a final response or the deadline expires. `own_stamp` means that this peer stamped the
+    /// request.
+    async fn execute_with_retries(
         &self,
         group: GroupId,
         request: Request,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
-        simple: bool,
+        own_stamp: bool,
     ) -> Result<Reply> {
         let repeatable = request.op.is_read() || request.stamp.is_some();
         let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
-        let (mut tries, mut caught_up, mut unsure) = (Tries::default(), false, false);
-        let carried_by = Instant::now() + CARRY_WAIT.min(expires.saturating_duration_since(Instant::now()) / 2);
+        let (mut tries, mut caught_up, mut unsure) = (Attempts::default(), false, false);
+        let leader_move_deadline =
+            Instant::now() + LEADER_MOVE_TIMEOUT.min(expires.saturating_duration_since(Instant::now()) / 2);
         loop {
             let left = expires.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(self.time_is_over(group, unsure && !request.op.is_read()));
+                return Err(self.deadline_error(group, unsure && !request.op.is_read()));
             }
             let error = match self.attempt(group, &request, map.as_ref(), hops, left, &tries).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
             let write_before = unsure && !request.op.is_read();
-            let said = |error: Error| if write_before { error.of_unsure_write() } else { error };
+            let final_error = |error: Error| if write_before { error.of_unsure_write() } else { error };
             tries.late += u32::from(error.code == Code::DeadlineExceeded);
-            // What may have reached a log may take effect yet.
+            // An attempt that may have reached a log may still take effect.
             unsure |= matches!(error.code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable);
-            // What only the session's owner can mend goes back to it at once.
-            let owners =
+            // Errors that only the session's owner can fix are returned to it immediately.
+            let for_session_owner =
                 matches!(error.code, Code::ResendFrom | Code::SessionFull | Code::ClockAhead | Code::TaskNotCarried);
-            // The leader may not have heard of a task's map yet.
-            let unheard = error.code == Code::NoSuchMap && request.op.is_task();
-            if unheard && !caught_up && matches!(self.route(group, tries.asked), Route::Here(_)) {
+            // The leader may not know the task's map yet.
+            let map_unknown = error.code == Code::NoSuchMap && request.op.is_task();
+            if map_unknown && !caught_up && matches!(self.route(group, tries.asked), Route::Here(_)) {
                 caught_up = true;
-                self.catch_up().await.map_err(said)?;
+                self.catch_up().await.map_err(final_error)?;
                 continue;
             }
-            // Nobody else has the partition: there is nobody to wait for.
+            // No other live peer has the partition, so waiting for a leadership transfer is pointless.
             let full = error.code == Code::DiskFull && !unsure;
             let alone_and_full = full && trouble::is_alone(&self.directory, group);
             let final_here = error.code.retry() == Retry::Never || alone_and_full;
-            if hops > 0 || final_here || (owners && !simple) {
-                // Others may refuse this peer from now on, say, and one of them have taken the write in before.
-                return Err(said(error));
+            if hops > 0 || final_here || (for_session_owner && !own_stamp) {
+                // Even a final error may follow an accepted write: for example, peers may reject this peer now although
+                // one of them accepted an earlier attempt.
+                return Err(final_error(error));
             }
             if !repeatable && matches!(error.code, Code::OutcomeUnknown | Code::DeadlineExceeded) {
                 return Err(error);
             }
             tries.asked += 1;
-            // Unless an attempt may have reached a log, nothing can have happened.
-            if (full || error.code == Code::TaskNotCarried && !unsure) && Instant::now() >= carried_by {
+            // Unless an attempt may have reached a log, the request has had no effect.
+            if (full || error.code == Code::TaskNotCarried && !unsure) && Instant::now() >= leader_move_deadline {
                 return Err(error);
             }
             self.leaders().remove(&group);
@@ -341,39 +346,40 @@ impl Router {
         }
     }
 
-    /// Why a request found no answer in its time, as far as this peer can tell.
-    fn time_is_over(&self, group: GroupId, unsure: bool) -> Error {
+    /// The error for a request that reached its deadline, with the cause if this peer knows it.
+    fn deadline_error(&self, group: GroupId, unsure: bool) -> Error {
         match self.trouble(group) {
             Some(error) if unsure => error.of_unsure_write(),
             Some(error) => error,
             None => {
-                // Who changes the grid's own facts goes by what they say afterwards, if he asks again at all.
+                // Metadata writers re-read the metadata before any retry, so they need no `OutcomeUnknown`.
                 let code = if unsure && group != GroupId::META { Code::OutcomeUnknown } else { Code::DeadlineExceeded };
-                Error::new(code, "the request's time is over").at(place(group))
+                Error::new(code, "the request's deadline expired").at(group_name(group))
             }
         }
     }
 
-    /// What keeps a group from answering, if this peer can see it.
+    /// The reason why a group is unavailable, if this peer can determine one.
     pub fn trouble(&self, group: GroupId) -> Option<Error> {
         trouble::of_group(&self.hosting, &self.directory, group)
     }
 
-    /// Waits a while, or until the leadership of a group that is held here changes.
+    /// Sleeps for the backoff, or until the leadership of a group with a local replica changes.
     async fn pause(&self, group: GroupId, pause: Duration) {
         let Some(hosted) = self.hosting.get(group) else { return clock::sleep(pause).await };
         let mut leadership = hosted.group.leadership();
         leadership.borrow_and_update();
         if let Ok(Err(_)) = clock::timeout(pause, leadership.changed()).await {
-            // The group has stopped: nothing will change any more.
+            // The group has stopped, so its leadership will not change.
             clock::sleep(pause).await;
         }
     }
 
-    /// Answers a request that another peer has sent on. A leader is named by its address.
+    /// Executes a request forwarded by another peer. [`Router::for_clients`] later turns the leader hint of an error
+    /// into an address.
     ///
     /// # Errors
-    /// Coded.
+    /// See the table of codes in `error`.
     pub async fn execute_forwarded(&self, group: GroupId, forward: Forward) -> Result<Reply> {
         let expires = Instant::now() + Duration::from_millis(u64::from(forward.request.deadline_ms));
         let Forward { request, hops } = forward;
@@ -383,17 +389,17 @@ impl Router {
         let map = self.map_of(&request).await?;
         let known = map.as_ref().map(|map| map.id);
         let answer = self.execute_in(group, request.clone(), map, hops, expires).await;
-        // Whoever asked may know of the later map, and would take this peer's word that there is none.
-        match self.later_map(&request, known, &answer).await? {
+        // The sender may already know the re-created map, and would trust this peer's stale `NoSuchMap`.
+        match self.recreated_map(&request, known, &answer).await? {
             Some(map) => self.execute_in(group, request, Some(map), hops, expires).await,
             None => answer,
         }
     }
 
-    /// Makes of an error what clients understand: a leader is named by its address, and a peer that
-    /// was removed is one that serves no more.
+    /// Converts an error for clients: the leader hint becomes an address, and this peer's removal becomes
+    /// `ShuttingDown`.
     pub fn for_clients(&self, error: Error) -> Error {
-        let mut error = serves_no_more(error);
+        let mut error = removal_as_shutdown(error);
         let node = error.leader.as_deref().and_then(|leader| leader.parse::<NodeId>().ok());
         if let Some(node) = node {
             error.leader = self.directory.address_of(node);
@@ -402,22 +408,22 @@ impl Router {
     }
 }
 
-/// That this peer was removed is nobody else's end: whoever asked it is to ask another. Other errors
-/// stay what they are.
-pub(super) fn serves_no_more(error: Error) -> Error {
+/// Converts `MemberRemoved` into `ShuttingDown`: this peer's removal is not fatal for the caller, which should try
+/// another peer. Other errors are unchanged.
+pub(super) fn removal_as_shutdown(error: Error) -> Error {
     match error.code {
         Code::MemberRemoved => Error::new(Code::ShuttingDown, error.what),
         _ => error,
     }
 }
 
-/// Why nothing is said of a map.
-pub(super) fn unsure_of_map(name: &str, error: &Error) -> Error {
-    let what = format!("this peer cannot tell at the moment whether there is a map {name:?}: {error}");
+/// The error for a map whose existence cannot be determined.
+pub(super) fn map_unknown_error(name: &str, error: &Error) -> Error {
+    let what = format!("this peer cannot currently determine whether the map {name:?} exists: {error}");
     Error::new(Code::NotReady, what).remedy("try again in a moment")
 }
 
-/// The keys of a replicated map live together, whatever the caller named.
+/// Applies the map's affinity: all keys of a replicated map are in one partition, whatever affinity the caller set.
 fn by_map(mut request: Request, map: Option<&MapDescriptor>) -> Request {
     if let Some(affinity) = map.and_then(MapDescriptor::affinity) {
         request.affinity = Some(affinity);

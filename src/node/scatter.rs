@@ -1,13 +1,15 @@
-//! Scatters, at the peer that was asked: partitions go to their leaders in small lots, what comes
-//! back is combined, reduced and answered. What a lost peer had not given is asked of the next
-//! leader; a final refusal, or a partition that cannot be had in time, fails the whole or is named
-//! in a partial answer, as the caller wants it.
+//! Coordinates a scatter on the peer that received it. Partitions are sent to their leaders in small chunks, and the
+//! partial results are combined and reduced into the response.
+//!
+//! Partitions that a failed peer had not completed are retried on the next leader. A permanent error, or a partition
+//! that stays unavailable until the deadline, either fails the scatter or is listed in a partial result, as the caller
+//! chooses.
 
-use super::broadcast::{Ranged, partitions};
+use super::broadcast::{PartitionSlots, partitions};
 use super::compute_service::{MapCall, MapReply, Scatter, ScatterAnswer, ScatterEvent};
 use super::grid_node::Node;
 use super::quorum;
-use super::router::CARRY_WAIT;
+use super::router::LEADER_MOVE_TIMEOUT;
 use super::wire::{self, kind};
 use crate::clock::{self, Instant, ThreadKind, run_on};
 use crate::compute::{Reduced, ResultMap};
@@ -22,32 +24,32 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Partitions that one peer is asked for at once: the grain of progress, and of what is lost with
-/// a peer.
-const LOT: usize = 4;
+/// Partitions per request to one peer. This is the granularity of progress reports and of the work lost when a peer
+/// fails.
+const CHUNK_PARTITIONS: usize = 4;
 
-/// Events that may wait for a slow reader.
-const WAITING: usize = 64;
+/// Events buffered for a slow reader.
+const BUFFER_SIZE: usize = 64;
 
-/// Pause before partitions that could not be had are asked for again.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Backoff before unavailable partitions are retried.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// How long a map that a leader does not know is waited for there.
+/// How long to retry on a leader that does not know the map yet.
 const MAP_WAIT: Duration = Duration::from_millis(500);
 
-/// What of the time is kept for combining, reducing and answering.
-const ANSWER: Duration = Duration::from_millis(500);
+/// The part of the timeout reserved for combining, reducing and responding.
+const RESPONSE_RESERVE: Duration = Duration::from_millis(500);
 
-/// Bytes of parts that are held at the asked peer.
+/// Maximum total size of the partial results held on the coordinating peer, in bytes.
 const MAX_PARTS: usize = 64 << 20;
 
-/// Entries of a result that are written at once, and bytes at which such a lot is full.
-const WRITE_LOT: (usize, usize) = (256, 128 << 10);
+/// Maximum entries and bytes per chunk when a result is written to a map.
+const WRITE_CHUNK: (usize, usize) = (256, 128 << 10);
 
-/// Starts a scatter; what comes of it comes through the receiver.
+/// Starts a scatter and returns the receiver of its events.
 pub(super) fn start(node: Arc<Node>, mut request: Scatter) -> Result<mpsc::Receiver<ScatterEvent>> {
     let partitions = partitions(&node)?;
-    let (sender, receiver) = mpsc::channel(WAITING);
+    let (sender, receiver) = mpsc::channel(BUFFER_SIZE);
     if request.id == 0 {
         request.id = node.hosting.parts.ports.random.next_u64();
     }
@@ -56,10 +58,10 @@ pub(super) fn start(node: Arc<Node>, mut request: Scatter) -> Result<mpsc::Recei
         let id = request.id;
         tokio::select! {
             biased;
-            // Nobody waits any more: the steps that run are told to end.
+            // The receiver was dropped: cancel the running steps.
             () = sender.closed() => drop(node.canceller.cancel(id).await.told),
             () = cancelled.cancelled(id) => {
-                let error = Error::new(Code::TaskCancelled, "the scatter was cancelled").at(place(&request));
+                let error = Error::new(Code::TaskCancelled, "the scatter was cancelled").at(error_location(&request));
                 drop(sender.send(ScatterEvent::End(Err(error))).await);
             }
             outcome = run(&node, &request, partitions, &sender) => {
@@ -71,33 +73,34 @@ pub(super) fn start(node: Arc<Node>, mut request: Scatter) -> Result<mpsc::Recei
     Ok(receiver)
 }
 
-fn place(request: &Scatter) -> String {
+fn error_location(request: &Scatter) -> String {
     format!("scatter {}", request.name)
 }
 
-/// What has come so far.
-struct Gathered {
+/// The results collected so far.
+struct Collected {
     of: u32,
     done: u32,
     parts: Vec<Bytes>,
     bytes: usize,
-    /// Refused for good.
+    /// Partitions that failed permanently.
     failed: BTreeMap<PartitionId, Error>,
-    /// Until then a leader may not have heard of a map yet.
+    /// Until this time, a leader may not know a new map yet.
     maps_known_by: Instant,
-    /// Until when leadership may go from a peer that does not carry the scatter to one that does.
-    carried_by: BTreeMap<PartitionId, Instant>,
-    /// How long that may take.
-    carry_wait: Duration,
-    /// To be asked again, with the last trouble.
-    again: BTreeMap<PartitionId, Error>,
+    /// Per partition, the deadline for leadership to move from a peer that has not registered the scatter to one that
+    /// has.
+    leader_move_deadline: BTreeMap<PartitionId, Instant>,
+    /// The timeout for such a leadership transfer.
+    leader_move_timeout: Duration,
+    /// Partitions to retry, each with its last error.
+    to_retry: BTreeMap<PartitionId, Error>,
 }
 
 /// Batches of partitions that have lost their quorum.
 type Losses<'a> = BoxStream<'a, Vec<(PartitionId, Error)>>;
 
-fn losses<'a>(node: &'a Node, partitions: &[Ranged], expires: Instant) -> Losses<'a> {
-    let lost = |(partition, (slot, _)): Ranged| async move {
+fn losses<'a>(node: &'a Node, partitions: &[PartitionSlots], expires: Instant) -> Losses<'a> {
+    let lost = |(partition, (slot, _)): PartitionSlots| async move {
         (partition, quorum::lost(&node.router, partition, slot, expires).await)
     };
     let all: FuturesUnordered<_> = partitions.iter().copied().map(lost).collect();
@@ -107,61 +110,61 @@ fn losses<'a>(node: &'a Node, partitions: &[Ranged], expires: Instant) -> Losses
 async fn run(
     node: &Node,
     request: &Scatter,
-    partitions: Vec<Ranged>,
+    partitions: Vec<PartitionSlots>,
     events: &mpsc::Sender<ScatterEvent>,
 ) -> Result<ScatterAnswer> {
     let time = Duration::from_millis(request.deadline_ms.into());
-    // Whoever waits is to have the answer, or the reason, in time.
-    let expires = Instant::now() + time.saturating_sub(ANSWER.min(time / 5));
-    let lacking = |error| node.directory.lacking(error, &request.name, "");
-    node.registry.check_scatter(&request.name).map_err(lacking)?;
-    let mut gathered = Gathered {
+    // Finish early enough for the caller to receive the result or the error before its deadline.
+    let expires = Instant::now() + time.saturating_sub(RESPONSE_RESERVE.min(time / 5));
+    let unregistered_error = |error| node.directory.unregistered_error(error, &request.name, "");
+    node.registry.check_scatter(&request.name).map_err(unregistered_error)?;
+    let mut collected = Collected {
         of: partitions.len() as u32,
         done: 0,
         parts: Vec::new(),
         bytes: 0,
         failed: BTreeMap::new(),
-        again: BTreeMap::new(),
+        to_retry: BTreeMap::new(),
         maps_known_by: Instant::now() + MAP_WAIT,
-        carried_by: BTreeMap::new(),
-        carry_wait: CARRY_WAIT.min(time / 2),
+        leader_move_deadline: BTreeMap::new(),
+        leader_move_timeout: LEADER_MOVE_TIMEOUT.min(time / 2),
     };
     let mut lost = losses(node, &partitions, expires);
     let mut wanted: Vec<PartitionId> = partitions.iter().map(|(partition, _)| *partition).collect();
     while !wanted.is_empty() && Instant::now() < expires {
-        let late = || Error::new(Code::DeadlineExceeded, "its leader did not answer in time");
-        gathered.again.extend(wanted.iter().map(|partition| (*partition, late())));
-        let round = round(node, request, wanted, expires, events, &mut lost, &mut gathered);
+        let late = || Error::new(Code::DeadlineExceeded, "its leader did not respond in time");
+        collected.to_retry.extend(wanted.iter().map(|partition| (*partition, late())));
+        let round = round(node, request, wanted, expires, events, &mut lost, &mut collected);
         match clock::timeout_at(expires, round).await {
             Ok(outcome) => outcome?,
             Err(clock::Elapsed) => break,
         }
-        wanted = gathered.again.keys().copied().collect();
+        wanted = collected.to_retry.keys().copied().collect();
         if !wanted.is_empty() {
-            clock::sleep(PAUSE).await;
+            clock::sleep(RETRY_BACKOFF).await;
         }
     }
-    gathered.failed.append(&mut gathered.again);
+    collected.failed.append(&mut collected.to_retry);
     if !request.partial
-        && let Some((partition, first)) = gathered.failed.first_key_value()
+        && let Some((partition, first)) = collected.failed.first_key_value()
     {
-        return Err(failure(request, *partition, first, &gathered));
+        return Err(failure(request, *partition, first, &collected));
     }
-    finish(node, request, gathered, losses(node, &partitions, expires), expires).await
+    finish(node, request, collected, losses(node, &partitions, expires), expires).await
 }
 
-/// Why the whole failed: its only reason if there is one, which then keeps its code.
-fn failure(request: &Scatter, partition: PartitionId, first: &Error, gathered: &Gathered) -> Error {
+/// The error of a failed scatter. If all failures have the same permanent cause, that error is returned with its code.
+fn failure(request: &Scatter, partition: PartitionId, first: &Error, collected: &Collected) -> Error {
     let whole = first.code.retry() == Retry::Never || first.code == Code::TaskNotCarried;
-    if whole && gathered.failed.values().all(|error| error.code == first.code) {
+    if whole && collected.failed.values().all(|error| error.code == first.code) {
         return first.clone();
     }
     let what = format!(
-        "{} of {} partitions gave nothing; first partition {partition}: {first}",
-        gathered.failed.len(),
-        gathered.of
+        "{} of {} partitions returned no result; first partition {partition}: {first}",
+        collected.failed.len(),
+        collected.of
     );
-    Error::new(Code::PartitionsFailed, what).at(place(request))
+    Error::new(Code::PartitionsFailed, what).at(error_location(request))
 }
 
 /// Asks the leaders of some partitions once. Ends early when one of them has lost its quorum: a call that waits for it
@@ -173,47 +176,47 @@ async fn round(
     expires: Instant,
     events: &mpsc::Sender<ScatterEvent>,
     lost: &mut Losses<'_>,
-    gathered: &mut Gathered,
+    collected: &mut Collected,
 ) -> Result<()> {
     let mut by_leader: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
     for partition in wanted {
         match node.router.leader_or_replica(partition.group()) {
             Some(leader) => by_leader.entry(leader).or_default().push(partition),
-            None => {
-                drop(gathered.again.insert(partition, Error::new(Code::NoLeader, "no leader is known at the moment")))
-            }
+            None => drop(
+                collected.to_retry.insert(partition, Error::new(Code::NoLeader, "no leader is known at the moment")),
+            ),
         }
     }
-    let lots = by_leader.into_iter().map(|(leader, partitions)| {
-        let lots: Vec<Vec<PartitionId>> = partitions.chunks(LOT).map(<[PartitionId]>::to_vec).collect();
-        let ask = move |lot: Vec<PartitionId>| async move { ask(node, request, leader, lot, expires).await };
-        Box::pin(futures::stream::iter(lots).then(ask))
+    let chunks = by_leader.into_iter().map(|(leader, partitions)| {
+        let chunks: Vec<Vec<PartitionId>> = partitions.chunks(CHUNK_PARTITIONS).map(<[PartitionId]>::to_vec).collect();
+        let ask = move |chunk: Vec<PartitionId>| async move { ask(node, request, leader, chunk, expires).await };
+        Box::pin(futures::stream::iter(chunks).then(ask))
     });
-    let mut replies = futures::stream::select_all(lots);
+    let mut replies = futures::stream::select_all(chunks);
     loop {
         tokio::select! {
             biased;
             Some(mut lost) = lost.next() => {
-                lost.retain(|(partition, _)| gathered.again.remove(partition).is_some());
+                lost.retain(|(partition, _)| collected.to_retry.remove(partition).is_some());
                 let Some((partition, error)) = lost.first().cloned() else { continue };
-                gathered.failed.extend(lost);
-                return if request.partial { Ok(()) } else { Err(failure(request, partition, &error, gathered)) };
+                collected.failed.extend(lost);
+                return if request.partial { Ok(()) } else { Err(failure(request, partition, &error, collected)) };
             }
             reply = replies.next() => match reply {
-                Some(reply) => take(node, request, reply, events, gathered).await?,
+                Some(reply) => take(node, request, reply, events, collected).await?,
                 None => return Ok(()),
             },
         }
     }
 }
 
-/// Asks one peer, this one included, for a lot.
-async fn ask(node: &Node, request: &Scatter, leader: NodeId, lot: Vec<PartitionId>, expires: Instant) -> MapReply {
+/// Runs the steps for one chunk of partitions on one peer, which may be this one.
+async fn ask(node: &Node, request: &Scatter, leader: NodeId, chunk: Vec<PartitionId>, expires: Instant) -> MapReply {
     let left = expires.saturating_duration_since(Instant::now());
     let call = MapCall {
         name: request.name.clone(),
         payload: request.payload.clone(),
-        partitions: lot.clone(),
+        partitions: chunk.clone(),
         id: request.id,
         deadline_ms: left.as_millis() as u32,
     };
@@ -227,21 +230,21 @@ async fn ask(node: &Node, request: &Scatter, leader: NodeId, lot: Vec<PartitionI
         wire::decode::<MapReply>(&answer)
     };
     asked.await.unwrap_or_else(|error| MapReply {
-        failed: lot.into_iter().map(|partition| (partition, error.clone())).collect(),
+        failed: chunk.into_iter().map(|partition| (partition, error.clone())).collect(),
         ..MapReply::default()
     })
 }
 
-/// Takes in a peer's reply. An error ends the scatter.
+/// Processes a peer's reply. An error ends the scatter.
 async fn take(
     node: &Node,
     request: &Scatter,
     reply: MapReply,
     events: &mpsc::Sender<ScatterEvent>,
-    gathered: &mut Gathered,
+    collected: &mut Collected,
 ) -> Result<()> {
     for partition in &reply.done {
-        gathered.again.remove(partition);
+        collected.to_retry.remove(partition);
     }
     for (partition, error) in reply.failed {
         let group = partition.group();
@@ -249,58 +252,58 @@ async fn take(
         if let Some(leader) = error.leader.as_deref().and_then(|leader| leader.parse().ok()) {
             node.router.note_leader(group, leader);
         }
-        let unheard = error.code == Code::NoSuchMap && Instant::now() < gathered.maps_known_by;
-        let uncarried = error.code == Code::TaskNotCarried && {
+        let map_unknown = error.code == Code::NoSuchMap && Instant::now() < collected.maps_known_by;
+        let unregistered = error.code == Code::TaskNotCarried && {
             let now = Instant::now();
-            now >= *gathered.carried_by.entry(partition).or_insert(now + gathered.carry_wait)
+            now >= *collected.leader_move_deadline.entry(partition).or_insert(now + collected.leader_move_timeout)
         };
-        if !uncarried && (error.code.retry() != Retry::Never || unheard) {
-            gathered.again.insert(partition, error);
+        if !unregistered && (error.code.retry() != Retry::Never || map_unknown) {
+            collected.to_retry.insert(partition, error);
             continue;
         }
         if error.code == Code::MemberRemoved {
-            // Said of this peer: whatever it asks, it gets nothing. Another can do it all.
+            // This peer was removed, so all its requests will fail. Another peer can run the whole scatter.
             return Err(error);
         }
-        gathered.again.remove(&partition);
-        gathered.failed.insert(partition, error.clone());
+        collected.to_retry.remove(&partition);
+        collected.failed.insert(partition, error.clone());
         if !request.partial {
-            return Err(failure(request, partition, &error, gathered));
+            return Err(failure(request, partition, &error, collected));
         }
     }
     let Some(part) = reply.part else { return Ok(()) };
-    gathered.done += reply.done.len() as u32;
+    collected.done += reply.done.len() as u32;
     let shown = request.parts.then(|| part.clone());
     if !request.parts {
-        gathered.bytes += part.len();
-        gathered.parts.push(part);
+        collected.bytes += part.len();
+        collected.parts.push(part);
     }
-    if gathered.bytes > MAX_PARTS {
-        let what = format!("the peers' results have over {MAX_PARTS} bytes together");
-        return Err(Error::new(Code::TooLarge, what).at(place(request)));
+    if collected.bytes > MAX_PARTS {
+        let what = format!("the peers' results exceed {MAX_PARTS} bytes in total");
+        return Err(Error::new(Code::TooLarge, what).at(error_location(request)));
     }
-    let progress = ScatterEvent::Progress { done: gathered.done, of: gathered.of, part: shown };
-    // The reader may have gone, which is noticed where the scatter was started.
+    let progress = ScatterEvent::Progress { done: collected.done, of: collected.of, part: shown };
+    // The receiver may have been dropped; the task that started the scatter detects that.
     drop(events.send(progress).await);
     Ok(())
 }
 
-/// Reduces what came, writes what is to be written, and makes the answer.
+/// Reduces the partial results, writes the output maps and builds the response.
 async fn finish(
     node: &Node,
     request: &Scatter,
-    gathered: Gathered,
+    collected: Collected,
     mut lost: Losses<'_>,
     expires: Instant,
 ) -> Result<ScatterAnswer> {
-    let failed: Vec<(PartitionId, Error)> = gathered.failed.into_iter().collect();
+    let failed: Vec<(PartitionId, Error)> = collected.failed.into_iter().collect();
     if request.parts {
         return Ok(ScatterAnswer { answer: None, failed });
     }
-    let all = match gathered.parts.is_empty() {
+    let all = match collected.parts.is_empty() {
         true => None,
         false => {
-            let combined = node.mapper.combine(request.name.clone(), request.payload.clone(), gathered.parts);
+            let combined = node.mapper.combine(request.name.clone(), request.payload.clone(), collected.parts);
             Some(combined.await?)
         }
     };
@@ -311,7 +314,7 @@ async fn finish(
     let unwritten = |error: Error| match error.code {
         Code::NoMajority => {
             let what = format!("the result could not be written completely: {}", error.what);
-            Error::new(Code::PartitionsFailed, what).at(place(request)).remedy(error.remedy)
+            Error::new(Code::PartitionsFailed, what).at(error_location(request)).remedy(error.remedy)
         }
         _ => error,
     };
@@ -326,23 +329,23 @@ async fn finish(
     Ok(ScatterAnswer { answer: Some(answer), failed })
 }
 
-/// Writes a result's entries, in lots. Each is absolute: writing them again does no harm.
+/// Writes a result's entries in chunks. The writes are idempotent, because each sets an absolute value.
 async fn write(node: &Node, result: ResultMap, expires: Instant) -> Result<()> {
     node.map_for_result(&result).await?;
-    let mut lot: Vec<(Bytes, Value)> = Vec::new();
+    let mut chunk: Vec<(Bytes, Value)> = Vec::new();
     let mut bytes = 0;
     let mut entries = result.entries.into_iter().peekable();
     while let Some((key, value)) = entries.next() {
         bytes += key.len() + value.data.len();
-        lot.push((key, value));
-        if entries.peek().is_some() && lot.len() < WRITE_LOT.0 && bytes < WRITE_LOT.1 {
+        chunk.push((key, value));
+        if entries.peek().is_some() && chunk.len() < WRITE_CHUNK.0 && bytes < WRITE_CHUNK.1 {
             continue;
         }
         bytes = 0;
         let left = expires.saturating_duration_since(Instant::now());
         let request = Request {
             affinity: None,
-            op: Op::PutMany { map: result.map.clone(), entries: std::mem::take(&mut lot) },
+            op: Op::PutMany { map: result.map.clone(), entries: std::mem::take(&mut chunk) },
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: None,

@@ -1,4 +1,4 @@
-//! What the edges see of a peer.
+//! The interface that a peer offers to the API layers, and the types that it returns.
 
 use super::compute_service::ComputeService;
 use super::copying::LocalEntry;
@@ -18,32 +18,32 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How a member stands, as gossip and the meta group together have it.
+/// The state of a member, derived from gossip and the meta group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberState {
     /// Known and alive.
     Alive,
-    /// Known to the meta group, not heard of by gossip.
+    /// Known to the meta group, but not seen by gossip.
     Unreachable,
-    /// Heard of by gossip, not yet known to the meta group.
+    /// Seen by gossip, but not yet known to the meta group.
     Joining,
-    /// Alive, and to hold nothing any more.
+    /// Alive, and its replicas are being moved to other peers.
     Draining,
-    /// To be no member any more: it goes when it holds nothing.
+    /// Being removed: it leaves the grid once it holds no replicas.
     Removing,
 }
 
-/// How a replica stands.
+/// The state of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaState {
     /// It belongs to the partition.
     #[default]
     Holding,
-    /// It is catching up, and takes the place of one that leaves.
+    /// It is catching up, and will replace a leaving replica.
     Coming,
-    /// Another takes its place.
+    /// It is being replaced.
     Leaving,
 }
 
@@ -52,22 +52,22 @@ pub enum ReplicaState {
 pub struct MemberInfo {
     /// Its name.
     pub name: String,
-    /// Its identity.
+    /// Its node id.
     pub id: NodeId,
-    /// Where clients and peers reach it.
+    /// The address at which clients and peers reach it.
     pub address: String,
-    /// Its zone, if it names one.
+    /// Its zone, if it has one.
     pub zone: Option<String>,
-    /// How it stands.
+    /// Its state.
     pub state: MemberState,
-    /// Partitions that it leads, as far as the answering peer knows.
+    /// Number of partitions that it leads, as known to the responding peer.
     pub leaders: u32,
-    /// Partition replicas that it holds.
+    /// Number of partition replicas that it holds.
     pub replicas: u32,
-    /// Why it gives up its leaderships (a full disk, a wrong clock), while it does.
+    /// The health fault (a full disk, a wrong clock) that makes it give up its leaderships, if any.
     pub trouble: Option<String>,
-    /// The tasks, scatters and jobs that its program registered besides the built-in ones, by name;
-    /// `name@version` where the version is not 1.
+    /// The names of the tasks, scatters and jobs that its program registered in addition to the built-in ones;
+    /// `name@version` if the version is not 1.
     pub tasks: Vec<String>,
 }
 
@@ -80,7 +80,7 @@ pub struct ReplicaInfo {
     pub node: NodeId,
     /// That node's name.
     pub name: String,
-    /// How it stands.
+    /// Its state.
     #[serde(default)]
     pub state: ReplicaState,
 }
@@ -88,7 +88,7 @@ pub struct ReplicaInfo {
 /// A partition, as `keystead partitions --json` shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionInfo {
-    /// Which.
+    /// The partition id.
     pub id: PartitionId,
     /// Its first slot.
     pub first_slot: u16,
@@ -96,28 +96,28 @@ pub struct PartitionInfo {
     pub last_slot: u16,
     /// Name of the node that leads it, if one is known.
     pub leader: Option<String>,
-    /// Its replicas, the preferred leader first; while it moves also those that are coming.
+    /// Its replicas, with the preferred leader first. During a move this includes the new replicas.
     pub replicas: Vec<ReplicaInfo>,
-    /// The leader's term, as far as known.
+    /// The leader's term, if known.
     pub term: u64,
-    /// Log index applied at the leader (or at the answering peer, if the leader cannot be asked).
+    /// The log index applied on the leader (or on the responding peer, if the leader is unreachable).
     pub applied: u64,
-    /// Rows in its state.
+    /// Number of rows in its state.
     pub rows: u64,
-    /// Bytes of their keys and values.
+    /// Total size of their keys and values, in bytes.
     #[serde(default)]
     pub bytes: u64,
-    /// Replicas that are wanted and missing, or whose node is not alive.
+    /// Number of desired replicas that are missing or whose node is not alive.
     pub under_replicated: u32,
-    /// Its leader rests: nothing has been written for a while.
+    /// Whether its leader is parked because nothing has been written for a while.
     #[serde(default)]
     pub parked: bool,
 }
 
-/// Where partitions are led: what a client caches to go straight to the leader.
+/// The leaders of all partitions. Clients cache this table to send requests directly to the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementTable {
-    /// Which grid.
+    /// The grid id.
     pub grid: GridId,
     /// Version of the placement in the meta group.
     pub version: u64,
@@ -125,33 +125,33 @@ pub struct PlacementTable {
     pub partitions: Vec<(u16, String, u64)>,
 }
 
-/// Where a key lives and why.
+/// Where a key is stored, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Explanation {
     /// The key as given.
     pub key: String,
-    /// The part that decides.
+    /// The part of the key that determines its slot.
     pub affinity: String,
     /// Its slot.
     pub slot: Slot,
     /// The partition of that slot, with leader, replicas and term.
     pub partition: PartitionInfo,
-    /// Sentences that say why it is there.
+    /// Sentences that explain the placement.
     pub why: Vec<String>,
 }
 
-/// A peer, as the edges see it.
+/// A peer, as seen by the API layers.
 #[async_trait::async_trait]
 pub trait GridService: ComputeService {
-    /// Executes a request wherever its slot's leader is. `hops` counts the peers it has passed:
-    /// at 0 it is forwarded if need be; at 1 the answer is `NotLeader` with the leader named.
+    /// Executes a request on the leader of its slot. `hops` counts the peers that it has passed through: at 0 it is
+    /// forwarded if necessary; at 1 a peer that does not lead returns `NotLeader` with a leader hint.
     async fn execute(&self, request: Request, hops: u32) -> Result<Reply>;
 
-    /// Takes a request that can be executed here at once, in the order of the calls; its answer
-    /// goes to the stream. Names the group that executes it.
+    /// The fast path: submits a request that can be executed locally right now, in call order. The response goes to the
+    /// stream. Returns the group that executes the request.
     ///
     /// # Errors
-    /// Gives both back otherwise: then [`GridService::execute`] is to be asked.
+    /// Returns both arguments if the request does not qualify; the caller must then use [`GridService::execute`].
     fn submit_here(
         &self,
         request: Request,
@@ -165,12 +165,12 @@ pub trait GridService: ComputeService {
         None
     }
 
-    /// What keeps a group from answering, if this peer can see it.
+    /// The reason why a group is unavailable, if this peer can determine one.
     fn trouble(&self, _group: GroupId) -> Option<Error> {
         None
     }
 
-    /// Follows a map's changes.
+    /// Watches the changes of a map.
     ///
     /// # Errors
     /// `NoSuchMap`, `WrongCodec`, `InvalidToken`, `TooManyWatches`, `NotReady`.
@@ -179,48 +179,49 @@ pub trait GridService: ComputeService {
     /// Adds to a token what identifies the grid's history, so that it is refused after a restore or by another grid.
     fn bind_token(&self, _token: &mut crate::types::WatchToken) {}
 
-    /// An entry of a replicated map from this peer's copy, once that is of `at_least` this revision.
+    /// Reads an entry of a replicated map from this peer's local copy, once the copy has reached revision `at_least`.
     ///
     /// # Errors
     /// `NoSuchMap`, `NoLocalCopy`, `DeadlineExceeded`.
     async fn get_local(&self, map: &str, key: Bytes, at_least: u64, at_most: Duration) -> Result<LocalEntry>;
 
-    /// The descriptor of a map; created as asked for if there is none.
+    /// Returns the descriptor of a map, creating the map as specified if it does not exist.
     async fn ensure_map(&self, wanted: MapSpec) -> Result<MapDescriptor>;
 
-    /// Drops a map, only the one of this id if one is named: what it was, and the number of partitions
-    /// that have not confirmed yet that they write to it no more.
+    /// Drops a map; if an id is given, only the map with that id. Returns its descriptor and the number of partitions
+    /// that have not yet confirmed that they stopped writing to it.
     async fn drop_map(&self, name: &str, id: Option<MapId>) -> Result<(MapDescriptor, u32)>;
 
-    /// As [`GridService::maps`], with all that was created and dropped before the call.
+    /// Like [`GridService::maps`], but reflects every creation and drop that preceded the call.
     async fn fresh_maps(&self) -> Result<Vec<MapDescriptor>>;
 
-    /// All maps, by name, from the local copy of the meta group.
+    /// All maps, ordered by name, from the local copy of the cluster metadata.
     fn maps(&self) -> Vec<MapDescriptor>;
 
-    /// Writes down what is to become of a member, named by its name or id; gives its id.
+    /// Sets the intent (active, draining or removing) of a member, identified by name or id. Returns its id.
     async fn intend(&self, member: &str, intent: MemberIntent) -> Result<NodeId>;
 
-    /// What would move if members came or went. Nothing is changed.
+    /// Previews the moves that a membership change would cause. Changes nothing.
     async fn preview(&self, what_if: WhatIf) -> Result<Preview>;
 
-    /// What moves, why and how far.
+    /// The moves in progress, with their reasons and progress.
     async fn rebalance(&self) -> Result<RebalanceInfo>;
 
-    /// Pauses movement in somebody's name, `repairs_too` or not; `None` lets it go on. Gives what holds now.
+    /// Pauses rebalancing, given the requester's name and the `repairs_too` flag; `None` resumes it. Returns the
+    /// resulting state.
     async fn pause(&self, wanted: Option<(String, bool)>) -> Result<Option<PauseInfo>>;
 
     /// All members, by name.
     async fn members(&self) -> Result<Vec<MemberInfo>>;
 
-    /// What is wrong with the grid, and what to do about it.
+    /// Diagnoses the grid's problems and suggests remedies.
     async fn doctor(&self) -> Checkup;
 
     /// All partitions.
     async fn partitions(&self) -> Result<Vec<PartitionInfo>>;
 
-    /// Which groups have lost their majority; with `accept`, data may be lost, and they are founded anew
-    /// from what survived. Answers before that is done.
+    /// Reports the groups that have lost their quorum. With `accept`, which accepts possible data loss, starts to
+    /// force-recover them from the surviving replicas. Returns before the recovery completes.
     async fn recover(&self, _accept: bool) -> Result<RecoveryReport> {
         Ok(RecoveryReport::default())
     }
@@ -230,37 +231,39 @@ pub trait GridService: ComputeService {
         None
     }
 
-    /// Where partitions are led, as far as this peer knows.
+    /// The leaders of all partitions, as known to this peer.
     fn placement(&self) -> PlacementTable;
 
-    /// Where a key lives and why.
+    /// Explains where a key is stored, and why.
     async fn explain(&self, key: Bytes, affinity: Option<Bytes>) -> Result<Explanation>;
 
-    /// The grid's time here.
+    /// The grid time according to this peer.
     fn time(&self) -> HybridTime;
 
-    /// Names of the tasks that this peer carries.
+    /// The names of the tasks registered on this peer.
     fn tasks(&self) -> Vec<String>;
 
-    /// Whether the peer serves; else why not.
+    /// `Ok` if the peer is ready to serve; otherwise the reason why it is not.
     fn ready(&self) -> std::result::Result<(), String>;
 
-    /// Is cancelled when the peer takes no more requests: streams end once what is under way is answered.
+    /// A token that is cancelled when the peer stops accepting requests. Streams end once their in-flight requests
+    /// complete.
     fn stopping(&self) -> CancellationToken {
         CancellationToken::new()
     }
 
-    /// How many requests of one client stream run at once, of so many that may; fewer while the peer is behind.
+    /// How many requests of one client stream may run concurrently, given its maximum. Lower while the peer is
+    /// overloaded.
     fn at_once(&self, most: usize) -> usize {
         most
     }
 
-    /// Waits until the peer serves.
+    /// Waits until the peer is ready to serve.
     ///
     /// # Errors
-    /// `NotReady` with the reason, when the time is over.
+    /// `NotReady` with the reason, if the timeout expires.
     async fn wait_ready(&self, at_most: Duration) -> Result<()>;
 
-    /// Metrics in Prometheus' text format.
+    /// Metrics in the Prometheus text format.
     fn metrics(&self) -> String;
 }

@@ -1,4 +1,4 @@
-//! What a node is built with: the checked configuration, and the parts' own bounds.
+//! A node's settings: the validated configuration and the limits of each component.
 
 use super::housekeeping::HousekeepingConfig;
 use super::movement::MovementConfig;
@@ -11,25 +11,25 @@ use crate::net::peer::PeerConfig;
 use crate::partition::MemoryLimit;
 use crate::partition::executor::ExecutorConfig;
 use crate::raft::GroupConfig;
-use crate::raft::network::{RaftNetworkConfig, ReceptionConfig};
+use crate::raft::network::{IncomingSnapshotConfig, RaftNetworkConfig};
 use crate::storage::log::LogConfig;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Everything that a node is built with, besides its ports.
+/// Everything needed to build a node, apart from its ports.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
     /// The node's name.
     pub name: String,
-    /// TCP address to listen on; gossip takes UDP on the same number.
+    /// The TCP address to listen on. Gossip uses the UDP port with the same number.
     pub listen: String,
-    /// Where others reach it, if not as listened on.
+    /// The address that other peers connect to, if it differs from the listen address.
     pub advertise: Option<String>,
-    /// Addresses to find the grid by.
+    /// The addresses used to discover the grid.
     pub seeds: Vec<String>,
     /// The data directory.
     pub data: PathBuf,
-    /// Partitions of a new grid.
+    /// Number of partitions of a new grid.
     pub partitions: u32,
     /// Replicas per partition of a new grid.
     pub replicas: usize,
@@ -37,34 +37,34 @@ pub struct NodeSettings {
     pub zone: Option<String>,
     /// The weight.
     pub weight: u32,
-    /// How much RAM the state may take.
+    /// The RAM limit for the state.
     pub memory: MemoryLimit,
-    /// Bounds of connections to peers, and gRPC's.
+    /// Limits of peer connections and of gRPC.
     pub peer: PeerConfig,
-    /// Replicas that start at the same time. A start reads a checkpoint and replays the log behind it:
-    /// on one thread each, with what it reads in RAM. Default 4.
+    /// Maximum number of replicas that start concurrently. Each start uses one thread to read a checkpoint and replay
+    /// the subsequent log, and holds the data in RAM. Default 4.
     pub starts_at_once: usize,
-    /// Timing of Raft.
+    /// Raft timing.
     pub group: GroupConfig,
-    /// Bounds of snapshots that come in.
-    pub receptions: ReceptionConfig,
-    /// Bounds of Raft's messages.
+    /// Limits on incoming snapshots.
+    pub receptions: IncomingSnapshotConfig,
+    /// Limits on Raft messages.
     pub raft_network: RaftNetworkConfig,
-    /// Bounds of the executors.
+    /// Executor limits.
     pub executor: ExecutorConfig,
-    /// Bounds of the log.
+    /// Log limits.
     pub log: LogConfig,
-    /// Timing of housekeeping.
+    /// Housekeeping timing.
     pub housekeeping: HousekeepingConfig,
-    /// Bounds of watches and of the history behind them.
+    /// Limits of watches and change feeds.
     pub watch: WatchConfig,
-    /// Bounds and delays of movement.
+    /// Limits and delays of rebalancing.
     pub movement: MovementConfig,
     /// When groups are parked.
     pub parking: ParkingConfig,
-    /// What copies of partitions may take.
+    /// Limits of the snapshot transfer rate.
     pub budget: BudgetConfig,
-    /// The tasks that the peer carries besides the built-in ones.
+    /// The tasks registered on the peer in addition to the built-in ones.
     pub tasks: Vec<TaskMark>,
 }
 
@@ -107,16 +107,16 @@ impl From<&NodeConfig> for NodeSettings {
     }
 }
 
-/// Received rows end in RAM anyway, unless that is limited.
-fn reception_config(memory_limit: Option<u64>) -> ReceptionConfig {
-    let mut config = ReceptionConfig::default();
+/// Buffers more of an incoming snapshot if there is no memory limit, because its rows end up in RAM anyway.
+fn reception_config(memory_limit: Option<u64>) -> IncomingSnapshotConfig {
+    let mut config = IncomingSnapshotConfig::default();
     if memory_limit.is_none() {
         config.max_held_bytes *= 8;
     }
     config
 }
 
-/// What the log keeps of each group in RAM stays small beside a memory limit.
+/// Keeps the log's per-group memory small relative to the memory limit.
 fn housekeeping_config(memory_limit: Option<u64>) -> HousekeepingConfig {
     let mut config = HousekeepingConfig::default();
     if let Some(limit) = memory_limit {
@@ -126,7 +126,7 @@ fn housekeeping_config(memory_limit: Option<u64>) -> HousekeepingConfig {
     config
 }
 
-/// The log's cache stays small beside a memory limit.
+/// Keeps the log cache small relative to the memory limit.
 fn log_config(memory_limit: Option<u64>) -> LogConfig {
     let mut config = LogConfig::default();
     if let Some(limit) = memory_limit {

@@ -1,26 +1,26 @@
-//! The session that this peer opens for clients that have none: each of their writes gets a
-//! number, so that this peer's retries run it once.
+//! The session that this peer uses on behalf of clients without one. Each of their writes gets a sequence number, so
+//! that this peer's retries are deduplicated.
 
 use crate::clock::Random;
 use crate::error::{Code, Error, Result};
-use crate::types::{AckLevel, HybridTime, MAX_GIVEN_UP, Numbers, Reach, Reply, SessionId, SessionStamp};
+use crate::types::{AckLevel, HybridTime, MAX_ABANDONED_RANGES, Numbers, Reply, SessionId, SessionStamp, SlotSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Gives writes their stamps.
+/// Assigns session stamps to writes.
 pub struct Stamper {
     session: SessionId,
     numbers: Mutex<Numbers>,
 }
 
-/// A write that has its number until it is answered; dropped before that, it is given up.
+/// A write that holds its sequence number until it gets a response. Dropping it earlier abandons the write.
 pub struct Stamped<'a> {
     stamper: &'a Stamper,
     stamp: SessionStamp,
-    reach: Option<Reach>,
+    reach: Option<SlotSet>,
 }
 
 impl Stamper {
-    /// A new session.
+    /// Creates a new session.
     pub fn new(random: &dyn Random) -> Self {
         Stamper { session: SessionId(random.next_u64()), numbers: Mutex::default() }
     }
@@ -29,19 +29,19 @@ impl Stamper {
         self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The stamp of the next write, which touches these slots. Such writes wait for their answers one by
-    /// one, each client's at the client, so that none names a previous one: those that are waited for at
-    /// the same time may take effect in any order, and those that were given up before it only before it.
+    /// Stamps the next write, which touches the given slots. The stamp names no predecessor, because each client orders
+    /// its own writes by awaiting their responses. Concurrent writes may take effect in any order; a write abandoned
+    /// before this one can take effect only before it.
     ///
     /// # Errors
-    /// `SessionFull`: more were given up, while older ones are waited for, than a stamp can name.
-    pub fn stamp(&self, now: HybridTime, reach: Reach) -> Result<Stamped<'_>> {
+    /// `SessionFull` if more writes were abandoned, while older ones are still in flight, than a stamp can list.
+    pub fn stamp(&self, now: HybridTime, reach: SlotSet) -> Result<Stamped<'_>> {
         let mut numbers = self.numbers();
         let number = numbers.begin();
         let given_up = if numbers.any_given_up() { numbers.given_up_before(number, &reach, 0) } else { Vec::new() };
-        if given_up.len() > MAX_GIVEN_UP || numbers.is_full() {
+        if given_up.len() > MAX_ABANDONED_RANGES || numbers.is_full() {
             numbers.answered(number);
-            let what = "too many writes to these slots were given up while older ones are waited for";
+            let what = "too many writes to these slots were abandoned while older ones are still in flight";
             return Err(Error::new(Code::SessionFull, what));
         }
         let lowest_unanswered = numbers.lowest(number);
@@ -58,29 +58,29 @@ impl Stamped<'_> {
         self.stamp.clone()
     }
 
-    /// The write was answered by its partition, with this.
+    /// Records the partition's response to the write.
     pub fn answered(mut self, answer: &Result<Reply>) {
         let Some(reach) = self.reach.take() else { return };
         let mut numbers = self.stamper.numbers();
         match answer {
-            // What is only accepted may be lost yet, and an earlier copy of it come late.
+            // A write that is only accepted may still be lost, and an earlier duplicate of it may arrive late.
             Ok(reply) if reply.served.ack == AckLevel::MajorityFsync => numbers.answered(self.stamp.number),
             Ok(_) => numbers.give_up(self.stamp.number, reach),
-            Err(error) if says_what_became_of_it(error) => numbers.answered(self.stamp.number),
+            Err(error) if is_definite_outcome(error) => numbers.answered(self.stamp.number),
             Err(_) => numbers.give_up(self.stamp.number, reach),
         }
     }
 
-    /// All partitions that the write went to have answered, some with these errors.
+    /// Records that all partitions that received the write have responded, some with the given errors.
     pub fn answered_by_all<'a>(mut self, mut errors: impl Iterator<Item = &'a Error>) {
-        if errors.all(says_what_became_of_it) && self.reach.take().is_some() {
+        if errors.all(is_definite_outcome) && self.reach.take().is_some() {
             self.stamper.numbers().answered(self.stamp.number);
         }
     }
 }
 
-/// Whether no attempt of a write that ended so can still be on its way.
-fn says_what_became_of_it(error: &Error) -> bool {
+/// Whether an error guarantees that no attempt of the write is still in flight.
+fn is_definite_outcome(error: &Error) -> bool {
     !matches!(error.code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable | Code::ShuttingDown)
 }
 
@@ -117,24 +117,24 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_is_named_while_an_older_one_is_waited_for() {
+    fn abandoned_writes_are_listed_while_an_older_one_is_in_flight() {
         let stamper = Stamper::new(&SystemRandom);
         let open = stamp(&stamper, 7);
         drop(stamp(&stamper, 1));
         stamp(&stamper, 1).answered(&Err(Error::new(Code::OutcomeUnknown, "lost")));
-        stamp(&stamper, 1).answered(&Err(Error::new(Code::NotLeader, "another leads")));
+        stamp(&stamper, 1).answered(&Err(Error::new(Code::NotLeader, "another peer leads")));
         let next = stamp(&stamper, 1);
-        assert_eq!(next.stamp().given_up, [(2, 4)], "also what was answered between");
+        assert_eq!(next.stamp().given_up, [(2, 4)], "includes the completed writes in between");
         assert_eq!(stamp(&stamper, 2).stamp().given_up, [], "to another slot");
         next.answered(&written());
-        // Of a replicated map the slot does not tell the partition: that it was taken somewhere proves nothing.
+        // For a replicated map the slot does not determine the partition, so a success elsewhere proves nothing.
         assert_eq!(stamp(&stamper, 1).stamp().given_up, [(2, 6)]);
         open.answered(&written());
         assert_eq!(stamp(&stamper, 1).stamp().given_up, []);
     }
 
     #[test]
-    fn what_was_only_accepted_is_named_as_well() {
+    fn writes_that_were_only_accepted_are_listed_too() {
         let stamper = Stamper::new(&SystemRandom);
         let _open = stamp(&stamper, 7);
         let mut accepted = written().expect("written");
@@ -144,9 +144,9 @@ mod tests {
     }
 
     #[test]
-    fn more_than_a_stamp_can_name_is_refused() {
+    fn more_abandoned_writes_than_a_stamp_can_list_are_rejected() {
         let stamper = Stamper::new(&SystemRandom);
-        let open: Vec<_> = (0..=MAX_GIVEN_UP)
+        let open: Vec<_> = (0..=MAX_ABANDONED_RANGES)
             .map(|_| {
                 let open = stamp(&stamper, 7);
                 drop(stamp(&stamper, 1));

@@ -1,6 +1,6 @@
-//! Starts the replicas that the placement gives this node, several side by side, and gives up those
-//! that it names no more. In: the grid's facts, as they change. Out: running replicas, and new ids
-//! for damaged ones. It never decides where a replica belongs.
+//! Starts the replicas that the placement assigns to this node, several concurrently, and retires those that it no
+//! longer lists. Damaged replicas are replaced under new ids. This module follows the cluster metadata and never
+//! decides placement.
 
 use super::grid_node::Node;
 use crate::clock;
@@ -11,12 +11,12 @@ use futures::StreamExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks when everything runs: a replica may have stopped since, and not started again.
-const LOOK: Duration = Duration::from_secs(10);
-/// What could not be started or given up is tried again so soon.
-const AGAIN: Duration = Duration::from_secs(1);
+/// Polling interval while all replicas run. A replica may have stopped and failed to restart.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Backoff before a failed start or retirement is retried.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A start under way; given up with whoever waits for it.
+/// A replica start in progress; aborted on drop.
 struct Start(clock::JoinHandle<()>);
 
 impl Drop for Start {
@@ -28,13 +28,13 @@ impl Drop for Start {
 impl Start {
     async fn wait(mut self, group: GroupId, replica: ReplicaId) {
         if let Err(error) = (&mut self.0).await {
-            tracing::error!(%group, replica, %error, "a replica's start ended without a result");
+            tracing::error!(%group, replica, %error, "the task that starts a replica panicked or was aborted");
         }
     }
 }
 
 impl Node {
-    /// Starts the replicas that the placement gives this node, as it changes.
+    /// Starts the replicas that the placement assigns to this node, and follows its changes.
     pub(super) async fn start_replicas(self: Arc<Self>) {
         let mut view = self.directory.watch_view();
         loop {
@@ -43,15 +43,15 @@ impl Node {
             let formed = self.form_for_others(&now).await;
             let retired = self.retire_replicas(&now).await;
             let wanted = now.held_by(self.id()).all(|(group, _)| self.hosting.get(group).is_some());
-            let pause = if wanted && retired && formed { LOOK } else { AGAIN };
+            let pause = if wanted && retired && formed { POLL_INTERVAL } else { RETRY_BACKOFF };
             if let Ok(Err(_)) = clock::timeout(pause, view.changed()).await {
                 return;
             }
         }
     }
 
-    /// Starts what does not run yet. Each start is a task of its own, so that they share the
-    /// processors; how many there are at a time is bounded, and they begin in the groups' order.
+    /// Starts the replicas that are not running yet, in group order and with bounded concurrency. Each start is a
+    /// separate task, so that the starts use several CPUs.
     async fn start_missing(self: &Arc<Self>, now: &Arc<MetaView>) {
         let missing: Vec<_> =
             now.held_by(self.id()).filter(|(group, replica)| self.is_missing(*group, *replica)).collect();
@@ -60,18 +60,18 @@ impl Node {
             let start = clock::spawn(async move { node.start_one(&now, group, replica).await });
             Start(start).wait(group, replica)
         };
-        let at_once = self.hosting.changes_at_once();
-        let mut starting = futures::stream::iter(missing).map(start).buffer_unordered(at_once);
+        let max_concurrent = self.hosting.max_concurrent_changes();
+        let mut starting = futures::stream::iter(missing).map(start).buffer_unordered(max_concurrent);
         while starting.next().await.is_some() {}
     }
 
-    /// Forms the partitions held here whose first replica has not: its peer may have lost its disk, and nobody
-    /// else would ever do it. A group may be initialized at several places with the same members (openraft,
-    /// on forming a cluster). Whether all are formed.
+    /// Initializes the local partitions whose first replica has not done so: its peer may have lost its disk, and the
+    /// partition would otherwise never form. openraft's documentation on cluster formation allows initializing a group
+    /// on several nodes with the same members. Returns whether all partitions are formed.
     async fn form_for_others(&self, now: &MetaView) -> bool {
         let mut all = true;
         for (group, replica) in now.held_by(self.id()).filter(|(group, _)| *group != GroupId::META) {
-            // Only the first placement of all: a replica that was replaced forms nothing.
+            // Only for the initial placement: a replacement replica never initializes a group.
             let Some(placed) = now.placement_of(group).filter(|row| !row.formed && row.version == 1) else { continue };
             all = false;
             let waits = placed.replicas.first().is_some_and(|(_, node)| self.directory.is_alive(*node));
@@ -80,7 +80,7 @@ impl Node {
                 continue;
             };
             if let Err(error) = hosted.group.initialize(placed.replicas.iter().copied().collect()).await {
-                tracing::error!(%group, %error, "a partition could not be formed in the place of another peer");
+                tracing::error!(%group, %error, "could not initialize a partition on behalf of another peer");
             }
         }
         all
@@ -96,21 +96,21 @@ impl Node {
         let placed = now.placement_of(group);
         if let Some(from) = placed.and_then(|row| row.founded_from) {
             let from = Some(from).filter(|from| *from > 0);
-            // Damage here is not repaired by giving up what may be the last copy.
-            if let Err(error) = self.hosting.refound(group, from, replica).await {
-                tracing::error!(%group, replica, %error, "a partition could not be founded anew yet");
+            // Do not handle damage by retiring the replica: it may be the last one.
+            if let Err(error) = self.hosting.force_recover(group, from, replica).await {
+                tracing::error!(%group, replica, %error, "could not force-recover a partition yet");
             }
             return;
         }
         match self.hosting.ensure(group, replica).await {
             Ok(hosted) => {
                 let first = placed.and_then(|row| row.replicas.first()).map(|(id, _)| *id);
-                // Only the first placement of all: a replica that was replaced forms nothing.
+                // Only for the initial placement: a replacement replica never initializes a group.
                 let is_first = placed.is_some_and(|row| !row.formed && row.version == 1);
                 if group != GroupId::META && first == Some(replica) && is_first {
                     let members = now.replicas(group).iter().copied().collect();
                     if let Err(error) = hosted.group.initialize(members).await {
-                        tracing::error!(%group, %error, "a partition could not be formed");
+                        tracing::error!(%group, %error, "could not initialize a partition");
                     }
                 }
             }
@@ -118,13 +118,15 @@ impl Node {
                 tracing::warn!(%group, replica, %error, "a replica is damaged; it is replaced under a new id");
                 self.replace(group, replica, &error).await;
             }
-            Err(error) if error.code == Code::ShuttingDown => tracing::debug!(%group, replica, %error, "not started"),
+            Err(error) if error.code == Code::ShuttingDown => {
+                tracing::debug!(%group, replica, %error, "replica not started")
+            }
             Err(error) => tracing::error!(%group, replica, %error, "a replica could not be started"),
         }
     }
 
-    /// Gives up the replicas that the placement names no more: their groups have gone on without
-    /// them. Whether all are gone.
+    /// Retires the replicas that the placement no longer lists; their groups have continued without them. Returns
+    /// whether all were retired.
     async fn retire_replicas(&self, now: &MetaView) -> bool {
         let mut done = true;
         for (group, replica) in self.log.replicas() {
@@ -132,9 +134,11 @@ impl Node {
                 continue;
             }
             match self.hosting.retire(group, replica).await {
-                Ok(()) => tracing::info!(%group, replica, "a replica has moved away; its data here goes"),
+                Ok(()) => {
+                    tracing::info!(%group, replica, "a replica has moved to another peer; deleting its local data")
+                }
                 Err(error) => {
-                    tracing::warn!(%group, replica, %error, "a replica that has moved away could not be removed");
+                    tracing::warn!(%group, replica, %error, "could not remove a replica that has moved to another peer");
                     done = false;
                 }
             }

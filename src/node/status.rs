@@ -1,5 +1,5 @@
-//! What people and clients ask about the grid: members, partitions, leaders, and why a key is
-//! where it is. Gathered from all members, each of which knows its own replicas best.
+//! Serves status queries about the grid: members, partitions, leaders and the placement of a key. The data is collected
+//! from all members, because each has the most accurate view of its own replicas.
 
 use super::directory::Directory;
 use super::hosting::Hosting;
@@ -19,28 +19,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long another peer may take to say how it stands.
-const ASK: Duration = Duration::from_millis(500);
-/// How often a peer that does not hold every partition asks who leads the others.
+/// Timeout for another peer's status report.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// Interval at which a peer that does not host every partition refreshes the leaders of the others.
 const FOLLOW: Duration = Duration::from_secs(1);
 
-/// Asks for a report without the replicas: of a peer with thousands that is much.
+/// Requests a report without the per-replica part, which is large on a peer with thousands of replicas.
 const WITHOUT_GROUPS: Bytes = Bytes::from_static(&[1]);
 
-/// Answers questions about the grid.
+/// Serves status queries about the grid.
 pub struct Status {
-    /// What the node knows of the grid.
+    /// This node's view of the grid.
     pub directory: Arc<Directory>,
     /// The node's replicas.
     pub hosting: Arc<Hosting>,
-    /// Learns from the answers who leads.
+    /// Caches the leaders named in the reports.
     pub router: Arc<Router>,
-    /// Connections to the others.
+    /// Connections to the other peers.
     pub transport: Arc<PeerTransport>,
 }
 
 impl Status {
-    /// How this node stands; `with_groups` says whether all its replicas are to be in it.
+    /// This node's status. `with_groups` selects whether it includes all replicas.
     pub fn own_report(&self, with_groups: bool) -> StatusReport {
         let report = |(group, hosted): (GroupId, Arc<super::hosting::Hosted>)| {
             let leadership = hosted.leadership();
@@ -69,18 +69,18 @@ impl Status {
             time: self.router.time(),
             transfers: transfers.all().into_iter().map(transfer).collect(),
             copy_rate: transfers.rate(),
-            trouble: self.directory.forsaken().or_else(|| self.directory.reluctance()),
+            trouble: self.directory.lost_quorum().or_else(|| self.directory.reason_not_to_lead()),
         }
     }
 
-    /// How another node stands, if it answers; see [`Status::own_report`].
+    /// Another node's status, if it responds; see [`Status::own_report`].
     pub async fn report_of(&self, node: NodeId, with_groups: bool) -> Option<StatusReport> {
         let payload = if with_groups { Bytes::new() } else { WITHOUT_GROUPS };
-        let call = self.transport.call(node, Lane::Request, GroupId::META, kind::STATUS, payload, ASK);
+        let call = self.transport.call(node, Lane::Request, GroupId::META, kind::STATUS, payload, REQUEST_TIMEOUT);
         wire::decode(&call.await.ok()?).ok()
     }
 
-    /// How all living members stand; a member that does not answer is left out.
+    /// The status of all live members. Members that do not respond are omitted.
     async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
         let me = self.directory.me();
         let view = self.directory.view();
@@ -95,8 +95,8 @@ impl Status {
         reports
     }
 
-    /// How far each other living member's clock is ahead of this node's, in milliseconds. The
-    /// answer is taken to have been given half-way through the question's time.
+    /// How far the clock of each other live member is ahead of this node's, in milliseconds. Each response is assumed
+    /// to have been produced at the midpoint of the round trip.
     pub async fn clock_offsets(&self) -> Vec<i64> {
         let view = self.directory.view();
         let me = self.directory.me();
@@ -111,8 +111,7 @@ impl Status {
         answers.into_iter().flatten().collect()
     }
 
-    /// Asks the others from time to time who leads the groups that are not held here, so that the
-    /// placement table and routing know.
+    /// Periodically refreshes the leaders of groups without a local replica, for routing and the placement table.
     pub async fn follow_leaders(&self) {
         let mut tick = clock::interval(FOLLOW);
         loop {
@@ -124,7 +123,7 @@ impl Status {
         }
     }
 
-    /// How far the leaders of the groups are that living members lead.
+    /// The leader's applied index for each group led by a live member.
     pub async fn applied_by_leaders(&self) -> BTreeMap<GroupId, u64> {
         let reports = self.gather().await;
         let applied =
@@ -187,7 +186,7 @@ impl Status {
     /// All partitions.
     ///
     /// # Errors
-    /// `NotReady` before the grid is founded.
+    /// `NotReady` before the grid is bootstrapped.
     pub async fn partitions(&self) -> Result<Vec<PartitionInfo>> {
         let view = self.directory.view();
         let wanted = view.grid.as_ref().map(|grid| grid.row.replicas).ok_or_else(not_ready)?;
@@ -198,7 +197,7 @@ impl Status {
             let leader = leaders.get(&id.group());
             let row = view.placement_of(id.group());
             let replicas = view.replicas(id.group());
-            let standing = leader.and_then(|(group, leader, _)| report_of(&reports, *leader, *group));
+            let leader_report = leader.and_then(|(group, leader, _)| report_of(&reports, *leader, *group));
             PartitionInfo {
                 id,
                 first_slot: *slots.start(),
@@ -206,19 +205,19 @@ impl Status {
                 leader: leader.map(|(_, node, _)| self.directory.name_of(*node)),
                 replicas: row.map(|row| self.replicas(row)).unwrap_or_default(),
                 term: leader.map_or(0, |(_, _, term)| *term),
-                applied: standing.map_or(0, |report| report.applied),
-                rows: standing.map_or(0, |report| report.rows),
-                bytes: standing.map_or(0, |report| report.bytes),
+                applied: leader_report.map_or(0, |report| report.applied),
+                rows: leader_report.map_or(0, |report| report.rows),
+                bytes: leader_report.map_or(0, |report| report.bytes),
                 under_replicated: wanted
                     .saturating_sub(replicas.iter().filter(|(_, node)| self.directory.is_alive(*node)).count())
                     as u32,
-                parked: standing.is_some_and(|report| report.parked),
+                parked: leader_report.is_some_and(|report| report.parked),
             }
         };
         Ok((0..view.partitions()).map(|id| info(PartitionId(id))).collect())
     }
 
-    /// How data moves.
+    /// The rebalancing status.
     pub async fn rebalance(&self) -> RebalanceInfo {
         rebalance::gathered(&self.directory, &self.gather().await)
     }
@@ -238,7 +237,7 @@ impl Status {
         row.all().map(info).collect()
     }
 
-    /// Where partitions are led, as far as this peer knows.
+    /// The leaders of all partitions, as known to this peer.
     pub fn placement(&self) -> PlacementTable {
         let view = self.directory.view();
         let row = |id: u32| {
@@ -255,10 +254,10 @@ impl Status {
         }
     }
 
-    /// Where a key lives and why.
+    /// Explains where a key is stored, and why.
     ///
     /// # Errors
-    /// `NotReady` before the grid is founded.
+    /// `NotReady` before the grid is bootstrapped.
     pub async fn explain(&self, key: Bytes, affinity: Option<Bytes>) -> Result<Explanation> {
         let deciding = affinity.clone().unwrap_or_else(|| Bytes::copy_from_slice(affinity_of(&key)));
         let slot = slot_of(&deciding);
@@ -268,7 +267,7 @@ impl Status {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let mut why = vec![
             match (&affinity, deciding.len() == key.len()) {
-                (Some(_), _) => "the caller named the affinity".to_owned(),
+                (Some(_), _) => "the caller specified the affinity".to_owned(),
                 (None, true) => "the whole key decides: it has no {tag}".to_owned(),
                 (None, false) => format!("the bytes inside the first {{...}} decide: {:?}", text(&deciding)),
             },
@@ -279,13 +278,13 @@ impl Status {
         let replicas = view.grid.as_ref().map_or(1, |grid| grid.row.replicas);
         why.extend(ring::why(&view.ring_nodes(), replicas, &view.table(), id, |node| self.directory.name_of(node)));
         if partition.under_replicated > 0 {
-            why.push(format!("wanted replicas that are missing or away: {}", partition.under_replicated));
+            why.push(format!("replicas that are missing or unreachable: {}", partition.under_replicated));
         }
         Ok(Explanation { key: text(&key), affinity: text(&deciding), slot, partition, why })
     }
 }
 
-/// Per group who leads it, by the highest term that a leader itself reports.
+/// The leader of each group: among the nodes that report themselves as leader, the one with the highest term.
 fn leaders(reports: &BTreeMap<NodeId, StatusReport>) -> BTreeMap<GroupId, (GroupId, NodeId, u64)> {
     let mut leaders: BTreeMap<GroupId, (GroupId, NodeId, u64)> = BTreeMap::new();
     for (node, report) in reports {

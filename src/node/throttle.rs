@@ -13,43 +13,43 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Between two looks, while something is copied and while nothing is.
+/// Sampling interval with and without transfers in progress.
 const PERIOD: Duration = Duration::from_millis(500);
-const CALM_PERIOD: Duration = Duration::from_secs(1);
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Throttles a node's transfers.
+/// Throttles a node's snapshot transfers.
 pub struct Throttle {
-    /// The node's replicas, and its transfers.
+    /// The node's replicas and transfers.
     pub hosting: Arc<Hosting>,
-    /// What the node knows of the grid.
+    /// This node's view of the grid.
     pub directory: Arc<Directory>,
-    /// Bounds of the rate.
+    /// Limits of the rate.
     pub config: BudgetConfig,
-    /// The 99th percentile of commits at the last look, and while nothing was copied; microseconds.
+    /// The commit p99 of the last sample, and its baseline without transfers, in microseconds.
     pub p99: [AtomicU64; 2],
 }
 
 impl Throttle {
-    /// Works until it is dropped.
+    /// Runs until the future is dropped.
     pub async fn work(&self) {
         let mut budget = CopyBudget::new(self.config.clone());
         let transfers = &self.hosting.parts.transfers;
-        let (mut view, mut last, mut copied) = (self.directory.watch_view(), Instant::now(), 0);
+        let (mut view, mut last, mut transferred) = (self.directory.watch_view(), Instant::now(), 0);
         transfers.set_rate(budget.update(&CopySample::default()));
-        let (mut copying, mut load) = (false, LoadSample::default());
+        let (mut transferring, mut load) = (false, LoadSample::default());
         loop {
-            let (rests, repairs_now) = {
+            let (paused, repairs_now) = {
                 let view = view.borrow_and_update();
-                (resting(&view), repairs(&view))
+                (paused_groups(&view), repairs(&view))
             };
-            transfers.rest(rests);
+            transfers.rest(paused);
             transfers.set_urgent(repairs_now);
             self.hosting.parts.memory.ease.set(Priority::of(self.urgency(repairs_now), &load));
             if repairs_now {
-                // Until the next look the first copies would go at a calm peer's rate.
+                // Otherwise the first repair snapshots would run at the normal rate until the next sample.
                 transfers.set_rate(budget.repair());
             }
-            let next = last + if copying { PERIOD } else { CALM_PERIOD };
+            let next = last + if transferring { PERIOD } else { IDLE_PERIOD };
             tokio::select! {
                 biased;
                 changed = view.changed() => match changed {
@@ -64,13 +64,13 @@ impl Throttle {
                 span: load.span,
                 commits: load.commits,
                 p99: load.p99,
-                copied: sent + received - copied,
+                transferred: sent + received - transferred,
                 repairs: repairs(&self.directory.view()),
             };
-            (last, copied, copying) = (Instant::now(), sent + received, sample.copied > 0);
+            (last, transferred, transferring) = (Instant::now(), sent + received, sample.transferred > 0);
             let (before, rate) = (transfers.rate(), budget.update(&sample));
             let baseline = budget.baseline().unwrap_or_default();
-            if before != rate && copying {
+            if before != rate && transferring {
                 tracing::debug!(?before, ?rate, p99 = ?load.p99, ?baseline, "the snapshot transfer rate changed");
             }
             transfers.set_rate(rate);
@@ -90,17 +90,17 @@ impl Throttle {
     }
 }
 
-/// Whether lost replicas are being created anew.
+/// Whether lost replicas are being re-created.
 fn repairs(view: &MetaView) -> bool {
     let repairs = |row: &PlacementRow| row.is_moving() && row.why.is_some_and(MoveReason::is_repair);
     view.placement.values().any(|placed| repairs(&placed.row) && view.may_copy(&placed.row))
 }
 
-/// The groups whose copying is to rest.
-fn resting(view: &MetaView) -> BTreeSet<GroupId> {
+/// The groups whose snapshot transfers are paused.
+fn paused_groups(view: &MetaView) -> BTreeSet<GroupId> {
     if view.pause.is_none() {
         return BTreeSet::new();
     }
-    let rests = view.placement.values().filter(|placed| !view.may_copy(&placed.row));
-    rests.map(|placed| placed.row.group).collect()
+    let paused = view.placement.values().filter(|placed| !view.may_copy(&placed.row));
+    paused.map(|placed| placed.row.group).collect()
 }

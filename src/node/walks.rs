@@ -1,9 +1,8 @@
-//! Operations that go from partition to partition: pages of a scan, deletion of a whole map,
-//! sums. Each piece is an ordinary request to one partition's leader; the cursor in its answer says
-//! where the next begins.
+//! Operations that span partitions: scanning a page, clearing a map and computing its size. Each chunk is an ordinary
+//! request to one partition's leader, and the cursor in its response is the start of the next chunk.
 //!
-//! In: a request for many slots. Out: one answer, whole or with the place to go on from. Never holds
-//! more than a page for each partition that it asks ahead.
+//! The caller gets a single response, either complete or with a cursor to continue from. At most one page is buffered
+//! for each prefetched partition.
 
 use super::router::Router;
 use crate::clock::Instant;
@@ -14,16 +13,16 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use std::time::Duration;
 
-/// Partitions that a scan of a nearly empty map asks ahead, at most.
+/// Maximum number of partitions that a scan of a sparse map prefetches.
 const MAX_AHEAD: usize = 8;
-/// Partitions that are asked for their sizes at once.
-const SIZES_AT_ONCE: usize = 16;
-/// Partitions that one request without a stamp clears at once.
-const CLEARS_AT_ONCE: usize = 16;
-/// A deletion stops so long before its time is over, to say how far it came.
+/// Maximum number of partitions queried concurrently for their sizes.
+const MAX_CONCURRENT_SIZES: usize = 16;
+/// Maximum number of partitions that one unstamped request clears concurrently.
+const MAX_CONCURRENT_CLEARS: usize = 16;
+/// A clear stops this long before its deadline, so that it can report its progress.
 const CLEAR_MARGIN: Duration = Duration::from_millis(500);
 
-/// A page under way.
+/// A page being assembled.
 #[derive(Default)]
 struct Page {
     entries: Vec<(Bytes, StoredValue)>,
@@ -32,7 +31,7 @@ struct Page {
 }
 
 impl Page {
-    /// Takes a partition's part; gives it back as too much if the page would overflow.
+    /// Appends a partition's entries. The inner result is `Err` if they would overflow the page.
     fn take(
         &mut self,
         reply: Reply,
@@ -52,7 +51,7 @@ impl Page {
     }
 }
 
-/// A deletion under way.
+/// A clear in progress.
 struct Clearing<'a> {
     request: &'a Request,
     map: &'a MapDescriptor,
@@ -61,18 +60,18 @@ struct Clearing<'a> {
     expires: Instant,
 }
 
-/// How far the deletion of a partition's entries came.
+/// The progress of clearing one partition.
 #[derive(Default)]
 struct Cleared {
     deleted: u64,
     served: Option<Served>,
-    /// Where to go on; `None`: nothing is left.
+    /// Where to continue; `None` if nothing is left.
     rest: Option<Cursor>,
     error: Option<Error>,
 }
 
 fn unexpected() -> Error {
-    Error::internal("a part of a walk got an answer of another kind")
+    Error::internal("unexpected response type for part of a multi-partition operation")
 }
 
 impl Router {
@@ -83,8 +82,8 @@ impl Router {
         Ok((partition.group(), Slot(*ring::slot_range(partition, view.partitions()).end())))
     }
 
-    /// One page, from as many partitions as it takes to fill it. When a later partition cannot be
-    /// asked, the page ends before it.
+    /// Reads one page, from as many partitions as it takes to fill it. If a later partition is unavailable, the page
+    /// ends before it.
     pub(super) async fn scan(
         &self,
         request: Request,
@@ -126,11 +125,11 @@ impl Router {
                 cursor = next;
                 taken += 1;
                 if !ended {
-                    // The partition has more: the page is full there.
+                    // The partition has more entries, so the page is full.
                     break 'page;
                 }
             }
-            // A map with few entries to a partition is gathered from several at once.
+            // Read a sparse map from several partitions concurrently.
             let sparse = taken == asked && page.entries.len() * 4 < limit;
             ahead = if sparse { (ahead * 2).min(MAX_AHEAD) } else { 1 };
         }
@@ -138,10 +137,9 @@ impl Router {
         Ok(Reply { body: ReplyBody::Page { entries: page.entries, next: cursor }, served })
     }
 
-    /// Deletes a map's entries. A stamped request is one piece in one partition, so that a retry
-    /// finds its answer. One without a stamp empties several partitions side by side, until all is done
-    /// or its time is nearly over; the answer's cursor then names the first place that was not reached,
-    /// and what was deleted behind it is counted.
+    /// Deletes a map's entries. A stamped request deletes one chunk in one partition, so that a retry is deduplicated.
+    /// An unstamped request clears several partitions concurrently, until it is done or its deadline is near. The
+    /// cursor in the response is then the first position not reached, and the count includes entries deleted beyond it.
     pub(super) async fn clear(
         &self,
         request: Request,
@@ -153,7 +151,7 @@ impl Router {
         let first = from.clone().or(Cursor::at_slot(map.id, 0)).ok_or_else(unexpected)?;
         let walk = Clearing { request: &request, map: &map, until: *until, hops, expires };
         if request.stamp.is_some() {
-            return self.clear_piece(&walk, first).await;
+            return self.clear_chunk(&walk, first).await;
         }
         let mut begins = Vec::new();
         let mut next = Some(first);
@@ -163,15 +161,16 @@ impl Router {
             begins.push((at, last.min(*until)));
         }
         let parts = begins.into_iter().enumerate().map(|(number, (at, last))| {
-            // However short the time is, something is done.
+            // Always make some progress, however short the timeout is.
             self.clear_partition(&walk, at, last, number == 0)
         });
         let parts: Vec<_> = parts.collect();
-        let mut ended = stream::iter(parts).buffered(CLEARS_AT_ONCE);
+        let mut ended = stream::iter(parts).buffered(MAX_CONCURRENT_CLEARS);
         let (mut deleted, mut rest, mut served) = (0, None, None);
         let mut first = true;
         while let Some(part) = ended.next().await {
-            // Who asks again begins where this failed, and is told if it fails there at once.
+            // Only a failure at the very start is returned. After a later one the caller resumes at that position, and
+            // gets the error if it recurs.
             if let (true, None, Some(error)) = (first, &part.served, part.error) {
                 return Err(error);
             }
@@ -184,7 +183,7 @@ impl Router {
         Ok(Reply { body: ReplyBody::Cleared { deleted, next: rest }, served })
     }
 
-    /// Deletes what a partition holds of a map, piece by piece, while there is time.
+    /// Deletes a map's entries in one partition, chunk by chunk, while time remains.
     async fn clear_partition(&self, walk: &Clearing<'_>, at: Cursor, last: Slot, at_least_one: bool) -> Cleared {
         let mut part = Cleared { rest: Some(at), ..Cleared::default() };
         while let Some(at) = part.rest.clone().filter(|at| at.slot <= last) {
@@ -192,7 +191,7 @@ impl Router {
             if late && (part.served.is_some() || !at_least_one) {
                 return part;
             }
-            match self.clear_piece(walk, at).await {
+            match self.clear_chunk(walk, at).await {
                 Ok(Reply { body: ReplyBody::Cleared { deleted, next }, served }) => {
                     part.deleted += deleted;
                     (part.rest, part.served) = (next, Some(served));
@@ -207,13 +206,13 @@ impl Router {
                 }
             }
         }
-        // What lies behind is another's.
+        // The following slots belong to another partition.
         part.rest = None;
         part
     }
 
     /// Deletes a bounded number of entries in the partition of a cursor.
-    async fn clear_piece(&self, walk: &Clearing<'_>, at: Cursor) -> Result<Reply> {
+    async fn clear_chunk(&self, walk: &Clearing<'_>, at: Cursor) -> Result<Reply> {
         let Op::Clear { limit, .. } = &walk.request.op else { return Err(unexpected()) };
         let (group, last) = self.group_at(at.slot)?;
         let map = walk.map.name.clone();
@@ -222,7 +221,7 @@ impl Router {
         self.execute_in(group, part, Some(walk.map.clone()), walk.hops, walk.expires).await
     }
 
-    /// The sum of all partitions' counts, each of its own moment.
+    /// Sums the counts of all partitions. Each is read at a different moment.
     pub(super) async fn size(
         &self,
         request: Request,
@@ -242,7 +241,7 @@ impl Router {
             self.execute_in(group, Request { op, ..request.clone() }, Some(map.clone()), hops, expires)
         });
         let parts: Vec<_> = parts.collect();
-        let replies: Vec<Reply> = stream::iter(parts).buffered(SIZES_AT_ONCE).try_collect().await?;
+        let replies: Vec<Reply> = stream::iter(parts).buffered(MAX_CONCURRENT_SIZES).try_collect().await?;
         let (mut entries, mut bytes, mut served) = (0, 0, None);
         for reply in replies {
             let ReplyBody::Size { entries: some, bytes: more } = reply.body else { return Err(unexpected()) };
@@ -259,7 +258,7 @@ fn scan_part(request: &Request, at: Cursor, last: Slot, left: (usize, usize)) ->
     let mut part = request.clone();
     if let Op::Scan { from, until, limit, max_bytes, .. } = &mut part.op {
         (*from, *until) = (Some(at), last);
-        // Not more than was asked for, so that both fit.
+        // Both values are at most the requested limits, so they fit in `u32`.
         (*limit, *max_bytes) = (left.0 as u32, left.1 as u32);
     }
     part

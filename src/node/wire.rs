@@ -1,44 +1,45 @@
-//! What nodes say to each other above Raft: kinds of frames and their payloads. Each payload is a
-//! version byte and MessagePack with field names.
+//! The non-Raft messages between nodes: frame kinds and their payloads. Each payload is a version byte followed by
+//! MessagePack with field names.
 
 use crate::error::{Code, Error, Result};
-use crate::meta::FoundingRecord;
+use crate::meta::BootstrapRecord;
 use crate::types::{GroupId, HybridTime, NodeId, ReplicaId, Request};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The kinds of frames; 1 to 15 are Raft's.
+/// The frame kinds; 1 to 15 are reserved for Raft.
 pub mod kind {
     /// A request for the leader of a group.
     pub const FORWARD: u8 = 32;
-    /// A [`FORWARD`] that only reads: a kind of its own, so that the transport counts such reads.
+    /// A read-only [`FORWARD`]. It has its own kind so that the transport counts such reads.
     pub const FORWARD_READ: u8 = 38;
-    /// Who are you, and what were you started with?
+    /// Requests a node's identity and bootstrap settings.
     pub const HELLO: u8 = 33;
-    /// The founding record, to be persisted and acknowledged.
+    /// The bootstrap record, to be persisted and acknowledged.
     pub const RECORD: u8 = 34;
-    /// A node asks to become a member.
+    /// A node's request to become a member.
     pub const JOIN: u8 = 35;
-    /// Which groups do you hold, and how do they stand?
+    /// Requests the status of a node and its replicas.
     pub const STATUS: u8 = 36;
-    /// How does the peer stand, in all that `doctor` looks at?
+    /// Requests a peer's health report for `doctor`.
     pub const DOCTOR: u8 = 56;
-    /// What has changed behind these positions? A long poll.
+    /// A long poll for the changes after the given positions.
     pub const WATCH: u8 = 44;
-    /// A task's id that somebody has cancelled.
+    /// The id of a cancelled task.
     pub const CANCEL: u8 = 48;
-    /// A scatter's step, for partitions that the asked peer leads.
+    /// A scatter's step, for partitions that the receiver leads.
     pub const MAP: u8 = 49;
-    /// May these replicas rest? See [`super::RestAsked`].
-    pub const REST: u8 = 60;
-    /// Are these leaders there? See [`super::Knock`].
-    pub const KNOCK: u8 = 61;
-    /// What do you have of each group?
-    pub const REMAINS: u8 = 70;
-    /// Let your replica of the meta group keep silent: it is founded anew here.
+    /// Requests that the given replicas park. See [`super::ParkRequest`].
+    pub const PARK: u8 = 60;
+    /// Probes whether the given replicas still lead. See [`super::LeaderProbe`].
+    pub const LEADER_PROBE: u8 = 61;
+    /// Requests an inventory of the receiver's replicas, for forced recovery.
+    pub const INVENTORY: u8 = 70;
+    /// Requests a promise to keep the receiver's meta group replica stopped, because the sender force-recovers the
+    /// group.
     pub const PROMISE: u8 = 71;
-    /// Found anew what is lost: you have most of the meta group.
+    /// Requests that the receiver runs the forced recovery, because it has the most advanced meta group replica.
     pub const RECOVER: u8 = 72;
     /// Which incarnations and log positions have you seen of me?
     pub const WITNESS: u8 = 74;
@@ -50,30 +51,30 @@ pub mod kind {
     pub const PIPELINE_QUERY: u8 = 81;
 }
 
-/// A request on its one hop.
+/// A forwarded request. Requests are forwarded at most once.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Forward {
     /// The request.
     pub request: Request,
-    /// Peers that it has passed, the sender included.
+    /// Number of peers that it has passed through, including the sender.
     pub hops: u32,
 }
 
-/// What a founder was started with, and where it stands.
+/// A node's bootstrap settings and state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Hello {
     /// The node.
     pub node: NodeId,
     /// Its name.
     pub name: String,
-    /// Where it is reached.
+    /// Its advertised address.
     pub address: String,
     /// Its zone.
     pub zone: Option<String>,
     /// Its weight.
     pub weight: u32,
-    /// The record of the grid that it belongs to, if any; acknowledged by all founders.
-    pub grid: Option<FoundingRecord>,
+    /// The bootstrap record of its grid, if all bootstrap peers have acknowledged one.
+    pub grid: Option<BootstrapRecord>,
     /// Its part in a bootstrap. Absent once it has a grid, and from peers of release 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapState>,
@@ -93,42 +94,42 @@ pub struct BootstrapState {
     pub pending: Option<String>,
 }
 
-/// A node that wants to become a member.
+/// A node's request to become a member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Join {
-    /// Who it is, as in [`Hello`].
+    /// The node's description, as in [`Hello`].
     pub hello: Hello,
-    /// Its present life.
+    /// Its current incarnation.
     pub incarnation: u64,
-    /// For a member: its replica of the meta group that lost its log, to be replaced.
+    /// For an existing member: its meta group replica that lost its log and must be replaced.
     pub lost: Option<ReplicaId>,
 }
 
-/// What a new member needs to begin.
+/// The response to a join request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The grid's founding record.
-    pub record: FoundingRecord,
-    /// The id of the member's replica of the meta group.
+    /// The grid's bootstrap record.
+    pub record: BootstrapRecord,
+    /// The id of the member's meta group replica.
     pub meta_replica: ReplicaId,
 }
 
-/// How one group stands on one node.
+/// The status of one group on one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupReport {
     /// The group.
     pub group: GroupId,
     /// The replica.
     pub replica: ReplicaId,
-    /// The node that leads it, as known there.
+    /// The leader's node, as known to this replica.
     pub leader: Option<NodeId>,
     /// The term.
     pub term: u64,
     /// The applied index.
     pub applied: u64,
-    /// Rows in its state.
+    /// Number of rows in its state.
     pub rows: u64,
-    /// Bytes of their keys and values. Older peers do not say it.
+    /// Total size of their keys and values, in bytes. Older peers omit it.
     #[serde(default)]
     pub bytes: u64,
     /// Whether it is parked.
@@ -136,58 +137,58 @@ pub struct GroupReport {
     pub parked: bool,
 }
 
-/// How far a snapshot is that a node sends.
+/// The progress of an outgoing snapshot transfer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TransferReport {
     /// The group.
     pub group: GroupId,
-    /// The replica that gets it.
+    /// The receiving replica.
     pub replica: ReplicaId,
-    /// Bytes that have arrived.
+    /// Bytes delivered so far.
     pub bytes: u64,
-    /// About how many there are in all.
+    /// The estimated total, in bytes.
     pub of: u64,
-    /// For how long it has been sent, in milliseconds.
+    /// The elapsed time, in milliseconds.
     pub ms: u64,
 }
 
-/// How a node stands.
+/// The status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StatusReport {
-    /// The groups that it holds.
+    /// The groups that it hosts.
     pub groups: Vec<GroupReport>,
-    /// The grid's time there.
+    /// The grid time according to the node.
     pub time: HybridTime,
-    /// Why it gives up its leaderships, while it does.
+    /// The health fault that makes it give up its leaderships, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
-    /// The snapshots that it sends.
+    /// Its outgoing snapshot transfers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transfers: Vec<TransferReport>,
-    /// Bytes a second that copies may take there, while there is a bound.
+    /// Its snapshot rate limit in bytes per second, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_rate: Option<u64>,
 }
 
-/// A leader would like to rest, and asks the other replicas whether they do, too. Answered by a truth
-/// value for each that was asked for.
+/// A leader's request that another replica parks together with it. The response has one boolean per request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestAsked {
+pub struct ParkRequest {
     /// The group.
     pub group: GroupId,
-    /// The replica that is asked.
+    /// The replica that should park.
     pub replica: ReplicaId,
     /// The leader's term.
     pub term: u64,
     /// The leading replica.
     pub leader: ReplicaId,
-    /// The index of the last entry, which is committed.
+    /// The index of the last log entry, which is committed.
     pub last: u64,
 }
 
-/// A parked replica misses its leader. Answered by a truth value for each: it leads here, and is awake.
+/// A parked replica's probe of a suspected leader. The response has one boolean per probe: whether that replica still
+/// leads in that term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Knock {
+pub struct LeaderProbe {
     /// The group.
     pub group: GroupId,
     /// The leading replica.
@@ -201,7 +202,7 @@ const VERSION: u8 = 1;
 /// Encodes a payload.
 ///
 /// # Errors
-/// `Internal`: plain data that cannot be encoded is a bug.
+/// `Internal`: a failure to encode plain data is a bug.
 pub fn encode<T: Serialize>(payload: &T) -> Result<Bytes> {
     let mut out = vec![VERSION];
     payload
@@ -210,15 +211,16 @@ pub fn encode<T: Serialize>(payload: &T) -> Result<Bytes> {
     Ok(out.into())
 }
 
-/// Reads what [`encode`] wrote.
+/// Decodes the output of [`encode`].
 ///
 /// # Errors
 /// `ProtocolMismatch`.
 pub fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T> {
     let bad = |what: String| Error::new(Code::ProtocolMismatch, what);
-    let body =
-        payload.strip_prefix(&[VERSION]).ok_or_else(|| bad(format!("a message of version {:?}", payload.first())))?;
-    crate::types::msgpack::from_slice(body).map_err(|error| bad(format!("a message that cannot be read: {error}")))
+    let body = payload
+        .strip_prefix(&[VERSION])
+        .ok_or_else(|| bad(format!("unsupported message version {:?}", payload.first())))?;
+    crate::types::msgpack::from_slice(body).map_err(|error| bad(format!("a message cannot be decoded: {error}")))
 }
 
 #[cfg(test)]
@@ -271,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nodes_say_to_each_other_has_golden_bytes() {
+    fn node_messages_have_golden_bytes() {
         let hello = Hello {
             node: NodeId(1),
             name: "n".into(),
@@ -297,7 +299,7 @@ mod tests {
         let report = StatusReport { groups: vec![group], time: HybridTime(7), ..StatusReport::default() };
         assert_eq!(hex(&encode(&report).expect("encodes")), GOLDEN_STATUS);
         assert_eq!(decode::<StatusReport>(&encode(&report).expect("encodes")).expect("decodes"), report);
-        let record = FoundingRecord {
+        let record = BootstrapRecord {
             grid: crate::types::GridId(1),
             founders: Vec::new(),
             founder_list: Vec::new(),
@@ -310,15 +312,15 @@ mod tests {
     }
 
     #[test]
-    fn questions_about_a_rest_have_golden_bytes() {
-        let rest = [RestAsked { group: GroupId(1), replica: 2, term: 3, leader: 4, last: 5 }];
-        let bytes = encode(&rest).expect("encodes");
+    fn parking_messages_have_golden_bytes() {
+        let requests = [ParkRequest { group: GroupId(1), replica: 2, term: 3, leader: 4, last: 5 }];
+        let bytes = encode(&requests).expect("encodes");
         assert_eq!(&bytes[..], b"\x01\x91\x85\xa5group\x01\xa7replica\x02\xa4term\x03\xa6leader\x04\xa4last\x05");
-        assert_eq!(decode::<Vec<RestAsked>>(&bytes).expect("decodes"), rest);
-        let knock = [Knock { group: GroupId(1), leader: 2, term: 3 }];
-        let bytes = encode(&knock).expect("encodes");
+        assert_eq!(decode::<Vec<ParkRequest>>(&bytes).expect("decodes"), requests);
+        let probes = [LeaderProbe { group: GroupId(1), leader: 2, term: 3 }];
+        let bytes = encode(&probes).expect("encodes");
         assert_eq!(&bytes[..], b"\x01\x91\x83\xa5group\x01\xa6leader\x02\xa4term\x03");
-        assert_eq!(decode::<Vec<Knock>>(&bytes).expect("decodes"), knock);
+        assert_eq!(decode::<Vec<LeaderProbe>>(&bytes).expect("decodes"), probes);
         assert_eq!(&encode(&vec![true, false]).expect("encodes")[..], b"\x01\x92\xc3\xc2");
     }
 

@@ -1,5 +1,5 @@
-//! The tasks that somebody has cancelled, by their ids: what an executor asks before it runs one
-//! and before it commits what one did. Bounded: the oldest cancellations are forgotten.
+//! A bounded set of cancelled task ids; the oldest are evicted. The executor checks it before it runs a task and again
+//! before it commits the task's writes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,7 +26,7 @@ impl Cancelled {
         self.ids.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes a cancellation. 0 names no task.
+    /// Records a cancellation. Id 0 is ignored.
     pub fn insert(&self, id: u64) {
         let mut ids = self.ids();
         if id == 0 || !ids.known.insert(id) {

@@ -1,10 +1,9 @@
-//! The rows of a replica in RAM: compact keys, in row order, each with a cell that holds the
-//! value. In: puts and deletes. Out: values, ranges, and what all of it costs in memory. It never
-//! reads a disk and knows nothing of logs, checkpoints or locks.
+//! The in-memory row table of a replica: compact ordered keys, each with a cell that holds the value. It tracks its own
+//! memory use, does no I/O and is independent of logs, checkpoints and locks.
 //!
-//! Keys stay in RAM always, as in Bitcask; a value may be left to the backend. So a key is one
-//! slot of 32 bytes in the tree, without an allocation of its own up to 30 bytes, and a value is
-//! one allocation of exactly its size: it never pins the frame that it came in.
+//! Keys always stay in RAM, as in Bitcask; values can be evicted to the backend. A key takes 32 bytes in the tree and
+//! needs no allocation up to 30 bytes. A value is one exactly sized allocation, so it never pins the network frame it
+//! arrived in.
 
 use super::rows::is_answer;
 use bytes::Bytes;
@@ -22,15 +21,14 @@ const INLINE: usize = 30;
 /// Bytes of a longer key that fit beside its pointer.
 const HEAD: usize = 15;
 
-/// What a row costs besides its value and the part of its key that is not inline: 32 bytes for the
-/// key and 32 for the cell, in nodes that are two thirds full as a rule, and the nodes' own parts.
-/// `docs/PERFORMANCE.md` has the measurement.
+/// Memory per row, excluding the value and any non-inline key: 32 bytes for the key and 32 for the cell, in nodes that
+/// are typically two thirds full, plus node overhead. `docs/PERFORMANCE.md` has the measurement.
 pub(super) const ROW_OVERHEAD: usize = 118;
 
-/// What an allocation costs besides the bytes that were asked for.
+/// Allocator overhead per allocation.
 const ALLOCATION: usize = 16;
 
-/// A row's key, in as little memory as may be.
+/// A compact row key.
 #[derive(Clone)]
 pub(super) enum RowKey {
     Inline(u8, [u8; INLINE]),
@@ -105,8 +103,8 @@ impl PartialOrd for RowKey {
 }
 
 impl Ord for RowKey {
-    /// The order of the bytes. Two inline keys are compared eight bytes at a time: behind a shorter
-    /// one's end there are zeros, so that only of keys that agree up to there the lengths decide.
+    /// Lexicographic order. Inline keys are compared eight bytes at a time; they are zero-padded, so length only breaks
+    /// ties.
     #[inline]
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         let (RowKey::Inline(length, bytes), RowKey::Inline(other_length, other_bytes)) = (self, other) else {
@@ -132,17 +130,17 @@ impl fmt::Debug for RowKey {
     }
 }
 
-/// A row's value, or what is known of it while only the backend has it.
+/// A row's metadata and, unless it is cold, its value.
 #[derive(Debug)]
 pub(super) struct Cell {
-    /// `None`: cold. The backend's durable copy is this very value.
+    /// `None` if cold: the backend holds the current value.
     value: Option<Box<[u8]>>,
     /// When the row expires by the partition's time; 0: never. Known without the value.
     pub(super) expires_ms: u64,
     len: u32,
     /// The generation of changes ([`super::changed`]) in which it was last written; 0: none.
     changed_in: u16,
-    /// Changed since the last checkpoint began that has completed.
+    /// Changed since the start of the last completed checkpoint.
     dirty: bool,
     /// Read since the last sweep passed: gets a second chance.
     used: AtomicBool,
@@ -161,17 +159,17 @@ impl Cell {
         self.value.as_deref().map(Bytes::copy_from_slice)
     }
 
-    /// As [`Cell::value`], for whoever reads everything once: it does not keep the value in RAM.
+    /// Like [`Cell::value`], but for full scans: does not mark the value as used.
     pub(super) fn peek(&self) -> Option<Bytes> {
         self.value.as_deref().map(Bytes::copy_from_slice)
     }
 
-    /// The value where it is, for whoever reads everything once; `None` when it is cold.
+    /// Borrows the value without marking it as used; `None` if it is cold.
     pub(super) fn resident(&self) -> Option<&[u8]> {
         self.value.as_deref()
     }
 
-    /// Whether the value is in the backend alone.
+    /// Whether only the backend has the value.
     pub(super) fn is_cold(&self) -> bool {
         self.value.is_none()
     }
@@ -196,7 +194,7 @@ impl Cell {
     }
 }
 
-/// What a row's earlier value was like, for those who count.
+/// Metadata of a row's previous value, for updating indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Before {
     /// The value's length.
@@ -207,7 +205,7 @@ pub(super) struct Before {
     pub(super) changed_in: u16,
 }
 
-/// What a cell adds to the counts of its table.
+/// A cell's contribution to its table's counters.
 struct Footprint {
     before: Before,
     held: usize,
@@ -224,8 +222,8 @@ impl Footprint {
 
 /// All rows of a replica.
 ///
-/// Kept answers come and go with every write and are few at any time: in a tree of their own they
-/// are found without a walk through the entries' large one. Whoever reads a range sees one order.
+/// Deduplication records are few but change with every write, so they have their own small tree. Range reads merge both
+/// trees.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     rows: Tree,
@@ -238,7 +236,7 @@ pub(super) struct Table {
 
 type Tree = BTreeMap<RowKey, Cell>;
 
-/// Two sequences in row order as one; no row is in both.
+/// Merges two disjoint sequences in row order.
 struct Merged<A: Iterator, B: Iterator> {
     a: Peekable<A>,
     b: Peekable<B>,
@@ -268,20 +266,19 @@ where
     Merged { a: a.peekable(), b: b.peekable() }
 }
 
-/// What a step of a sweep did.
+/// The result of one sweep step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Swept {
-    /// Where the next step goes on; `None` at the end.
+    /// Where the next step resumes; `None` at the end.
     pub(super) next: Option<RowKey>,
     /// Values made cold.
     pub(super) evicted: usize,
-    /// Bytes of RAM that this gave back.
+    /// Bytes of RAM freed.
     pub(super) freed: usize,
 }
 
 impl Table {
-    /// A table of rows in row order: its nodes are full, which a table filled by puts does not
-    /// reach.
+    /// Bulk-loads sorted rows. This fills the tree's nodes completely, unlike individual puts.
     pub(super) fn from_sorted(rows: Vec<(RowKey, Cell)>) -> Self {
         let mut table = Table::default();
         for (key, cell) in &rows {
@@ -302,7 +299,7 @@ impl Table {
         if is_answer(row) { &mut self.answers } else { &mut self.rows }
     }
 
-    /// A cell for [`Table::from_sorted`], as clean as the checkpoint that it comes from.
+    /// A clean cell from a checkpoint, for [`Table::from_sorted`].
     pub(super) fn clean_cell(value: &[u8], expires_ms: u64, resident: bool) -> Cell {
         Cell::new(value, expires_ms, resident, false, 0)
     }
@@ -318,7 +315,7 @@ impl Table {
         self.rows.len() + self.answers.len()
     }
 
-    /// The kept answers, in row order.
+    /// The deduplication records, in row order.
     pub(super) fn answers(&self) -> impl Iterator<Item = (&RowKey, &Cell)> {
         self.answers.iter()
     }
@@ -328,17 +325,17 @@ impl Table {
         self.bytes
     }
 
-    /// Bytes of RAM that they take.
+    /// Bytes of RAM used.
     pub(super) fn held(&self) -> usize {
         self.held
     }
 
-    /// Bytes of RAM that no checkpoint has made evictable.
+    /// Bytes of RAM that cannot be evicted before a checkpoint.
     pub(super) fn dirty(&self) -> usize {
         self.dirty
     }
 
-    /// Rows whose value is in the backend alone.
+    /// The number of cold rows.
     pub(super) fn cold(&self) -> usize {
         self.cold
     }
@@ -369,8 +366,8 @@ impl Table {
         cell.before
     }
 
-    /// Puts a row; says what was there before. `changed_in`: the generation of changes that it is put
-    /// in, which the backend does not have yet; 0 when it has the row.
+    /// Puts a row and returns the previous value's metadata. `changed_in` is the current change generation, or 0 if the
+    /// backend already has the row.
     pub(super) fn put(&mut self, row: &[u8], value: &[u8], expires_ms: u64, changed_in: u16) -> Option<Before> {
         let key = RowKey::new(row);
         let key_held = key.held();
@@ -380,7 +377,7 @@ impl Table {
                 let cell = place.into_mut();
                 let before = Footprint::of(cell);
                 match &mut cell.value {
-                    // A value of the same length takes the old one's place.
+                    // Reuse the allocation if the length is unchanged.
                     Some(old) if old.len() == value.len() => {
                         old.copy_from_slice(value);
                         cell.expires_ms = expires_ms;
@@ -403,20 +400,19 @@ impl Table {
         }
     }
 
-    /// Deletes a row; says what was there.
+    /// Deletes a row and returns its metadata.
     pub(super) fn delete(&mut self, row: &[u8]) -> Option<Before> {
         let (key, cell) = self.tree_mut(row).remove_entry(&RowKey::new(row))?;
         self.held -= ROW_OVERHEAD + key.held();
         Some(self.forget(row.len(), &Footprint::of(&cell)))
     }
 
-    /// No row was written in any generation: their numbers begin anew.
+    /// Clears every row's generation when the counter wraps.
     pub(super) fn forget_generations(&mut self) {
         self.rows.values_mut().chain(self.answers.values_mut()).for_each(|cell| cell.changed_in = 0);
     }
 
-    /// A checkpoint has completed that holds the row's value, if that has not changed again in
-    /// generation `now`.
+    /// Marks a checkpointed row clean, unless it has changed again in generation `now`.
     pub(super) fn clean(&mut self, row: &RowKey, now: u16) {
         if let Some(cell) = self.tree_mut(row.as_slice()).get_mut(row)
             && cell.changed_in != now
@@ -427,7 +423,7 @@ impl Table {
         }
     }
 
-    /// Gives a cold row its value back; false when the row is not cold any more.
+    /// Restores a cold row's value. Returns false if the row is no longer cold.
     pub(super) fn warm(&mut self, row: &[u8], value: &[u8]) -> bool {
         let Some(cell) = self.tree_mut(row).get_mut(&RowKey::new(row)).filter(|cell| cell.is_cold()) else {
             return false;
@@ -440,8 +436,8 @@ impl Table {
         true
     }
 
-    /// One step of the clock's hand: of the next `most` rows after `after`, those that are clean
-    /// and were not used since the hand last passed lose their values, except where `keep` says so.
+    /// One step of the CLOCK algorithm over the next `most` rows after `after`: evicts values that are clean and unused
+    /// since the last pass, unless `keep` protects them.
     pub(super) fn sweep(&mut self, after: Option<&RowKey>, most: usize, keep: impl Fn(&RowKey) -> bool) -> Swept {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut swept = Swept::default();
@@ -524,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn only_clean_rows_that_nobody_used_become_cold() {
+    fn only_clean_unused_rows_become_cold() {
         let mut table = Table::default();
         for row in [b"a", b"b", b"c", b"d"] {
             table.put(row, b"value", 0, 1);
@@ -551,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_goes_on_where_it_stopped() {
+    fn a_sweep_resumes_where_it_stopped() {
         let mut table =
             Table::from_sorted((0..10u8).map(|row| (RowKey::new(&[row]), Table::clean_cell(b"v", 0, true))).collect());
         let (mut at, mut steps) = (None, 0);

@@ -1,10 +1,8 @@
-//! The rows that changed since the last checkpoint began. In: a row per write applied. Out: all of
-//! them, in row order, for the checkpoint.
+//! Tracks the rows that changed since the last checkpoint began.
 //!
-//! A checkpoint begins a new *generation*; a cell knows the generation that it was written in, so a
-//! row that is written again in it costs a comparison. Rows that are deleted have no cell any more:
-//! they are a hash set, with a hash that is the same in every process. Everything is sorted once,
-//! when it is taken.
+//! Each checkpoint starts a new *generation*. A cell records the generation of its last write, so rewriting a row
+//! within one generation costs only a comparison. Deleted rows have no cell and go into a hash set with a deterministic
+//! hasher. The rows are sorted once, when a checkpoint takes them.
 
 use super::cells::RowKey;
 use std::collections::HashSet;
@@ -14,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// What a row costs in the set: 32 bytes for its key in a table that is about 60 % full.
 const DELETED_COST: usize = 56;
 
-/// xxh3 of the row's bytes; the length that a slice is hashed with besides says nothing new.
+/// xxh3 of the row's bytes. Ignores the slice's length prefix, which is redundant.
 #[derive(Default)]
 struct RowHasher(u64);
 
@@ -34,7 +32,7 @@ impl Hasher for RowHasher {
 #[derive(Debug)]
 pub(super) struct Changed {
     generation: u16,
-    /// Once each, unless a checkpoint failed that had taken them.
+    /// Free of duplicates, unless a failed checkpoint returned its rows.
     written: Vec<RowKey>,
     deleted: HashSet<RowKey, BuildHasherDefault<RowHasher>>,
     /// Bytes of keys that are not inline.
@@ -48,7 +46,7 @@ impl Default for Changed {
 }
 
 impl Changed {
-    /// Nothing yet, in this generation, which is not 0.
+    /// An empty set for a nonzero generation.
     fn of(generation: u16) -> Self {
         Changed { generation, written: Vec::new(), deleted: HashSet::default(), long_keys: 0 }
     }
@@ -58,14 +56,14 @@ impl Changed {
         self.generation
     }
 
-    /// All of them; the next generation begins. `None` when the numbers of generations begin anew:
-    /// then no cell may know one of before.
+    /// Takes all rows and starts the next generation. Returns `None` for it if the counter wrapped; the caller must
+    /// then clear the generation of every cell.
     pub(super) fn take(&mut self) -> (Changed, Option<u16>) {
         let next = self.generation.checked_add(1);
         (std::mem::replace(self, Changed::of(next.unwrap_or(1))), next)
     }
 
-    /// A row was put; its earlier value, if it had one, was put in `before`.
+    /// Records a put. `before` is the generation of the previous value, if any.
     pub(super) fn put(&mut self, row: &[u8], before: Option<u16>) {
         if before == Some(self.generation) {
             return;
@@ -87,14 +85,13 @@ impl Changed {
         }
     }
 
-    /// Rows that a checkpoint took and did not write.
+    /// Restores the rows of a failed checkpoint.
     pub(super) fn extend(&mut self, rows: Vec<RowKey>) {
         self.long_keys += rows.iter().map(RowKey::held).sum::<usize>();
         self.written.extend(rows);
     }
 
-    /// All, in row order, once each. Sorts: whoever holds the state's lock takes them and does this
-    /// later.
+    /// Sorts and deduplicates the rows. Call this after releasing the state lock.
     pub(super) fn into_sorted(self) -> Vec<RowKey> {
         let mut rows = self.written;
         rows.extend(self.deleted);
@@ -117,7 +114,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn what_is_taken_leaves_nothing_and_long_keys_count() {
+    fn take_empties_the_set_and_long_keys_are_counted() {
         let mut changed = Changed::default();
         changed.put(&[1; 100], None);
         changed.delete(&[2; 100]);
@@ -128,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_numbers_of_generations_begin_anew() {
+    fn generation_numbers_wrap() {
         let mut changed = Changed::of(u16::MAX);
         assert_eq!(changed.take().1, None);
         assert_eq!(changed.generation(), 1);
@@ -150,8 +147,8 @@ mod tests {
     }
 
     proptest! {
-        /// A checkpoint gets exactly what changed since the last one that did not fail, and what is
-        /// written again while it goes on is not clean afterwards.
+        /// A checkpoint gets exactly the rows changed since the last successful one, and rows rewritten during it stay
+        /// dirty.
         #[test]
         fn a_checkpoint_gets_what_changed(steps in prop::collection::vec(step(), 1..200), near_the_end: bool) {
             let mut changed = if near_the_end { Changed::of(u16::MAX - 2) } else { Changed::default() };

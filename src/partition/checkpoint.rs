@@ -1,13 +1,14 @@
-//! Checkpoints: a replica's rows and position, made durable in the backend. They are fuzzy scans:
-//! what decides about entries is taken exactly at the start, rows may be newer (models S). In: the
-//! rows that changed, or a snapshot that was received. Out: the backend's checkpoint, and the
-//! position that the log need not replay any more. Runs on threads that may block.
+//! Checkpoints make a replica's rows and log position durable in the backend, so the log up to there need not be
+//! replayed.
+//!
+//! A checkpoint is a fuzzy scan: the position and fence are captured exactly at the start, while rows may be newer.
+//! This module also installs received snapshots. It runs on blocking threads.
 
 use super::cells::RowKey;
 use super::fence::Fence;
 use super::replica::ReplicaState;
 use super::snapshot::read_chunk;
-use super::state::Filling;
+use super::state::StateBuilder;
 use crate::clock::{ThreadKind, run_on};
 use crate::error::{Code, Error, Result};
 use crate::failpoint;
@@ -21,34 +22,34 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::SemaphorePermit;
 
-/// A scan takes the state's lock for so many rows at a time.
+/// Rows scanned per acquisition of the state lock.
 const SCAN_ROWS: usize = 512;
 
-/// What travels with the applied index.
+/// The applied index and the state that is stored with it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Position {
     pub(super) applied: Option<LogId>,
     pub(super) membership: StoredMembership,
     pub(super) fence: Fence,
-    /// Nothing is served before this index: the end of the scan that the rows came from.
+    /// The replica serves nothing before this index, at which the source scan of its rows ended.
     pub(super) serve_from: u64,
 }
 
-/// So many entries a replica applies again that takes its applied index for too low.
-const AGAIN: u64 = 4;
+/// Entries that are replayed twice under the planted bug `AppliedTooLow`.
+const REPLAYED_ENTRIES: u64 = 4;
 
 impl Position {
-    /// Where a replica goes on that has loaded this.
+    /// The position at which a replica resumes after loading this one.
     pub(super) fn at_start(mut self) -> Self {
         if let Some(applied) = self.applied.as_mut().filter(|_| planted(Bug::AppliedTooLow)) {
-            applied.index = applied.index.saturating_sub(AGAIN);
+            applied.index = applied.index.saturating_sub(REPLAYED_ENTRIES);
             self.serve_from = self.serve_from.min(applied.index);
         }
         self
     }
 }
 
-/// A checkpoint's meta: a version byte, then MessagePack of this.
+/// Checkpoint metadata: a version byte, then this struct as MessagePack.
 #[derive(Serialize, Deserialize)]
 struct CheckpointMeta {
     applied: Option<LogId>,
@@ -75,7 +76,7 @@ pub(super) fn encode_meta(position: &Position, scan_end: u64) -> Bytes {
 }
 
 pub(super) fn decode_meta(bytes: &[u8]) -> Result<Position> {
-    let bad = |what: String| Error::new(Code::UnknownFormat, format!("a checkpoint's meta cannot be read: {what}"));
+    let bad = |what: String| Error::new(Code::UnknownFormat, format!("cannot read checkpoint metadata: {what}"));
     let body = bytes.strip_prefix(&[META_VERSION]).ok_or_else(|| bad(format!("version {:?}", bytes.first())))?;
     let meta: CheckpointMeta = crate::types::msgpack::from_slice(body).map_err(|error| bad(error.to_string()))?;
     let fence = Fence::decode(&meta.fence)?;
@@ -87,11 +88,11 @@ pub(super) fn index_of(log_id: &Option<LogId>) -> u64 {
 }
 
 impl ReplicaState {
-    /// A checkpoint that memory asks for: what changed becomes evictable. The group does not hear of
-    /// it, so that its log is purged by its own checkpoints alone.
+    /// Writes a checkpoint under memory pressure, which makes dirty rows evictable. The Raft group is not notified:
+    /// only its own checkpoints purge its log.
     ///
     /// # Errors
-    /// What the disk says; `ShuttingDown` when the replica has stopped.
+    /// Disk errors; `ShuttingDown` if the replica has stopped.
     pub async fn checkpoint_for_memory(self: &Arc<Self>) -> Result<()> {
         let _one = self.writing.lock().await;
         let state = self.clone();
@@ -104,32 +105,32 @@ impl ReplicaState {
         !self.backend.takes_changes() || self.last_checkpoint().is_none() || self.backend.wants_all(self.key)
     }
 
-    /// The leave to write a whole state: few are written at once on a node. Whoever waits for it must not hold
-    /// `writing`: small checkpoints, and the end of the replica, would wait behind other partitions' states. The
-    /// grid's own facts are small and wait for nobody.
-    pub(super) async fn leave_for_all(&self) -> Option<SemaphorePermit<'_>> {
+    /// Acquires a permit to write a full state; a node writes only a few concurrently. Do not hold `writing` while
+    /// waiting, or incremental checkpoints and shutdown would queue behind other partitions. The meta group is small
+    /// and needs no permit.
+    pub(super) async fn acquire_full_state_permit(&self) -> Option<SemaphorePermit<'_>> {
         match self.key.group {
             GroupId::META => None,
             _ => self.memory.whole.acquire().await.ok(),
         }
     }
 
-    /// The whole checkpoint, on a thread that may block. `told`: the group asked for it.
-    pub(super) fn write_checkpoint(self: &Arc<Self>, told: bool) -> Result<SnapshotMeta> {
+    /// Writes a checkpoint. Blocks. `requested_by_raft` is true if the Raft group requested it.
+    pub(super) fn write_checkpoint(self: &Arc<Self>, requested_by_raft: bool) -> Result<SnapshotMeta> {
         if self.closed.load(Relaxed) {
             return Err(Error::new(Code::ShuttingDown, "the replica has stopped"));
         }
         let (position, dirty, log_bytes) = {
             let mut state = self.write();
-            let log_bytes = if told { std::mem::take(&mut state.log_bytes) } else { 0 };
+            let log_bytes = if requested_by_raft { std::mem::take(&mut state.log_bytes) } else { 0 };
             (state.position.clone(), state.take_changed(), log_bytes)
         };
         failpoint::reach("checkpoint-before-rows");
         let dirty = dirty.into_sorted();
         let meta = SnapshotMeta { last_log_id: position.applied, last_membership: position.membership.clone() };
         let mut encoded = || encode_meta(&position, index_of(&self.read().position.applied));
-        // Whoever asks for memory waits for it.
-        let mut breath = self.breath(told);
+        // A checkpoint under memory pressure is not throttled.
+        let mut breath = self.breath(requested_by_raft);
         let write = || {
             if !self.writes_all() {
                 let changed = dirty.iter().inspect(|_| breath.take());
@@ -140,7 +141,7 @@ impl ReplicaState {
                 self.backend.checkpoint(self.key, Rows::All(&mut all), &mut encoded)
             }
         };
-        // Databases panic over their own files. The rows would count as written, and the next checkpoint lack them.
+        // A database can panic on damaged files. Uncaught, that would drop these rows from the next checkpoint.
         let written = std::panic::catch_unwind(std::panic::AssertUnwindSafe(write));
         let written = written.unwrap_or_else(|_| Err(Error::new(Code::DiskFailed, "the state backend panicked")));
         if let Err(error) = written {
@@ -156,8 +157,8 @@ impl ReplicaState {
         Ok(meta)
     }
 
-    /// The rows of a checkpoint that has completed are clean, save those that changed again since
-    /// it began: what it wrote of them may be an older value.
+    /// Marks a completed checkpoint's rows clean, except those changed since it began: it may hold an older value of
+    /// them.
     fn clean(&self, written: &[RowKey]) {
         let mut rows = written.iter().peekable();
         while rows.peek().is_some() {
@@ -170,8 +171,8 @@ impl ReplicaState {
         }
     }
 
-    /// Puts a received snapshot in the place of the state. Its rows go into the backend as they
-    /// are unpacked, piece by piece; cold rows of the old state cannot be loaded meanwhile.
+    /// Replaces the state with a received snapshot. Rows stream into the backend chunk by chunk; cold rows of the old
+    /// state cannot be loaded meanwhile.
     pub(super) fn write_installed(
         self: &Arc<Self>,
         pieces: &mut dyn Iterator<Item = Result<Bytes>>,
@@ -181,8 +182,8 @@ impl ReplicaState {
             return Err(Error::new(Code::ShuttingDown, "the replica has stopped"));
         }
         let _replacing = self.replacing();
-        let mut filling = Filling::new(&self.memory, self.evictable);
-        // Whoever wants a value that has left RAM waits until all of them are there.
+        let mut filling = StateBuilder::new(&self.memory, self.evictable);
+        // Reads of cold values block until the install ends, so it is throttled only if there can be none.
         let mut breath = self.breath(!self.evictable);
         let mut all = pieces.map(|piece| {
             breath.take();
@@ -214,7 +215,7 @@ impl ReplicaState {
     }
 }
 
-/// All rows in order, taking the state's lock for a few at a time.
+/// Iterates over all rows in order, holding the state lock for a few at a time.
 pub(super) struct FuzzyScan<'a> {
     state: &'a ReplicaState,
     batch: std::vec::IntoIter<(Bytes, Bytes)>,

@@ -1,7 +1,7 @@
-//! Values that are in the backend alone: how they come back, and how others leave. In: rows to
-//! read, the keeper's sweeps. Out: values, verified by the backend's checksum. It never changes
-//! what a row says: a loaded value is taken only while its row is still cold, and a row that is
-//! being loaded is pinned, so that it cannot have changed and become cold again meanwhile.
+//! Evicts values to the backend and loads these cold values back, verified by the backend's checksum.
+//!
+//! Loading never changes a row's content. A loaded value is used only if the row is still cold, and the row is pinned
+//! during the load, so it cannot change and become cold again meanwhile.
 
 use super::cells::{RowKey, Swept};
 use super::replica::ReplicaState;
@@ -25,12 +25,12 @@ impl Drop for Pinned {
     }
 }
 
-/// Where a sweep over a replica's rows stands.
+/// The position of a sweep over a replica's rows.
 #[derive(Clone, Debug, Default)]
-pub struct Hand(Option<RowKey>);
+pub struct SweepCursor(Option<RowKey>);
 
-impl Hand {
-    /// Whether the sweep has come round.
+impl SweepCursor {
+    /// Whether the sweep has wrapped around.
     pub fn is_at_the_start(&self) -> bool {
         self.0.is_none()
     }
@@ -58,7 +58,7 @@ impl State {
 }
 
 impl ReplicaState {
-    /// Held while values are loaded: no snapshot takes the place of the rows meanwhile.
+    /// Held while values are loaded, to exclude a snapshot install.
     fn loading(&self) -> RwLockReadGuard<'_, ()> {
         self.installing.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -67,14 +67,13 @@ impl ReplicaState {
         self.installing.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether any of the rows is cold, and must be loaded before it is read on a thread that may
-    /// not wait.
+    /// Whether any of the rows is cold and must be loaded before a non-blocking thread reads it.
     pub fn any_cold<'a>(&self, rows: impl IntoIterator<Item = &'a [u8]>) -> bool {
         let state = self.read();
         state.rows.cold() > 0 && rows.into_iter().any(|row| state.is_cold(row))
     }
 
-    /// Of a replica that has cold rows: a row's length if it is one of them.
+    /// The length of a row's value if the row is cold.
     pub(super) fn cold_len(&self, row: &[u8]) -> Option<usize> {
         let state = self.read();
         state.rows.get(row).filter(|cell| cell.is_cold()).map(super::cells::Cell::len)
@@ -84,11 +83,10 @@ impl ReplicaState {
         self.read().rows.cold() > 0
     }
 
-    /// Brings cold rows into RAM on a thread that may wait, and keeps them there until the pins are
-    /// dropped.
+    /// Loads cold rows on a blocking thread and keeps them in RAM until the pins are dropped.
     ///
     /// # Errors
-    /// Damage in the backend; what the disk says.
+    /// Backend corruption or disk errors.
     pub async fn warm(self: &Arc<Self>, wanted: Vec<Bytes>) -> Result<Option<Pinned>> {
         let Some(pinned) = self.pin_cold(&wanted) else { return Ok(None) };
         let load = move || {
@@ -107,7 +105,7 @@ impl ReplicaState {
         (!rows.is_empty()).then(|| Pinned { state: self.clone(), rows })
     }
 
-    /// Reads pinned rows from the backend; gives those that the backend has.
+    /// Reads pinned rows from the backend; `None` for a missing one.
     fn fetch(&self, rows: &[RowKey]) -> Result<Vec<Option<Bytes>>> {
         let wanted: Vec<Bytes> = rows.iter().map(RowKey::to_bytes).collect();
         self.memory.stats.cold_reads.fetch_add(wanted.len() as u64, Relaxed);
@@ -124,7 +122,7 @@ impl ReplicaState {
         let found = self.fetch(&cold)?;
         let mut state = self.write();
         for (row, value) in cold.iter().zip(found) {
-            // Changed or deleted meanwhile: what is there is newer.
+            // Changed or deleted meanwhile: the current state is newer.
             let Some(len) = state.rows.get(row.as_slice()).filter(|cell| cell.is_cold()).map(|cell| cell.len()) else {
                 continue;
             };
@@ -136,11 +134,11 @@ impl ReplicaState {
     }
 
     fn missing(&self, row: &RowKey) -> Error {
-        let what = format!("the {} backend does not have the value of row {row:?} any more", self.backend.name());
+        let what = format!("the {} backend has lost the value of row {row:?}", self.backend.name());
         Error::new(Code::CorruptRow, what).at(format!("replica {}", self.key))
     }
 
-    /// A row's value, from the backend if it is cold. Blocks then.
+    /// A row's value. Blocks to load it if it is cold.
     pub(super) fn get_cold(&self, row: &[u8]) -> Result<Option<Bytes>> {
         let pinned = [RowKey::new(row)];
         self.write().pin(pinned[0].clone());
@@ -158,8 +156,8 @@ impl ReplicaState {
         }
     }
 
-    /// Fills in the values that are missing because their rows are cold, without keeping them in
-    /// RAM; rows that were deleted meanwhile are left out. Blocks if there are any.
+    /// Fills in the values of cold rows without caching them, and omits rows deleted meanwhile. Blocks if any row is
+    /// cold.
     pub(super) fn fill(&self, taken: Vec<(RowKey, Option<Bytes>)>) -> Result<Vec<(Bytes, Bytes)>> {
         let cold: Vec<RowKey> = taken.iter().filter(|(_, value)| value.is_none()).map(|(row, _)| row.clone()).collect();
         let mut filled = Vec::with_capacity(taken.len());
@@ -193,11 +191,11 @@ impl ReplicaState {
         Ok(filled)
     }
 
-    /// One step of the sweep: values of clean rows that nobody used since the last round leave
-    /// RAM. Gives where to go on, and the bytes given back.
-    pub fn sweep(&self, hand: Hand, most_rows: usize) -> (Hand, usize) {
+    /// One sweep step: evicts clean values that were unused since the last pass. Returns the next position and the
+    /// bytes freed.
+    pub fn sweep(&self, hand: SweepCursor, most_rows: usize) -> (SweepCursor, usize) {
         if !self.evictable {
-            return (Hand(None), 0);
+            return (SweepCursor(None), 0);
         }
         let mut state = self.write();
         let State { rows, pins, .. } = &mut *state;
@@ -205,15 +203,15 @@ impl ReplicaState {
         let Swept { next, evicted, freed } = rows.sweep(hand.0.as_ref(), most_rows, keep);
         self.memory.stats.evicted.fetch_add(evicted as u64, Relaxed);
         self.report(&mut state);
-        (Hand(next), freed)
+        (SweepCursor(next), freed)
     }
 
-    /// Bytes of RAM that could be given back once a checkpoint has been made.
+    /// Bytes of RAM that a checkpoint would make evictable.
     pub fn evictable_bytes(&self) -> usize {
         if self.evictable { self.read().held().1 } else { 0 }
     }
 
-    /// Rows whose values are in the backend alone.
+    /// The number of cold rows.
     pub fn cold_rows(&self) -> usize {
         self.read().rows.cold()
     }

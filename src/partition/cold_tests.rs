@@ -1,8 +1,8 @@
-//! Replicas with a tiny memory limit, against a model: whatever leaves RAM comes back as it was.
+//! Model tests of replicas with a tiny memory limit: evicted values must load back unchanged.
 
 use super::cells::RowKey;
 use super::checkpoint::Position;
-use super::cold::Hand;
+use super::cold::SweepCursor;
 use super::entry::{Batch, Marker, PartitionEntry, RowWrite};
 use super::memory::Memory;
 use super::replica::ReplicaState;
@@ -23,19 +23,19 @@ const KEY: ReplicaKey = ReplicaKey { group: GroupId(1), replica: 1 };
 type Kept = BTreeMap<Bytes, Bytes>;
 type Between = Box<dyn FnOnce() + Send>;
 
-/// A backend that serves rows, on a disk that survives it.
+/// A mock backend that serves rows and survives restarts.
 #[derive(Clone, Default)]
-struct Shelf {
+struct MockBackend {
     kept: Arc<Mutex<Option<(Kept, Bytes)>>>,
     /// Runs once in the middle of the next look-up, after the values have been read.
     while_reading: Arc<Mutex<Option<Between>>>,
-    /// Runs once at the end of the next checkpoint, when its rows have been drawn.
+    /// Runs once at the end of the next checkpoint, after its rows have been read.
     while_writing: Arc<Mutex<Option<Between>>>,
     /// The next checkpoint fails after its rows.
     full: Arc<Mutex<bool>>,
 }
 
-impl StateBackend for Shelf {
+impl StateBackend for MockBackend {
     fn name(&self) -> &'static str {
         "shelf"
     }
@@ -91,9 +91,9 @@ impl StateBackend for Shelf {
     }
 }
 
-/// A replica with what drives it.
-struct Bench {
-    shelf: Shelf,
+/// A replica and its test harness.
+struct Harness {
+    backend: MockBackend,
     memory: Arc<Memory>,
     state: Arc<ReplicaState>,
     index: u64,
@@ -108,16 +108,16 @@ fn row(name: &[u8]) -> Bytes {
     rows::map_row(Slot(3), MapId(1), name)
 }
 
-impl Bench {
-    fn new(shelf: Shelf) -> Self {
+impl Harness {
+    fn new(backend: MockBackend) -> Self {
         // So small that nothing stays in RAM at a start.
         let memory = Memory::new(Some(64));
         let threads: Arc<dyn Threads> = Arc::new(SystemThreads);
-        let state = ReplicaState::load(KEY, Arc::new(shelf.clone()), threads, memory.clone()).expect("loads");
+        let state = ReplicaState::load(KEY, Arc::new(backend.clone()), threads, memory.clone()).expect("loads");
         let index = *state.applied_index().borrow();
-        let mut bench = Bench { shelf, memory, state, index, number: 0 };
-        bench.apply(PartitionEntry::Marker(Marker { term: 1, run: RunId(7) }));
-        bench
+        let mut harness = Harness { backend, memory, state, index, number: 0 };
+        harness.apply(PartitionEntry::Marker(Marker { term: 1, run: RunId(7) }));
+        harness
     }
 
     fn apply(&mut self, entry: PartitionEntry) {
@@ -142,7 +142,7 @@ impl Bench {
     /// Sweeps often enough that every clean value leaves RAM.
     fn evict(&self) {
         for _ in 0..2 {
-            let mut hand = Hand::default();
+            let mut hand = SweepCursor::default();
             loop {
                 hand = self.state.sweep(hand, 3).0;
                 if hand.is_at_the_start() {
@@ -157,10 +157,10 @@ impl Bench {
     }
 
     fn restart(self) -> Self {
-        let Bench { shelf, state, memory, .. } = self;
+        let Harness { backend, state, memory, .. } = self;
         drop(state);
         assert_eq!((memory.used(), memory.dirty()), (0, 0), "a dropped replica gives all its memory back");
-        Bench::new(shelf)
+        Harness::new(backend)
     }
 }
 
@@ -172,129 +172,129 @@ fn apply(state: &ReplicaState, index: u64, entry: PartitionEntry) {
 
 #[test]
 fn a_value_is_cold_only_when_a_checkpoint_has_it_and_comes_back_as_it_was() {
-    let mut bench = Bench::new(Shelf::default());
-    bench.write(b"a", Some(b"first"));
-    bench.evict();
-    assert_eq!(bench.state.cold_rows(), 0, "no checkpoint has it");
-    bench.checkpoint().expect("written");
-    bench.evict();
-    assert_eq!(bench.state.cold_rows(), 1);
-    assert!(bench.state.expiry(&row(b"a")).is_some());
-    assert_eq!(bench.get(b"a").as_deref(), Some(&b"first"[..]));
-    assert_eq!(bench.state.cold_rows(), 0, "what was read stays in RAM for a while");
-    bench.evict();
-    bench.write(b"a", Some(b"second"));
-    bench.evict();
-    assert_eq!(bench.get(b"a").as_deref(), Some(&b"second"[..]), "the newer value is not durable yet");
-    assert_eq!(bench.state.cold_rows(), 0);
-    bench.write(b"a", None);
-    assert_eq!(bench.get(b"a"), None, "the backend still has it");
+    let mut harness = Harness::new(MockBackend::default());
+    harness.write(b"a", Some(b"first"));
+    harness.evict();
+    assert_eq!(harness.state.cold_rows(), 0, "no checkpoint has it");
+    harness.checkpoint().expect("written");
+    harness.evict();
+    assert_eq!(harness.state.cold_rows(), 1);
+    assert!(harness.state.expiry(&row(b"a")).is_some());
+    assert_eq!(harness.get(b"a").as_deref(), Some(&b"first"[..]));
+    assert_eq!(harness.state.cold_rows(), 0, "what was read stays in RAM for a while");
+    harness.evict();
+    harness.write(b"a", Some(b"second"));
+    harness.evict();
+    assert_eq!(harness.get(b"a").as_deref(), Some(&b"second"[..]), "the newer value is not durable yet");
+    assert_eq!(harness.state.cold_rows(), 0);
+    harness.write(b"a", None);
+    assert_eq!(harness.get(b"a"), None, "the backend still has it");
 }
 
 #[test]
 fn what_changes_while_a_checkpoint_is_written_does_not_become_cold() {
-    let mut bench = Bench::new(Shelf::default());
-    bench.write(b"a", Some(b"first"));
-    bench.write(b"b", Some(b"first"));
-    bench.checkpoint().expect("written");
-    bench.write(b"a", Some(b"second"));
-    // "a" changes again when its second value has been drawn already.
-    let (state, index, number) = (bench.state.clone(), bench.index + 1, bench.number + 1);
-    *bench.shelf.while_writing.lock().expect("lock") = Some(Box::new(move || {
+    let mut harness = Harness::new(MockBackend::default());
+    harness.write(b"a", Some(b"first"));
+    harness.write(b"b", Some(b"first"));
+    harness.checkpoint().expect("written");
+    harness.write(b"a", Some(b"second"));
+    // "a" changes again after the checkpoint has read its second value.
+    let (state, index, number) = (harness.state.clone(), harness.index + 1, harness.number + 1);
+    *harness.backend.while_writing.lock().expect("lock") = Some(Box::new(move || {
         let writes = vec![RowWrite::put(row(b"a"), Bytes::from_static(b"third"))];
         apply(&state, index, PartitionEntry::Batch(Batch { term: 1, run: RunId(7), number, writes }));
     }));
-    bench.checkpoint().expect("written");
-    bench.evict();
-    assert_eq!(bench.get(b"a").as_deref(), Some(&b"third"[..]));
-    assert_eq!(bench.state.cold_rows(), 1, "only b");
+    harness.checkpoint().expect("written");
+    harness.evict();
+    assert_eq!(harness.get(b"a").as_deref(), Some(&b"third"[..]));
+    assert_eq!(harness.state.cold_rows(), 1, "only b");
 }
 
 #[test]
 fn a_failed_checkpoint_makes_nothing_cold() {
-    let mut bench = Bench::new(Shelf::default());
-    bench.write(b"a", Some(b"first"));
-    bench.checkpoint().expect("written");
-    bench.write(b"a", Some(b"second"));
-    *bench.shelf.full.lock().expect("lock") = true;
-    assert_eq!(bench.checkpoint().expect_err("full").code, Code::DiskFull);
-    bench.evict();
-    assert_eq!((bench.state.cold_rows(), bench.get(b"a").as_deref()), (0, Some(&b"second"[..])));
-    bench.checkpoint().expect("there is room again");
-    bench.evict();
-    assert_eq!((bench.state.cold_rows(), bench.get(b"a").as_deref()), (1, Some(&b"second"[..])));
+    let mut harness = Harness::new(MockBackend::default());
+    harness.write(b"a", Some(b"first"));
+    harness.checkpoint().expect("written");
+    harness.write(b"a", Some(b"second"));
+    *harness.backend.full.lock().expect("lock") = true;
+    assert_eq!(harness.checkpoint().expect_err("full").code, Code::DiskFull);
+    harness.evict();
+    assert_eq!((harness.state.cold_rows(), harness.get(b"a").as_deref()), (0, Some(&b"second"[..])));
+    harness.checkpoint().expect("there is disk space again");
+    harness.evict();
+    assert_eq!((harness.state.cold_rows(), harness.get(b"a").as_deref()), (1, Some(&b"second"[..])));
 }
 
 #[test]
 fn a_row_that_changes_while_it_is_loaded_keeps_the_newer_value() {
-    let mut bench = Bench::new(Shelf::default());
-    bench.write(b"a", Some(b"old"));
-    bench.checkpoint().expect("written");
-    bench.evict();
-    // While the old value is on its way: a newer one, its checkpoint, and a sweep that would make
-    // it cold again, were the row not pinned.
-    let (state, index, number) = (bench.state.clone(), bench.index + 1, bench.number + 1);
-    *bench.shelf.while_reading.lock().expect("lock") = Some(Box::new(move || {
+    let mut harness = Harness::new(MockBackend::default());
+    harness.write(b"a", Some(b"old"));
+    harness.checkpoint().expect("written");
+    harness.evict();
+    // While the old value is being loaded: a newer write, its checkpoint, and a sweep that would evict the row if it
+    // were not pinned.
+    let (state, index, number) = (harness.state.clone(), harness.index + 1, harness.number + 1);
+    *harness.backend.while_reading.lock().expect("lock") = Some(Box::new(move || {
         let writes = vec![RowWrite::put(row(b"a"), Bytes::from_static(b"new"))];
         apply(&state, index, PartitionEntry::Batch(Batch { term: 1, run: RunId(7), number, writes }));
         state.write_checkpoint(true).expect("written");
         for _ in 0..2 {
-            state.sweep(Hand::default(), 100);
+            state.sweep(SweepCursor::default(), 100);
         }
     }));
-    assert_eq!(bench.get(b"a").as_deref(), Some(&b"new"[..]));
-    assert_eq!(bench.get(b"a").as_deref(), Some(&b"new"[..]));
+    assert_eq!(harness.get(b"a").as_deref(), Some(&b"new"[..]));
+    assert_eq!(harness.get(b"a").as_deref(), Some(&b"new"[..]));
 }
 
 #[test]
 fn a_value_that_the_backend_lost_is_an_error_and_never_passes_for_absent() {
-    let mut bench = Bench::new(Shelf::default());
-    bench.write(b"a", Some(b"value"));
-    bench.checkpoint().expect("written");
-    bench.evict();
-    if let Some((kept, _)) = &mut *bench.shelf.kept.lock().expect("lock") {
+    let mut harness = Harness::new(MockBackend::default());
+    harness.write(b"a", Some(b"value"));
+    harness.checkpoint().expect("written");
+    harness.evict();
+    if let Some((kept, _)) = &mut *harness.backend.kept.lock().expect("lock") {
         kept.clear();
     }
-    assert_eq!(bench.state.get(&row(b"a")).expect_err("lost").code, Code::CorruptRow);
-    assert_eq!(bench.state.scan(b"", None, 10).expect_err("lost").code, Code::CorruptRow);
+    assert_eq!(harness.state.get(&row(b"a")).expect_err("lost").code, Code::CorruptRow);
+    assert_eq!(harness.state.scan(b"", None, 10).expect_err("lost").code, Code::CorruptRow);
 }
 
 #[test]
 fn a_scan_goes_on_past_rows_that_were_deleted_while_it_loaded() {
-    let mut bench = Bench::new(Shelf::default());
+    let mut harness = Harness::new(MockBackend::default());
     for name in [b"a", b"b", b"c"] {
-        bench.write(name, Some(b"value"));
+        harness.write(name, Some(b"value"));
     }
-    bench.checkpoint().expect("written");
-    bench.evict();
-    let (state, index, number) = (bench.state.clone(), bench.index + 1, bench.number + 1);
-    *bench.shelf.while_reading.lock().expect("lock") = Some(Box::new(move || {
+    harness.checkpoint().expect("written");
+    harness.evict();
+    let (state, index, number) = (harness.state.clone(), harness.index + 1, harness.number + 1);
+    *harness.backend.while_reading.lock().expect("lock") = Some(Box::new(move || {
         let writes = vec![RowWrite::drop(row(b"a"))];
         apply(&state, index, PartitionEntry::Batch(Batch { term: 1, run: RunId(7), number, writes }));
     }));
-    let found = bench.state.scan(b"", None, 2).expect("readable");
+    let found = harness.state.scan(b"", None, 2).expect("readable");
     assert_eq!(found.into_iter().map(|(row, _)| row).collect::<Vec<_>>(), [row(b"b"), row(b"c")]);
 }
 
 #[tokio::test]
 async fn pinned_rows_stay_in_ram() {
-    let mut bench = Bench::new(Shelf::default());
-    bench.write(b"a", Some(b"value"));
-    bench.write(b"b", Some(b"value"));
-    bench.checkpoint().expect("written");
-    bench.evict();
-    let pinned = bench.state.warm(vec![row(b"a"), row(b"never there")]).await.expect("readable");
-    bench.evict();
-    assert!(!bench.state.any_cold([&row(b"a")[..]]) && bench.state.any_cold([&row(b"b")[..]]));
+    let mut harness = Harness::new(MockBackend::default());
+    harness.write(b"a", Some(b"value"));
+    harness.write(b"b", Some(b"value"));
+    harness.checkpoint().expect("written");
+    harness.evict();
+    let pinned = harness.state.warm(vec![row(b"a"), row(b"never there")]).await.expect("readable");
+    harness.evict();
+    assert!(!harness.state.any_cold([&row(b"a")[..]]) && harness.state.any_cold([&row(b"b")[..]]));
     drop(pinned);
-    bench.evict();
-    assert!(bench.state.any_cold([&row(b"a")[..]]));
-    assert!(bench.state.warm(vec![row(b"never there")]).await.expect("readable").is_none());
+    harness.evict();
+    assert!(harness.state.any_cold([&row(b"a")[..]]));
+    assert!(harness.state.warm(vec![row(b"never there")]).await.expect("readable").is_none());
 }
 
 #[test]
-fn a_snapshot_takes_the_place_of_cold_rows() {
-    let mut source = Bench::new(Shelf::default());
+fn a_snapshot_replaces_cold_rows() {
+    let mut source = Harness::new(MockBackend::default());
     for name in 0..50u8 {
         source.write(&[name], Some(&[name; 40]));
     }
@@ -310,20 +310,20 @@ fn a_snapshot_takes_the_place_of_cold_rows() {
         }
     }
     assert_eq!(source.state.cold_rows(), 50, "sending does not fill the RAM");
-    let mut bench = Bench::new(Shelf::default());
-    bench.write(b"old", Some(b"gone with the snapshot"));
-    bench.checkpoint().expect("written");
-    bench.evict();
+    let mut harness = Harness::new(MockBackend::default());
+    harness.write(b"old", Some(b"gone with the snapshot"));
+    harness.checkpoint().expect("written");
+    harness.evict();
     let position = Position { applied: Some(log_id(60)), ..source.state.last_checkpoint().clone().expect("there") };
     let broken = Err(Error::new(Code::CorruptRow, "a piece is damaged"));
     let mut half = chunks.iter().take(2).cloned().map(Ok).chain([broken]);
-    bench.state.write_installed(&mut half, position.clone()).expect_err("damaged");
-    assert_eq!(bench.get(b"old").as_deref(), Some(&b"gone with the snapshot"[..]), "the state stays as it was");
-    bench.state.write_installed(&mut chunks.into_iter().map(Ok), position).expect("installed");
-    assert_eq!(bench.get(b"old"), None);
-    assert_eq!(bench.state.cold_rows(), 50);
+    harness.state.write_installed(&mut half, position.clone()).expect_err("damaged");
+    assert_eq!(harness.get(b"old").as_deref(), Some(&b"gone with the snapshot"[..]), "the state stays as it was");
+    harness.state.write_installed(&mut chunks.into_iter().map(Ok), position).expect("installed");
+    assert_eq!(harness.get(b"old"), None);
+    assert_eq!(harness.state.cold_rows(), 50);
     for name in 0..50u8 {
-        assert_eq!(bench.get(&[name]).as_deref(), Some(&[name; 40][..]));
+        assert_eq!(harness.get(&[name]).as_deref(), Some(&[name; 40][..]));
     }
 }
 
@@ -352,7 +352,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a row's value of that length is at step `n`.
+/// The value of that length at step `n`.
 fn value_of(length: u8, n: usize) -> Vec<u8> {
     (0..length).map(|at| at.wrapping_add(n as u8)).collect()
 }
@@ -361,48 +361,48 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
     #[test]
     fn rows_that_come_and_go_are_those_of_the_model(steps in proptest::collection::vec(step(), 1..80)) {
-        let mut bench = Bench::new(Shelf::default());
-        let (mut model, mut durable, mut hand) = (BTreeMap::new(), BTreeMap::new(), Hand::default());
+        let mut harness = Harness::new(MockBackend::default());
+        let (mut model, mut durable, mut hand) = (BTreeMap::new(), BTreeMap::new(), SweepCursor::default());
         for (n, step) in steps.into_iter().enumerate() {
             match step {
                 Step::Put(key, length) => {
-                    bench.write(&[key], Some(&value_of(length, n)));
+                    harness.write(&[key], Some(&value_of(length, n)));
                     model.insert(row(&[key]), Bytes::from(value_of(length, n)));
                 }
                 Step::Delete(key) => {
-                    bench.write(&[key], None);
+                    harness.write(&[key], None);
                     model.remove(&row(&[key]));
                 }
-                Step::Get(key) => prop_assert_eq!(bench.get(&[key]), model.get(&row(&[key])).cloned()),
+                Step::Get(key) => prop_assert_eq!(harness.get(&[key]), model.get(&row(&[key])).cloned()),
                 Step::Scan => {
-                    let rows = bench.state.scan(b"", None, 100).expect("readable");
+                    let rows = harness.state.scan(b"", None, 100).expect("readable");
                     prop_assert_eq!(rows, model.clone().into_iter().collect::<Vec<_>>());
                 }
                 Step::Checkpoint => {
-                    bench.checkpoint().expect("written");
+                    harness.checkpoint().expect("written");
                     durable = model.clone();
                 }
                 Step::FailedCheckpoint => {
-                    *bench.shelf.full.lock().expect("lock") = true;
-                    prop_assert!(bench.checkpoint().is_err());
+                    *harness.backend.full.lock().expect("lock") = true;
+                    prop_assert!(harness.checkpoint().is_err());
                 }
-                Step::Sweep(most) => hand = bench.state.sweep(hand, usize::from(most)).0,
+                Step::Sweep(most) => hand = harness.state.sweep(hand, usize::from(most)).0,
                 Step::Restart => {
-                    hand = Hand::default();
-                    bench = bench.restart();
+                    hand = SweepCursor::default();
+                    harness = harness.restart();
                     // The log that a real replica would replay is not here.
                     model = durable.clone();
-                    bench.number = 0;
+                    harness.number = 0;
                 }
             }
-            let held: usize = bench.state.held_bytes();
-            prop_assert_eq!(held as u64, bench.memory.used());
+            let held: usize = harness.state.held_bytes();
+            prop_assert_eq!(held as u64, harness.memory.used());
         }
-        bench.evict();
+        harness.evict();
         for key in 0..12 {
-            prop_assert_eq!(bench.get(&[key]), model.get(&row(&[key])).cloned());
+            prop_assert_eq!(harness.get(&[key]), model.get(&row(&[key])).cloned());
         }
-        prop_assert!(bench.state.read().pins.is_empty(), "{:?}", bench.state.read().pins.keys().map(RowKey::to_bytes).collect::<Vec<_>>());
-        prop_assert!(bench.memory.stats.stalls.load(Relaxed) == 0);
+        prop_assert!(harness.state.read().pins.is_empty(), "{:?}", harness.state.read().pins.keys().map(RowKey::to_bytes).collect::<Vec<_>>());
+        prop_assert!(harness.memory.stats.stalls.load(Relaxed) == 0);
     }
 }

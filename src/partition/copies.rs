@@ -1,7 +1,7 @@
-//! Copies of replicated maps: what every peer holds in RAM to read from. In: the messages of a
-//! watch. Out: entries, with the revision that the copy is of. A copy is exactly the map's state
-//! at that revision; while it is filled anew, the last whole one is read. Bounded in bytes, each
-//! and together, and counted in the node's account of RAM.
+//! Each peer's in-memory copies of replicated maps, fed by a watch.
+//!
+//! A copy is exactly the map's state at one revision. While it is reloaded, reads use the last complete copy. Copies
+//! are bounded in bytes, individually and in total, and count towards the node's memory use.
 
 use super::memory::Memory;
 use crate::error::{Code, Error, Result};
@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
-/// About the RAM that an entry takes besides key and value.
+/// Approximate memory per entry, excluding key and value.
 const OVERHEAD: usize = 160;
 
 type Entries = BTreeMap<Bytes, StoredValue>;
@@ -22,23 +22,23 @@ type Entries = BTreeMap<Bytes, StoredValue>;
 struct Content {
     entries: Entries,
     bytes: usize,
-    /// Being filled; takes the entries' place when it is whole.
+    /// The entries being loaded; they replace `entries` when complete.
     filling: Option<(Entries, usize)>,
-    /// What the node's account has of it.
+    /// Bytes last reported to the node's memory accounting.
     accounted: usize,
-    /// Why it was given up, until it is whole again.
+    /// Why the copy was discarded; cleared when it is complete again.
     trouble: Option<String>,
 }
 
 impl Content {
-    /// About the bytes of RAM that the entries take, both the whole ones and those being filled in.
+    /// Approximate bytes of RAM, including entries being loaded.
     fn ram(&self) -> usize {
         let filling = self.filling.as_ref().map_or(0, |(entries, bytes)| *bytes + entries.len() * OVERHEAD);
         self.bytes + self.entries.len() * OVERHEAD + filling
     }
 }
 
-/// What all copies of a node may take together, and the account that they count in.
+/// The shared memory budget of a node's copies.
 pub struct CopyPool {
     memory: Arc<Memory>,
     max_bytes: usize,
@@ -46,7 +46,7 @@ pub struct CopyPool {
 }
 
 impl CopyPool {
-    /// At most so many bytes; beside a memory limit no more than a quarter of that.
+    /// A pool of at most `max_bytes`, and at most a quarter of the memory limit.
     pub fn new(memory: Arc<Memory>, max_bytes: usize) -> Arc<Self> {
         let most = memory.limit().map_or(usize::MAX, |limit| usize::try_from(limit / 4).unwrap_or(usize::MAX));
         Arc::new(CopyPool { memory, max_bytes: max_bytes.min(most), used: AtomicUsize::new(0) })
@@ -74,11 +74,11 @@ pub struct MapCopy {
     max_bytes: usize,
     pool: Arc<CopyPool>,
     content: RwLock<Content>,
-    /// The revision that the entries are of; `None` before they are whole.
+    /// The revision of the entries; `None` until they are complete.
     revision: watch::Sender<Option<u64>>,
 }
 
-/// What counts towards the map's limit.
+/// Bytes that count towards the map's limit.
 fn cost(key: &[u8], stored: &StoredValue) -> usize {
     key.len() + stored.value.data.len()
 }
@@ -87,7 +87,7 @@ fn change((entries, bytes): (&mut Entries, &mut usize), event: WatchEvent) {
     let WatchEvent { key, revision, kind, .. } = event;
     let before = match kind {
         WatchKind::Entry(value) | WatchKind::Put(value) => {
-            // Copied: what came with a message would keep the whole of it in RAM.
+            // Copy, because a slice would keep the whole message in RAM.
             let (key, mut value) = (Bytes::copy_from_slice(&key), value);
             value.data = Bytes::copy_from_slice(&value.data);
             let stored = StoredValue::new(revision, value);
@@ -103,7 +103,7 @@ fn change((entries, bytes): (&mut Entries, &mut usize), event: WatchEvent) {
 }
 
 impl MapCopy {
-    /// A copy that has nothing yet, of at most so many bytes of keys and values.
+    /// An empty copy that holds at most `max_bytes` of keys and values.
     pub fn new(id: MapId, max_bytes: usize, pool: Arc<CopyPool>) -> Self {
         let content = Content { filling: Some(Default::default()), ..Content::default() };
         MapCopy { id, max_bytes, pool, content: RwLock::new(content), revision: watch::Sender::new(None) }
@@ -122,17 +122,17 @@ impl MapCopy {
         self.content.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The copy begins anew; what it has is read until it is whole again.
+    /// Starts a reload. Reads use the current entries until it completes.
     pub fn begin(&self) {
         let mut content = self.write();
         content.filling = Some(Default::default());
         self.pool.account(&mut content);
     }
 
-    /// Takes in a message of the watch that feeds the copy.
+    /// Applies a message from the watch that feeds the copy.
     ///
     /// # Errors
-    /// `ReplicatedFull`: the copy has been given up, and must begin anew.
+    /// `ReplicatedFull`: the copy was discarded and must be reloaded.
     pub fn take(&self, message: WatchMessage) -> Result<()> {
         let revision = message.token.positions.keys().next().and_then(|only| message.token.revision(*only));
         let mut content = self.write();
@@ -163,7 +163,7 @@ impl MapCopy {
                 content.trouble = None;
                 self.pool.account(&mut content);
             }
-            // Within the lock: who knows the revision reads entries of it.
+            // Publish under the lock, so that readers see the entries of this revision.
             self.revision.send_if_modified(|now| std::mem::replace(now, revision) != revision);
         }
         Ok(())
@@ -181,33 +181,32 @@ impl MapCopy {
         (all > limit).then(what)
     }
 
-    /// An entry, and the revision of the map that it is of.
+    /// An entry and the copy's revision.
     ///
     /// # Errors
-    /// `NoLocalCopy` before the copy is whole for the first time; `ReplicatedFull` when it had to be
-    /// given up.
+    /// `NoLocalCopy` until the first load completes; `ReplicatedFull` if the copy was discarded.
     pub fn get(&self, key: &[u8]) -> Result<(Option<StoredValue>, u64)> {
         let content = self.read();
         let revision = *self.revision.borrow();
         let revision = revision.ok_or_else(|| match &content.trouble {
             Some(trouble) => Error::new(Code::ReplicatedFull, trouble.clone()),
-            None => Error::new(Code::NoLocalCopy, "the copy of the replicated map is not whole yet on this peer")
+            None => Error::new(Code::NoLocalCopy, "this peer is still loading its copy of the replicated map")
                 .remedy("try again in a moment"),
         })?;
         Ok((content.entries.get(key).cloned(), revision))
     }
 
-    /// The revision that the copy is of, and every change of it.
+    /// Subscribes to the copy's revision.
     pub fn revision(&self) -> watch::Receiver<Option<u64>> {
         self.revision.subscribe()
     }
 
-    /// Why the copy was given up, until it is whole again.
+    /// Why the copy was discarded; `None` once it is complete again.
     pub fn trouble(&self) -> Option<String> {
         self.read().trouble.clone()
     }
 
-    /// Entries, and about the bytes of RAM that they take.
+    /// The number of entries and their approximate bytes of RAM.
     pub fn size(&self) -> (usize, usize) {
         let content = self.read();
         (content.entries.len(), content.ram())
@@ -232,12 +231,12 @@ impl MapCopies {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
-    /// Holds a copy.
+    /// Adds a copy.
     pub fn insert(&self, name: &str, copy: Arc<MapCopy>) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), copy);
     }
 
-    /// Lets a copy go, if it is of this very map.
+    /// Removes a copy if its map id matches.
     pub fn remove(&self, name: &str, id: MapId) {
         let mut copies = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if copies.get(name).is_some_and(|copy| copy.id == id) {
@@ -284,7 +283,7 @@ mod tests {
             .expect("fits");
         assert_eq!((text(&copy, "a"), text(&copy, "b")), (Some((None, 7)), Some((Some("2".into()), 7))));
         let of_two = copy.size();
-        // Begun anew: the old entries are read until the new ones are whole.
+        // During a reload, reads use the old entries until the new ones are complete.
         copy.take(message(scan, vec![("", 9, WatchKind::Reset), ("c", 9, entry("3"))])).expect("fits");
         assert_eq!((text(&copy, "b"), text(&copy, "c")), (Some((Some("2".into()), 7)), Some((None, 7))));
         copy.take(message(Position::Live { revision: 9 }, Vec::new())).expect("fits");
@@ -293,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_over_its_limit_is_given_up() {
+    fn a_copy_over_its_limit_is_discarded() {
         let copy = MapCopy::new(MapId(1), 12, pool(1 << 20));
         let put = |key, revision| (key, revision, WatchKind::Put(Value::utf8("value")));
         copy.take(message(Position::Live { revision: 2 }, vec![put("a", 1), put("b", 2)])).expect("fits");
@@ -320,7 +319,7 @@ mod tests {
         let refused = two.take(message(live.clone(), vec![put(&"x".repeat(400))])).expect_err("1222 bytes");
         assert_eq!(refused.code, Code::ReplicatedFull);
         assert!(refused.to_string().contains("take 1222 bytes of RAM; the limit here is 1000"), "{refused}");
-        assert_eq!((memory.used(), two.trouble().is_some()), (661, true), "the one that grew gave way");
+        assert_eq!((memory.used(), two.trouble().is_some()), (661, true), "the copy that grew was discarded");
         drop(one);
         assert_eq!((memory.used(), pool.used()), (0, 0));
         two.take(message(live, vec![put("x")])).expect("there is room now");

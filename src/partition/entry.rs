@@ -1,8 +1,8 @@
-//! What a partition's log entries hold: a run's marker, or a batch of absolute puts and deletes.
-//! Persisted and sent between peers; the bytes are pinned by tests.
+//! A partition's log entries: a run's marker, or a batch of absolute puts and deletes. They are persisted and sent
+//! between peers; golden tests pin the encoding.
 //!
-//! A batch that removes entries of maps is of version 2: each such removal says its revision and
-//! why. Everything else is written as version 1, which older logs hold.
+//! A batch that removes map entries uses version 2, which records each removal's revision and cause. Everything else
+//! uses version 1, as older logs do.
 
 use crate::error::{Code, Error, Result};
 pub use crate::types::RemovalCause;
@@ -16,18 +16,18 @@ const VERSION_REMOVALS: u8 = 2;
 const KIND_MARKER: u8 = 1;
 const KIND_BATCH: u8 = 2;
 
-/// What becomes of a row.
+/// A change to a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It gets this value. An entry's value says its revision.
+    /// Sets the value. The value of a map entry contains its revision.
     Put(Bytes),
-    /// A row that is no map's entry goes.
+    /// Deletes a row that is not a map entry.
     Drop,
-    /// A map's entry goes, as a change with a revision of its own.
+    /// Deletes a map entry, with its own revision.
     Remove {
         /// The partition's revision of the removal.
         revision: u64,
-        /// Why.
+        /// The cause of the removal.
         cause: RemovalCause,
     },
 }
@@ -37,7 +37,7 @@ pub enum Change {
 pub struct RowWrite {
     /// The row (see [`super::rows`]).
     pub row: Bytes,
-    /// What becomes of it.
+    /// The change.
     pub change: Change,
 }
 
@@ -47,17 +47,17 @@ impl RowWrite {
         RowWrite { row, change: Change::Put(value) }
     }
 
-    /// A row that is no map's entry goes.
+    /// Deletes a row that is not a map entry.
     pub fn drop(row: Bytes) -> Self {
         RowWrite { row, change: Change::Drop }
     }
 
-    /// A map's entry goes.
+    /// Deletes a map entry.
     pub fn remove(row: Bytes, revision: u64, cause: RemovalCause) -> Self {
         RowWrite { row, change: Change::Remove { revision, cause } }
     }
 
-    /// The row's new value; `None` when it goes.
+    /// The row's new value; `None` for a deletion.
     pub fn value(&self) -> Option<&Bytes> {
         match &self.change {
             Change::Put(value) => Some(value),
@@ -69,13 +69,13 @@ impl RowWrite {
 /// Begins a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// The term of the leadership that the run belongs to (classic leader ids: it names the leader).
+    /// The Raft term of the run. A term has at most one leader, so it identifies the leader.
     pub term: u64,
     /// The run.
     pub run: RunId,
 }
 
-/// What an executor's turn did.
+/// The writes of one executor turn.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
     /// The term that it was computed in.
@@ -84,8 +84,8 @@ pub struct Batch {
     pub run: RunId,
     /// Its number within the run, from 1.
     pub number: u64,
-    /// The rows it writes, in the order in which they are to be applied. An entry of a map may be
-    /// written several times, so that whoever follows changes sees each; any other row once.
+    /// The writes, in apply order. A map entry can appear several times, so that watches see each change; any other row
+    /// appears once.
     pub writes: Vec<RowWrite>,
 }
 
@@ -160,7 +160,7 @@ impl PartitionEntry {
     /// `UnknownFormat` for a version or kind that is not known, `CorruptLog` for bytes that end early.
     pub fn decode(bytes: &Bytes) -> Result<Self> {
         let mut input = bytes.clone();
-        let short = || Error::new(Code::CorruptLog, format!("a partition entry of {} bytes ends early", bytes.len()));
+        let short = || Error::new(Code::CorruptLog, format!("a partition entry of {} bytes is truncated", bytes.len()));
         let unknown = || Error::new(Code::UnknownFormat, "a partition entry holds a change of an unknown kind");
         let version = input.try_get_u8().map_err(|_| short())?;
         let kind = input.try_get_u8().map_err(|_| short())?;

@@ -1,13 +1,12 @@
-//! Which entries make room when a map is at its limit. In: what is used and when, what goes. Out:
-//! victims. The way is Redis' ("Key eviction" in its documentation, `evict.c`): no list in the
-//! order of use, but a few entries drawn at random, of which the worst goes; so the order is
-//! nearly that of use, at a few bytes an entry. `lru` takes the one that was idle for longest,
-//! `lfu` the one with the lowest counter: 8 bits that count logarithmically (a counter at n rises
-//! with a chance of 1 in 10(n-5)+1) and lose one a minute without use.
+//! Chooses the entries to evict when a map is at its limit.
 //!
-//! This lives in the leader's RAM alone, and followers need none of it: a victim's deletion is a
-//! row of the batch. A new leader begins with no memory of use. Pure: time and chance are
-//! arguments.
+//! The algorithm is Redis' ("Key eviction" in its documentation, `evict.c`): sample a few entries at random and evict
+//! the worst, which approximates the exact order at a few bytes per entry. `lru` evicts the longest idle entry. `lfu`
+//! evicts the one with the lowest 8-bit logarithmic counter: a counter at n increments with probability 1 in 10(n-5)+1,
+//! and decays by one per idle minute.
+//!
+//! Access statistics exist only in the leader's RAM, and a new leader starts without them. Followers need none, because
+//! evictions are deletions in the batch. Time and randomness are passed in.
 
 use super::indexes::MapSize;
 use crate::clock::Random;
@@ -15,21 +14,21 @@ use crate::types::{Eviction, MapOptions};
 use bytes::Bytes;
 use std::collections::{BTreeSet, HashMap};
 
-/// Entries of a map whose use is remembered in a partition: some 3 MiB. Of more, some are left
-/// out, and are drawn only when those that are remembered have gone or they are used again.
-pub(super) const USES: usize = 16_384;
+/// Entries tracked per map and partition: about 3 MiB. Untracked entries are sampled only after the tracked ones are
+/// gone, or once they are accessed again.
+pub(super) const MAX_TRACKED_ENTRIES: usize = 16_384;
 
-/// Entries that are drawn for one victim; Redis' documentation finds ten very close to true LRU.
+/// Entries sampled per victim; according to Redis' documentation, ten is very close to true LRU.
 const SAMPLES: usize = 10;
 
-/// The counter of an entry that has just come: it gets its chance before it goes.
+/// The initial counter, which protects a new entry from immediate eviction.
 const FIRST_COUNT: u8 = 5;
-/// How much slower the counter rises the higher it stands.
+/// How much a counter's growth slows as it rises.
 const LOG_FACTOR: u64 = 10;
-/// A counter loses one for each such time without use.
+/// A counter decays by one per idle period of this length.
 const DECAY_MS: u64 = 60_000;
 
-/// What one partition may hold of a map.
+/// One partition's share of a map's limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
     /// Entries.
@@ -46,7 +45,7 @@ impl Share {
         options.is_limited().then_some(Share { entries, bytes })
     }
 
-    /// Whether so much is more than the share.
+    /// Whether `size` exceeds the share.
     pub fn is_exceeded_by(&self, size: MapSize) -> bool {
         size.entries > self.entries || size.bytes > self.bytes
     }
@@ -60,24 +59,24 @@ struct Use {
 }
 
 impl Use {
-    /// The counter, less what it has lost since the last use.
+    /// The counter after decay since the last access.
     fn count_at(&self, now_ms: u64) -> u8 {
         let lost = now_ms.saturating_sub(self.at_ms) / DECAY_MS;
         self.count.saturating_sub(u8::try_from(lost).unwrap_or(u8::MAX))
     }
 }
 
-/// The remembered uses of a map's entries in one partition.
+/// Access statistics of a map's entries in one partition.
 #[derive(Debug, Default)]
-pub(super) struct Uses {
+pub(super) struct AccessStats {
     all: Vec<Use>,
-    places: HashMap<Bytes, usize>,
+    positions: HashMap<Bytes, usize>,
 }
 
-impl Uses {
-    /// An entry was read or written.
+impl AccessStats {
+    /// Records a read or write of an entry.
     pub(super) fn used(&mut self, row: &Bytes, now_ms: u64, random: &dyn Random) {
-        match self.places.get(row).and_then(|place| self.all.get_mut(*place)) {
+        match self.positions.get(row).and_then(|position| self.all.get_mut(*position)) {
             Some(known) => {
                 let count = known.count_at(now_ms);
                 let above = u64::from(count.saturating_sub(FIRST_COUNT));
@@ -88,40 +87,40 @@ impl Uses {
         }
     }
 
-    /// An entry of which no use is known; false when there is no room to remember more.
+    /// Tracks an entry with no known access. Returns false if the table is full.
     pub(super) fn found(&mut self, row: &Bytes, random: &dyn Random) -> bool {
-        if self.all.len() < USES && !self.places.contains_key(row) {
+        if self.all.len() < MAX_TRACKED_ENTRIES && !self.positions.contains_key(row) {
             self.remember(Use { row: row.clone(), at_ms: 0, count: FIRST_COUNT }, random);
         }
-        self.all.len() < USES
+        self.all.len() < MAX_TRACKED_ENTRIES
     }
 
     fn remember(&mut self, new: Use, random: &dyn Random) {
-        if self.all.len() >= USES {
-            let place = (random.next_u64() % USES as u64) as usize;
-            self.forget_at(place);
+        if self.all.len() >= MAX_TRACKED_ENTRIES {
+            let position = (random.next_u64() % MAX_TRACKED_ENTRIES as u64) as usize;
+            self.forget_at(position);
         }
         // A row's bytes are shared by vector and map, and are no part of a larger buffer.
-        self.places.insert(new.row.clone(), self.all.len());
+        self.positions.insert(new.row.clone(), self.all.len());
         self.all.push(new);
     }
 
-    /// An entry has gone.
+    /// Stops tracking a deleted entry.
     pub(super) fn gone(&mut self, row: &Bytes) {
-        if let Some(place) = self.places.get(row) {
-            self.forget_at(*place);
+        if let Some(position) = self.positions.get(row) {
+            self.forget_at(*position);
         }
     }
 
-    fn forget_at(&mut self, place: usize) {
-        let old = self.all.swap_remove(place);
-        self.places.remove(&old.row);
-        if let Some(moved) = self.all.get(place) {
-            self.places.insert(moved.row.clone(), place);
+    fn forget_at(&mut self, position: usize) {
+        let old = self.all.swap_remove(position);
+        self.positions.remove(&old.row);
+        if let Some(moved) = self.all.get(position) {
+            self.positions.insert(moved.row.clone(), position);
         }
     }
 
-    /// Draws an entry to go, and forgets it; none of `spared`.
+    /// Picks a victim that is not in `spared`, and stops tracking it.
     pub(super) fn victim(
         &mut self,
         eviction: Eviction,
@@ -129,18 +128,19 @@ impl Uses {
         spared: &BTreeSet<Bytes>,
         random: &dyn Random,
     ) -> Option<Bytes> {
-        // Few entries are all looked at: else some draws would hit the same ones, or those spared.
+        // Examine a small set exhaustively: samples would repeat or hit spared entries.
         let few = self.all.len() <= SAMPLES + spared.len();
         let draws = if few { self.all.len() } else { SAMPLES };
         let draw = |turn: usize| if few { turn } else { (random.next_u64() % self.all.len() as u64) as usize };
-        let worst =
-            (0..draws).map(draw).filter(|place| !spared.contains(&self.all[*place].row)).min_by_key(|place| {
-                let one = &self.all[*place];
+        let worst = (0..draws).map(draw).filter(|position| !spared.contains(&self.all[*position].row)).min_by_key(
+            |position| {
+                let one = &self.all[*position];
                 match eviction {
                     Eviction::Lfu => (one.count_at(now_ms), one.at_ms),
                     Eviction::Lru | Eviction::None => (0, one.at_ms),
                 }
-            })?;
+            },
+        )?;
         let row = self.all[worst].row.clone();
         self.forget_at(worst);
         Some(row)

@@ -1,12 +1,12 @@
-//! Shares, and who makes room.
+//! Tests of partition shares and victim selection.
 
 use super::*;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A small generator (xorshift): the same chances at each run.
-struct Dice(AtomicU64);
+/// A deterministic xorshift generator.
+struct XorShift(AtomicU64);
 
-impl Random for Dice {
+impl Random for XorShift {
     fn next_u64(&self) -> u64 {
         let mut x = self.0.load(Ordering::Relaxed);
         x ^= x << 13;
@@ -17,15 +17,15 @@ impl Random for Dice {
     }
 }
 
-fn dice() -> Dice {
-    Dice(AtomicU64::new(0x9E37_79B9_7F4A_7C15))
+fn rng() -> XorShift {
+    XorShift(AtomicU64::new(0x9E37_79B9_7F4A_7C15))
 }
 
 fn row(number: usize) -> Bytes {
     Bytes::from(format!("row {number}"))
 }
 
-fn nobody() -> BTreeSet<Bytes> {
+fn none_spared() -> BTreeSet<Bytes> {
     BTreeSet::new()
 }
 
@@ -43,60 +43,61 @@ fn a_partition_has_its_share_of_a_maps_limits() {
 
 #[test]
 fn of_a_few_entries_exactly_the_one_idle_for_longest_goes() {
-    let (mut uses, dice) = (Uses::default(), dice());
+    let (mut uses, rng) = (AccessStats::default(), rng());
     for (number, at_ms) in [(1, 10), (2, 20), (3, 30)] {
-        uses.used(&row(number), at_ms, &dice);
+        uses.used(&row(number), at_ms, &rng);
     }
-    uses.used(&row(1), 40, &dice);
-    assert_eq!(uses.victim(Eviction::Lru, 50, &nobody(), &dice), Some(row(2)));
+    uses.used(&row(1), 40, &rng);
+    assert_eq!(uses.victim(Eviction::Lru, 50, &none_spared(), &rng), Some(row(2)));
     let spared = BTreeSet::from([row(3)]);
-    assert_eq!(uses.victim(Eviction::Lru, 50, &spared, &dice), Some(row(1)));
-    assert_eq!(uses.victim(Eviction::Lru, 50, &spared, &dice), None, "the written entry itself never goes");
+    assert_eq!(uses.victim(Eviction::Lru, 50, &spared, &rng), Some(row(1)));
+    assert_eq!(uses.victim(Eviction::Lru, 50, &spared, &rng), None, "the written entry itself never goes");
     uses.gone(&row(3));
-    assert!(uses.all.is_empty() && uses.places.is_empty());
+    assert!(uses.all.is_empty() && uses.positions.is_empty());
 }
 
 #[test]
 fn an_entry_of_unknown_use_goes_before_any_that_was_used() {
-    let (mut uses, dice) = (Uses::default(), dice());
-    uses.used(&row(1), 1, &dice);
-    assert!(uses.found(&row(2), &dice));
-    assert!(uses.found(&row(1), &dice), "a known use is kept");
-    assert_eq!(uses.victim(Eviction::Lru, 50, &nobody(), &dice), Some(row(2)));
+    let (mut uses, rng) = (AccessStats::default(), rng());
+    uses.used(&row(1), 1, &rng);
+    assert!(uses.found(&row(2), &rng));
+    assert!(uses.found(&row(1), &rng), "a known use is kept");
+    assert_eq!(uses.victim(Eviction::Lru, 50, &none_spared(), &rng), Some(row(2)));
 }
 
-/// How many of the first half, used late, and of the other half are evicted when a quarter goes.
-fn evicted(eviction: Eviction, use_well: impl Fn(&mut Uses, &Dice)) -> (usize, usize) {
-    let (mut uses, dice) = (Uses::default(), dice());
+/// Evicts a quarter of the entries and counts the victims in the first, hot half and in the other half.
+fn evicted(eviction: Eviction, use_well: impl Fn(&mut AccessStats, &XorShift)) -> (usize, usize) {
+    let (mut uses, rng) = (AccessStats::default(), rng());
     for number in 0..1_000 {
-        uses.used(&row(number), 1_000 + number as u64, &dice);
+        uses.used(&row(number), 1_000 + number as u64, &rng);
     }
-    use_well(&mut uses, &dice);
+    use_well(&mut uses, &rng);
     let good: BTreeSet<Bytes> = (0..500).map(row).collect();
     let gone: Vec<Bytes> =
-        (0..250).map(|_| uses.victim(eviction, 10_000, &nobody(), &dice).expect("a victim")).collect();
+        (0..250).map(|_| uses.victim(eviction, 10_000, &none_spared(), &rng).expect("a victim")).collect();
     let of_good = gone.iter().filter(|row| good.contains(*row)).count();
     (of_good, gone.len() - of_good)
 }
 
 #[test]
 fn of_many_entries_nearly_only_idle_ones_go() {
-    let late = |uses: &mut Uses, dice: &Dice| (0..500).for_each(|number| uses.used(&row(number), 9_000, dice));
+    let late = |uses: &mut AccessStats, rng: &XorShift| (0..500).for_each(|number| uses.used(&row(number), 9_000, rng));
     let (of_good, of_idle) = evicted(Eviction::Lru, late);
-    // All ten draws are good ones with a chance that rises from 0.1 % to 1.7 % as idle ones go: one
-    // or two of 250 are to be expected, nine hardly ever.
+    // The probability that all ten samples are hot rises from 0.1 % to 1.7 % as idle entries are evicted. Expect one or
+    // two of 250, almost never nine.
     assert!(of_good <= 8 && of_idle >= 242, "{of_good} of those used late went");
 }
 
 #[test]
 fn of_many_entries_nearly_only_seldom_used_ones_go() {
-    let often = |uses: &mut Uses, dice: &Dice| {
-        // So often that hardly any counter stays where one late use brings it: it rises with 1 in 11.
+    let often = |uses: &mut AccessStats, rng: &XorShift| {
+        // Enough accesses that almost every counter exceeds that of one late access; it increments with probability 1
+        // in 11.
         for _ in 0..150 {
-            (0..500).for_each(|number| uses.used(&row(number), 1_500, dice));
+            (0..500).for_each(|number| uses.used(&row(number), 1_500, rng));
         }
         // One late use does not make an entry a frequent one.
-        (500..1_000).for_each(|number| uses.used(&row(number), 9_999, dice));
+        (500..1_000).for_each(|number| uses.used(&row(number), 9_999, rng));
     };
     let (of_good, of_seldom) = evicted(Eviction::Lfu, often);
     assert!(of_good <= 8 && of_seldom >= 242, "{of_good} of those used often went");
@@ -104,11 +105,11 @@ fn of_many_entries_nearly_only_seldom_used_ones_go() {
 
 #[test]
 fn counters_rise_slowly_and_fall_with_time() {
-    let (mut uses, dice) = (Uses::default(), dice());
-    (0..100).for_each(|_| uses.used(&row(1), 1, &dice));
+    let (mut uses, rng) = (AccessStats::default(), rng());
+    (0..100).for_each(|_| uses.used(&row(1), 1, &rng));
     let after_100 = uses.all[0].count;
     assert!((8..=20).contains(&after_100), "{after_100}");
-    (0..100_000).for_each(|_| uses.used(&row(1), 1, &dice));
+    (0..100_000).for_each(|_| uses.used(&row(1), 1, &rng));
     assert!((100..=255).contains(&uses.all[0].count), "{}", uses.all[0].count);
     assert_eq!(uses.all[0].count_at(1 + 3 * DECAY_MS), uses.all[0].count - 3);
     assert_eq!(uses.all[0].count_at(u64::MAX), 0);
@@ -116,13 +117,13 @@ fn counters_rise_slowly_and_fall_with_time() {
 
 #[test]
 fn memory_of_use_is_bounded() {
-    let (mut uses, dice) = (Uses::default(), dice());
-    for number in 0..USES + 100 {
-        uses.used(&row(number), 1, &dice);
+    let (mut uses, rng) = (AccessStats::default(), rng());
+    for number in 0..MAX_TRACKED_ENTRIES + 100 {
+        uses.used(&row(number), 1, &rng);
     }
-    assert_eq!((uses.all.len(), uses.places.len()), (USES, USES));
-    assert!(!uses.found(&row(USES + 500), &dice));
+    assert_eq!((uses.all.len(), uses.positions.len()), (MAX_TRACKED_ENTRIES, MAX_TRACKED_ENTRIES));
+    assert!(!uses.found(&row(MAX_TRACKED_ENTRIES + 500), &rng));
     for (at, one) in uses.all.iter().enumerate() {
-        assert_eq!(uses.places.get(&one.row), Some(&at));
+        assert_eq!(uses.positions.get(&one.row), Some(&at));
     }
 }

@@ -1,11 +1,9 @@
-//! When entries expire: the rules, and the index of a replica's rows by their time. In: puts and
-//! deletes of rows, a time. Out: the next time at which something expires, and what has. Every
-//! replica keeps the index beside its rows, so that a new leader has it at once.
+//! Expiry rules, and an index of a replica's rows by expiry time. Every replica maintains the index, so a new leader
+//! has it immediately.
 //!
-//! An entry is gone from the moment at which the *partition's* time reaches its time of expiry,
-//! and never before. That time is a row of the partition, moved on by the leader's batches alone.
-//! So a follower's clock decides nothing; and since whatever hides an entry commits that time
-//! first, no later leader shows the entry again. Pure: the time is an argument.
+//! An entry expires when the *partition's* time reaches its expiry time, and never earlier. That time is a row that
+//! only the leader's batches advance, so a follower's clock has no effect. Any operation that hides an entry commits
+//! the time first, so no later leader can show the entry again.
 
 use super::cells::RowKey;
 use crate::types::MapOptions;
@@ -15,13 +13,12 @@ use std::collections::BTreeSet;
 /// What an indexed row costs: a row key and a time in the nodes of a tree.
 const ROW_OVERHEAD: usize = 64;
 
-/// Whether an entry that expires at a time (0: never) is gone.
+/// Whether an entry with this expiry time (0: never) has expired.
 pub fn is_expired(expires_ms: u64, now_ms: u64) -> bool {
     expires_ms != 0 && expires_ms <= now_ms
 }
 
-/// When an entry expires that is written now; 0: never. A write that names no time to live takes
-/// its map's; 0 keeps the entry.
+/// The expiry time of an entry written now; 0: never. A write without a TTL uses the map's; a TTL of 0 disables expiry.
 pub fn expires_at(now_ms: u64, ttl_ms: Option<u64>, map: &MapOptions) -> u64 {
     match ttl_ms.unwrap_or(map.ttl_ms) {
         0 => 0,
@@ -36,7 +33,7 @@ pub(super) struct ExpiryIndex {
 }
 
 impl ExpiryIndex {
-    /// A row expires at another time than before; 0: never, or there is no row.
+    /// Updates a row's expiry time; 0 means no expiry or no row.
     pub(super) fn moved(&mut self, row: &[u8], before_ms: u64, expires_ms: u64) {
         if before_ms == expires_ms {
             return;

@@ -38,11 +38,11 @@ const UNWATCHED_BYTES: usize = 8 << 20;
 /// An unwatched feed keeps changes this recent even beyond its share, so that a watch can start under any load.
 const UNWATCHED_MIN_MS: u64 = 2_000;
 
-/// What a block costs besides its bytes.
+/// Fixed memory overhead per block.
 const BLOCK_OVERHEAD: usize = 96;
 
-/// One read looks at no more than about so many bytes of history, whatever the filter lets
-/// through: the lock is not held, but the thread is.
+/// Approximate bytes of history that one read examines, regardless of the filter. A read does not hold the lock, but it
+/// occupies the thread.
 const READ_BYTES: usize = 4 << 20;
 
 /// One change, as a reader gets it.
@@ -54,22 +54,22 @@ pub struct FeedChange {
     pub time_ms: u64,
     /// The entry's row.
     pub row: Bytes,
-    /// The stored value, or why the entry went.
+    /// The stored value, or the cause of the removal.
     pub change: std::result::Result<Bytes, RemovalCause>,
 }
 
-/// What a read gave.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedPage {
-    /// The changes that were asked for, in order.
+    /// The matching changes, in order.
     pub changes: Vec<FeedChange>,
-    /// All changes up to this revision have been looked at.
+    /// All changes up to this revision were examined.
     pub upto: u64,
-    /// The newest revision there is.
+    /// The newest revision.
     pub head: u64,
 }
 
-/// The history no longer has what was asked for: nothing at or below this revision is kept.
+/// The requested changes were evicted: nothing at or below this revision is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compacted(pub u64);
 
@@ -93,8 +93,8 @@ struct History {
     blocks: VecDeque<Block>,
     floor: u64,
     head: u64,
-    /// Nothing has been added since the rows came from a checkpoint or a snapshot. They may be
-    /// newer than where the log's replay begins, so the floor may turn out to lie lower.
+    /// Nothing was appended since the rows were loaded from a checkpoint or snapshot. The rows can be newer than the
+    /// start of the log replay, so the floor may still move down.
     fresh: bool,
     watched_until: Option<Instant>,
 }
@@ -119,7 +119,7 @@ pub struct Feed {
 /// The feeds of a node, which share a bound.
 pub struct FeedPool {
     limits: FeedLimits,
-    /// The node's account of RAM: history counts, too.
+    /// The node's memory accounting, which includes the feeds.
     memory: Arc<Memory>,
     bytes: AtomicUsize,
     feeds: Mutex<Vec<Weak<Feed>>>,
@@ -128,7 +128,7 @@ pub struct FeedPool {
 }
 
 impl FeedPool {
-    /// No feeds yet.
+    /// An empty pool.
     pub fn new(limits: FeedLimits, memory: Arc<Memory>) -> Arc<Self> {
         Arc::new(FeedPool {
             limits,
@@ -168,7 +168,7 @@ impl FeedPool {
         self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes from the largest feeds until the bound is met. The caller holds no feed's lock.
+    /// Evicts from the largest feeds until the node's bound is met. The caller must not hold a feed's lock.
     fn trim(&self) {
         while self.bytes() > self.limits.per_node {
             let feeds: Vec<Arc<Feed>> = self.feeds().iter().filter_map(Weak::upgrade).collect();
@@ -193,8 +193,7 @@ impl Feed {
         self.pool.memory.account(less, more);
     }
 
-    /// Begins anew with rows that came from a checkpoint or a snapshot, in which the partition's
-    /// newest revision is this.
+    /// Clears the feed after rows were loaded from a checkpoint or snapshot whose newest revision is `revision`.
     pub fn reset(&self, revision: u64) {
         let mut history = self.history();
         self.account(0, history.blocks.iter().map(Block::cost).sum());
@@ -204,8 +203,7 @@ impl Feed {
         self.head.send_replace(head);
     }
 
-    /// Takes in a batch that took effect. Called while the state is locked: whoever knows the new
-    /// head finds the rows of it.
+    /// Appends an applied batch. Called under the state lock, so a reader that sees the new head also sees its rows.
     pub fn append(&self, batch: &Batch) {
         let Some(block) = block_of(batch) else { return };
         let mut history = self.history();
@@ -246,18 +244,18 @@ impl Feed {
         self.history().watched_until = Some(Instant::now() + WATCHED_FOR);
     }
 
-    /// Whether somebody waits for changes.
+    /// Whether any reader is waiting for changes.
     pub fn is_followed(&self) -> bool {
         self.head.receiver_count() > 0
     }
 
-    /// The newest revision, and every change of it.
+    /// Subscribes to the newest revision.
     pub fn head(&self) -> watch::Receiver<u64> {
         self.head.subscribe()
     }
 
-    /// The changes behind `after` whose rows the filter wants, until about `max_bytes` of them. A
-    /// revision's changes always come together.
+    /// Reads about `max_bytes` of changes after `after` that match the filter. The changes of one revision are never
+    /// split.
     ///
     /// # Errors
     /// [`Compacted`].
@@ -267,7 +265,7 @@ impl Feed {
         max_bytes: usize,
         mut wants: impl FnMut(&[u8]) -> bool,
     ) -> std::result::Result<FeedPage, Compacted> {
-        let (blocks, head, all) = self.blocks_behind(after)?;
+        let (blocks, head, all) = self.blocks_after(after)?;
         let mut page = FeedPage { changes: Vec::new(), upto: after, head };
         let mut bytes = 0;
         for block in blocks {
@@ -293,9 +291,8 @@ impl Feed {
         Ok(page)
     }
 
-    /// The blocks that hold what lies behind a revision, about [`READ_BYTES`] of them, the newest
-    /// revision, and whether these are all.
-    fn blocks_behind(&self, after: u64) -> std::result::Result<(Vec<Block>, u64, bool), Compacted> {
+    /// Returns about [`READ_BYTES`] of blocks after a revision, the newest revision, and whether no blocks remain.
+    fn blocks_after(&self, after: u64) -> std::result::Result<(Vec<Block>, u64, bool), Compacted> {
         let history = self.history();
         if after < history.floor {
             return Err(Compacted(history.floor));
@@ -312,7 +309,7 @@ impl Feed {
         Ok((few, history.head, all))
     }
 
-    /// (floor, newest revision, bytes)
+    /// Returns the floor, the newest revision and the size in bytes.
     pub fn extent(&self) -> (u64, u64, usize) {
         let history = self.history();
         (history.floor, history.head, self.bytes.load(Ordering::Relaxed))
@@ -328,7 +325,7 @@ impl Drop for Feed {
     }
 }
 
-/// What a batch adds: its first revision and block, if it changes entries, and the newest revision.
+/// A batch's contribution: its first revision and block, if it changes entries, and the newest revision.
 struct Added {
     changes: Option<(u64, Block)>,
     head: u64,
@@ -354,7 +351,7 @@ fn block_of(batch: &Batch) -> Option<Added> {
         let revision = match &write.change {
             Change::Put(value) => crate::types::StoredValue::decode(value).map_or(head, |stored| stored.revision),
             Change::Remove { revision, .. } => *revision,
-            // An entry that went before removals had revisions.
+            // A removal from before removals had revisions.
             Change::Drop => head,
         };
         out.put_u64_le(revision);

@@ -1,4 +1,4 @@
-//! The feed: order, bounds, floors.
+//! Tests of the change feed's order, bounds and floor.
 
 use super::entry::{Batch, RemovalCause, RowWrite};
 use super::feed::{Compacted, Feed, FeedLimits, FeedPool};
@@ -66,7 +66,7 @@ async fn only_a_recently_watched_feed_keeps_more_than_its_share() {
 }
 
 #[test]
-fn a_read_gives_what_comes_behind_in_order_and_revisions_whole() {
+fn a_read_returns_later_changes_in_order_and_never_splits_a_revision() {
     let feed = pool(1 << 20, 1 << 20).feed();
     feed.reset(4);
     feed.append(&batch(1, &[(5, "a", Some("1")), (6, "a", Some("2")), (6, "b", Some("2"))]));
@@ -100,7 +100,7 @@ fn the_oldest_go_at_a_partitions_bound() {
 }
 
 #[test]
-fn the_largest_feed_gives_way_at_the_nodes_bound() {
+fn the_largest_feed_is_trimmed_at_the_node_limit() {
     let pool = pool(1 << 20, 4_000);
     let (large, small) = (pool.feed(), pool.feed());
     for revision in 1..=100 {
@@ -118,13 +118,13 @@ fn the_largest_feed_gives_way_at_the_nodes_bound() {
 #[test]
 fn a_replay_behind_a_fuzzy_checkpoint_lowers_the_floor() {
     let feed = pool(1 << 20, 1 << 20).feed();
-    // The rows are of revision 9 already; the log's replay begins with the change to 6.
+    // The rows are already at revision 9; the log replay starts at revision 6.
     feed.reset(9);
     assert_eq!(revisions(&feed, 8, 1), Err(Compacted(9)));
     feed.append(&batch(1, &[(6, "a", Some("1")), (7, "b", None)]));
     assert_eq!(feed.extent().0, 5);
     assert_eq!(revisions(&feed, 5, 1 << 20).expect("kept").0, vec![6, 7]);
-    // Further ones do not.
+    // Later batches do not lower the floor.
     feed.append(&batch(2, &[(8, "a", Some("1"))]));
     feed.append(&batch(3, &[(10, "a", Some("1"))]));
     assert_eq!((feed.extent().0, feed.extent().1), (5, 10));

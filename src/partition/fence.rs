@@ -1,6 +1,5 @@
-//! The fence: which entries take effect. Pure, and decided by the entry and by what travels with
-//! the applied index alone, never by rows, so that every replica decides alike, also one that
-//! replays onto a fuzzy scan (models A-1, S-2).
+//! The fence decides which log entries take effect. It depends only on the entry and on state stored with the applied
+//! index, never on rows, so every replica decides identically, even one that replays onto a fuzzy scan.
 
 use super::entry::{Batch, Marker};
 use crate::error::{Code, Error, Result};
@@ -16,7 +15,7 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// A marker takes effect if its term is its entry's own.
+    /// A marker takes effect if its term equals the log entry's term.
     pub fn admit_marker(&mut self, entry_term: u64, marker: &Marker) -> bool {
         if marker.term != entry_term {
             return false;
@@ -25,8 +24,8 @@ impl Fence {
         true
     }
 
-    /// A batch takes effect if its term is its entry's own, its run the last marker's and its
-    /// number the one after the last that took effect.
+    /// A batch takes effect if its term equals the log entry's term, its run is the last marker's, and its number
+    /// directly follows the last effective batch.
     pub fn admit_batch(&mut self, entry_term: u64, batch: &Batch) -> bool {
         let of_run = batch.term == entry_term && batch.run == self.run;
         let follows = self.number.checked_add(1) == Some(batch.number) || planted(Bug::SkipBatchNumber);

@@ -1,11 +1,10 @@
-//! Following a map in one replica: from a position to the events behind it and the next position.
-//! In: a map, a filter, a position. Out: events in the order of their revisions, each change once.
+//! Serves a watch from one replica: returns the events after a position, in revision order and each once, and the next
+//! position.
 //!
-//! What is there is read in pieces, while later entries are applied. Each piece belongs to a
-//! revision R that was the newest before the piece was read: an entry that is found newer than R
-//! is left out, because its change comes behind R; and before the next piece, what has changed
-//! behind R in the rows already read comes as changes. So nothing is lost and nothing comes twice,
-//! and the history need reach back only as far as the last piece.
+//! Existing entries are scanned in pieces while later log entries are applied. Each piece belongs to the revision R
+//! that was newest before it was read. An entry newer than R is skipped, because its change follows R in the feed.
+//! Before the next piece, changes after R to rows already scanned are delivered. So nothing is lost or duplicated, and
+//! the feed only has to reach back to the last piece.
 
 use super::feed::{Compacted, FeedChange};
 use super::replica::ReplicaState;
@@ -17,39 +16,39 @@ use bytes::Bytes;
 /// Rows and empty slots that one piece of a scan passes at most.
 const SCAN_STEPS: usize = 512;
 
-/// What is followed.
+/// The subject of a watch.
 #[derive(Clone, Debug)]
-pub struct Followed {
+pub struct WatchTarget {
     /// The map.
     pub map: MapId,
     /// Which of its keys.
     pub keys: WatchKeys,
-    /// The slot of the one key, if it is one.
+    /// The key's slot, for a watch of a single key.
     pub slot: Option<Slot>,
 }
 
-/// Entries with their rows, and where to go on; `None` at the end.
+/// Entries with their rows, and where to resume; `None` at the end.
 type Piece = (Vec<(Bytes, StoredValue)>, Option<Bytes>);
 
-/// What following gave.
+/// The result of one watch step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Events, perhaps none, and where to go on.
+    /// Events, possibly none, and where to resume.
     On {
         /// The events.
         events: Vec<WatchEvent>,
-        /// The position behind them.
+        /// The position after the events.
         position: Position,
-        /// There is more at once.
+        /// More events are available immediately.
         more: bool,
     },
-    /// This replica no longer has what comes behind the position: only what is above this revision.
+    /// The position is compacted: this replica keeps only changes above this revision.
     Compacted(u64),
     /// This replica cannot serve at the moment.
     Unable,
 }
 
-impl Followed {
+impl WatchTarget {
     fn wants(&self, row: &[u8]) -> bool {
         if rows::map_of_row(row) != Some(self.map) {
             return false;
@@ -66,15 +65,14 @@ impl Followed {
 }
 
 impl ReplicaState {
-    /// Goes on from a position, with about `max_bytes` of events. Blocks while values are loaded
-    /// that are not in RAM.
+    /// Reads about `max_bytes` of events after a position. Blocks while cold values are loaded.
     ///
     /// # Errors
     /// `CorruptRow`.
     pub fn follow(
         &self,
         partition: PartitionId,
-        followed: &Followed,
+        followed: &WatchTarget,
         position: &Position,
         max_bytes: usize,
     ) -> Result<Step> {
@@ -89,7 +87,7 @@ impl ReplicaState {
             }
             Position::Begin => (feed.extent().1, Some(Bytes::new())),
             Position::Scan { revision, .. } if feed.extent().1 < *revision => {
-                // This replica is behind what is known already.
+                // This replica lags behind the watcher.
                 return Ok(Step::On { events: Vec::new(), position: position.clone(), more: false });
             }
             // Nothing has been scanned: it begins at the newest revision.
@@ -111,7 +109,7 @@ impl ReplicaState {
             Some(after) => {
                 let (found, after) = self.scan_piece(followed, after, max_bytes)?;
                 for (row, stored) in found {
-                    // What is newer comes as a change.
+                    // A newer entry is delivered as a change.
                     if stored.revision <= page.upto {
                         let key = rows::map_key(&row).ok_or_else(no_key)?;
                         let kind = WatchKind::Entry(stored.value);
@@ -131,9 +129,9 @@ impl ReplicaState {
         Ok(Step::On { events, position, more })
     }
 
-    /// The entries that are wanted behind a place, a piece of them, and where that piece ends;
-    /// `None` at the end of the partition.
-    fn scan_piece(&self, followed: &Followed, mut after: Bytes, max_bytes: usize) -> Result<Piece> {
+    /// Scans one piece of matching entries after `after`. Also returns where it ends; `None` at the end of the
+    /// partition.
+    fn scan_piece(&self, followed: &WatchTarget, mut after: Bytes, max_bytes: usize) -> Result<Piece> {
         if let (WatchKeys::Key(key), Some(slot)) = (&followed.keys, followed.slot) {
             let row = rows::map_row(slot, followed.map, key);
             let found = self.get(&row)?.map(|value| Ok::<_, Error>((row, StoredValue::decode(&value)?))).transpose()?;

@@ -1,10 +1,9 @@
-//! Following a map in a replica: whatever happens between two pulls, a follower ends with what is
-//! there, and sees each change once.
+//! Tests that a watcher converges on the replica's state and sees each change once, whatever happens between pulls.
 
 use super::entry::{Batch, Marker, PartitionEntry, RowWrite};
 use super::feed::{FeedLimits, FeedPool};
 use super::feed_tests::{MAP, batch};
-use super::follow::{Followed, Step};
+use super::follow::{Step, WatchTarget};
 use super::memory::Memory;
 use super::replica::ReplicaState;
 use crate::clock::SystemThreads;
@@ -73,7 +72,7 @@ impl Replica {
     }
 }
 
-/// What a consumer makes of the events.
+/// The state that a consumer builds from events.
 #[derive(Default)]
 struct Consumer {
     entries: BTreeMap<String, (u64, String)>,
@@ -107,12 +106,17 @@ impl Consumer {
     }
 }
 
-fn all() -> Followed {
-    Followed { map: MAP, keys: WatchKeys::All, slot: None }
+fn all() -> WatchTarget {
+    WatchTarget { map: MAP, keys: WatchKeys::All, slot: None }
 }
 
-/// One step; the events and where to go on.
-fn step(replica: &Replica, followed: &Followed, position: &Position, max: usize) -> (Vec<WatchEvent>, Position, bool) {
+/// One step; returns the events and where to resume.
+fn step(
+    replica: &Replica,
+    followed: &WatchTarget,
+    position: &Position,
+    max: usize,
+) -> (Vec<WatchEvent>, Position, bool) {
     match replica.state.follow(PARTITION, followed, position, max).expect("follows") {
         Step::On { events, position, more } => (events, position, more),
         other => panic!("{other:?}"),
@@ -137,7 +141,7 @@ fn a_watch_from_now_on_gives_each_change_of_one_batch() {
 fn keys_prefixes_and_other_maps_are_told_apart() {
     let mut replica = Replica::new(1 << 20);
     replica.change(&[("a", Some("0")), ("ab", Some("1")), ("b", Some("2"))]);
-    let found = |followed: Followed| {
+    let found = |followed: WatchTarget| {
         let (events, ..) = step(&replica, &followed, &Position::Live { revision: 0 }, 1 << 20);
         let (mut there, mut position) = (Vec::new(), Position::Begin);
         loop {
@@ -153,15 +157,15 @@ fn keys_prefixes_and_other_maps_are_told_apart() {
     };
     assert_eq!(found(all()), ["a", "ab", "b"]);
     let prefix = WatchKeys::Prefix(Bytes::from_static(b"a"));
-    assert_eq!(found(Followed { keys: prefix, ..all() }), ["a", "ab"]);
+    assert_eq!(found(WatchTarget { keys: prefix, ..all() }), ["a", "ab"]);
     let key = WatchKeys::Key(Bytes::from_static(b"a"));
-    assert_eq!(found(Followed { keys: key.clone(), slot: Some(Slot(1)), ..all() }), ["a"]);
-    assert_eq!(found(Followed { keys: key, slot: Some(slot_of(b"elsewhere")), ..all() }), [""; 0]);
-    assert_eq!(found(Followed { map: MapId(4), ..all() }), [""; 0]);
+    assert_eq!(found(WatchTarget { keys: key.clone(), slot: Some(Slot(1)), ..all() }), ["a"]);
+    assert_eq!(found(WatchTarget { keys: key, slot: Some(slot_of(b"elsewhere")), ..all() }), [""; 0]);
+    assert_eq!(found(WatchTarget { map: MapId(4), ..all() }), [""; 0]);
 }
 
 #[test]
-fn what_the_history_has_passed_is_said() {
+fn a_compacted_position_is_reported() {
     let mut replica = Replica::new(2_000);
     for at in 0..100 {
         replica.change(&[("key", Some(&format!("value {at}")))]);
@@ -186,7 +190,7 @@ fn a_replica_that_is_behind_the_scan_waits() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// Changes and pulls in any order: pulls of few bytes, so that a scan takes many.
+    /// Interleaves changes and pulls. Pulls are small, so a scan takes many.
     #[test]
     fn a_follower_ends_with_what_is_there(
         before in proptest::collection::vec((0usize..12, any::<bool>()), 0..30),

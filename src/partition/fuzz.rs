@@ -1,12 +1,12 @@
-//! Fuzz targets: what a partition keeps and sends. Entries, rows and their keys, kept answers, sessions as
-//! rows tell of them and as clients' stamps drive them, the meta of a checkpoint, a snapshot's chunks.
+//! Fuzz targets for a partition's formats: log entries, rows and row keys, deduplication records, session rows and
+//! stamps, checkpoint metadata and snapshot chunks.
 
 use super::checkpoint::{Position, decode_meta, encode_meta, index_of};
 use super::entry::{Batch, Marker, PartitionEntry, RowWrite};
 use super::rows::{self, PartitionRow};
 use super::sessions::KeptAnswer;
 use super::snapshot::{encode_chunk, read_chunk};
-use super::state::{Filling, State};
+use super::state::{State, StateBuilder};
 use super::*;
 use crate::error::{Code, Error};
 use crate::fuzzing::Fuzz;
@@ -98,7 +98,7 @@ fn row_key() {
         rows::map_row(SLOT, MapId(7), b"key\0with\0zeros"),
         rows::map_prefix(SLOT, MapId(7), b"\0"),
         rows::answer_row(SLOT, SessionId(1), 2),
-        rows::lot_row(SessionId(1), 2),
+        rows::packed_reply_row(SessionId(1), 2),
         rows::session_row(SessionId(3)),
         rows::job_row(JobId::new(SLOT, 99)),
         rows::dropped_row(MapId(4)),
@@ -117,8 +117,8 @@ fn row_key() {
             assert_eq!(rows::answer_row(slot, session, number)[7..], input[7..]);
             said.push("answer");
         }
-        if let Some((session, first)) = rows::parse_lot_row(input) {
-            assert_eq!(rows::lot_row(session, first)[7..], input[7..]);
+        if let Some((session, first)) = rows::parse_packed_reply_row(input) {
+            assert_eq!(rows::packed_reply_row(session, first)[7..], input[7..]);
             said.push("lot");
         }
         if let Some(session) = rows::parse_session_row(input) {
@@ -159,17 +159,17 @@ fn number_and_fence() {
     });
 }
 
-fn lot() -> Bytes {
-    let mut lot = lots::OpenLot::new(7);
-    lot.add(7, b"done");
-    lot.add(9, b"");
-    lot.add(8, &[3; lots::LARGEST]);
-    lot.finish(6).2
+fn packed() -> Bytes {
+    let mut packed = lots::PackedRowBuilder::new(7);
+    packed.add(7, b"done");
+    packed.add(9, b"");
+    packed.add(8, &[3; lots::MAX_PACKED_REPLY_BYTES]);
+    packed.finish(6).2
 }
 
 #[test]
 fn kept_lot() {
-    Fuzz::new("kept_lot", [lot(), Bytes::from_static(b"\x01")]).run(|input| {
+    Fuzz::new("kept_lot", [packed(), Bytes::from_static(b"\x01")]).run(|input| {
         let numbers: Vec<u64> = lots::numbers(input).collect();
         assert!(numbers.iter().all(|number| lots::find(input, *number).is_some()));
         match lots::check(input) {
@@ -240,7 +240,7 @@ fn snapshot_chunk() {
             let rows: Vec<_> = rows.collect();
             assert_eq!(encode_chunk(&rows), input, "one spelling");
             let memory = Memory::new(Some(1 << 20));
-            let mut filling = Filling::new(&memory, true);
+            let mut filling = StateBuilder::new(&memory, true);
             rows.iter().for_each(|(row, value)| filling.add(row, value));
             let ordered = rows.windows(2).all(|pair| pair[0].0 < pair[1].0);
             if ordered {
@@ -264,7 +264,7 @@ fn stamps(input: &[u8]) -> impl Iterator<Item = (u8, SessionStamp)> {
         let stamp = SessionStamp {
             session: SessionId(u64::from(session % 4) + 1),
             number,
-            // What the edge lets pass.
+            // The range that API validation accepts.
             lowest_unanswered: number_of(lowest, 1).clamp(1, number),
             previous: Some(number_of(previous, 2)).filter(|previous| *previous > 0 && *previous < number),
             first_sent: HybridTime(number_of(sent, 3) << (16 * (wide >> 4 & 1))),
@@ -274,7 +274,7 @@ fn stamps(input: &[u8]) -> impl Iterator<Item = (u8, SessionStamp)> {
     })
 }
 
-/// Drives sessions by stamps; gives how often each admission came.
+/// Drives sessions with stamps and returns the kinds of admission seen.
 fn drive(sessions: &mut Sessions, input: &[u8]) -> String {
     let mut now = HybridTime::from_ms(1_000);
     let mut seen = BTreeSet::new();
@@ -329,7 +329,7 @@ fn session_rows() {
         session.extend_from_slice(&number.to_le_bytes());
     }
     let mut seed = Vec::new();
-    for (kind, row) in [(1u8, session), (130, lot()[..20].to_vec()), (132, lot()[..15].to_vec()), (1, vec![])] {
+    for (kind, row) in [(1u8, session), (130, packed()[..20].to_vec()), (132, packed()[..15].to_vec()), (1, vec![])] {
         seed.push(kind);
         seed.push(row.len() as u8);
         seed.extend_from_slice(&row);

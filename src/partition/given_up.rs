@@ -1,6 +1,5 @@
-//! Numbers of one session that are refused: its client has given these writes up and has written to their
-//! slots since, and an older one is still waited for. In: ranges that stamps name. Out: whether a number
-//! is among them, and their bytes in the session's row. Pure.
+//! The abandoned write numbers of one session, stored as ranges in the session's row. The partition refuses them: the
+//! client abandoned these writes and has since written to their slots, while still waiting for an older write.
 
 use crate::types::NumberRange;
 use bytes::{Buf, BufMut, BytesMut};
@@ -9,14 +8,14 @@ use std::collections::BTreeMap;
 /// Bytes of a range in a row: first and last number, little-endian.
 const RANGE: usize = 16;
 
-/// Ranges of numbers, apart from each other.
+/// Disjoint ranges of write numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct GivenUp {
-    /// Last number by first.
+pub(super) struct AbandonedWrites {
+    /// Maps each range's first number to its last.
     ranges: BTreeMap<u64, u64>,
 }
 
-impl GivenUp {
+impl AbandonedWrites {
     /// How many ranges.
     pub(super) fn len(&self) -> usize {
         self.ranges.len()
@@ -30,12 +29,12 @@ impl GivenUp {
         self.ranges.range(..=number).next_back().is_some_and(|(_, last)| number <= *last)
     }
 
-    /// Adds a range; whether anything in it is new.
+    /// Adds a range. Returns whether it contains any new number.
     pub(super) fn add(&mut self, (mut first, mut last): NumberRange) -> bool {
         if first > last || self.ranges.range(..=first).next_back().is_some_and(|(_, known)| last <= *known) {
             return false;
         }
-        // What it touches becomes one with it.
+        // Merge overlapping and adjacent ranges.
         while let Some((&from, &to)) = self.ranges.range(..=last.saturating_add(1)).next_back()
             && to.saturating_add(1) >= first
         {
@@ -46,7 +45,7 @@ impl GivenUp {
         true
     }
 
-    /// Forgets what is below.
+    /// Removes all numbers below `lowest`.
     pub(super) fn forget_below(&mut self, lowest: u64) {
         while let Some((&first, &last)) = self.ranges.first_key_value()
             && first < lowest
@@ -65,16 +64,16 @@ impl GivenUp {
         }
     }
 
-    /// What a row has; `None` unless it is whole ranges.
+    /// Decodes the ranges; `None` if the last one is truncated.
     pub(super) fn decode(row: &[u8]) -> Option<Self> {
-        let mut given_up = GivenUp::default();
+        let mut abandoned = AbandonedWrites::default();
         if !row.len().is_multiple_of(RANGE) {
             return None;
         }
         for mut range in row.chunks_exact(RANGE) {
-            given_up.add((range.get_u64_le(), range.get_u64_le()));
+            abandoned.add((range.get_u64_le(), range.get_u64_le()));
         }
-        Some(given_up)
+        Some(abandoned)
     }
 }
 
@@ -86,48 +85,48 @@ mod tests {
 
     #[test]
     fn ranges_that_touch_become_one() {
-        let mut given_up = GivenUp::default();
-        assert!(given_up.is_empty() && given_up.add((3, 4)) && given_up.add((8, 8)) && given_up.add((5, 6)));
-        assert!(!given_up.add((4, 5)), "nothing is new");
-        assert!(!given_up.add((5, 4)), "nothing is in it");
-        assert_eq!(given_up.len(), 2);
-        assert!(given_up.add((7, 7)));
-        assert_eq!(given_up.ranges, BTreeMap::from([(3, 8)]));
-        assert!(given_up.add((1, u64::MAX)) && given_up.contains(u64::MAX));
+        let mut abandoned = AbandonedWrites::default();
+        assert!(abandoned.is_empty() && abandoned.add((3, 4)) && abandoned.add((8, 8)) && abandoned.add((5, 6)));
+        assert!(!abandoned.add((4, 5)), "nothing is new");
+        assert!(!abandoned.add((5, 4)), "nothing is in it");
+        assert_eq!(abandoned.len(), 2);
+        assert!(abandoned.add((7, 7)));
+        assert_eq!(abandoned.ranges, BTreeMap::from([(3, 8)]));
+        assert!(abandoned.add((1, u64::MAX)) && abandoned.contains(u64::MAX));
     }
 
     #[test]
     fn ranges_have_golden_bytes() {
-        let mut given_up = GivenUp::default();
-        given_up.add((3, 4));
-        given_up.add((258, 258));
+        let mut abandoned = AbandonedWrites::default();
+        abandoned.add((3, 4));
+        abandoned.add((258, 258));
         let mut out = BytesMut::new();
-        given_up.encode(&mut out);
+        abandoned.encode(&mut out);
         assert_eq!(&out[..], b"\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x02\x01\0\0\0\0\0\0\x02\x01\0\0\0\0\0\0");
-        assert_eq!(GivenUp::decode(&out), Some(given_up));
-        assert_eq!(GivenUp::decode(&out[1..]), None);
+        assert_eq!(AbandonedWrites::decode(&out), Some(abandoned));
+        assert_eq!(AbandonedWrites::decode(&out[1..]), None);
     }
 
     proptest! {
         #[test]
         fn it_is_a_set(steps in prop::collection::vec((1u64..60, 0u64..6, prop::bool::weighted(0.1)), 0..60)) {
-            let (mut given_up, mut model) = (GivenUp::default(), BTreeSet::new());
+            let (mut abandoned, mut model) = (AbandonedWrites::default(), BTreeSet::new());
             for (first, more, forget) in steps {
                 if forget {
-                    given_up.forget_below(first);
+                    abandoned.forget_below(first);
                     model.retain(|number| *number >= first);
                     continue;
                 }
                 let before = model.len();
                 model.extend(first..=first + more);
-                prop_assert_eq!(given_up.add((first, first + more)), model.len() > before);
+                prop_assert_eq!(abandoned.add((first, first + more)), model.len() > before);
             }
-            prop_assert!((0..70).all(|number| given_up.contains(number) == model.contains(&number)));
+            prop_assert!((0..70).all(|number| abandoned.contains(number) == model.contains(&number)));
             let runs = model.iter().filter(|number| !model.contains(&(*number + 1))).count();
-            prop_assert_eq!(given_up.len(), runs);
+            prop_assert_eq!(abandoned.len(), runs);
             let mut out = BytesMut::new();
-            given_up.encode(&mut out);
-            prop_assert_eq!(GivenUp::decode(&out), Some(given_up));
+            abandoned.encode(&mut out);
+            prop_assert_eq!(AbandonedWrites::decode(&out), Some(abandoned));
         }
     }
 }

@@ -1,8 +1,7 @@
-//! How hot a partition is: the commands that its executor answered lately, and the keys behind most of
-//! them. In: each command, as it is answered. Out: a reading, whenever somebody asks. Bounded and cheap:
-//! one command in [`ONE_OF`] is looked at, and [`KEPT`] keys are kept, by the space-saving rule (Metwally,
-//! Agrawal, El Abbadi 2005): a new key takes the place of the one with the lowest count, and inherits it as
-//! its error. Pure but for the lock: the time is passed in.
+//! Measures a partition's recent command rate and its hottest keys.
+//!
+//! It samples one command in [`SAMPLE_ONE_IN`] and tracks [`TRACKED_KEYS`] keys with the Space-Saving algorithm (Metwally, Agrawal, El
+//! Abbadi 2005): a new key replaces the one with the lowest count and inherits that count as its error.
 
 use crate::clock::Instant;
 use crate::types::{Op, Request};
@@ -12,31 +11,31 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
-/// One command of so many is looked at.
-const ONE_OF: u64 = 8;
-/// Keys that are kept for each span of time.
-const KEPT: usize = 32;
-/// A reading covers one such span at least, where there was so much time, and two at most.
+/// One command in this many is sampled.
+const SAMPLE_ONE_IN: u64 = 8;
+/// Keys tracked per time window.
+const TRACKED_KEYS: usize = 32;
+/// The window length. A reading covers one to two windows, once that much time has passed.
 const SPAN: Duration = Duration::from_secs(10);
-/// Keys that a reading names.
-const NAMED: usize = 3;
-/// Bytes of a key, and of its map's name, that are kept for people to read.
-const SHOWN: usize = 64;
-/// Samples from which on a key's share says anything.
-const ENOUGH: u64 = 64;
+/// Keys reported in a reading.
+const REPORTED_KEYS: usize = 3;
+/// Bytes of a key and of its map's name that are kept for display.
+const DISPLAY_BYTES: usize = 64;
+/// The minimum number of samples for a key's share to be meaningful.
+const MIN_SAMPLES: u64 = 64;
 
-/// A key that much of a partition's work is for.
+/// A key that accounts for much of a partition's load.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HotKey {
-    /// Its map, or the task that was asked for it.
+    /// The name of its map or task.
     pub map: String,
-    /// The key, for people: what is no text is escaped, and its end may be left out.
+    /// The key for display: escaped and possibly truncated.
     pub key: String,
     /// At least this share of the partition's commands, in percent.
     pub percent: u32,
 }
 
-/// What was asked of a partition lately.
+/// A partition's recent load.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeatReading {
     /// Commands a second.
@@ -56,17 +55,17 @@ pub struct Heat {
 }
 
 impl Heat {
-    /// A command was answered.
+    /// Records an answered command.
     pub fn answered(&self, request: &Request) {
         let number = self.commands.fetch_add(1, Relaxed);
-        // Drawn from the number, so that nothing that comes in a rhythm is always or never looked at.
+        // Hash the counter so that sampling does not alias with periodic workloads.
         let drawn = scramble(number);
-        if drawn.is_multiple_of(ONE_OF) {
-            self.sample(Instant::now(), number, drawn / ONE_OF, &request.op);
+        if drawn.is_multiple_of(SAMPLE_ONE_IN) {
+            self.sample(Instant::now(), number, drawn / SAMPLE_ONE_IN, &request.op);
         }
     }
 
-    /// A command found no room in the mailbox.
+    /// Records a command that was rejected because the mailbox was full.
     pub fn refused(&self) {
         self.refused.fetch_add(1, Relaxed);
     }
@@ -81,7 +80,7 @@ impl Heat {
         }
     }
 
-    /// What was asked up to now.
+    /// The load up to `now`.
     pub fn read(&self, now: Instant) -> HeatReading {
         let (commands, refused) = (self.commands.load(Relaxed), self.refused.load(Relaxed));
         let mut spans = self.spans.lock().unwrap_or_else(PoisonError::into_inner);
@@ -96,7 +95,7 @@ impl Heat {
     }
 }
 
-/// The entry that a command works on; of many, one that is drawn. None of one that walks.
+/// The entry that a command accesses: a random one if there are several, none for a scan.
 fn worked_on(op: &Op, drawn: u64) -> Option<(&str, &[u8])> {
     let one_of = |count: usize| (drawn % count.max(1) as u64) as usize;
     let key = match op {
@@ -120,7 +119,7 @@ fn scramble(number: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// The span under way, and the one before it.
+/// The current and the previous window.
 #[derive(Debug, Default)]
 struct Spans {
     last: Option<Span>,
@@ -128,11 +127,11 @@ struct Spans {
 }
 
 impl Spans {
-    /// The span that this moment belongs to; `commands` and `refused` are the counts at the moment.
+    /// The window that contains `now`; `commands` and `refused` are the current totals.
     fn at(&mut self, now: Instant, commands: u64, refused: u64) -> &mut Span {
         let age = self.now.as_ref().map(|span| now.saturating_duration_since(span.began));
         if age.is_some_and(|age| age >= SPAN) {
-            // Of a span that nothing followed for long nothing is worth telling.
+            // Discard a window that ended long ago.
             self.last = self.now.take().filter(|_| age < Some(2 * SPAN));
         }
         self.now.get_or_insert_with(|| Span { began: now, commands, refused, samples: 0, kept: Vec::new() })
@@ -150,18 +149,18 @@ impl Spans {
 #[derive(Debug)]
 struct Span {
     began: Instant,
-    /// Counts at its beginning.
+    /// Totals at the start of the window.
     commands: u64,
     refused: u64,
     samples: u64,
-    kept: Vec<Kept>,
+    kept: Vec<TrackedKey>,
 }
 
 #[derive(Clone, Debug)]
-struct Kept {
+struct TrackedKey {
     hash: u64,
     count: u64,
-    /// So many of the count may be other keys'.
+    /// How much of the count may belong to other keys.
     error: u64,
     map: Box<str>,
     key: Box<[u8]>,
@@ -179,11 +178,18 @@ impl Span {
             kept.count += 1;
             return;
         }
-        // Copied: a slice would keep the whole message in RAM that it came with.
-        let shown = key[..key.len().min(SHOWN)].into();
-        let name: String = map.chars().take(SHOWN).collect();
-        let new = |error| Kept { hash, count: error + 1, error, map: name.into(), key: shown, cut: key.len() > SHOWN };
-        if self.kept.len() < KEPT {
+        // Copy, because a slice would keep the whole message in RAM.
+        let shown = key[..key.len().min(DISPLAY_BYTES)].into();
+        let name: String = map.chars().take(DISPLAY_BYTES).collect();
+        let new = |error| TrackedKey {
+            hash,
+            count: error + 1,
+            error,
+            map: name.into(),
+            key: shown,
+            cut: key.len() > DISPLAY_BYTES,
+        };
+        if self.kept.len() < TRACKED_KEYS {
             self.kept.push(new(0));
         } else if let Some(lowest) = self.kept.iter_mut().min_by_key(|kept| kept.count) {
             *lowest = new(lowest.count);
@@ -191,13 +197,13 @@ impl Span {
     }
 }
 
-/// The keys with the most samples that are certainly theirs.
+/// The keys with the highest guaranteed counts.
 fn hottest(spans: &[&Span]) -> Vec<HotKey> {
     let samples: u64 = spans.iter().map(|span| span.samples).sum();
-    if samples < ENOUGH {
+    if samples < MIN_SAMPLES {
         return Vec::new();
     }
-    let mut sums: Vec<(u64, &Kept)> = Vec::new();
+    let mut sums: Vec<(u64, &TrackedKey)> = Vec::new();
     for kept in spans.iter().flat_map(|span| &span.kept) {
         let certain = kept.count - kept.error;
         match sums.iter_mut().find(|(_, known)| known.hash == kept.hash) {
@@ -206,12 +212,12 @@ fn hottest(spans: &[&Span]) -> Vec<HotKey> {
         }
     }
     sums.sort_by(|a, b| b.0.cmp(&a.0).then_with(|| a.1.key.cmp(&b.1.key)));
-    let shown = |(sum, kept): (u64, &Kept)| HotKey {
+    let shown = |(sum, kept): (u64, &TrackedKey)| HotKey {
         map: kept.map.to_string(),
         key: kept.key.escape_ascii().to_string() + if kept.cut { "..." } else { "" },
         percent: (sum * 100 / samples) as u32,
     };
-    sums.into_iter().take(NAMED).map(shown).filter(|key| key.percent > 0).collect()
+    sums.into_iter().take(REPORTED_KEYS).map(shown).filter(|key| key.percent > 0).collect()
 }
 
 #[cfg(test)]
@@ -224,7 +230,7 @@ mod tests {
         Op::Get { map: "m".to_owned(), key: Bytes::copy_from_slice(key.as_bytes()) }
     }
 
-    /// Commands as they come, `per_second` of them, for so many seconds.
+    /// Simulates `per_second` commands per second for `seconds`.
     fn work(heat: &Heat, from: Instant, seconds: u64, per_second: u64, key: impl Fn(u64) -> String) -> Instant {
         let step = Duration::from_secs(1) / per_second as u32;
         let mut now = from;
@@ -232,8 +238,8 @@ mod tests {
             now = from + step * at as u32;
             let number = heat.commands.fetch_add(1, Relaxed);
             let drawn = scramble(number);
-            if drawn.is_multiple_of(ONE_OF) {
-                heat.sample(now, number, drawn / ONE_OF, &get(&key(at)));
+            if drawn.is_multiple_of(SAMPLE_ONE_IN) {
+                heat.sample(now, number, drawn / SAMPLE_ONE_IN, &get(&key(at)));
             }
         }
         now + step
@@ -252,11 +258,11 @@ mod tests {
         let reading = heat.read(now);
         assert!((950..=1_050).contains(&reading.per_second), "{reading:?}");
         assert_eq!((reading.keys[0].map.as_str(), reading.keys[0].key.as_str()), ("m", "hot"));
-        // Never more than it is, but for the luck of the draw; less by what may be others'.
+        // A lower bound, apart from sampling noise, because the error is subtracted.
         assert!((18..=28).contains(&reading.keys[0].percent), "{reading:?}");
         assert!(reading.keys.iter().skip(2).all(|key| key.percent <= 3), "{reading:?}");
         let spans = heat.spans.lock().expect("lock");
-        assert!(spans.all().iter().all(|span| span.kept.len() <= KEPT));
+        assert!(spans.all().iter().all(|span| span.kept.len() <= TRACKED_KEYS));
     }
 
     #[test]
@@ -273,8 +279,8 @@ mod tests {
     }
 
     #[test]
-    fn a_rhythm_does_not_deceive() {
-        // Two keys by turns: to look at every eighth command would see one of them.
+    fn sampling_does_not_alias_with_a_periodic_workload() {
+        // Two alternating keys: sampling exactly every eighth command would see only one.
         let heat = Heat::default();
         let now = work(&heat, Instant::now(), 10, 1_000, |at| (at % 2).to_string());
         let keys = heat.read(now).keys;

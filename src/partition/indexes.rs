@@ -1,7 +1,6 @@
-//! What is counted and found beside a replica's rows: when rows expire, and entries and bytes per
-//! map. In: every put and delete of a row, in the order in which they are applied, and all rows
-//! at a start; so each replica has the same, and a new leader has them at once. Out: look-ups.
-//! They are RAM only, rebuilt from rows, never written.
+//! In-memory indexes over a replica's rows: expiry times, and entries and bytes per map. They are rebuilt from the rows
+//! at startup and updated on every apply, so all replicas agree and a new leader has them immediately. They are never
+//! persisted.
 
 use super::cells::Before;
 use super::expiry::ExpiryIndex;
@@ -10,10 +9,10 @@ use crate::types::{HybridTime, MapId, StoredValue};
 use keystead_stream::engine::rows::id_of;
 use std::collections::BTreeMap;
 
-/// What a replica holds of a map.
+/// The size of a map in one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MapSize {
-    /// Entries, those included that have expired and are not deleted yet.
+    /// Entries, including expired ones that are not deleted yet.
     pub entries: u64,
     /// Bytes of their row keys and stored values.
     pub bytes: u64,
@@ -53,7 +52,7 @@ impl Indexes {
         if rows::is_map_row(row) { StoredValue::expiry_of(value) } else { 0 }
     }
 
-    /// A row was put; `before` is what was there.
+    /// Records a put; `before` describes the previous value.
     pub(super) fn on_put(&mut self, row: &[u8], value: &[u8], expires_ms: u64, before: Option<Before>) {
         self.expiry.moved(row, before.map_or(0, |before| before.expires_ms), expires_ms);
         if let Some(map) = rows::map_of(row) {
@@ -73,7 +72,7 @@ impl Indexes {
         }
     }
 
-    /// A row was deleted; `before` is what was there.
+    /// Records a delete; `before` describes the previous value.
     pub(super) fn on_delete(&mut self, row: &[u8], before: Before) {
         self.expiry.moved(row, before.expires_ms, 0);
         if let Some(map) = rows::map_of(row)
@@ -99,7 +98,7 @@ impl Indexes {
         self.expiry.held()
     }
 
-    /// What there is of a map.
+    /// The size of a map.
     pub(super) fn map_size(&self, map: MapId) -> MapSize {
         self.maps.get(&map).copied().unwrap_or_default()
     }

@@ -1,7 +1,6 @@
-//! The rows of job tasks. Pure: a step and the present rows in, a reply and row writes out.
+//! The state machine of job tasks: a pure function from a step and the current rows to a reply and row writes.
 //!
-//! An attempt's steps count only while it is the row's latest: what an attempt on a peer that lost
-//! its leadership still says changes nothing.
+//! Only the latest attempt's steps have an effect, which fences attempts on peers that lost leadership.
 
 use super::entry::RowWrite;
 use super::operations::Done;
@@ -14,17 +13,17 @@ use bytes::Bytes;
 /// Jobs that a partition keeps, ended ones included.
 pub const MAX_JOBS: usize = 1024;
 
-/// Attempts after which a job whose peers are lost is given up.
+/// A job fails after this many attempts were lost with their peers.
 pub const MAX_ATTEMPTS: u32 = 5;
 
 /// How long an ended job is kept, with its result.
 pub const KEEP_MS: u64 = 600_000;
 
-/// The longest answer that a list shows.
-const LISTED: usize = 1024;
+/// The largest result that a listing includes.
+const MAX_LISTED_RESULT_BYTES: usize = 1024;
 
-/// Jobs that one step forgets at most.
-const FORGET: usize = 64;
+/// The most jobs that one step deletes.
+const MAX_DELETED_PER_STEP: usize = 64;
 
 /// A row: version (1), then MessagePack of a [`JobInfo`] with field names.
 const VERSION: u8 = 1;
@@ -86,18 +85,19 @@ pub(super) fn execute(view: &View, id: JobId, step: &JobStep, now_ms: u64) -> Re
     }
 }
 
-/// A job as lists show it: without what may be long, so that a list stays short.
+/// A job without its large fields, for listings.
 fn listed(mut job: JobInfo) -> JobInfo {
     job.payload.data = Bytes::new();
-    job.outcome = job.outcome.filter(|outcome| outcome.as_ref().map_or(0, |answer| answer.data.len()) <= LISTED);
+    job.outcome =
+        job.outcome.filter(|outcome| outcome.as_ref().map_or(0, |answer| answer.data.len()) <= MAX_LISTED_RESULT_BYTES);
     job
 }
 
 fn start(view: &View, id: JobId, step: &JobStep, now_ms: u64) -> Result<Done> {
     let JobStep::Start { name, key, payload, time_ms } = step else { return Err(Error::internal("no start")) };
     if view.scan_rows(&rows::job_prefix(), None, MAX_JOBS)?.len() >= MAX_JOBS {
-        let what = format!("the partition keeps {MAX_JOBS} jobs already");
-        return Err(Error::new(Code::Overloaded, what).remedy("ended jobs are forgotten after ten minutes"));
+        let what = format!("the partition already holds {MAX_JOBS} jobs");
+        return Err(Error::new(Code::Overloaded, what).remedy("finished jobs are deleted after ten minutes"));
     }
     changed(JobInfo {
         id,
@@ -122,7 +122,7 @@ fn forget(view: &View, now_ms: u64) -> Result<Done> {
     let mut writes = Vec::new();
     for (row, value) in view.scan_rows(&rows::job_prefix(), None, usize::MAX)? {
         let job = decode(&value)?;
-        if job.state.ended() && job.ended_ms + KEEP_MS < now_ms && writes.len() < FORGET {
+        if job.state.ended() && job.ended_ms + KEEP_MS < now_ms && writes.len() < MAX_DELETED_PER_STEP {
             writes.push(RowWrite::drop(row));
         }
     }
@@ -133,7 +133,7 @@ fn cancelled(id: JobId) -> Error {
     Error::new(Code::TaskCancelled, format!("job {id} was cancelled"))
 }
 
-/// What a step makes of a job.
+/// Applies a step to a job.
 fn advance(mut job: JobInfo, step: &JobStep, now_ms: u64) -> Result<Done> {
     let (id, of_latest) = (job.id, |attempt: u32| job.state == JobState::Running && attempt == job.attempt);
     match step {
@@ -142,15 +142,15 @@ fn advance(mut job: JobInfo, step: &JobStep, now_ms: u64) -> Result<Done> {
                 return end(job, JobState::Cancelled, now_ms, Err(cancelled(id)));
             }
             if now_ms >= job.deadline_ms {
-                let error = Error::new(Code::TaskOverrun, format!("job {id} was not through in its time"));
+                let error = Error::new(Code::TaskOverrun, format!("job {id} did not finish within its time limit"));
                 return end(job, JobState::Failed, now_ms, Err(error));
             }
             if *attempt > MAX_ATTEMPTS {
-                let what = format!("job {id} was begun {MAX_ATTEMPTS} times, and its peer was lost each time");
+                let what = format!("job {id} was started {MAX_ATTEMPTS} times, and its peer was lost each time");
                 return end(job, JobState::Failed, now_ms, Err(Error::new(Code::JobGaveUp, what)));
             }
             if job.state == JobState::Queued {
-                // Why it waited.
+                // Clear the reason for waiting.
                 job.text.clear();
             }
             job.state = JobState::Running;
@@ -168,13 +168,13 @@ fn advance(mut job: JobInfo, step: &JobStep, now_ms: u64) -> Result<Done> {
             if job.state == JobState::Queued && job.text == *text {
                 return unchanged(job);
             }
-            // Whatever ran it leads no more.
+            // The peer that ran it is no longer the leader.
             job.state = JobState::Queued;
             job.node = None;
             job.text = text.clone();
             changed(job)
         }
-        // Nobody asked it to end: its peer lost the leadership, and the next attempt goes on.
+        // No cancellation was requested: the peer lost leadership, and the next attempt continues.
         JobStep::End { outcome: Err(error), .. } if error.code == Code::TaskCancelled && !job.cancelling => {
             unchanged(job)
         }
@@ -238,8 +238,8 @@ mod tests {
     fn lists_leave_out_what_is_long() {
         let answer = |len| TaskPayload { codec: ValueCodec::Json, data: vec![b'1'; len].into() };
         let done = |len| JobInfo { outcome: Some(Ok(answer(len))), ..queued() };
-        assert_eq!(listed(done(LISTED)).outcome, Some(Ok(answer(LISTED))));
-        assert_eq!(listed(done(LISTED + 1)).outcome, None);
+        assert_eq!(listed(done(MAX_LISTED_RESULT_BYTES)).outcome, Some(Ok(answer(MAX_LISTED_RESULT_BYTES))));
+        assert_eq!(listed(done(MAX_LISTED_RESULT_BYTES + 1)).outcome, None);
         assert!(listed(done(1)).payload.data.is_empty());
     }
 

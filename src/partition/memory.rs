@@ -1,10 +1,9 @@
-//! A node's account of the RAM that its partitions' state takes, and the rules that follow from a
-//! limit. In: what each replica holds and how much of that no checkpoint has yet. Out: when values
-//! are to leave RAM, when to checkpoint, when to slow down, when to refuse. Pure numbers and a
-//! wake-up: it evicts nothing itself (see `node::memory_keeper`).
+//! Accounts for the RAM used by a node's partition state, and derives from the limit when to evict, checkpoint, apply
+//! backpressure and reject writes. It only keeps counters and sends wake-ups; the node's memory keeper does the
+//! evicting.
 //!
-//! What counts: keys, values and their overheads, rows that changed, indexes, and whatever else
-//! reports here. What does not: the process itself, connections, the log's cache, the backend's.
+//! It counts keys, values and their overhead, dirty rows, indexes and anything else reported to it. It excludes the
+//! process itself, connections, and the caches of the log and the backend.
 
 use super::replica::ReplicaState;
 use crate::flow::BackgroundThrottle;
@@ -16,45 +15,45 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
 
-/// How an entry's applying waits for room at most: then it goes on, so that a disk that does not
-/// take checkpoints slows a peer down and never stops its log.
-pub(super) const STALL_AT_MOST: Duration = Duration::from_secs(2);
+/// The longest that applying an entry waits for memory. With this bound, a disk that fails checkpoints slows a peer
+/// down but never stops its log.
+pub(super) const MAX_STALL: Duration = Duration::from_secs(2);
 
-/// Values leave RAM above this share of the limit: the rest is for what comes faster than it goes.
+/// Eviction starts above this fraction of the limit. The rest is headroom for bursts.
 const EVICT_ABOVE: (u64, u64) = (8, 16);
-/// ... until no more than this share is used.
+/// Eviction stops at this fraction.
 const EVICT_TO: (u64, u64) = (7, 16);
-/// Writes are refused above this share when nothing is left that could leave RAM.
+/// Writes are rejected above this fraction if nothing is left to evict.
 const REFUSE_ABOVE: (u64, u64) = (15, 16);
-/// Checkpoints are made early when rows that changed take more than this share.
+/// Checkpoints start early when dirty rows exceed this fraction.
 const CHECKPOINT_ABOVE: (u64, u64) = (3, 32);
-/// Applying waits for checkpoints when rows that changed take more than this share.
+/// Apply waits for checkpoints when dirty rows exceed this fraction.
 const STALL_ABOVE: (u64, u64) = (5, 32);
-/// Rows that are loaded at a start keep their values up to this share.
+/// Rows loaded at startup keep their values in RAM up to this fraction.
 const LOAD_TO: (u64, u64) = (7, 16);
 
 /// Counts since the process began.
 #[derive(Debug, Default)]
 pub struct MemoryStats {
-    /// Values that left RAM.
+    /// Values evicted from RAM.
     pub evicted: AtomicU64,
     /// Values read from the backend.
     pub cold_reads: AtomicU64,
-    /// Of these, those that were read where a thread should not have waited.
+    /// Cold reads that blocked a thread that should not block.
     pub cold_reads_inline: AtomicU64,
-    /// Entries whose applying waited for room.
+    /// Log entries whose apply waited for memory.
     pub stalls: AtomicU64,
     /// Writes that were refused.
     pub refused: AtomicU64,
 }
 
-/// The limit of a node's account.
+/// A node's memory limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryLimit {
-    /// Bytes that the state may take; `None`: as many as there are.
+    /// Bytes that the state may use; `None` for unlimited.
     pub bytes: Option<u64>,
-    /// Bytes above which values leave RAM; `None`: half of the limit. Less only makes
-    /// them leave sooner, down to none that stay: for tests.
+    /// The eviction threshold in bytes; `None` for half of the limit. Tests lower it to evict sooner, or to evict
+    /// everything.
     pub evict_above: Option<u64>,
 }
 
@@ -64,22 +63,22 @@ impl From<Option<u64>> for MemoryLimit {
     }
 }
 
-/// A node's account of the RAM that its partitions' state takes.
+/// Accounts for the RAM used by a node's partition state.
 #[derive(Debug)]
 pub struct Memory {
     limit: Option<u64>,
     evict_above: Option<u64>,
     used: AtomicU64,
     dirty: AtomicU64,
-    /// Nothing is left to evict, and still too much is used.
+    /// Usage is too high and nothing is left to evict.
     exhausted: AtomicBool,
     wanted: Notify,
-    /// Changes whenever there may be room again.
+    /// Changes whenever memory may have been freed.
     room: watch::Sender<u64>,
     replicas: Mutex<BTreeMap<ReplicaKey, Weak<ReplicaState>>>,
-    /// Leave to write a whole state, or to take one in.
+    /// Permits to write or install a full state.
     pub(super) whole: Semaphore,
-    /// How much time is taken for whole states.
+    /// Throttles work on full states.
     pub ease: BackgroundThrottle,
     /// Counts.
     pub stats: MemoryStats,
@@ -87,10 +86,10 @@ pub struct Memory {
 
 /// States that a node writes or takes in at once: while some wait for the disk others compute. How much time all of them
 /// take together is up to [`BackgroundThrottle`].
-const WHOLE_AT_ONCE: usize = 4;
+const MAX_CONCURRENT_FULL_STATES: usize = 4;
 
 impl Memory {
-    /// An account with a limit in bytes, or none.
+    /// Creates the accounting with an optional limit in bytes.
     pub fn new(limit: impl Into<MemoryLimit>) -> Arc<Self> {
         let MemoryLimit { bytes: limit, evict_above } = limit.into();
         Arc::new(Memory {
@@ -101,7 +100,7 @@ impl Memory {
             exhausted: AtomicBool::new(false),
             wanted: Notify::new(),
             room: watch::Sender::new(0),
-            whole: Semaphore::new(WHOLE_AT_ONCE),
+            whole: Semaphore::new(MAX_CONCURRENT_FULL_STATES),
             replicas: Mutex::default(),
             ease: BackgroundThrottle::default(),
             stats: MemoryStats::default(),
@@ -127,7 +126,7 @@ impl Memory {
         self.limit.map_or(u64::MAX, |limit| limit / of * part)
     }
 
-    /// Something that counts has grown or shrunk, from so many bytes to so many.
+    /// Records that an allocation changed from `before` to `now` bytes.
     pub fn account(&self, before: usize, now: usize) {
         adjust(&self.used, before, now);
         if now > before && self.used() > self.evict_above() {
@@ -147,7 +146,7 @@ impl Memory {
         }
     }
 
-    /// Bytes that should leave RAM.
+    /// Bytes that should be evicted.
     pub fn excess(&self) -> u64 {
         match self.used() > self.evict_above() {
             true => self.used() - self.share(EVICT_TO).min(self.evict_above()),
@@ -155,24 +154,24 @@ impl Memory {
         }
     }
 
-    /// Whether rows that changed take so much that checkpoints are due.
+    /// Whether dirty rows use enough memory that checkpoints are due.
     pub fn wants_checkpoints(&self) -> bool {
         self.dirty() > self.share(CHECKPOINT_ABOVE)
     }
 
-    /// Whether what grows the state must be slowed down.
+    /// Whether writes that grow the state need backpressure.
     pub fn is_stalled(&self) -> bool {
         let over = self.used() > self.limit.unwrap_or(u64::MAX) && !self.exhausted.load(Relaxed);
         over || self.dirty() > self.share(STALL_ABOVE)
     }
 
-    /// Whether the limit is reached and nothing is left to evict: writes are refused; reads,
-    /// deletions and expiry go on. What a map's own limit evicts is decided above.
+    /// Whether the limit is reached and nothing is left to evict. Writes are then rejected; reads, deletions and expiry
+    /// continue. Eviction under a map's own limit is decided by the executor.
     pub fn is_exhausted(&self) -> bool {
         self.exhausted.load(Relaxed) && self.used() > self.share(REFUSE_ABOVE)
     }
 
-    /// Whether values of rows that come from a checkpoint may stay in RAM, `more` bytes counted.
+    /// Whether values loaded from a checkpoint may stay in RAM, given `more` unreported bytes.
     pub(super) fn has_room_for(&self, more: usize) -> bool {
         self.used().saturating_add(more as u64) < self.share(LOAD_TO)
     }
@@ -182,19 +181,19 @@ impl Memory {
         self.limit.map_or(usize::MAX, |limit| (limit / 256).clamp(64 << 10, 8 << 20) as usize)
     }
 
-    /// The keeper found nothing more to evict, or something again.
+    /// Records whether the memory keeper has run out of values to evict.
     pub fn set_exhausted(&self, exhausted: bool) {
         self.exhausted.store(exhausted, Relaxed);
         self.made_room();
     }
 
-    /// Tells those that wait that there may be room.
+    /// Wakes the tasks that wait for memory.
     pub fn made_room(&self) {
         self.room.send_modify(|changes| *changes += 1);
     }
 
-    /// Waits until there is room, or until enough is enough.
-    pub(super) async fn wait_for_room(&self) {
+    /// Waits until memory is available, or until the stall times out.
+    pub(super) async fn wait_for_memory(&self) {
         self.stats.stalls.fetch_add(1, Relaxed);
         let mut room = self.room.subscribe();
         let wait = async {
@@ -205,11 +204,11 @@ impl Memory {
                 }
             }
         };
-        // However it ends, the entry is applied.
-        let _ = crate::clock::timeout(STALL_AT_MOST, wait).await;
+        // The entry is applied even after a timeout.
+        let _ = crate::clock::timeout(MAX_STALL, wait).await;
     }
 
-    /// Waits until more is used, or changed, than should be.
+    /// Waits until eviction or a checkpoint is needed.
     pub async fn wanted(&self) {
         self.wanted.notified().await;
     }
@@ -222,7 +221,7 @@ impl Memory {
         self.registry().insert(key, Arc::downgrade(state));
     }
 
-    /// The replicas that count here, in order of their keys.
+    /// The registered replicas, in key order.
     pub fn replicas(&self) -> Vec<Arc<ReplicaState>> {
         let mut all = self.registry();
         all.retain(|_, state| state.strong_count() > 0);
@@ -276,16 +275,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_for_room_ends_with_room_or_after_a_while() {
+    async fn a_stall_ends_when_memory_is_freed_or_on_timeout() {
         let memory = Memory::new(Some(1600));
         memory.account_dirty(0, 1000);
         let begun = crate::clock::Instant::now();
-        memory.wait_for_room().await;
-        assert_eq!(begun.elapsed(), STALL_AT_MOST);
-        // That wait has asked already: what follows is the next one's.
+        memory.wait_for_memory().await;
+        assert_eq!(begun.elapsed(), MAX_STALL);
+        // Consume the first wait's notification, so the next one comes from the second wait.
         memory.wanted().await;
         let (waits, begun) = (memory.clone(), crate::clock::Instant::now());
-        let waiting = crate::clock::spawn(async move { waits.wait_for_room().await });
+        let waiting = crate::clock::spawn(async move { waits.wait_for_memory().await });
         memory.wanted().await;
         memory.account_dirty(1000, 0);
         memory.made_room();

@@ -1,7 +1,7 @@
-//! A partition's replica: rows, sessions, the executor on its leader, snapshots.
+//! A partition's replica: rows, sessions, snapshots, and the executor on the leader.
 //!
-//! In flow requests and committed entries; out flow batches for the log, and answers that apply's
-//! verdict has released. Nothing here opens a connection, a file or a thread of its own.
+//! It turns requests into batches for the log, applies committed entries, and replies once a batch has taken effect. It
+//! opens no connections, files or threads.
 
 mod cancelled;
 mod cells;
@@ -39,11 +39,11 @@ mod walk;
 #[doc(hidden)]
 pub use crate::flow::{BackgroundThrottle as Ease, background::Priority as Haste};
 pub use cancelled::Cancelled;
-pub use cold::{Hand, Pinned};
+pub use cold::{Pinned, SweepCursor};
 pub use copies::{CopyPool, MapCopies, MapCopy};
 pub use feed::{Compacted, Feed, FeedChange, FeedLimits, FeedPage, FeedPool};
 pub use fence::Fence;
-pub use follow::{Followed, Step};
+pub use follow::{Step, WatchTarget};
 pub use heat::{Heat, HeatReading, HotKey};
 pub use indexes::MapSize;
 pub use memory::{Memory, MemoryLimit, MemoryStats};
@@ -52,7 +52,11 @@ pub use overlay::{MapDirectory, View};
 pub use replica::ReplicaState;
 pub use sessions::{Admission, SessionLimits, Sessions};
 pub use snapshot::ReplicaMachine;
-pub use user_code::{PAGE_BYTES, Page, Place, SlotView, TaskCall, TaskOutcome, TaskRunner, TaskWrite};
+pub use user_code::{EntryPosition, PAGE_BYTES, Page, SlotView, TaskCall, TaskOutcome, TaskRunner, TaskWrite};
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::{EntryPosition as Place, SweepCursor as Hand, WatchTarget as Followed};
 
 #[cfg(test)]
 mod cold_tests;

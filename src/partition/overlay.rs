@@ -1,13 +1,12 @@
-//! What an executor has computed and not yet seen applied: row values with the number of the
-//! batch that carries them. A view shows entries as they are at the executor's time. Cheap to
-//! share with user code: a shared overlay is copied only when it changes meanwhile.
+//! The overlay holds rows that an executor has computed but that are not applied yet, each with its batch number. A
+//! view shows entries at the executor's time. The overlay is copy-on-write, so it is cheap to share with user code.
 
 use super::copies::MapCopy;
 use super::expiry::is_expired;
 use super::indexes::Indexes;
 use super::replica::ReplicaState;
 use super::rows;
-use super::user_code::{PAGE_BYTES, Page, Place, SlotView};
+use super::user_code::{EntryPosition, PAGE_BYTES, Page, SlotView};
 use crate::error::{Code, Error, Result};
 use crate::types::{MapDescriptor, MapId, Slot, StoredValue};
 use bytes::Bytes;
@@ -37,12 +36,12 @@ pub trait MapDirectory: Send + Sync + 'static {
     fn request_newest_version(&self) {}
 }
 
-/// Rows that a page is gathered by, so that it ends soon after it is full.
+/// Rows read per step when filling a page, which bounds the overshoot.
 const PAGE_STEP: usize = 16;
 
 type Pending = BTreeMap<Bytes, (u64, Option<Bytes>)>;
 
-/// Expired rows that a view remembers having hidden, at most; the rest is found by the clock.
+/// The most hidden expired rows that a view records; the expiry timer finds the rest.
 const HIDDEN_ROWS: usize = 1_024;
 
 /// The rows of a replica as its executor sees them: the overlay above the applied state, without
@@ -53,7 +52,7 @@ pub struct View {
     pub(super) pending: Arc<Pending>,
     maps: Arc<dyn MapDirectory>,
     now_ms: u64,
-    /// Expired rows that somebody looked for. Who hides them must commit that they are gone.
+    /// Expired rows that were hidden from a read. The executor must commit their deletion.
     hidden: Arc<Mutex<BTreeSet<Bytes>>>,
 }
 
@@ -69,7 +68,7 @@ impl View {
         self.now_ms
     }
 
-    /// Shows entries as at this time from now on.
+    /// Sets the view's time.
     pub fn set_now(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
         self.hidden().clear();
@@ -79,12 +78,12 @@ impl View {
         self.hidden.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The expired rows that were looked for since this was last asked.
+    /// Takes the expired rows hidden since the last call.
     pub fn take_hidden(&self) -> BTreeSet<Bytes> {
         std::mem::take(&mut *self.hidden())
     }
 
-    /// Whether a row that expires then is to be hidden; takes note of it.
+    /// Whether a row with this expiry time must be hidden; records it if so.
     pub(super) fn hides(&self, row: &[u8], expires_ms: u64) -> bool {
         let expired = is_expired(expires_ms, self.now_ms);
         if expired {
@@ -96,7 +95,7 @@ impl View {
         expired
     }
 
-    /// When a row that is there expires (0: never), whether it is shown or not.
+    /// An existing row's expiry time (0: never), even if it is hidden.
     pub fn expiry(&self, row: &[u8]) -> Option<u64> {
         match self.pending.get(row) {
             Some((_, value)) => value.as_ref().map(|value| Indexes::expiry_of(row, value)),
@@ -104,7 +103,7 @@ impl View {
         }
     }
 
-    /// Whether anything may have to be hidden: else nobody need look.
+    /// Whether any row may have expired. If not, callers can skip the check.
     pub(super) fn may_hide(&self) -> bool {
         !self.pending.is_empty() || self.replica.next_expiry().is_some_and(|at| is_expired(at, self.now_ms))
     }
@@ -129,7 +128,7 @@ impl View {
         Ok(value.filter(|value| !self.hides(row, Indexes::expiry_of(row, value))))
     }
 
-    /// Whether a row is there; never reads the backend.
+    /// Whether a row exists; never reads the backend.
     pub fn contains(&self, row: &[u8]) -> bool {
         self.expiry(row).is_some_and(|expires_ms| !self.hides(row, expires_ms))
     }
@@ -139,12 +138,12 @@ impl View {
         self.pending.get(row).map(|(number, _)| *number)
     }
 
-    /// Puts a batch's write on top.
+    /// Adds a batch's write to the overlay.
     pub fn write(&mut self, number: u64, row: Bytes, value: Option<Bytes>) {
         Arc::make_mut(&mut self.pending).insert(row, (number, value));
     }
 
-    /// Takes away what batch `number` wrote: it is applied.
+    /// Removes the writes of batch `number`, which has been applied.
     pub fn settle(&mut self, number: u64, rows: &[Bytes]) {
         let pending = Arc::make_mut(&mut self.pending);
         for row in rows {
@@ -174,15 +173,14 @@ impl View {
         let map = self.maps.map(name);
         let map = map.ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))?;
         if map.options.replicated {
-            let what = format!("the map {name:?} is replicated, and lies in no task's slot");
+            let what = format!("the map {name:?} is replicated and is not in any task's slot");
             return Err(Error::new(Code::TaskOutsideSlot, what)
                 .remedy("read its copy with the context's `replicated`; write it from outside of tasks"));
         }
         Ok(map)
     }
 
-    /// Entries' rows that start with `prefix`, in order, from `after` (exclusive) on, at most
-    /// `limit`: both layers merged, without what has expired.
+    /// Up to `limit` unexpired rows that start with `prefix` and follow `after`, in order, from both layers.
     pub(super) fn scan_rows(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
         let mut shown = Vec::new();
         let mut after = after.map(Bytes::copy_from_slice);
@@ -255,7 +253,7 @@ impl SlotView for View {
         rows.into_iter().map(|(row, value)| decode_entry(&row, &value)).collect()
     }
 
-    fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&Place>, limit: usize) -> Result<Page> {
+    fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&EntryPosition>, limit: usize) -> Result<Page> {
         let map = self.named(map)?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
         let first = after.map_or(slots.0, |(slot, _)| *slot);

@@ -1,6 +1,5 @@
-//! A replica's state, shared: the lock around it, reads, and the applying of committed entries.
-//! In: entries from the log. Out: rows to whoever reads, verdicts to the group. Checkpoints and
-//! snapshots are made beside it, a few rows at a time.
+//! A replica's shared state: its lock, reads, and the apply path for committed entries. Checkpoints and snapshots run
+//! concurrently and lock it for a few rows at a time.
 
 use super::cells::{Cell, RowKey};
 use super::checkpoint::{Position, decode_meta, index_of};
@@ -11,7 +10,7 @@ use super::memory::Memory;
 use super::rows;
 use super::sessions::KeptAnswer;
 use super::snapshot::Holds;
-use super::state::{Filling, State};
+use super::state::{State, StateBuilder};
 use crate::clock::Threads;
 use crate::error::Result;
 use crate::failpoint;
@@ -25,7 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
-/// Rows with their values, and where to go on.
+/// Rows with their values, and where to resume.
 type Scanned = (Vec<(Bytes, Bytes)>, Option<Bytes>);
 
 /// One replica's state.
@@ -38,20 +37,19 @@ pub struct ReplicaState {
     checkpoint: Mutex<Option<Position>>,
     /// One checkpoint or installation at a time.
     pub(super) writing: tokio::sync::Mutex<()>,
-    /// Snapshots that are being sent, or were a short while ago: the log from their start is kept.
+    /// Current and recent outgoing snapshots. The log is retained from their start.
     pub(super) holds: Holds,
     pub(super) applied: watch::Sender<u64>,
     pub(super) memory: Arc<Memory>,
-    /// Whether values may be left to the backend.
+    /// Whether values can be evicted to the backend.
     pub(super) evictable: bool,
-    /// Values are loaded while this is held for reading; a snapshot takes the rows' place while it
-    /// is held for writing.
+    /// Held for reading while values are loaded, and for writing while a snapshot is installed.
     pub(super) installing: RwLock<()>,
     /// The replica has stopped: nothing is written to the backend any more.
     pub(super) closed: AtomicBool,
-    /// It is about to: long work no longer takes its time.
+    /// The replica is stopping: background work is no longer throttled.
     pub(super) ending: AtomicBool,
-    /// The last changes, for those who follow them; none in the meta group.
+    /// The change feed; the meta group has none.
     feed: OnceLock<Arc<Feed>>,
 }
 
@@ -65,19 +63,19 @@ impl Drop for ReplicaState {
 }
 
 impl ReplicaState {
-    /// The state as its last checkpoint has it; empty if there is none. Blocks: reads the disk.
+    /// Loads the last checkpoint, or an empty state if there is none. Blocks on the disk.
     ///
     /// # Errors
-    /// Damage in the checkpoint.
+    /// A corrupt checkpoint.
     pub fn load(
         key: ReplicaKey,
         backend: Arc<dyn StateBackend>,
         threads: Arc<dyn Threads>,
         memory: Arc<Memory>,
     ) -> Result<Arc<Self>> {
-        // The meta group's rows are read whole at every change: they stay in RAM.
+        // The meta group's rows are all read at every change, so they stay in RAM.
         let evictable = backend.serves_rows() && memory.limit().is_some() && key.group != GroupId::META;
-        let mut filling = Filling::new(&memory, evictable);
+        let mut filling = StateBuilder::new(&memory, evictable);
         let meta = backend.load(key, &mut |row, value| filling.add(&row, &value))?;
         let whole = meta.is_some();
         let mut position = meta.map_or_else(|| Ok(Position::default()), |meta| decode_meta(&meta))?;
@@ -109,7 +107,7 @@ impl ReplicaState {
         Ok(loaded)
     }
 
-    /// Tells the node's account what the state holds now.
+    /// Reports the state's current memory use.
     pub(super) fn report(&self, state: &mut State) {
         let now = state.held();
         let before = std::mem::replace(&mut state.reported, now);
@@ -117,12 +115,12 @@ impl ReplicaState {
         self.memory.account_dirty(before.1, now.1);
     }
 
-    /// The replica is about to stop, and waits for what is being written: that no longer takes its time.
+    /// Stops throttling background writes, because shutdown is about to wait for them.
     pub fn end_soon(&self) {
         self.ending.store(true, Relaxed);
     }
 
-    /// Waits for a checkpoint under way, and lets no other begin: the replica has stopped here.
+    /// Waits for a running checkpoint and prevents further ones.
     pub async fn close(&self) {
         self.end_soon();
         let _one = self.writing.lock().await;
@@ -141,15 +139,14 @@ impl ReplicaState {
         self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives the state a feed: what is applied from now on goes into it. Once, before the group
-    /// starts.
+    /// Attaches the change feed. Call it once, before the group starts.
     pub fn keep_feed(&self, feed: Arc<Feed>) {
         feed.reset(self.read().revision());
         // Set once; a second one would be a bug and is ignored.
         let _ = self.feed.set(feed);
     }
 
-    /// The last changes, for those who follow them.
+    /// The change feed.
     pub fn feed(&self) -> Option<&Arc<Feed>> {
         self.feed.get()
     }
@@ -172,7 +169,7 @@ impl ReplicaState {
         self.get_cold(row)
     }
 
-    /// When a row that is there expires (0: never); never reads the backend.
+    /// An existing row's expiry time (0: never); never reads the backend.
     pub fn expiry(&self, row: &[u8]) -> Option<u64> {
         self.read().rows.get(row).map(|cell| cell.expires_ms)
     }
@@ -182,7 +179,7 @@ impl ReplicaState {
         self.read().rows.get(row).map(Cell::len)
     }
 
-    /// What there is of a map with these rows laid over it, at one moment.
+    /// A map's size with these rows overlaid, computed atomically.
     pub(super) fn map_size_with<'a>(
         &self,
         map: MapId,
@@ -197,7 +194,7 @@ impl ReplicaState {
         size
     }
 
-    /// Some rows of a map, at most `limit`: from a slot on that `chance` decides, then the others.
+    /// Up to `limit` rows of a map, starting at a slot chosen by `chance` and wrapping around.
     pub(super) fn some_rows(&self, map: MapId, chance: u64, limit: usize) -> Vec<Bytes> {
         let state = self.read();
         let slot_from = |slot: u16| {
@@ -254,7 +251,7 @@ impl ReplicaState {
             let full = taken.len() == wanted;
             last = taken.last().map(|(row, _)| row.clone());
             found.extend(self.fill(taken)?);
-            // Rows that were deleted while others were loaded leave room for more.
+            // Rows deleted during the load can leave the result short.
             if !full || found.len() == limit {
                 return Ok(found);
             }
@@ -268,7 +265,7 @@ impl ReplicaState {
         range.map(|(row, cell)| (row.clone(), cell.value())).collect()
     }
 
-    /// The first row at or behind `from`.
+    /// The first row at or after `from`.
     pub fn first_from(&self, from: &[u8]) -> Option<Bytes> {
         self.read().rows.range(Bound::Included(from)).next().map(|(row, _)| row.to_bytes())
     }
@@ -282,7 +279,7 @@ impl ReplicaState {
         range.take(limit).map(|(row, cell)| (row.to_bytes(), cell.len())).collect()
     }
 
-    /// The kept answers.
+    /// The deduplication records.
     ///
     /// # Errors
     /// As [`ReplicaState::get`].
@@ -290,7 +287,7 @@ impl ReplicaState {
         let found: Vec<(Bytes, usize, Option<Bytes>)> = {
             let state = self.read();
             let found = state.rows.answers().map(|(row, cell)| {
-                // Only a lot's value is looked at.
+                // Only packed reply rows need their value.
                 let value = rows::is_partition_wide(row.as_slice()).then(|| cell.value()).flatten();
                 (row.to_bytes(), cell.len(), value)
             });
@@ -307,7 +304,7 @@ impl ReplicaState {
         Ok(answers)
     }
 
-    /// What there is of a map here; expired entries count until they are deleted.
+    /// A map's size in this replica; expired entries count until they are deleted.
     pub fn map_size(&self, map: MapId) -> MapSize {
         self.read().indexes.map_size(map)
     }
@@ -327,7 +324,7 @@ impl ReplicaState {
         self.read().indexes.map_sizes().collect()
     }
 
-    /// The applied index, and every change of it.
+    /// Subscribes to the applied index.
     pub fn applied_index(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
@@ -349,10 +346,10 @@ impl ReplicaState {
         (state.position.applied, state.position.membership.clone())
     }
 
-    /// Applies a committed entry: put and delete, nothing else.
+    /// Applies a committed entry, which only puts and deletes rows.
     ///
     /// # Errors
-    /// When the entry cannot be understood.
+    /// The entry cannot be decoded.
     pub(super) fn apply(&self, log_id: LogId, entry: Committed<'_>) -> Result<Outcome> {
         let took_effect = match entry {
             Committed::Blank => self.write().advance(log_id),
@@ -379,7 +376,7 @@ impl ReplicaState {
         };
         self.applied.send_if_modified(|applied| {
             *applied = log_id.index;
-            // Waking costs even when nobody waits. Who begins to watch now sees the new index.
+            // Notifying is costly even without receivers. A later subscriber still sees the new index.
             self.applied.receiver_count() > 0
         });
         failpoint::reach("apply-after");
@@ -397,12 +394,12 @@ impl ReplicaState {
         self.read().held().0
     }
 
-    /// The node's account of memory.
+    /// The node's memory accounting.
     pub fn memory(&self) -> &Arc<Memory> {
         &self.memory
     }
 
-    /// The index from which on the log is kept for replicas that are receiving a snapshot.
+    /// The lowest log index retained for replicas that are receiving a snapshot.
     pub fn held_from(&self) -> Option<u64> {
         self.holds.lowest()
     }
@@ -412,8 +409,7 @@ impl ReplicaState {
         self.last_checkpoint().as_ref().map(|position| index_of(&position.applied))
     }
 
-    /// The rows after `cursor`, and where to go on; `None` after the last. Blocks for cold ones,
-    /// and does not keep them in RAM.
+    /// The rows after `cursor`, and where to resume; `None` at the end. Blocks for cold rows and does not cache them.
     pub(super) fn scan_from(&self, cursor: Option<&[u8]>, max_rows: usize, max_bytes: usize) -> Result<Scanned> {
         let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut taken, mut bytes, mut next) = (Vec::<(RowKey, _)>::new(), 0, None);

@@ -1,12 +1,15 @@
-//! Row keys: ordered bytes that say where a row belongs.
+//! Row keys: an order-preserving encoding of a row's location.
 //!
-//! slot (2, big-endian; 0xFFFF for partition-wide rows) | table (1) | map or state id (4,
-//! big-endian) | key (0x00 escaped as 0x00 0xFF, terminated by 0x00 0x00, so that the order of
-//! the bytes is the order of the keys) | sub-key. What belongs to a key starts with its slot, so
-//! that a split cuts one range. Pure; the numbers are persisted and never change.
+//! slot (2, big-endian; 0xFFFF for partition-wide rows) | table (1) | map or state id (4, big-endian) | key (0x00
+//! escaped as 0x00 0xFF and terminated by 0x00 0x00, which preserves key order) | sub-key. All rows of a key start with
+//! its slot, so a split cuts one range. The numbers are persisted and must never change.
 
 use crate::types::{JobId, MapId, SLOTS, SessionId, Slot};
 use bytes::{BufMut, Bytes, BytesMut};
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::{packed_reply_row as lot_row, parse_packed_reply_row as parse_lot_row};
 
 /// What kind of row it is. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,14 +17,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 pub enum TableId {
     /// Entries of maps.
     Map = 1,
-    /// Kept answers of sessions: large ones in the slot of the write that they answer, lots of
-    /// small ones partition-wide. A split copies the lots to both halves.
+    /// Deduplication records. A large reply is in the slot of its write; small ones are in partition-wide packed rows,
+    /// which a split copies to both halves.
     Answer = 2,
     /// Open sessions; partition-wide.
     Session = 3,
     /// Counters and times of the partition itself; partition-wide.
     Partition = 4,
-    /// Marks of maps that were dropped; partition-wide.
+    /// Tombstones of dropped maps; partition-wide.
     Dropped = 5,
     /// Job tasks; partition-wide.
     Job = 9,
@@ -34,7 +37,7 @@ pub fn job_row(job: JobId) -> Bytes {
     row.freeze()
 }
 
-/// What the rows of all job tasks start with.
+/// The common prefix of all job rows.
 pub fn job_prefix() -> Bytes {
     start(PARTITION_WIDE, TableId::Job, 0, 0).freeze()
 }
@@ -78,7 +81,7 @@ pub fn map_row(slot: Slot, map: MapId, key: &[u8]) -> Bytes {
     row.freeze()
 }
 
-/// What the rows of a map's entries start with whose keys, in one slot, start with `prefix`.
+/// The row prefix of a map's entries in one slot whose keys start with `prefix`.
 pub fn map_prefix(slot: Slot, map: MapId, prefix: &[u8]) -> Bytes {
     let mut row = start(slot.0, TableId::Map, map.0, prefix.len());
     put_escaped(&mut row, prefix);
@@ -96,7 +99,7 @@ pub fn map_of_row(row: &[u8]) -> Option<MapId> {
     Some(MapId(u32::from_be_bytes(id.try_into().ok()?)))
 }
 
-/// Bytes before every row of a slot and behind every row of the one before.
+/// A bound that sorts before all rows of a slot and after all rows of the previous slot.
 pub fn slot_start(slot: u16) -> Bytes {
     Bytes::copy_from_slice(&slot.to_be_bytes())
 }
@@ -141,7 +144,7 @@ pub fn map_of(row: &[u8]) -> Option<MapId> {
     Some(MapId(u32::from_be_bytes(id.try_into().ok()?)))
 }
 
-/// The row of a kept answer.
+/// The row of a single deduplication record.
 pub fn answer_row(slot: Slot, session: SessionId, number: u64) -> Bytes {
     let mut row = start(slot.0, TableId::Answer, 0, 16);
     row.put_u64(session.0);
@@ -149,12 +152,12 @@ pub fn answer_row(slot: Slot, session: SessionId, number: u64) -> Bytes {
     row.freeze()
 }
 
-/// The row of a lot of kept answers, called by the first number in it.
-pub fn lot_row(session: SessionId, first: u64) -> Bytes {
+/// The key of a packed reply row, identified by its first write number.
+pub fn packed_reply_row(session: SessionId, first: u64) -> Bytes {
     answer_row(Slot(PARTITION_WIDE), session, first)
 }
 
-/// Whether a row is a kept answer, or a lot of them.
+/// Whether a row holds one or more deduplication records.
 pub fn is_answer(row: &[u8]) -> bool {
     row.len() == PREFIX + 16 && row[2] == TableId::Answer as u8
 }
@@ -167,14 +170,14 @@ fn slot_session_number(row: &[u8]) -> Option<(u16, SessionId, u64)> {
     Some((u16::from_be_bytes([row[0], row[1]]), SessionId(number(PREFIX)), number(PREFIX + 8)))
 }
 
-/// Slot, session and number of an answer's own row; `None` if the row is not one.
+/// Slot, session and number of a single deduplication record; `None` for any other row.
 pub fn parse_answer_row(row: &[u8]) -> Option<(Slot, SessionId, u64)> {
     let (slot, session, number) = slot_session_number(row)?;
     (slot < SLOTS).then_some((Slot(slot), session, number))
 }
 
-/// Session and first number of a lot's row; `None` if the row is not one.
-pub fn parse_lot_row(row: &[u8]) -> Option<(SessionId, u64)> {
+/// Session and first number of a packed reply row; `None` for any other row.
+pub fn parse_packed_reply_row(row: &[u8]) -> Option<(SessionId, u64)> {
     let (slot, session, first) = slot_session_number(row)?;
     (slot == PARTITION_WIDE).then_some((session, first))
 }
@@ -186,7 +189,7 @@ pub fn session_row(session: SessionId) -> Bytes {
     row.freeze()
 }
 
-/// What the rows of all open sessions start with.
+/// The common prefix of all session rows.
 pub fn session_prefix() -> Bytes {
     start(PARTITION_WIDE, TableId::Session, 0, 0).freeze()
 }
@@ -197,17 +200,17 @@ pub fn parse_session_row(row: &[u8]) -> Option<SessionId> {
     Some(SessionId(u64::from_be_bytes(id.try_into().ok()?)))
 }
 
-/// The mark of a map that was dropped.
+/// The tombstone of a dropped map.
 pub fn dropped_row(map: MapId) -> Bytes {
     start(PARTITION_WIDE, TableId::Dropped, map.0, 0).freeze()
 }
 
-/// What the marks of all dropped maps start with.
+/// The common prefix of all map tombstones.
 pub fn dropped_prefix() -> Bytes {
     dropped_row(MapId(0)).slice(..3)
 }
 
-/// The map of a mark; `None` if the row is not one.
+/// The map of a tombstone; `None` for any other row.
 pub fn parse_dropped_row(row: &[u8]) -> Option<MapId> {
     let id = row.strip_prefix(&dropped_prefix()[..])?;
     Some(MapId(u32::from_be_bytes(id.try_into().ok()?)))
@@ -298,9 +301,9 @@ mod tests {
         fn answer_rows_round_trip(slot in 0u16..16384, session: u64, number: u64) {
             let row = answer_row(Slot(slot), SessionId(session), number);
             prop_assert_eq!(parse_answer_row(&row), Some((Slot(slot), SessionId(session), number)));
-            let lot = lot_row(SessionId(session), number);
-            prop_assert_eq!(parse_lot_row(&lot), Some((SessionId(session), number)));
-            prop_assert!(parse_lot_row(&row).is_none() && parse_answer_row(&lot).is_none());
+            let lot = packed_reply_row(SessionId(session), number);
+            prop_assert_eq!(parse_packed_reply_row(&lot), Some((SessionId(session), number)));
+            prop_assert!(parse_packed_reply_row(&row).is_none() && parse_answer_row(&lot).is_none());
             prop_assert!(is_answer(&row) && is_answer(&lot) && is_partition_wide(&lot));
             prop_assert_eq!(map_of(&row), None);
         }

@@ -1,23 +1,22 @@
-//! Sessions: what makes a retried write run once (Raft dissertation, 6.3; RIFL). Pure: facts in,
-//! decisions and row writes out.
+//! Sessions deduplicate retried writes (Raft dissertation, 6.3; RIFL). This module is pure: it returns decisions and
+//! row writes.
 //!
-//! A write's stamp names the session, its number, the lowest number still unanswered, the
-//! session's previous unanswered write to the same slot, and when it was first sent. A partition
-//! keeps the answers at and above the lowest unanswered number, and executes nothing below it: a
-//! write that its client has given up does not come late. Where an older one is still waited for, later
-//! writes to its slots name it ([`super::given_up`]). Of a session that it does not
-//! know it executes only what was first sent after the *floor*: the latest time at which a
-//! forgotten session may have been active. Whatever ran under a forgotten session was first sent
-//! at or before that session's last activity (the partition's time is merged from the stamps), so
-//! such a write is refused for good, and a new session needs no round trip to be opened.
+//! A write's stamp holds the session, the write's number, the lowest unanswered number, the previous unanswered write
+//! to the same slot, and the time it was first sent. A partition keeps the replies from the lowest unanswered number up
+//! and executes nothing below it, so an abandoned write cannot take effect late. If the client still waits for an older
+//! write, later writes to the same slots list the abandoned numbers ([`super::given_up`]).
 //!
-//! The small answers of one batch to one session share a row, a *lot* ([`super::lots`]): with a row
-//! each, the answers of puts would cost more tree operations than the puts. Large ones have rows of
-//! their own.
+//! For an unknown session, a partition executes only writes first sent after the *floor*: the latest time at which an
+//! evicted session may have been active. Every write of an evicted session was first sent no later than that session's
+//! last activity, because the partition's time merges the stamps. Such writes are therefore refused permanently, and
+//! opening a session needs no round trip.
+//!
+//! The small replies of one batch to one session share a *packed reply row* ([`super::lots`]); with a row each, they
+//! would cost more tree operations than the puts themselves. Large replies get their own rows.
 
 use super::entry::RowWrite;
-use super::given_up::GivenUp;
-use super::lots::{self, Lot, OpenLot};
+use super::given_up::AbandonedWrites;
+use super::lots::{self, Lot, PackedRowBuilder};
 use super::rows::{self, PartitionRow};
 use crate::error::{Code, Error, Result};
 use crate::planted::{Bug, planted};
@@ -28,15 +27,15 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 /// Bounds of a partition's sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionLimits {
-    /// A session ends when it has been idle for so long.
+    /// The idle timeout of a session.
     pub idle_ms: u64,
     /// Open sessions in a partition; beyond it the longest idle one ends.
     pub max_sessions: usize,
-    /// Kept answers of one session.
+    /// Deduplication records per session.
     pub max_answers: usize,
-    /// Bytes of kept answers of one session.
+    /// Bytes of deduplication records per session.
     pub max_answer_bytes: usize,
-    /// Ranges of numbers of one session that it has given up while it waits for older ones.
+    /// Ranges of abandoned write numbers per session, kept while it waits for older writes.
     pub max_given_up: usize,
 }
 
@@ -57,61 +56,63 @@ impl Default for SessionLimits {
 /// every write, and the record is never too early.
 const ACTIVITY_MS: u64 = 30_000;
 
-/// Answers are forgotten so many at a time: a session's row is written once for them.
-const FORGET: usize = 32;
+/// Replies are deleted in groups of this size, to amortize the write of the session's row.
+const CLEANUP_BATCH: usize = 32;
 
-/// Where an answer is kept.
+/// Where a reply is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
-    /// In a row of its own in the slot of its write, with so many bytes.
+enum ReplyLocation {
+    /// In its own row: the slot of its write and the size in bytes.
     Own(Slot, usize),
-    /// In the lot of this first number.
+    /// In the packed row with this first number.
     Lot(u64),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Session {
-    /// No answer below it is kept.
+    /// No reply below this number is kept.
     lowest: u64,
-    /// The lowest number that the client waits for, as far as is known: what it has given up is not
-    /// executed any more. At least `lowest`; answers are forgotten later, many at a time.
+    /// The lowest number that the client is known to wait for; nothing below it is executed. At least `lowest`, because
+    /// replies are deleted later, in groups.
     unanswered_from: u64,
-    /// The same, as the rows have it.
+    /// The value of `unanswered_from` that the rows record.
     recorded_from: u64,
-    /// Numbers from there on that the client has given up, and has written to their slots since.
-    given_up: GivenUp,
-    /// The floor when the session was opened here: what it sent before may have run under an
-    /// earlier life of the session that was forgotten.
+    /// Higher numbers that the client abandoned before writing to their slots again.
+    given_up: AbandonedWrites,
+    /// The floor when the session was opened here. Earlier writes may have run before the session was evicted and
+    /// reopened.
     opened_at_floor: HybridTime,
     active_until: HybridTime,
-    answers: BTreeMap<u64, Place>,
+    answers: BTreeMap<u64, ReplyLocation>,
     lots: BTreeMap<u64, Lot>,
-    /// Bytes of own rows and of lots; a lot counts in full until it goes.
+    /// Bytes of all reply rows; a packed row counts in full until it is deleted.
     bytes: usize,
 }
 
 impl Session {
-    /// Whether it keeps as many answers, or bytes of them, as it may.
+    /// Whether the session is at its limit of replies or reply bytes.
     fn is_full(&self, limits: &SessionLimits) -> bool {
         self.answers.len() >= limits.max_answers || self.bytes >= limits.max_answer_bytes
     }
 
-    /// The same without the answers below `lowest`.
+    /// Like `is_full`, but ignores replies below `lowest`.
     fn is_full_from(&self, lowest: u64, limits: &SessionLimits) -> bool {
         let (mut answers, mut bytes, mut counted) = (0, 0, BTreeSet::new());
-        for place in self.answers.range(lowest..).map(|(_, place)| place) {
+        for location in self.answers.range(lowest..).map(|(_, location)| location) {
             answers += 1;
-            bytes += match place {
-                Place::Own(_, size) => *size,
-                Place::Lot(first) if counted.insert(*first) => self.lots.get(first).map_or(0, |lot| lot.bytes),
-                Place::Lot(_) => 0,
+            bytes += match location {
+                ReplyLocation::Own(_, size) => *size,
+                ReplyLocation::Lot(first) if counted.insert(*first) => {
+                    self.lots.get(first).map_or(0, |packed| packed.bytes)
+                }
+                ReplyLocation::Lot(_) => 0,
             };
         }
         answers >= limits.max_answers || bytes >= limits.max_answer_bytes
     }
 
-    /// Whether it may note what a stamp says was given up.
-    fn has_room_for_given_up(&self, stamp: &SessionStamp, limits: &SessionLimits) -> bool {
+    /// Whether the stamp's abandoned ranges fit within the limit.
+    fn abandoned_ranges_fit(&self, stamp: &SessionStamp, limits: &SessionLimits) -> bool {
         if stamp.given_up.is_empty() {
             return true;
         }
@@ -124,8 +125,9 @@ impl Session {
         given_up.len() <= limits.max_given_up
     }
 
-    /// Notes what the client waits for no more; whether a row must say so that only tells of this session.
-    fn note_given_up(&mut self, stamp: &SessionStamp) -> bool {
+    /// Records the stamp's abandoned ranges. Returns whether any is new, in which case the session's row must be
+    /// written.
+    fn record_abandoned(&mut self, stamp: &SessionStamp) -> bool {
         let mut new = false;
         for range in clipped(stamp, self.unanswered_from) {
             new |= self.given_up.add(range);
@@ -133,7 +135,7 @@ impl Session {
         new
     }
 
-    /// The client waits for nothing below.
+    /// Records that the client waits for nothing below `number`.
     fn waits_from(&mut self, number: u64) {
         if number > self.unanswered_from {
             self.unanswered_from = number;
@@ -141,29 +143,29 @@ impl Session {
         }
     }
 
-    /// A time that it was not active after. The recorded end of activity is no such time for the
-    /// floor: it lies ahead, and a floor ahead of the clock would refuse every new session.
+    /// An upper bound on the last activity. The floor cannot use the recorded end of activity: that is in the future,
+    /// and a floor ahead of the clock would refuse every new session.
     fn last_active_before(&self) -> HybridTime {
-        // A write leaves the record alone only while it ends `ACTIVITY_MS` or more after it.
+        // A write skips renewal only while the record ends at least `ACTIVITY_MS` later.
         HybridTime::from_ms((self.active_until.ms() + 1).saturating_sub(ACTIVITY_MS))
     }
 
-    /// Forgets the answers below `lowest`; gives the rows that go.
+    /// Drops the replies below `lowest` and appends the row deletions to `writes`.
     fn forget(&mut self, id: SessionId, lowest: u64, writes: &mut Vec<RowWrite>) {
         let kept = self.answers.split_off(&lowest);
-        for (number, place) in std::mem::replace(&mut self.answers, kept) {
-            match place {
-                Place::Own(slot, size) => {
+        for (number, location) in std::mem::replace(&mut self.answers, kept) {
+            match location {
+                ReplyLocation::Own(slot, size) => {
                     self.bytes -= size;
                     writes.push(RowWrite::drop(rows::answer_row(slot, id, number)));
                 }
-                Place::Lot(first) => {
-                    let Some(lot) = self.lots.get_mut(&first) else { continue };
-                    lot.left -= 1;
-                    if lot.left == 0 {
-                        self.bytes -= lot.bytes;
+                ReplyLocation::Lot(first) => {
+                    let Some(packed) = self.lots.get_mut(&first) else { continue };
+                    packed.left -= 1;
+                    if packed.left == 0 {
+                        self.bytes -= packed.bytes;
                         self.lots.remove(&first);
-                        writes.push(RowWrite::drop(rows::lot_row(id, first)));
+                        writes.push(RowWrite::drop(rows::packed_reply_row(id, first)));
                     }
                 }
             }
@@ -172,19 +174,19 @@ impl Session {
     }
 }
 
-/// An answer as its row has it.
+/// A row of deduplication records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeptAnswer {
-    /// A row of its own: session, number, slot and bytes.
+    /// A single reply: session, number, slot and size.
     Own(SessionId, u64, Slot, usize),
-    /// A lot: session, first number and the row's value.
+    /// A packed reply row: session, first number and the row's value.
     Lot(SessionId, u64, Bytes),
 }
 
 impl KeptAnswer {
-    /// What a row of answers holds; `None` if it is not one.
+    /// Parses a reply row; `None` for any other row.
     pub fn of_row(row: &[u8], len: usize, value: impl FnOnce() -> Option<Bytes>) -> Option<Self> {
-        match rows::parse_lot_row(row) {
+        match rows::parse_packed_reply_row(row) {
             Some((session, first)) => Some(KeptAnswer::Lot(session, first, value()?)),
             None => {
                 let (slot, session, number) = rows::parse_answer_row(row)?;
@@ -199,11 +201,11 @@ impl KeptAnswer {
 pub enum Admission {
     /// Execute it.
     Execute,
-    /// It has been executed; its answer is in this row.
+    /// Already executed; the reply is in this row.
     Kept(Bytes),
-    /// It has been executed in the turn under way, and this is its answer.
+    /// Already executed in the current turn, with this reply.
     Now(Bytes),
-    /// It may have been executed, and its answer is gone: the outcome stays unknown.
+    /// Possibly executed, but the reply is gone: the outcome is unknown.
     Ended,
     /// The session's previous write to the slot has not been executed: resend from that number.
     ResendFrom(u64),
@@ -219,8 +221,8 @@ pub struct Sessions {
     open: HashMap<SessionId, Session>,
     /// Sessions in the order in which they end: (recorded end of activity, session).
     by_activity: BTreeMap<(HybridTime, SessionId), ()>,
-    /// Lots of the turn under way.
-    filling: BTreeMap<SessionId, OpenLot>,
+    /// The packed reply rows of the current turn.
+    filling: BTreeMap<SessionId, PackedRowBuilder>,
 }
 
 impl Sessions {
@@ -235,10 +237,10 @@ impl Sessions {
         }
     }
 
-    /// The sessions that a partition's rows tell of: the floor, the session rows and the answers.
+    /// Rebuilds the sessions from a partition's floor, session rows and deduplication records.
     ///
     /// # Errors
-    /// `UnknownFormat`, `CorruptRow`: with an answer overlooked, a retry would run once more.
+    /// `UnknownFormat`, `CorruptRow`. Skipping an unreadable record would let a retry run twice.
     pub fn rebuild(
         limits: SessionLimits,
         floor: HybridTime,
@@ -257,7 +259,7 @@ impl Sessions {
             match answer {
                 KeptAnswer::Own(id, number, slot, size) => {
                     let Some(session) = all.open.get_mut(&id) else { continue };
-                    session.answers.insert(number, Place::Own(slot, size));
+                    session.answers.insert(number, ReplyLocation::Own(slot, size));
                     session.bytes += size;
                 }
                 KeptAnswer::Lot(id, first, row) => {
@@ -265,7 +267,7 @@ impl Sessions {
                     let Some(session) = all.open.get_mut(&id) else { continue };
                     let lowest = session.lowest;
                     let kept = lots::numbers(&row).filter(|number| *number >= lowest);
-                    session.answers.extend(kept.map(|number| (number, Place::Lot(first))));
+                    session.answers.extend(kept.map(|number| (number, ReplyLocation::Lot(first))));
                     session.bytes += row.len();
                     session.lots.insert(first, Lot { left: 0, bytes: row.len() });
                     session.waits_from(lots::unanswered_from(&row));
@@ -273,13 +275,13 @@ impl Sessions {
                 }
             }
         }
-        // Counted at the end: damaged rows may hold a number twice, and it is forgotten once.
+        // Count at the end: damaged rows may hold a number twice, but it is dropped only once.
         for session in all.open.values_mut() {
-            for place in session.answers.values() {
-                if let Place::Lot(first) = place
-                    && let Some(lot) = session.lots.get_mut(first)
+            for location in session.answers.values() {
+                if let ReplyLocation::Lot(first) = location
+                    && let Some(packed) = session.lots.get_mut(first)
                 {
-                    lot.left += 1;
+                    packed.left += 1;
                 }
             }
         }
@@ -302,7 +304,7 @@ impl Sessions {
         session.is_some_and(|session| stamp.number < session.unanswered_from || session.given_up.contains(stamp.number))
     }
 
-    /// Decides about a stamped write to a slot.
+    /// Decides whether to execute a stamped write to a slot.
     pub fn admit(&self, stamp: &SessionStamp, _slot: Slot) -> Admission {
         let Some(session) = self.open.get(&stamp.session) else {
             return match stamp.previous {
@@ -313,13 +315,14 @@ impl Sessions {
         };
         match session.answers.get(&stamp.number) {
             Some(_) if planted(Bug::ApplyTwice) => return Admission::Execute,
-            Some(Place::Own(slot, _)) => {
+            Some(ReplyLocation::Own(slot, _)) => {
                 return Admission::Kept(rows::answer_row(*slot, stamp.session, stamp.number));
             }
-            Some(Place::Lot(first)) => {
-                let filling = self.filling.get(&stamp.session).filter(|lot| lot.first() == *first);
-                let now = filling.and_then(|lot| lots::find(lot.so_far(), stamp.number));
-                return now.map_or_else(|| Admission::Kept(rows::lot_row(stamp.session, *first)), Admission::Now);
+            Some(ReplyLocation::Lot(first)) => {
+                let filling = self.filling.get(&stamp.session).filter(|packed| packed.first() == *first);
+                let now = filling.and_then(|packed| lots::find(packed.so_far(), stamp.number));
+                return now
+                    .map_or_else(|| Admission::Kept(rows::packed_reply_row(stamp.session, *first)), Admission::Now);
             }
             None => {}
         }
@@ -329,14 +332,14 @@ impl Sessions {
         {
             return Admission::Ended;
         }
-        if !session.has_room_for_given_up(stamp, &self.limits) {
+        if !session.abandoned_ranges_fit(stamp, &self.limits) {
             return Admission::Full;
         }
         match stamp.previous {
             Some(previous) if previous >= session.unanswered_from && !session.answers.contains_key(&previous) => {
                 Admission::ResendFrom(previous)
             }
-            // What the write itself says to be heard of does not count: nothing else could tell.
+            // Exclude the replies that this write acknowledges; otherwise a full session could never recover.
             _ if session.is_full(&self.limits)
                 && session.is_full_from(stamp.lowest_unanswered.min(stamp.number), &self.limits) =>
             {
@@ -346,8 +349,8 @@ impl Sessions {
         }
     }
 
-    /// Records an executed write's answer; gives the rows to write with it. A small answer has no
-    /// row before [`Sessions::take_lots`].
+    /// Records an executed write's reply and returns the rows to write with it. A small reply has no row until
+    /// [`Sessions::take_lots`].
     pub fn record(&mut self, stamp: &SessionStamp, slot: Slot, answer: &[u8], now: HybridTime) -> Vec<RowWrite> {
         let mut writes = Vec::new();
         let new = !self.open.contains_key(&stamp.session);
@@ -357,32 +360,33 @@ impl Sessions {
         let fresh = Session { opened_at_floor: self.floor, ..Session::default() };
         let session = self.open.entry(stamp.session).or_insert(fresh);
         session.waits_from(stamp.lowest_unanswered.min(stamp.number));
-        let more_given_up = session.note_given_up(stamp);
-        // Who says that it has the answers up to a write that it is still sending gets none.
+        let newly_abandoned = session.record_abandoned(stamp);
+        // Store no reply for a write that the client has already acknowledged.
         if stamp.number >= session.lowest {
-            let place = if answer.len() > lots::LARGEST {
+            let location = if answer.len() > lots::MAX_PACKED_REPLY_BYTES {
                 session.bytes += answer.len();
                 writes.push(RowWrite::put(
                     rows::answer_row(slot, stamp.session, stamp.number),
                     Bytes::copy_from_slice(answer),
                 ));
-                Place::Own(slot, answer.len())
+                ReplyLocation::Own(slot, answer.len())
             } else {
-                let lot = self.filling.entry(stamp.session).or_insert_with(|| OpenLot::new(stamp.number));
-                lot.add(stamp.number, answer);
-                Place::Lot(lot.first())
+                let packed = self.filling.entry(stamp.session).or_insert_with(|| PackedRowBuilder::new(stamp.number));
+                packed.add(stamp.number, answer);
+                ReplyLocation::Lot(packed.first())
             };
-            session.answers.insert(stamp.number, place);
+            session.answers.insert(stamp.number, location);
         }
 
         let lowest = stamp.lowest_unanswered.min(stamp.number).max(session.lowest);
-        let many = lowest - session.lowest >= FORGET as u64 && session.answers.range(..lowest).count() >= FORGET;
-        // A lot of the turn says it too.
+        let many =
+            lowest - session.lowest >= CLEANUP_BATCH as u64 && session.answers.range(..lowest).count() >= CLEANUP_BATCH;
+        // This turn's packed row would also record it.
         let unrecorded = session.recorded_from < session.unanswered_from && !self.filling.contains_key(&stamp.session);
         let idle = session.active_until.ms() < now.ms() + ACTIVITY_MS;
-        if many || new || unrecorded || idle || more_given_up || session.is_full(&self.limits) {
-            // What the turn under way answers is not forgotten in it: its lot is counted at its end.
-            let filling = self.filling.get(&stamp.session).map_or(lowest, OpenLot::lowest);
+        if many || new || unrecorded || idle || newly_abandoned || session.is_full(&self.limits) {
+            // Keep the current turn's replies: their packed row is not counted until the turn ends.
+            let filling = self.filling.get(&stamp.session).map_or(lowest, PackedRowBuilder::lowest);
             session.forget(stamp.session, lowest.min(filling), &mut writes);
             self.by_activity.remove(&(session.active_until, stamp.session));
             session.active_until = session.active_until.max(HybridTime::from_ms(now.ms() + 2 * ACTIVITY_MS));
@@ -394,24 +398,24 @@ impl Sessions {
         writes
     }
 
-    /// The rows of the small answers that were recorded since this was last called: called at the end
-    /// of each turn, so that they are written with what they answer.
+    /// Takes the packed rows of the replies recorded since the last call. Call it at the end of each turn, so that
+    /// replies commit with their writes.
     pub fn take_lots(&mut self) -> Vec<RowWrite> {
         let mut writes = Vec::new();
-        for (id, lot) in std::mem::take(&mut self.filling) {
+        for (id, packed) in std::mem::take(&mut self.filling) {
             // The session may have ended in the same turn.
             let Some(session) = self.open.get_mut(&id) else { continue };
-            let (first, left, row) = lot.finish(session.unanswered_from);
+            let (first, left, row) = packed.finish(session.unanswered_from);
             session.recorded_from = session.unanswered_from;
             session.bytes += row.len();
             session.lots.insert(first, Lot { left, bytes: row.len() });
-            writes.push(RowWrite::put(rows::lot_row(id, first), row));
+            writes.push(RowWrite::put(rows::packed_reply_row(id, first), row));
         }
         writes
     }
 
-    /// Ends the sessions that have been idle too long, at most `limit`; gives the rows to write.
-    /// Called between writes, never between a write's admission and its record.
+    /// Ends up to `limit` idle sessions and returns the rows to write. Never call it between a write's admission and
+    /// its record.
     pub fn expire(&mut self, now: HybridTime, limit: usize) -> Vec<RowWrite> {
         let mut writes = Vec::new();
         for _ in 0..limit {
@@ -425,8 +429,8 @@ impl Sessions {
         writes
     }
 
-    /// Only for a session that is not open yet: ending the very session whose write was admitted
-    /// would forget its answers.
+    /// Evicts sessions to fit a new one. Call it only for a session that is not open yet: evicting the admitted write's
+    /// own session would lose its replies.
     fn make_room(&mut self, now: HybridTime, writes: &mut Vec<RowWrite>) {
         while self.open.len() >= self.limits.max_sessions {
             let Some((&(_, id), ())) = self.by_activity.first_key_value() else { break };
@@ -440,28 +444,27 @@ impl Sessions {
         self.floor = self.floor.max(session.last_active_before().min(now));
         self.filling.remove(&id);
         writes.push(RowWrite::drop(rows::session_row(id)));
-        for (number, place) in session.answers {
-            if let Place::Own(slot, _) = place {
+        for (number, location) in session.answers {
+            if let ReplyLocation::Own(slot, _) = location {
                 writes.push(RowWrite::drop(rows::answer_row(slot, id, number)));
             }
         }
         for first in session.lots.into_keys() {
-            writes.push(RowWrite::drop(rows::lot_row(id, first)));
+            writes.push(RowWrite::drop(rows::packed_reply_row(id, first)));
         }
         let floor = rows::encode_number(self.floor.0);
         writes.push(RowWrite::put(rows::partition_row(PartitionRow::SessionFloor), floor));
     }
 }
 
-/// The ranges that a stamp names, from a number on and below its own; one that is empty is none.
+/// The stamp's abandoned ranges, clipped to start at `from` and end below its own number. Some may be empty.
 fn clipped(stamp: &SessionStamp, from: u64) -> impl Iterator<Item = NumberRange> {
     let below = stamp.number.saturating_sub(1);
     stamp.given_up.iter().map(move |(first, last)| (*first.max(&from), *last.min(&below)))
 }
 
-/// version (2, or 3) | lowest kept number (8) | recorded end of activity (8) | floor at opening (8) | lowest
-/// unanswered number (8) | in version 3 ranges of numbers that were given up, little-endian. Version 1 has
-/// no lowest unanswered number.
+/// version (2 or 3) | lowest kept number (8) | recorded end of activity (8) | floor at opening (8) | lowest unanswered
+/// number (8) | in version 3, ranges of abandoned numbers. Little-endian. Version 1 has no lowest unanswered number.
 fn encode_session(session: &Session) -> Bytes {
     let mut out = BytesMut::with_capacity(33);
     out.put_u8(if session.given_up.is_empty() { 2 } else { 3 });
@@ -478,7 +481,7 @@ fn decode_session(row: &[u8]) -> Option<Session> {
     if !matches!((*version, numbers.len()), (1, 24) | (2, 32) | (3, 32..)) {
         return None;
     }
-    let given_up = GivenUp::decode(numbers.get(32..).unwrap_or_default())?;
+    let given_up = AbandonedWrites::decode(numbers.get(32..).unwrap_or_default())?;
     let number = |at: usize| numbers[at..at + 8].iter().rev().fold(0u64, |sum, &byte| (sum << 8) | u64::from(byte));
     let lowest = number(0);
     let unanswered_from = if *version == 1 { lowest } else { number(24).max(lowest) };

@@ -1,6 +1,6 @@
-//! The order of a session's writes to a slot, by a model client whose copies of writes come late, twice, in any
-//! order and after it has given them up. In: steps. Checked: what is given up takes effect before what the
-//! client writes to the slot afterwards, or never; what it waits for is never refused.
+//! Model test of the order of a session's writes to a slot. Messages arrive late, twice, reordered and after the client
+//! abandoned them. An abandoned write must take effect before the client's later writes to the slot or never, and an
+//! awaited write must never be refused.
 
 use super::sessions::*;
 use super::{entry::RowWrite, rows};
@@ -15,15 +15,15 @@ const LIMITS: SessionLimits =
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A new write to a slot, sent at once.
+    /// Starts and sends a new write to a slot.
     Begin(u16),
     /// An open write is sent again.
     Resend(usize),
-    /// A copy arrives, and its answer if that is told.
+    /// Delivers a request and, if the flag is set, its reply.
     Deliver(usize, bool),
-    /// An open write is given up.
-    GiveUp(usize),
-    /// The turn ends; perhaps another replica leads from then on.
+    /// Abandons an open write.
+    Abandon(usize),
+    /// Ends the turn, with a leader change if the flag is set.
     Turn(bool),
 }
 
@@ -32,24 +32,24 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (0u16..3).prop_map(Step::Begin),
         2 => any::<usize>().prop_map(Step::Resend),
         6 => (any::<usize>(), any::<bool>()).prop_map(|(at, heard)| Step::Deliver(at, heard)),
-        2 => any::<usize>().prop_map(Step::GiveUp),
+        2 => any::<usize>().prop_map(Step::Abandon),
         2 => any::<bool>().prop_map(Step::Turn),
     ]
 }
 
 struct World {
-    /// The client names predecessors; else its writes are made by many who wait for one answer each.
+    /// Whether stamps name predecessors. Otherwise the writes come from independent callers that each await one reply.
     ordered: bool,
     numbers: Numbers,
     open: BTreeMap<u64, Slot>,
-    /// First stamps, which writes without order keep.
+    /// The original stamps, which unordered writes reuse.
     stamps: BTreeMap<u64, SessionStamp>,
     copies: Vec<(SessionStamp, Slot)>,
     sessions: Sessions,
     rows: BTreeMap<Bytes, Bytes>,
     turn: Vec<RowWrite>,
     executed: BTreeMap<Slot, Vec<u64>>,
-    /// Numbers that had been given up before a write to their slot began.
+    /// Abandoned numbers by slot.
     given_up: BTreeMap<Slot, BTreeSet<u64>>,
     before: BTreeMap<u64, BTreeSet<u64>>,
 }
@@ -95,14 +95,14 @@ impl World {
         self.copies.push((stamp, slot));
     }
 
-    fn end_turn(&mut self, anew: bool) {
+    fn end_turn(&mut self, new_leader: bool) {
         for write in self.turn.drain(..).chain(self.sessions.take_lots()) {
             match write.value() {
                 Some(value) => drop(self.rows.insert(write.row.clone(), value.clone())),
                 None => drop(self.rows.remove(&write.row)),
             }
         }
-        if anew {
+        if new_leader {
             let rows = || self.rows.iter();
             let open = rows().filter_map(|(row, value)| Some((rows::parse_session_row(row)?, value.clone())));
             let kept = rows().filter_map(|(row, value)| KeptAnswer::of_row(row, value.len(), || Some(value.clone())));
@@ -142,8 +142,8 @@ impl World {
         assert!(!executed.contains(&number), "{number} ran twice");
         for other in executed {
             let gone = self.before.get(other).is_some_and(|before| before.contains(&number));
-            assert!(!gone, "{number} was given up before {other} was begun, and took effect behind it");
-            assert!(!self.ordered || *other < number, "{number} took effect behind {other}");
+            assert!(!gone, "{number} was abandoned before {other} began, but took effect after it");
+            assert!(!self.ordered || *other < number, "{number} took effect after {other}");
         }
     }
 
@@ -161,14 +161,14 @@ impl World {
                 }
             }
             Step::Deliver(at, heard) => self.deliver(at, heard),
-            Step::GiveUp(at) => {
+            Step::Abandon(at) => {
                 if let Some((number, slot)) = self.nth_open(at) {
                     self.open.remove(&number);
                     self.numbers.give_up(number, vec![slot]);
                     self.given_up.entry(slot).or_default().insert(number);
                 }
             }
-            Step::Turn(anew) => self.end_turn(anew),
+            Step::Turn(new_leader) => self.end_turn(new_leader),
         }
     }
 }
@@ -176,12 +176,12 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
     #[test]
-    fn what_is_given_up_never_takes_effect_behind_a_later_write(
+    fn an_abandoned_write_never_takes_effect_after_a_later_write(
         ordered: bool, steps in prop::collection::vec(step(), 1..200),
     ) {
         let mut world = World::new(ordered);
         steps.into_iter().for_each(|step| world.take(step));
-        // What is waited for is executed when it is sent again, in its order.
+        // Awaited writes are executed when they are resent in order.
         for (number, slot) in world.open.clone() {
             world.send(number, slot);
             world.deliver(world.copies.len() - 1, true);

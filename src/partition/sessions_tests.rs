@@ -23,14 +23,14 @@ fn record(sessions: &mut Sessions, stamp: &SessionStamp, answer: &[u8], now: Hyb
 }
 
 #[test]
-fn a_retry_gets_the_kept_answer_until_the_client_has_it() {
+fn a_retry_gets_the_stored_reply_until_it_is_acknowledged() {
     let mut sessions = Sessions::new(SessionLimits::default());
     let first = stamp(1, 1, 1, None, 1000);
     assert_eq!(sessions.admit(&first, SLOT), Admission::Execute);
     let writes = record(&mut sessions, &first, ANSWER, HybridTime::from_ms(1000));
     assert!(writes.iter().any(|write| write.row == rows::session_row(SessionId(1))), "a new session has a row");
-    assert_eq!(sessions.admit(&first, SLOT), Admission::Kept(rows::lot_row(SessionId(1), 1)));
-    // Enough answered writes later the answer is gone, and the number is refused for good.
+    assert_eq!(sessions.admit(&first, SLOT), Admission::Kept(rows::packed_reply_row(SessionId(1), 1)));
+    // After enough acknowledged writes the reply is deleted and the number is refused permanently.
     for number in 2..80 {
         let next = stamp(1, number, number, None, 1000);
         record(&mut sessions, &next, ANSWER, HybridTime::from_ms(1000));
@@ -61,14 +61,14 @@ fn a_write_waits_for_its_previous_one() {
 }
 
 #[test]
-fn what_was_given_up_does_not_come_late() {
+fn an_abandoned_write_is_refused() {
     let now = HybridTime::from_ms(1000);
     for large in [false, true] {
         let (mut sessions, mut table) = (Sessions::new(SessionLimits::default()), Table::default());
         let answer = vec![7; if large { 300 } else { 4 }];
         table.turn.extend(sessions.record(&stamp(1, 1, 1, None, 1000), SLOT, &answer, now));
         table.end_turn(&mut sessions);
-        // The client waits for 2 no more when it sends 3.
+        // The client has abandoned 2 when it sends 3.
         let (late, next) = (stamp(1, 2, 1, None, 1000), stamp(1, 3, 3, None, 1000));
         assert_eq!(sessions.admit(&late, SLOT), Admission::Execute);
         assert_eq!(sessions.admit(&next, SLOT), Admission::Execute);
@@ -83,20 +83,20 @@ fn what_was_given_up_does_not_come_late() {
     }
 }
 
-/// A stamp that names what was given up.
+/// A stamp with abandoned ranges.
 fn naming(number: u64, lowest: u64, given_up: &[(u64, u64)]) -> SessionStamp {
     SessionStamp { given_up: given_up.to_vec(), ..stamp(1, number, lowest, None, 1000) }
 }
 
 #[test]
-fn what_was_given_up_while_an_older_one_is_waited_for_does_not_come_late() {
+fn an_abandoned_write_is_refused_while_an_older_one_is_pending() {
     let now = HybridTime::from_ms(1000);
     for large in [false, true] {
         let (mut sessions, mut table) = (Sessions::new(SessionLimits::default()), Table::default());
         let answer = vec![7; if large { 300 } else { 4 }];
         table.turn.extend(sessions.record(&stamp(1, 4, 1, None, 1000), SLOT, &answer, now));
         table.end_turn(&mut sessions);
-        // The client waits for 1 and 3 still, and for 2, 5 and 6 no more, when it sends 7.
+        // When it sends 7, the client still waits for 1 and 3 and has abandoned 2, 5 and 6.
         let next = naming(7, 1, &[(2, 2), (5, 6)]);
         assert_eq!(sessions.admit(&next, SLOT), Admission::Execute);
         table.turn.extend(sessions.record(&next, SLOT, &answer, now));
@@ -113,13 +113,13 @@ fn what_was_given_up_while_an_older_one_is_waited_for_does_not_come_late() {
             }
             assert!(matches!(sessions.admit(&stamp(1, 4, 1, None, 1000), SLOT), Admission::Kept(_)));
         }
-        // That one of them was its previous one says nothing of those before it.
+        // An abandoned predecessor implies nothing about the writes before it.
         assert_eq!(sessions.admit(&stamp(1, 8, 1, Some(6), 1000), SLOT), Admission::ResendFrom(6));
     }
 }
 
 #[test]
-fn an_answer_that_is_kept_is_given_though_its_write_was_given_up() {
+fn a_stored_reply_is_returned_even_for_an_abandoned_write() {
     let (mut sessions, now) = (Sessions::new(SessionLimits::default()), HybridTime::from_ms(1000));
     record(&mut sessions, &stamp(1, 2, 1, None, 1000), ANSWER, now);
     record(&mut sessions, &naming(3, 1, &[(2, 2)]), ANSWER, now);
@@ -127,7 +127,7 @@ fn an_answer_that_is_kept_is_given_though_its_write_was_given_up() {
 }
 
 #[test]
-fn what_was_given_up_has_golden_bytes_and_goes_with_the_lowest_number() {
+fn abandoned_ranges_have_golden_bytes_and_are_trimmed() {
     let (mut sessions, now) = (Sessions::new(SessionLimits::default()), HybridTime::from_ms(1));
     let stamp_of = |number, lowest, given_up: &[(u64, u64)]| SessionStamp {
         given_up: given_up.to_vec(),
@@ -152,7 +152,7 @@ fn what_was_given_up_has_golden_bytes_and_goes_with_the_lowest_number() {
 }
 
 #[test]
-fn what_a_session_has_given_up_is_bounded() {
+fn abandoned_ranges_are_bounded() {
     let limits = SessionLimits { max_given_up: 2, ..SessionLimits::default() };
     let (mut sessions, now) = (Sessions::new(limits), HybridTime::from_ms(1000));
     record(&mut sessions, &naming(9, 1, &[(2, 2), (4, 4)]), ANSWER, now);
@@ -166,8 +166,8 @@ fn what_a_session_has_given_up_is_bounded() {
 fn rows_of_earlier_builds_are_read() {
     let session: Bytes =
         [&[1][..], &2u64.to_le_bytes(), &HybridTime::from_ms(60_001).0.to_le_bytes(), &[0; 8]].concat().into();
-    let lot = Bytes::from_static(b"\x01\x03\0\0\0\0\0\0\0\x04\0done");
-    let kept = [KeptAnswer::Lot(SessionId(1), 3, lot)];
+    let packed = Bytes::from_static(b"\x01\x03\0\0\0\0\0\0\0\x04\0done");
+    let kept = [KeptAnswer::Lot(SessionId(1), 3, packed)];
     let sessions = Sessions::rebuild(SessionLimits::default(), HybridTime::default(), [(SessionId(1), session)], kept);
     let sessions = sessions.expect("readable");
     assert_eq!(sessions.admit(&stamp(1, 1, 1, None, 1000), SLOT), Admission::Ended);
@@ -183,7 +183,7 @@ fn what_was_sent_before_a_session_was_forgotten_never_runs_again() {
     record(&mut sessions, &old, ANSWER, HybridTime::from_ms(5_000));
     let later = HybridTime::from_ms(200_000);
     let ended = sessions.expire(later, 10);
-    assert!(ended.contains(&RowWrite::drop(rows::lot_row(SessionId(1), 1))));
+    assert!(ended.contains(&RowWrite::drop(rows::packed_reply_row(SessionId(1), 1))));
     assert_eq!(sessions.admit(&old, SLOT), Admission::Ended);
     assert_eq!(sessions.admit(&stamp(9, 1, 1, None, 5_000), SLOT), Admission::Ended);
     assert_eq!(sessions.admit(&stamp(9, 1, 1, None, 190_000), SLOT), Admission::Execute);
@@ -199,7 +199,7 @@ fn sessions_and_answers_are_bounded() {
     }
     record(&mut sessions, &stamp(9, 2, 1, None, 900_001), ANSWER, HybridTime::from_ms(900_001));
     assert_eq!(sessions.admit(&stamp(9, 3, 1, None, 900_002), SLOT), Admission::Full);
-    // Only such a write can tell that answers have been heard of: they make room for it, and go.
+    // A write that acknowledges earlier replies is admitted, and those replies are deleted.
     let heard = stamp(9, 3, 3, None, 900_002);
     assert_eq!(sessions.admit(&heard, SLOT), Admission::Execute);
     record(&mut sessions, &heard, ANSWER, HybridTime::from_ms(900_002));
@@ -208,7 +208,7 @@ fn sessions_and_answers_are_bounded() {
 }
 
 #[test]
-fn the_session_that_makes_room_costs_no_new_one_its_writes() {
+fn evicting_a_session_does_not_refuse_new_sessions() {
     let limits = SessionLimits { max_sessions: 2, ..SessionLimits::default() };
     let mut sessions = Sessions::new(limits);
     for id in 1..100 {
@@ -218,13 +218,17 @@ fn the_session_that_makes_room_costs_no_new_one_its_writes() {
         record(&mut sessions, &first, ANSWER, HybridTime::from_ms(now));
         assert_eq!(sessions.len(), 2.min(id as usize));
         if id > 2 {
-            assert_eq!(sessions.admit(&stamp(id - 2, 1, 1, None, now - 21), SLOT), Admission::Ended, "gone for good");
+            assert_eq!(
+                sessions.admit(&stamp(id - 2, 1, 1, None, now - 21), SLOT),
+                Admission::Ended,
+                "permanently ended"
+            );
         }
     }
 }
 
 #[test]
-fn the_bytes_of_answers_that_were_heard_of_make_room_too() {
+fn acknowledged_replies_do_not_count_towards_the_byte_limit() {
     let limits = SessionLimits { max_answer_bytes: 500, ..SessionLimits::default() };
     let mut sessions = Sessions::new(limits);
     let now = HybridTime::from_ms(1000);
@@ -241,11 +245,11 @@ fn large_answers_have_rows_of_their_own() {
     let writes = record(&mut sessions, &stamp(1, 1, 1, None, 1000), &large, HybridTime::from_ms(1000));
     assert!(writes.contains(&RowWrite::put(rows::answer_row(SLOT, SessionId(1), 1), large.into())));
     let writes = record(&mut sessions, &stamp(1, 2, 1, None, 1000), &[7; 256], HybridTime::from_ms(1000));
-    assert!(writes.iter().any(|write| write.row == rows::lot_row(SessionId(1), 2)));
+    assert!(writes.iter().any(|write| write.row == rows::packed_reply_row(SessionId(1), 2)));
 }
 
 #[test]
-fn a_lot_goes_with_its_last_answer() {
+fn a_packed_row_is_deleted_with_its_last_reply() {
     let mut sessions = Sessions::new(SessionLimits::default());
     let now = HybridTime::from_ms(1000);
     // Ten writes in one turn; a retry within it gets its answer from the turn.
@@ -254,9 +258,12 @@ fn a_lot_goes_with_its_last_answer() {
     }
     assert_eq!(sessions.admit(&stamp(1, 3, 1, None, 1000), SLOT), Admission::Now(Bytes::from_static(ANSWER)));
     assert_eq!(sessions.take_lots().len(), 1);
-    assert_eq!(sessions.admit(&stamp(1, 3, 1, None, 1000), SLOT), Admission::Kept(rows::lot_row(SessionId(1), 1)));
-    let goes = |writes: &[RowWrite]| writes.contains(&RowWrite::drop(rows::lot_row(SessionId(1), 1)));
-    // One answer of the first lot stays unanswered for long: the lot stays with it.
+    assert_eq!(
+        sessions.admit(&stamp(1, 3, 1, None, 1000), SLOT),
+        Admission::Kept(rows::packed_reply_row(SessionId(1), 1))
+    );
+    let goes = |writes: &[RowWrite]| writes.contains(&RowWrite::drop(rows::packed_reply_row(SessionId(1), 1)));
+    // One reply in the first packed row stays unacknowledged and keeps the row alive.
     let mut gone = Vec::new();
     for number in 11..=60 {
         gone.extend(record(&mut sessions, &stamp(1, number, 10, None, 1000), ANSWER, now));
@@ -275,17 +282,17 @@ fn answers_that_cannot_be_read_are_not_overlooked() {
     let writes = record(&mut sessions, &stamp(1, 1, 1, None, 1000), ANSWER, HybridTime::from_ms(1000));
     let row =
         |row: Bytes| writes.iter().find(|write| write.row == row).and_then(RowWrite::value).expect("a row").clone();
-    let (session, lot) = (row(rows::session_row(SessionId(1))), row(rows::lot_row(SessionId(1), 1)));
-    let rebuild = |session: &Bytes, lot: Bytes| {
-        let (open, kept) = ([(SessionId(1), session.clone())], [KeptAnswer::Lot(SessionId(1), 1, lot)]);
+    let (session, packed) = (row(rows::session_row(SessionId(1))), row(rows::packed_reply_row(SessionId(1), 1)));
+    let rebuild = |session: &Bytes, packed: Bytes| {
+        let (open, kept) = ([(SessionId(1), session.clone())], [KeptAnswer::Lot(SessionId(1), 1, packed)]);
         Sessions::rebuild(limits, HybridTime::default(), open, kept).map(|_| ()).map_err(|error| error.code)
     };
-    assert_eq!(rebuild(&session, lot.clone()), Ok(()));
-    let newer: Bytes = [&[3], &lot[1..]].concat().into();
+    assert_eq!(rebuild(&session, packed.clone()), Ok(()));
+    let newer: Bytes = [&[3], &packed[1..]].concat().into();
     assert_eq!(rebuild(&session, newer), Err(Code::UnknownFormat));
-    assert_eq!(rebuild(&session, lot.slice(..lot.len() - 1)), Err(Code::CorruptRow));
+    assert_eq!(rebuild(&session, packed.slice(..packed.len() - 1)), Err(Code::CorruptRow));
     let newer: Bytes = [&[4], &session[1..]].concat().into();
-    assert_eq!(rebuild(&newer, lot), Err(Code::UnknownFormat));
+    assert_eq!(rebuild(&newer, packed), Err(Code::UnknownFormat));
 }
 
 #[derive(Clone, Debug)]
@@ -304,7 +311,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A model partition: what is written at the end of each turn.
+/// A model partition that applies the writes at the end of each turn.
 #[derive(Default)]
 struct Table {
     rows: BTreeMap<Bytes, Bytes>,
@@ -331,10 +338,10 @@ impl Table {
         Sessions::rebuild(limits, floor, open.collect::<Vec<_>>(), answers.collect::<Vec<_>>()).expect("readable")
     }
 
-    /// The kept answer that an admission points at.
+    /// The stored reply that an admission refers to.
     fn answer(&self, row: &Bytes, number: u64) -> Option<Bytes> {
         let value = self.rows.get(row)?;
-        match rows::parse_lot_row(row) {
+        match rows::parse_packed_reply_row(row) {
             Some(_) => super::lots::find(value, number),
             None => Some(value.clone()),
         }
@@ -342,8 +349,7 @@ impl Table {
 }
 
 proptest! {
-    /// Whatever happens, no number is executed twice, an answer that is kept is the right one, and
-    /// rebuilding from the rows changes nothing.
+    /// No number is executed twice, stored replies are correct, and rebuilding from the rows changes nothing.
     #[test]
     fn each_number_runs_once(steps in prop::collection::vec(step(), 1..300)) {
         let limits = SessionLimits { idle_ms: 60_000, max_sessions: 2, ..SessionLimits::default() };
@@ -377,7 +383,7 @@ proptest! {
                             prop_assert_eq!(Some(&answer.to_vec()), executed.get(&(one.session, one.number)));
                         }
                         Admission::Kept(row) => {
-                            // Large answers of the turn under way are seen through the overlay.
+                            // Large replies of the current turn are visible through the overlay.
                             let pending = table.turn.iter().rev().find(|write| write.row == row);
                             let kept = match pending {
                                 Some(write) => write.value().cloned(),

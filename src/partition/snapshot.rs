@@ -1,11 +1,12 @@
-//! Checkpoints and snapshots of a replica: the [`Machine`] that a group drives, and the fuzzy scan
-//! that is sent to a replica that has fallen behind.
+//! The [`Machine`] that a Raft group drives, and the fuzzy-scan snapshots that are sent to lagging replicas.
 
 use super::checkpoint::{Position, decode_meta, encode_meta, index_of};
 use super::replica::ReplicaState;
 use crate::clock::{Instant, ThreadKind, run_on};
 use crate::error::{Code, Error, Result};
-use crate::raft::{Chunk, Committed, LogId, Machine, Outcome, Pieces, SnapshotMeta, SnapshotSource, StoredMembership};
+use crate::raft::{
+    Chunk, Committed, LogId, Machine, Outcome, SnapshotChunks, SnapshotMeta, SnapshotSource, StoredMembership,
+};
 use crate::storage::backend::{PackedRows, ROW_HEAD, put_row};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::ops::Bound;
@@ -27,12 +28,12 @@ pub(super) fn encode_chunk(rows: &[(Bytes, Bytes)]) -> Bytes {
     out.freeze()
 }
 
-/// Reads what a [`SnapshotSource`] of ours encoded, and shows each row to `visit`.
+/// Decodes a chunk from our [`SnapshotSource`] and passes each row to `visit`.
 ///
 /// # Errors
 /// `UnknownFormat`, `CorruptRow`.
 pub(super) fn read_chunk(mut chunk: Bytes, visit: impl FnMut(&[u8], &[u8])) -> Result<PackedRows> {
-    let damaged = || Error::new(Code::CorruptRow, "a snapshot's chunk is not whole");
+    let damaged = || Error::new(Code::CorruptRow, "a snapshot chunk is truncated or damaged");
     let version = chunk.try_get_u8().map_err(|_| damaged())?;
     if version != CHUNK_VERSION {
         return Err(Error::new(Code::UnknownFormat, format!("a snapshot's chunk has version {version}")));
@@ -64,7 +65,7 @@ impl ReplicaState {
     }
 }
 
-/// A replica's state as a group drives it.
+/// A replica's state as a Raft state machine.
 pub struct ReplicaMachine(pub Arc<ReplicaState>);
 
 #[async_trait::async_trait]
@@ -78,7 +79,7 @@ impl Machine for ReplicaMachine {
     }
 
     async fn wait(&self) {
-        self.0.memory().wait_for_room().await;
+        self.0.memory().wait_for_memory().await;
     }
 
     fn is_followed(&self) -> bool {
@@ -90,30 +91,30 @@ impl Machine for ReplicaMachine {
     }
 
     async fn checkpoint(&self) -> Result<SnapshotMeta> {
-        let _leave = if self.0.writes_all() { self.0.leave_for_all().await } else { None };
+        let _permit = if self.0.writes_all() { self.0.acquire_full_state_permit().await } else { None };
         let _one = self.0.writing.lock().await;
         let state = self.0.clone();
-        // States that have come wait for the leave, and a copy for its partition's first checkpoint. A log near its
-        // limit waits for checkpoints of changes, too.
+        // Run at normal priority when urgent: received snapshots wait for the permit, a transfer waits for its
+        // partition's first checkpoint, and a nearly full log waits for incremental checkpoints.
         let kind = ThreadKind::bulk_unless(self.0.memory.ease.is_urgent());
         run_on(&self.0.threads, kind, move || state.write_checkpoint(true)).await?
     }
 
     fn snapshot(&self) -> Option<(SnapshotMeta, Arc<dyn SnapshotSource>)> {
-        // As it is now, not as it was at the last checkpoint: the receiver need not apply again what the
-        // rows show already.
+        // Use the current position, not the last checkpoint's, so the receiver need not replay what the rows already
+        // contain.
         let position = self.0.read().position.clone();
         position.applied?;
         let meta = SnapshotMeta { last_log_id: position.applied, last_membership: position.membership.clone() };
         Some((meta, Arc::new(Source { state: self.0.clone(), position, begun: AtomicBool::new(false) })))
     }
 
-    async fn install(&self, meta: SnapshotMeta, pieces: Pieces, trailer: Bytes) -> Result<()> {
+    async fn install(&self, meta: SnapshotMeta, pieces: SnapshotChunks, trailer: Bytes) -> Result<()> {
         let position = decode_meta(&trailer)?;
         if position.applied != meta.last_log_id {
             return Err(Error::internal("a snapshot's trailer names another log id than the snapshot"));
         }
-        let _leave = self.0.leave_for_all().await;
+        let _permit = self.0.acquire_full_state_permit().await;
         let _one = self.0.writing.lock().await;
         let state = self.0.clone();
         let install = move || state.write_installed(&mut pieces.in_order(), position);
@@ -121,12 +122,11 @@ impl Machine for ReplicaMachine {
     }
 }
 
-/// The log from a snapshot's start is kept until its receiver has installed it, which ends the
-/// sending, and for a while longer: from then on the group knows what the receiver has, and keeps
-/// the log behind that.
+/// How long the log is retained from a snapshot's start after the receiver has installed it. By then the group knows
+/// the receiver's position and retains the log from there.
 const HOLD_AFTER: Duration = Duration::from_secs(30);
 
-/// The starts of snapshots on their way: (log index, when the sending ended).
+/// Log retention for outgoing snapshots: (start index, time the transfer ended).
 #[derive(Default)]
 pub(super) struct Holds(Mutex<Vec<(u64, Option<Instant>)>>);
 
@@ -153,8 +153,8 @@ impl Holds {
     }
 }
 
-/// Scans the rows as a snapshot at the log id that was applied when it was made: whatever is applied
-/// from then on is in the log that the receiver gets next.
+/// Scans the rows as a snapshot at the log id applied at its creation. The receiver gets all later changes from the
+/// log.
 struct Source {
     state: Arc<ReplicaState>,
     position: Position,

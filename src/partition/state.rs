@@ -1,6 +1,5 @@
-//! A replica's state in one piece: rows, their indexes, the fence and the applied index, which
-//! change together. In: committed entries. Out: verdicts. `apply` is put and delete, nothing
-//! else. Pure: it takes no lock and reads no disk.
+//! A replica's rows, indexes, fence and applied index, which change together. `apply` only puts and deletes rows; it
+//! takes no locks and does no I/O.
 
 use super::cells::{Cell, RowKey, Table};
 use super::changed::Changed;
@@ -22,9 +21,9 @@ pub(super) struct State {
     pub(super) changed: Changed,
     /// Log bytes applied since the group last asked for a checkpoint.
     pub(super) log_bytes: u64,
-    /// Rows whose values are being loaded or used: how many hold each. They do not become cold.
+    /// Pin counts of rows that are being loaded or used. Pinned rows are not evicted.
     pub(super) pins: BTreeMap<RowKey, u32>,
-    /// The RAM that the node's account was last told of: (all, dirty).
+    /// The memory use last reported: (total, dirty).
     pub(super) reported: (usize, usize),
 }
 
@@ -54,7 +53,7 @@ impl State {
         true
     }
 
-    /// The newest revision that the rows tell of.
+    /// The newest revision recorded in the rows.
     pub(super) fn revision(&self) -> u64 {
         let row = self.rows.get(&rows::partition_row(rows::PartitionRow::Revision)).and_then(Cell::value);
         row.and_then(|row| rows::decode_number(&row)).unwrap_or(0)
@@ -78,7 +77,7 @@ impl State {
         taken
     }
 
-    /// Bytes of RAM: (all, those of them that must be checkpointed before they can be given back).
+    /// Bytes of RAM: (total, not evictable before a checkpoint).
     pub(super) fn held(&self) -> (usize, usize) {
         let changed = self.changed.held();
         (self.rows.held() + changed + self.indexes.held(), self.rows.dirty() + changed)
@@ -94,54 +93,53 @@ impl State {
     }
 }
 
-/// A state that is filled in row order from a checkpoint or a snapshot. As many values stay in RAM
-/// as the node's limit has room for; the others are cold from the start, because the backend has
-/// them. Several are filled at a time, so each tells the account as it grows.
-pub(super) struct Filling<'a> {
+/// Builds a state in row order from a checkpoint or snapshot. Values stay in RAM while the memory limit allows; the
+/// rest start cold. Several states load concurrently, so each reports its memory use as it grows.
+pub(super) struct StateBuilder<'a> {
     memory: &'a Memory,
     evictable: bool,
     rows: Vec<(RowKey, Cell)>,
     indexes: Indexes,
     held: usize,
-    /// Of `held`, what the account knows.
-    told: usize,
+    /// The part of `held` that has been reported.
+    accounted: usize,
 }
 
-/// The account is told of a state that is filled whenever it has grown by so much.
-const TELL_EVERY: usize = 64 << 10;
+/// A loading state reports its memory use after growing by this many bytes.
+const REPORT_EVERY_BYTES: usize = 64 << 10;
 
-impl<'a> Filling<'a> {
+impl<'a> StateBuilder<'a> {
     pub(super) fn new(memory: &'a Memory, evictable: bool) -> Self {
-        Filling { memory, evictable, rows: Vec::new(), indexes: Indexes::default(), held: 0, told: 0 }
+        StateBuilder { memory, evictable, rows: Vec::new(), indexes: Indexes::default(), held: 0, accounted: 0 }
     }
 
     pub(super) fn add(&mut self, row: &[u8], value: &[u8]) {
         let expires_ms = Indexes::expiry_of(row, value);
         self.indexes.on_put(row, value, expires_ms, None);
-        let untold = self.held - self.told;
-        let resident = !self.evictable || self.memory.has_room_for(untold) || rows::is_partition_wide(row);
+        let unaccounted = self.held - self.accounted;
+        let resident = !self.evictable || self.memory.has_room_for(unaccounted) || rows::is_partition_wide(row);
         self.held += Table::cost(row, value, resident);
         self.rows.push((RowKey::new(row), Table::clean_cell(value, expires_ms, resident)));
-        if self.held - self.told >= TELL_EVERY {
-            self.memory.account(self.told, self.held);
-            self.told = self.held;
+        if self.held - self.accounted >= REPORT_EVERY_BYTES {
+            self.memory.account(self.accounted, self.held);
+            self.accounted = self.held;
         }
     }
 
-    /// The state, which has taken over what the account was told.
+    /// Returns the state, which takes over the reported memory.
     pub(super) fn finish(mut self) -> State {
         State {
             rows: Table::from_sorted(std::mem::take(&mut self.rows)),
             indexes: std::mem::take(&mut self.indexes),
-            reported: (std::mem::take(&mut self.told), 0),
+            reported: (std::mem::take(&mut self.accounted), 0),
             ..State::default()
         }
     }
 }
 
-impl Drop for Filling<'_> {
+impl Drop for StateBuilder<'_> {
     fn drop(&mut self) {
-        self.memory.account(self.told, 0);
+        self.memory.account(self.accounted, 0);
     }
 }
 
@@ -152,16 +150,19 @@ mod tests {
     #[test]
     fn states_that_are_filled_side_by_side_share_the_room() {
         let memory = Memory::new(Some(1 << 20));
-        let mut fillings = [Filling::new(&memory, true), Filling::new(&memory, true)];
+        let mut fillings = [StateBuilder::new(&memory, true), StateBuilder::new(&memory, true)];
         for row in 0..1000u16 {
             fillings.iter_mut().for_each(|filling| filling.add(&rows_key(row), &[0; 1000]));
         }
         let [one, other] = fillings;
         let resident = |state: &State| state.rows.held();
-        let (one, told) = (one.finish(), memory.used());
-        // Keys stay whatever the room is; values stop at half of the limit.
+        let (one, accounted) = (one.finish(), memory.used());
+        // Keys always stay in RAM; values stop at half of the limit.
         let keys = 2 * 1000 * Table::cost(&rows_key(0), &[], false);
-        assert!((512 << 10..(512 << 10) + keys + 3 * TELL_EVERY).contains(&(told as usize)), "{told}");
+        assert!(
+            (512 << 10..(512 << 10) + keys + 3 * REPORT_EVERY_BYTES).contains(&(accounted as usize)),
+            "{accounted}"
+        );
         assert!(resident(&one) - keys / 2 < 256 << 10, "the other took its part: {}", resident(&one));
         drop(other);
         assert_eq!(memory.used(), one.reported.0 as u64, "what is not finished gives back what it took");

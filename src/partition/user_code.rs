@@ -1,6 +1,5 @@
-//! The port through which an executor runs user code. `compute` implements it: user code never
-//! runs on the threads of Raft, network or log, and sees nothing but its slot, or, as a partition
-//! task, its partition.
+//! The interface through which an executor runs user code; `compute` implements it. User code never runs on Raft,
+//! network or log threads. It sees only its slot or, as a partition task, its partition.
 
 use crate::error::{Code, Error, Result};
 use crate::types::{MapDescriptor, Slot, StoredValue, TaskPayload, Value, affinity_of, slot_of};
@@ -16,7 +15,7 @@ pub trait SlotView: Send + Sync + 'static {
     /// `NoSuchMap`, `CorruptRow`.
     fn get(&self, slot: Slot, map: &str, key: &[u8]) -> Result<Option<StoredValue>>;
 
-    /// What a map is; `None` where that is not known.
+    /// A map's descriptor, if known.
     fn descriptor(&self, _map: &str) -> Option<MapDescriptor> {
         None
     }
@@ -48,17 +47,17 @@ pub trait SlotView: Send + Sync + 'static {
     ///
     /// # Errors
     /// `NoSuchMap`, `CorruptRow`.
-    fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&Place>, limit: usize) -> Result<Page>;
+    fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&EntryPosition>, limit: usize) -> Result<Page>;
 }
 
-/// Where an entry stands in the order of a partition's pages: slot and key.
-pub type Place = (Slot, Bytes);
+/// An entry's position in a partition's page order: slot and key.
+pub type EntryPosition = (Slot, Bytes);
 
 /// Some entries of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// The entries with their places, in order.
-    pub entries: Vec<(Place, StoredValue)>,
+    /// The entries with their positions, in order.
+    pub entries: Vec<(EntryPosition, StoredValue)>,
     /// Whether there may be more after the last of them.
     pub more: bool,
 }
@@ -71,7 +70,7 @@ pub const PAGE_BYTES: usize = 256 << 10;
 pub struct TaskCall {
     /// The registered name.
     pub name: String,
-    /// The slot that it may touch; of a partition task the partition's first.
+    /// The slot that it may access; for a partition task, the partition's first slot.
     pub slot: Slot,
     /// For a partition task: the partition's last slot.
     pub last_slot: Option<Slot>,
@@ -79,7 +78,7 @@ pub struct TaskCall {
     pub affinity: Option<Bytes>,
     /// The key it was submitted by.
     pub key: Bytes,
-    /// What it is given.
+    /// The task's input.
     pub payload: TaskPayload,
     /// How long the handler may run.
     pub deadline: Duration,
@@ -121,7 +120,7 @@ pub struct TaskWrite {
 /// How a task ended. On an error there are no writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskOutcome {
-    /// The answer or the coded error; either is committed and kept for retries.
+    /// The result or error. Either is committed and stored for retries.
     pub answer: std::result::Result<TaskPayload, Error>,
     /// Its writes, in order; at most one per (map, key).
     pub writes: Vec<TaskWrite>,

@@ -1,6 +1,5 @@
-//! Walks over a map's rows in one partition, both layers of a view merged: which entries there are,
-//! in which order, and how large, without those that have expired. In: a map, a place to begin. Out:
-//! row keys and lengths. Never touches a value, so that nothing is loaded that a page has no room for.
+//! Iterates over a map's unexpired rows in one partition, merging both layers of a view. It yields keys and lengths but
+//! no values, so nothing is loaded that does not fit in a page.
 
 use super::indexes::MapSize;
 use super::overlay::View;
@@ -14,7 +13,7 @@ use std::ops::Bound;
 /// Rows that a walk takes from the layers at a time.
 const WALK_ROWS: usize = 256;
 
-/// An entry that a walk has come to.
+/// An entry visited by a walk.
 pub(super) struct Found {
     /// Its slot.
     pub(super) slot: Slot,
@@ -26,13 +25,12 @@ pub(super) struct Found {
     pub(super) len: usize,
 }
 
-/// What a walk shows entries to; false ends the walk.
+/// A walk's visitor; returning false ends the walk.
 pub(super) type Visit<'a> = dyn FnMut(Found) -> bool + 'a;
 
 impl View {
-    /// Shows the entries of a map whose keys start with `prefix`, by slot and key, from a slot
-    /// (behind a key of it) to the slot `until`, until `visit` says that it is enough. What lies in
-    /// this partition is all that there is to see.
+    /// Visits this partition's entries of a map whose keys start with `prefix`, ordered by slot and key. It starts in
+    /// the given slot, after the given key, and ends with slot `until` or when `visit` returns false.
     ///
     /// # Errors
     /// `CorruptRow`.
@@ -48,13 +46,13 @@ impl View {
         let may_hide = self.may_hide();
         while slot <= until {
             let of_slot = rows::map_prefix(slot, map, prefix);
-            // A key from elsewhere may lie before the prefix.
+            // A caller's key may sort before the prefix.
             after = after.filter(|after| **after >= *of_slot);
             loop {
                 let chunk = self.lengths(&of_slot, after.as_deref(), WALK_ROWS);
                 let is_last = chunk.len() < WALK_ROWS;
                 for (row, len) in chunk {
-                    // What has expired is not there, and goes with the batch of whoever looked.
+                    // Skip expired entries; the reader's batch deletes them.
                     if may_hide && !self.contains(&row) {
                         after = Some(row);
                         continue;
@@ -98,7 +96,7 @@ impl View {
         merged.into_iter().filter_map(|(row, len)| Some((row, len?))).take(limit).collect()
     }
 
-    /// The next slot behind this one in which there are rows of any kind.
+    /// The next slot that has rows of any kind.
     fn next_slot(&self, slot: Slot) -> Option<Slot> {
         let from = slot.0.checked_add(1)?.to_be_bytes();
         let mut pending = self.pending.range::<[u8], _>((Bound::Included(&from[..]), Bound::Unbounded));
@@ -107,7 +105,7 @@ impl View {
         pending.into_iter().chain(applied).min()
     }
 
-    /// What there is of a map without what has expired.
+    /// A map's size without expired entries.
     pub(super) fn live_size(&self, map: MapId) -> MapSize {
         let mut size = self.map_size(map);
         let mut due: BTreeSet<Bytes> = self.replica.expired(self.now_ms(), usize::MAX).into_iter().collect();
@@ -120,8 +118,7 @@ impl View {
         size
     }
 
-    /// What there is of a map, expired entries included, by the replica's index and what is not
-    /// applied yet.
+    /// A map's size including expired entries, from the replica's index and the overlay.
     pub(super) fn map_size(&self, map: MapId) -> MapSize {
         self.replica.map_size_with(map, self.pending.iter().map(|(row, (_, value))| (row, value.as_ref())))
     }

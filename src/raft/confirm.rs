@@ -1,30 +1,29 @@
-//! Proves for reads that replicas here still lead, for all groups of a node together. A leader that a majority
-//! has answered just before need not ask (see `lease`); this is for the others.
+//! Confirms leadership for linearizable reads, batched across all groups of a node. A leader with a valid read lease
+//! skips this (see `lease`).
 //!
-//! In: a group whose reads wait. Out: the term in which its replica here led at some moment after
-//! it was asked. As many other voters as a majority needs are asked what vote they have saved, the rest
-//! when those take long (hedged requests: Dean and Barroso, "The Tail at Scale", 2013). The questions for
-//! a node travel in one frame, one frame at a time, and whatever is asked meanwhile goes with the
-//! next. This costs a node two frames per round trip, however many groups it leads, where a
-//! heartbeat per group would cost two per group.
+//! The result is a term in which the local replica was leader at some moment after the call. Just enough voters for a
+//! quorum are queried for their saved vote, and the others only if those are slow (hedged requests: Dean and Barroso,
+//! "The Tail at Scale", 2013). Queries to one node share a frame, with one frame in flight; later queries join the
+//! next. This costs a node two frames per round trip however many groups it leads, whereas heartbeats would cost two
+//! per group.
 //!
-//! Why a majority of such answers is a proof. A read began at `a`. Suppose that a leader of a
-//! higher term was elected before `a`; only then can a write that this replica has not got be
-//! acknowledged before `a`. It was elected by a majority of a configuration, and each of those
-//! voters had *saved* a vote for it before it sent that vote, so before `a`. The answers here were
-//! given after `a`, from votes as saved: a voter that answers "my vote is for your leader in your
-//! term" had saved no later vote then, and votes never go back. So the voters that said so and
-//! those that elected share nobody. But both are majorities, and those of one configuration, or of
-//! two that follow each other, share a voter. The configuration used here is at most one step
-//! behind the newest of this leader's: openraft publishes the present one each time before it
-//! waits for anything, and proposes a next one only when the present one is committed. A vote that
-//! is not saved yet counts as not given by either side. Learners are never asked. A replica that
-//! lost its vote comes back under another id, of which no answer counts here.
+//! # Correctness
+//! Let a read start at time `a`. This replica can miss a write acknowledged before `a` only if a leader of a higher
+//! term was elected before `a`. That leader was elected by a quorum of some configuration, and each of those voters
+//! *saved* its vote before sending it, hence before `a`. The responses here are produced after `a` from saved votes. A
+//! voter that reports a vote for this leader and term had saved no later vote, and votes never regress. So the
+//! confirming voters and the electing voters are disjoint. But both are quorums, and quorums of the same or of
+//! consecutive configurations intersect: a contradiction.
 //!
-//! Whoever asks must have applied an entry of its own term (the run's marker): then it has all
-//! that earlier terms have committed. Nothing here says what may be read, nor changes any vote.
+//! The configuration used here is at most one step behind this leader's newest, because openraft publishes the current
+//! one before every wait and proposes the next only once the current one is committed. Both sides ignore a vote that is
+//! not yet saved. Learners are never queried. A replica that lost its vote returns under a new id, whose responses do
+//! not count.
 //!
-//! The same question, with another kind of frame, tells which replicas run at all before they are made voters.
+//! The caller must have applied an entry of its own term (the run's marker), so that it has everything that earlier
+//! terms committed. This module neither decides what may be read nor changes any vote.
+//!
+//! The same query, under another frame kind, checks that replicas are running before they are promoted to voters.
 
 use super::group::Group;
 use super::network::{RaftTransport, kind};
@@ -45,36 +44,36 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 const VERSION: u8 = 1;
-/// A question's bytes.
+/// Encoded size of a query.
 const QUESTION: usize = 4 + 8 + 8 + 8;
-/// Questions in one frame; more wait for the next.
+/// Maximum queries per frame; the remainder waits for the next.
 const MAX_QUESTIONS: usize = 4096;
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// After so long without a majority the other voters are asked, too.
+/// Timeout for a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Without a quorum after this delay, the remaining voters are queried too.
 const HEDGE: Duration = Duration::from_millis(5);
 
 /// Whether the vote that `replica` of `group` has saved is for `leader` in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Question {
+struct VoteQuery {
     group: GroupId,
     replica: ReplicaId,
     term: u64,
     leader: ReplicaId,
 }
 
-impl Question {
+impl VoteQuery {
     fn is_answered_by(&self, vote: &Vote) -> bool {
         *vote == Vote { leader_id: LeaderId { term: self.term, voted_for: self.leader }, committed: true }
     }
 }
 
-/// A leading replica's term and voters, as openraft has them now.
+/// A leader's term and voters, as currently published by openraft.
 struct Standing {
     term: u64,
-    /// A majority of each is a majority.
+    /// A quorum needs a majority of each set.
     configs: Vec<BTreeSet<ReplicaId>>,
-    /// Where the voters are.
+    /// The node of each voter.
     nodes: BTreeMap<ReplicaId, NodeId>,
 }
 
@@ -107,8 +106,8 @@ fn leads_alone(group: &Group) -> Option<u64> {
     (group.saved_vote() == Some(vote)).then_some(vote.leader_id.term)
 }
 
-/// One group that waits for a majority.
-struct Asked {
+/// A confirmation that is waiting for a quorum.
+struct PendingConfirmation {
     configs: Vec<BTreeSet<ReplicaId>>,
     progress: Mutex<Progress>,
 }
@@ -127,8 +126,8 @@ fn majority(configs: &[BTreeSet<ReplicaId>], agreed: &BTreeSet<ReplicaId>) -> bo
     !configs.is_empty() && configs.iter().all(|voters| voters.intersection(agreed).count() * 2 > voters.len())
 }
 
-impl Asked {
-    /// Whether no answer matters any more: it is decided, or nobody waits for it.
+impl PendingConfirmation {
+    /// Whether the confirmation is decided or its caller is gone.
     fn is_over(&self) -> bool {
         lock(&self.progress).done.as_ref().is_none_or(oneshot::Sender::is_closed)
     }
@@ -143,17 +142,17 @@ impl Asked {
         if (proved || progress.open == 0)
             && let Some(done) = progress.done.take()
         {
-            // Nobody may wait for it any more.
+            // The receiver may have been dropped.
             let _ = done.send(proved);
         }
     }
 }
 
-/// What is asked of one node.
+/// Pending queries to one node.
 #[derive(Default)]
 struct Pair {
-    waiting: Vec<(Question, Arc<Asked>)>,
-    /// A task sends what waits.
+    waiting: Vec<(VoteQuery, Arc<PendingConfirmation>)>,
+    /// Whether a sender task is running.
     busy: bool,
 }
 
@@ -163,23 +162,23 @@ impl Pair {
     }
 }
 
-/// All that is asked now, and of whom rather not.
+/// Pending queries by node, and the nodes to avoid.
 #[derive(Default)]
 struct Pairs {
     pairs: BTreeMap<NodeId, Pair>,
-    /// The nodes whose last answer did not come.
+    /// Nodes whose last request failed.
     silent: BTreeSet<NodeId>,
 }
 
 impl Pairs {
-    /// Those first that answer soonest, as far as one can know.
-    fn by_promise(&self, others: &mut [(ReplicaId, NodeId)]) {
+    /// Sorts by expected response time, fastest first.
+    fn sort_by_expected_latency(&self, others: &mut [(ReplicaId, NodeId)]) {
         let waits = |pair: &Pair| pair.waiting.len() + usize::from(pair.busy);
         others.sort_by_key(|(_, node)| (self.silent.contains(node), self.pairs.get(node).map_or(0, waits)));
     }
 }
 
-/// A node's proofs of leadership.
+/// Confirms leadership for the groups of a node.
 pub struct Confirmer {
     transport: Arc<dyn RaftTransport>,
     pairs: Arc<Mutex<Pairs>>,
@@ -187,12 +186,12 @@ pub struct Confirmer {
 }
 
 impl Confirmer {
-    /// Asks over this transport.
+    /// Creates a confirmer that uses this transport.
     pub fn new(transport: Arc<dyn RaftTransport>) -> Self {
         Confirmer { transport, pairs: Arc::default(), awake: Awake::default() }
     }
 
-    /// Whether [`Confirmer::confirm`] would need to ask nobody just now. No proof itself.
+    /// Whether [`Confirmer::confirm`] would currently need no round trip. This is not itself a confirmation.
     pub fn is_free(&self, group: &Group) -> bool {
         group.leads_by_lease(&self.awake).is_some()
     }
@@ -202,16 +201,16 @@ impl Confirmer {
         leads_alone(group).or_else(|| group.leads_by_lease(&self.awake))
     }
 
-    /// Proves that the group's replica here led after this call; gives the term.
+    /// Confirms that the local replica was leader at some moment after this call, and returns the term.
     ///
     /// # Errors
-    /// `NoLeader` when it does not lead, or no majority says that it does.
+    /// `NoLeader` when it is not the leader or no quorum confirms it.
     pub async fn confirm(&self, group: &Group) -> Result<u64> {
         if let Some(term) = group.leads_by_lease(&self.awake) {
             return Ok(term);
         }
         let Some(standing) = Standing::of(group) else {
-            return Err(Error::new(Code::NoLeader, "the replica here does not lead"));
+            return Err(Error::new(Code::NoLeader, "the local replica is not the leader"));
         };
         if planted(Bug::StaleRead) {
             return Ok(standing.term);
@@ -221,7 +220,7 @@ impl Confirmer {
 
     async fn prove(&self, group: GroupId, me: ReplicaId, standing: Standing, own: Option<Vote>) -> Result<u64> {
         let Standing { term, configs, nodes } = standing;
-        let question = |replica| Question { group, replica, term, leader: me };
+        let question = |replica| VoteQuery { group, replica, term, leader: me };
         let mut agreed = BTreeSet::new();
         if own.is_some_and(|vote| question(me).is_answered_by(&vote)) {
             agreed.insert(me);
@@ -231,16 +230,16 @@ impl Confirmer {
         }
         let mut others: Vec<(ReplicaId, NodeId)> = nodes.into_iter().filter(|(replica, _)| *replica != me).collect();
         if others.is_empty() {
-            // The only voter has saved another vote meanwhile: nobody is left to wait for.
-            return Err(Error::new(Code::NoLeader, "no majority confirms the leadership"));
+            // The sole voter has since saved another vote, and there is no other voter to query.
+            return Err(Error::new(Code::NoLeader, "no quorum confirmed the leadership"));
         }
-        lock(&self.pairs).by_promise(&mut others);
+        lock(&self.pairs).sort_by_expected_latency(&mut others);
         let mut enough = agreed.clone();
         let needed = others.iter().take_while(|(replica, _)| !majority(&configs, &enough) && enough.insert(*replica));
         let (first, rest) = others.split_at(needed.count());
         let (done, mut proved) = oneshot::channel();
         let progress = Mutex::new(Progress { agreed, open: others.len(), done: Some(done) });
-        let asked = Arc::new(Asked { configs, progress });
+        let asked = Arc::new(PendingConfirmation { configs, progress });
         let ask = |some: &[(ReplicaId, NodeId)]| {
             for (replica, node) in some {
                 self.ask(*node, question(*replica), asked.clone());
@@ -256,12 +255,12 @@ impl Confirmer {
         };
         match said {
             Ok(true) => Ok(term),
-            _ => Err(Error::new(Code::NoLeader, "no majority confirms the leadership")),
+            _ => Err(Error::new(Code::NoLeader, "no quorum confirmed the leadership")),
         }
     }
 
-    /// Those of these replicas that say after this call that they run, and follow the one here, which leads;
-    /// waits for all of them, at most for so long. The leader has heard of itself.
+    /// Returns those of `replicas` that confirm, after this call, that they are running and follow the local leader.
+    /// Waits for all of them, up to `within`. The leader itself counts as confirmed.
     pub async fn hear_from(
         &self,
         group: &Group,
@@ -270,7 +269,7 @@ impl Confirmer {
     ) -> BTreeSet<ReplicaId> {
         group.act().await;
         let (status, leader) = (group.status(), group.replica());
-        let question = |replica| Question { group: group.id(), replica, term: status.term, leader };
+        let question = |replica| VoteQuery { group: group.id(), replica, term: status.term, leader };
         let members = status.voters.iter().chain(&status.learners);
         let others = members.filter(|(replica, _)| **replica != leader && replicas.contains(replica));
         let mut heard = self.hear(others.map(|(replica, node)| (*node, question(*replica))), within).await;
@@ -278,8 +277,12 @@ impl Confirmer {
         heard
     }
 
-    async fn hear(&self, questions: impl Iterator<Item = (NodeId, Question)>, within: Duration) -> BTreeSet<ReplicaId> {
-        let ask = |(node, question): (NodeId, Question)| async move {
+    async fn hear(
+        &self,
+        questions: impl Iterator<Item = (NodeId, VoteQuery)>,
+        within: Duration,
+    ) -> BTreeSet<ReplicaId> {
+        let ask = |(node, question): (NodeId, VoteQuery)| async move {
             let payload = encode_questions([question].iter());
             let answer = self.transport.call(node, Lane::Control, question.group, kind::HEAR, payload, within).await;
             let yes = answer.and_then(|bytes| decode_answers(&bytes, 1)).is_ok_and(|answers| answers == [true]);
@@ -289,12 +292,12 @@ impl Confirmer {
         answers.filter_map(std::future::ready).collect().await
     }
 
-    fn ask(&self, node: NodeId, question: Question, asked: Arc<Asked>) {
+    fn ask(&self, node: NodeId, question: VoteQuery, asked: Arc<PendingConfirmation>) {
         let begin = {
             let mut pairs = lock(&self.pairs);
             let pair = pairs.pairs.entry(node).or_default();
             if pair.waiting.len() >= MAX_QUESTIONS {
-                // The node is slow, and others have decided meanwhile. What is left is one a group.
+                // The node is slow: drop queries that other voters have decided. At most one per group remains.
                 pair.forget_decided();
             }
             pair.waiting.push((question, asked));
@@ -306,10 +309,10 @@ impl Confirmer {
     }
 }
 
-/// Sends what waits for a node until nothing does.
+/// Sends a node's pending queries until none are left.
 async fn work(transport: Arc<dyn RaftTransport>, pairs: Arc<Mutex<Pairs>>, node: NodeId) {
     loop {
-        // Groups whose reads came at the same time travel together.
+        // Yield so that concurrent reads of different groups share a frame.
         tokio::task::yield_now().await;
         let round = {
             let mut pairs = lock(&pairs);
@@ -324,7 +327,7 @@ async fn work(transport: Arc<dyn RaftTransport>, pairs: Arc<Mutex<Pairs>>, node:
             round
         };
         let payload = encode_questions(round.iter().map(|(question, _)| question));
-        let answer = transport.call(node, Lane::Control, GroupId::META, kind::CONFIRM, payload, PATIENCE).await;
+        let answer = transport.call(node, Lane::Control, GroupId::META, kind::CONFIRM, payload, RESPONSE_TIMEOUT).await;
         let answers = answer.and_then(|bytes| decode_answers(&bytes, round.len()));
         match &answers {
             Ok(_) => lock(&pairs).silent.remove(&node),
@@ -337,10 +340,10 @@ async fn work(transport: Arc<dyn RaftTransport>, pairs: Arc<Mutex<Pairs>>, node:
     }
 }
 
-/// Answers a node's questions from the votes that the replicas here have saved.
+/// Responds to queries from the saved votes of the local replicas.
 ///
 /// # Errors
-/// `ProtocolMismatch` for bytes that are no questions.
+/// `ProtocolMismatch` for a malformed payload.
 pub fn answer_questions(payload: Bytes, saved_vote: impl Fn(GroupId, ReplicaId) -> Option<Vote>) -> Result<Bytes> {
     let mut answers = BytesMut::new();
     answers.put_u8(VERSION);
@@ -352,15 +355,15 @@ pub fn answer_questions(payload: Bytes, saved_vote: impl Fn(GroupId, ReplicaId) 
 }
 
 fn damaged() -> Error {
-    Error::new(Code::ProtocolMismatch, "questions about leadership, or their answers, are damaged")
+    Error::new(Code::ProtocolMismatch, "a leadership confirmation request or response is malformed")
 }
 
-/// Questions about no replica: who answers them is there.
+/// An empty request, used as a liveness probe.
 pub(super) fn no_questions() -> Bytes {
     encode_questions([].iter())
 }
 
-fn encode_questions<'a>(questions: impl ExactSizeIterator<Item = &'a Question>) -> Bytes {
+fn encode_questions<'a>(questions: impl ExactSizeIterator<Item = &'a VoteQuery>) -> Bytes {
     let mut to = BytesMut::with_capacity(1 + questions.len() * QUESTION);
     to.put_u8(VERSION);
     for question in questions {
@@ -372,13 +375,13 @@ fn encode_questions<'a>(questions: impl ExactSizeIterator<Item = &'a Question>) 
     to.freeze()
 }
 
-fn decode_questions(mut from: Bytes) -> Result<Vec<Question>> {
+fn decode_questions(mut from: Bytes) -> Result<Vec<VoteQuery>> {
     if from.is_empty() || from.get_u8() != VERSION || !from.len().is_multiple_of(QUESTION) {
         return Err(damaged());
     }
     let mut questions = Vec::with_capacity(from.len() / QUESTION);
     while from.has_remaining() {
-        questions.push(Question {
+        questions.push(VoteQuery {
             group: GroupId(from.get_u32_le()),
             replica: from.get_u64_le(),
             term: from.get_u64_le(),

@@ -1,4 +1,4 @@
-//! Which answers prove a leadership, what travels together, and the bytes.
+//! Tests of leadership confirmation: quorum rules, batching and the wire format.
 
 use super::*;
 use proptest::prelude::*;
@@ -12,9 +12,9 @@ struct Nodes {
     dead: BTreeSet<NodeId>,
     frames: Mutex<Vec<(NodeId, usize)>>,
     gate: Semaphore,
-    /// Only these wait at the gate, if any are named.
+    /// If not empty, only these nodes wait at the gate.
     slow: BTreeSet<NodeId>,
-    /// Each answer takes so long.
+    /// Latency of each response.
     time: Duration,
 }
 
@@ -59,7 +59,7 @@ fn standing(configs: &[&[ReplicaId]]) -> Standing {
     Standing { term: 5, configs, nodes }
 }
 
-/// What replica 1, leader of term 5, hears.
+/// Runs a confirmation for replica 1 as leader of term 5.
 async fn asked(nodes: Arc<Nodes>, configs: &[&[ReplicaId]], own: Option<Vote>) -> Result<u64> {
     Confirmer::new(nodes).prove(G, 1, standing(configs), own).await
 }
@@ -91,7 +91,7 @@ async fn a_joint_membership_needs_both_majorities() {
 }
 
 #[tokio::test]
-async fn what_is_asked_meanwhile_travels_together_afterwards() {
+async fn queries_made_during_a_request_share_the_next_frame() {
     let nodes = nodes(&[(2, MINE())], &[]);
     nodes.gate.forget_permits(1000);
     let confirmer = Arc::new(Confirmer::new(nodes.clone()));
@@ -111,16 +111,16 @@ async fn what_is_asked_meanwhile_travels_together_afterwards() {
     for proof in std::iter::once(first).chain(later) {
         assert_eq!(proof.await.expect("runs").ok(), Some(5));
     }
-    assert_eq!(*lock(&nodes.frames), [(NodeId(2), 1), (NodeId(2), 20)], "no question joins a frame under way");
+    assert_eq!(*lock(&nodes.frames), [(NodeId(2), 1), (NodeId(2), 20)], "no query joins a frame in flight");
     while !lock(&confirmer.pairs).pairs.is_empty() {
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_others_have_decided_is_not_asked_of_a_slow_node() {
+async fn decided_queries_are_not_sent_to_a_slow_node() {
     let nodes = Arc::into_inner(nodes(&[(2, MINE())], &[])).expect("the only one");
-    // The fast one takes longer than the slow one is spared.
+    // The fast node takes longer than the hedge delay, so the slow node is queried too.
     let nodes = Arc::new(Nodes { slow: [NodeId(3)].into(), time: HEDGE * 2, ..nodes });
     nodes.gate.forget_permits(1000);
     let confirmer = Confirmer::new(nodes.clone());
@@ -135,7 +135,7 @@ async fn what_others_have_decided_is_not_asked_of_a_slow_node() {
         clock::sleep(HEDGE).await;
     }
     let asked: Vec<_> = lock(&nodes.frames).iter().filter(|(node, _)| *node == NodeId(3)).copied().collect();
-    assert_eq!(asked, [(NodeId(3), 1)], "the one that was on its way");
+    assert_eq!(asked, [(NodeId(3), 1)], "only the frame that was in flight");
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,18 +158,18 @@ async fn no_more_are_asked_than_are_needed_and_silent_ones_last() {
 }
 
 #[tokio::test]
-async fn those_are_heard_of_that_follow_this_leader_now() {
-    // The third follows another, and the fourth is dead.
+async fn only_current_followers_pass_the_liveness_check() {
+    // Replica 3 follows another leader, and replica 4 is dead.
     let nodes = nodes(&[(2, MINE()), (3, vote(6, 3, true)), (4, MINE()), (5, MINE())], &[4]);
     let confirmer = Confirmer::new(nodes.clone());
-    let questions = (2..=5).map(|id| (NodeId(id), Question { group: G, replica: id, term: 5, leader: 1 }));
-    assert_eq!(confirmer.hear(questions, PATIENCE).await, [2, 5].into());
-    assert_eq!(confirmer.hear(std::iter::empty(), PATIENCE).await, [].into());
+    let questions = (2..=5).map(|id| (NodeId(id), VoteQuery { group: G, replica: id, term: 5, leader: 1 }));
+    assert_eq!(confirmer.hear(questions, RESPONSE_TIMEOUT).await, [2, 5].into());
+    assert_eq!(confirmer.hear(std::iter::empty(), RESPONSE_TIMEOUT).await, [].into());
 }
 
 #[test]
 fn golden_bytes() {
-    let question = Question { group: GroupId(3), replica: 4, term: 5, leader: 6 };
+    let question = VoteQuery { group: GroupId(3), replica: 4, term: 5, leader: 6 };
     let mut golden = vec![1, 3, 0, 0, 0];
     golden.extend([4u64, 5, 6].iter().flat_map(|number| number.to_le_bytes()));
     assert_eq!(encode_questions([question].iter()), golden);
@@ -188,9 +188,9 @@ fn golden_bytes() {
 proptest! {
     #[test]
     fn questions_read_back(numbers in proptest::collection::vec(any::<(u32, u64, u64, u64)>(), 0..50)) {
-        let questions: Vec<Question> = numbers
+        let questions: Vec<VoteQuery> = numbers
             .iter()
-            .map(|(group, replica, term, leader)| Question {
+            .map(|(group, replica, term, leader)| VoteQuery {
                 group: GroupId(*group),
                 replica: *replica,
                 term: *term,

@@ -1,4 +1,4 @@
-//! Fuzz targets: entries, votes and log ids of the log; Raft's messages.
+//! Fuzz targets for log entries, votes, log ids and Raft messages.
 
 use super::rpc_codec::*;
 use super::types::{LogPayload, StoredMembership};
@@ -45,7 +45,7 @@ fn log_entry() {
             Ok(entry) => {
                 let again = encode_entry(&entry).expect("encodes");
                 assert_eq!(decode_entry(&again).expect("decodes"), entry);
-                // MessagePack knows several spellings of a membership.
+                // A membership has several valid MessagePack encodings.
                 assert!(again == input || matches!(entry.payload, EntryPayload::Membership(_)));
                 format!("kind {:?}", std::mem::discriminant(&entry.payload))
             }
@@ -111,7 +111,11 @@ fn raft_append_answer() {
     Fuzz::new("raft_append_answer", seeds).run(|input| match decode_append_answer(bytes(input)) {
         Ok((answer, is_followed)) => {
             let encoded = encode_append_answer(&answer);
-            assert_eq!(if is_followed { followed_answer(encoded) } else { encoded }, input, "one spelling");
+            assert_eq!(
+                if is_followed { followed_answer(encoded) } else { encoded },
+                input,
+                "the encoding is canonical"
+            );
             format!("{answer}")
         }
         Err(error) => refused(&error),

@@ -1,13 +1,13 @@
-//! One replica of one group, running: the handle through which everything above proposes, reads
-//! and changes members. A group's payloads are opaque here.
+//! The handle of one running replica, through which higher layers propose, read and change membership. Payloads are
+//! opaque here.
 
 use super::campaign::{Campaign, ElectionStats};
 use super::lease::Lease;
 use super::log_store::LogStore;
 use super::machine::{Machine, MachineAdapter, term_of};
 use super::network::GroupNetwork;
-use super::pulse::Beats;
-use super::rest::Rest;
+use super::pulse::HeartbeatSchedule;
+use super::rest::ParkState;
 use super::types::{LogId, LogPayload, Outcome, ReplicaNode, TypeConfig, Vote};
 use super::witness::{Watched, Witness};
 use crate::clock;
@@ -26,30 +26,30 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The running openraft of a group.
+/// A group's openraft instance.
 pub type RaftHandle = Raft<TypeConfig, MachineAdapter>;
 
-/// Timing and bounds of every group of a node.
+/// Timing and limits for all groups of a node.
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
-    /// Between two heartbeats of a leader.
+    /// Heartbeat interval.
     pub heartbeat: Duration,
-    /// An election starts after a silence between these two.
+    /// Minimum and maximum election timeout.
     pub election: (Duration, Duration),
-    /// How long after a majority has answered it a leader answers reads without asking again; never more than
-    /// four fifths of the time for which voters hold for it. Zero: it asks for each.
+    /// How long after a quorum acknowledgement a leader serves reads without confirmation. Capped at four fifths of the
+    /// voters' lease. With zero, every read is confirmed.
     pub read_lease: Duration,
-    /// Entries in one AppendEntries; bytes are bounded by the network adapter.
+    /// Maximum entries per AppendEntries; the network adapter limits the bytes.
     pub max_append_entries: u64,
     /// Counts the elections of all groups with this configuration.
     pub elections: Arc<ElectionStats>,
-    /// Is told whenever a replica here finds itself leader. Only the simulator sets it.
+    /// Called whenever a local replica observes that it is leader. Only the simulator sets it.
     pub on_leader: Option<LeaderObserver>,
-    /// Is told what each replica here does to its log, vote and state. Only the simulator sets it.
+    /// Observes changes to each local replica's log, vote and state. Only the simulator sets it.
     pub witness: Option<Witness>,
 }
 
-/// Told of each leadership: group, term, replica.
+/// Callback for each leadership, with group, term and replica.
 #[derive(Clone)]
 pub struct LeaderObserver(pub Arc<dyn Fn(GroupId, u64, ReplicaId) + Send + Sync>);
 
@@ -62,7 +62,7 @@ impl std::fmt::Debug for LeaderObserver {
 impl Default for GroupConfig {
     fn default() -> Self {
         GroupConfig {
-            // openraft gives up an answer that takes as long, and a leader without answers takes no writes.
+            // This is also openraft's heartbeat timeout, and a leader without responses rejects writes.
             heartbeat: Duration::from_millis(200),
             election: (Duration::from_millis(300), Duration::from_millis(500)),
             read_lease: Duration::from_millis(400),
@@ -75,18 +75,18 @@ impl Default for GroupConfig {
 }
 
 impl GroupConfig {
-    /// The same, half as slow again: for a group that never rests and that no client's data waits for.
+    /// This configuration with 1.5 times the timings, for a group that is never parked and is not on the data path.
     pub fn unhurried(&self) -> Self {
         let slower = |time: Duration| time * 3 / 2;
         let election = (slower(self.election.0), slower(self.election.1));
         GroupConfig { heartbeat: slower(self.heartbeat), election, ..self.clone() }
     }
 
-    /// A follower that has answered an append within this time needs no heartbeat; `None` where
-    /// the silence could then be taken for a dead leader's.
-    fn spared_heartbeats(&self) -> Option<u64> {
+    /// A follower that acknowledged an append within this time needs no heartbeat. `None` if skipping one could trigger
+    /// an election.
+    fn heartbeat_suppression_ms(&self) -> Option<u64> {
         let (heartbeat, election) = (self.heartbeat.as_millis() as u64, self.election.0.as_millis() as u64);
-        // One may be late by a tick, which is a fifth of the time between two.
+        // A heartbeat may be late by one tick, a fifth of the interval.
         (heartbeat * 3 / 2 <= election).then_some(heartbeat / 4)
     }
 
@@ -96,14 +96,14 @@ impl GroupConfig {
             heartbeat_interval: self.heartbeat.as_millis() as u64,
             election_timeout_min: self.election.0.as_millis() as u64,
             election_timeout_max: self.election.1.as_millis() as u64,
-            heartbeat_min_interval: self.spared_heartbeats(),
+            heartbeat_min_interval: self.heartbeat_suppression_ms(),
             max_payload_entries: self.max_append_entries,
-            // Checkpoints and purges are ours to time: see the node's housekeeping.
+            // The node's housekeeping schedules checkpoints and purges.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             install_snapshot_timeout: 60_000,
             enable_pre_vote: Some(true),
-            // A restart always begins a new run (DESIGN section 3): leadership is won again.
+            // A restart always starts a new run, so leadership must be won again.
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
         };
@@ -112,7 +112,7 @@ impl GroupConfig {
     }
 }
 
-/// Who leads, as this replica knows.
+/// The current leader, as known to this replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// The term.
@@ -123,7 +123,7 @@ pub struct Leadership {
     pub is_me: bool,
 }
 
-/// What became of a proposal.
+/// The result of a proposal.
 #[derive(Debug)]
 pub enum Verdict {
     /// Committed and applied; says whether it took effect.
@@ -136,7 +136,7 @@ pub enum Verdict {
 pub struct VerdictReceiver(openraft::alias::OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>);
 
 impl VerdictReceiver {
-    /// The verdict.
+    /// Waits for the verdict.
     pub async fn wait(self) -> Verdict {
         match self.0.await {
             Ok(Ok(response)) => Verdict::Applied(response.data),
@@ -145,16 +145,16 @@ impl VerdictReceiver {
     }
 }
 
-/// How late a proposal is that was planted as lost.
+/// Delay of a proposal that fault injection reports as lost.
 const LOST_FOR: Duration = Duration::from_millis(20);
 
-/// Who has answered what was sent within this time is there: some heartbeats.
-const HEARD: Duration = Duration::from_secs(2);
+/// A replica counts as reachable if it acknowledged a message sent within this time (several heartbeats).
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A replica has caught up when it lacks at most so many entries.
+/// A replica has caught up when it lags by at most this many entries.
 const CAUGHT_UP: u64 = 64;
 
-/// Where a group stands, for people and metrics.
+/// A group's status, for operators and metrics.
 #[derive(Clone, Debug, Default)]
 pub struct GroupStatus {
     /// The term.
@@ -167,36 +167,35 @@ pub struct GroupStatus {
     pub voters: BTreeMap<ReplicaId, NodeId>,
     /// Learners with their nodes.
     pub learners: BTreeMap<ReplicaId, NodeId>,
-    /// At the leader: each replica's last matching index; `None` of one that has not
-    /// acknowledged anything to this leader.
+    /// On the leader: each replica's match index, or `None` if it has acknowledged nothing to this leader.
     pub matched: BTreeMap<ReplicaId, Option<u64>>,
-    /// At the leader: how long ago that was sent which each other replica answered last.
+    /// On the leader: for each other replica, the time since its last acknowledged message was sent.
     pub heard: BTreeMap<ReplicaId, Duration>,
     /// The log is purged up to here.
     pub purged: u64,
     /// The last checkpoint that the group knows of: the log may be purged up to here.
     pub snapshot: u64,
-    /// Index of the entry that named these members.
+    /// Index of the current membership entry.
     pub members_at: u64,
-    /// Whether these members are the committed ones, and no joint change is under way.
+    /// Whether this membership is committed and not joint.
     pub settled: bool,
-    /// Whether a joint change is under way: then the voters are the old and the new ones together.
+    /// Whether a joint change is in progress; `voters` then holds both the old and the new voters.
     pub joint: bool,
 }
 
 impl GroupStatus {
-    /// At the leader: whether another replica has answered lately, whatever gossip says of its peer.
+    /// On the leader: whether a replica has responded recently, regardless of gossip.
     pub fn hears(&self, replica: ReplicaId) -> bool {
-        self.heard.get(&replica).is_some_and(|ago| *ago < HEARD)
+        self.heard.get(&replica).is_some_and(|ago| *ago < CONTACT_TIMEOUT)
     }
 
-    /// At the leader: whether another replica could do a voter's work at once. One that has never
-    /// acknowledged anything could not, however short the log is: it may not even run yet.
+    /// On the leader: whether a replica is ready to be a voter. One that has never acknowledged anything is not,
+    /// however short the log: it may not be running yet.
     pub fn has_caught_up(&self, replica: ReplicaId) -> bool {
         self.is_close(self.matched.get(&replica).copied().flatten())
     }
 
-    /// As [`GroupStatus::has_caught_up`], of a replica that has acknowledged up to here.
+    /// Like [`GroupStatus::has_caught_up`], for a given match index.
     pub fn is_close(&self, matched: Option<u64>) -> bool {
         matched.is_some_and(|at| at + CAUGHT_UP >= self.last_log)
     }
@@ -214,10 +213,10 @@ pub struct Group {
     pub(super) campaign: Arc<Campaign>,
     pub(super) lease: Duration,
     pub(super) read_lease: Duration,
-    pub(super) promises: Arc<Lease>,
-    pub(super) rest: Rest,
+    pub(super) lease_state: Arc<Lease>,
+    pub(super) rest: ParkState,
     pub(super) heartbeat: Duration,
-    pub(super) beats: Beats,
+    pub(super) beats: HeartbeatSchedule,
 }
 
 fn fatal(group: GroupId, error: impl std::fmt::Display) -> Error {
@@ -237,11 +236,11 @@ impl Group {
         network: GroupNetwork,
         machine: Arc<dyn Machine>,
     ) -> Result<Arc<Self>> {
-        // openraft's lease is the longest election time.
+        // openraft's lease equals the maximum election timeout.
         let lease = config.election.1;
-        let promises = network.lease();
+        let lease_state = network.lease();
         if log.saved_vote().is_some() {
-            promises.keep_silent(lease);
+            lease_state.block_voting(lease);
         }
         let watched = Watched::new(config.witness.as_ref(), group, replica);
         let log = log.watched(watched.clone());
@@ -259,7 +258,8 @@ impl Group {
                 let now = {
                     let metrics = metrics.borrow_watched();
                     let members = metrics.membership_config.membership();
-                    // A newcomer hears of a leader before it knows any member: where that one is, others know.
+                    // A new replica learns the leader's id before it has a membership, so it cannot name the leader's
+                    // node yet.
                     let placed = |id: ReplicaId| members.get_node(&id).map(|node| (id, node.node));
                     Leadership {
                         term: metrics.vote.leader_id.term,
@@ -289,19 +289,19 @@ impl Group {
             campaign,
             lease,
             read_lease: config.read_lease.min(lease * 4 / 5),
-            promises,
-            rest: Rest::default(),
+            lease_state,
+            rest: ParkState::default(),
             heartbeat: config.heartbeat,
-            beats: Beats::default(),
+            beats: HeartbeatSchedule::default(),
         }))
     }
 
-    /// Which group.
+    /// The group id.
     pub fn id(&self) -> GroupId {
         self.group
     }
 
-    /// Which replica.
+    /// The replica id.
     pub fn replica(&self) -> ReplicaId {
         self.replica
     }
@@ -311,21 +311,21 @@ impl Group {
         &self.raft
     }
 
-    /// Who leads, and every change.
+    /// Subscribes to leader changes.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 
-    /// Who leads now.
+    /// The current leader.
     pub fn leadership_now(&self) -> Leadership {
         *self.leadership.borrow()
     }
 
-    /// Hands a proposal to the log, if this replica still leads `term`. Proposals reach the log
-    /// in the order of the calls of one task.
+    /// Proposes a payload if this replica is still the leader of `term`. Proposals from one task reach the log in call
+    /// order.
     ///
     /// # Errors
-    /// `ShuttingDown` when the group has stopped. A refusal comes as a verdict.
+    /// `ShuttingDown` when the group has stopped. A rejection is reported in the verdict.
     pub async fn propose(&self, term: u64, payload: Bytes) -> Result<VerdictReceiver> {
         self.act().await;
         let (responder, receiver) = ProgressResponder::complete_only();
@@ -371,16 +371,16 @@ impl Group {
         self.log.has(id).await
     }
 
-    /// Whether the log had no room for the last entries: then this replica has fewer than openraft thinks.
+    /// Whether the last append failed for lack of disk space, leaving the log shorter than openraft assumes.
     pub(super) fn has_refused_entries(&self) -> bool {
         self.log().refused()
     }
 
-    /// Confirms leadership by heartbeats begun after this call, which renew the right to write as
-    /// well; gives the term confirmed.
+    /// Confirms leadership with heartbeats sent after this call, which also renew the write lease. Returns the
+    /// confirmed term.
     ///
     /// # Errors
-    /// `NotLeader`, or `NoLeader` when no majority answers.
+    /// `NotLeader`, or `NoLeader` when no quorum responds.
     pub async fn confirm_leadership(&self) -> Result<u64> {
         self.rouse();
         self.prove().await
@@ -392,10 +392,10 @@ impl Group {
         Ok(linearizer.read_log_id().log_id().committed_leader_id().term)
     }
 
-    /// Forms a pristine group. Does nothing on one that is formed already.
+    /// Initializes a new group. Does nothing if it is already initialized.
     ///
     /// # Errors
-    /// When the group has stopped or the members are refused.
+    /// When the group has stopped or the membership is rejected.
     pub async fn initialize(&self, members: BTreeMap<ReplicaId, NodeId>) -> Result<()> {
         self.act().await;
         let is_formed = async || self.raft.is_initialized().await.map_err(|error| fatal(self.group, error));
@@ -404,16 +404,16 @@ impl Group {
         }
         let members: BTreeMap<_, _> = members.into_iter().map(|(id, node)| (id, ReplicaNode { node })).collect();
         match self.raft.initialize(members).await {
-            // Another member has formed the group meanwhile, and asked for this replica's vote.
+            // Another member initialized the group concurrently and requested this replica's vote.
             Err(_) if is_formed().await? => Ok(()),
             formed => formed.map_err(|error| Error::internal(format!("group {}: {error}", self.group))),
         }
     }
 
-    /// At the leader: adds a learner; returns at once, before it has caught up.
+    /// On the leader: adds a learner without waiting for it to catch up.
     ///
     /// # Errors
-    /// `RowChanged` when another change is under way, `NotLeader`.
+    /// `RowChanged` when another change is in progress, `NotLeader`.
     pub async fn add_learner(&self, replica: ReplicaId, node: NodeId) -> Result<()> {
         self.act().await;
         failpoint::reach("learner-before-ask");
@@ -422,11 +422,11 @@ impl Group {
         added.map(drop).map_err(|error| self.refused(error))
     }
 
-    /// At the leader: replaces voters by others, in one joint change; the old ones leave the group, or
-    /// go on as learners.
+    /// On the leader: replaces the voters in one joint change. The old voters leave the group, or become learners with
+    /// `keep_old`.
     ///
     /// # Errors
-    /// As [`Group::add_learner`].
+    /// See [`Group::add_learner`].
     pub async fn change_voters(&self, voters: BTreeSet<ReplicaId>, keep_old: bool) -> Result<()> {
         self.act().await;
         failpoint::reach("voters-before-ask");
@@ -446,7 +446,7 @@ impl Group {
     }
 
     fn refused(&self, error: impl std::fmt::Display) -> Error {
-        Error::new(Code::RowChanged, format!("group {} refused a change of its members: {error}", self.group))
+        Error::new(Code::RowChanged, format!("group {} rejected a membership change: {error}", self.group))
     }
 
     /// At the leader: hands leadership to another voter; [`Group::pulse`] repeats the request until the term ends.
@@ -455,10 +455,10 @@ impl Group {
     /// # Errors
     /// When the group has stopped.
     pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<bool> {
-        if !self.campaign.may_hand_over(self.leadership_now().term, to) {
+        if !self.campaign.try_start_transfer(self.leadership_now().term, to) {
             return Ok(false);
         }
-        // Whoever hands many groups over at once must not wait for a majority in each.
+        // Does not wait for a quorum, because the caller may be transferring many groups.
         self.rouse();
         self.raft.trigger().transfer_leader(to).await.map(|()| true).map_err(|error| fatal(self.group, error))
     }
@@ -469,7 +469,7 @@ impl Group {
         leadership.is_me && self.campaign.successor(leadership.term).is_some()
     }
 
-    /// Asks for a checkpoint; returns before it is made.
+    /// Triggers a checkpoint without waiting for it.
     ///
     /// # Errors
     /// When the group has stopped.
@@ -477,8 +477,8 @@ impl Group {
         self.raft.trigger().snapshot().await.map_err(|error| fatal(self.group, error))
     }
 
-    /// Lets the log forget entries up to this index. The group does not know which of them a checkpoint has made
-    /// durable: after a start it takes all that was applied again for one. Whoever asks must know.
+    /// Purges the log up to this index. The caller must ensure that a durable checkpoint covers it: after a restart,
+    /// the group treats all reapplied entries as checkpointed.
     ///
     /// # Errors
     /// When the group has stopped.
@@ -486,22 +486,22 @@ impl Group {
         self.raft.trigger().purge_log(upto).await.map_err(|error| fatal(self.group, error))
     }
 
-    /// Whether the log has forgotten anything, or does so within this time.
+    /// Whether any entries have been purged, waiting up to `within` for a purge.
     pub async fn has_forgotten(&self, within: Duration) -> bool {
         self.raft.wait(Some(within)).metrics(|metrics| metrics.purged.is_some(), "a purged log").await.is_ok()
     }
 
-    /// Whether this replica knows who votes. A newcomer does not before it has got entries or the state.
+    /// Whether this replica knows the voters. A new replica does not until it receives entries or a snapshot.
     pub fn knows_members(&self) -> bool {
         self.raft.metrics().borrow_watched().membership_config.membership().voter_ids().next().is_some()
     }
 
-    /// Whether it has stopped by itself: its log or state failed.
+    /// Whether the replica stopped because its log or state machine failed.
     pub fn has_stopped(&self) -> bool {
         self.raft.metrics().borrow_watched().running_state.is_err()
     }
 
-    /// Where the group stands.
+    /// The group's status.
     pub fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

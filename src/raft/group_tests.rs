@@ -1,11 +1,13 @@
-//! What a group says of itself: heartbeats that may be spared, and who has caught up.
+//! Tests of heartbeat suppression and catch-up detection.
 
 use super::*;
 use crate::clock::SystemThreads;
 use crate::net::peer::Lane;
-use crate::raft::network::{GroupNetwork, RaftNetworkConfig, RaftTransport, ReceptionConfig, Receptions, kind};
+use crate::raft::network::{
+    GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig, RaftTransport, kind,
+};
 use crate::raft::rpc_codec::{decode_append, encode_append_answer};
-use crate::raft::{Committed, LogId, Pieces, SnapshotMeta, SnapshotSource, StoredMembership};
+use crate::raft::{Committed, LogId, SnapshotChunks, SnapshotMeta, SnapshotSource, StoredMembership};
 use crate::storage::disk::StdDisk;
 use crate::storage::log::{LogConfig, SharedLog};
 use openraft::raft::AppendEntriesResponse;
@@ -31,7 +33,7 @@ fn heartbeats_are_spared_only_where_a_silence_stays_shorter_than_an_election() {
     }
 }
 
-/// Knows what it has applied, and keeps nothing.
+/// Tracks the applied log id and stores nothing.
 #[derive(Default)]
 struct Applied(Mutex<(Option<LogId>, StoredMembership)>);
 
@@ -59,20 +61,20 @@ impl Machine for Applied {
         None
     }
 
-    async fn install(&self, _: SnapshotMeta, _: Pieces, _: Bytes) -> Result<()> {
+    async fn install(&self, _: SnapshotMeta, _: SnapshotChunks, _: Bytes) -> Result<()> {
         Err(Error::internal("nothing is kept"))
     }
 }
 
-/// A peer that is there, and holds no replica of the group until it is told to.
+/// A reachable peer that has no replica of the group until `holds` is set.
 #[derive(Default)]
-struct Newcomer {
+struct JoiningPeer {
     holds: AtomicBool,
     refused: AtomicBool,
 }
 
 #[async_trait::async_trait]
-impl RaftTransport for Newcomer {
+impl RaftTransport for JoiningPeer {
     async fn call(&self, _: NodeId, _: Lane, _: GroupId, _: u8, _: Bytes, _: Duration) -> Result<Bytes> {
         if self.holds.load(Relaxed) {
             return Ok(encode_append_answer(&AppendEntriesResponse::Success));
@@ -82,7 +84,7 @@ impl RaftTransport for Newcomer {
     }
 }
 
-/// Polls until it holds; fails after a while.
+/// Polls until the condition holds, or panics after 10 s.
 async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     for _ in 0..1000 {
         if holds() {
@@ -98,7 +100,7 @@ async fn a_replica_that_has_acknowledged_nothing_has_not_caught_up_with_a_short_
     let dir = tempfile::tempdir().expect("a directory");
     let (log, _) =
         SharedLog::open(Arc::new(StdDisk), Arc::new(SystemThreads), dir.path(), LogConfig::default()).expect("opens");
-    let (id, newcomer) = (GroupId(1), Arc::<Newcomer>::default());
+    let (id, newcomer) = (GroupId(1), Arc::<JoiningPeer>::default());
     let store = LogStore::new(log.register(id, 1).await.expect("registers"));
     let threads = Arc::new(SystemThreads);
     let network = GroupNetwork::new(id, 1, newcomer.clone(), threads, RaftNetworkConfig::default());
@@ -106,11 +108,10 @@ async fn a_replica_that_has_acknowledged_nothing_has_not_caught_up_with_a_short_
     let group = Group::start(id, 1, &GroupConfig::default(), store, network, machine).await.expect("starts");
     group.initialize([(1, NodeId(1))].into()).await.expect("forms");
     eventually("it leads", || group.leadership().borrow().is_me).await;
-    // It leads from its election on; its members may only change once the entry that names them is
-    // committed, which is so when the first entry behind it is applied.
-    eventually("its members stand", || group.status().applied > 0).await;
+    // The membership can change only once its entry is committed, which is certain when the next entry is applied.
+    eventually("the membership is committed", || group.status().applied > 0).await;
     group.add_learner(2, NodeId(2)).await.expect("is added");
-    eventually("the newcomer is asked", || newcomer.refused.load(Relaxed)).await;
+    eventually("the new replica is contacted", || newcomer.refused.load(Relaxed)).await;
     let status = group.status();
     assert!(status.settled && status.learners.contains_key(&2), "{status:?}");
     assert_eq!(status.matched.get(&2), Some(&None), "{status:?}");
@@ -204,7 +205,7 @@ async fn a_closed_replication_stream_sends_no_gap_after_a_purge() {
 /// Delivers messages to the replicas of one group, except for the first two requests of a leadership transfer.
 struct LosesTransfers {
     groups: Mutex<BTreeMap<NodeId, Arc<Group>>>,
-    receptions: Receptions,
+    receptions: IncomingSnapshots,
     transfers: std::sync::atomic::AtomicUsize,
 }
 
@@ -222,7 +223,8 @@ impl RaftTransport for LosesTransfers {
 
 #[tokio::test]
 async fn a_transfer_that_parked_followers_miss_ends_even_if_the_successor_dies() {
-    let (dir, receptions) = (tempfile::tempdir().expect("a directory"), Receptions::new(ReceptionConfig::default()));
+    let (dir, receptions) =
+        (tempfile::tempdir().expect("a directory"), IncomingSnapshots::new(IncomingSnapshotConfig::default()));
     let wire = Arc::new(LosesTransfers { groups: Mutex::default(), receptions, transfers: 0.into() });
     let mut groups = Vec::new();
     for replica in 1..=3 {

@@ -1,26 +1,25 @@
-//! Reads without a question: for a while after a majority has answered a leader, nobody else can lead, and so it
-//! need not ask whether it still does.
+//! Read leases: for a while after a quorum acknowledges a leader, no other replica can be elected, so reads need no
+//! confirmation.
 //!
-//! In: when a majority last answered, as openraft keeps it, and what speaks against it. Out: the term in which the
-//! replica here leads now, or nothing; then whoever wants to know asks (see `confirm`). Gives no vote itself, and
-//! says nothing about writes.
+//! The lease is computed from openraft's last quorum acknowledgement and the events that invalidate it. Without a valid
+//! lease, the reader confirms leadership (see `confirm`). This module grants no votes and does not affect writes.
 //!
-//! # Why it holds
-//! A voter that takes a leader's append gives its vote to nobody else for a lease after it (Raft dissertation, 6.4.1
-//! and 4.2.3), and stands itself only after a round of pre-votes, which it does not begin in that time and which an
-//! append ends. So when a majority has answered what was sent at `t`, every later leader needs one of them, and has it
-//! from `t` plus a lease on, not before. Reads are answered for a shorter time, counted from `t`:
+//! # Correctness
+//! A voter that accepts a leader's append votes for no other candidate for one lease period (Raft dissertation, 6.4.1
+//! and 4.2.3). It campaigns only after a pre-vote round, which it does not start in that period and which an append
+//! aborts. So if a quorum acknowledged a message sent at `t`, any later leader needs a vote from that quorum and cannot
+//! get it before `t` plus the lease. Reads are served for a shorter time, measured from `t`:
 //!
-//! - The difference leaves room for clocks that run at different rates.
-//! - A clock that stood still while the machine slept does not count: [`Awake`] notices it. A virtual machine that
-//!   its host stops together with all its clocks cannot notice; `limits.read_lease_ms` is for those who do that.
-//! - A voter that was started again has forgotten when it took the last append. For a whole lease it gives no vote and
-//!   asks for none.
-//! - A leader that hands over lets the others vote at once. It has no lease any more in that term.
-//! - Answers to appends that were made up here, since they were known (`network::known_ends`), promise nothing.
-//! - Its own vote may be given at any time; it is looked at each time, as it was saved.
+//! - The difference allows for clock drift.
+//! - [`Awake`] detects a clock that stopped during system suspend. A virtual machine paused together with all its
+//!   clocks cannot detect this; `limits.read_lease_ms` exists for such deployments.
+//! - A restarted voter has forgotten when it accepted the last append, so it neither grants nor requests votes for a
+//!   full lease period.
+//! - A leadership transfer lets the others vote immediately, so the leader has no lease for the remainder of that term.
+//! - Append responses synthesized locally (`network::known_ends`) do not extend the lease.
+//! - The leader may grant its own vote at any time, so every check reads the saved vote.
 //!
-//! Voters of two configurations that follow each other share one in any two majorities, as in `confirm`.
+//! Quorums of consecutive configurations intersect, as in `confirm`.
 
 use super::group::Group;
 use super::types::Vote;
@@ -31,17 +30,17 @@ use openraft::async_runtime::WatchReceiver;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// What speaks against a replica's lease, or binds its own vote.
+/// Events that invalidate a replica's read lease or block its vote.
 #[derive(Debug, Default)]
 pub(super) struct Lease(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The last term in which this replica asked another to take over.
+    /// The last term in which this replica started a leadership transfer.
     handed_over: Option<u64>,
-    /// When an answer was last made up here.
-    supposed: Option<Instant>,
-    /// The vote is given to nobody until then.
+    /// When an append response was last synthesized locally.
+    synthesized_at: Option<Instant>,
+    /// No vote is granted before this time.
     silent_until: Option<Instant>,
 }
 
@@ -50,46 +49,47 @@ impl Lease {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Another replica is about to be asked to take over in this term.
-    pub(super) fn hands_over(&self, term: u64) {
+    /// Records that a leadership transfer is about to start in this term.
+    pub(super) fn record_transfer(&self, term: u64) {
         let mut known = self.known();
         known.handed_over = known.handed_over.max(Some(term));
     }
 
-    /// An answer of another replica is about to be made up.
-    pub(super) fn supposes(&self) {
-        self.known().supposed = Some(Instant::now());
+    /// Records that a response is about to be synthesized.
+    pub(super) fn record_synthesized_response(&self) {
+        self.known().synthesized_at = Some(Instant::now());
     }
 
-    /// This replica has run before, and may have taken an append just before it ended.
-    pub(super) fn keep_silent(&self, lease: Duration) {
+    /// Blocks voting after a restart: the replica may have accepted an append just before it stopped.
+    pub(super) fn block_voting(&self, lease: Duration) {
         self.known().silent_until = Some(Instant::now() + lease);
     }
 
-    /// Whether the replica may neither give its vote nor ask for others'. A hand-over is free: the leader
-    /// of the newest term wants it.
-    pub(super) fn is_silent(&self) -> bool {
+    /// Whether the replica may neither grant nor request votes. Leadership transfers are exempt, because the leader of
+    /// the newest term requests them.
+    pub(super) fn is_voting_blocked(&self) -> bool {
         if planted(Bug::VoteAtOnce) {
             return false;
         }
         self.known().silent_until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// Whether what a majority has answered in this term was sent less than `within` ago, and binds them.
+    /// Whether a quorum-acknowledged message of this term, sent at `sent`, is less than `within` old and still binds
+    /// the voters.
     fn holds(&self, term: u64, sent: Instant, awake_since: Instant, within: Duration) -> bool {
         let known = self.known();
         let within = if planted(Bug::LongLease) { within * 20 } else { within };
         sent.elapsed() < within
             && sent > awake_since
-            && known.supposed.is_none_or(|supposed| sent > supposed)
+            && known.synthesized_at.is_none_or(|synthesized_at| sent > synthesized_at)
             && known.handed_over != Some(term)
     }
 }
 
 impl Group {
-    /// The term in which this replica leads now for certain, as far as that is known without asking.
+    /// The current term, if the lease proves that this replica is the leader.
     pub(super) fn leads_by_lease(&self, awake: &Awake) -> Option<u64> {
-        // First of all: the lease is compared with a time after this call, and before all that follows.
+        // Must come first: the lease is then compared with a time after this call and before everything that follows.
         let awake_since = awake.since()?;
         let metrics = self.raft().metrics();
         let (vote, sent): (Vote, Instant) = {
@@ -98,7 +98,7 @@ impl Group {
             (metrics.vote, metrics.last_quorum_acked.filter(|_| leads)?.into_inner())
         };
         let term = vote.leader_id.term;
-        let holds = self.promises.holds(term, sent, awake_since, self.read_lease);
+        let holds = self.lease_state.holds(term, sent, awake_since, self.read_lease);
         (holds && self.saved_vote() == Some(vote)).then_some(term)
     }
 }

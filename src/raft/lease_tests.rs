@@ -1,4 +1,4 @@
-//! What a majority's answer is worth, and for how long.
+//! Tests of when a quorum acknowledgement grants a lease, and for how long.
 
 use super::*;
 use crate::clock::sleep;
@@ -7,13 +7,13 @@ const WITHIN: Duration = Duration::from_millis(400);
 const MOMENT: Duration = Duration::from_millis(1);
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_counts_from_when_it_was_asked_for() {
+async fn a_lease_starts_when_the_request_was_sent() {
     let (lease, awake) = (Lease::default(), Instant::now());
     sleep(MOMENT).await;
     let sent = Instant::now();
     sleep(WITHIN - MOMENT).await;
     assert!(lease.holds(5, sent, awake, WITHIN));
-    assert!(!lease.holds(5, sent, awake, Duration::ZERO), "no lease is wanted");
+    assert!(!lease.holds(5, sent, awake, Duration::ZERO), "leases are disabled");
     sleep(MOMENT).await;
     assert!(!lease.holds(5, sent, awake, WITHIN));
 }
@@ -26,32 +26,32 @@ async fn what_was_sent_before_the_machine_slept_proves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_hands_over_has_no_lease_in_that_term() {
+async fn a_leadership_transfer_ends_the_lease_for_that_term() {
     let (lease, awake) = (Lease::default(), Instant::now());
     let sent = awake + MOMENT;
-    lease.hands_over(5);
-    lease.hands_over(4);
+    lease.record_transfer(5);
+    lease.record_transfer(4);
     assert!(!lease.holds(5, sent, awake, WITHIN));
     assert!(lease.holds(6, sent, awake, WITHIN), "it was elected again");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_was_made_up_proves_nothing() {
+async fn a_synthesized_response_grants_no_lease() {
     let (lease, awake) = (Lease::default(), Instant::now());
     sleep(MOMENT).await;
     let sent = Instant::now();
-    lease.supposes();
+    lease.record_synthesized_response();
     assert!(!lease.holds(5, sent, awake, WITHIN));
-    assert!(lease.holds(5, sent + MOMENT, awake, WITHIN), "asked for afterwards");
+    assert!(lease.holds(5, sent + MOMENT, awake, WITHIN), "sent afterwards");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_was_started_again_keeps_its_vote_for_a_lease() {
+async fn a_restarted_replica_does_not_vote_for_one_lease() {
     let lease = Lease::default();
-    assert!(!lease.is_silent(), "one that is new has promised nothing");
-    lease.keep_silent(WITHIN);
+    assert!(!lease.is_voting_blocked(), "one that is new has promised nothing");
+    lease.block_voting(WITHIN);
     sleep(WITHIN - MOMENT).await;
-    assert!(lease.is_silent());
+    assert!(lease.is_voting_blocked());
     sleep(MOMENT).await;
-    assert!(!lease.is_silent());
+    assert!(!lease.is_voting_blocked());
 }

@@ -1,6 +1,6 @@
-//! How openraft's entries, votes and log ids are laid out in the log: a version byte first, then
-//! fixed little-endian fields. Payloads are copied as they are, so that the hot path pays for no
-//! serialisation; only memberships, which are rare, are msgpack with field names. Pure functions.
+//! Log encoding of openraft's entries, votes and log ids: a version byte, then fixed little-endian fields. Payloads are
+//! copied verbatim, so the hot path does no serialisation. Only memberships, which are rare, use msgpack with field
+//! names.
 
 use super::types::{Entry, EntryPayload, LeaderId, LogId, LogPayload, Vote};
 use bytes::{BufMut, Bytes, BytesMut};

@@ -1,12 +1,11 @@
-//! openraft's log storage over the node's shared log. In: entries, votes, marks of one replica,
-//! from its Raft core; out: the same, to the core and to replication. Encodes and decodes; the
-//! order and durability of writes are the shared log's.
+//! openraft's log storage on top of the node's shared log. Encodes and decodes one replica's entries, vote and commit
+//! mark; the shared log provides write ordering and durability.
 
 use super::log_codec::{
     decode_entry, decode_entry_id, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote,
 };
 use super::types::{Entry, LogId, TypeConfig, Vote};
-use super::witness::{Deed, LogPlace, Watched, voters_of};
+use super::witness::{LogPosition, ReplicaEvent, Watched, voters_of};
 use crate::error::{Code, Error};
 use crate::failpoint;
 use crate::storage::log::GroupLog;
@@ -18,19 +17,19 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 
-/// One read for replication takes at most so many bytes of entries, or a single entry.
+/// Byte limit of one replication read; a single larger entry is still returned.
 const READ_BYTES: usize = 1 << 20;
-/// ... and so many where it gets no further than the read before. Its replica is away then, or is asked where its log
-/// parts from this one: most likely the entries are read for nothing. etcd's Raft calls such an append a probe.
-/// Where they are taken after all, the rest comes a round trip later.
+/// Byte limit of a read that does not advance past the previous one. The follower is then unreachable or being probed
+/// for the point of divergence (a probe, in etcd's Raft), so the entries are probably wasted. If they are accepted, the
+/// remainder follows one round trip later.
 const PROBE_BYTES: usize = 4 << 10;
 
-/// The log of one replica, as openraft wants it. A cheap clone; clones are readers.
+/// One replica's log, adapted for openraft. Cheap to clone; clones serve as readers.
 #[derive(Clone)]
 pub struct LogStore {
     log: GroupLog,
     watched: Watched,
-    /// Where the last read for replication began. openraft has a reader for each replica that it sends to.
+    /// Start index of the last replication read. openraft has one reader per follower.
     last_read: Option<u64>,
 }
 
@@ -40,7 +39,7 @@ impl LogStore {
         LogStore { log, watched: Watched::default(), last_read: None }
     }
 
-    /// The same under the eyes of a witness.
+    /// Attaches a witness.
     pub(super) fn watched(self, watched: Watched) -> Self {
         LogStore { watched, ..self }
     }
@@ -55,7 +54,7 @@ impl LogStore {
         decode_vote(&self.log.vote()?).ok()
     }
 
-    /// Whether this entry is in the log, and not forgotten yet.
+    /// Whether this entry is in the log and not yet purged.
     pub(super) async fn has(&self, id: &LogId) -> bool {
         let found = self.log.read(id.index()..id.index() + 1, READ_BYTES).await;
         let found = found.ok().and_then(|found| decode_entry_id(&found.first()?.1).ok());
@@ -68,7 +67,7 @@ impl LogStore {
     }
 }
 
-/// The log's errors as openraft takes them; a full disk keeps its kind.
+/// Converts a log error for openraft, preserving the disk-full kind.
 fn to_io(error: Error) -> io::Error {
     let kind = match error.code {
         Code::DiskFull => io::ErrorKind::StorageFull,
@@ -101,8 +100,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.entries(start, end, usize::MAX).await
     }
 
-    /// What is to be applied. Entries that were not written for want of room are gone again, though
-    /// openraft counts them as appended until it hears of that: they are an error here, not an end.
+    /// Streams entries to apply. Entries that failed for lack of disk space are gone, although openraft counts them as
+    /// appended until it sees the failure. They must produce an error, not the end of the stream.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -119,8 +118,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let gets_on = self.last_read.replace(start).is_some_and(|before| before < start);
-        let entries = self.entries(start, end, if gets_on { READ_BYTES } else { PROBE_BYTES }).await?;
+        let advances = self.last_read.replace(start).is_some_and(|before| before < start);
+        let entries = self.entries(start, end, if advances { READ_BYTES } else { PROBE_BYTES }).await?;
         // A closed replication stream does not hold back a purge, and may have begun this read on another thread just
         // before it was cancelled. openraft would send the remaining entries as if they began at `start`. It takes an
         // empty result for a heartbeat, whereas an error would stop the group.
@@ -146,8 +145,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 last_log_id = Some(decode_entry_id(bytes)?);
             }
         }
-        self.watched.told(|| Deed::Starts {
-            last: last_log_id.as_ref().map(LogPlace::from),
+        self.watched.report(|| ReplicaEvent::Starts {
+            last: last_log_id.as_ref().map(LogPosition::from),
             vote: self.saved_vote().as_ref().map(Into::into),
         });
         Ok(LogState { last_purged_log_id, last_log_id })
@@ -161,7 +160,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         failpoint::reach("vote-before-save");
         self.log.save_vote(encode_vote(vote)).await.map_err(to_io)?;
         failpoint::reach("vote-after-save");
-        self.watched.told(|| Deed::Votes(vote.into()));
+        self.watched.report(|| ReplicaEvent::Votes(vote.into()));
         Ok(())
     }
 
@@ -173,8 +172,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         let mark = self.log.committed().filter(|bytes| !bytes.is_empty());
         let Some(mark) = mark.map(|bytes| decode_log_id(&bytes)).transpose()? else { return Ok(None) };
-        // Where the disk was full, the mark may name an entry that was never written: what stands at
-        // its place, or below, may then be another's. The leader will say what is committed.
+        // After a full disk, the mark may name an entry that was never written, and the entries at or below its index
+        // may be from another leader. Ignore it then; the leader will send the commit index.
         let extent = self.log.extent();
         if mark.index() < extent.entries.start {
             return Ok(Some(mark));
@@ -191,8 +190,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let encode = |entry: Entry| {
             let bytes = encode_entry(&entry)?;
-            let at = LogPlace::from(&entry.log_id);
-            self.watched.told(|| Deed::Appends { at, bytes: &bytes, voters: voters_of(&entry) });
+            let at = LogPosition::from(&entry.log_id);
+            self.watched.report(|| ReplicaEvent::Appends { at, bytes: &bytes, voters: voters_of(&entry) });
             Ok((entry.index(), bytes))
         };
         let entries = entries.into_iter().map(encode).collect::<io::Result<Vec<_>>>()?;
@@ -202,7 +201,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let done = move |result: io::Result<()>| {
             failpoint::reach("append-before-callback");
             if let Some((first, last)) = bounds.filter(|_| watched.listens()) {
-                watched.told(|| if result.is_ok() { Deed::Durable(last) } else { Deed::TakesBack(first) });
+                watched.report(|| {
+                    if result.is_ok() { ReplicaEvent::Durable(last) } else { ReplicaEvent::TakesBack(first) }
+                });
             }
             callback.io_completed(result);
         };
@@ -212,7 +213,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         failpoint::reach("truncate-before-queue");
         let after = last_log_id.map(|id| id.index());
-        self.watched.told(|| Deed::Truncates(after));
+        self.watched.report(|| ReplicaEvent::Truncates(after));
         self.log.truncate_after(after).await.map_err(to_io)?;
         failpoint::reach("truncate-after-queue");
         Ok(())
@@ -221,7 +222,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         failpoint::reach("purge-before-queue");
         self.log.purge(log_id.index(), encode_log_id(&log_id)).await.map_err(to_io)?;
-        self.watched.told(|| Deed::Purges((&log_id).into()));
+        self.watched.report(|| ReplicaEvent::Purges((&log_id).into()));
         failpoint::reach("purge-after-queue");
         Ok(())
     }

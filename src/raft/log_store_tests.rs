@@ -142,15 +142,15 @@ async fn a_store_is_the_same_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_witness_is_told_what_happens_to_log_and_vote() {
-    use crate::raft::{Deed, Witness};
+async fn a_witness_observes_log_and_vote_changes() {
+    use crate::raft::{ReplicaEvent, Witness};
     use openraft::storage::RaftLogStorageExt;
     let dir = tempfile::tempdir().expect("directory");
     let told: Arc<std::sync::Mutex<Vec<String>>> = Arc::default();
     let into = told.clone();
-    let witness = Witness(Arc::new(move |group, replica, deed: &Deed<'_>| {
-        let said = match deed {
-            Deed::Appends { at, bytes, voters } => format!("{at:?} {} bytes, {voters:?}", bytes.len() > 10),
+    let witness = Witness(Arc::new(move |group, replica, event: &ReplicaEvent<'_>| {
+        let said = match event {
+            ReplicaEvent::Appends { at, bytes, voters } => format!("{at:?} {} bytes, {voters:?}", bytes.len() > 10),
             other => format!("{other:?}"),
         };
         into.lock().expect("lock").push(format!("{group} {replica}: {said}"));
@@ -177,8 +177,7 @@ async fn a_witness_is_told_what_happens_to_log_and_vote() {
     assert_eq!(*told.lock().expect("lock"), expected);
 }
 
-/// As a follower's is whose disk was full when the entries came: it knows that they are committed,
-/// and does not have them.
+/// Models a follower whose disk was full: it knows that entries are committed but does not have them.
 #[tokio::test]
 async fn a_committed_mark_without_its_entry_is_none() {
     let dir = tempfile::tempdir().expect("directory");
@@ -187,7 +186,7 @@ async fn a_committed_mark_without_its_entry_is_none() {
     for (mark, known) in [((3, 4), true), ((3, 6), false), ((4, 4), false), ((3, 2), true)] {
         let mark = LogId::new_term_index(mark.0, mark.1);
         store.save_committed(Some(mark)).await.expect("saves");
-        // It is written along with something else.
+        // The mark is persisted only with the next write.
         let vote = Vote { leader_id: crate::raft::LeaderId { term: 4, voted_for: mark.index() }, committed: true };
         store.save_vote(&vote).await.expect("saves");
         assert_eq!(store.read_committed().await.expect("reads"), known.then_some(mark));
@@ -216,7 +215,7 @@ async fn little_is_read_for_a_replica_that_gets_no_further() {
         (50, 2, "nothing is known of it"),
         (20, 2, "it lacks earlier ones"),
         (22, 78, "it has taken them"),
-        (22, 2, "it is away"),
+        (22, 2, "it is unreachable"),
         (24, 76, "it is back"),
     ] {
         assert_eq!(reader.limited_get_log_entries(start, 100).await.expect("reads").len(), count, "{why}");

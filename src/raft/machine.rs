@@ -1,10 +1,10 @@
-//! The seam between openraft's state machine and ours: committed entries in, verdicts out,
-//! checkpoints and snapshots. [`Machine`] is what a group's owner implements.
+//! Adapts openraft's state machine interface to [`Machine`], which a group's owner implements: applying committed
+//! entries, checkpoints and snapshots.
 
 use super::snapshot::{Chunk, SnapshotData, SnapshotSource};
-use super::spool::Pieces;
+use super::spool::SnapshotChunks;
 use super::types::{Entry, EntryPayload, LogId, Outcome, SnapshotMeta, StoredMembership, TypeConfig};
-use super::witness::{Deed, Watched, place_of};
+use super::witness::{ReplicaEvent, Watched, place_of};
 use crate::error::{Code, Error, Result};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -12,19 +12,19 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use std::io;
 use std::sync::Arc;
 
-/// What is to be applied.
+/// A committed entry to apply.
 #[derive(Debug)]
 pub enum Committed<'a> {
     /// Nothing: a new leader's first entry.
     Blank,
     /// An opaque payload.
     Payload(&'a Bytes),
-    /// The group's members from here on.
+    /// A new membership.
     Membership(StoredMembership),
 }
 
 impl Committed<'_> {
-    /// What an entry asks the state to do.
+    /// Converts a log entry.
     pub(super) fn of(entry: &Entry) -> Committed<'_> {
         match &entry.payload {
             EntryPayload::Blank => Committed::Blank,
@@ -39,23 +39,22 @@ impl Committed<'_> {
 /// A group's state.
 #[async_trait::async_trait]
 pub trait Machine: Send + Sync + 'static {
-    /// Applies a committed entry and gives the verdict. Decides by the entry, and by what travels
-    /// with the applied index, alone.
+    /// Applies a committed entry and returns the verdict, which must depend only on the entry and on state replicated
+    /// with the applied index.
     ///
     /// # Errors
-    /// Only when the entry cannot be understood: the group stops.
+    /// Only when the entry cannot be decoded; the group then stops.
     fn apply(&self, log_id: LogId, entry: Committed<'_>) -> Result<Outcome>;
 
-    /// Whether the next entry should wait before it is applied: the state is growing faster than
-    /// it can be put away.
+    /// Whether to stall before the next entry, because the state grows faster than it can be checkpointed.
     fn must_wait(&self) -> bool {
         false
     }
 
-    /// Waits for room, a bounded time.
+    /// Waits a bounded time for memory to be freed.
     async fn wait(&self) {}
 
-    /// Whether somebody here waits for each change: news of commits then comes sooner.
+    /// Whether a local consumer is watching changes; the leader then sends commit notifications sooner.
     fn is_followed(&self) -> bool {
         false
     }
@@ -63,21 +62,20 @@ pub trait Machine: Send + Sync + 'static {
     /// The last applied log id and the membership in force there.
     fn applied(&self) -> (Option<LogId>, StoredMembership);
 
-    /// Makes the state durable as it is now; the log up to the log id that it gives is no longer
-    /// needed to restore it.
+    /// Makes the current state durable. The log up to the returned log id is no longer needed to restore it.
     ///
     /// # Errors
-    /// What the disk says; the last checkpoint stays in force.
+    /// Disk errors; the previous checkpoint stays valid.
     async fn checkpoint(&self) -> Result<SnapshotMeta>;
 
     /// The state as it is now, as a snapshot to send; `None` before anything was applied.
     fn snapshot(&self) -> Option<(SnapshotMeta, Arc<dyn SnapshotSource>)>;
 
-    /// Replaces the state by a received snapshot, durably.
+    /// Durably replaces the state with a received snapshot.
     ///
     /// # Errors
-    /// Damaged chunks, or what the disk says; the state stays as it was.
-    async fn install(&self, meta: SnapshotMeta, pieces: Pieces, trailer: Bytes) -> Result<()>;
+    /// Corrupt chunks or disk errors; the state is unchanged.
+    async fn install(&self, meta: SnapshotMeta, pieces: SnapshotChunks, trailer: Bytes) -> Result<()>;
 }
 
 /// The term of a log id.
@@ -101,7 +99,7 @@ impl MachineAdapter {
     }
 }
 
-/// Makes a checkpoint beside the applying of entries.
+/// Builds a checkpoint concurrently with apply.
 pub struct CheckpointBuilder(Arc<dyn Machine>);
 
 impl RaftStateMachine<TypeConfig> for MachineAdapter {
@@ -122,7 +120,7 @@ impl RaftStateMachine<TypeConfig> for MachineAdapter {
                 self.machine.wait().await;
             }
             let outcome: Outcome = self.machine.apply(entry.log_id, Committed::of(&entry)).map_err(other)?;
-            self.watched.told(|| Deed::Applies((&entry.log_id).into()));
+            self.watched.report(|| ReplicaEvent::Applies((&entry.log_id).into()));
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
@@ -143,7 +141,7 @@ impl RaftStateMachine<TypeConfig> for MachineAdapter {
             SnapshotData::Received { pieces, trailer } => {
                 self.machine.install(meta.clone(), pieces, trailer).await.map_err(other)?;
                 if let Some(place) = place_of(meta) {
-                    self.watched.told(|| Deed::Installs(place));
+                    self.watched.report(|| ReplicaEvent::Installs(place));
                 }
                 Ok(())
             }
@@ -158,8 +156,8 @@ impl RaftStateMachine<TypeConfig> for MachineAdapter {
     }
 }
 
-/// Stands for the rows of a checkpoint: openraft only looks at what it names, and asks for a snapshot when
-/// it is to send one.
+/// Placeholder for a checkpoint's rows. openraft reads only the metadata, and requests a snapshot separately when it
+/// needs to send one.
 struct Nothing;
 
 impl SnapshotSource for Nothing {
@@ -180,8 +178,8 @@ impl RaftSnapshotBuilder<TypeConfig> for CheckpointBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot2, io::Error> {
         let meta = match self.0.checkpoint().await {
             Ok(meta) => meta,
-            // Nothing was written, and what changed is kept for the next time. To openraft it is an
-            // old snapshot, which changes nothing; an error would stop the group.
+            // Nothing was written, and the changes are kept for the next attempt. Report an old snapshot, which
+            // openraft ignores; an error would stop the group.
             Err(error) if error.code == Code::DiskFull => {
                 tracing::warn!(%error, "no checkpoint could be made; it is tried again");
                 SnapshotMeta::default()

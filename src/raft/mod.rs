@@ -1,5 +1,5 @@
-//! Everything that names openraft: types, runtime, log store, network and groups. Above it, a
-//! group is a log of opaque payloads with verdicts; below it, storage and connections.
+//! All code that depends on openraft: types, runtime, log store, network and groups. Higher layers see a group as a log
+//! of opaque payloads with verdicts; storage and connections lie below.
 
 mod campaign;
 mod confirm;
@@ -21,7 +21,7 @@ mod spool;
 mod types;
 mod witness;
 
-pub use campaign::{ELECTION, ElectionStats, Reason, Standing};
+pub use campaign::{ELECTION, ElectionStats, LeaderContact, Reason};
 pub use confirm::{Confirmer, answer_questions};
 pub use group::{Group, GroupConfig, GroupStatus, LeaderObserver, Leadership, RaftHandle, Verdict, VerdictReceiver};
 pub use log_codec::{
@@ -29,12 +29,19 @@ pub use log_codec::{
 };
 pub use log_store::LogStore;
 pub use machine::{Committed, Machine, MachineAdapter, term_of};
-pub use pulse::PULSE;
+pub use pulse::TICK_INTERVAL;
 pub use refound::only_voter;
 pub use snapshot::{Chunk, SnapshotData, SnapshotSource};
-pub use spool::{Pieces, SpoolDir};
+pub use spool::{SnapshotChunks, SpoolDir};
 pub use types::{
     Entry, EntryPayload, LeaderId, LogId, LogPayload, Outcome, ReplicaNode, SnapshotMeta, StoredMembership, TypeConfig,
     Vote,
 };
-pub use witness::{Deed, LogPlace, SavedVote, Witness};
+pub use witness::{LogPosition, ReplicaEvent, SavedVote, Witness};
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::{
+    LeaderContact as Standing, LogPosition as LogPlace, ReplicaEvent as Deed, SnapshotChunks as Pieces,
+    TICK_INTERVAL as PULSE,
+};

@@ -1,13 +1,11 @@
-//! openraft's timers, kept still where they have nothing to do.
+//! Replaces openraft's per-replica timers with one tick per node.
 //!
-//! Each replica has a timer that wakes it 25 times a second: at the leader to see whether heartbeats are due, at a
-//! follower to see whether the leader has been silent for too long. With hundreds of replicas in a process this is
-//! most of what a grid costs under a light load. Here one pulse for all replicas of a node does both: it sends the
-//! leaders' heartbeats, and sets a follower's own timer going once it has not heard of its leader for half a lease,
-//! long before that could stand for election.
+//! Each replica's timer fires 25 times a second, to check for due heartbeats on a leader and for an election timeout on
+//! a follower. With hundreds of replicas per process, this dominates CPU time under light load. The shared tick sends
+//! the leaders' heartbeats, and enables a follower's own timer once its leader has been silent for half a lease, well
+//! before it could campaign.
 //!
-//! In: the pulse, and when the leader was last heard of. Out: heartbeats, and openraft's ticks, off and on. Decides
-//! no election. Parked replicas are left alone (see `rest`).
+//! This module never starts an election and ignores parked replicas (see `rest`).
 
 use super::group::Group;
 use crate::clock::{self, Instant};
@@ -17,26 +15,26 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Between two pulses; twice as much at rest. With half a lease it must stay below a lease: before that nobody stands
-/// for election.
-pub const PULSE: Duration = Duration::from_millis(50);
+/// Tick interval; doubled when idle. The interval plus half a lease must stay below one lease, the earliest time at
+/// which a replica campaigns.
+pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A leader's heartbeats.
+/// A leader's heartbeat schedule.
 #[derive(Debug, Default)]
-pub(super) struct Beats {
-    /// When the last ones were due, or entries went in their place.
+pub(super) struct HeartbeatSchedule {
+    /// When heartbeats were last due, or entries were sent in their place.
     last: Mutex<Option<Instant>>,
-    /// Some wait for room in the group's queue.
+    /// Whether a heartbeat request is waiting for space in the group's queue.
     sending: Arc<AtomicBool>,
 }
 
-impl Beats {
-    /// Whether the next ones are due; then they count as sent. `reached` tells when that was sent which all others have
-    /// answered: entries are as good as heartbeats.
+impl HeartbeatSchedule {
+    /// Returns whether heartbeats are due, and if so records them as sent. `reached` returns the send time of the last
+    /// message that all other replicas acknowledged, since appends count as heartbeats.
     fn are_due(&self, every: Duration, now: Instant, reached: impl FnOnce() -> Option<Instant>) -> bool {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        // Never later than half a pulse, or each would be late by a whole one.
-        let is_recent = |at: &Instant| now.saturating_duration_since(*at) + PULSE / 2 < every;
+        // Round by half a tick; otherwise every heartbeat would be a whole tick late.
+        let is_recent = |at: &Instant| now.saturating_duration_since(*at) + TICK_INTERVAL / 2 < every;
         let recent = last.filter(is_recent).or_else(|| reached().filter(is_recent));
         *last = recent.or(Some(now));
         recent.is_none()
@@ -44,7 +42,7 @@ impl Beats {
 }
 
 impl Group {
-    /// One pulse; to be called every [`PULSE`] while the replica is awake.
+    /// Runs one tick. Call it every [`TICK_INTERVAL`] while the replica is not parked.
     pub fn pulse(&self) {
         if self.has_stopped() {
             return;
@@ -52,8 +50,8 @@ impl Group {
         let leadership = self.leadership_now();
         let is_heard = || self.standing().heard.is_some_and(|at| at.elapsed() < self.lease() / 2);
         let follows = !leadership.is_me && leadership.leader.is_some() && is_heard();
-        self.keep_still(leadership.is_me || follows);
-        if leadership.is_me && self.beats.are_due(self.heartbeat, Instant::now(), || self.reached_all()) {
+        self.set_timers_stopped(leadership.is_me || follows);
+        if leadership.is_me && self.beats.are_due(self.heartbeat, Instant::now(), || self.acked_by_all_at()) {
             self.send_heartbeats();
         }
         if leadership.is_me {
@@ -66,40 +64,40 @@ impl Group {
     /// follower that receives the repeated request wakes, even if the successor is dead.
     fn repeat_transfer(&self, term: u64) {
         let Some((to, ago)) = self.campaign.successor(term) else { return };
-        if ago >= self.lease() * 2 && self.campaign.may_hand_over(term, to) {
+        if ago >= self.lease() * 2 && self.campaign.try_start_transfer(term, to) {
             let raft = self.raft().clone();
             // A group that has stopped has nothing to transfer.
             clock::spawn(async move { drop(raft.trigger().transfer_leader(to).await) });
         }
     }
 
-    /// At the leader: each other replica has answered something that was sent at this time, or later.
-    fn reached_all(&self) -> Option<Instant> {
+    /// On the leader: a time such that every other replica has acknowledged a message sent then or later.
+    fn acked_by_all_at(&self) -> Option<Instant> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let others = metrics.heartbeat.as_ref()?.iter().filter(|(id, _)| **id != self.replica());
         others.map(|(_, sent)| sent.map(|sent| sent.into_inner())).min().flatten()
     }
 
-    /// No more pulses come: openraft's own timers go.
+    /// Re-enables openraft's timers when the shared tick stops.
     pub fn mind_own_timers(&self) {
-        self.keep_still(false);
+        self.set_timers_stopped(false);
     }
 
-    /// Never waits: a group whose queue is full must not hold up the others.
+    /// Never blocks: a group with a full queue must not delay the others.
     fn send_heartbeats(&self) {
         if self.beats.sending.swap(true, SeqCst) {
             return;
         }
         let (raft, sending) = (self.raft().clone(), self.beats.sending.clone());
         let mut send = async move {
-            // One that has stopped needs none.
+            // A stopped group needs no heartbeat.
             drop(raft.trigger().heartbeat().await);
             sending.store(false, SeqCst);
         }
         .boxed();
-        // There may be more groups than tokio lets a task serve in one go. What is begun is brought to its end:
-        // openraft's handle does not bear that it is dropped while the group stops.
+        // The number of groups may exceed tokio's cooperative budget. A started future must run to completion, because
+        // openraft's handle is not cancel-safe while the group stops.
         if tokio::task::unconstrained(&mut send).now_or_never().is_none() {
             clock::spawn(send);
         }
@@ -111,8 +109,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heartbeats_keep_their_pace_whatever_the_pulse_is_late_by() {
-        let (beats, begin) = (Beats::default(), Instant::now());
+    fn heartbeats_keep_their_interval_despite_tick_jitter() {
+        let (beats, begin) = (HeartbeatSchedule::default(), Instant::now());
         let every = Duration::from_millis(200);
         let at = |ms| begin + Duration::from_millis(ms);
         let due: Vec<u64> = [0, 52, 99, 151, 198, 251, 300, 352, 401, 640, 700].into();
@@ -122,7 +120,7 @@ mod tests {
 
     #[test]
     fn entries_that_all_have_answered_go_in_place_of_heartbeats() {
-        let (beats, begin) = (Beats::default(), Instant::now());
+        let (beats, begin) = (HeartbeatSchedule::default(), Instant::now());
         let at = |ms| begin + Duration::from_millis(ms);
         let reached = |now| [90, 260, 400].into_iter().rfind(|sent| *sent < now).map(at);
         let are_due = |ms: &u64| beats.are_due(Duration::from_millis(200), at(*ms), || reached(*ms));

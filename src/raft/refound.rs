@@ -1,10 +1,9 @@
-//! A group that is founded anew when the majority of its replicas is lost for good. In: the log and the
-//! state of a replica that survived, at rest. Out: its state with all that its log has, and an empty log
-//! that goes on behind it, for a replica under a new id that is the only voter. It never decides that a
-//! group is lost, and leaves what survived as it is.
+//! Forced recovery of a group that has permanently lost its quorum. From a stopped survivor's log and state, it builds
+//! a state with all logged entries applied and an empty log that continues after them, for a sole voter with a new
+//! replica id. It never decides that a group is lost, and does not modify the survivor.
 //!
-//! Entries that the survivor has and does not know to be committed are applied: they may have been
-//! acknowledged, and any leader that has them would commit them.
+//! Entries not known to be committed are applied too: they may have been acknowledged, and any leader that had them
+//! would commit them.
 
 use super::group::Group;
 use super::log_codec::{encode_log_id, encode_vote};
@@ -19,17 +18,18 @@ use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogStorage;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// So many terms are left out: the lost replicas may have seen later ones than the survivor, and no two
-/// entries may ever have the same term and index.
-const TERMS_LEFT_OUT: u64 = 1000;
-/// Bytes of entries that are applied at a time.
-const AT_ONCE: usize = 4 << 20;
+/// Terms to skip. The lost replicas may have seen later terms than the survivor, and no two entries may ever share a
+/// term and index.
+const TERMS_SKIPPED: u64 = 1000;
+/// Bytes of entries applied per batch.
+const APPLY_BATCH_BYTES: usize = 4 << 20;
 
-/// The members of a group that has one replica.
+/// The membership of a single-replica group.
 pub fn only_voter(at: Option<LogId>, replica: ReplicaId, node: NodeId) -> Result<StoredMembership> {
     let nodes = BTreeMap::from([(replica, ReplicaNode { node })]);
     let members = Membership::new(vec![BTreeSet::from([replica])], nodes);
-    let members = members.map_err(|error| Error::internal(format!("a group of one cannot be: {error}")))?;
+    let members =
+        members.map_err(|error| Error::internal(format!("cannot build a single-voter membership: {error}")))?;
     Ok(StoredMembership::new(at, members))
 }
 
@@ -63,7 +63,7 @@ impl LogStore {
         loop {
             let (applied, _) = machine.applied();
             let next = applied.map_or(0, |id| id.index + 1);
-            let entries = self.entries(next, u64::MAX, AT_ONCE).await;
+            let entries = self.entries(next, u64::MAX, APPLY_BATCH_BYTES).await;
             let entries = entries.map_err(|error| Error::new(Code::CorruptLog, error.to_string()))?;
             if entries.is_empty() {
                 return Ok(applied);
@@ -74,21 +74,20 @@ impl LogStore {
         }
     }
 
-    /// Whether [`LogStore::go_on_behind`] has ended here.
+    /// Whether [`LogStore::go_on_behind`] has completed on this log.
     pub fn goes_on(&self) -> bool {
         self.saved_vote().is_some()
     }
 
-    /// Makes an empty log go on behind an entry of the `old` one. Durable when it returns; may be
-    /// repeated until then.
+    /// Makes an empty log continue after an entry of the `old` one. Durable on return, and safe to repeat until then.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk errors.
     pub async fn go_on_behind(&self, old: &LogStore, last: LogId) -> Result<()> {
         let voted = old.saved_vote().map_or(0, |vote| vote.leader_id.term);
-        let term = voted.max(term_of(&last)) + TERMS_LEFT_OUT;
+        let term = voted.max(term_of(&last)) + TERMS_SKIPPED;
         self.log().purge(last.index, encode_log_id(&last)).await?;
-        // The vote comes last: it says that all of this is done.
+        // The vote is written last and marks completion.
         let leader_id = LeaderId { term, voted_for: old.log().key().1 };
         self.log().save_vote(encode_vote(&Vote { leader_id, committed: false })).await
     }

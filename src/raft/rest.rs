@@ -1,12 +1,11 @@
-//! Groups that rest: a parked replica's timers stand still, so that it costs nothing.
+//! Parking of idle replicas: their timers are stopped, so they use no CPU time.
 //!
-//! In: whoever decides that a replica may be parked (the node), and every act and message that ends
-//! the rest. Out: openraft's ticks, off and on. Without ticks a leader sends no heartbeats and a
-//! follower never stands for election; both keep their votes, their logs and what they know of each
-//! other, and answer whatever they are asked. Nothing here decides who may be parked.
+//! The node decides when to park a replica; any local operation or Raft message wakes it. Without openraft's ticks, a
+//! leader sends no heartbeats and a follower never campaigns. Both keep their vote, log and replication state, and
+//! still respond to requests.
 //!
-//! A leader that has rested may not write until a majority has answered it again (its lease is over):
-//! its first act waits for that, one round trip, instead of being refused.
+//! A parked leader's lease expires, so it may not write until a quorum acknowledges it again. Its first operation waits
+//! one round trip for that instead of being rejected.
 
 use super::group::Group;
 use super::network::kind;
@@ -16,20 +15,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// A heartbeat that arrives so soon after the leader asked for the rest may have been sent before.
-const LATE: Duration = Duration::from_secs(2);
+/// A heartbeat that arrives within this time of parking may have been sent before the leader's request to park.
+const STALE_HEARTBEAT_WINDOW: Duration = Duration::from_secs(2);
 
-/// Whether a replica rests.
+/// A replica's parking state.
 #[derive(Debug, Default)]
-pub(super) struct Rest {
-    /// Since when it has been parked.
+pub(super) struct ParkState {
+    /// Whether the replica is parked; `since` holds the time.
     parked: AtomicBool,
     since: Mutex<Option<Instant>>,
-    /// Acts of the replica so far.
+    /// Number of operations so far.
     acts: AtomicU64,
-    /// It led when it woke, and no majority has answered it since.
+    /// The replica was leader when it woke, and no quorum has acknowledged it since.
     unproven: AtomicBool,
-    /// It is awake, and its timers stand still all the same.
+    /// The replica is awake, but its timers are stopped.
     still: AtomicBool,
 }
 
@@ -39,22 +38,21 @@ impl Group {
         self.rest.parked.load(SeqCst)
     }
 
-    /// Counts what the replica was asked to do; see [`Group::park`].
+    /// The replica's operation counter; see [`Group::park`].
     pub fn acts(&self) -> u64 {
         self.rest.acts.load(SeqCst)
     }
 
-    /// Parks the replica, unless it was asked to do anything since it had done `acts`. Whether it is
-    /// parked now.
+    /// Parks the replica unless its operation counter has changed from `acts`. Returns whether it is now parked.
     pub fn park(&self, acts: u64) -> bool {
         *self.since() = Some(Instant::now());
         self.rest.parked.store(true, SeqCst);
-        // An act counts itself before it looks whether the replica is parked: one of both sees the other.
+        // An operation increments the counter before it checks the parked flag, so one side always sees the other.
         if self.acts() != acts {
             self.wake();
             return false;
         }
-        // Under the lock, as where it wakes: the last to come decides, and the ticks agree with the flag.
+        // Under the same lock as in `wake`, so the last caller wins and the ticks agree with the flag.
         let since = self.since();
         if since.is_some() {
             self.raft().runtime_config().tick(false);
@@ -62,7 +60,7 @@ impl Group {
         since.is_some()
     }
 
-    /// Ends the rest; whether there was one.
+    /// Wakes the replica. Returns whether it was parked.
     pub fn wake(&self) -> bool {
         if !self.is_parked() {
             return false;
@@ -72,7 +70,7 @@ impl Group {
             return false;
         }
         self.rest.unproven.store(self.leadership().borrow().is_me, SeqCst);
-        // Its leader was not to be heard of meanwhile.
+        // No message from the leader was expected while parked.
         self.listen_anew();
         self.rest.parked.store(false, SeqCst);
         self.rest.still.store(false, SeqCst);
@@ -80,8 +78,8 @@ impl Group {
         true
     }
 
-    /// Stops the timers of a replica that is awake, or sets them going.
-    pub(super) fn keep_still(&self, still: bool) {
+    /// Stops or starts the timers of a replica that is awake.
+    pub(super) fn set_timers_stopped(&self, still: bool) {
         if self.rest.still.load(SeqCst) == still {
             return;
         }
@@ -92,37 +90,38 @@ impl Group {
         }
     }
 
-    /// A message of Raft's has been handled. It ends the rest; but a heartbeat that was on its way when
-    /// the leader asked for the rest does not: a leader that is awake sends more.
+    /// Wakes the replica after a Raft message, except for a heartbeat that may have been in flight when it was parked:
+    /// a leader that is awake will send more.
     pub fn heard(&self, kind: u8) {
         if !self.is_parked() {
             return;
         }
-        let late = kind == kind::HEARTBEAT && self.since().is_some_and(|since| since.elapsed() < LATE);
+        let late =
+            kind == kind::HEARTBEAT && self.since().is_some_and(|since| since.elapsed() < STALE_HEARTBEAT_WINDOW);
         if !late {
             self.wake();
         }
     }
 
-    /// Before anything that goes to the other replicas: ends the rest, and lets a leader's lease begin
-    /// anew if it is over or nearly so. Without a majority it goes on after a while, and what follows is refused.
+    /// Call before any replicated operation. Wakes the replica and renews a leader's lease if it has expired or is
+    /// about to. Without a quorum this times out, and the operation is then rejected.
     pub(super) async fn act(&self) {
         self.rouse();
-        if self.rest.unproven.swap(false, SeqCst) || self.lease_runs_out() {
+        if self.rest.unproven.swap(false, SeqCst) || self.lease_is_expiring() {
             let _ = clock::timeout(self.lease, self.prove()).await;
         }
     }
 
-    /// Whether openraft is about to refuse writes. Where all processors are busy answers take long, and each
-    /// refusal would end the executor's run, to do all that was under way once more.
-    fn lease_runs_out(&self) -> bool {
+    /// Whether openraft is about to reject writes. Under CPU saturation responses are slow, and each rejection would
+    /// end the executor's run and repeat all work in flight.
+    fn lease_is_expiring(&self) -> bool {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let others = metrics.membership_config.membership().voter_ids().nth(1).is_some();
         others && metrics.last_quorum_acked.is_some_and(|acked| acked.into_inner().elapsed() > self.lease * 9 / 10)
     }
 
-    /// Ends the rest before the others are sent anything: it wakes them, and they then expect heartbeats.
+    /// Wakes the replica before it sends anything: the message wakes the others, which then expect heartbeats.
     pub fn rouse(&self) {
         self.rest.acts.fetch_add(1, SeqCst);
         self.wake();

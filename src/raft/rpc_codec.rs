@@ -1,9 +1,8 @@
-//! Raft's messages on the wire. In: openraft's requests and answers. Out: bytes, and back. Each
-//! message opens with a format version and the replica that it is meant for: replica ids are never
-//! reused, so a message to a replica that this node no longer holds is refused, not misdelivered.
+//! Wire format of Raft messages. Each request starts with a format version and the target replica id. Replica ids are
+//! never reused, so a message for a replica that this node no longer has is rejected, not misdelivered.
 //!
-//! Appends are written by hand, because they carry the payloads and are the hot path; all other
-//! messages are small and use MessagePack with field names. Integers are little-endian.
+//! Appends have a custom encoding because they carry the payloads on the hot path. All other messages are small and use
+//! MessagePack with field names. Integers are little-endian.
 
 use super::types::{Entry, EntryPayload, LeaderId, LogId, LogPayload, SnapshotMeta, TypeConfig, Vote};
 use crate::error::{Code, Error, Result};
@@ -15,23 +14,23 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 const VERSION: u8 = 1;
-/// Of a snapshot's pieces. Their rows come first, and behind them what says where they belong, with its length: so the
-/// rows need not be copied behind anything.
+/// Format version of snapshot chunks. The rows come first, followed by the header and its length, so that the rows need
+/// not be copied.
 const PART_VERSION: u8 = 3;
-/// Room for that beside the metadata.
+/// Bytes reserved for that trailing header, excluding the metadata.
 const PART_TAIL: usize = 64;
-/// An entry's bytes beside its payload.
+/// Encoded size of an entry, excluding its payload.
 const ENTRY_HEAD: usize = 8 + 8 + 1 + 4;
 
 fn damaged(what: &str) -> Error {
     Error::new(Code::ProtocolMismatch, format!("a Raft message is damaged: {what}"))
 }
 
-/// Reads a message front to back; every read checks that the bytes are there.
+/// Reads a message sequentially, with bounds checks.
 struct Reader(Bytes);
 
 impl Reader {
-    /// Opens a request and says for whom it is.
+    /// Opens a request and returns its target replica.
     fn request(bytes: Bytes) -> Result<(ReplicaId, Reader)> {
         let mut reader = Reader::answer(bytes)?;
         Ok((reader.u64()?, reader))
@@ -166,7 +165,7 @@ fn put_entry(to: &mut BytesMut, entry: &Entry) -> Result<()> {
     }
 }
 
-/// How many of the entries fit into so many bytes; at least one, if there is one.
+/// How many entries fit into `max_bytes`; at least one unless `entries` is empty.
 pub(super) fn fitting(entries: &[Entry], max_bytes: usize) -> usize {
     let mut bytes = 0;
     let fit = entries.iter().take_while(|entry| {
@@ -180,7 +179,7 @@ fn entry_bytes(entry: &Entry) -> usize {
     ENTRY_HEAD
         + match &entry.payload {
             EntryPayload::Normal(payload) => payload.0.len(),
-            // A membership is small, whatever it is exactly.
+            // An estimate suffices: memberships are small.
             EntryPayload::Blank | EntryPayload::Membership(_) => 64,
         }
 }
@@ -211,7 +210,7 @@ pub(super) fn decode_append(bytes: Bytes) -> Result<(ReplicaId, AppendEntriesReq
     let prev_log_id = reader.optional_log_id()?;
     let leader_commit = reader.optional_log_id()?;
     let count = reader.u32()? as usize;
-    // What is announced may be damaged; what is there bounds it.
+    // The count may be corrupt, so bound the allocation by the remaining bytes.
     let mut entries = Vec::with_capacity(count.min(reader.0.len() / ENTRY_HEAD));
     for _ in 0..count {
         entries.push(reader.entry()?);
@@ -220,7 +219,7 @@ pub(super) fn decode_append(bytes: Bytes) -> Result<(ReplicaId, AppendEntriesReq
     Ok((target, AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }))
 }
 
-/// Encodes the answer to an append.
+/// Encodes an append response.
 pub(super) fn encode_append_answer(answer: &AppendEntriesResponse<TypeConfig>) -> Bytes {
     let mut to = BytesMut::with_capacity(32);
     to.put_u8(VERSION);
@@ -239,10 +238,10 @@ pub(super) fn encode_append_answer(answer: &AppendEntriesResponse<TypeConfig>) -
     to.freeze()
 }
 
-/// An append was taken, and somebody follows the changes at the replica that took it.
+/// Response kind: success, and the replica's changes are being watched.
 const TAKEN_AND_FOLLOWED: u8 = 4;
 
-/// The encoded answer to an append, with the news that changes are followed: only the usual answer can say so.
+/// Marks an encoded append response as coming from a watched replica. Only a success response can carry the mark.
 pub(super) fn followed_answer(answer: Bytes) -> Bytes {
     match &answer[..] {
         [VERSION, 0] => Bytes::from_static(&[VERSION, TAKEN_AND_FOLLOWED]),
@@ -250,7 +249,7 @@ pub(super) fn followed_answer(answer: Bytes) -> Bytes {
     }
 }
 
-/// Decodes the answer to an append, and whether somebody follows the changes there.
+/// Decodes an append response, and whether the replica's changes are being watched.
 pub(super) fn decode_append_answer(bytes: Bytes) -> Result<(AppendEntriesResponse<TypeConfig>, bool)> {
     let mut reader = Reader::answer(bytes)?;
     let kind = reader.u8()?;
@@ -265,29 +264,29 @@ pub(super) fn decode_append_answer(bytes: Bytes) -> Result<(AppendEntriesRespons
     Ok((answer, kind == TAKEN_AND_FOLLOWED))
 }
 
-/// One piece of a snapshot.
+/// One chunk of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SnapshotPart {
-    /// Tells one transfer of a sender from its next.
+    /// Distinguishes successive transfers of one sender.
     pub(super) transfer: u64,
     /// The sender's vote.
     pub(super) vote: Vote,
-    /// The piece's number from 0; in the last message, how many there were.
+    /// The chunk's number, from 0; in the final message, the number of chunks.
     pub(super) sequence: u32,
-    /// In piece 0 and only there.
+    /// Present in chunk 0 only.
     pub(super) meta: Option<SnapshotMeta>,
-    /// The body's CRC-32, as the sender made it.
+    /// The body's CRC-32, computed by the sender.
     pub(super) crc: u32,
     /// Rows; in the last message, the trailer.
     pub(super) body: Bytes,
 }
 
-/// Encodes a piece or the last message.
+/// Encodes a chunk or the final message.
 pub(super) fn encode_part(target: ReplicaId, part: SnapshotPart) -> Result<Bytes> {
     let SnapshotPart { transfer, vote, sequence, meta, crc, body } = part;
     let meta = meta.as_ref().map(to_msgpack).transpose()?.unwrap_or_default();
     let body_length = body.len();
-    // Not copied if nobody else holds it.
+    // Does not copy if the buffer is uniquely owned.
     let mut to = BytesMut::from(body);
     to.reserve(PART_TAIL + meta.len());
     to.put_u8(PART_VERSION);
@@ -301,7 +300,7 @@ pub(super) fn encode_part(target: ReplicaId, part: SnapshotPart) -> Result<Bytes
     Ok(to.freeze())
 }
 
-/// Decodes a piece or the last message.
+/// Decodes a chunk or the final message.
 pub(super) fn decode_part(bytes: Bytes) -> Result<(ReplicaId, SnapshotPart)> {
     let mut body = bytes;
     let mut cut = |length: usize| {
@@ -333,14 +332,14 @@ pub(super) fn decode_request<T: DeserializeOwned>(bytes: Bytes) -> Result<(Repli
     Ok((target, from_msgpack(&reader.0)?))
 }
 
-/// Encodes a small answer.
+/// Encodes a small response.
 pub(super) fn encode_answer<T: Serialize>(answer: &T) -> Result<Bytes> {
     let mut to = vec![VERSION];
     to.append(&mut to_msgpack(answer)?);
     Ok(to.into())
 }
 
-/// Decodes a small answer.
+/// Decodes a small response.
 pub(super) fn decode_answer<T: DeserializeOwned>(bytes: Bytes) -> Result<T> {
     from_msgpack(&Reader::answer(bytes)?.0)
 }

@@ -1,5 +1,5 @@
-//! openraft's view of time and tasks: the node's own (see `clock`), so that the simulator can
-//! pause a node and freeze its clock, openraft included.
+//! Runs openraft on the node's clock and task spawner (see `clock`), so that the simulator can pause a node and freeze
+//! its clock, openraft included.
 
 use crate::clock;
 use openraft::async_runtime::AsyncRuntime;

@@ -1,7 +1,7 @@
-//! A snapshot on its way: rows in chunks from a fuzzy scan, then a trailer that says what only
-//! the scan's end can know.
+//! Snapshot data in transit: chunks of rows from a fuzzy scan, then a trailer with information that is known only when
+//! the scan ends.
 
-use super::spool::Pieces;
+use super::spool::SnapshotChunks;
 use crate::error::Result;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -24,24 +24,24 @@ pub trait SnapshotSource: Send + Sync + 'static {
     /// When rows cannot be read from the backend: this transfer ends.
     fn chunk(&self, cursor: Option<&[u8]>, max_bytes: usize) -> Result<Chunk>;
 
-    /// About how many bytes the rows take, to tell how far a transfer is.
+    /// Approximate size of the rows in bytes, for progress reporting.
     fn bytes(&self) -> u64 {
         0
     }
 
-    /// Asked after the last chunk: whatever decides about entries, exactly as it was at the
-    /// snapshot's log id, and the index that had been applied when the scan ended.
+    /// Called after the last chunk. Returns the state that determines entry verdicts, exactly as of the snapshot's log
+    /// id, and the applied index at the end of the scan.
     fn trailer(&self) -> Bytes;
 }
 
 /// The data of a snapshot.
 pub enum SnapshotData {
-    /// Here, still to be scanned.
+    /// Local and not yet scanned.
     Source(Arc<dyn SnapshotSource>),
     /// Received from another replica, complete.
     Received {
         /// The chunks' rows, in order.
-        pieces: Pieces,
+        pieces: SnapshotChunks,
         /// The source's trailer.
         trailer: Bytes,
     },

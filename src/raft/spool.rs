@@ -1,7 +1,6 @@
-//! Pieces of a received snapshot, on their way into the state. In: pieces in any order, each with its
-//! number. Out: all of them, in order, once none is missing. What does not fit into RAM lies in a file
-//! without any promise of durability: it is read back once, with checksums, and removed. It never
-//! decides which pieces to take: see [`super::network::Receptions`].
+//! Buffers the chunks of a received snapshot until it is installed. Numbered chunks arrive in any order and are read
+//! back in order once all are present. Chunks that do not fit in RAM go to a non-durable file, which is read once,
+//! verified by checksum and removed. [`super::network::Receptions`] decides which chunks to accept.
 
 use crate::error::{Code, Error, Result};
 use crate::failpoint;
@@ -12,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Where snapshots wait that do not fit into RAM.
+/// Directory for snapshot chunks that do not fit in RAM.
 #[derive(Clone)]
 pub struct SpoolDir {
     disk: Arc<dyn Disk>,
@@ -24,11 +23,11 @@ fn failed(path: &Path, error: &io::Error) -> Error {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Code::DiskFull,
         _ => Code::DiskFailed,
     };
-    Error::new(code, format!("a snapshot that comes in cannot be kept: {error}")).at(path.display().to_string())
+    Error::new(code, format!("cannot store an incoming snapshot: {error}")).at(path.display().to_string())
 }
 
 impl SpoolDir {
-    /// Opens the directory and removes what an earlier life left there. Blocks.
+    /// Opens the directory and removes files left by an earlier process. Blocks.
     ///
     /// # Errors
     /// `DiskFull`, `DiskFailed`.
@@ -49,29 +48,29 @@ impl SpoolDir {
     }
 }
 
-/// A file of pieces; it is removed with its last handle.
+/// A file of chunks, removed when its last handle is dropped.
 pub(super) struct SpoolFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     file: Box<dyn DiskFile>,
-    /// Behind the last place that was given to a piece.
+    /// End of the space allocated so far.
     end: AtomicU64,
 }
 
 impl SpoolFile {
-    /// Writes a piece behind the others. Blocks; several may write at once.
-    fn append(&self, piece: &[u8], crc: u32) -> Result<Spot> {
+    /// Appends a chunk. Blocks; may be called concurrently.
+    fn append(&self, piece: &[u8], crc: u32) -> Result<ChunkLocation> {
         let offset = self.end.fetch_add(piece.len() as u64, Relaxed);
         let written = failpoint::disk("state-room").and_then(|()| self.file.write_all_at(piece, offset));
         written.map_err(|error| failed(&self.path, &error))?;
-        Ok(Spot { offset, length: piece.len() as u32, crc })
+        Ok(ChunkLocation { offset, length: piece.len() as u32, crc })
     }
 
-    fn read(&self, spot: &Spot) -> Result<Bytes> {
+    fn read(&self, spot: &ChunkLocation) -> Result<Bytes> {
         let mut piece = vec![0; spot.length as usize];
         self.file.read_exact_at(&mut piece, spot.offset).map_err(|error| failed(&self.path, &error))?;
         if crc32fast::hash(&piece) != spot.crc {
-            return Err(Error::new(Code::CorruptRow, "a piece of a received snapshot is damaged")
+            return Err(Error::new(Code::CorruptRow, "a chunk of a received snapshot is damaged")
                 .at(self.path.display().to_string()));
         }
         Ok(piece.into())
@@ -80,19 +79,19 @@ impl SpoolFile {
 
 impl Drop for SpoolFile {
     fn drop(&mut self) {
-        // What stays is removed at the next start.
+        // Leftover files are removed at the next start.
         if let Err(error) = self.disk.remove(&self.path) {
             tracing::debug!(path = %self.path.display(), %error, "a received snapshot's file could not be removed");
         }
     }
 }
 
-/// The file of one reception: there is none before its first piece.
+/// The spool file of one incoming snapshot, created on the first write.
 #[derive(Clone, Default)]
 pub(super) struct Spool(Arc<Mutex<Option<Arc<SpoolFile>>>>);
 
 impl Spool {
-    /// Writes a piece into the file, which is created under this name if need be. Blocks.
+    /// Writes a chunk, creating the file under `name` if necessary. Blocks.
     pub(super) fn write(&self, dir: &SpoolDir, name: &str, piece: &[u8], crc: u32) -> Result<Stored> {
         let file = {
             let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -106,21 +105,21 @@ impl Spool {
     }
 }
 
-/// Where a piece lies in the file.
-struct Spot {
+/// Location of a chunk in the file.
+struct ChunkLocation {
     offset: u64,
     length: u32,
     crc: u32,
 }
 
-/// A piece that has been written.
+/// A chunk that has been written.
 pub(super) struct Stored {
     file: Arc<SpoolFile>,
-    spot: Spot,
+    spot: ChunkLocation,
 }
 
 enum Piece {
-    /// It has not come, or is still being written.
+    /// Not yet received, or still being written.
     Missing,
     Held(Bytes),
     Stored(Stored),
@@ -131,38 +130,38 @@ impl Piece {
         match self {
             Piece::Held(piece) => Ok(piece.clone()),
             Piece::Stored(piece) => piece.file.read(&piece.spot),
-            Piece::Missing => Err(Error::internal("a snapshot with a missing piece was taken for whole")),
+            Piece::Missing => Err(Error::internal("a snapshot with a missing chunk was treated as complete")),
         }
     }
 }
 
-/// The pieces of a snapshot, in order.
+/// The chunks of a snapshot, in order.
 #[derive(Default)]
-pub struct Pieces {
+pub struct SnapshotChunks {
     pieces: Vec<Piece>,
-    /// All before this one are there.
+    /// All chunks before this index are present.
     complete: usize,
     held_bytes: usize,
     stored_bytes: u64,
 }
 
-impl Pieces {
-    /// Number of pieces, if none is missing before the last.
+impl SnapshotChunks {
+    /// Number of chunks, including any missing before the last.
     pub fn len(&self) -> usize {
         self.pieces.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no chunks.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The number of the first piece that is missing.
+    /// Index of the first missing chunk.
     pub(super) fn complete(&self) -> usize {
         self.complete
     }
 
-    /// Whether a piece is there.
+    /// Whether a chunk is present.
     pub(super) fn has(&self, number: usize) -> bool {
         !matches!(self.pieces.get(number), None | Some(Piece::Missing))
     }
@@ -177,12 +176,12 @@ impl Pieces {
         self.stored_bytes
     }
 
-    /// Bytes in all.
+    /// Total bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.held_bytes as u64 + self.stored_bytes
     }
 
-    /// Takes a piece into RAM.
+    /// Keeps a chunk in RAM.
     pub(super) fn hold(&mut self, number: usize, piece: Bytes) {
         if !self.has(number) {
             self.held_bytes += piece.len();
@@ -190,7 +189,7 @@ impl Pieces {
         }
     }
 
-    /// Takes note of a piece that has been written.
+    /// Records a chunk that was written to the file.
     pub(super) fn store(&mut self, number: usize, piece: Stored) {
         if !self.has(number) {
             self.stored_bytes += u64::from(piece.spot.length);
@@ -208,23 +207,23 @@ impl Pieces {
         }
     }
 
-    /// A piece; `None` after the last. Blocks if it is in the file.
+    /// Returns a chunk, or `None` past the last. Blocks if it is in the file.
     ///
     /// # Errors
-    /// `CorruptRow` for damage, or what the disk says.
+    /// `CorruptRow` on a checksum mismatch, or a disk error.
     pub fn get(&self, number: usize) -> Result<Option<Bytes>> {
         self.pieces.get(number).map(Piece::read).transpose()
     }
 
-    /// All pieces, one after the other; each gives its room back when it is let go of. Blocks.
+    /// Iterates over the chunks in order; each frees its memory when dropped. Blocks.
     pub fn in_order(self) -> impl Iterator<Item = Result<Bytes>> {
         self.pieces.into_iter().map(|piece| piece.read())
     }
 }
 
-impl From<Vec<Bytes>> for Pieces {
+impl From<Vec<Bytes>> for SnapshotChunks {
     fn from(held: Vec<Bytes>) -> Self {
-        let mut pieces = Pieces::default();
+        let mut pieces = SnapshotChunks::default();
         held.into_iter().enumerate().for_each(|(number, piece)| pieces.hold(number, piece));
         pieces
     }
@@ -240,8 +239,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("incoming");
         let dir = SpoolDir::open(Arc::new(StdDisk), &path).expect("opens");
-        let (mut pieces, spool) = (Pieces::default(), Spool::default());
-        let store = |pieces: &mut Pieces, number, piece: &[u8]| {
+        let (mut pieces, spool) = (SnapshotChunks::default(), Spool::default());
+        let store = |pieces: &mut SnapshotChunks, number, piece: &[u8]| {
             pieces.store(number, spool.write(&dir, "3", piece, crc32fast::hash(piece)).expect("written"));
         };
         store(&mut pieces, 3, b"fourth");

@@ -1,5 +1,5 @@
-//! The types that openraft is used with. Leader ids are the classic ones (`leader_id_std`): one
-//! leader a term, so a term names its leader.
+//! The type configuration for openraft. Leader ids are the standard ones (`leader_id_std`): one leader per term, so a
+//! term identifies its leader.
 
 use super::runtime::Runtime;
 use crate::types::{NodeId, ReplicaId};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 openraft::declare_raft_types!(
-    /// Keystead's use of openraft; one for every group.
+    /// Keystead's openraft types, shared by all groups.
     pub TypeConfig:
         D = LogPayload,
         R = Outcome,
@@ -31,10 +31,10 @@ pub type Entry = openraft::alias::EntryOf<TypeConfig>;
 pub type EntryPayload = openraft::alias::PayloadOf<TypeConfig>;
 /// A membership with the log id that set it.
 pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
-/// What a snapshot says of itself.
+/// Snapshot metadata.
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 
-/// The opaque payload of an entry; its first byte is a format version of its owner's.
+/// The opaque payload of an entry. Its first byte is a format version defined by the group's owner.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct LogPayload(pub Bytes);
@@ -56,7 +56,7 @@ impl fmt::Display for LogPayload {
 pub struct Outcome {
     /// Whether the entry changed anything: a fenced entry commits too, without effect.
     pub took_effect: bool,
-    /// What the state machine answers, in its own format.
+    /// The state machine's response, in its own format.
     pub answer: Bytes,
 }
 

@@ -1,6 +1,6 @@
-//! Tells a witness what a replica does to its log, vote and state, at the moment from which it counts.
-//! In: one deed at a time, from the log store and the state machine's adapter. Out: calls. Only the
-//! simulator has a witness, and judges; nothing here changes what a replica does.
+//! Reports changes to a replica's log, vote and state to a witness at the moment they take effect. Events come from the
+//! log store and the state machine adapter. Only the simulator installs a witness, to check invariants; it never
+//! affects the replica.
 
 use super::types::{Entry, EntryPayload, LogId, Vote};
 use super::{machine::term_of, types::SnapshotMeta};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// Index and term of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPlace {
+pub struct LogPosition {
     /// The index.
     pub index: u64,
     /// The term.
@@ -24,26 +24,26 @@ pub struct LogPlace {
 pub struct SavedVote {
     /// The term.
     pub term: u64,
-    /// For whom.
+    /// The candidate voted for.
     pub candidate: ReplicaId,
-    /// Whether that one is known to have won.
+    /// Whether the candidate is known to have won.
     pub committed: bool,
 }
 
-/// What a replica does.
+/// An event in a replica's log, vote or state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deed<'a> {
-    /// It starts with what it has found of itself.
+pub enum ReplicaEvent<'a> {
+    /// The replica starts with this recovered state.
     Starts {
         /// The last entry, or the last one that was purged.
-        last: Option<LogPlace>,
+        last: Option<LogPosition>,
         /// The vote.
         vote: Option<SavedVote>,
     },
-    /// It puts an entry into its log; not durable yet.
+    /// An entry is appended; not yet durable.
     Appends {
-        /// Where.
-        at: LogPlace,
+        /// The entry's index and term.
+        at: LogPosition,
         /// The whole entry.
         bytes: &'a Bytes,
         /// If it is a membership: the sets of voters, two in a joint change.
@@ -51,23 +51,23 @@ pub enum Deed<'a> {
     },
     /// Its log is durable up to this index.
     Durable(u64),
-    /// Entries from this index on were not written for want of room, and are gone again.
+    /// Entries from this index on were rolled back for lack of disk space.
     TakesBack(u64),
-    /// It cuts its log behind this index.
+    /// The log is truncated after this index.
     Truncates(Option<u64>),
-    /// It has forgotten the entries up to here.
-    Purges(LogPlace),
+    /// Entries up to this position are purged.
+    Purges(LogPosition),
     /// A vote is saved.
     Votes(SavedVote),
     /// It applies a committed entry.
-    Applies(LogPlace),
-    /// It takes a snapshot of this place for its state.
-    Installs(LogPlace),
+    Applies(LogPosition),
+    /// A snapshot at this position is installed.
+    Installs(LogPosition),
 }
 
-type Told = dyn Fn(GroupId, ReplicaId, &Deed<'_>) + Send + Sync;
+type Told = dyn Fn(GroupId, ReplicaId, &ReplicaEvent<'_>) + Send + Sync;
 
-/// Is told of each deed of each replica of a node.
+/// Callback for every event of every replica of a node.
 #[derive(Clone)]
 pub struct Witness(pub Arc<Told>);
 
@@ -86,22 +86,22 @@ impl Watched {
         Watched(witness.map(|witness| (witness.clone(), group, replica)))
     }
 
-    /// Tells of a deed, which is put into words only where there is a witness.
-    pub(super) fn told<'a>(&self, deed: impl FnOnce() -> Deed<'a>) {
-        if let Some((Witness(told), group, replica)) = &self.0 {
-            told(*group, *replica, &deed());
+    /// Reports an event, constructing it only if there is a witness.
+    pub(super) fn report<'a>(&self, event: impl FnOnce() -> ReplicaEvent<'a>) {
+        if let Some((Witness(report), group, replica)) = &self.0 {
+            report(*group, *replica, &event());
         }
     }
 
-    /// Whether somebody listens.
+    /// Whether there is a witness.
     pub(super) fn listens(&self) -> bool {
         self.0.is_some()
     }
 }
 
-impl From<&LogId> for LogPlace {
+impl From<&LogId> for LogPosition {
     fn from(id: &LogId) -> Self {
-        LogPlace { index: id.index(), term: term_of(id) }
+        LogPosition { index: id.index(), term: term_of(id) }
     }
 }
 
@@ -111,9 +111,9 @@ impl From<&Vote> for SavedVote {
     }
 }
 
-/// The place that a snapshot stands for.
-pub(super) fn place_of(meta: &SnapshotMeta) -> Option<LogPlace> {
-    meta.last_log_id.as_ref().map(LogPlace::from)
+/// The log position of a snapshot.
+pub(super) fn place_of(meta: &SnapshotMeta) -> Option<LogPosition> {
+    meta.last_log_id.as_ref().map(LogPosition::from)
 }
 
 /// The sets of voters that an entry names.

@@ -1,18 +1,18 @@
-//! Brings loads within bounds by the fewest moves: along the shortest chain of moves that leads
-//! from a node with too much (or enough to spare) to one with too little (or room).
+//! Brings loads within bounds with the fewest moves, along shortest chains of moves from a node that is overloaded (or
+//! has load to spare) to one that is underloaded (or has capacity).
 
-use super::scale::Scale;
+use super::scale::NodeLoads;
 use std::collections::VecDeque;
 
-/// Something of which nodes hold pieces, and which pieces may move.
+/// An assignment of movable pieces to nodes.
 pub(super) trait Moves {
-    /// What each node holds.
-    fn scale(&self) -> &Scale;
+    /// The load of each node.
+    fn scale(&self) -> &NodeLoads;
 
     /// The first of `wanted`, in their order, that may take a piece from a node.
     fn first(&self, from: usize, wanted: &Wanted) -> Option<usize>;
 
-    /// The nodes that may take a piece from a node, if `open` says that they are of interest.
+    /// The nodes accepted by `open` that may take a piece from `from`.
     fn takers(&self, from: usize, open: &dyn Fn(usize) -> bool) -> Vec<usize>;
 
     /// The best piece to move from one node to another, none of `used`.
@@ -26,7 +26,7 @@ pub(super) trait Moves {
 pub(super) struct Wanted {
     /// The nodes, the most wanted first.
     pub(super) order: Vec<usize>,
-    /// Per node its place in that order.
+    /// Each node's position in that order.
     pub(super) place: Vec<Option<usize>>,
 }
 

@@ -1,4 +1,4 @@
-//! Fair shares by weight under limits, and the bounds on load round them.
+//! Weighted fair shares with limits, and the load bounds around them.
 
 /// A node holds at most this percentage of its fair share (rounded up), and at least as much below
 /// it (rounded down): measured as the best trade of balance against movement.
@@ -7,7 +7,7 @@ pub const LOAD_BOUND_PERCENT: u64 = 110;
 /// Shares are counted in millionths of a replica.
 const UNIT: u128 = 1_000_000;
 
-/// A node's share of the load and the bounds round it.
+/// A node's share of the load and the bounds around it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
     /// The fair share in millionths; never 0, so that loads can be compared relative to it.
@@ -19,7 +19,7 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    /// Bounds round a share, never above `limit`.
+    /// Bounds around a share, capped at `limit`.
     pub(super) fn of(share: u128, limit: usize) -> Self {
         let percent = u128::from(LOAD_BOUND_PERCENT);
         let most = (share * percent).div_ceil(100 * UNIT) as usize;
@@ -39,8 +39,8 @@ impl Bounds {
     }
 }
 
-/// Divides `total` by weight; nobody gets more than their limit, and what they leave goes to the others.
-/// Items are (weight, limit); shares and limits are whole on entry, millionths on return.
+/// Divides `total` by weight. No item exceeds its limit, and the excess goes to the others. Items are (weight, limit).
+/// Inputs are whole numbers; the returned shares are in millionths.
 pub(super) fn fair_shares(total: usize, items: &[(u64, usize)]) -> Vec<u128> {
     share_millionths(total as u128 * UNIT, items)
 }

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_are_fixed_for_good() {
+    fn hashes_are_stable() {
         // xxh3-64 of the documented bytes: if one of these changes, every grid's placement moves.
         let point = Point { node: 9, id: NodeId(0x0102_0304_0506_0708), number: 7 };
         assert_eq!(Stable.hash_one(point), xxhash_rust::xxh3::xxh3_64(b"n\x08\x07\x06\x05\x04\x03\x02\x01\x07\0\0\0"));

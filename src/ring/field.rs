@@ -1,5 +1,4 @@
-//! The facts that a placement is worked out from, indexed: nodes by number, their zones, their shares,
-//! and what the ring proposes.
+//! Indexed inputs of a placement: nodes, zones, shares and the ring's preference order.
 
 use super::bounds::{Bounds, fair_shares, share_millionths};
 use super::circle::Circle;
@@ -7,12 +6,12 @@ use super::place::RingNode;
 use crate::types::{NodeId, PartitionId};
 use std::collections::BTreeMap;
 
-/// Nodes that the ring proposes for a partition, in their order. Whoever comes later on its walk is
-/// chosen by load alone; so the table is small in a grid of a thousand nodes.
+/// Length of a partition's preference list. Nodes later on its walk are chosen by load alone, which keeps the table
+/// small in a grid of a thousand nodes.
 pub(super) const REACH: usize = 32;
 
-/// The facts, indexed: nodes with weight, by id.
-pub(super) struct Field {
+/// The indexed inputs: nodes with non-zero weight, sorted by id.
+pub(super) struct PlacementInputs {
     pub(super) ids: Vec<NodeId>,
     pub(super) weights: Vec<u64>,
     /// Per node whether it may lead.
@@ -30,7 +29,7 @@ pub(super) struct Field {
     circle: Circle,
 }
 
-impl Field {
+impl PlacementInputs {
     pub(super) fn new(nodes: &[RingNode], partitions: u32, replicas: usize) -> Self {
         let by_id: BTreeMap<NodeId, &RingNode> =
             nodes.iter().filter(|node| node.weight > 0).map(|node| (node.node, node)).collect();
@@ -40,7 +39,7 @@ impl Field {
         let zone_limit = zone_limit(&zones, copies);
         let circle = Circle::new(&weighted);
         let weights: Vec<u64> = weighted.iter().map(|(_, weight)| u64::from(*weight)).collect();
-        Field {
+        PlacementInputs {
             bounds: replica_bounds(&weights, &zones, zone_limit, partitions as usize, copies),
             ids: weighted.into_iter().map(|(id, _)| id).collect(),
             leads: by_id.values().map(|node| node.leads).collect(),
@@ -57,7 +56,7 @@ impl Field {
         self.ids.binary_search(&id).ok()
     }
 
-    /// A node's place in the ring's walk for a partition; the same for all beyond [`REACH`].
+    /// A node's position in the ring's walk for a partition; equal for all nodes beyond [`REACH`].
     pub(super) fn rank(&self, partition: usize, node: usize) -> usize {
         let near = &self.near[partition];
         near.iter().position(|other| *other == node).unwrap_or(near.len())
@@ -85,7 +84,7 @@ fn zone_indices<'a>(nodes: impl Iterator<Item = &'a RingNode>) -> Vec<usize> {
         .collect()
 }
 
-/// The lowest number of replicas per zone with which all copies find a place.
+/// The lowest per-zone limit with which all replicas can be placed.
 fn zone_limit(zones: &[usize], copies: usize) -> usize {
     let sizes = zone_sizes(zones);
     (1..=copies).find(|limit| sizes.iter().map(|size| size.min(limit)).sum::<usize>() >= copies).unwrap_or(1)

@@ -1,25 +1,25 @@
-//! Who should lead each partition, of the nodes that hold it. No data moves for it.
+//! Chooses each partition's preferred leader among its replicas. This moves no data.
 
 use super::balance::{Moves, Wanted, balance};
 use super::bounds::{Bounds, fair_shares};
-use super::field::Field;
-use super::scale::Scale;
+use super::field::PlacementInputs;
+use super::scale::NodeLoads;
 use crate::types::NodeId;
 
-/// Who leads what.
+/// The leader assignment being computed.
 struct Leaders<'a> {
-    field: &'a Field,
+    field: &'a PlacementInputs,
     held: &'a [Vec<usize>],
     leader: Vec<Option<usize>>,
     /// Per node the partitions that it leads.
     led: Vec<Vec<usize>>,
-    scale: Scale,
+    scale: NodeLoads,
 }
 
-/// A leader for each partition, of the nodes in `held`. One that is in place stays where loads allow; else
-/// the first on the ring that leads less than its share.
+/// Chooses a leader for each partition from `held`. The current leader stays if loads allow; otherwise the first node
+/// on the ring that leads less than its share is chosen.
 pub(super) fn leaders(
-    field: &Field,
+    field: &PlacementInputs,
     held: &[Vec<usize>],
     loads: &[usize],
     present: &[Vec<NodeId>],
@@ -30,7 +30,7 @@ pub(super) fn leaders(
     let bounds = shares.iter().zip(loads).map(|(share, load)| Bounds::of(*share, *load)).collect();
     let nodes = field.ids.len();
     let (leader, led) = (vec![None; held.len()], vec![Vec::new(); nodes]);
-    let mut leaders = Leaders { field, held, leader, led, scale: Scale::new(bounds) };
+    let mut leaders = Leaders { field, held, leader, led, scale: NodeLoads::new(bounds) };
     for (partition, holders) in held.iter().enumerate() {
         let first = present.get(partition).and_then(|row| field.index(*row.first()?));
         if let Some(node) = first.filter(|node| field.leads[*node] && holders.contains(node)) {
@@ -64,7 +64,7 @@ impl Leaders<'_> {
         below.or(ranked.first()).copied()
     }
 
-    /// Those that could lead a partition in a node's place, each once or more.
+    /// Nodes that could take over a leadership from `from`, possibly with duplicates.
     fn others(&self, from: usize) -> impl Iterator<Item = usize> {
         let held = self.led[from].iter().flat_map(|partition| &self.held[*partition]).copied();
         held.filter(move |node| *node != from && self.field.leads[*node])
@@ -72,7 +72,7 @@ impl Leaders<'_> {
 }
 
 impl Moves for Leaders<'_> {
-    fn scale(&self) -> &Scale {
+    fn scale(&self) -> &NodeLoads {
         &self.scale
     }
 

@@ -1,12 +1,11 @@
-//! Where data should live, as pure functions: slot ranges of partitions, and the target placement.
+//! Data placement as pure functions: the slot ranges of partitions, and the target placement.
 //!
-//! In: the nodes that may hold data, with weight and zone, the number of partitions and replicas,
-//! and the placement as it is. Out: per partition the nodes that should hold it, the preferred
-//! leader first. Every node and every version of this program computes the same placement from the
-//! same facts: hashes are fixed (xxh3 over little-endian bytes), arithmetic is on integers, and the
-//! order in which nodes are given does not matter.
+//! From the eligible nodes (with weight and zone), the partition and replica counts and the current placement, it
+//! computes each partition's nodes, preferred leader first. Every node and every release computes the same result from
+//! the same inputs: hashes are fixed (xxh3 over little-endian bytes), arithmetic is on integers, and the order of the
+//! nodes does not matter.
 //!
-//! Nothing here knows who is alive, moves data, reads a clock or draws a number.
+//! This module uses no liveness information, clock or randomness, and moves no data.
 
 mod balance;
 mod bounds;

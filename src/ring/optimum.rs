@@ -1,10 +1,10 @@
-//! The fewest replicas that must be created to bring a placement within its bounds: a minimum-cost flow,
-//! slow and exact, that the tests hold the planner against.
+//! Test oracle for the planner: the fewest new replicas that bring a placement within its bounds, computed exactly (and
+//! slowly) as a minimum-cost flow.
 //!
-//! Flow runs from each partition through the zones to the nodes. A replica that is in place costs nothing,
-//! a new one costs 1, and a node below its lower bound costs more than all moves together.
+//! Flow runs from each partition through the zones to the nodes. An existing replica costs nothing, a new one costs 1,
+//! and a node below its lower bound costs more than all moves together.
 
-use super::field::Field;
+use super::field::PlacementInputs;
 use super::place::RingNode;
 use crate::types::NodeId;
 
@@ -39,7 +39,7 @@ impl Network {
         }
     }
 
-    /// Sends one unit along the cheapest way (Bellman and Ford); its cost.
+    /// Sends one unit along the cheapest path (Bellman-Ford) and returns its cost.
     fn send(&mut self, source: usize, sink: usize) -> Option<i64> {
         let mut best: Vec<Option<(i64, usize)>> = vec![None; self.leaving.len()];
         best[source] = Some((0, usize::MAX));
@@ -69,7 +69,7 @@ impl Network {
 /// The fewest new replicas, and how far the lower bounds are missed at best. `None` when the upper bounds
 /// cannot be kept.
 pub(super) fn optimum(nodes: &[RingNode], replicas: usize, present: &[Vec<NodeId>]) -> Option<(usize, usize)> {
-    let field = Field::new(nodes, present.len() as u32, replicas);
+    let field = PlacementInputs::new(nodes, present.len() as u32, replicas);
     let mut network = Network::default();
     let (source, sink) = (network.vertex(), network.vertex());
     let holders: Vec<usize> = field.ids.iter().map(|_| network.vertex()).collect();

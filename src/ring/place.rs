@@ -1,10 +1,10 @@
-//! The target placement: the ring proposes, a bound on load corrects, zones are kept apart, leaders
-//! are spread evenly, and what is in place stays in place where the bounds allow.
+//! Computes the target placement: consistent hashing with bounded loads, zone separation and evenly spread leaders.
+//! Existing replicas stay where the bounds allow.
 
 use super::balance::{Moves, Wanted, balance};
-use super::field::Field;
+use super::field::PlacementInputs;
 use super::leaders::leaders;
-use super::scale::Scale;
+use super::scale::NodeLoads;
 use crate::types::NodeId;
 
 /// A node that may hold data.
@@ -14,18 +14,18 @@ pub struct RingNode {
     pub node: NodeId,
     /// Its share relative to the others'; 0 holds nothing.
     pub weight: u32,
-    /// What fails together with it; a node without one is a zone of its own.
+    /// Its failure domain; a node without one is its own zone.
     pub zone: Option<String>,
-    /// Whether it may lead. Where no node of a partition may, one of them is named all the same.
+    /// Whether it may lead. If none of a partition's nodes may, one is chosen anyway.
     pub leads: bool,
 }
 
-/// Who should hold each partition.
+/// The target nodes of each partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
     /// Per partition the nodes, the preferred leader first.
     pub replicas: Vec<Vec<NodeId>>,
-    /// Partitions that have fewer replicas than wanted, for want of nodes.
+    /// Partitions that are under-replicated because there are too few nodes.
     pub under_replicated: usize,
 }
 
@@ -35,10 +35,10 @@ pub struct Placement {
 /// Where zones and the bound on load contradict each other (a zone too small for its part), zones win:
 /// losing two copies at once is worse than a busy node.
 pub fn place(nodes: &[RingNode], partitions: u32, replicas: usize, present: &[Vec<NodeId>]) -> Placement {
-    let field = Field::new(nodes, partitions, replicas);
+    let field = PlacementInputs::new(nodes, partitions, replicas);
     let mut table = Table::kept(&field, present);
     table.fill();
-    table.carry();
+    table.ensure_eligible_leader();
     balance(&mut table);
     let loads: Vec<usize> = (0..field.ids.len()).map(|node| table.scale.load(node)).collect();
     let leaders = leaders(&field, &table.held, &loads, present);
@@ -51,28 +51,28 @@ pub fn place(nodes: &[RingNode], partitions: u32, replicas: usize, present: &[Ve
     Placement { replicas: (0..partitions as usize).map(row).collect(), under_replicated }
 }
 
-/// Who holds what, while it is being worked out.
+/// The replica assignment being computed.
 struct Table<'a> {
-    field: &'a Field,
+    field: &'a PlacementInputs,
     /// Per partition the nodes that hold it.
     held: Vec<Vec<usize>>,
     /// Per node the partitions that it holds.
     holds: Vec<Vec<usize>>,
-    /// Per partition whether something was in place that stays.
+    /// Per partition, whether an existing replica is kept.
     settled: Vec<bool>,
-    scale: Scale,
+    scale: NodeLoads,
 }
 
 impl<'a> Table<'a> {
-    /// What is in place and may stay, whatever the load.
-    fn kept(field: &'a Field, present: &[Vec<NodeId>]) -> Self {
+    /// Starts from the existing replicas that may stay, ignoring load.
+    fn kept(field: &'a PlacementInputs, present: &[Vec<NodeId>]) -> Self {
         let partitions = field.near.len();
         let mut table = Table {
             field,
             held: vec![Vec::new(); partitions],
             holds: vec![Vec::new(); field.ids.len()],
             settled: vec![false; partitions],
-            scale: Scale::new(field.bounds.clone()),
+            scale: NodeLoads::new(field.bounds.clone()),
         };
         for (partition, nodes) in present.iter().take(partitions).enumerate() {
             for node in nodes.iter().filter_map(|id| field.index(*id)) {
@@ -98,8 +98,8 @@ impl<'a> Table<'a> {
         !self.held[partition].contains(&node) && in_zone < self.field.zone_limit
     }
 
-    /// Gives each partition its missing replicas. A new one goes to the ring's next node that is below its
-    /// bound; what was lost goes to those that have too little first, since they would be given others else.
+    /// Adds each partition's missing replicas. A new partition's replica goes to the ring's next node below its bound.
+    /// A lost replica goes to an underloaded node first, since balancing would otherwise move others there.
     fn fill(&mut self) {
         for partition in 0..self.held.len() {
             while self.held[partition].len() < self.field.copies {
@@ -114,10 +114,9 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Gives each partition a node that may lead, where there is one and zones allow it, in the place of
-    /// the one that has the most. This outweighs the bounds on load: a partition that nobody may lead
-    /// keeps its tasks waiting.
-    fn carry(&mut self) {
+    /// Gives each partition a node that may lead, if one exists and zones allow it, in place of its most loaded node.
+    /// This overrides the load bounds, because a partition without an eligible leader cannot run its tasks.
+    fn ensure_eligible_leader(&mut self) {
         let field = self.field;
         for partition in 0..self.held.len() {
             if self.held[partition].iter().any(|node| field.leads[*node]) {
@@ -136,8 +135,8 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Whether a partition may go from one node to another: there is room for it, and one that may lead
-    /// stays or comes.
+    /// Whether a replica may move between two nodes: the target can take it, and the partition does not lose its last
+    /// eligible leader.
     fn may_move(&self, partition: usize, from: usize, to: usize) -> bool {
         let leads = &self.field.leads;
         let others = || self.held[partition].iter().any(|node| *node != from && leads[*node]);
@@ -147,7 +146,7 @@ impl<'a> Table<'a> {
 }
 
 impl Moves for Table<'_> {
-    fn scale(&self) -> &Scale {
+    fn scale(&self) -> &NodeLoads {
         &self.scale
     }
 
@@ -160,7 +159,7 @@ impl Moves for Table<'_> {
         (0..self.holds.len()).filter(can).collect()
     }
 
-    /// The partition for which the ring likes the new node best, and the old one least.
+    /// The partition whose ring order ranks the new node highest and the old node lowest.
     fn best(&self, from: usize, to: usize, used: &[usize]) -> Option<usize> {
         let may = |partition: &usize| !used.contains(partition) && self.may_move(*partition, from, to);
         let rank = |partition: usize, node: usize| self.field.rank(partition, node);

@@ -1,23 +1,23 @@
-//! Loads of nodes, sorted by how heavy each is for its share.
+//! Node loads, sorted relative to each node's share.
 
 use super::bounds::Bounds;
 
-/// How many pieces each node has, within which bounds it should stay, and who has the least and the most.
-pub(super) struct Scale {
+/// Each node's load and bounds, with the nodes ordered by relative load.
+pub(super) struct NodeLoads {
     bounds: Vec<Bounds>,
     loads: Vec<usize>,
     /// The nodes by weight relative to their share, the lightest first; ties by index.
     order: Vec<usize>,
 }
 
-impl Scale {
-    /// Nobody has anything yet.
+impl NodeLoads {
+    /// Starts with all loads at zero.
     pub(super) fn new(bounds: Vec<Bounds>) -> Self {
         let nodes = bounds.len();
-        Scale { bounds, loads: vec![0; nodes], order: (0..nodes).collect() }
+        NodeLoads { bounds, loads: vec![0; nodes], order: (0..nodes).collect() }
     }
 
-    /// What a node has.
+    /// A node's load.
     pub(super) fn load(&self, node: usize) -> usize {
         self.loads[node]
     }
@@ -31,7 +31,7 @@ impl Scale {
         (self.loads[node] as u128 * 1_000_000_000_000_000_000 / self.bounds[node].share, node)
     }
 
-    /// A node has more, or less.
+    /// Adjusts a node's load.
     pub(super) fn change(&mut self, node: usize, by: isize) {
         let place = |scale: &Self, key| scale.order.partition_point(|other| scale.relative(*other) < key);
         let old = place(self, self.relative(node));
@@ -86,7 +86,7 @@ mod tests {
         ) {
             let items: Vec<(u64, usize)> = weights.iter().map(|weight| (*weight, 100)).collect();
             let bounds = fair_shares(50, &items).into_iter().map(|share| Bounds::of(share, 100)).collect();
-            let mut scale = Scale::new(bounds);
+            let mut scale = NodeLoads::new(bounds);
             for (node, by) in changes {
                 scale.change(node % weights.len(), by);
             }

@@ -1,6 +1,6 @@
-//! Properties of the placement, and one placement pinned for good.
+//! Property tests of the placement, and one golden placement.
 
-use super::field::Field;
+use super::field::PlacementInputs;
 use super::optimum::optimum;
 use super::*;
 use crate::types::{NodeId, PartitionId};
@@ -63,7 +63,7 @@ fn loads_are_bounded() {
 }
 
 #[test]
-fn a_join_moves_no_more_than_the_newcomers_share() {
+fn a_join_moves_no_more_than_the_new_nodes_share() {
     for (partitions, count) in [(64, 3), (64, 10), (256, 3), (256, 10), (256, 20), (1024, 20)] {
         let before = place(&plain(count), partitions, 3, &[]).replicas;
         let nodes = plain(count + 1);
@@ -234,7 +234,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Peers leave and come at once, of any weight and zone: what moves is what must move, or hardly more.
+    /// When peers of any weight and zone leave and join together, the number of moves is close to the minimum.
     #[test]
     fn as_few_replicas_move_as_can_be(
         old in any_nodes(), gone in prop::collection::vec(any::<bool>(), 12), new in any_nodes(), partitions in 1u32..40,
@@ -255,15 +255,15 @@ proptest! {
 
 /// By how many replicas nodes are above their bounds, and below.
 fn out_of_bounds(nodes: &[RingNode], rows: &[Vec<NodeId>]) -> (usize, usize) {
-    let field = Field::new(nodes, rows.len() as u32, 3);
+    let field = PlacementInputs::new(nodes, rows.len() as u32, 3);
     let loads = loads(nodes, rows);
     let each = || field.ids.iter().map(|id| loads[id]).zip(&field.bounds);
     let over = each().map(|(load, bounds)| load.saturating_sub(bounds.most)).sum();
     (over, each().map(|(load, bounds)| bounds.least.saturating_sub(load)).sum())
 }
 
-/// From 3 nodes to 20 and back, one at a time, with and without zones. Only zones that are too few and too
-/// unlike to be kept apart otherwise give a node more, and then its share of that.
+/// Grows from 3 nodes to 20 and back, one at a time, with and without zones. A node exceeds the plain bound only when
+/// few, unequal zones force it, and then stays within its zone-adjusted share.
 #[test]
 fn loads_stay_bounded_on_the_way_up_and_down() {
     for zones in [1, 2, 3, 4, 5, 20] {
@@ -278,7 +278,7 @@ fn loads_stay_bounded_on_the_way_up_and_down() {
             let (held, led) = (loads(there, &rows), leaders(there, &rows));
             assert!(led.values().all(|led| *led <= most(256.0)), "{count} nodes, {zones} zones: {led:?}");
             assert_eq!(out_of_bounds(there, &rows), (0, 0));
-            let unlike = Field::new(there, 256, 3).bounds.iter().any(|bounds| bounds.fair() > most(768.0));
+            let unlike = PlacementInputs::new(there, 256, 3).bounds.iter().any(|bounds| bounds.fair() > most(768.0));
             assert!(unlike || held.values().all(|held| *held <= most(768.0)), "{count} nodes, {zones} zones: {held:?}");
             assert!(!unlike || (3..=4).contains(&zones));
         }

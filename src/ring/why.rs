@@ -1,11 +1,11 @@
-//! Why a partition lives where it does, in sentences for people.
+//! Human-readable explanations of a partition's placement.
 
-use super::field::Field;
+use super::field::PlacementInputs;
 use super::place::RingNode;
 use crate::types::{NodeId, PartitionId};
 
-/// Sentences that say why `partition` is where `table` (the whole placement, leaders first) has it.
-/// `name` turns a node into what people call it.
+/// Explains the placement of `partition` in `table` (the whole placement, leaders first). `name` returns a node's
+/// display name.
 pub fn why(
     nodes: &[RingNode],
     replicas: usize,
@@ -15,14 +15,14 @@ pub fn why(
 ) -> Vec<String> {
     let at = partition.0 as usize;
     let Some(row) = table.get(at) else { return Vec::new() };
-    let field = Field::new(nodes, table.len() as u32, replicas);
+    let field = PlacementInputs::new(nodes, table.len() as u32, replicas);
     let mut said = Vec::new();
     let walk = field.whole_walk(partition);
     let proposed: Vec<String> = walk.iter().take(field.copies).map(|node| name(field.ids[*node])).collect();
     said.push(format!("the ring proposes {} for partition {partition}", proposed.join(", ")));
     for id in row {
         match field.index(*id) {
-            None => said.push(format!("{} is not on the ring: its replica is to move", name(*id))),
+            None => said.push(format!("{} is not on the ring: its replica will move", name(*id))),
             Some(node) if !walk[..field.copies].contains(&node) => {
                 said.push(instead(&field, table, (at, &walk), node, &name));
             }
@@ -38,10 +38,10 @@ pub fn why(
     said
 }
 
-/// Why a node that the ring does not propose holds the partition: what kept the better ones away.
-/// `at` is the partition, with the ring's walk for it.
+/// Explains why a node outside the ring's first choices holds the partition. `at` is the partition, and `walk` its ring
+/// order.
 fn instead(
-    field: &Field,
+    field: &PlacementInputs,
     table: &[Vec<NodeId>],
     (at, walk): (usize, &[usize]),
     node: usize,
@@ -61,5 +61,5 @@ fn instead(
     if load >= field.bounds[other].fair() {
         return format!("{place}: {other_name} comes before it, but holds its share of {load} replicas already");
     }
-    format!("{place}: {other_name} comes before it, but what is in place stays in place")
+    format!("{place}: {other_name} comes before it, but existing replicas are not moved unnecessarily")
 }

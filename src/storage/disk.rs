@@ -1,9 +1,9 @@
-//! The disk as a port. [`StdDisk`] is the machine's; the simulator's forgets at a crash whatever
-//! was not synced: bytes without [`DiskFile::sync_data`], names without [`Disk::sync_dir`].
+//! The disk port. [`StdDisk`] is the local file system. The simulator's disk loses unsynced changes in a crash: data
+//! without [`DiskFile::sync_data`], directory entries without [`Disk::sync_dir`].
 //!
-//! All calls block; they are made on threads of their own (see `clock::Threads`).
+//! All calls block and run on dedicated threads (see `clock::Threads`).
 
-use super::appending::{Appending, PastCache, Plain};
+use super::appending::{Appending, DirectFile, Plain};
 use super::reclaim::{self, Held};
 use crate::failpoint;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,11 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-/// Whether the disk, or the owner's share of it, is full; a limit on the size of files is one too.
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::DiskSpace as DiskRoom;
+
+/// Whether the error means a full disk, an exceeded quota or an exceeded file size limit.
 pub fn is_full(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
@@ -36,79 +40,78 @@ pub trait DiskFile: Send + Sync {
     /// Reads exactly `buffer.len()` bytes at `offset`.
     ///
     /// # Errors
-    /// `UnexpectedEof` past the end; else what the disk says.
+    /// `UnexpectedEof` past the end, or any other I/O error.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
 
     /// Writes all bytes at `offset`, extending the file if needed. Not durable before a sync.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
     /// Makes the file's bytes and length durable.
     ///
     /// # Errors
-    /// What the disk says; after an error nothing may be assumed of what was written.
+    /// Any I/O error; the state of the written data is then unknown.
     fn sync_data(&self) -> io::Result<()>;
 
     /// Length in bytes.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether it has no bytes.
+    /// Whether the file is empty.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts or extends (with zeros) to this length. Not durable before a sync.
+    /// Truncates or zero-extends the file to this length. Not durable before a sync.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn set_len(&self, length: u64) -> io::Result<()>;
 }
 
-/// The room on a disk, in bytes.
+/// Disk space, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DiskRoom {
-    /// What this process may still write.
+pub struct DiskSpace {
+    /// Space available to this process.
     pub free: u64,
-    /// What there is in all.
+    /// Total capacity.
     pub total: u64,
 }
 
-/// Keeps a data directory for one process; released when dropped.
+/// An exclusive lock on a data directory; released on drop.
 pub trait DirLock: Send + Sync {}
 
 /// Files and directories.
 pub trait Disk: Send + Sync + 'static {
-    /// Creates a directory and its parents, durably: what is later synced inside is not lost
-    /// with the directory's own name.
+    /// Creates a directory and its parents durably, so that files later synced inside it survive a crash.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// The names in a directory, sorted.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
     /// Opens a file.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Creates a file, or empties it, that will be large, and written from its start to its end.
+    /// Creates or truncates a large file that will be written sequentially.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn create_large(&self, path: &Path) -> io::Result<Box<dyn Appending>> {
         Ok(Box::new(Plain { file: self.open(path, OpenMode::Truncate)?, at: 0 }))
     }
@@ -116,37 +119,37 @@ pub trait Disk: Send + Sync + 'static {
     /// Renames a file, replacing the target. Durable after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file. Durable after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// Makes a directory's entries durable.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Locks a directory for this process.
     ///
     /// # Errors
-    /// `WouldBlock` when another process holds it; what is inside says who, if that is known.
+    /// `WouldBlock` when another process holds the lock; the inner error names that process if it is known.
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn DirLock>>;
 
-    /// The room on the disk of a directory; `None` where that is not known.
+    /// The space on the disk that holds a directory; `None` if unknown.
     ///
     /// # Errors
-    /// What the disk says.
-    fn room(&self, _dir: &Path) -> io::Result<Option<DiskRoom>> {
+    /// Any I/O error.
+    fn room(&self, _dir: &Path) -> io::Result<Option<DiskSpace>> {
         Ok(None)
     }
 
-    /// How long a simulated disk, which never blocks, wants the next write to be put off. A real one
-    /// takes its time itself.
+    /// The delay to insert before the next write. A simulated disk never blocks and models latency this way; zero for a
+    /// real disk.
     fn lag(&self) -> Duration {
         Duration::ZERO
     }
@@ -154,7 +157,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Reads a whole file.
     ///
     /// # Errors
-    /// `NotFound`, or what the disk says.
+    /// `NotFound`, or any other I/O error.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path, OpenMode::Read)?;
         let mut bytes = vec![0; file.len()? as usize];
@@ -162,11 +165,11 @@ pub trait Disk: Send + Sync + 'static {
         Ok(bytes)
     }
 
-    /// Replaces a small file in one step: after a crash it is the old one or the new one, and
-    /// the new one if this returned.
+    /// Replaces a small file atomically: a crash leaves the old or the new version, and the new one once this has
+    /// returned.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     fn write_atomically(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temporary = path.with_extension("tmp");
         let file = self.open(&temporary, OpenMode::Truncate)?;
@@ -179,7 +182,7 @@ pub trait Disk: Send + Sync + 'static {
     }
 }
 
-/// The machine's disk.
+/// The local file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StdDisk;
 
@@ -206,7 +209,7 @@ impl DiskFile for Held {
     }
 }
 
-/// The error of a lock that another process holds, with its number if it is readable.
+/// The error for a lock held by another process, with its pid if readable.
 fn held_by(file: &mut File) -> io::Error {
     let mut text = String::new();
     let number = file.take(20).read_to_string(&mut text).ok().and_then(|_| text.trim().parse::<u32>().ok());
@@ -258,30 +261,29 @@ impl Disk for StdDisk {
     }
 
     fn create_large(&self, path: &Path) -> io::Result<Box<dyn Appending>> {
-        Ok(Box::new(PastCache::create(path)?))
+        Ok(Box::new(DirectFile::create(path)?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        reclaim::without_name(to, || std::fs::rename(from, to))
+        reclaim::unlink_and_reclaim(to, || std::fs::rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        reclaim::without_name(path, || std::fs::remove_file(path))
+        reclaim::unlink_and_reclaim(path, || std::fs::remove_file(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         File::open(dir)?.sync_all()
     }
 
-    fn room(&self, dir: &Path) -> io::Result<Option<DiskRoom>> {
+    fn room(&self, dir: &Path) -> io::Result<Option<DiskSpace>> {
         let system = rustix::fs::statvfs(dir)?;
         let bytes = |blocks: u64| blocks.saturating_mul(system.f_frsize);
-        Ok(Some(DiskRoom { free: bytes(system.f_bavail), total: bytes(system.f_blocks) }))
+        Ok(Some(DiskSpace { free: bytes(system.f_bavail), total: bytes(system.f_blocks) }))
     }
 
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn DirLock>> {
-        // The system drops the lock with the process, however that ends; the number inside only
-        // tells people whom to stop.
+        // The OS releases the lock when the process exits for any reason. The pid in the file is only for operators.
         let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(dir.join("lock"))?;
         file.try_lock().map_err(|error| match error {
             std::fs::TryLockError::WouldBlock => held_by(&mut file),
@@ -289,7 +291,7 @@ impl Disk for StdDisk {
         })?;
         let noted = file.set_len(0).and_then(|()| file.write_all(std::process::id().to_string().as_bytes()));
         if let Err(error) = noted {
-            tracing::debug!(%error, "the lock file does not name this process");
+            tracing::debug!(%error, "could not write the pid to the lock file");
         }
         Ok(Box::new(StdLock { _file: file }))
     }

@@ -1,15 +1,13 @@
-//! Gives the room of large files back a little at a time.
+//! Frees the disk space of large deleted files gradually.
 //!
-//! A file system frees a large file in one go, and may tell the device of every block (`discard`). Syncs of all
-//! other files wait meanwhile: for 64 MiB some 50 ms on a quiet disk, and up to 900 ms were seen on a busy one, in
-//! which the log could write nothing. Smaller pieces let them through in between. Many pieces in a row do not: a
-//! virtual disk that was told of some 100 MB/s answered no sync for 100 to 500 ms afterwards. So room comes back slowly:
-//! 10 MiB/s faster than this process writes, unless the disk is getting full. While anything waits here, the disk
-//! space that the process holds therefore does not grow.
+//! A file system frees a large file in one operation and may send the device a `discard` for every block. Syncs of all
+//! other files, including the log, wait meanwhile: about 50 ms for 64 MiB on an idle disk, and up to 900 ms on a busy
+//! one. Small chunks let syncs through, but only with pauses between them: after discards at about 100 MB/s, a virtual
+//! disk completed no sync for 100 to 500 ms. Space is therefore freed only 10 MiB/s faster than this process writes,
+//! unless the disk is nearly full. The process's disk usage thus does not grow while files are queued here.
 //!
-//! In: files as they are opened, and files that are about to lose their name. Out: the same files, and room on the
-//! disk. A file shrinks only when it has no name any more and nobody in this process has it open; no other
-//! process opens a peer's files.
+//! This module tracks files as they are opened and unlinked. A file is truncated only when it is unlinked and this
+//! process has no open handle to it; no other process opens a peer's files.
 
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata, OpenOptions};
@@ -21,45 +19,45 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// Room is given back in pieces of so many bytes, plus what was written since the last; files that are no larger go at once.
-const PIECE: u64 = 1 << 20;
-/// After each piece others have the disk for so long.
+/// Bytes freed per step, plus those written since the previous step. Files up to this size are freed immediately.
+const CHUNK: u64 = 1 << 20;
+/// Pause after each step, to let other I/O through.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The same where room is short.
-const SHORT_PAUSE: Duration = Duration::from_millis(2);
-/// Room is short when less than one part in so many is free.
-const SHORT: u64 = 10;
-/// So many files may wait for their turn; what comes on top is freed by the file system, at once.
-const WAITING: usize = 1024;
+/// The pause when disk space is low.
+const LOW_SPACE_PAUSE: Duration = Duration::from_millis(2);
+/// Disk space is low when less than 1/`LOW_SPACE_DIVISOR` of it is free.
+const LOW_SPACE_DIVISOR: u64 = 10;
+/// Maximum number of queued files. The file system frees further ones immediately.
+const MAX_QUEUED: usize = 1024;
 
-/// A file as the disk knows it, whatever its name: device and inode.
+/// Identifies a file independently of its name: device and inode.
 type Inode = (u64, u64);
 
 fn inode(file: &Metadata) -> Inode {
     (file.dev(), file.ino())
 }
 
-/// Bytes written since the last piece was given back.
+/// Bytes written since the previous step.
 static WRITTEN: AtomicU64 = AtomicU64::new(0);
 
-/// Counts bytes that were written, so that as many more are given back.
+/// Counts written bytes, so that the next step frees that many more.
 pub(super) fn note_written(bytes: usize) {
     WRITTEN.fetch_add(bytes as u64, Relaxed);
 }
 
-/// A file that has lost its name.
-struct Nameless {
-    /// A handle through which it can shrink.
+/// An unlinked file.
+struct Unlinked {
+    /// A writable handle, for truncating it.
     file: File,
-    /// Where its name was.
+    /// The directory that contained it.
     dir: PathBuf,
 }
 
-/// Who has a file open, and what is left to do when nobody has.
+/// A file's number of open handles, and the work deferred until the last one closes.
 #[derive(Default)]
 struct Users {
     open: usize,
-    nameless: Option<Nameless>,
+    unlinked: Option<Unlinked>,
 }
 
 static USERS: Mutex<BTreeMap<Inode, Users>> = Mutex::new(BTreeMap::new());
@@ -68,17 +66,17 @@ fn users() -> MutexGuard<'static, BTreeMap<Inode, Users>> {
     USERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// An open file that does not shrink before this is dropped.
+/// An open file that is not truncated before this handle is dropped.
 pub(super) struct Held {
     pub(super) file: File,
     inode: Inode,
 }
 
 impl Held {
-    /// Opens a file. Nobody can take its name away between that and its being counted, and shrink it unseen.
+    /// Opens and registers a file under one lock, so that it cannot be unlinked and truncated in between.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     pub(super) fn open(options: &OpenOptions, path: &Path) -> io::Result<Self> {
         let mut users = users();
         let file = options.open(path)?;
@@ -94,78 +92,78 @@ impl Drop for Held {
         let Some(of_this) = users.get_mut(&self.inode) else { return };
         of_this.open -= 1;
         if of_this.open == 0 {
-            let nameless = users.remove(&self.inode).and_then(|last| last.nameless);
+            let unlinked = users.remove(&self.inode).and_then(|last| last.unlinked);
             drop(users);
-            nameless.into_iter().for_each(shrink_later);
+            unlinked.into_iter().for_each(shrink_later);
         }
     }
 }
 
-/// Takes a file's name away by `unname`, which removes it or gives the name to another, and sees to it that its room
-/// comes back in pieces.
+/// Runs `unlink`, which removes or replaces the file, and schedules its space to be freed gradually.
 ///
 /// # Errors
-/// Those of `unname`.
-pub(super) fn without_name(path: &Path, unname: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-    // Where this does not succeed, the file system frees the file.
-    let known = std::fs::symlink_metadata(path).ok().filter(|known| known.is_file() && known.len() > PIECE);
+/// Those of `unlink`.
+pub(super) fn unlink_and_reclaim(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    // If this fails, the file system frees the file.
+    let known = std::fs::symlink_metadata(path).ok().filter(|known| known.is_file() && known.len() > CHUNK);
     let large = known.and_then(|known| Some((inode(&known), OpenOptions::new().write(true).open(path).ok()?)));
-    unname()?;
+    unlink()?;
     let Some((inode, file)) = large else { return Ok(()) };
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let file = Nameless { file, dir: dir.to_owned() };
+    let file = Unlinked { file, dir: dir.to_owned() };
     match users().get_mut(&inode) {
-        Some(of_this) => of_this.nameless = Some(file),
+        Some(of_this) => of_this.unlinked = Some(file),
         None => shrink_later(file),
     }
     Ok(())
 }
 
-/// Leaves the file to the thread that gives room back.
-fn shrink_later(file: Nameless) {
-    static QUEUE: OnceLock<SyncSender<Nameless>> = OnceLock::new();
+/// Queues the file for the reclaim thread.
+fn shrink_later(file: Unlinked) {
+    static QUEUE: OnceLock<SyncSender<Unlinked>> = OnceLock::new();
     let queue = QUEUE.get_or_init(|| {
-        let (sender, files) = sync_channel(WAITING);
+        let (sender, files) = sync_channel(MAX_QUEUED);
         let thread = std::thread::Builder::new().name("keystead-room".to_owned());
-        if let Err(error) = thread.spawn(move || give_back(&files)) {
-            tracing::debug!(%error, "the file system frees large files in one go");
+        if let Err(error) = thread.spawn(move || reclaim_loop(&files)) {
+            tracing::debug!(%error, "could not start the reclaim thread; large files are freed in one step");
         }
         sender
     });
-    // Without a thread, or with too much to do, the file goes with its last handle, here.
+    // If there is no thread or the queue is full, dropping the last handle frees the file here.
     drop(queue.try_send(file));
 }
 
-fn give_back(files: &Receiver<Nameless>) {
+fn reclaim_loop(files: &Receiver<Unlinked>) {
     while let Ok(first) = files.recv() {
-        // What was written while nothing waited is no reason to hurry.
+        // Bytes written while the queue was empty do not raise the rate.
         WRITTEN.store(0, Relaxed);
         let mut allowance = 0;
-        for nameless in std::iter::once(first).chain(files.try_iter()) {
+        for unlinked in std::iter::once(first).chain(files.try_iter()) {
             let wait = || {
-                std::thread::sleep(pause(&nameless.file));
+                std::thread::sleep(pause(&unlinked.file));
                 WRITTEN.swap(0, Relaxed)
             };
-            if let Err(error) = shrink(&nameless, &mut allowance, wait) {
-                tracing::debug!(%error, "a removed file cannot be shortened; the file system frees it");
+            if let Err(error) = shrink(&unlinked, &mut allowance, wait) {
+                tracing::debug!(%error, "could not truncate a removed file; the file system frees it");
             }
         }
     }
 }
 
-/// Empties a file. `allowance` is what may be freed before the next `wait`, which gives the bytes written meanwhile.
-fn shrink(Nameless { file, dir }: &Nameless, allowance: &mut u64, mut wait: impl FnMut() -> u64) -> io::Result<()> {
+/// Truncates a file to zero. `allowance` bytes may be freed before the next `wait`, which returns the bytes written
+/// meanwhile.
+fn shrink(Unlinked { file, dir }: &Unlinked, allowance: &mut u64, mut wait: impl FnMut() -> u64) -> io::Result<()> {
     let known = file.metadata()?;
-    // A hard link, as backups make them, still needs the bytes.
+    // Another hard link, such as a backup's, still needs the data.
     if known.nlink() > 0 {
         return Ok(());
     }
-    // Or a power loss could bring the name back, with a shortened file under it.
+    // Make the unlink durable, or a power loss could bring back the name with a truncated file.
     File::open(dir)?.sync_all()?;
     let mut length = known.len();
     while length > 0 {
         if *allowance == 0 {
-            *allowance = PIECE + wait();
+            *allowance = CHUNK + wait();
         }
         let piece = length.min(*allowance);
         (length, *allowance) = (length - piece, *allowance - piece);
@@ -174,10 +172,10 @@ fn shrink(Nameless { file, dir }: &Nameless, allowance: &mut u64, mut wait: impl
     Ok(())
 }
 
-/// How long others have the disk now.
+/// The pause before the next step.
 fn pause(file: &File) -> Duration {
     match rustix::fs::fstatvfs(file) {
-        Ok(disk) if disk.f_bavail < disk.f_blocks / SHORT => SHORT_PAUSE,
+        Ok(disk) if disk.f_bavail < disk.f_blocks / LOW_SPACE_DIVISOR => LOW_SPACE_PAUSE,
         _ => PAUSE,
     }
 }
@@ -187,13 +185,13 @@ mod tests {
     use super::super::disk::{Disk, OpenMode, StdDisk};
     use super::*;
 
-    const LENGTH: usize = 5 * PIECE as usize / 2;
+    const LENGTH: usize = 5 * CHUNK as usize / 2;
 
-    /// Waits until a file has no bytes; the thread that does it gives no sign.
+    /// Polls until the file is empty; the reclaim thread sends no notification.
     fn emptied(file: &File) {
         let soon = std::iter::repeat_with(|| file.metadata().expect("known").len());
-        let looks = soon.inspect(|_| std::thread::sleep(Duration::from_millis(5))).take(2000);
-        assert!(looks.into_iter().any(|length| length == 0), "it was not emptied");
+        let samples = soon.inspect(|_| std::thread::sleep(Duration::from_millis(5))).take(2000);
+        assert!(samples.into_iter().any(|length| length == 0), "it was not emptied");
     }
 
     #[test]
@@ -230,29 +228,29 @@ mod tests {
         assert_eq!(gone.kind(), io::ErrorKind::NotFound);
     }
 
-    /// A sparse file of 64 pieces that has lost the name `large`, and perhaps has another.
-    fn nameless(dir: &Path, link: Option<&str>) -> Nameless {
+    /// A sparse file of 64 chunks, unlinked from `large`, optionally with another hard link.
+    fn unlinked(dir: &Path, link: Option<&str>) -> Unlinked {
         let file = File::create(dir.join("large")).expect("created");
-        file.set_len(64 * PIECE).expect("extended");
+        file.set_len(64 * CHUNK).expect("extended");
         if let Some(link) = link {
             std::fs::hard_link(dir.join("large"), dir.join(link)).expect("linked");
         }
         std::fs::remove_file(dir.join("large")).expect("removed");
-        Nameless { file, dir: dir.to_owned() }
+        Unlinked { file, dir: dir.to_owned() }
     }
 
     #[test]
-    fn room_comes_back_faster_than_it_is_written() {
+    fn space_is_freed_faster_than_it_is_written() {
         let dir = tempfile::tempdir().expect("a directory");
-        for (written, expected_pauses) in [(0, 128), (9 * PIECE, 13), (200 * PIECE, 1)] {
+        for (written, expected_pauses) in [(0, 128), (9 * CHUNK, 13), (200 * CHUNK, 1)] {
             let (mut allowance, mut pauses) = (0, 0);
-            for nameless in [nameless(dir.path(), None), nameless(dir.path(), None)] {
+            for unlinked in [unlinked(dir.path(), None), unlinked(dir.path(), None)] {
                 let wait = || {
                     pauses += 1;
                     written
                 };
-                shrink(&nameless, &mut allowance, wait).expect("shrunk");
-                assert_eq!(nameless.file.metadata().expect("known").len(), 0);
+                shrink(&unlinked, &mut allowance, wait).expect("shrunk");
+                assert_eq!(unlinked.file.metadata().expect("known").len(), 0);
             }
             assert_eq!(pauses, expected_pauses);
         }
@@ -261,7 +259,7 @@ mod tests {
     #[test]
     fn a_file_with_another_link_stays_whole() {
         let dir = tempfile::tempdir().expect("a directory");
-        shrink(&nameless(dir.path(), Some("backup")), &mut 0, || 0).expect("left alone");
-        assert_eq!(dir.path().join("backup").metadata().expect("known").len(), 64 * PIECE);
+        shrink(&unlinked(dir.path(), Some("backup")), &mut 0, || 0).expect("left alone");
+        assert_eq!(dir.path().join("backup").metadata().expect("known").len(), 64 * CHUNK);
     }
 }

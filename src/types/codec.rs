@@ -1,9 +1,7 @@
-//! How a typed map's values become bytes, and how a program rewrites a value of which it does not
-//! know every field.
+//! Encodes and decodes the values of typed maps, and rewrites values that another program version wrote.
 //!
-//! In: Rust values, bytes that another version may have written. Out: the other. A rewrite keeps the
-//! fields that the reader has no name for, at whatever depth below maps of fields; inside lists there
-//! is nothing to tell them apart by, and a list is written as the program has it. Pure.
+//! A rewrite preserves unknown fields at any depth of nested maps. List elements cannot be matched up, so a list is
+//! written as the program has it.
 
 use super::tree::{Path, Tree};
 use crate::types::ValueCodec;
@@ -11,28 +9,27 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// How values of type `V` become bytes. The errors are sentences without the place.
+/// Encodes and decodes values of type `V`. Errors are messages without a location.
 pub trait Codec<V>: Send + Sync + 'static {
     /// The codec of maps with such values.
     const CODEC: ValueCodec;
 
-    /// The value's bytes.
+    /// Encodes a value.
     ///
     /// # Errors
-    /// Why it has none.
+    /// The reason it cannot be encoded.
     fn encode(value: &V) -> Result<Bytes, String>;
 
-    /// The value of these bytes.
+    /// Decodes a value.
     ///
     /// # Errors
-    /// Why they are none.
+    /// The reason it cannot be decoded.
     fn decode(data: &Bytes) -> Result<V, String>;
 
-    /// The bytes of a value that takes the place of `before`: fields of it that `V` does not know
-    /// stay.
+    /// Encodes a replacement for `before`, preserving the fields that `V` does not know.
     ///
     /// # Errors
-    /// As the others.
+    /// As for `encode` and `decode`.
     fn rewrite(value: &V, _before: &Bytes) -> Result<Bytes, String> {
         Self::encode(value)
     }
@@ -136,7 +133,7 @@ impl Codec<i64> for Plain {
     }
 
     fn decode(data: &Bytes) -> Result<i64, String> {
-        let bytes = data[..].try_into().map_err(|_| format!("{} bytes are no i64", data.len()))?;
+        let bytes = data[..].try_into().map_err(|_| format!("{} bytes are not an i64", data.len()))?;
         Ok(i64::from_le_bytes(bytes))
     }
 }
@@ -155,8 +152,8 @@ fn rewrite<V, C: Codec<V>>(
     if missing.is_empty() {
         return Ok(plain);
     }
-    // A field may be missing because `V` writes it under another name, or not at all: it knows it.
-    // It does not know what makes no difference when it is gone.
+    // A known field can also be missing, if `V` writes it under another name or skips it. A field is unknown only if
+    // removing it does not change the decoded value.
     let unknown = |gone: &[(Path, Tree)]| {
         let mut without = old.clone();
         gone.iter().for_each(|(path, _)| without.remove(path));

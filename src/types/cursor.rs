@@ -1,22 +1,21 @@
-//! Where a walk over a map's entries stands: what a page token says.
+//! Scan cursors and their encoding as opaque page tokens.
 //!
-//! In: a map, a slot, the last key that was seen there. Out: bytes that callers carry and need not
-//! understand. A cursor names slots and keys, no peer, replica or snapshot, so it stays good while
-//! leaders change and partitions move.
+//! A cursor holds a map, a slot and a key, but no peer, replica or snapshot, so it stays valid across leader changes
+//! and partition moves.
 
 use crate::error::{Code, Error, Result};
 use crate::types::{MapId, SLOTS, Slot};
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-/// A place in a map: all of it that lies before has been seen.
+/// A position in a map; all earlier entries have been seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     /// The map; a later map of the same name has another id.
     pub map: MapId,
-    /// The slot to go on in.
+    /// The slot to resume in.
     pub slot: Slot,
-    /// The last key seen in that slot; `None` begins it.
+    /// The last key seen in that slot; `None` for its start.
     pub after: Option<Bytes>,
 }
 
@@ -24,7 +23,7 @@ const VERSION: u8 = 1;
 const HEADER: usize = 1 + 4 + 2 + 1;
 
 impl Cursor {
-    /// A slot's beginning; `None` behind the last slot.
+    /// The start of a slot; `None` past the last slot.
     pub fn at_slot(map: MapId, slot: u16) -> Option<Self> {
         (slot < SLOTS).then_some(Cursor { map, slot: Slot(slot), after: None })
     }
@@ -47,7 +46,7 @@ impl Cursor {
     pub fn from_token(token: &Bytes) -> Result<Self> {
         let bad = |what: &str| {
             Error::new(Code::InvalidRequest, format!("the page token {what}"))
-                .remedy("give the token exactly as the last page named it, or none to begin anew")
+                .remedy("pass the token exactly as the last page returned it, or none to start over")
         };
         match token.first() {
             Some(&VERSION) => {}
@@ -66,7 +65,7 @@ impl Cursor {
             _ => return Err(bad("is damaged")),
         };
         if slot.0 >= SLOTS {
-            return Err(bad("names a slot that there is not"));
+            return Err(bad("names a slot that does not exist"));
         }
         Ok(Cursor { map, slot, after })
     }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A remote time further ahead of the own clock than this is refused.
+/// A remote time more than this far ahead of the local clock is refused.
 pub const MAX_AHEAD_MS: u64 = 10_000;
 
 /// 48 bits of Unix milliseconds, 16 bits of counter; ordered as one number.
@@ -29,7 +29,7 @@ impl HybridTime {
         HybridTime((self.0 + 1).max(Self::from_ms(wall_ms).0))
     }
 
-    /// Whether this time, received from elsewhere, is too far ahead of the own clock to be merged.
+    /// Whether this remote time is too far ahead of the local clock to be merged.
     pub fn too_far_ahead(self, wall_ms: u64) -> bool {
         self.ms() > wall_ms.saturating_add(MAX_AHEAD_MS)
     }

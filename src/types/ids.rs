@@ -1,4 +1,4 @@
-//! Identifiers. Each is a type of its own so that a node is never taken for a replica.
+//! Identifiers. Each has its own type, so that a node cannot be confused with a replica.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -34,7 +34,7 @@ id!(
     NodeId, u64, "{:016x}"
 );
 id!(
-    /// The grid's identity, minted once by the first founder. Shown as 32 hex digits.
+    /// The grid's identity, generated once by the first bootstrap peer. Shown as 32 hex digits.
     GridId, u128, "{:032x}"
 );
 id!(
@@ -54,7 +54,7 @@ id!(
     MapId, u32, "{}"
 );
 id!(
-    /// One unbroken life of a partition's executor under one leadership; drawn at random.
+    /// One uninterrupted run of a partition's executor within one term; random.
     RunId, u64, "{:016x}"
 );
 id!(
@@ -63,7 +63,7 @@ id!(
 );
 
 impl GroupId {
-    /// The group that holds grid-wide facts.
+    /// The group that holds the cluster metadata.
     pub const META: GroupId = GroupId(0);
 
     /// The partition that this group replicates; `None` for the meta group.
@@ -75,7 +75,7 @@ impl GroupId {
 impl PartitionId {
     /// The Raft group that replicates this partition.
     pub fn group(self) -> GroupId {
-        // No grid has so many; what a peer says may name any, and none is the meta group's.
+        // Saturate: a peer can send any id, and it must not wrap around to the meta group.
         GroupId(self.0.saturating_add(1))
     }
 }

@@ -1,5 +1,5 @@
-//! Job tasks, as requests, rows and answers name them. A job is a row of the partition in whose
-//! key's slot it was started; its id begins with that slot.
+//! Types of job tasks, for requests, rows and replies. A job is a row in the partition of its key's slot, and its id
+//! starts with that slot.
 
 use super::{NodeId, Slot, TaskPayload};
 use crate::error::Error;
@@ -39,15 +39,15 @@ impl FromStr for JobId {
     }
 }
 
-/// How a job stands.
+/// The state of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
-    /// Waits for a place on its leader's peer, or for a leader whose peer carries it: its text says so.
+    /// Waiting for capacity on the leader, or for a leader that has the task registered, which its text then says.
     Queued,
-    /// Runs.
+    /// Running.
     Running,
-    /// Ended with an answer.
+    /// Finished with a result.
     Done,
     /// Ended with an error.
     Failed,
@@ -56,12 +56,12 @@ pub enum JobState {
 }
 
 impl JobState {
-    /// Whether nothing will change any more.
+    /// Whether the state is final.
     pub fn ended(self) -> bool {
         matches!(self, JobState::Done | JobState::Failed | JobState::Cancelled)
     }
 
-    /// Its name, for people.
+    /// The display name.
     pub fn name(self) -> &'static str {
         match self {
             JobState::Queued => "queued",
@@ -76,50 +76,50 @@ impl JobState {
 /// A job task, as its partition keeps it. Times are the partition's, Unix milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobInfo {
-    /// Which.
+    /// The job's id.
     pub id: JobId,
     /// The registered name.
     pub name: String,
     /// The key that it was started by.
     pub key: Bytes,
-    /// What it is given.
+    /// The job's input.
     pub payload: TaskPayload,
-    /// How it stands.
+    /// The current state.
     pub state: JobState,
-    /// How often it was begun.
+    /// The number of attempts started.
     pub attempt: u32,
-    /// The peer on which it was begun last.
+    /// The peer of the latest attempt.
     pub node: Option<NodeId>,
-    /// How far it is, in thousandths, as it says itself.
+    /// Self-reported progress, in thousandths.
     pub permille: u16,
-    /// What it says of its progress.
+    /// Self-reported progress text.
     pub text: String,
-    /// When it was started.
+    /// When it was submitted.
     pub submitted_ms: u64,
-    /// When it was begun last; 0 before.
+    /// When the latest attempt started; 0 if none has.
     pub begun_ms: u64,
     /// When it ended; 0 before.
     pub ended_ms: u64,
-    /// When it is over whatever it does.
+    /// The job's deadline.
     pub deadline_ms: u64,
-    /// Somebody has asked it to end.
+    /// Whether cancellation was requested.
     pub cancelling: bool,
-    /// What came of it.
+    /// The result, once it has ended.
     pub outcome: Option<Result<TaskPayload, Error>>,
 }
 
-/// A step in a job's life.
+/// A step in a job's lifecycle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobStep {
-    /// Keeps a new job; gives the one that is there, if it is.
+    /// Creates a job, or returns it if it exists.
     Start {
         /// The registered name.
         name: String,
         /// The key.
         key: Bytes,
-        /// What it is given.
+        /// The job's input.
         payload: TaskPayload,
-        /// How long it may take in all, in milliseconds.
+        /// The total time limit in milliseconds.
         time_ms: u64,
     },
     /// An attempt begins on a node.
@@ -129,35 +129,35 @@ pub enum JobStep {
         /// The node.
         node: NodeId,
     },
-    /// An attempt says how far it is.
+    /// An attempt reports progress.
     Report {
         /// The attempt.
         attempt: u32,
-        /// How far, in thousandths.
+        /// Progress in thousandths.
         permille: u16,
-        /// In words.
+        /// Progress text.
         text: String,
     },
     /// An attempt has ended.
     End {
         /// The attempt.
         attempt: u32,
-        /// What came of it.
+        /// The result.
         outcome: Result<TaskPayload, Error>,
     },
-    /// Its leader's peer does not carry it, others do: it waits for one of them.
+    /// The leader does not have the task registered, so the job waits for a peer that does.
     Wait {
-        /// The attempt that was begun last.
+        /// The latest attempt.
         attempt: u32,
-        /// Who carries it.
+        /// Names the peers that have the task registered.
         text: String,
     },
-    /// Asks it to end.
+    /// Requests cancellation.
     Cancel,
     /// Reads it.
     Get,
     /// Reads all jobs of the partition.
     List,
-    /// Forgets jobs of the partition that ended long ago.
+    /// Deletes the partition's jobs that ended long ago.
     Forget,
 }

@@ -1,5 +1,4 @@
-//! What a map is: its descriptor in the meta group, the options it was created with, and what a
-//! caller asks for when it creates one.
+//! Map descriptors, map options, and the specification from which a map is created.
 
 use crate::error::{Code, Error, Result};
 use crate::types::{KeyCodec, MapId, ValueCodec};
@@ -24,7 +23,8 @@ pub fn check_ttl(ttl_ms: u64) -> Result<()> {
         return Ok(());
     }
     let what = format!("a time to live of {ttl_ms} ms is over the limit of {MAX_TTL_MS} ms, a hundred years");
-    Err(Error::new(Code::InvalidRequest, what).remedy("name a shorter time, or none: the entry then stays"))
+    Err(Error::new(Code::InvalidRequest, what)
+        .remedy("use a shorter time to live, or none to keep the entry indefinitely"))
 }
 
 /// What happens to a write that finds its map at a limit.
@@ -34,9 +34,9 @@ pub enum Eviction {
     /// It is refused.
     #[default]
     None,
-    /// Entries that were not used for long make room.
+    /// Evicts the least recently used entries.
     Lru,
-    /// Entries that are seldom used make room.
+    /// Evicts the least frequently used entries.
     Lfu,
 }
 
@@ -57,7 +57,7 @@ impl Eviction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MapOptions {
-    /// Milliseconds that an entry lives if its write names no time; 0: it stays.
+    /// The default time to live in milliseconds; 0: no expiry.
     #[serde(skip_serializing_if = "is_default")]
     pub ttl_ms: u64,
     /// Entries that the map may hold; 0: any number.
@@ -79,7 +79,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl MapOptions {
-    /// Whether they are those of a map for which none were named.
+    /// Whether all options have their default values.
     pub fn is_default(&self) -> bool {
         is_default(self)
     }
@@ -89,7 +89,7 @@ impl MapOptions {
         self.max_entries != 0 || self.max_bytes != 0
     }
 
-    /// How long an entry lives if its write names no time; rounded up to a millisecond.
+    /// Sets the default time to live, rounded up to a millisecond.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl_ms = whole_ms(ttl);
@@ -124,15 +124,15 @@ impl MapOptions {
         self
     }
 
-    /// Whether they make sense together.
+    /// Validates the options.
     ///
     /// # Errors
     /// `InvalidRequest`.
     pub fn check(&self) -> Result<()> {
         check_ttl(self.ttl_ms)?;
         if self.eviction != Eviction::None && !self.is_limited() {
-            let what = format!("eviction {} is asked for, but neither max_entries nor max_bytes", self.eviction.name());
-            return Err(Error::new(Code::InvalidRequest, what).remedy("name a limit, or leave the eviction out"));
+            let what = format!("eviction {} requires max_entries or max_bytes", self.eviction.name());
+            return Err(Error::new(Code::InvalidRequest, what).remedy("set a limit, or omit the eviction policy"));
         }
         Ok(())
     }
@@ -189,12 +189,12 @@ impl std::fmt::Display for MapOptions {
     }
 }
 
-/// A duration in whole milliseconds, rounded up: a short one is never none.
+/// A duration in whole milliseconds, rounded up so that a short one never becomes zero.
 pub fn whole_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// What a map is: fixed in the meta group when the map is created.
+/// A map's definition, fixed in the meta group when the map is created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapDescriptor {
     /// Number of the map in row keys; never reused.
@@ -207,20 +207,20 @@ pub struct MapDescriptor {
     pub value_codec: ValueCodec,
     /// Schema version of its values, as the creator named it.
     pub schema: u32,
-    /// What it was created with besides.
+    /// The options it was created with.
     #[serde(default, skip_serializing_if = "MapOptions::is_default")]
     pub options: MapOptions,
 }
 
 impl MapDescriptor {
-    /// What decides where all its keys live, if the map does: a replicated map's entries live in
-    /// one partition, by its name.
+    /// The affinity of all keys, if the map fixes one. A replicated map's entries live in one partition, chosen by its
+    /// name.
     pub fn affinity(&self) -> Option<bytes::Bytes> {
         self.options.replicated.then(|| bytes::Bytes::copy_from_slice(self.name.as_bytes()))
     }
 }
 
-/// A map that a caller wants to be there.
+/// The specification of a map to create or open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MapSpec {
     /// Its name.
@@ -231,7 +231,7 @@ pub struct MapSpec {
     pub value_codec: ValueCodec,
     /// Schema version of its values.
     pub schema: u32,
-    /// Its options; `None` takes a map with any options, and creates one with none.
+    /// Its options; `None` accepts an existing map with any options, and creates one with the defaults.
     pub options: Option<MapOptions>,
 }
 
@@ -241,21 +241,21 @@ impl MapSpec {
         MapSpec { name: name.into(), key_codec, value_codec, schema: 0, options: None }
     }
 
-    /// Names the schema version.
+    /// Sets the schema version.
     #[must_use]
     pub fn schema(mut self, schema: u32) -> Self {
         self.schema = schema;
         self
     }
 
-    /// Names the options; a map that is there must have exactly these.
+    /// Sets the options; an existing map must have exactly these.
     #[must_use]
     pub fn options(mut self, options: MapOptions) -> Self {
         self.options = Some(options);
         self
     }
 
-    /// Whether a map that is there is the one that is wanted.
+    /// Whether an existing map matches this specification.
     pub fn matches(&self, map: &MapDescriptor) -> bool {
         let options = self.options.as_ref().is_none_or(|options| *options == map.options);
         options && (self.key_codec, self.value_codec, self.schema) == (map.key_codec, map.value_codec, map.schema)

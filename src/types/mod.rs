@@ -1,5 +1,5 @@
-//! The grid's vocabulary: identifiers, slots, hybrid time, self-describing values, requests and
-//! replies. Plain data and pure functions; nothing here does I/O, reads a clock or draws a number.
+//! The grid's basic types: identifiers, slots, hybrid time, self-describing values, requests and replies. Plain data
+//! and pure functions, without I/O, clocks or randomness.
 
 mod codec;
 mod cursor;
@@ -27,7 +27,7 @@ pub use hybrid::{HybridTime, MAX_AHEAD_MS};
 pub use ids::{GridId, GroupId, Incarnation, MapId, NodeId, PartitionId, ReplicaId, RunId, SessionId};
 pub use job::{JobId, JobInfo, JobState, JobStep};
 pub use map::{Eviction, MAX_TTL_MS, MapDescriptor, MapOptions, MapSpec, check_ttl, whole_ms};
-pub use numbers::{MAX_GIVEN_UP, NumberRange, Numbers, Reach};
+pub use numbers::{MAX_ABANDONED_RANGES, NumberRange, Numbers, SlotSet};
 pub use reply::{Reply, ReplyBody, Served};
 pub use request::{AckLevel, Condition, Op, ReadLevel, Request, SessionStamp, Target, TaskPayload};
 pub use schema::{Schema, read_value, rewrite_value, write_value};
@@ -37,3 +37,7 @@ pub(crate) use watch::{BIND_TOKENS, Origin};
 pub use watch::{
     Position, RemovalCause, WatchEvent, WatchKeys, WatchKind, WatchMessage, WatchRequest, WatchStart, WatchToken,
 };
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::{MAX_ABANDONED_RANGES as MAX_GIVEN_UP, SlotSet as Reach};

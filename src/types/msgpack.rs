@@ -1,16 +1,16 @@
-//! MessagePack that others wrote: read to a bounded depth.
+//! Decodes untrusted MessagePack, from clients, peers or disk, with a depth limit.
 //!
-//! In: bytes from a client, a peer or the disk. Out: a value. Nesting costs the reader's stack, which is
-//! small in threads; without a bound a message of a kilobyte would end the process. Pure.
+//! Decoding is recursive and thread stacks are small: without the limit, a one-kilobyte message could crash the
+//! process.
 
 use rmp_serde::Deserializer;
 use rmp_serde::decode::Error;
 use serde::Deserialize;
 
-/// How deep arrays and maps may lie in each other; serde_json has the same bound for JSON.
+/// The maximum nesting of arrays and maps; serde_json has the same limit for JSON.
 pub const MAX_DEPTH: usize = 128;
 
-/// Reads a value; bytes behind it are not looked at.
+/// Decodes a value and ignores trailing bytes.
 ///
 /// # Errors
 /// The bytes hold no such value, or one that is nested deeper than [`MAX_DEPTH`].
@@ -25,13 +25,13 @@ mod tests {
     use super::*;
     use serde::de::IgnoredAny;
 
-    /// Lists in each other, the innermost empty.
+    /// Nested lists, the innermost empty.
     fn nested(depth: usize) -> Vec<u8> {
         [vec![0x91; depth - 1], vec![0x90]].concat()
     }
 
     #[test]
-    fn what_is_nested_too_deep_is_an_error_and_not_the_end_of_the_process() {
+    fn deep_nesting_is_an_error_not_a_crash() {
         for depth in [1, MAX_DEPTH - 1] {
             from_slice::<serde_json::Value>(&nested(depth)).expect("within the bound");
         }

@@ -1,123 +1,124 @@
-//! The numbers of one session, as whoever sends its writes keeps them. In: writes that begin, are
-//! answered or are given up. Out: what their stamps say of the others. Pure; knows no partition.
+//! The sender's bookkeeping of a session's write numbers: which are unanswered or abandoned, and what each stamp must
+//! say about them.
 //!
-//! A write that was given up may still be on its way. Once an older write of the session is waited for,
-//! the lowest unanswered number does not tell of it; so the next write to its slots names it, in a range
-//! of numbers that are waited for no more. The partition that takes that write refuses what is in the
-//! range from then on.
+//! An abandoned write may still be in flight. While an older write is unanswered, the lowest unanswered number does not
+//! cover it. The next write to the same slots therefore lists it in a range of numbers that are no longer awaited, and
+//! the partition refuses that range from then on.
 
 use super::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Ranges that one stamp names, at most. They are gaps between unanswered numbers, so that so many are
-/// needed only where writes are given up one by one between others that go on waiting.
-pub const MAX_GIVEN_UP: usize = 256;
+/// The most ranges in one stamp. Ranges are gaps between unanswered numbers, so the limit is reached only if abandoned
+/// and pending writes alternate.
+pub const MAX_ABANDONED_RANGES: usize = 256;
 
-/// Numbers that are kept as given up, at most.
-const MAX_KEPT: usize = 1 << 16;
+/// The most abandoned numbers that are tracked.
+const MAX_TRACKED: usize = 1 << 16;
 
-/// First and last number of writes that nobody waits for any more.
+/// The first and last number of a range of writes that are no longer awaited.
 pub type NumberRange = (u64, u64);
 
-/// The slots that a write touches; none stands for all of them.
-pub type Reach = Vec<Slot>;
+/// The slots that a write touches; empty means all.
+pub type SlotSet = Vec<Slot>;
 
 /// A session's numbers.
 #[derive(Debug, Default)]
 pub struct Numbers {
     last: u64,
     unanswered: BTreeSet<u64>,
-    /// Above the lowest unanswered one: given up, perhaps still on their way, with what they touch.
-    given_up: BTreeMap<u64, Reach>,
-    /// The same by slot; `None` for those that touch all.
-    places: BTreeSet<(Option<Slot>, u64)>,
+    /// Abandoned writes above the lowest unanswered number, with their slots. They may still be in flight.
+    abandoned: BTreeMap<u64, SlotSet>,
+    /// The same, indexed by slot; `None` for writes that touch all slots.
+    slot_keys: BTreeSet<(Option<Slot>, u64)>,
 }
 
-/// The places of a reach.
-fn places(reach: &[Slot]) -> impl Iterator<Item = Option<Slot>> + '_ {
+/// The index keys for a write's slots.
+fn slot_keys(reach: &[Slot]) -> impl Iterator<Item = Option<Slot>> + '_ {
     let all = reach.is_empty().then_some(None);
     all.into_iter().chain(reach.iter().copied().map(Some))
 }
 
 impl Numbers {
-    /// A new write's number.
+    /// Allocates a new write's number.
     pub fn begin(&mut self) -> u64 {
         self.last += 1;
         self.unanswered.insert(self.last);
         self.last
     }
 
-    /// Whether no write is waited for.
+    /// Whether no write is pending.
     pub fn is_idle(&self) -> bool {
         self.unanswered.is_empty()
     }
 
-    /// The lowest number that is waited for, not above `number`.
+    /// The lowest pending number, at most `number`.
     pub fn lowest(&self, number: u64) -> u64 {
         self.unanswered.first().copied().unwrap_or(number).min(number)
     }
 
-    /// A write is waited for no more, and nothing of it is on its way that its partition has not heard of.
+    /// Marks a write as finished, with no copy in flight that its partition does not know of.
     pub fn answered(&mut self, number: u64) {
         self.unanswered.remove(&number);
         self.forget_below(self.lowest(self.last + 1));
     }
 
-    /// A write is waited for no more, and may still be on its way.
-    pub fn give_up(&mut self, number: u64, reach: Reach) {
+    /// Marks a write as abandoned. It may still be in flight.
+    pub fn give_up(&mut self, number: u64, reach: SlotSet) {
         self.unanswered.remove(&number);
-        self.places.extend(places(&reach).map(|place| (place, number)));
-        self.given_up.insert(number, reach);
+        self.slot_keys.extend(slot_keys(&reach).map(|slot_key| (slot_key, number)));
+        self.abandoned.insert(number, reach);
         self.forget_below(self.lowest(self.last + 1));
     }
 
-    /// Whether any write was given up that the lowest unanswered number does not tell of.
+    /// Whether any abandoned write is not covered by the lowest unanswered number.
     pub fn any_given_up(&self) -> bool {
-        !self.given_up.is_empty()
+        !self.abandoned.is_empty()
     }
 
-    /// Whether so many were given up that no more may be begun.
+    /// Whether so many writes are abandoned that no more may start.
     pub fn is_full(&self) -> bool {
-        self.given_up.len() >= MAX_KEPT
+        self.abandoned.len() >= MAX_TRACKED
     }
 
-    /// What a write with this number and reach says of those before it, and above `after`, that were given
-    /// up: ranges of numbers, ascending, in which every number is answered or given up. More than
-    /// [`MAX_GIVEN_UP`] are not looked for.
+    /// The ranges for the stamp of write `number`: they cover the earlier abandoned writes to its slots above `after`.
+    /// They are ascending and contain only answered or abandoned numbers. The search stops once it exceeds
+    /// [`MAX_ABANDONED_RANGES`] ranges.
     pub fn given_up_before(&self, number: u64, reach: &[Slot], after: u64) -> Vec<NumberRange> {
         let mut ranges: Vec<NumberRange> = Vec::new();
         let mut from = after + 1;
-        while ranges.len() <= MAX_GIVEN_UP
-            && let Some(given_up) = self.next_given_up(from, number, reach)
+        while ranges.len() <= MAX_ABANDONED_RANGES
+            && let Some(abandoned) = self.next_abandoned(from, number, reach)
         {
-            let below = self.unanswered.range(..given_up).next_back().map_or(1, |before| before + 1);
-            let above = self.unanswered.range(given_up..).next().copied().unwrap_or(number);
+            let below = self.unanswered.range(..abandoned).next_back().map_or(1, |before| before + 1);
+            let above = self.unanswered.range(abandoned..).next().copied().unwrap_or(number);
             from = above.min(number);
             ranges.push((below, from - 1));
         }
         ranges
     }
 
-    /// The lowest number from `from` on, below `number`, that was given up and touches these slots.
-    fn next_given_up(&self, from: u64, number: u64, reach: &[Slot]) -> Option<u64> {
+    /// The lowest abandoned number in `from..number` that touches these slots.
+    fn next_abandoned(&self, from: u64, number: u64, reach: &[Slot]) -> Option<u64> {
         if from >= number {
             return None;
         }
         if reach.is_empty() {
-            return self.given_up.range(from..number).next().map(|(given_up, _)| *given_up);
+            return self.abandoned.range(from..number).next().map(|(abandoned, _)| *abandoned);
         }
-        let first = |place| self.places.range((place, from)..(place, number)).next().map(|(_, given_up)| *given_up);
-        places(reach).chain([None]).filter_map(first).min()
+        let first = |slot_key| {
+            self.slot_keys.range((slot_key, from)..(slot_key, number)).next().map(|(_, abandoned)| *abandoned)
+        };
+        slot_keys(reach).chain([None]).filter_map(first).min()
     }
 
     fn forget(&mut self, number: u64) {
-        for place in self.given_up.remove(&number).iter().flat_map(|reach| places(reach)) {
-            self.places.remove(&(place, number));
+        for slot_key in self.abandoned.remove(&number).iter().flat_map(|reach| slot_keys(reach)) {
+            self.slot_keys.remove(&(slot_key, number));
         }
     }
 
     fn forget_below(&mut self, lowest: u64) {
-        while let Some((&number, _)) = self.given_up.first_key_value()
+        while let Some((&number, _)) = self.abandoned.first_key_value()
             && number < lowest
         {
             self.forget(number);
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_names_what_was_given_up_in_its_slots() {
+    fn a_stamp_lists_the_abandoned_writes_to_its_slots() {
         let mut numbers = begun(9);
         let (here, there) = (vec![Slot(7)], vec![Slot(8)]);
         numbers.give_up(3, here.clone());
@@ -159,12 +160,12 @@ mod tests {
     #[test]
     fn what_touches_all_slots_is_named_by_every_write() {
         let mut numbers = begun(4);
-        numbers.give_up(2, Reach::new());
+        numbers.give_up(2, SlotSet::new());
         assert_eq!(numbers.given_up_before(4, &[Slot(1)], 0), [(2, 2)]);
     }
 
     #[test]
-    fn what_the_lowest_unanswered_number_tells_of_is_not_named() {
+    fn numbers_below_the_lowest_unanswered_are_not_listed() {
         let mut numbers = begun(5);
         numbers.give_up(2, vec![Slot(1)]);
         numbers.answered(1);
@@ -173,25 +174,28 @@ mod tests {
     }
 
     #[test]
-    fn naming_does_not_walk_over_what_a_range_holds_and_ends_at_the_most() {
-        let mut numbers = begun(2 * MAX_KEPT as u64);
-        for number in 2..2 + MAX_KEPT as u64 {
+    fn listing_skips_over_ranges_and_stops_at_the_limit() {
+        let mut numbers = begun(2 * MAX_TRACKED as u64);
+        for number in 2..2 + MAX_TRACKED as u64 {
             assert!(!numbers.is_full());
             numbers.give_up(number, vec![Slot(1)]);
         }
         assert!(numbers.is_full());
-        assert_eq!(numbers.given_up_before(2 * MAX_KEPT as u64, &[Slot(1)], 0), [(2, 1 + MAX_KEPT as u64)]);
-        let mut numbers = begun(4 * MAX_GIVEN_UP as u64);
-        (1..2 * MAX_GIVEN_UP as u64).for_each(|half| numbers.give_up(2 * half, vec![Slot(1)]));
-        assert_eq!(numbers.given_up_before(4 * MAX_GIVEN_UP as u64, &[Slot(1)], 0).len(), MAX_GIVEN_UP + 1);
+        assert_eq!(numbers.given_up_before(2 * MAX_TRACKED as u64, &[Slot(1)], 0), [(2, 1 + MAX_TRACKED as u64)]);
+        let mut numbers = begun(4 * MAX_ABANDONED_RANGES as u64);
+        (1..2 * MAX_ABANDONED_RANGES as u64).for_each(|half| numbers.give_up(2 * half, vec![Slot(1)]));
+        assert_eq!(
+            numbers.given_up_before(4 * MAX_ABANDONED_RANGES as u64, &[Slot(1)], 0).len(),
+            MAX_ABANDONED_RANGES + 1
+        );
     }
 
     proptest! {
-        /// A range holds what was given up in the slots, and nothing that is waited for.
+        /// The ranges cover all abandoned writes to the slots, and no pending write.
         #[test]
         fn ranges_tell_the_truth(fates in prop::collection::vec((0u8..3, 0u16..4), 1..80), slot in 0u16..4) {
             let mut numbers = begun(fates.len() as u64);
-            let reach = |slot: u16| if slot == 3 { Reach::new() } else { vec![Slot(slot)] };
+            let reach = |slot: u16| if slot == 3 { SlotSet::new() } else { vec![Slot(slot)] };
             for (number, (fate, slot)) in (1..).zip(&fates) {
                 match fate {
                     0 => numbers.answered(number),
@@ -208,7 +212,7 @@ mod tests {
                 let touches = slot == 3 || *of == 3 || *of == slot;
                 prop_assert!(*fate != 2 || !named(number), "{} is waited for", number);
                 let is_told = number < numbers.lowest(new) || named(number);
-                prop_assert!(*fate != 1 || !touches || is_told, "{} was given up", number);
+                prop_assert!(*fate != 1 || !touches || is_told, "{} was abandoned", number);
             }
         }
     }

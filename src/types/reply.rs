@@ -1,12 +1,11 @@
-//! Replies as the grid's inside sees them: what an operation gave, and who says so. They travel and are
-//! kept like requests.
+//! The grid's internal replies: an operation's result and how it was served. They are encoded like requests.
 
 use super::request::{AckLevel, TaskPayload};
 use crate::types::{Cursor, HybridTime, JobInfo, NodeId, StoredValue};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Who answered, and how.
+/// Which peer served a request, and how.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Served {
     /// The peer whose partition replica answered.
@@ -23,7 +22,7 @@ pub struct Served {
     pub ack: AckLevel,
 }
 
-/// What an operation gave.
+/// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplyBody {
     /// An entry, or none.
@@ -34,7 +33,7 @@ pub enum ReplyBody {
     Written {
         /// Revision of the write in its partition.
         revision: u64,
-        /// The entry that was there before, if it was asked for.
+        /// The previous entry, if requested.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         previous: Option<StoredValue>,
     },
@@ -44,18 +43,18 @@ pub enum ReplyBody {
     CheckFailed {
         /// The key of the first check that failed.
         key: Bytes,
-        /// The entry that is there.
+        /// The current entry.
         present: Option<StoredValue>,
     },
     /// Deleted, or there was nothing to delete.
     Deleted {
         /// Whether there was an entry.
         existed: bool,
-        /// Revision of the deletion in its partition; 0 if there was no entry. Answers that were
-        /// kept before deletions had revisions are without.
+        /// Revision of the deletion in its partition; 0 if there was no entry. Absent from replies stored before
+        /// deletions had revisions.
         #[serde(default)]
         revision: u64,
-        /// The entry that was there, if it was asked for.
+        /// The deleted entry, if requested.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         previous: Option<StoredValue>,
     },
@@ -70,21 +69,21 @@ pub enum ReplyBody {
     Page {
         /// Keys and entries, by partition, slot and key.
         entries: Vec<(Bytes, StoredValue)>,
-        /// Where the next page begins; `None` behind the last slot.
+        /// Where the next page begins; `None` after the last slot.
         next: Option<Cursor>,
     },
-    /// How much there is.
+    /// The size of a map.
     Size {
         /// Entries.
         entries: u64,
-        /// Bytes that they take as stored: keys, values, and what stands beside them.
+        /// Stored bytes: keys, values and their metadata.
         bytes: u64,
     },
     /// Entries were deleted.
     Cleared {
         /// How many.
         deleted: u64,
-        /// Where to go on; `None` behind the last slot.
+        /// Where to resume; `None` after the last slot.
         next: Option<Cursor>,
     },
     /// The number after an increment.
@@ -94,21 +93,21 @@ pub enum ReplyBody {
         /// Revision of the write in its partition.
         revision: u64,
     },
-    /// A task's answer.
+    /// A task's result.
     Task(TaskPayload),
-    /// A job task as it stands.
+    /// A job task's current state.
     Job(Box<JobInfo>),
-    /// A partition's job tasks, without payloads and long answers.
+    /// A partition's job tasks, without payloads and large results.
     Jobs(Vec<JobInfo>),
-    /// Of a barrier: the newest revision that the leader had applied. Between peers only.
+    /// The reply to a barrier: the newest revision that the leader had applied. Between peers only.
     Revision(u64),
 }
 
-/// A reply: what the operation gave and who says so.
+/// An operation's result and how it was served.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
-    /// What the operation gave.
+    /// The operation's result.
     pub body: ReplyBody,
-    /// Who answered, and how.
+    /// Which peer served it, and how.
     pub served: Served,
 }

@@ -1,7 +1,9 @@
-//! Requests as the grid's inside sees them: independent of gRPC. A request travels between peers in
-//! MessagePack with a leading version byte (see `node`); the edge translates.
+//! The grid's internal requests, independent of gRPC; the API layer translates. Between peers they are MessagePack with
+//! a leading version byte (see `node`).
 
-use crate::types::{Cursor, HybridTime, JobId, JobStep, MapId, NumberRange, Reach, SessionId, Slot, Value, ValueCodec};
+use crate::types::{
+    Cursor, HybridTime, JobId, JobStep, MapId, NumberRange, SessionId, Slot, SlotSet, Value, ValueCodec,
+};
 use crate::types::{affinity_of, slot_of};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,24 +14,24 @@ pub enum ReadLevel {
     /// Sees every write acknowledged before the read began.
     #[default]
     Linearizable,
-    /// Answered from the asked replica's applied state, whose index the reply names.
+    /// Served from the contacted replica's applied state, whose index is in the reply.
     Local,
 }
 
 /// When a write is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AckLevel {
-    /// On disk at a majority of the partition's replicas.
+    /// On disk at a quorum of the partition's replicas.
     #[default]
     MajorityFsync,
     /// The leader has it; it may be lost.
     Accepted,
 }
 
-/// What a conditional write demands of the present entry.
+/// A condition on the current entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// Nothing.
+    /// No condition.
     #[default]
     Always,
     /// There is no entry.
@@ -42,7 +44,7 @@ pub enum Condition {
     Revision(u64),
 }
 
-/// A task's payload or answer: bytes with their codec.
+/// A task's payload or result: bytes with their codec.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskPayload {
     /// `Msgpack` or `Json`.
@@ -76,12 +78,12 @@ pub enum Op {
         key: Bytes,
         /// The new value.
         value: Value,
-        /// What must hold of the present entry.
+        /// The condition on the current entry.
         condition: Condition,
         /// Whether the reply carries the entry that was there before.
         #[serde(default)]
         previous: bool,
-        /// Milliseconds that the entry lives; 0: for good; `None`: as its map says.
+        /// Time to live in milliseconds; 0: no expiry; `None`: the map's default.
         #[serde(default)]
         ttl_ms: Option<u64>,
     },
@@ -91,7 +93,7 @@ pub enum Op {
         map: String,
         /// The key.
         key: Bytes,
-        /// Milliseconds that the entry lives from now on; 0: for good; `None`: as its map says.
+        /// Time to live from now, in milliseconds; 0: no expiry; `None`: the map's default.
         ttl_ms: Option<u64>,
     },
     /// Writes several entries of one partition. Within one log entry: atomic.
@@ -107,7 +109,7 @@ pub enum Op {
         map: String,
         /// The key.
         key: Bytes,
-        /// What must hold of the present entry.
+        /// The condition on the current entry.
         #[serde(default)]
         condition: Condition,
         /// Whether the reply carries the entry that was there.
@@ -123,8 +125,7 @@ pub enum Op {
         /// What to add.
         delta: i64,
     },
-    /// Writes several entries of one slot if what is demanded of each named entry holds: all or
-    /// nothing, in one log entry.
+    /// Writes several entries of one slot atomically, in one log entry, if all checks hold.
     Transact {
         /// The map.
         map: String,
@@ -133,18 +134,18 @@ pub enum Op {
         /// What to write: key and value; `None` deletes.
         writes: Vec<(Bytes, Option<Value>)>,
     },
-    /// Reads a page of a map's entries, by partition, slot and key. A page is one moment of each
-    /// partition that it touches; several pages are several moments.
+    /// Reads a page of a map's entries, by partition, slot and key. A page is a consistent snapshot of each partition
+    /// it touches; different pages are not consistent with each other.
     Scan {
         /// The map.
         map: String,
-        /// What the keys start with; empty for all.
+        /// The key prefix; empty for all keys.
         prefix: Bytes,
-        /// Where the last page ended; `None` begins.
+        /// Where the last page ended; `None` starts at the beginning.
         from: Option<Cursor>,
-        /// The last slot to look at.
+        /// The last slot to scan.
         until: Slot,
-        /// Most entries of the page.
+        /// The maximum number of entries in the page.
         limit: u32,
         /// Bytes of keys and values at which the page is full.
         max_bytes: u32,
@@ -160,41 +161,41 @@ pub enum Op {
     Clear {
         /// The map.
         map: String,
-        /// Where the last time ended; `None` begins.
+        /// Where the last step ended; `None` starts at the beginning.
         from: Option<Cursor>,
-        /// The last slot to look at.
+        /// The last slot to clear.
         until: Slot,
-        /// Most entries to delete.
+        /// The maximum number of entries to delete.
         limit: u32,
     },
-    /// For a map that was dropped: nothing is written to it any more in the partition that holds
-    /// the slot, and some of its entries there are deleted. Said between peers only.
+    /// Cleans up a dropped map in the slot's partition: blocks further writes to it and deletes some of its entries.
+    /// Between peers only.
     Forget {
-        /// The map that was.
+        /// The dropped map.
         map: MapId,
         /// A slot of the partition.
         slot: Slot,
-        /// Most entries to delete.
+        /// The maximum number of entries to delete.
         limit: u32,
     },
-    /// Runs a registered task beside the key.
+    /// Runs a registered task on the leader of the key's partition.
     Task {
         /// The task's registered name.
         name: String,
         /// The key that decides where it runs, and its slot.
         key: Bytes,
-        /// What the handler is given.
+        /// The handler's input.
         payload: TaskPayload,
-        /// What a cancellation names it by; 0 when nobody will.
+        /// The id for cancellation; 0 if it cannot be cancelled.
         id: u64,
     },
-    /// Reads nothing, linearizably: answered when this partition's leader has applied everything
-    /// that was acknowledged before, with the revision that it has come to.
+    /// An empty linearizable read. Returns the leader's revision once it has applied all previously acknowledged
+    /// writes.
     Barrier {
         /// A slot of the partition.
         slot: Slot,
     },
-    /// A step in the life of a job task, or of all of a partition's.
+    /// A lifecycle step of one job task, or of all in a partition.
     Job {
         /// A slot of the partition: the job's own.
         slot: Slot,
@@ -209,14 +210,14 @@ pub enum Op {
         name: String,
         /// The partition's first and last slot: where it runs, and what it may touch.
         slots: (Slot, Slot),
-        /// What the handler is given.
+        /// The handler's input.
         payload: TaskPayload,
-        /// What a cancellation names it by; 0 when nobody will.
+        /// The id for cancellation; 0 if it cannot be cancelled.
         id: u64,
     },
 }
 
-/// What makes a retried write run once (Raft dissertation, 6.3).
+/// Identifies a write so that retries are deduplicated (Raft dissertation, 6.3).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionStamp {
     /// The client's session.
@@ -228,11 +229,11 @@ pub struct SessionStamp {
     pub lowest_unanswered: u64,
     /// The number of the session's previous write to the same slot, if that is still unanswered.
     pub previous: Option<u64>,
-    /// The grid's time, as the client knew it, when the write was first sent. Of an unknown
-    /// session a partition executes only what was first sent after it last forgot a session.
+    /// The grid's time, as the client knew it, when the write was first sent. For an unknown session, a partition
+    /// executes only writes first sent after it last evicted a session.
     pub first_sent: HybridTime,
-    /// Ranges of lower numbers, above the lowest unanswered one, that the client does not wait for either:
-    /// writes to the same slots that it has given up are in them. One that comes late is refused.
+    /// Ranges of earlier numbers, above the lowest unanswered one, that the client no longer waits for. They include
+    /// its abandoned writes to the same slots, which are refused if they arrive late.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given_up: Vec<NumberRange>,
 }
@@ -240,7 +241,7 @@ pub struct SessionStamp {
 /// A request, as routed to the leader of its slot's partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// What decides where the keys live, when the caller names it; else each key's own affinity.
+    /// An affinity that overrides each key's own for routing.
     pub affinity: Option<Bytes>,
     /// The operation.
     pub op: Op,
@@ -250,12 +251,12 @@ pub struct Request {
     pub ack: AckLevel,
     /// The write's session stamp; `None` for reads, and for writes whose forwarding peer stamps them.
     pub stamp: Option<SessionStamp>,
-    /// Milliseconds that are left to answer.
+    /// Milliseconds left until the deadline.
     pub deadline_ms: u32,
 }
 
 impl Request {
-    /// An [`Op::Barrier`] for the partition of this slot, to be answered within so long.
+    /// An [`Op::Barrier`] for the partition of this slot, with a timeout.
     pub(crate) fn barrier(slot: Slot, within: std::time::Duration) -> Self {
         Request {
             affinity: None,
@@ -268,12 +269,12 @@ impl Request {
     }
 
     /// The slots that it may write to.
-    pub fn reach(&self) -> Reach {
+    pub fn reach(&self) -> SlotSet {
         let slot =
             |key: &Bytes| self.affinity.as_ref().map_or_else(|| slot_of(affinity_of(key)), |named| slot_of(named));
-        let mut reach: Reach = match &self.op {
-            // They walk over slots.
-            Op::PartitionTask { .. } | Op::Clear { .. } | Op::Forget { .. } => return Reach::new(),
+        let mut reach: SlotSet = match &self.op {
+            // These range over many slots.
+            Op::PartitionTask { .. } | Op::Clear { .. } | Op::Forget { .. } => return SlotSet::new(),
             Op::PutMany { entries, .. } => entries.iter().map(|(key, _)| slot(key)).collect(),
             op => op.slot().or_else(|| op.routing_key().map(slot)).into_iter().collect(),
         };
@@ -283,22 +284,21 @@ impl Request {
     }
 }
 
-/// What decides which partition executes an operation.
+/// The routing target of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target<'a> {
     /// The key's affinity, or the one that the caller named.
     Key(&'a Bytes),
     /// The partition that holds this slot.
     Slot(Slot),
-    /// Several partitions: any peer takes it and asks each of them.
+    /// Several partitions: any peer accepts it and queries each of them.
     Grid,
-    /// Nothing: it names no key.
+    /// No target: the operation has no key.
     Nowhere,
 }
 
 impl Op {
-    /// What decides where the operation goes. One that walks over slots goes to the partition that
-    /// it stands in.
+    /// The operation's routing target. A scan goes to the partition of its cursor.
     pub fn target(&self) -> Target<'_> {
         match (self.routing_key(), self.slot()) {
             (Some(key), _) => Target::Key(key),
@@ -340,7 +340,7 @@ impl Op {
         matches!(self, Op::Task { .. } | Op::PartitionTask { .. })
     }
 
-    /// What a cancellation names it by.
+    /// The id for cancellation, if any.
     pub fn task_id(&self) -> Option<u64> {
         match self {
             Op::Task { id, .. } | Op::PartitionTask { id, .. } => Some(*id).filter(|id| *id != 0),
@@ -348,7 +348,7 @@ impl Op {
         }
     }
 
-    /// The map it names; `None` for a task, and for what is said of a map that was dropped.
+    /// The map's name; `None` for a task and for the cleanup of a dropped map.
     pub fn map(&self) -> Option<&str> {
         match self {
             Op::Get { map, .. } | Op::GetMany { map, .. } | Op::Put { map, .. } => Some(map),

@@ -1,7 +1,5 @@
-//! How a program stands to a map's values, and typed values whose codec the map decides: what typed
-//! maps and tasks share, so that both say the same of a value that they cannot read.
-//!
-//! In: values of a program and stored ones, perhaps of another version. Out: the other. Pure.
+//! Schema versions, and typed values in a map's codec. Typed maps and tasks share this code, so both report an
+//! unreadable value in the same way.
 
 use super::codec::{Codec, Json, Msgpack};
 use super::{Value, ValueCodec};
@@ -32,28 +30,28 @@ impl Schema {
         Error::new(Code::ValueMismatch, what)
     }
 
-    /// The bytes of a `V` that the program writes.
+    /// Converts the result of encoding a `V`.
     ///
     /// # Errors
-    /// `ValueMismatch`, without the place.
+    /// `ValueMismatch`, without a location.
     pub fn encoded<V: ?Sized>(self, data: std::result::Result<Bytes, String>) -> Result<Bytes> {
         data.map_err(|why| self.unreadable::<V>(&why, "is not encodable", self.writes))
     }
 
-    /// A `V` that takes the place of `before` and keeps what it has beside a `V`: so it is of the newer
-    /// of the two versions.
+    /// Converts the result of rewriting `before` as a `V`. The value keeps unknown fields, so it gets the newer of the
+    /// two schema versions.
     ///
     /// # Errors
-    /// `ValueMismatch`, without the place.
+    /// `ValueMismatch`, without a location.
     pub fn rewritten<V>(self, before: &Value, data: std::result::Result<Bytes, String>) -> Result<Value> {
         let data = data.map_err(|why| self.unreadable::<V>(&why, "cannot be rewritten", before.schema))?;
         Ok(Value { codec: before.codec, schema: self.writes.max(before.schema), data })
     }
 
-    /// A stored value, if the program reads its version.
+    /// Decodes a stored value if the program accepts its schema version.
     ///
     /// # Errors
-    /// `NewerSchema`, `ValueMismatch`, without the place.
+    /// `NewerSchema`, `ValueMismatch`, without a location.
     pub fn decoded<V>(self, value: &Value, decode: impl FnOnce() -> std::result::Result<V, String>) -> Result<V> {
         if let Some(newest) = self.accepts_up_to.filter(|newest| value.schema > *newest) {
             let what = format!("the stored value has schema {}, this program accepts up to {newest}", value.schema);
@@ -63,15 +61,15 @@ impl Schema {
     }
 }
 
-/// Raw bytes are for who wrote them.
+/// The error for typed access to raw bytes.
 fn untyped() -> Error {
     Error::new(Code::WrongCodec, "raw bytes have no type").remedy("read and write them as values")
 }
 
-/// A value by its own codec: MessagePack, JSON, a number or text.
+/// Decodes a value with its own codec: MessagePack, JSON, a number or text.
 ///
 /// # Errors
-/// `NewerSchema`, `ValueMismatch`; `WrongCodec` for raw bytes. Without the place.
+/// `NewerSchema`, `ValueMismatch`; `WrongCodec` for raw bytes. All without a location.
 pub fn read_value<V: DeserializeOwned>(schema: Schema, value: &Value) -> Result<V> {
     let data = &value.data;
     let from_json = |json: serde_json::Value| serde_json::from_value(json).map_err(|error| error.to_string());
@@ -89,10 +87,10 @@ pub fn read_value<V: DeserializeOwned>(schema: Schema, value: &Value) -> Result<
         .map_err(|error| if value.codec == ValueCodec::Bytes { untyped() } else { error })
 }
 
-/// A value in a map's codec.
+/// Encodes a value with a map's codec.
 ///
 /// # Errors
-/// `ValueMismatch`; `WrongCodec` for raw bytes. Without the place.
+/// `ValueMismatch`; `WrongCodec` for raw bytes. Both without a location.
 pub fn write_value<V: Serialize + ?Sized>(schema: Schema, codec: ValueCodec, value: &V) -> Result<Value> {
     let data = match codec {
         ValueCodec::Msgpack => rmp_serde::to_vec_named(value).map_err(|error| error.to_string()),
@@ -113,7 +111,7 @@ fn plain(codec: ValueCodec, json: &serde_json::Value) -> Option<Vec<u8>> {
     }
 }
 
-/// A value that takes the place of `before`, in its codec, and keeps the fields that `V` does not know.
+/// Encodes a replacement for `before` in its codec, preserving the fields that `V` does not know.
 ///
 /// # Errors
 /// As [`write_value`].

@@ -1,8 +1,5 @@
-//! A value of any shape, as self-describing formats hold it: what is left of an entry's fields when
-//! a program does not know them all.
-//!
-//! In: MessagePack or JSON through serde. Out: the same. Keeps the order of fields and the kinds of
-//! numbers. Pure.
+//! A dynamically typed MessagePack or JSON value, used to preserve the fields that a program does not know. It keeps
+//! field order and number types.
 
 use serde::de::{Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde::ser::{SerializeMap, SerializeSeq, Serializer};
@@ -24,11 +21,11 @@ pub(super) enum Tree {
     Map(Vec<(Tree, Tree)>),
 }
 
-/// The keys that lead from a value's top to a field of it.
+/// The keys from a value's root to one of its fields.
 pub(super) type Path = Vec<Tree>;
 
 impl Tree {
-    /// The fields of `self` that `known` has not, each at the top of what is missing.
+    /// The fields of `self` that `known` lacks; only the root of each missing subtree.
     pub(super) fn missing_in(&self, known: &Tree) -> Vec<(Path, Tree)> {
         let mut missing = Vec::new();
         self.collect_missing(known, &mut Vec::new(), &mut missing);
@@ -54,7 +51,7 @@ impl Tree {
         }
     }
 
-    /// Takes a field away.
+    /// Removes a field.
     pub(super) fn remove(&mut self, path: &[Tree]) {
         let (Tree::Map(fields), Some((key, rest))) = (self, path.split_first()) else { return };
         match rest {
@@ -63,7 +60,7 @@ impl Tree {
         }
     }
 
-    /// Adds a field, unless there is one, or what it belonged to is gone.
+    /// Adds a field, unless it exists or its parent is gone.
     pub(super) fn add(&mut self, path: &[Tree], value: Tree) {
         let (Tree::Map(fields), Some((key, rest))) = (self, path.split_first()) else { return };
         let place = fields.iter_mut().find(|(name, _)| name == key);
@@ -185,7 +182,7 @@ mod tests {
         let leaf = prop_oneof![
             Just(Tree::Nil),
             any::<bool>().prop_map(Tree::Bool),
-            // Only what is below zero: others come back as unsigned.
+            // Only negative numbers: others decode as unsigned.
             (i64::MIN..0).prop_map(Tree::Signed),
             any::<u64>().prop_map(Tree::Unsigned),
             (-1e9f32..1e9).prop_map(Tree::Single),

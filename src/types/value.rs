@@ -36,7 +36,7 @@ pub enum ValueCodec {
 }
 
 impl KeyCodec {
-    /// Its name, as people write it.
+    /// The display name.
     pub fn name(self) -> &'static str {
         match self {
             KeyCodec::Bytes => "bytes",
@@ -59,7 +59,7 @@ impl fmt::Display for ValueCodec {
 }
 
 impl ValueCodec {
-    /// Its name, as people write it.
+    /// The display name.
     pub fn name(self) -> &'static str {
         match self {
             ValueCodec::Bytes => "bytes",
@@ -122,7 +122,7 @@ fn is_zero(number: &u64) -> bool {
 
 const STORED_VALUE_VERSION: u8 = 1;
 const STORED_VALUE_HEADER: usize = 1 + 1 + 4 + 8;
-/// A value that expires: the header says when.
+/// The version of values whose header holds an expiry time.
 const EXPIRING_VERSION: u8 = 2;
 const EXPIRING_HEADER: usize = STORED_VALUE_HEADER + 8;
 
@@ -132,8 +132,8 @@ impl StoredValue {
         StoredValue { revision, value, expires_ms: 0 }
     }
 
-    /// Row bytes: version (1) | codec (1) | schema (4, LE) | revision (8, LE) | in version 2, for
-    /// what expires, the time of that (8, LE) | data.
+    /// Row bytes: version (1) | codec (1) | schema (4, LE) | revision (8, LE) | in version 2, expiry time (8, LE) |
+    /// data.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(EXPIRING_HEADER + self.value.data.len());
         out.put_u8(if self.expires_ms == 0 { STORED_VALUE_VERSION } else { EXPIRING_VERSION });

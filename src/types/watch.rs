@@ -1,8 +1,7 @@
-//! Following the changes of a map: what is asked for, what comes, and the token that says how far
-//! one has come. Plain data; the token's bytes are pinned by tests.
+//! Types for watching a map: requests, events and resume tokens. Golden tests pin the token's encoding.
 //!
-//! A token names the map and, for each partition, a [`Position`]. It names no peer and no replica:
-//! whoever holds the partition can go on from it, after failovers and moves too.
+//! A token holds the map and a [`Position`] per partition, but no peer or replica, so any replica can resume from it,
+//! also after failovers and moves.
 
 use crate::error::{Code, Error, Result};
 use crate::types::{Incarnation, MapId, NodeId, PartitionId, Value};
@@ -10,14 +9,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Why an entry of a map went.
+/// Why a map entry was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[repr(u8)]
 pub enum RemovalCause {
     /// A command deleted it.
     Deleted = 0,
-    /// Its time was over.
+    /// It expired.
     Expired = 1,
     /// Its map had reached a limit.
     Evicted = 2,
@@ -39,7 +38,7 @@ impl RemovalCause {
     }
 }
 
-/// Which keys of a map are followed.
+/// The keys of a map to watch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WatchKeys {
     /// All.
@@ -54,44 +53,43 @@ pub enum WatchKeys {
 /// Where a watch begins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum WatchStart {
-    /// With what changes from now on.
+    /// With future changes only.
     #[default]
     Now,
-    /// With the entries that are there, then what changes.
+    /// With the existing entries, then the changes.
     Snapshot,
     /// Where another watch of the map ended.
     Token(WatchToken),
 }
 
-/// A wish to follow a map's changes.
+/// A request to watch a map's changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchRequest {
     /// The map.
     pub map: String,
     /// Which keys.
     pub keys: WatchKeys,
-    /// What decides where the keys live, if the caller of the writes named it.
+    /// The affinity that the writes used, if any.
     pub affinity: Option<Bytes>,
     /// Where it begins.
     pub start: WatchStart,
-    /// What to do when the history no longer has what comes next: begin that partition anew with
-    /// the entries that are there (after a [`WatchKind::Reset`]), or fail with `Compacted`.
+    /// If a position is compacted, restart that partition from its current entries (after a [`WatchKind::Reset`])
+    /// instead of failing with `Compacted`.
     pub resnapshot: bool,
 }
 
-/// How far one partition has been followed.
+/// A watch's position in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Position {
-    /// Not yet asked: begins with what changes from then on.
+    /// Not started; begins with the changes after the first pull.
     Now,
-    /// Begins with the entries that are there.
+    /// Begins with the existing entries.
     Begin,
-    /// The entries whose rows lie at or before `after` are known as of `revision`; the others are
-    /// to come.
+    /// Entries whose rows are at or before `after` are known as of `revision`; the rest are still to be scanned.
     Scan {
-        /// Changes up to here are known of what has been scanned.
+        /// The scanned entries are current up to this revision.
         revision: u64,
-        /// Where the scan stands.
+        /// The scan's position.
         after: Bytes,
     },
     /// Everything up to this revision is known.
@@ -101,16 +99,16 @@ pub enum Position {
     },
 }
 
-/// What one event says.
+/// The kind of an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WatchKind {
-    /// The entry was there when the watch came by: part of the snapshot.
+    /// An existing entry, as part of the snapshot.
     Entry(Value),
     /// It was written.
     Put(Value),
-    /// It went.
+    /// It was removed.
     Removed(RemovalCause),
-    /// The partition begins anew: forget its entries, those that are there follow. No key.
+    /// The partition restarts: discard its entries, and a new snapshot follows. Has no key.
     Reset,
 }
 
@@ -125,22 +123,22 @@ pub struct WatchEvent {
     pub revision: u64,
     /// The partition's time at the change, Unix milliseconds; 0 for an entry of the snapshot.
     pub time_ms: u64,
-    /// What happened.
+    /// The kind of event.
     pub kind: WatchKind,
 }
 
-/// Events that travel together, and the token behind the last of them.
+/// A batch of events and the token after the last one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchMessage {
-    /// The events; none in a mark of progress.
+    /// The events; empty in a progress notification.
     pub events: Vec<WatchEvent>,
-    /// Where a watch goes on that has taken in these events.
+    /// The token to resume from after these events.
     pub token: WatchToken,
-    /// No entries of the snapshot are to come.
+    /// Whether the snapshot is complete.
     pub live: bool,
 }
 
-/// How far a map has been followed.
+/// A watch's position in a map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchToken {
     /// The map; a later map of the same name has another id.
@@ -205,12 +203,12 @@ fn take_position(input: &mut Bytes) -> Option<Position> {
 }
 
 impl WatchToken {
-    /// Whether no entries of a snapshot are to come.
+    /// Whether all snapshots are complete.
     pub fn is_live(&self) -> bool {
         !self.positions.values().any(|position| matches!(position, Position::Begin | Position::Scan { .. }))
     }
 
-    /// The revision that a partition is known up to; `None` before it was asked.
+    /// The revision up to which a partition is known; `None` before its first pull.
     pub fn revision(&self, partition: PartitionId) -> Option<u64> {
         match self.positions.get(&partition)? {
             Position::Scan { revision, .. } | Position::Live { revision } => Some(*revision),
@@ -228,9 +226,8 @@ impl WatchToken {
         self.positions.extend(ORIGIN.into_iter().zip(fields.map(|revision| Position::Live { revision })));
     }
 
-    /// version (1) | map | count | per partition, ascending: number | 0 for now, 1 for the
-    /// beginning, 2 and revision, length and row for a scan under way, or 3 and revision. Numbers
-    /// in seven bits a byte, the lowest first.
+    /// version (1) | map | count | per partition, ascending: number | 0 for now, 1 for the beginning, 2 and revision,
+    /// length and row for a scan in progress, or 3 and revision. Numbers are LEB128 varints.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(8 + self.positions.len() * 8);
         out.put_u8(VERSION);
@@ -266,7 +263,7 @@ impl WatchToken {
         match input.try_get_u8() {
             Ok(VERSION) => {}
             Ok(other) => return Err(bad(&format!("is of version {other}"))),
-            Err(_) => return Err(bad("says nothing")),
+            Err(_) => return Err(bad("is empty")),
         }
         let mut read = || {
             let map = MapId(u32::try_from(take_number(&mut input)?).ok()?);
@@ -290,7 +287,7 @@ impl WatchToken {
     /// # Errors
     /// `InvalidToken`.
     pub fn from_text(text: &str) -> Result<Self> {
-        let bad = || Error::new(Code::InvalidToken, "the token is not what a watch has printed");
+        let bad = || Error::new(Code::InvalidToken, "the text is not a valid watch token");
         let digits = text.as_bytes();
         if !digits.len().is_multiple_of(2) || !digits.iter().all(u8::is_ascii_hexdigit) {
             return Err(bad());

@@ -1,7 +1,7 @@
-//! Damage on disk, at a peer that was stopped: three peers rebuild it from each other, a grid of one
-//! refuses and leaves every file as it is.
+//! On-disk corruption at a stopped peer. In a three-peer grid the data is rebuilt from the other peers; a single-peer
+//! grid refuses to start and leaves every file unchanged.
 
-use crate::common::{PATIENCE, addresses, free_ports, until};
+use crate::common::{TIMEOUT, addresses, free_ports, until};
 use crate::process::{Peer, Start, at, three, wait_until};
 use keystead::Grid;
 use keystead::config::{Backend, NodeConfig};
@@ -24,7 +24,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Changes a byte wherever this text stands in the files; how often it did.
+/// Corrupts one byte at every occurrence of `text` in the files, and returns the number of occurrences.
 fn damage(dir: &Path, text: &str) -> usize {
     let mut hits = 0;
     for path in files(dir) {
@@ -52,7 +52,7 @@ fn fill(peer: &str, count: usize) {
     }
 }
 
-/// Waits until a peer itself has every value.
+/// Waits until the peer's local replicas have every value.
 fn has_all(peer: &Peer, count: usize) {
     wait_until("every value at the peer", || {
         (0..count).all(|number| {
@@ -87,7 +87,7 @@ fn a_torn_tail_is_cut_and_nothing_else() {
     peer.kill();
     let last = files(&data.join("log")).pop().expect("a segment");
     let mut bytes = std::fs::read(&last).expect("a segment");
-    // What a crash leaves of a write that was never acknowledged: its beginning, out of order.
+    // Simulates a torn write: garbage that a crash left from an unacknowledged write.
     bytes.extend_from_slice(&[0xA5; 300]);
     std::fs::write(&last, &bytes).expect("writes");
     let back = Start::new(&address, &[], &data).spawn();
@@ -115,10 +115,11 @@ fn a_damaged_log_of_a_grid_of_one_is_refused_and_kept() {
         let bytes = std::fs::read(path).expect("a segment");
         bytes.windows(19).any(|window| window == b"value-to-be-found-4")
     });
-    assert!(kept, "what was sound is still there");
+    assert!(kept, "undamaged records are kept");
 }
 
-/// A peer that checkpoints and purges at once, so that a little work leaves only checkpoints behind.
+/// Starts a peer that checkpoints and purges immediately, so that after a few writes the data exists only in
+/// checkpoints.
 async fn start_eager(seeds: &[String], listen: &str, data: &Path, backend: Backend) -> Result<Grid> {
     let config = NodeConfig {
         name: "eager".into(),
@@ -152,7 +153,7 @@ async fn fill_until_purged(peer: &Grid, watched: &Grid) {
     until("a purge", async || purged(watched)).await;
 }
 
-/// Damages the checkpoints of one peer of three, by one byte of a row or as a whole, and starts it.
+/// Corrupts the checkpoints of one of three peers (one byte of a row, or all files) and restarts it.
 async fn a_damaged_state_is_rebuilt(backend: Backend, whole: bool) {
     let dir = tempfile::tempdir().expect("a directory");
     let seeds = addresses(&free_ports(3));
@@ -162,7 +163,7 @@ async fn a_damaged_state_is_rebuilt(backend: Backend, whole: bool) {
         peers.push(start_eager(&seeds, seed, &data, backend).await.expect("starts"));
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     fill_until_purged(&peers[0], &peers[2]).await;
     peers.remove(2).shutdown().await;
@@ -181,7 +182,11 @@ async fn a_damaged_state_is_rebuilt(backend: Backend, whole: bool) {
     back.wait_ready();
     let log = back.log();
     assert!(log.contains("KS5003") || log.contains("KS5004"), "the damage has no code: {log}");
-    let done = if whole && backend == Backend::Sled { "it was put aside as" } else { "replaced under a new id" };
+    let done = if whole && backend == Backend::Sled {
+        "the state is damaged; it was moved to"
+    } else {
+        "replaced under a new id"
+    };
     assert!(log.contains(done), "{log}");
     drop(back);
     for peer in peers {
@@ -231,7 +236,7 @@ async fn a_grid_of_one_refuses_a_damaged_state_and_keeps_it() {
         let listen = addresses(&free_ports(1)).remove(0);
         let seeds = if names_itself { vec![listen.clone()] } else { Vec::new() };
         let peer = start_eager(&seeds, &listen, dir.path(), backend).await.expect("starts");
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
         fill_until_purged(&peer, &peer).await;
         peer.shutdown().await;
         ruin(&dir.path().join("state"));
@@ -254,17 +259,17 @@ async fn a_grid_of_one_refuses_a_damaged_state_and_keeps_it() {
     }
 }
 
-/// A grid of one whose log has forgotten its beginning: what its state has is nowhere else.
+/// Creates a single-peer grid with a purged log, so that its checkpoints hold the only copy of the data.
 async fn lone_and_purged(dir: &Path) {
     let peer = start_eager(&[], "127.0.0.1:0", dir, Backend::Sled).await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     fill_until_purged(&peer, &peer).await;
     peer.shutdown().await;
 }
 
 async fn has_everything(dir: &Path) {
     let peer = start_eager(&[], "127.0.0.1:0", dir, Backend::Sled).await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     for number in 0..30 {
         assert!(client.get("m", format!("k{number}")).await.expect("reads").is_some(), "k{number}");

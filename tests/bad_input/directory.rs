@@ -1,4 +1,4 @@
-//! Data directories that cannot be used: in use, of another grid, of a newer format, unwritable.
+//! Unusable data directories: locked, owned by another grid, in a newer format, or read-only.
 
 use crate::common::{addresses, free_ports};
 use crate::process::{Start, at, wait_until};
@@ -40,7 +40,7 @@ fn a_directory_of_another_grid_is_refused() {
     grid.wait_ready();
     let refused = Start::new(&ports[0], &theirs, &dir.path().join("mine")).ends();
     refused.says(1, &["KS6001", "a grid of one", "correct the seeds", "keep this one"]);
-    assert!(grid.readyz().contains("200"), "the other grid goes on");
+    assert!(grid.readyz().contains("200"), "the other grid still serves");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_directory_of_a_newer_format_is_left_alone() {
     assert_eq!(std::fs::read(&path).expect("the identity"), bytes);
 }
 
-/// Makes a header of a version that is yet to come of the one that a file has, with a sound checksum.
+/// Rewrites a file's header to a future version with a valid checksum.
 fn write_newer(path: &Path, version_at: usize, checksum_at: usize) -> Vec<u8> {
     let mut bytes = std::fs::read(path).expect("a file");
     bytes[version_at] = 9;
@@ -114,7 +114,7 @@ async fn a_state_of_a_newer_format_is_left_alone() {
         settings.housekeeping.period = std::time::Duration::from_millis(50);
     };
     let peer = Grid::builder().config(config).adjust(eager).start().await.expect("starts");
-    peer.wait_ready(crate::common::PATIENCE).await.expect("serves");
+    peer.wait_ready(crate::common::TIMEOUT).await.expect("serves");
     at(&address, &["put", "m", "k", "v", "--timeout", "30"]).says(0, &[]);
     let group = keystead::types::PartitionId(0).group();
     wait_until("a purge", || peer.node().purged_to(group) > 0);
@@ -147,10 +147,10 @@ fn a_directory_that_cannot_be_made_says_why() {
     let address = addresses(&free_ports(1)).remove(0);
     let data = file.join("n1");
     let said = crate::process::keystead(["start", "--listen", &address, "--data", &data.to_string_lossy()]);
-    said.says(2, &["KS1007", "the data directory cannot be made", "--data"]);
+    said.says(2, &["KS1007", "the data directory cannot be created", "--data"]);
 }
 
-/// The machine's disk, mounted read-only: what a test that runs as root could not get otherwise.
+/// Simulates a read-only disk, because file permissions do not stop a test that runs as root.
 struct ReadOnly(io::ErrorKind);
 
 impl Disk for ReadOnly {
@@ -196,7 +196,7 @@ async fn a_directory_that_cannot_be_written_is_said_to_be_so() {
 }
 
 #[test]
-fn a_wrong_lock_file_is_no_trouble() {
+fn a_garbled_lock_file_is_harmless() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("n1");
     std::fs::create_dir_all(&data).expect("a directory");

@@ -1,7 +1,7 @@
-//! A full disk: the peer gives up its leaderships, keeps serving reads where it can, says why, and
-//! goes on by itself when there is room; nothing is lost.
+//! A full disk: the peer transfers its leaderships, serves reads where it can, reports the reason, and recovers
+//! automatically when space is available. No data is lost.
 
-use crate::common::{PATIENCE, addresses, free_ports, start_peer, until};
+use crate::common::{TIMEOUT, addresses, free_ports, start_peer, until};
 use crate::process::{Start, at, keystead, wait_until};
 use keystead::Grid;
 use keystead::error::Result;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The machine's disk, which is full while the flag says so; it counts what found no room.
+/// The real disk, made to appear full while the flag is set. Counts the rejected writes.
 #[derive(Clone, Default)]
 struct Quota(Arc<AtomicBool>, Arc<AtomicUsize>);
 
@@ -34,10 +34,10 @@ impl Quota {
         Err(io::ErrorKind::StorageFull.into())
     }
 
-    /// Waits until so many more writes have found no room.
+    /// Waits until `more` further writes have been rejected.
     async fn refuses(&self, more: usize) {
         let before = self.1.load(Ordering::SeqCst);
-        until("writes without room", async || self.1.load(Ordering::SeqCst) >= before + more).await;
+        until("rejected writes", async || self.1.load(Ordering::SeqCst) >= before + more).await;
     }
 }
 
@@ -84,7 +84,7 @@ impl Disk for Quota {
     }
 }
 
-/// A peer on such a disk; its checkpoints go there too.
+/// Starts a peer whose log and checkpoints are on `disk`.
 async fn start_on(disk: &Quota, seeds: &[String], listen: &str, data: &Path, checkpoint_bytes: u64) -> Grid {
     let on: Arc<dyn Disk> = Arc::new(disk.clone());
     let backend = {
@@ -135,7 +135,7 @@ async fn a_peer_with_a_full_disk_steps_back_and_comes_back() {
     let full = start_on(&disk, &seeds, &seeds[0], &dir.path().join("n1"), 16 << 20).await;
     let others = [start_peer(&seeds, 1, dir.path(), 4).await, start_peer(&seeds, 2, dir.path(), 4).await];
     for peer in [&full, &others[0], &others[1]] {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = others[0].client().await.expect("connects");
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
@@ -145,15 +145,15 @@ async fn a_peer_with_a_full_disk_steps_back_and_comes_back() {
 
     disk.set_full(true);
     for i in 0..40 {
-        client.put("m", format!("b{i}"), Value::utf8("meanwhile")).await.expect("the others are a majority");
+        client.put("m", format!("b{i}"), Value::utf8("meanwhile")).await.expect("the other peers form a quorum");
     }
     until("the others' leaderships", async || leads_nothing(&others[0].node().partitions().await.unwrap_or_default()))
         .await;
     let why = full.node().ready().expect_err("is not ready");
-    assert!(why.contains("KS5002") && why.contains("/n1 is full") && why.contains("make room"), "{why}");
+    assert!(why.contains("KS5002") && why.contains("/n1 is full") && why.contains("free disk space"), "{why}");
     let said = keystead(["members", "--endpoint", &seeds[1]]);
     assert!(said.out.lines().any(|line| line.starts_with("n1 ") && line.contains("is full")), "{said:?}");
-    // Through it: old state from its own replicas, the present one and writes from the others.
+    // The peer serves stale reads locally and forwards linearizable reads and writes.
     assert_eq!(read(&full, "a7", ReadLevel::Local).await.expect("reads"), Some(Value::utf8("before")));
     assert_eq!(read(&full, "b7", ReadLevel::Linearizable).await.expect("reads"), Some(Value::utf8("meanwhile")));
     let op = Op::Put {
@@ -164,11 +164,11 @@ async fn a_peer_with_a_full_disk_steps_back_and_comes_back() {
         previous: false,
         ttl_ms: None,
     };
-    ask(&full, op, ReadLevel::Linearizable).await.expect("is sent on");
+    ask(&full, op, ReadLevel::Linearizable).await.expect("is forwarded");
 
     disk.set_full(false);
-    full.wait_ready(PATIENCE).await.expect("goes on by itself");
-    until("everything there", async || {
+    full.wait_ready(TIMEOUT).await.expect("recovers automatically");
+    until("the peer to catch up", async || {
         let mut there = 0;
         for i in 0..40 {
             there +=
@@ -177,7 +177,7 @@ async fn a_peer_with_a_full_disk_steps_back_and_comes_back() {
         there == 40
     })
     .await;
-    // It counts again: with another peer gone, the grid still has everything and takes more.
+    // The peer counts towards the quorum again: with another peer down, the grid still has all data and accepts writes.
     let [second, third] = others;
     third.shutdown().await;
     let client = full.client().await.expect("connects");
@@ -196,33 +196,33 @@ async fn a_grid_of_one_refuses_writes_with_a_code_while_its_disk_is_full() {
     let dir = tempfile::tempdir().expect("a directory");
     let disk = Quota::default();
     let peer = start_on(&disk, &[], "127.0.0.1:0", &dir.path().join("n1"), 16 << 20).await;
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
     client.put("m", "k", Value::utf8("v")).await.expect("puts");
 
     disk.set_full(true);
-    // The first may have been on its way to the log; later ones certainly were not written.
+    // The first write may be in flight to the log; later ones are certainly not written.
     drop(client.put("m", "k", Value::utf8("lost?")).await);
-    until("the trouble", async || peer.node().ready().is_err_and(|why| why.contains("is full"))).await;
+    until("the health fault", async || peer.node().ready().is_err_and(|why| why.contains("is full"))).await;
     let said = keystead(["put", "m", "k", "w", "--endpoint", peer.address(), "--timeout", "2"]);
-    said.says(1, &["KS5002", "this peer's disk is full: nothing was written", "make room"]);
+    said.says(1, &["KS5002", "this peer's disk is full: nothing was written", "free disk space"]);
     assert!(read(&peer, "k", ReadLevel::Local).await.expect("reads").is_some());
     let said = keystead(["get", "m", "k", "--read", "local", "--endpoint", peer.address()]);
     assert_eq!(said.status, Some(0), "{said:?}");
 
     disk.set_full(false);
-    peer.wait_ready(PATIENCE).await.expect("goes on by itself");
+    peer.wait_ready(TIMEOUT).await.expect("recovers automatically");
     client.put("m", "k", Value::utf8("after")).await.expect("puts");
     peer.shutdown().await;
     let again = start_on(&disk, &[], "127.0.0.1:0", &dir.path().join("n1"), 16 << 20).await;
-    again.wait_ready(PATIENCE).await.expect("serves");
+    again.wait_ready(TIMEOUT).await.expect("serves");
     assert_eq!(read(&again, "k", ReadLevel::Linearizable).await.expect("reads"), Some(Value::utf8("after")));
     again.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_grid_whose_disks_are_all_full_says_so_to_whoever_writes() {
+async fn writes_report_the_cause_when_all_disks_are_full() {
     let dir = tempfile::tempdir().expect("a directory");
     let (disk, seeds) = (Quota::default(), addresses(&free_ports(3)));
     let mut peers = Vec::new();
@@ -231,16 +231,16 @@ async fn a_grid_whose_disks_are_all_full_says_so_to_whoever_writes() {
         peers.push(start_on(&disk, &seeds, listen, &data, 16 << 20).await);
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = peers[0].client().await.expect("connects");
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
     client.put("m", "k", Value::utf8("v")).await.expect("puts");
-    // A majority has it; the peer that is read further below may yet be behind, and would stay so.
+    // A quorum has the write, but the peer that is read below may still lag, and could not catch up on a full disk.
     until("the replica", async || read(&peers[2], "k", ReadLevel::Local).await.is_ok_and(|value| value.is_some()))
         .await;
 
-    // Some partitions have stopped over a write, others are led by peers that nobody relieves.
+    // Some partitions stall on a write; the leaders of the others have no healthy peer to transfer to.
     disk.set_full(true);
     let put = async |key: &str| {
         let (map, key, value) = ("m".into(), key.to_owned().into(), Value::utf8("w"));
@@ -249,7 +249,7 @@ async fn a_grid_whose_disks_are_all_full_says_so_to_whoever_writes() {
     };
     drop(put("k").await);
     for peer in &peers {
-        until("the trouble", async || peer.node().ready().is_err_and(|why| why.contains("is full"))).await;
+        until("the health fault", async || peer.node().ready().is_err_and(|why| why.contains("is full"))).await;
     }
     for key in ["k", "a", "b", "c", "d", "e"] {
         until("the reason", async || {
@@ -261,7 +261,7 @@ async fn a_grid_whose_disks_are_all_full_says_so_to_whoever_writes() {
 
     disk.set_full(false);
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("goes on by itself");
+        peer.wait_ready(TIMEOUT).await.expect("recovers automatically");
     }
     client.put("m", "k", Value::utf8("after")).await.expect("puts");
     for peer in peers {
@@ -270,10 +270,10 @@ async fn a_grid_whose_disks_are_all_full_says_so_to_whoever_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn checkpoints_that_find_no_room_are_made_later() {
+async fn checkpoints_are_retried_after_a_full_disk() {
     let dir = tempfile::tempdir().expect("a directory");
     let (disk, states) = (Quota::default(), Quota::default());
-    // The log has room, the checkpoints have none.
+    // Only the checkpoints' disk fills up, not the log's.
     let on: Arc<dyn Disk> = Arc::new(states.clone());
     let backend = move |dir: &Path| -> Result<Arc<dyn keystead::storage::backend::StateBackend>> {
         Ok(Arc::new(keystead::storage::backend::MemoryBackend::open(on.clone(), dir)?))
@@ -291,7 +291,7 @@ async fn checkpoints_that_find_no_room_are_made_later() {
             settings.housekeeping.period = Duration::from_millis(20);
         });
     let peer = started.start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
     let group = keystead::types::PartitionId(0).group();
@@ -301,22 +301,22 @@ async fn checkpoints_that_find_no_room_are_made_later() {
     })
     .await;
     states.set_full(true);
-    client.put("m", "k", Value::utf8("v")).await.expect("the log has room");
-    // Those of a first round may have begun with room; whoever is refused again has ended it.
+    client.put("m", "k", Value::utf8("v")).await.expect("the log has space");
+    // The first round of checkpoints may have started before the disk filled; repeated rejections show that it is over.
     states.refuses(8).await;
     let before = peer.node().purged_to(group);
     for i in 0..50 {
-        client.put("m", format!("k{i}"), Value::utf8("v")).await.expect("the log has room");
+        client.put("m", format!("k{i}"), Value::utf8("v")).await.expect("the log has space");
     }
     states.refuses(8).await;
-    assert_eq!(peer.node().purged_to(group), before, "the log keeps what no checkpoint has");
+    assert_eq!(peer.node().purged_to(group), before, "the log keeps entries that no checkpoint covers");
     assert!(peer.node().ready().is_ok(), "the peer serves");
     states.set_full(false);
     until("a later checkpoint", async || peer.node().purged_to(group) > before + 40).await;
     peer.shutdown().await;
 }
 
-/// A process whose files may not grow: the real disk, the real log.
+/// Uses the real disk and log, in a process with a file size limit.
 #[test]
 fn a_process_whose_disk_is_full_steps_back_and_comes_back() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -354,7 +354,7 @@ fn a_disk_that_is_full_at_the_start_is_said_to_be_so() {
     let address = addresses(&free_ports(1)).remove(0);
     let data = dir.path().join("n1");
     let said = Start { file_kib: Some(0), ..Start::new(&address, &[], &data) }.ends();
-    said.says(1, &["KS5002", "n1", "make room"]);
+    said.says(1, &["KS5002", "n1", "free disk space"]);
     let peer = Start::new(&address, &[], &data).spawn();
     peer.wait_ready();
 }

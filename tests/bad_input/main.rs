@@ -1,18 +1,18 @@
-//! Bad input of every kind: always a clear error with a code, never a panic, never a loss, never
-//! memory without a bound. Each test shows the words that people read.
+//! Bad input of every kind must yield a clear error with a code, and never a panic, data loss or unbounded memory use.
+//! Each test also checks the message that users see.
 #![allow(missing_docs)]
 #![cfg(target_os = "linux")]
 
 #[path = "../common/mod.rs"]
 mod common;
-mod crowd;
 mod damage;
 mod directory;
 mod disk;
-mod majority;
 mod movement;
 mod options;
+mod overload;
 mod process;
+mod quorum;
 mod refusals;
 mod requests;
 mod silent;

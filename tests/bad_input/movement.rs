@@ -1,24 +1,23 @@
-//! Removing and draining where it cannot be done: of who is not there, and where nobody is left to
-//! take what a peer holds.
+//! Removals and drains that must fail: the member is unknown, or no peer is left to take its replicas.
 #![allow(clippy::disallowed_methods)]
 
-use crate::common::{PATIENCE, addresses, free_ports};
+use crate::common::{TIMEOUT, addresses, free_ports};
 use crate::process::at;
 use keystead::Grid;
 use std::time::{Duration, Instant};
 
-/// The first or second of two founders.
+/// Starts one of two bootstrap peers.
 async fn start(seeds: &[String], at: usize) -> Grid {
     let builder = Grid::builder().name(&format!("n{}", at + 1)).listen(&seeds[at]).seeds(seeds.iter().cloned());
     builder.partitions(2).memory().start().await.expect("starts")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drain_that_cannot_come_to_an_end_says_so_at_once() {
+async fn an_impossible_drain_fails_immediately() {
     let seeds = addresses(&free_ports(2));
     let peers = [start(&seeds, 0).await, start(&seeds, 1).await];
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     for command in ["remove", "drain"] {
         let unknown = at(&seeds[0], &[command, "nobody"]);
@@ -45,7 +44,7 @@ async fn a_drained_peer_is_shown_as_drained_and_only_a_removal_that_leaves_too_f
         peers.push(builder.partitions(2).replicas(2).memory().start().await.expect("starts"));
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     at(&seeds[0], &["drain", "n3"]).says(0, &[]);
     let members = at(&seeds[0], &["members"]).out;

@@ -53,7 +53,7 @@ fn a_port_in_use_is_named_with_its_protocol() {
     let start = Start::new(&address, &[], &dir.path().join("a")).ends();
     start.says(1, &["KS1009", "cannot listen on TCP", &address, "choose another address"]);
 
-    // TCP is free there, UDP, which gossip needs on the same number, is not.
+    // The TCP port is free, but the UDP port of the same number, which gossip needs, is taken.
     let address = addresses(&free_ports(1)).remove(0);
     let _udp = UdpSocket::bind(&address).expect("was free");
     let start = Start::new(&address, &[], &dir.path().join("b")).ends();
@@ -70,7 +70,7 @@ fn a_port_in_use_is_named_with_its_protocol() {
 }
 
 #[test]
-fn where_nobody_listens_the_address_is_named() {
+fn a_refused_connection_names_the_address() {
     let address = addresses(&free_ports(1)).remove(0);
     let said = keystead(["get", "m", "k", "--endpoint", &address, "--timeout", "1"]);
     said.says(1, &["KS3003", "no peer answers", &address, "keystead start"]);

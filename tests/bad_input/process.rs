@@ -1,13 +1,13 @@
-//! The program as a process: one that runs and ends, and peers that go on.
+//! Helpers that run the binary as a one-shot command or as a long-running peer.
 #![allow(clippy::disallowed_methods)]
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use keystead_testkit::{PeerProcess, StartOptions};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// What a process said, and how it ended.
+/// The exit status and output of a process.
 #[derive(Debug)]
 pub struct Said {
     pub status: Option<i32>,
@@ -16,7 +16,7 @@ pub struct Said {
 }
 
 impl Said {
-    /// Asserts the exit status and that every word was said on standard error.
+    /// Asserts the exit status and that standard error contains every one of `words`.
     #[track_caller]
     pub fn says(&self, status: i32, words: &[&str]) {
         assert_eq!(self.status, Some(status), "{self:?}");
@@ -27,7 +27,7 @@ impl Said {
     }
 }
 
-/// Runs `keystead` with these arguments until it ends.
+/// Runs `keystead` with these arguments to completion.
 pub fn keystead<S: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = S>) -> Said {
     let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
     command.args(arguments).stdin(Stdio::null()).env_remove("KEYSTEAD_ENDPOINT");
@@ -36,20 +36,20 @@ pub fn keystead<S: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = S
     Said { status: output.status.code(), out: text(&output.stdout), err: text(&output.stderr) }
 }
 
-/// A peer's process, killed with the test.
+/// A peer process, killed on drop.
 pub struct Peer {
     child: PeerProcess,
     pub address: String,
     pub http: String,
 }
 
-/// How a peer is started.
+/// Options for starting a peer.
 pub struct Start<'a> {
     pub address: &'a str,
     pub seeds: &'a [String],
     pub data: &'a Path,
     pub more: &'a [&'a str],
-    /// The largest file that the peer may write, in KiB: its disk is full beyond.
+    /// File size limit in KiB, which simulates a full disk.
     pub file_kib: Option<u64>,
 }
 
@@ -62,8 +62,8 @@ impl<'a> Start<'a> {
         let program = env!("CARGO_BIN_EXE_keystead");
         let mut command = match self.file_kib {
             None => Command::new(program),
-            // The signal for a file that would grow too large must not end the peer; the soft limit
-            // alone is set, so that it can be raised again.
+            // Ignore SIGXFSZ so that it does not kill the peer. Set only the soft limit, so that it can be raised
+            // later.
             Some(kib) => {
                 let mut shell = Command::new("sh");
                 let blocks = kib * 2;
@@ -77,7 +77,7 @@ impl<'a> Start<'a> {
         command
     }
 
-    /// Starts it, and does not wait.
+    /// Starts the peer without waiting for it.
     pub fn spawn(&self) -> Peer {
         let http = crate::common::addresses(&crate::common::free_ports(1)).remove(0);
         let log = self.data.with_extension("log");
@@ -85,7 +85,7 @@ impl<'a> Start<'a> {
         Peer { child, address: self.address.to_owned(), http }
     }
 
-    /// Starts it and waits for its end.
+    /// Starts the peer and waits for it to exit.
     pub fn ends(&self) -> Said {
         let http = crate::common::addresses(&crate::common::free_ports(1)).remove(0);
         let output = self.command(&http).output().expect("a peer starts");
@@ -99,25 +99,25 @@ impl Peer {
         self.child.id()
     }
 
-    /// Kills it without warning.
+    /// Kills the peer with SIGKILL.
     pub fn kill(&mut self) {
         self.child.kill();
     }
 
-    /// Everything that it said on standard error.
+    /// The peer's standard error so far.
     pub fn log(&self) -> String {
         self.child.log()
     }
 
     pub fn wait_ready(&self) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while !self.readyz().starts_with("HTTP/1.0 200") {
             assert!(Instant::now() < until, "{} is not ready: {} {}", self.address, self.readyz(), self.log());
             std::thread::sleep(Duration::from_millis(30));
         }
     }
 
-    /// What `/readyz` says.
+    /// The response of `/readyz`.
     pub fn readyz(&self) -> String {
         self.http_get("/readyz").unwrap_or_default()
     }
@@ -126,7 +126,7 @@ impl Peer {
         keystead_testkit::http_get(&self.http, path)
     }
 
-    /// Its resident set, in bytes.
+    /// The resident set size in bytes.
     pub fn resident_bytes(&self) -> u64 {
         self.child.memory("VmRSS").expect("a running process")
     }
@@ -134,14 +134,14 @@ impl Peer {
 
 #[track_caller]
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < until, "{what} did not come");
+        assert!(Instant::now() < until, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(30));
     }
 }
 
-/// Three peers below `dir`, ready.
+/// Starts three peers under `dir` and waits until they are ready.
 pub fn three(dir: &Path, more: &[&str]) -> (Vec<String>, Vec<Peer>) {
     let seeds = crate::common::addresses(&crate::common::free_ports(3));
     let start = |at: usize| {
@@ -153,7 +153,7 @@ pub fn three(dir: &Path, more: &[&str]) -> (Vec<String>, Vec<Peer>) {
     (seeds, peers)
 }
 
-/// A command against the first of these peers.
+/// Runs a command against `peer`.
 pub fn at(peer: &str, arguments: &[&str]) -> Said {
     let mut all = arguments.to_vec();
     all.extend(["--endpoint", peer]);

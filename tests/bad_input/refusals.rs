@@ -1,7 +1,7 @@
-//! Refusals by a real peer that need a limit to be reached, or a client that does not keep to the
-//! rules: each with its code and its words.
+//! Errors that a real peer returns when a limit is reached or a client violates the protocol. Checks each code and
+//! message.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use bytes::Bytes;
 use futures::FutureExt;
 use grid_proto::keystead::v1;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tonic::Status;
 use tonic::transport::Channel;
 
-/// Answers that a session may leave unacknowledged, in a partition.
+/// Responses that a session may leave unacknowledged per partition.
 const SESSION_ANSWERS: u64 = 8_192;
 
 async fn start(limits: Limits) -> (tempfile::TempDir, Grid, Client) {
@@ -53,7 +53,7 @@ async fn one_watch_too_many_is_refused_until_another_ends() {
     let mut first = watch.watch(request()).await.expect("the first").into_inner();
     first.message().await.expect("says something").expect("a message");
     let refused = watch.watch(request()).await.expect_err("one too many");
-    says(&refused, "KS7003", &["1 watches are served here already", "watch through another peer", "max_watches"]);
+    says(&refused, "KS7003", &["this peer already serves 1 watches", "watch through another peer", "max_watches"]);
     drop(first);
     let begun = async {
         while let Err(status) = watch.watch(request()).await {
@@ -61,7 +61,7 @@ async fn one_watch_too_many_is_refused_until_another_ends() {
             tokio::task::yield_now().await;
         }
     };
-    keystead::clock::timeout(PATIENCE, begun).await.expect("its place is free again");
+    keystead::clock::timeout(TIMEOUT, begun).await.expect("a watch is accepted again");
     peer.shutdown().await;
 }
 
@@ -73,12 +73,15 @@ async fn maps_with_limits_say_what_they_hold_and_make_room_where_they_may() {
         ..MapSpec::new(name, KeyCodec::Utf8, ValueCodec::Bytes)
     };
     let large = map("large", MapOptions { replicated: true, max_bytes: 10_001, ..MapOptions::default() });
-    let refused = client.create_map_as(&large).await.expect_err("larger than any copy may be");
-    let words =
-        ["a replicated map may hold 10000 bytes, 10001 were asked for", "map \"large\"", "replicated_map_bytes"];
+    let refused = client.create_map_as(&large).await.expect_err("exceeds the limit for replicated maps");
+    let words = [
+        "a replicated map may hold at most 10000 bytes, but 10001 were requested",
+        "map \"large\"",
+        "replicated_map_bytes",
+    ];
     tells(&refused, Code::ReplicatedFull, &words);
     let fits = map("fits", MapOptions { replicated: true, ..MapOptions::default() });
-    let fits = client.create_map_as(&fits).await.expect("without a limit of its own it gets that of the peers");
+    let fits = client.create_map_as(&fits).await.expect("defaults to the peers' limit");
     assert_eq!(fits.options.max_bytes, 10_000);
 
     // Over gRPC; two partitions, so two entries each.
@@ -101,7 +104,7 @@ async fn maps_with_limits_say_what_they_hold_and_make_room_where_they_may() {
     }
     let full = kv.put(put("strict", "{a}3")).await.expect_err("full");
     says(&full, "KS2030", &["2 of at most 2 entries", "limit is 4", "map \"strict\"", "eviction lru or lfu"]);
-    kv.put(put("lru", "{a}3")).await.expect("makes room");
+    kv.put(put("lru", "{a}3")).await.expect("evicts an entry");
     assert_eq!(client.size("lru").await.expect("sizes").entries, 2);
     assert!(client.get("lru", "{a}3").await.expect("gets").is_some());
     peer.shutdown().await;
@@ -131,7 +134,7 @@ async fn writes_of_a_clock_that_is_ahead_are_refused() {
     let kept = client.get("m", "k").await.expect("gets").expect("is there");
     assert_eq!(kept.value, Value::bytes(b"v".to_vec()), "nothing was written");
     kv.put(stamped(7, 1, ahead(5_000))).await.expect("five seconds are within bounds");
-    assert!(client.time().await.expect("the grid's time").ms() < now.ms() + 50_000, "nobody's time went along");
+    assert!(client.time().await.expect("the grid's time").ms() < now.ms() + 50_000, "the grid's time did not jump");
     peer.shutdown().await;
 }
 
@@ -193,13 +196,13 @@ async fn a_session_that_acknowledges_nothing_is_refused_at_its_limit() {
     let (_, error) = &full[0];
     assert_eq!(error.code, "KS3011", "{error:?}");
     assert!(error.what.contains("too many unanswered writes"), "{error:?}");
-    // Once it says what it has heard of, it goes on.
+    // The session can write again once it acknowledges its responses.
     let mut next = stamped(7, SESSION_ANSWERS + 1, now);
     if let Some(stamp) = next.options.as_mut().and_then(|options| options.stamp.as_mut()) {
         stamp.lowest_unanswered = SESSION_ANSWERS + 1;
     }
-    kv.put(next).await.expect("there is room again");
-    client.put("m", "other", Value::bytes(b"v".to_vec())).await.expect("other sessions never minded");
+    kv.put(next).await.expect("is accepted again");
+    client.put("m", "other", Value::bytes(b"v".to_vec())).await.expect("other sessions are unaffected");
     peer.shutdown().await;
 }
 
@@ -213,11 +216,12 @@ async fn a_handler_that_asks_the_grid_is_refused_instead_of_waiting_for_itself()
         Ok(error.to_string())
     });
     let peer = peer.start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     assert!(own.set(peer).is_ok());
     let asked = client.submit::<(), String>("ask", "k", &());
-    let said = keystead::clock::timeout(Duration::from_secs(20), asked).await.expect("at once").expect("an answer");
+    let said =
+        keystead::clock::timeout(Duration::from_secs(20), asked).await.expect("fails immediately").expect("an answer");
     assert!(said.contains("KS4007: connecting a client was called inside a task"), "{said}");
     assert!(said.contains("read only the task's own slot"), "{said}");
 }

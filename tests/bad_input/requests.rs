@@ -1,6 +1,6 @@
-//! Requests over gRPC that are too large, name what is not there, or are no requests at all.
+//! gRPC requests that are too large, refer to something that does not exist, or are malformed.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::process::{at, keystead};
 use bytes::{Buf, BufMut, Bytes};
 use grid_proto::keystead::v1;
@@ -13,13 +13,13 @@ use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 
-/// A grid of one within these limits, with a map `m` that has an entry `k`.
+/// Starts a single-peer grid with these limits and a map `m` that has an entry `k`.
 pub async fn start(limits: Limits) -> (tempfile::TempDir, Grid) {
     let dir = tempfile::tempdir().expect("a directory");
     let listen = "127.0.0.1:0".to_owned();
     let config = NodeConfig { listen, data: dir.path().to_owned(), partitions: 2, limits, ..NodeConfig::default() };
     let peer = Grid::builder().config(config).allow_small_map_limits().start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     client.create_map("m", KeyCodec::Bytes, ValueCodec::Bytes, 0).await.expect("creates");
     client.put("m", "k", Value::bytes(b"v".to_vec())).await.expect("puts");
@@ -35,7 +35,7 @@ async fn kv(peer: &Grid) -> v1::kv_client::KvClient<Channel> {
     v1::kv_client::KvClient::new(channel(peer).await).max_encoding_message_size(usize::MAX)
 }
 
-/// The status' code, in its metadata, and its words.
+/// Asserts the gRPC status, the error code in its metadata, and the message.
 #[track_caller]
 fn says(status: &Status, grpc: tonic::Code, words: &[&str]) {
     assert_eq!(status.code(), grpc, "{status:?}");
@@ -91,7 +91,7 @@ async fn a_message_over_the_limit_and_too_many_keys_are_refused_with_a_code() {
     let many = v1::GetManyRequest { map: "m".into(), keys, ..Default::default() };
     let status = kv.get_many(many).await.expect_err("too many");
     says(&status, tonic::Code::InvalidArgument, &["KS1003", "the request has 4097 keys; the limit is 4096"]);
-    kv.put(put(b"k".to_vec(), vec![8])).await.expect("the peer goes on");
+    kv.put(put(b"k".to_vec(), vec![8])).await.expect("the peer still serves");
     peer.shutdown().await;
 }
 
@@ -113,7 +113,7 @@ async fn what_is_not_there_is_named() {
     peer.shutdown().await;
 }
 
-/// Sends bytes as they are.
+/// A codec that passes bytes through unchanged.
 #[derive(Clone, Copy)]
 struct Raw;
 
@@ -162,7 +162,7 @@ async fn bytes_that_are_no_message_are_answered_and_do_no_harm() {
     let channel = channel(&peer).await;
     let status = send_raw(&channel, "/keystead.v1.Kv/Put", vec![0xFF; 30]).await.expect_err("no message");
     says(&status, tonic::Code::InvalidArgument, &["KS1001", "cannot be read", ".proto"]);
-    // Every service, with bytes that look random and are the same each time.
+    // Send deterministic pseudo-random bytes to every service.
     let mut state = 7u64;
     let mut next = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -201,13 +201,13 @@ async fn bytes_that_no_peer_would_send_end_their_connection_and_do_no_harm() {
     for (bytes, why) in [
         (&b"\xFF\xFF\xFF\xFF"[..], "4 GiB are announced"),
         (b"\x01\0\0\0\xFF", "no message"),
-        (greeting, "a greeting of nobody"),
+        (greeting, "a greeting without a sender"),
         (b"\0\0\0\0", "no greeting"),
     ] {
         let mut connection = tokio::net::TcpStream::connect(peer.address()).await.expect("connects");
         connection.write_all(&[b"KSPEER1\n", bytes].concat()).await.expect("takes them");
         let mut answer = Vec::new();
-        let ended = keystead::clock::timeout(PATIENCE, connection.read_to_end(&mut answer)).await;
+        let ended = keystead::clock::timeout(TIMEOUT, connection.read_to_end(&mut answer)).await;
         assert!(ended.is_ok_and(|ended| ended.is_ok()) && !answer.is_empty(), "it says why: {why}");
     }
     let client = Client::connect(vec![peer.address().to_owned()], ClientConfig::default()).await.expect("connects");

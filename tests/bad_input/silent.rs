@@ -1,14 +1,13 @@
-//! Peers that take a connection and never say a word, as hung ones do: a command's `--timeout` holds,
-//! and the others are asked.
+//! Hung peers, which accept a connection and never respond: commands honour `--timeout` and try the other peers.
 #![allow(clippy::disallowed_methods)]
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::process::{Said, keystead};
 use keystead::Grid;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-/// Listens and answers nothing.
+/// A listener that never responds.
 fn silent() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -32,7 +31,7 @@ fn hung_peers_cost_no_more_than_the_timeout() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hung_peer_leaves_time_for_the_next() {
     let peer = Grid::builder().listen("127.0.0.1:0").partitions(2).memory().start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let (_hung, address) = silent();
     let (said, took) = timed(&["members", "--timeout", "8", "--endpoint", &format!("{address},{}", peer.address())]);
     said.says(0, &[]);
@@ -40,8 +39,8 @@ async fn a_hung_peer_leaves_time_for_the_next() {
     peer.shutdown().await;
 }
 
-/// Passes bytes on until it is told to swallow them, as a machine does that has lost its power: its
-/// connections stay open, and nothing comes.
+/// Starts a proxy that forwards bytes until `silent` is set. It then behaves like a machine that lost power:
+/// connections stay open and no data arrives.
 async fn through(to: String, silent: tokio::sync::watch::Receiver<bool>) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -54,7 +53,7 @@ async fn through(to: String, silent: tokio::sync::watch::Receiver<bool>) -> Stri
                     _ = tokio::io::copy_bidirectional(&mut client, &mut peer) => return,
                     _ = silent.wait_for(|silent| *silent) => {}
                 }
-                // Kept open for ever.
+                // Keep the connections open.
                 std::future::pending::<()>().await;
             });
         }
@@ -65,7 +64,7 @@ async fn through(to: String, silent: tokio::sync::watch::Receiver<bool>) -> Stri
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_falls_silent_costs_calls_about_jobs_a_part_of_their_time() {
     let peer = Grid::builder().listen("127.0.0.1:0").partitions(2).memory().start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let (shut, silent) = tokio::sync::watch::channel(false);
     let first = through(peer.address().to_owned(), silent).await;
     let deadline = Duration::from_secs(4);

@@ -1,6 +1,6 @@
-//! A peer whose clock is wrong: reported from 500 ms on, no leader from 10 s on.
+//! Clock skew: a peer reports an offset of 500 ms or more, and stops leading at 10 s.
 
-use crate::common::{PATIENCE, addresses, free_ports, start_peer, until};
+use crate::common::{TIMEOUT, addresses, free_ports, start_peer, until};
 use keystead::Grid;
 use keystead::clock::WallClock;
 use keystead::node::{GridService, Ports};
@@ -8,7 +8,7 @@ use keystead::types::{KeyCodec, Value, ValueCodec};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The machine's clock, so many milliseconds ahead.
+/// The system clock plus an offset in milliseconds.
 #[derive(Clone)]
 struct Ahead(Arc<AtomicU64>, Arc<dyn WallClock>);
 
@@ -29,13 +29,13 @@ async fn a_peer_with_a_wrong_clock_is_reported_and_leads_nothing() {
     let wrong = builder.data(dir.path().join("n1")).ports(ports).start().await.expect("starts");
     let others = [start_peer(&seeds, 1, dir.path(), 4).await, start_peer(&seeds, 2, dir.path(), 4).await];
     for peer in [&wrong, &others[0], &others[1]] {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = others[0].client().await.expect("connects");
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
     client.put("m", "k", Value::utf8("v")).await.expect("puts");
 
-    // Two seconds are reported, and nothing else.
+    // An offset of two seconds is reported but has no other effect.
     let metric = |peer: &Grid| -> f64 {
         let text = peer.node().metrics();
         let line = text.lines().find_map(|line| line.strip_prefix("keystead_clock_offset_ms "));
@@ -51,16 +51,16 @@ async fn a_peer_with_a_wrong_clock_is_reported_and_leads_nothing() {
     })
     .await;
     until("the reason", async || wrong.node().ready().is_err()).await;
-    let why = wrong.node().ready().expect_err("is not fit");
+    let why = wrong.node().ready().expect_err("is unhealthy");
     assert!(why.contains("KS3012") && why.contains("off the members' median") && why.contains("set it"), "{why}");
     let members = others[1].node().members().await.expect("members");
     let note = members.iter().find(|member| member.name == "n1").and_then(|member| member.trouble.clone());
     assert!(note.is_some_and(|note| note.contains("clock")), "{members:?}");
-    client.put("m", "k", Value::utf8("w")).await.expect("the others go on");
+    client.put("m", "k", Value::utf8("w")).await.expect("the other peers still serve");
     assert_eq!(client.get("m", "k").await.expect("gets").expect("is there").value, Value::utf8("w"));
 
     ahead.store(0, Ordering::SeqCst);
-    wrong.wait_ready(PATIENCE).await.expect("is fit again");
+    wrong.wait_ready(TIMEOUT).await.expect("is healthy again");
     wrong.shutdown().await;
     for peer in others {
         peer.shutdown().await;

@@ -1,5 +1,5 @@
-//! sled on a full disk: a checkpoint that finds no room is an error, nothing that was durable is
-//! lost, and the next one succeeds when there is room. The files are real, the limit is the system's.
+//! sled on a full disk: the checkpoint fails, no durable data is lost, and the next checkpoint succeeds once space is
+//! available. Uses real files and the operating system's file size limit.
 
 use bytes::Bytes;
 use keystead::error::{Code, Result};
@@ -8,7 +8,7 @@ use keystead::types::GroupId;
 use std::path::Path;
 use std::process::Command;
 
-/// Names the directory to a second process of this test.
+/// Environment variable that passes the directory to the child process.
 const CHILD: &str = "KEYSTEAD_TEST_STATE_DIR";
 const NAME: &str = "state::a_checkpoint_without_room_fails_and_the_next_succeeds";
 const KEY: ReplicaKey = ReplicaKey { group: GroupId(3), replica: 1 };
@@ -22,31 +22,31 @@ fn checkpoint(backend: &dyn StateBackend, version: u8, count: u32) -> Result<()>
     backend.checkpoint(KEY, Rows::All(&mut all), &mut || vec![version].into())
 }
 
-/// Which version the backend has, and how many rows of it.
+/// The version and row count of the backend's checkpoint.
 fn loaded(backend: &dyn StateBackend) -> (u8, usize) {
     let mut count = 0;
     let meta = backend.load(KEY, &mut |_, _| count += 1).expect("loads").expect("a checkpoint");
     (meta[0], count)
 }
 
-/// What the second process does; it may write files of 3 MiB at first.
+/// Runs in the child process, which starts with a file size limit of 3 MiB.
 fn without_room(dir: &Path) {
     let at = dir.to_owned();
     let open =
         move || -> Result<Box<dyn StateBackend>> { Ok(Box::new(SledBackend::open(&at, SledConfig::default())?)) };
     let backend = ReopeningBackend::open(open).expect("opens");
-    checkpoint(&backend, 1, 100).expect("there is room for a little");
+    checkpoint(&backend, 1, 100).expect("a small checkpoint fits");
     let mut refused = None;
     for _ in 0..3 {
         refused = checkpoint(&backend, 2, 20_000).err();
-        let error = refused.as_ref().expect("there is no room for 20 MB in 3 MiB");
+        let error = refused.as_ref().expect("20 MB do not fit in 3 MiB");
         assert!(matches!(error.code, Code::DiskFull | Code::DiskFailed), "{error}");
     }
     println!("refused: {}", refused.expect("refused"));
     let id = std::process::id().to_string();
     let room = Command::new("prlimit").args(["--pid", &id, "--fsize=unlimited:unlimited"]).status();
     assert!(room.expect("prlimit runs").success());
-    checkpoint(&backend, 3, 20_000).expect("there is room");
+    checkpoint(&backend, 3, 20_000).expect("fits without the limit");
     assert_eq!(loaded(&backend), (3, 20_000));
     drop(backend);
     let again = SledBackend::open(dir, SledConfig::default()).expect("opens");

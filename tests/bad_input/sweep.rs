@@ -1,12 +1,12 @@
-//! Every command with nonsense: it never panics, and its exit status is one of those documented.
+//! Runs every command with invalid arguments: it must not panic and must exit with a documented status.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::process::keystead;
 use keystead::Grid;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-/// Every command that asks a grid, with what bounds it where it would go on for long.
+/// Every client command, with arguments that bound the long-running ones.
 const COMMANDS: [&[&str]; 46] = [
     &["put"],
     &["get"],
@@ -55,7 +55,7 @@ const COMMANDS: [&[&str]; 46] = [
     &["pipeline", "push"],
     &["pipeline", "subscribe"],
 ];
-/// Those that start peers: they are not to start any.
+/// Commands that start peers; these tests must not let them start any.
 const STARTERS: [&str; 3] = ["start", "demo", "dev"];
 const OPTIONS: [&str; 24] = [
     "--json",
@@ -114,7 +114,7 @@ fn no_nonsense_makes_a_command_panic() {
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
     let peer = runtime.block_on(async {
         let peer = Grid::builder().listen("127.0.0.1:0").partitions(2).memory().start().await.expect("starts");
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
         peer
     });
     let arguments = proptest::collection::vec(
@@ -132,7 +132,7 @@ fn no_nonsense_makes_a_command_panic() {
         prop_assert!(said.status.is_some_and(|status| (0..=3).contains(&status)), "{:?}: {:?}", line, said);
         prop_assert!(!said.err.contains("panicked"), "{:?}: {:?}", line, said);
         let for_machines = line.iter().take_while(|word| *word != "--").any(|word| word == "--json");
-        // What the doctor finds is an answer, not an error.
+        // Findings of `doctor` are a result, not an error.
         let found = command[0] == "doctor" && said.status == Some(1) && said.err.is_empty() && !said.out.is_empty();
         let refused = || if for_machines { is_object(&said.err) } else { is_line(&said.err) };
         let coded = said.status == Some(0) || found || refused();

@@ -1,4 +1,4 @@
-//! The demo's input: files that cannot be read, broken rows, an output that must not be lost.
+//! Bad input to the demo: unreadable files and malformed rows, which must not destroy an existing output file.
 
 use crate::process::keystead;
 

@@ -1,4 +1,4 @@
-//! Writers that know what was acknowledged: each key has one writer, which writes rising numbers.
+//! A write load that tracks acknowledgements. Each key has one writer, which writes increasing numbers.
 
 use keystead::client::{CallOptions, Client};
 use keystead::clock::{self, Instant, JoinHandle};
@@ -9,45 +9,46 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub const MAP: &str = "m";
-/// Reads at once when everything is compared.
-const AT_ONCE: usize = 1000;
+/// Keys per request when filling and verifying the map.
+const KEYS_PER_REQUEST: usize = 1000;
 
 pub fn key(number: usize) -> String {
     format!("key-{number:06}")
 }
 
-/// What is known of one key: the last number that was acknowledged, and the last that was sent.
+/// The last acknowledged and the last sent number of one key.
 #[derive(Default)]
 struct Known {
     acknowledged: AtomicU64,
     sent: AtomicU64,
 }
 
-/// Writers at work, and what they know.
+/// The running writers and their per-key state.
 pub struct Load {
     known: Arc<Vec<Known>>,
     stop: Arc<AtomicBool>,
-    /// Writes and reads that were answered.
+    /// Number of completed writes and reads.
     pub done: Arc<AtomicU64>,
-    /// Each error that a caller got.
+    /// Every error returned to a caller.
     pub errors: Arc<Mutex<Vec<String>>>,
     workers: Vec<JoinHandle<()>>,
 }
 
 impl Load {
-    /// Fills the map with so many keys; nobody writes yet.
+    /// Fills the map with `keys` keys without starting any writer.
     pub async fn fill(client: &Client, keys: usize) -> Load {
         let known: Vec<Known> = (0..keys).map(|_| Known::default()).collect();
-        for from in (0..keys).step_by(AT_ONCE) {
-            let entries = (from..keys.min(from + AT_ONCE)).map(|at| (key(at), Value::utf8("0"))).collect::<Vec<_>>();
+        for from in (0..keys).step_by(KEYS_PER_REQUEST) {
+            let entries =
+                (from..keys.min(from + KEYS_PER_REQUEST)).map(|at| (key(at), Value::utf8("0"))).collect::<Vec<_>>();
             client.put_many(MAP, entries).await.expect("filled");
         }
         let (stop, done, errors) = Default::default();
         Load { known: Arc::new(known), stop, done, errors, workers: Vec::new() }
     }
 
-    /// Sets writers to work, each through the client that `client` gives it, with a pause between two
-    /// requests. Every fourth request reads what was just written.
+    /// Starts the writers, each with the client that `client` returns and a `pause` between requests. Every fourth
+    /// request reads back the last write.
     pub fn work(&mut self, writers: usize, pause: Duration, client: impl Fn(usize) -> Client) {
         self.stop = Arc::default();
         for writer in 0..writers {
@@ -76,7 +77,7 @@ impl Load {
         }
     }
 
-    /// Lets the writers end what they do; those that wait for a dead grid are left alone.
+    /// Stops the writers, and aborts any that is still waiting for a dead grid after `within`.
     pub async fn stop(&mut self, within: Duration) {
         self.stop.store(true, Relaxed);
         for worker in self.workers.drain(..) {
@@ -87,19 +88,19 @@ impl Load {
         }
     }
 
-    /// Waits until so many more requests were answered.
-    pub async fn goes_on(&self, more: u64) {
-        let (wanted, until) = (self.done.load(Relaxed) + more, Instant::now() + super::PATIENCE);
+    /// Waits until `more` further requests have completed.
+    pub async fn wait_for_progress(&self, more: u64) {
+        let (wanted, until) = (self.done.load(Relaxed) + more, Instant::now() + super::TIMEOUT);
         while self.done.load(Relaxed) < wanted {
-            assert!(Instant::now() < until, "the load does not get on: {:?}", self.errors.lock().expect("a list"));
+            assert!(Instant::now() < until, "the load makes no progress: {:?}", self.errors.lock().expect("a list"));
             clock::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// Reads everything: no key may have less than what was acknowledged, or more than was ever sent.
+    /// Asserts that every key holds a number between the last acknowledged and the last sent.
     pub async fn check(&self, client: &Client) {
-        for from in (0..self.known.len()).step_by(AT_ONCE) {
-            let keys: Vec<String> = (from..self.known.len().min(from + AT_ONCE)).map(key).collect();
+        for from in (0..self.known.len()).step_by(KEYS_PER_REQUEST) {
+            let keys: Vec<String> = (from..self.known.len().min(from + KEYS_PER_REQUEST)).map(key).collect();
             let found = client.get_many(MAP, &keys).await.expect("reads");
             for (at, (key, found)) in (from..).zip(keys.iter().zip(found)) {
                 let text = found.and_then(|entry| String::from_utf8(entry.value.data.to_vec()).ok());
@@ -135,13 +136,12 @@ fn key_per_partition(partitions: u32) -> Vec<String> {
     (0..partitions).map(|partition| key(first(partition))).collect()
 }
 
-/// Waits until a linearizable read has been answered in every partition; how long each took, the slowest
-/// last.
+/// Waits until every partition has served a linearizable read. Returns the latencies in ascending order.
 pub async fn every_partition_answers(client: &Client, partitions: u32) -> Vec<Duration> {
     let begun = Instant::now();
     let reads = key_per_partition(partitions).into_iter().map(|key| async move {
         let op = Op::Get { map: MAP.to_owned(), key: key.into() };
-        let options = CallOptions { deadline: Some(super::PATIENCE), ..CallOptions::default() };
+        let options = CallOptions { deadline: Some(super::TIMEOUT), ..CallOptions::default() };
         client.execute(op, options).await.map(|_| begun.elapsed())
     });
     let mut answered = futures::future::try_join_all(reads).await.expect("every partition answers");

@@ -9,14 +9,14 @@ use keystead::clock::{self, Instant};
 use std::path::Path;
 use std::time::Duration;
 
-/// Long enough for a loaded machine; tests await readiness, they never sleep it out.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Long enough for a loaded machine. Tests wait for a condition and never sleep for the whole timeout.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits for what no event tells of: the state of peers, or of a disk, as seen from outside.
+/// Polls a condition that no event signals, such as the externally visible state of a peer or disk.
 pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + TIMEOUT;
     while !holds().await {
-        assert!(Instant::now() < give_up, "{what} did not come");
+        assert!(Instant::now() < give_up, "timed out waiting for {what}");
         clock::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -26,7 +26,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     keystead_testkit::free_ports(count).expect("free ports")
 }
 
-/// The addresses of some ports.
+/// The loopback addresses of these ports.
 pub fn addresses(ports: &[u16]) -> Vec<String> {
     ports.iter().copied().map(keystead_testkit::loopback).collect()
 }
@@ -44,7 +44,7 @@ pub async fn start_peer(seeds: &[String], at: usize, dir: &Path, partitions: u32
         .expect("starts")
 }
 
-/// Starts three founders and waits until they serve.
+/// Starts three bootstrap peers and waits until they are ready.
 pub async fn start_three(dir: &Path, partitions: u32) -> (Vec<String>, Vec<Grid>) {
     let seeds = addresses(&free_ports(3));
     let mut peers = Vec::new();
@@ -52,7 +52,7 @@ pub async fn start_three(dir: &Path, partitions: u32) -> (Vec<String>, Vec<Grid>
         peers.push(start_peer(&seeds, at, dir, partitions).await);
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     (seeds, peers)
 }

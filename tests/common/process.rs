@@ -1,16 +1,16 @@
-//! Peers as processes of their own: started, told to end, killed without warning, started again.
+//! Peers as child processes that can be started, terminated, killed and restarted.
 
-use super::{PATIENCE, addresses, free_ports};
+use super::{TIMEOUT, addresses, free_ports};
 use keystead::clock::{self, Instant};
 use keystead_testkit::{PeerProcess, StartOptions, http_get};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
-/// Between two looks at a process or at what it answers.
-const LOOK: Duration = Duration::from_millis(20);
+/// Interval for polling a process or its HTTP endpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// One peer, running or not; its process is killed with the test.
+/// A peer, running or not. Its process is killed on drop.
 pub struct Peer {
     pub name: String,
     pub address: String,
@@ -22,7 +22,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Starts the process, with its data as it was left.
+    /// Starts the process on its existing data directory.
     pub fn start(&mut self) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
         let (name, http) = (Some(self.name.as_str()), Some(self.http.as_str()));
@@ -30,68 +30,68 @@ impl Peer {
         self.child = Some(PeerProcess::spawn(command.args(&self.options), &self.log()).expect("a peer starts"));
     }
 
-    /// Where its words go, over all its lives.
+    /// The path of the log file, which spans restarts.
     pub fn log(&self) -> PathBuf {
         self.data.with_extension("log")
     }
 
-    /// All that it has said.
+    /// The contents of the log file.
     pub fn words(&self) -> String {
         std::fs::read(self.log()).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
     }
 
-    /// Kills it without warning, and waits for its end.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         self.child = None;
     }
 
-    /// Kills it without warning; does not wait, so that several die at once.
-    pub fn strike(&mut self) {
+    /// Sends SIGKILL without waiting, so that several peers can die simultaneously.
+    pub fn send_sigkill(&mut self) {
         if let Some(child) = &mut self.child {
             child.start_kill();
         }
     }
 
-    /// Tells it to end, as a service manager does.
+    /// Sends SIGTERM, as a service manager does.
     pub fn terminate(&self) {
         self.child.as_ref().expect("a running peer").signal("TERM").expect("the signal is sent");
     }
 
-    /// Waits until its process has ended.
+    /// Waits for the process to exit.
     pub async fn ended(&mut self) -> ExitStatus {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().expect("asked")) {
                 self.child = None;
                 return status;
             }
-            assert!(Instant::now() < until, "{} does not end: {}", self.name, self.words());
-            clock::sleep(LOOK).await;
+            assert!(Instant::now() < until, "{} did not exit: {}", self.name, self.words());
+            clock::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// What it answers at an HTTP path: the status line's number and the body.
+    /// Sends an HTTP GET and returns the status code and body.
     pub fn ask(&self, path: &str) -> std::io::Result<(u16, String)> {
         let answer = http_get(&self.http, path)?;
         let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
         Ok((status, answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()))
     }
 
-    /// Waits until it says that it is ready.
+    /// Waits until `/readyz` succeeds.
     pub async fn ready(&self) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let answer = self.ask("/readyz");
             if answer.as_ref().is_ok_and(|(status, _)| *status == 200) {
                 return;
             }
             assert!(Instant::now() < until, "{} is not ready: {answer:?}; {}", self.name, self.words());
-            clock::sleep(LOOK).await;
+            clock::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// Peers `n1` and so on that are not started yet; the first three found the grid.
+/// Creates peers `n1`, `n2`, ... without starting them. The first three bootstrap the grid.
 pub fn peers(count: usize, dir: &Path, options: &[&str]) -> Vec<Peer> {
     let mut listen = addresses(&free_ports(2 * count));
     let http = listen.split_off(count);
@@ -108,7 +108,7 @@ pub fn peers(count: usize, dir: &Path, options: &[&str]) -> Vec<Peer> {
     listen.iter().zip(http).enumerate().map(peer).collect()
 }
 
-/// Runs a command of the program against these peers.
+/// Runs a `keystead` command against these peers.
 pub fn keystead(endpoints: &[&str], arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
     command.args(arguments).args(["--endpoint", &endpoints.join(",")]);

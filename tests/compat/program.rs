@@ -1,6 +1,6 @@
 //! A program as a user of the released commit wrote it. Change it only in ways that commit would compile.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use futures::TryStreamExt;
 use keystead::Grid;
 use keystead::client::{Client, ClientConfig, Msgpack, TypedOptions};
@@ -37,7 +37,7 @@ async fn start() -> Grid {
     let builder = Grid::builder().name("n1").listen("127.0.0.1:0").memory().partitions(2);
     let builder = builder.task("withdraw", withdraw).partition_task("double", double).job("greet", greet);
     let grid = builder.start().await.unwrap();
-    grid.wait_ready(PATIENCE).await.unwrap();
+    grid.wait_ready(TIMEOUT).await.unwrap();
     grid
 }
 
@@ -72,7 +72,7 @@ async fn tasks_work_as_released() {
 
     let doubled = grid.broadcast::<u32, u32>("double", &4).await.unwrap();
     assert_eq!(doubled.iter().map(|(_, number)| *number).collect::<Vec<_>>(), [8, 8]);
-    let greeting: String = grid.run_job("greet", "anna", &"Anna".to_owned(), PATIENCE).await.unwrap();
+    let greeting: String = grid.run_job("greet", "anna", &"Anna".to_owned(), TIMEOUT).await.unwrap();
     assert_eq!(greeting, "hello Anna");
 
     grid.map::<i64, String>("lines").await.unwrap().put(&1, &"to be or not to be".to_owned()).await.unwrap();

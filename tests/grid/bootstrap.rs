@@ -1,6 +1,6 @@
 //! Creating a grid from seed lists as operators write them, and correcting a bootstrap that is stuck.
 
-use crate::common::{PATIENCE, addresses, free_ports, until};
+use crate::common::{TIMEOUT, addresses, free_ports, until};
 use keystead::config::{Backend, NodeConfig};
 use keystead::net::{BoxIo, Listener, Network, TcpNetwork};
 use keystead::node::{GridService, Ports};
@@ -24,7 +24,7 @@ async fn start(builder: GridBuilder) -> Grid {
 /// Waits until all peers list each other under distinct names; returns the partition count.
 async fn one_grid(peers: &[Grid]) -> usize {
     for peer in peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
         until("one grid", async || {
             let view = peer.node().watch_facts().borrow().clone();
             BTreeSet::from_iter(view.members.values().map(|member| &member.row.name)).len() == peers.len()

@@ -1,6 +1,6 @@
 //! The maps and tasks of an embedded peer bypass gRPC and keep the guarantees of a network client.
 
-use crate::common::{PATIENCE, start_peer, start_three, until};
+use crate::common::{TIMEOUT, start_peer, start_three, until};
 use futures::future::{join, join_all};
 use keystead::client::{CallOptions, Codec, Msgpack, TypedOptions};
 use keystead::clock;
@@ -22,7 +22,7 @@ fn add(context: &mut TaskContext<'_>, amount: u64) -> Result<u64, TaskError> {
 
 async fn start_alone(builder: GridBuilder) -> Grid {
     let grid = builder.listen("127.0.0.1:0").partitions(2).memory().task("add", add).start().await.expect("starts");
-    grid.wait_ready(PATIENCE).await.expect("serves");
+    grid.wait_ready(TIMEOUT).await.expect("serves");
     grid
 }
 
@@ -127,7 +127,7 @@ async fn a_map_outlives_its_peer_and_applies_each_write_once() {
 
     // The handle does not keep the data directory locked.
     let again = start_peer(&seeds, 0, dir.path(), 6).await;
-    again.wait_ready(PATIENCE).await.expect("serves");
+    again.wait_ready(TIMEOUT).await.expect("serves");
     for key in 0..24 {
         assert!(numbers.get(&key).await.expect("gets") >= Some(10));
     }

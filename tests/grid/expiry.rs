@@ -1,7 +1,6 @@
-//! Time to live and limits of maps: by the partition's time, through failover, and with clocks
-//! that the test sets.
+//! Map TTLs and size limits. Expiry follows the partition's time, also across failover; the tests control the clocks.
 
-use crate::common::{self, PATIENCE, addresses, free_ports};
+use crate::common::{self, TIMEOUT, addresses, free_ports};
 use keystead::Grid;
 use keystead::client::{CallOptions, Client};
 use keystead::clock::WallClock;
@@ -16,7 +15,7 @@ use std::time::Duration;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// A wall clock that stands still until the test sets it.
+/// A wall clock that advances only when the test advances it.
 #[derive(Clone)]
 struct SetClock(Arc<AtomicU64>);
 
@@ -40,7 +39,7 @@ async fn alone(clock: &SetClock) -> (Grid, Client) {
     let ports = Ports { clock: Arc::new(clock.clone()), ..Ports::with_backend(Backend::Memory, None) };
     let builder = Grid::builder().name("n1").listen("127.0.0.1:0").partitions(2).memory();
     let grid = builder.ports(ports).allow_small_map_limits().start().await.expect("starts");
-    grid.wait_ready(PATIENCE).await.expect("serves");
+    grid.wait_ready(TIMEOUT).await.expect("serves");
     let client = grid.client().await.expect("connects");
     (grid, client)
 }
@@ -85,13 +84,13 @@ async fn an_entry_is_there_until_its_time_and_never_after() {
     assert_eq!(client.increment("cache", "n", 1).await.expect("adds").value, 2);
     assert_eq!(local(&client, "cache", "a").await, Some(Value::utf8("1")));
     clock.pass(1);
-    // A number keeps the time that it began with.
-    assert_eq!(client.increment("cache", "n", 1).await.expect("begins anew").value, 1);
+    // An increment keeps the counter's original expiry.
+    assert_eq!(client.increment("cache", "n", 1).await.expect("restarts the counter").value, 1);
     assert_eq!(text(&client, "cache", "a").await, None);
     assert_eq!(local(&client, "cache", "a").await, None);
     assert_eq!(text(&client, "kept", "a").await.as_deref(), Some("1"));
     let again = client.compare_and_set_revision("cache", "a", put.revision, Value::utf8("2")).await.expect("answers");
-    assert!(!again.is_written(), "what has expired has no revision");
+    assert!(!again.is_written(), "an expired entry has no revision");
     assert!(client.put_if_absent("cache", "a", Value::utf8("3")).await.expect("answers").is_written());
     assert_eq!(text(&client, "cache", "a").await.as_deref(), Some("3"));
     assert!(!client.delete("cache", "never").await.expect("answers").existed);
@@ -104,7 +103,7 @@ async fn an_entry_is_there_until_its_time_and_never_after() {
     let entry = client.get("kept", "b").await.expect("reads").expect("there");
     assert_eq!((entry.revision, entry.expires_ms), (touched.revision, clock.unix_ms() + 1));
     clock.pass(1);
-    assert!(!client.touch("kept", "b", None).await.expect("answers").existed, "it is gone for good");
+    assert!(!client.touch("kept", "b", None).await.expect("answers").existed, "the entry has expired");
     assert_eq!(client.size("kept").await.expect("counts").entries, 1);
     let endless = client.put_with_ttl("kept", "b", Value::utf8("1"), Duration::MAX).await.expect_err("too long");
     assert_eq!(endless.code, Code::InvalidRequest);
@@ -112,16 +111,16 @@ async fn an_entry_is_there_until_its_time_and_never_after() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn entries_go_although_nobody_asks() {
+async fn entries_expire_without_requests() {
     let builder = Grid::builder().name("n1").listen("127.0.0.1:0").partitions(2).memory();
     let grid = builder.start().await.expect("starts");
-    grid.wait_ready(PATIENCE).await.expect("serves");
+    grid.wait_ready(TIMEOUT).await.expect("serves");
     let client = grid.client().await.expect("connects");
     create(&client, "cache", MapOptions::default().ttl(Duration::from_millis(150))).await;
     for key in 0..100 {
         client.put("cache", format!("k{key}"), Value::utf8("v")).await.expect("puts");
     }
-    common::until("the end of all by itself", async || counter(&grid, "entries_expired") >= 100).await;
+    common::until("background expiry", async || counter(&grid, "entries_expired") >= 100).await;
     grid.shutdown().await;
 }
 
@@ -140,9 +139,9 @@ async fn a_full_map_refuses_or_evicts() {
     for part in ["5 of at most 5 entries", "limit is 10", "map \"strict\"", "delete entries"] {
         assert!(refused.to_string().contains(part), "{refused}");
     }
-    client.put("strict", &keys[0], Value::utf8("again")).await.expect("no entry more");
+    client.put("strict", &keys[0], Value::utf8("again")).await.expect("an overwrite adds no entry");
     client.delete("strict", &keys[1]).await.expect("deletes");
-    client.put("strict", &keys[5], Value::utf8("v")).await.expect("there is room again");
+    client.put("strict", &keys[5], Value::utf8("v")).await.expect("fits after the deletion");
 
     for (map, eviction) in [("lru", Eviction::Lru), ("lfu", Eviction::Lfu)] {
         create(&client, map, MapOptions::default().max_entries(10).eviction(eviction)).await;
@@ -154,7 +153,7 @@ async fn a_full_map_refuses_or_evicts() {
             text(&client, map, &keys[0]).await.expect("still there");
         }
         clock.pass(10);
-        client.put(map, &keys[5], Value::utf8("v")).await.expect("makes room");
+        client.put(map, &keys[5], Value::utf8("v")).await.expect("evicts an entry");
         assert_eq!(text(&client, map, &keys[1]).await, None, "{map}: the one that was idle for longest");
         for key in [0, 2, 3, 4, 5] {
             assert!(text(&client, map, &keys[key]).await.is_some(), "{map}: {key}");
@@ -164,7 +163,7 @@ async fn a_full_map_refuses_or_evicts() {
 
     create(&client, "bytes", MapOptions::default().max_bytes(2_000).eviction(Eviction::Lru)).await;
     for key in 0..50 {
-        client.put("bytes", format!("{{one}}{key}"), Value::utf8("x".repeat(200))).await.expect("makes room");
+        client.put("bytes", format!("{{one}}{key}"), Value::utf8("x".repeat(200))).await.expect("evicts an entry");
     }
     let mut left = 0;
     for key in 0..50 {
@@ -186,7 +185,7 @@ async fn start_with(clocks: &[SetClock], dir: &Path) -> Vec<Grid> {
         peers.push(builder.start().await.expect("starts"));
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     peers
 }
@@ -208,7 +207,7 @@ async fn a_leader_with_a_slow_clock_shows_nothing_again_and_hides_nothing_early(
             .any(|(first, at, _)| *first == explained.first_slot && at == peer.address())
     });
     let leader = leader.expect("a peer leads it");
-    // Only the leader's clock goes on: it alone decides.
+    // Advance only the leader's clock, which alone decides expiry.
     clocks[leader].pass(3_000);
     assert_eq!(text(&client, "cache", "{x}old").await, None);
     client.put("cache", "{x}new", Value::utf8("2")).await.expect("puts");
@@ -237,12 +236,12 @@ async fn small_limits_are_refused_for_new_maps_only_and_accepted_limits_hold() {
     let builder = || Grid::builder().name("n1").listen(&listen).data(dir.path()).partitions(4);
     let small = MapOptions::default().max_entries(10).max_bytes(4_000).eviction(Eviction::Lru);
     let grid = builder().allow_small_map_limits().start().await.expect("starts");
-    grid.wait_ready(PATIENCE).await.expect("serves");
+    grid.wait_ready(TIMEOUT).await.expect("serves");
     create(&grid.client().await.expect("connects"), "old", small.clone()).await;
     grid.shutdown().await;
 
     let grid = builder().start().await.expect("starts again");
-    grid.wait_ready(PATIENCE).await.expect("serves");
+    grid.wait_ready(TIMEOUT).await.expect("serves");
     let client = grid.client().await.expect("connects");
     create(&client, "old", small.clone()).await;
     let spec = MapSpec::new("new", KeyCodec::Utf8, ValueCodec::Utf8).options(small.clone());
@@ -254,7 +253,7 @@ async fn small_limits_are_refused_for_new_maps_only_and_accepted_limits_hold() {
     create(&client, "large", MapOptions::default().max_entries(259).eviction(Eviction::Lru)).await;
     for (map, entries) in [("old", 12), ("exact", 10), ("large", 256)] {
         let put = |key| client.put(map, format!("k{key}"), Value::utf8("v"));
-        futures::future::try_join_all((0..500).map(put)).await.expect("makes room");
+        futures::future::try_join_all((0..500).map(put)).await.expect("evicts an entry");
         assert_eq!(client.size(map).await.expect("counts").entries, entries, "{map}");
     }
     grid.shutdown().await;

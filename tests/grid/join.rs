@@ -1,11 +1,11 @@
-//! Peers that join, leave and die while the grid is written to: every partition ends where it
-//! should be, and nothing that was acknowledged is lost.
+//! Peers join, leave and die under writes: every partition reaches its desired placement and no acknowledged write is
+//! lost.
 
 mod cut_off;
 mod deaths;
 mod newcomer;
 
-use crate::common::{self, PATIENCE, addresses, free_ports};
+use crate::common::{self, TIMEOUT, addresses, free_ports};
 use keystead::Grid;
 use keystead::client::{CallOptions, Client, ClientConfig};
 use keystead::clock;
@@ -32,7 +32,7 @@ fn peer(name: &str, listen: &str, seeds: &[String], dir: &Path) -> GridBuilder {
     builder.data(dir.join(name)).partitions(PARTITIONS)
 }
 
-/// Starts a peer whose moves begin soon.
+/// Starts a peer with short delays before moves.
 async fn start(name: &str, listen: &str, seeds: &[String], dir: &Path) -> Grid {
     peer(name, listen, seeds, dir)
         .adjust(|settings| {
@@ -52,7 +52,7 @@ async fn founders(count: usize, dir: &Path) -> (Vec<String>, Vec<Grid>) {
         peers.push(start(&format!("n{}", at + 1), listen, &seeds, dir).await);
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     (seeds, peers)
 }
@@ -60,13 +60,13 @@ async fn founders(count: usize, dir: &Path) -> (Vec<String>, Vec<Grid>) {
 async fn join(name: &str, seeds: &[String], dir: &Path) -> Grid {
     let listen = addresses(&free_ports(1)).remove(0);
     let peer = start(name, &listen, seeds, dir).await;
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     peer
 }
 
-/// Waits until the partitions are as wanted, as one peer sees them.
+/// Waits until the partitions, as `peer` sees them, satisfy `holds`.
 async fn until(peer: &Grid, what: &str, holds: impl Fn(&[PartitionInfo]) -> bool) -> Vec<PartitionInfo> {
-    let give_up = clock::Instant::now() + PATIENCE;
+    let give_up = clock::Instant::now() + TIMEOUT;
     loop {
         let partitions = peer.node().partitions().await.unwrap_or_default();
         if partitions.len() == PARTITIONS as usize && holds(&partitions) {
@@ -89,7 +89,7 @@ fn shares(partitions: &[PartitionInfo]) -> (BTreeMap<String, usize>, BTreeMap<St
     (held, led)
 }
 
-fn have_copies(partitions: &[PartitionInfo], copies: usize) -> bool {
+fn have_replicas(partitions: &[PartitionInfo], copies: usize) -> bool {
     partitions.iter().all(|p| p.replicas.len() == copies && p.leader.is_some())
 }
 
@@ -97,7 +97,7 @@ fn is_moving(partitions: &[PartitionInfo]) -> bool {
     partitions.iter().flat_map(|partition| &partition.replicas).any(|replica| replica.state != ReplicaState::Holding)
 }
 
-/// Writers that go on through everything, each with its own keys; they count what was acknowledged.
+/// Background writers, each with its own keys, that count their acknowledged writes.
 struct Writers {
     client: Client,
     stop: Arc<AtomicBool>,
@@ -132,7 +132,7 @@ impl Writers {
         common::until("the writers' progress", async || self.total.load(Ordering::Relaxed) >= before + 50).await;
     }
 
-    /// Ends the writers and reads everything back through this client.
+    /// Stops the writers and reads every acknowledged write back through this client.
     async fn finish(self, through: &Client) {
         self.stop.store(true, Ordering::Relaxed);
         for (writer, task) in self.tasks.into_iter().enumerate() {
@@ -158,11 +158,11 @@ async fn a_grid_grows_from_one_to_four_under_writes() {
     for (number, copies) in [(2, 2), (3, 3), (4, 3)] {
         writers.more().await;
         peers.push(join(&format!("n{number}"), &seeds, dir.path()).await);
-        until(&peers[0], "every partition has its copies", |partitions| {
+        until(&peers[0], "every partition has its replicas", |partitions| {
             let (held, led) = shares(partitions);
             let share = PARTITIONS as usize * copies / number;
             let name = format!("n{number}");
-            have_copies(partitions, copies)
+            have_replicas(partitions, copies)
                 && held.get(&name).is_some_and(|held| *held + 1 >= share)
                 && led.len() == number
         })
@@ -187,40 +187,40 @@ async fn a_removed_peer_gives_up_what_it_held_and_is_refused_when_it_comes_back(
     let writers = Writers::start(client.clone()).await;
     until(&peers[0], "the joiner leads", |partitions| shares(partitions).1.contains_key("n4")).await;
 
-    // Alive: what it holds moves away first; it is told, and ends.
+    // Removing a live peer first moves its replicas; the peer is then notified and exits.
     assert_eq!(client.remove_member("n9").await.expect_err("unknown").code, Code::NoSuchMember);
-    let removed = client.remove_member("n2").await.expect("is taken");
+    let removed = client.remove_member("n2").await.expect("is accepted");
     let leaves = peers.remove(1);
-    let ended = clock::timeout(PATIENCE, leaves.ended()).await.expect("it ends");
+    let ended = clock::timeout(TIMEOUT, leaves.ended()).await.expect("it ends");
     assert!(matches!(&ended, Ended::Failed(error) if error.code == Code::MemberRemoved), "{ended:?}");
     leaves.shutdown().await;
-    until(&peers[0], "three copies on the others", |partitions| {
-        have_copies(partitions, 3) && !shares(partitions).0.contains_key("n2")
+    until(&peers[0], "three replicas on the other peers", |partitions| {
+        have_replicas(partitions, 3) && !shares(partitions).0.contains_key("n2")
     })
     .await;
     let members = client.members().await.expect("members");
     assert!(members.len() == 3 && members.iter().all(|member| member.id != removed), "{members:#?}");
     writers.more().await;
 
-    // It comes back with its disk, and is refused; with an empty one it is a new member.
+    // The peer is rejected when it returns with its old disk. With an empty disk it joins as a new member.
     let back = start("n2", &seeds[1], &seeds, dir.path()).await;
-    let ended = clock::timeout(PATIENCE, back.ended()).await.expect("it ends");
+    let ended = clock::timeout(TIMEOUT, back.ended()).await.expect("it ends");
     assert!(matches!(&ended, Ended::Failed(error) if error.code == Code::MemberRemoved), "{ended:?}");
     back.shutdown().await;
     std::fs::remove_dir_all(dir.path().join("n2")).expect("its directory");
-    let anew = start("n2", &seeds[1], &seeds, dir.path()).await;
-    anew.wait_ready(PATIENCE).await.expect("serves");
-    until(&anew, "the new member leads", |partitions| shares(partitions).1.contains_key("n2")).await;
-    assert_ne!(anew.node().id(), removed);
+    let rejoined = start("n2", &seeds[1], &seeds, dir.path()).await;
+    rejoined.wait_ready(TIMEOUT).await.expect("serves");
+    until(&rejoined, "the new member leads", |partitions| shares(partitions).1.contains_key("n2")).await;
+    assert_ne!(rejoined.node().id(), removed);
 
-    // Drained while movement is paused: it keeps what it holds, and whoever asks is told why.
+    // A peer drained while movement is paused keeps its replicas, and the status reports why.
     client.pause_rebalance("a-test", false).await.expect("pauses");
     let held = shares(&client.partitions().await.expect("partitions")).0["n2"];
-    client.drain_member("n2", false).await.expect("is taken");
+    client.drain_member("n2", false).await.expect("is accepted");
     for _ in 0..10 {
         clock::sleep(Duration::from_millis(100)).await;
         let partitions = client.partitions().await.expect("partitions");
-        // Another move may have been under way when the pause came; that one rests.
+        // Another move may have been in flight when the pause began; it stays paused.
         let leaves =
             |replica: &keystead::node::ReplicaInfo| replica.name == "n2" && replica.state == ReplicaState::Leaving;
         let leaving = partitions.iter().flat_map(|partition| &partition.replicas).any(leaves);
@@ -232,9 +232,9 @@ async fn a_removed_peer_gives_up_what_it_held_and_is_refused_when_it_comes_back(
     let found = checkup.findings.iter().find(|finding| finding.kind == "paused");
     assert!(found.is_some_and(|finding| finding.what.contains("a-test")), "{checkup:#?}");
 
-    // It holds nothing, and stays a member.
+    // After the drain the peer has no replicas but remains a member.
     client.resume_rebalance().await.expect("resumes");
-    let give_up = clock::Instant::now() + PATIENCE;
+    let give_up = clock::Instant::now() + TIMEOUT;
     let moving = loop {
         if let Some(one) = client.rebalance().await.expect("answers").moves.pop() {
             break one;
@@ -242,13 +242,13 @@ async fn a_removed_peer_gives_up_what_it_held_and_is_refused_when_it_comes_back(
         assert!(clock::Instant::now() < give_up, "nothing moves");
     };
     assert_eq!((moving.leaving, moving.why), (vec!["n2".to_owned()], MoveReason::Drained));
-    until(&anew, "it is empty", |partitions| !shares(partitions).0.contains_key("n2")).await;
+    until(&rejoined, "it is empty", |partitions| !shares(partitions).0.contains_key("n2")).await;
     let members = client.members().await.expect("members");
     assert!(members.iter().any(|member| member.name == "n2" && member.state == MemberState::Draining));
-    client.drain_member("n2", true).await.expect("is taken");
-    until(&anew, "it holds its share again", |partitions| shares(partitions).1.contains_key("n2")).await;
+    client.drain_member("n2", true).await.expect("is accepted");
+    until(&rejoined, "it holds its share again", |partitions| shares(partitions).1.contains_key("n2")).await;
     writers.finish(&client).await;
-    anew.shutdown().await;
+    rejoined.shutdown().await;
     for peer in peers {
         peer.shutdown().await;
     }
@@ -275,9 +275,9 @@ impl Scatter for Tally {
     }
 }
 
-/// A job as its partition keeps it, as soon as it stands so.
+/// Polls a job's stored state until it satisfies `holds`.
 async fn job_seen(client: &Client, id: JobId, what: &str, holds: impl Fn(&JobInfo) -> bool) -> JobInfo {
-    let give_up = clock::Instant::now() + PATIENCE;
+    let give_up = clock::Instant::now() + TIMEOUT;
     loop {
         let job = client.job(id).await;
         match job {
@@ -288,7 +288,7 @@ async fn job_seen(client: &Client, id: JobId, what: &str, holds: impl Fn(&JobInf
     }
 }
 
-/// What a peer itself says to a scatter.
+/// Runs a scatter directly on `peer`, without a client's retries.
 async fn asked_of(peer: &Grid, name: &str) -> keystead::error::Result<ScatterAnswer> {
     let payload = TaskPayload { codec: ValueCodec::Json, data: "null".into() };
     let request = ScatterCall { name: name.into(), payload, id: 0, partial: false, parts: false, deadline_ms: 10_000 };
@@ -323,7 +323,7 @@ async fn start_with_task(name: &str, listen: &str, seeds: &[String], dir: &Path,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_peers_that_carry_the_tasks_lead_and_maps_go_on_without_them() {
+async fn only_peers_with_the_tasks_registered_lead_and_maps_work_without_them() {
     let dir = tempfile::tempdir().expect("a directory");
     let listen = addresses(&free_ports(5));
     let seeds = &listen[..3];
@@ -331,7 +331,7 @@ async fn only_peers_that_carry_the_tasks_lead_and_maps_go_on_without_them() {
     let first = start_with_task("first", &listen[1], seeds, dir.path(), true).await;
     let second = start_with_task("second", &listen[2], seeds, dir.path(), true).await;
     for peer in [&plain, &first, &second] {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = plain.client().await.expect("connects");
     client.create_map("m", KeyCodec::Bytes, ValueCodec::Msgpack, 0).await.expect("creates");
@@ -349,19 +349,19 @@ async fn only_peers_that_carry_the_tasks_lead_and_maps_go_on_without_them() {
     for part in ["plain", "tally", "first (alive)", "second (alive)"] {
         assert!(error.what.contains(part), "{part} in {error}");
     }
-    assert_eq!(asked_of(&plain, "nothing").await.expect_err("nobody carries it").code, Code::NoSuchTask);
-    // A client that begins with the plain peer asks another.
+    assert_eq!(asked_of(&plain, "nothing").await.expect_err("no peer has registered it").code, Code::NoSuchTask);
+    // A client that starts with the plain peer retries on another.
     for _ in 0..3 {
         assert_eq!(client.scatter_typed::<_, u32>("tally", &()).await, Ok(PARTITIONS));
     }
-    assert_eq!(client.run_job::<_, (u32, u32)>("errand", "k1", &7u32, PATIENCE).await, Ok((7, 1)));
+    assert_eq!(client.run_job::<_, (u32, u32)>("errand", "k1", &7u32, TIMEOUT).await, Ok((7, 1)));
 
     // Two more plain peers take over what the embedded ones held, one after the other.
     let more = [
         start_with_task("plain2", &listen[3], seeds, dir.path(), false).await,
         start_with_task("plain3", &listen[4], seeds, dir.path(), false).await,
     ];
-    // An election may let a plain peer in; it hands over.
+    // A plain peer may win an election; it then transfers leadership.
     until(&plain, "they hold something, and only embedded peers lead", |partitions| {
         let (held, led) = shares(partitions);
         let embedded = led.keys().all(|name| ["first", "second"].contains(&name.as_str()));
@@ -370,7 +370,7 @@ async fn only_peers_that_carry_the_tasks_lead_and_maps_go_on_without_them() {
     .await;
     first.shutdown().await;
     until(&plain, "its replicas are elsewhere", |partitions| {
-        have_copies(partitions, 3) && !shares(partitions).0.contains_key("first") && !is_moving(partitions)
+        have_replicas(partitions, 3) && !shares(partitions).0.contains_key("first") && !is_moving(partitions)
     })
     .await;
     second.shutdown().await;
@@ -382,44 +382,44 @@ async fn only_peers_that_carry_the_tasks_lead_and_maps_go_on_without_them() {
     let options = CallOptions { deadline: Some(Duration::from_secs(2)), ..CallOptions::default() };
     let payload = TaskPayload { codec: ValueCodec::Msgpack, data: rmp_serde::to_vec(&()).expect("encodes").into() };
     let op = || Op::Task { name: "count".into(), key: "k1".into(), payload: payload.clone(), id: 0 };
-    let mut error = client.execute(op(), options.clone()).await.expect_err("nobody carries it");
-    // What went out on a connection to the peer that has gone may have arrived there.
+    let mut error = client.execute(op(), options.clone()).await.expect_err("no peer has registered it");
+    // A request sent on a connection to the stopped peer has an unknown outcome.
     for _ in 0..10 {
         if error.code == Code::OutcomeUnknown {
-            error = client.execute(op(), options.clone()).await.expect_err("nobody carries it");
+            error = client.execute(op(), options.clone()).await.expect_err("no peer has registered it");
         }
     }
     assert_eq!(error.code, Code::TaskNotCarried, "{error}");
-    assert!(error.what.contains("first (away)") && error.what.contains("count"), "{error}");
-    let error = client.scatter_typed::<_, u32>("tally", &()).await.expect_err("nobody carries it");
-    assert!(error.code == Code::TaskNotCarried && error.what.contains("first (away)"), "{error}");
+    assert!(error.what.contains("first (unreachable)") && error.what.contains("count"), "{error}");
+    let error = client.scatter_typed::<_, u32>("tally", &()).await.expect_err("no peer has registered it");
+    assert!(error.code == Code::TaskNotCarried && error.what.contains("first (unreachable)"), "{error}");
 
-    // A job waits and says for whom; one that nobody ever carried ends.
+    // A job stays queued and names the peers it waits for. A job that no peer ever registered fails.
     let seven = || TaskPayload { codec: ValueCodec::Json, data: "7".into() };
-    let job = client.start_job("errand", "k1", seven(), PATIENCE * 2).await.expect("is kept");
+    let job = client.start_job("errand", "k1", seven(), TIMEOUT * 2).await.expect("is kept");
     let waiting = job_seen(&client, job.id, "waiting", |job| !job.text.is_empty()).await;
     assert_eq!((waiting.state, waiting.attempt), (JobState::Queued, 0), "{waiting:?}");
-    for part in ["errand", "first (away)", "second (away)"] {
+    for part in ["errand", "first (unreachable)", "second (unreachable)"] {
         assert!(waiting.text.contains(part), "{part} in {waiting:?}");
     }
-    let dropped = client.start_job("errand", "k1", seven(), PATIENCE * 2).await.expect("is kept");
+    let dropped = client.start_job("errand", "k1", seven(), TIMEOUT * 2).await.expect("is kept");
     job_seen(&client, dropped.id, "waiting", |job| !job.text.is_empty()).await;
     client.cancel_job(dropped.id).await.expect("cancels");
-    let unknown = client.start_job("nothing", "k1", seven(), PATIENCE).await.expect("is kept");
+    let unknown = client.start_job("nothing", "k1", seven(), TIMEOUT).await.expect("is kept");
     let unknown = job_seen(&client, unknown.id, "ended", |job| job.state.ended()).await;
     assert!(matches!(unknown.outcome, Some(Err(error)) if error.code == Code::NoSuchTask));
     let cancelled = job_seen(&client, dropped.id, "ended", |job| job.state.ended()).await;
     assert_eq!(cancelled.state, JobState::Cancelled);
 
-    // One comes back, and the task runs where it left off.
+    // When an embedded peer returns, the task continues from its previous state.
     let second = start_with_task("second", &listen[2], seeds, dir.path(), true).await;
-    second.wait_ready(PATIENCE).await.expect("serves");
-    // Plain peers lead yet: leaderships come over in time, or the answer says for whom it waits.
+    second.wait_ready(TIMEOUT).await.expect("serves");
+    // Plain peers still lead: either leadership moves in time, or the error names the peers that the scatter waits for.
     match asked_of(&second, "tally").await {
         Ok(partitions) => assert_eq!(partitions.failed, []),
         Err(error) => assert!([Code::TaskNotCarried, Code::PartitionsFailed].contains(&error.code), "{error}"),
     }
-    let give_up = clock::Instant::now() + PATIENCE;
+    let give_up = clock::Instant::now() + TIMEOUT;
     let count = loop {
         match client.submit::<_, i64>("count", "k1", &()).await {
             Ok(count) => break count,

@@ -1,6 +1,6 @@
-//! The log's disk use: bounded under sustained overwrites, and given back when the peer is idle.
+//! The log's disk usage stays bounded under sustained overwrites and shrinks when the peer is idle.
 
-// The test drives real peers by the real clock.
+// The test drives real peers in real time.
 #![allow(clippy::disallowed_methods, clippy::expect_used)]
 
 use keystead::Grid;
@@ -12,16 +12,16 @@ use std::time::Duration;
 const MIB: u64 = 1 << 20;
 const VALUE_BYTES: u64 = 256 << 10;
 const KEYS: u64 = 64;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn start(data: &Path, limit: Option<u64>) -> Grid {
     let listen = "127.0.0.1:0".to_owned();
     let config = NodeConfig { listen, data: data.into(), partitions: 16, replicas: 1, ..NodeConfig::default() };
-    // No checkpoint is ever due for another reason than the log's size.
+    // Only the log's size triggers checkpoints.
     let builder = Grid::builder().config(config).adjust(|settings| settings.housekeeping.checkpoint_bytes = u64::MAX);
     let peer =
         limit.into_iter().fold(builder, |builder, bytes| builder.log_limit(bytes)).start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     peer
 }
 
@@ -34,7 +34,7 @@ fn value(write: u64) -> Value {
     Value::utf8(format!("{write:08}").repeat(VALUE_BYTES as usize / 8))
 }
 
-/// Overwrites the keys in turn, at no more than 25 MiB/s; gives the log's greatest size.
+/// Overwrites the keys round-robin at up to 25 MiB/s and returns the log's peak size.
 async fn overwrite(peer: &Grid, data: &Path, writes: u64) -> u64 {
     let client = peer.client().await.expect("connects");
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
@@ -78,7 +78,7 @@ async fn an_idle_peer_gives_its_log_back() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, shrunk).await.expect("the log shrinks to one segment");
+    tokio::time::timeout(TIMEOUT, shrunk).await.expect("the log shrinks to one segment");
     has_the_last_values_after_a_restart(peer, dir.path(), writes).await;
 }
 

@@ -1,7 +1,6 @@
-//! Whole maps over three peers: pages of a scan while a leader goes, transactions, clearing,
-//! dropping.
+//! Whole-map operations on three peers: paged scans across a failover, transactions, clear and drop.
 
-use crate::common::{PATIENCE, addresses, free_ports, start_peer, start_three};
+use crate::common::{TIMEOUT, addresses, free_ports, start_peer, start_three};
 use futures::TryStreamExt;
 use grid_proto::keystead::v1::{self, kv_client::KvClient};
 use keystead::Grid;
@@ -33,7 +32,7 @@ async fn a_scan_goes_on_through_any_peer_while_a_leader_goes() {
     let written = fill(&client, "m", 3000).await;
     fill(&client, "other", 50).await;
 
-    // Every page through another peer than the last; one peer goes on the way.
+    // Fetch each page through a different peer, and stop one peer midway.
     let (mut found, mut token, mut pages) = (Vec::new(), None::<bytes::Bytes>, 0);
     loop {
         let alive: Vec<String> = peers.iter().map(|peer| peer.address().to_owned()).collect();
@@ -66,7 +65,7 @@ async fn a_scan_goes_on_through_any_peer_while_a_leader_goes() {
     assert!(local.entries.len() <= 1);
 
     let back = start_peer(&seeds, 1, dir.path(), 8).await;
-    back.wait_ready(PATIENCE).await.expect("serves");
+    back.wait_ready(TIMEOUT).await.expect("serves");
     let through = back.client().await.expect("connects");
     assert_eq!(through.clear("m").await.expect("clears"), 3000);
     assert_eq!(through.size("m").await.expect("sizes").entries, 0);
@@ -77,8 +76,8 @@ async fn a_scan_goes_on_through_any_peer_while_a_leader_goes() {
     }
 }
 
-/// Partitions without copies: when a peer is gone, so are its partitions.
-async fn start_uncopied(seeds: &[String], at: usize, dir: &Path) -> Grid {
+/// Starts a peer with one replica per partition, so that its partitions are unavailable when it stops.
+async fn start_unreplicated(seeds: &[String], at: usize, dir: &Path) -> Grid {
     let name = format!("n{}", at + 1);
     let peer = Grid::builder().name(&name).listen(&seeds[at]).seeds(seeds.iter().cloned()).data(dir.join(&name));
     peer.partitions(8).replicas(1).start().await.expect("starts")
@@ -90,14 +89,14 @@ async fn a_partition_that_is_gone_is_named_and_the_others_are_cleared() {
     let seeds = addresses(&free_ports(3));
     let mut peers = Vec::new();
     for at in 0..3 {
-        peers.push(start_uncopied(&seeds, at, dir.path()).await);
+        peers.push(start_unreplicated(&seeds, at, dir.path()).await);
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = peers[0].client().await.expect("connects");
     let written = fill(&client, "m", 400).await;
-    // The first partition's peer goes, with whatever else it has.
+    // Stop the peer that holds the first partition, and any other partitions it holds.
     let partitions = client.partitions().await.expect("lists");
     let gone = partitions[0].leader.clone().expect("is led");
     let lost = |key: &str| {
@@ -112,15 +111,15 @@ async fn a_partition_that_is_gone_is_named_and_the_others_are_cleared() {
 
     let config = ClientConfig { deadline: Duration::from_secs(3), ..ClientConfig::default() };
     let client = Client::connect(vec![peers[0].address().to_owned()], config).await.expect("connects");
-    let error = client.clear("m").await.expect_err("a partition is gone");
+    let error = client.clear("m").await.expect_err("a partition is unavailable");
     assert!(error.what.contains(&format!("{} entries were deleted, others stay", 400 - kept)), "{error}");
-    let back = start_uncopied(&seeds, at - 1, dir.path()).await;
-    back.wait_ready(PATIENCE).await.expect("serves");
+    let back = start_unreplicated(&seeds, at - 1, dir.path()).await;
+    back.wait_ready(TIMEOUT).await.expect("serves");
     let client = back.client().await.expect("connects");
     let left: BTreeSet<String> = client.scan("m", "").map_ok(|(key, _)| text(&key)).try_collect().await.expect("scans");
     assert!(left.len() == kept && left.iter().all(|key| lost(key)), "{left:?}");
 
-    // Over plain gRPC, without a stamp: as much as the time allows, and where to go on.
+    // Over plain gRPC without a stamp, each call clears what its deadline allows and returns a continuation token.
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", back.address())).expect("an address");
     let mut kv = KvClient::new(channel.connect().await.expect("connects"));
     let (mut deleted, mut token) = (0, bytes::Bytes::new());
@@ -148,7 +147,7 @@ async fn transactions_of_racing_clients_lose_no_update() {
     let first = peers[0].client().await.expect("connects");
     first.create_map("m", KeyCodec::Utf8, ValueCodec::I64, 0).await.expect("creates");
     let number = |value: &Value| i64::from_le_bytes(value.data[..].try_into().expect("8 bytes"));
-    // Moves one from `{t}a` to `{t}b`, again and again; the sum never changes.
+    // Repeatedly moves one unit from `{t}a` to `{t}b`; the sum never changes.
     let begun = first.transaction("m").put("{t}a", Value::i64(90)).put("{t}b", Value::i64(0)).commit().await;
     assert!(matches!(begun, Ok(Transacted::Written(_))));
     let mut workers = Vec::new();
@@ -185,7 +184,7 @@ async fn transactions_of_racing_clients_lose_no_update() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_map_is_gone_at_once_and_its_entries_soon() {
+async fn a_dropped_map_disappears_immediately_and_its_entries_soon_after() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_seeds, mut peers) = start_three(dir.path(), 4).await;
     let client = peers[0].client().await.expect("connects");
@@ -202,26 +201,26 @@ async fn a_dropped_map_is_gone_at_once_and_its_entries_soon() {
         assert_eq!(error.code, Code::NoSuchMap);
         assert_eq!(through.get("m", "k1").await.expect_err("dropped").code, Code::NoSuchMap);
     }
-    // Whoever missed the answer asks again, by name and id, through any peer, and is told the same.
+    // A retry by name and id, through any peer, gets the same response.
     for peer in &peers {
         assert_eq!(peer.node().drop_map("m", Some(dropped.id)).await.expect("drops"), (dropped.clone(), 0));
     }
     assert_eq!(client.drop_map("m").await.expect_err("there is none to drop").code, Code::NoSuchMap);
     assert_eq!(client.drop_map("never").await.expect_err("not there").code, Code::NoSuchMap);
 
-    // A later map of the same name is another one, whatever is left of the first.
+    // A new map of the same name is distinct, even if entries of the old one remain.
     let again = other.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
     assert!(again.id > dropped.id);
-    // A request for the first that comes late leaves the second alone.
+    // A late drop of the old map does not affect the new one.
     assert_eq!(peers[2].node().drop_map("m", Some(dropped.id)).await.expect("was dropped").0.id, dropped.id);
     assert_eq!(client.get("m", "k00001").await.expect("reads"), None);
     client.put("m", "k00001", Value::utf8("new")).await.expect("puts");
     let found: Vec<_> = client.scan("m", "").try_collect().await.expect("scans");
     assert_eq!(found.len(), 1);
 
-    // The entries go in the background, and the note some time after the last of them.
+    // The entries are deleted in the background, and the drop record some time after the last of them.
     let mut view = peers[2].node().watch_facts();
-    let gone = keystead::clock::timeout(PATIENCE, view.wait_for(|view| view.dropped.is_empty())).await;
+    let gone = keystead::clock::timeout(TIMEOUT, view.wait_for(|view| view.dropped.is_empty())).await;
     gone.expect("in time").expect("the node lives");
     let left = rows(client.partitions().await.expect("partitions"));
     assert!(left < 200, "{left} rows are left");
@@ -243,7 +242,7 @@ async fn a_write_to_an_unknown_map_is_answered_quickly_and_creates_it_when_asked
     let creating = ClientConfig { create_maps: true, ..ClientConfig::default() };
     let creating = Client::connect(seeds.clone(), creating).await.expect("connects");
     creating.put("made", "k", Value::utf8("v")).await.expect("creates and puts");
-    // Whoever is asked knows of it, though nobody waited for the news.
+    // Every peer finds the new map, although the client did not wait for the metadata to propagate.
     for peer in &peers {
         let through = peer.client().await.expect("connects");
         assert!(through.get("made", "k").await.expect("reads").is_some());
@@ -253,14 +252,14 @@ async fn a_write_to_an_unknown_map_is_answered_quickly_and_creates_it_when_asked
     }
 }
 
-/// An order as its first version has it.
+/// The first version of an order.
 #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 struct Order {
     item: String,
     pieces: u32,
 }
 
-/// And as a later one has it, in another program.
+/// A later version, as another program defines it.
 #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 struct LaterOrder {
     item: String,
@@ -279,7 +278,7 @@ async fn an_old_writer_beside_a_new_reader_on_different_peers() {
     old.put(&7, &Order { item: "mug".into(), pieces: 1 }).await.expect("puts");
     let noted = |present: Option<LaterOrder>| present.map(|order| LaterOrder { note: Some("gift".into()), ..order });
     new.update(&7, noted).await.expect("updates");
-    // Both change it at once, each what it knows of; nothing is lost.
+    // Both versions update the entry concurrently, each its known fields, and no update is lost.
     let more = async {
         for _ in 0..20 {
             old.update(&7, |order| order.map(|order| Order { pieces: order.pieces + 1, ..order }))

@@ -1,8 +1,8 @@
-//! Peers with a memory limit, through the client: states several times the limit, restarts, and
-//! what a peer says when nothing is left that could leave RAM.
+//! Peers with a memory limit, tested through the client: state several times the limit, restarts, and the error when
+//! nothing more can be evicted from RAM.
 #![allow(clippy::disallowed_methods)]
 
-use crate::common::{PATIENCE, addresses, free_ports};
+use crate::common::{TIMEOUT, addresses, free_ports};
 use keystead::Grid;
 use keystead::client::{CallOptions, Client};
 use keystead::config::Backend;
@@ -32,7 +32,7 @@ async fn start(seeds: &[String], at: usize, dir: &Path) -> Grid {
         .seeds(founders)
         .data(dir.join(format!("n{at}")))
         .partitions(4)
-        // The limit is below what the configuration takes, so that both are told by hand.
+        // The limit is below the configuration's minimum, so set it directly on the backend and the node.
         .ports(Ports::with_backend(Backend::Sled, Some(LIMIT)))
         .adjust(|settings| settings.memory = MemoryLimit::from(Some(LIMIT)))
         .start()
@@ -42,18 +42,18 @@ async fn start(seeds: &[String], at: usize, dir: &Path) -> Grid {
 
 async fn write(client: &Client, numbers: std::ops::Range<u32>, version: u8) {
     for first in numbers.clone().step_by(100) {
-        let lot = first..(first + 100).min(numbers.end);
-        let entries: Vec<_> = lot.map(|number| (key(number), value(number, version))).collect();
+        let chunk = first..(first + 100).min(numbers.end);
+        let entries: Vec<_> = chunk.map(|number| (key(number), value(number, version))).collect();
         client.put_many(MAP, entries).await.expect("acknowledged");
     }
 }
 
 async fn check(client: &Client, numbers: std::ops::Range<u32>, version: impl Fn(u32) -> u8) {
     for first in numbers.clone().step_by(100) {
-        let lot = first..(first + 100).min(numbers.end);
-        let keys: Vec<_> = lot.clone().map(key).collect();
+        let chunk = first..(first + 100).min(numbers.end);
+        let keys: Vec<_> = chunk.clone().map(key).collect();
         let found = client.get_many(MAP, &keys).await.expect("read");
-        for (number, found) in lot.zip(found) {
+        for (number, found) in chunk.zip(found) {
             assert_eq!(found.map(|stored| stored.value), Some(value(number, version(number))), "{}", key(number));
         }
     }
@@ -71,7 +71,7 @@ async fn a_state_four_times_the_limit_is_served_from_disk_and_survives_a_restart
     let dir = tempfile::tempdir().expect("a directory");
     let seeds = addresses(&free_ports(1));
     let grid = start(&seeds, 0, dir.path()).await;
-    grid.wait_ready(PATIENCE).await.expect("serves");
+    grid.wait_ready(TIMEOUT).await.expect("serves");
     let client = grid.client().await.expect("connects");
     client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Bytes, 0).await.expect("created");
     let entries = (4 * LIMIT / 1024) as u32;
@@ -79,10 +79,10 @@ async fn a_state_four_times_the_limit_is_served_from_disk_and_survives_a_restart
     write(&client, 0..entries / 8, 1).await;
     let version = |number| u8::from(number < entries / 8);
     check(&client, 0..entries, version).await;
-    assert!(metric(&grid, "rows_cold") > u64::from(entries) / 2, "most values are on disk alone");
+    assert!(metric(&grid, "rows_cold") > u64::from(entries) / 2, "most values are only on disk");
     assert!(metric(&grid, "memory_used_bytes") < LIMIT, "{}", metric(&grid, "memory_used_bytes"));
     assert!(metric(&grid, "memory_cold_reads_total") > 0);
-    // A read from the applied state, in one go.
+    // A single local read from the applied state.
     let keys: Vec<_> = (0..50).map(|number| key(number * 100).into()).collect();
     let op = Op::GetMany { map: MAP.to_owned(), keys };
     let options = CallOptions { read: ReadLevel::Local, ..CallOptions::default() };
@@ -94,7 +94,7 @@ async fn a_state_four_times_the_limit_is_served_from_disk_and_survives_a_restart
     grid.shutdown().await;
 
     let grid = start(&seeds, 0, dir.path()).await;
-    grid.wait_ready(PATIENCE).await.expect("serves again");
+    grid.wait_ready(TIMEOUT).await.expect("serves again");
     let client = grid.client().await.expect("connects");
     assert!(metric(&grid, "memory_used_bytes") < LIMIT);
     check(&client, 0..entries, version).await;
@@ -110,7 +110,7 @@ async fn three_peers_keep_within_their_limits_and_the_survivors_have_everything(
         peers.push(start(&seeds, at, dir.path()).await);
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = peers[0].client().await.expect("connects");
     client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Bytes, 0).await.expect("created");
@@ -130,7 +130,7 @@ async fn three_peers_keep_within_their_limits_and_the_survivors_have_everything(
     }
 }
 
-/// A grid of one that keeps all of its state in RAM, at most [`LIMIT`] of it, with an empty map.
+/// Starts a single-peer grid with an empty map. All its state stays in RAM, up to [`LIMIT`].
 async fn all_in_ram() -> (Grid, Client) {
     let grid = Grid::builder()
         .listen("127.0.0.1:0")
@@ -140,7 +140,7 @@ async fn all_in_ram() -> (Grid, Client) {
         .start()
         .await
         .expect("starts");
-    grid.wait_ready(PATIENCE).await.expect("serves");
+    grid.wait_ready(TIMEOUT).await.expect("serves");
     let client = grid.client().await.expect("connects");
     client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Bytes, 0).await.expect("created");
     (grid, client)
@@ -165,10 +165,10 @@ async fn memory_at_its_limit_refuses_writes_with_a_code_and_reads_and_deletions_
     for number in 0..written / 4 {
         assert!(client.delete(MAP, key(number)).await.expect("deleted").existed);
     }
-    let until = std::time::Instant::now() + PATIENCE;
+    let until = std::time::Instant::now() + TIMEOUT;
     while let Err(error) = client.put(MAP, key(0), value(0, 1)).await {
         assert_eq!(error.code, Code::MemoryFull, "{error}");
-        assert!(std::time::Instant::now() < until, "there is room, and writes are still refused");
+        assert!(std::time::Instant::now() < until, "writes are still refused although memory is free");
     }
     assert!(metric(&grid, "memory_refused_writes_total") > 0);
     grid.shutdown().await;
@@ -178,7 +178,7 @@ async fn memory_at_its_limit_refuses_writes_with_a_code_and_reads_and_deletions_
 async fn memory_at_its_limit_lets_a_map_that_evicts_exchange_its_entries() {
     const KEPT: u32 = 100;
     let (grid, client) = all_in_ram().await;
-    // Far from its own limit.
+    // The map stays far below its own limit.
     let options = MapOptions::default().max_entries(1 << 30).eviction(Eviction::Lru);
     let cache = MapSpec { options: Some(options), ..MapSpec::new("cache", KeyCodec::Utf8, ValueCodec::Bytes) };
     client.create_map_as(&cache).await.expect("created");
@@ -188,7 +188,7 @@ async fn memory_at_its_limit_lets_a_map_that_evicts_exchange_its_entries() {
     }
     let mut written = 0;
     for number in KEPT..2 * KEPT {
-        // To the limit, again and again: what others need comes and goes.
+        // Refill to the limit each time, because other memory use fluctuates.
         let refused = loop {
             match client.put(MAP, key(written), value(written, 0)).await {
                 Ok(_) => written += 1,
@@ -197,12 +197,12 @@ async fn memory_at_its_limit_lets_a_map_that_evicts_exchange_its_entries() {
             assert!(u64::from(written) < 2 * LIMIT / 1024, "nothing was refused");
         };
         assert_eq!(refused.code, Code::MemoryFull, "{refused}");
-        client.put("cache", cached(number), value(number, 0)).await.expect("another entry goes for it");
+        client.put("cache", cached(number), value(number, 0)).await.expect("evicts another entry");
         let found = client.get("cache", cached(number)).await.expect("read").expect("is there");
         assert_eq!(found.value, value(number, 0));
     }
     let evicted = metric(&grid, "entries_evicted_total");
-    assert!(evicted > 0, "nothing has gone");
+    assert!(evicted > 0, "nothing was evicted");
     assert_eq!(client.size("cache").await.expect("sized").entries, u64::from(2 * KEPT) - evicted);
     grid.shutdown().await;
 }

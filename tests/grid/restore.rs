@@ -1,6 +1,6 @@
 //! Data directories that are restored from older copies, duplicated or moved, and watch tokens that outlive a restore.
 
-use crate::common::{PATIENCE, addresses, free_ports, start_peer, start_three, until};
+use crate::common::{TIMEOUT, addresses, free_ports, start_peer, start_three, until};
 use keystead::Grid;
 use keystead::clock;
 use keystead::error::{Code, Error};
@@ -66,7 +66,7 @@ async fn rebuilt(peer: &Grid, old: &BTreeMap<GroupId, ReplicaId>) {
 }
 
 async fn ready(peer: &Grid) {
-    peer.wait_ready(PATIENCE).await.expect("ready");
+    peer.wait_ready(TIMEOUT).await.expect("ready");
 }
 
 async fn start_all(seeds: &[String], dir: &Path) -> Vec<Grid> {
@@ -220,7 +220,7 @@ async fn token_of(peer: &Grid, bound: bool) -> WatchToken {
 
 async fn refusal(peer: &Grid, token: WatchToken) -> Error {
     let mut watch = peer.watch("m").await.expect("connects").from(token).start();
-    let ended = clock::timeout(PATIENCE, async {
+    let ended = clock::timeout(TIMEOUT, async {
         loop {
             if let Err(error) = watch.next().await {
                 return error;

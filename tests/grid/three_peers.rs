@@ -1,6 +1,6 @@
 //! Three peers in one process, over the machine's network and disk.
 
-use crate::common::{self, PATIENCE, start_peer, start_three, until};
+use crate::common::{self, TIMEOUT, start_peer, start_three, until};
 use bytes::Bytes;
 use keystead::Grid;
 use keystead::client::{CallOptions, Client};
@@ -30,7 +30,7 @@ async fn three_peers_form_a_grid_and_keep_what_they_acknowledge() {
     assert_eq!(found.value, Value::utf8("v7"));
     assert_eq!(client.members().await.expect("members").len(), 3);
 
-    // One goes; the others still have everything, and take more.
+    // With one peer down, the others still have all data and accept writes.
     peers.remove(1).shutdown().await;
     for i in 0..200 {
         let found = client.get("m", format!("k{i}")).await.expect("gets").expect("is there");
@@ -38,9 +38,9 @@ async fn three_peers_form_a_grid_and_keep_what_they_acknowledge() {
     }
     client.put("m", "more", Value::utf8("x")).await.expect("puts");
 
-    // It comes back with its disk.
+    // The peer restarts on its old disk.
     let back = start_peer(&seeds, 1, dir.path(), 8).await;
-    back.wait_ready(PATIENCE).await.expect("serves again");
+    back.wait_ready(TIMEOUT).await.expect("serves again");
     let through = back.client().await.expect("connects");
     assert_eq!(through.get("m", "more").await.expect("gets").expect("is there").value, Value::utf8("x"));
     assert_eq!(back.node().partitions().await.expect("partitions").len(), 8);
@@ -50,7 +50,7 @@ async fn three_peers_form_a_grid_and_keep_what_they_acknowledge() {
     }
 }
 
-/// What a peer plans as soon as it holds so many others for dead.
+/// Returns the peer's rebalance plan once it considers `away` other peers unreachable.
 async fn planned(peer: &Grid, what_if: &WhatIf, away: usize) -> Preview {
     let client = peer.client().await.expect("connects");
     let look = async {
@@ -62,10 +62,10 @@ async fn planned(peer: &Grid, what_if: &WhatIf, away: usize) -> Preview {
             clock::sleep(Duration::from_millis(20)).await;
         }
     };
-    clock::timeout(PATIENCE, look).await.expect("gossip notices in time")
+    clock::timeout(TIMEOUT, look).await.expect("gossip notices in time")
 }
 
-/// With one replica each, the partitions of a peer need nobody else; the meta group has three voters.
+/// With one replica per partition, a peer's partitions need no other peer. The meta group has three voters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_grid_without_a_meta_leader_serves_its_maps_and_says_what_would_move() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -77,15 +77,15 @@ async fn a_grid_without_a_meta_leader_serves_its_maps_and_says_what_would_move()
         peers.push(peer.partitions(12).replicas(1).start().await.expect("starts"));
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = peers[0].client().await.expect("connects");
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
     let what_if = WhatIf { add: 1, weight: 1, ..WhatIf::default() };
-    // A partition is planned for once its row says that it has been formed.
+    // The planner considers a partition only after its placement row is marked as formed.
     let mut facts = peers[0].node().watch_facts();
     let formed = facts.wait_for(|view| view.placement.values().all(|placed| placed.row.formed));
-    drop(clock::timeout(PATIENCE, formed).await.expect("all are formed in time").expect("the peer runs"));
+    drop(clock::timeout(TIMEOUT, formed).await.expect("all are formed in time").expect("the peer runs"));
     let mut plans = Vec::new();
     for peer in &peers {
         let plan = planned(peer, &what_if, 0).await;
@@ -144,13 +144,13 @@ async fn a_peer_without_weight_is_a_member_that_forwards() {
         .start()
         .await
         .expect("starts");
-    joiner.wait_ready(PATIENCE).await.expect("serves");
+    joiner.wait_ready(TIMEOUT).await.expect("serves");
     let members = joiner.node().members().await.expect("members");
     assert_eq!(members.len(), 4, "{members:?}");
     let own = members.iter().find(|member| member.name == "n4").expect("the joiner");
     assert_eq!((own.replicas, own.state), (0, MemberState::Alive));
 
-    // Through the joiner alone, without going to the leader: it forwards.
+    // Send the request to the joining peer rather than to the leader; it must forward it.
     let read = |key: &str| {
         let op = Op::Get { map: "m".into(), key: key.to_owned().into() };
         let request = keystead::types::Request {
@@ -176,7 +176,7 @@ async fn a_peer_without_weight_is_a_member_that_forwards() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_local_read_names_its_applied_index() {
     let peer = Grid::builder().listen("127.0.0.1:0").partitions(2).memory().start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     fill(&client, "m", 3).await;
     let options = CallOptions { read: ReadLevel::Local, ..CallOptions::default() };
@@ -187,7 +187,7 @@ async fn a_local_read_names_its_applied_index() {
     peer.shutdown().await;
 }
 
-/// Changes one byte of an entry in the log, below what had been durable.
+/// Corrupts one byte of a log entry that was already durable.
 fn damage(data: &Path) {
     let needle = b"value-to-be-found-7";
     let log = data.join("log");
@@ -205,7 +205,7 @@ fn damage(data: &Path) {
 }
 
 async fn partitions_when(peer: &Grid, what: &str, holds: impl Fn(&[PartitionInfo]) -> bool) -> Vec<PartitionInfo> {
-    let until = clock::Instant::now() + PATIENCE;
+    let until = clock::Instant::now() + TIMEOUT;
     loop {
         let partitions = peer.node().partitions().await.unwrap_or_default();
         if holds(&partitions) {
@@ -232,9 +232,9 @@ async fn a_damaged_replica_is_replaced_on_its_own_node_under_a_new_id() {
     let after = partitions_when(&peers[0], "the placement names a new id", replaced).await;
     let changed = ids(&after).iter().zip(ids(&before)).filter(|(new, old)| *new != old).count();
     assert_eq!(changed, 1, "only the damaged replica is replaced: {before:?} {after:?}");
-    back.wait_ready(PATIENCE).await.expect("serves again");
+    back.wait_ready(TIMEOUT).await.expect("serves again");
 
-    // It votes under its new id: with another peer gone, the grid still works.
+    // The replica votes under its new id: the grid still works with another peer down.
     let new_id = ids(&after).into_iter().max().expect("an id");
     let group = after.iter().find(|partition| partition.replicas.iter().any(|replica| replica.replica == new_id));
     let group = group.expect("its partition").id.group();
@@ -248,7 +248,8 @@ async fn a_damaged_replica_is_replaced_on_its_own_node_under_a_new_id() {
     peers.remove(0).shutdown().await;
 }
 
-/// Changed to checkpoint and purge at once, so that a little work leaves only checkpoints behind.
+/// Starts a peer that checkpoints and purges immediately, so that after a few writes the data exists only in
+/// checkpoints.
 async fn start_eager(seeds: &[String], at: usize, dir: &Path) -> keystead::error::Result<Grid> {
     Grid::builder()
         .name(&format!("n{}", at + 1))
@@ -275,15 +276,15 @@ async fn a_replica_whose_state_is_gone_is_replaced_and_a_lost_log_stops_the_peer
         peers.push(start_eager(&seeds, at, dir.path()).await.expect("starts"));
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     fill(&peers[0].client().await.expect("connects"), "m", 60).await;
     let groups = [PartitionId(0).group(), PartitionId(1).group()];
     let forgets = |group: &GroupId| peers[2].node().purged_to(*group) > 0;
-    until("the log's forgetting", async || groups.iter().all(forgets)).await;
+    until("the log purge", async || groups.iter().all(forgets)).await;
     let before = peers[0].node().partitions().await.expect("partitions");
 
-    // The state goes, the log stays: every replica of the peer gets a new id, and the data comes back.
+    // Delete the state and keep the log: every replica of the peer gets a new id and its data is restored.
     peers.remove(2).shutdown().await;
     std::fs::remove_dir_all(dir.path().join("n3/state")).expect("the state's directory");
     let back = start_eager(&seeds, 2, dir.path()).await.expect("starts");
@@ -299,7 +300,7 @@ async fn a_replica_whose_state_is_gone_is_replaced_and_a_lost_log_stops_the_peer
     peers.remove(0).shutdown().await;
     check(&back.client().await.expect("connects"), "m", 60).await;
 
-    // The log goes, the identity stays: the peer must not vote again, and says so.
+    // Delete the log and keep the identity: the peer must not vote again, and reports an error.
     back.shutdown().await;
     for entry in std::fs::read_dir(dir.path().join("n3/log")).expect("the log's directory") {
         std::fs::File::create(entry.expect("an entry").path()).expect("truncates");
@@ -309,37 +310,38 @@ async fn a_replica_whose_state_is_gone_is_replaced_and_a_lost_log_stops_the_peer
     peers.remove(0).shutdown().await;
 }
 
-/// A peer of a grid of its own, whose checkpoints are files.
+/// Starts a single-peer grid whose checkpoints are files.
 async fn alone(data: &Path) -> Grid {
     let ports = Ports::with_backend(Backend::Memory, None);
     let peer = Grid::builder().name("n1").listen("127.0.0.1:0").data(data).partitions(1).ports(ports);
     let peer = peer.start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     peer
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_crash_left_of_a_replica_that_was_given_up_is_removed() {
+async fn leftover_state_of_a_retired_replica_is_removed_after_a_crash() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("n1");
     alone(&data).await.shutdown().await;
-    // As if the peer had died between a tombstone and the removal; and what the log knows nothing of.
-    let (group, given_up, unknown) = (GroupId(1), 99, 98);
+    // Simulate a crash between writing a tombstone and removing the state. Also add state that the log has no record
+    // of.
+    let (group, retired, unknown) = (GroupId(1), 99, 98);
     {
         let threads = Arc::new(SystemThreads);
         let (log, _) =
             SharedLog::open(Arc::new(StdDisk), threads, &data.join("log"), LogConfig::default()).expect("opens");
-        log.tombstone(group, given_up).await.expect("given up");
+        log.tombstone(group, retired).await.expect("is retired");
         log.shutdown().await;
         let backend = MemoryBackend::open(Arc::new(StdDisk), data.join("state")).expect("opens");
-        for replica in [given_up, unknown] {
+        for replica in [retired, unknown] {
             let none = Rows::All(&mut std::iter::empty());
             backend.checkpoint(ReplicaKey { group, replica }, none, &mut Bytes::new).expect("writes");
         }
     }
     let peer = alone(&data).await;
     let state = |replica| data.join("state").join(format!("snap-{}", ReplicaKey { group, replica }));
-    until("the removal", async || !state(given_up).exists()).await;
-    assert!(state(unknown).exists(), "nobody has given it up");
+    until("the removal", async || !state(retired).exists()).await;
+    assert!(state(unknown).exists(), "its replica id was never retired");
     peer.shutdown().await;
 }

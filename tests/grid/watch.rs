@@ -1,6 +1,6 @@
 //! Watches and replicated maps on three peers in one process.
 
-use crate::common::{self, PATIENCE, start_peer, start_three};
+use crate::common::{self, TIMEOUT, start_peer, start_three};
 use keystead::client::{Client, TypedChange, Watch};
 use keystead::clock;
 use keystead::error::Code;
@@ -15,12 +15,12 @@ async fn client(peer: &Grid) -> Client {
     peer.client().await.expect("connects")
 }
 
-/// The next message; a test that waits for ever fails here.
+/// The next message; panics on timeout.
 async fn next(watch: &mut Watch) -> WatchMessage {
-    clock::timeout(PATIENCE, watch.next()).await.expect("a message in time").expect("goes on")
+    clock::timeout(TIMEOUT, watch.next()).await.expect("a message in time").expect("the watch continues")
 }
 
-/// Messages until this many changes have come; marks and snapshots' entries do not count.
+/// Reads messages until `count` events have arrived. Progress marks do not count.
 async fn changes(watch: &mut Watch, count: usize) -> Vec<WatchEvent> {
     let mut found = Vec::new();
     while found.len() < count {
@@ -29,7 +29,7 @@ async fn changes(watch: &mut Watch, count: usize) -> Vec<WatchEvent> {
     found
 }
 
-/// What a consumer has seen, and that it was in order and each change once.
+/// A consumer's view of the map. Asserts that each change arrives once and in order.
 #[derive(Default)]
 struct Seen {
     entries: BTreeMap<String, String>,
@@ -90,13 +90,13 @@ async fn each_change_comes_once_and_in_order_while_leaders_die() {
             seen.take(&event);
             let key = String::from_utf8_lossy(&event.key).into_owned();
             let at: usize = seen.entries[&key].parse().expect("a number");
-            // No write of a key is left out: each is the next of its key.
+            // Each write must directly follow the previous write of its key.
             assert_eq!(at, last.get(&key).map_or_else(|| key[1..].parse().expect("a number"), |before| before + KEYS));
             last.insert(key, at);
         }
         if !killed && seen.changes > WRITES / 3 {
             killed = true;
-            // The peer that serves the watch goes, with the partitions that it leads.
+            // Stop the peer that serves the watch, which also leads some partitions.
             peers.remove(1).shutdown().await;
         }
     }
@@ -108,9 +108,9 @@ async fn each_change_comes_once_and_in_order_while_leaders_die() {
     changes(&mut watch, KEYS).await.iter().for_each(|event| seen.take(event));
     assert!(seen.entries.is_empty() && seen.changes == WRITES + KEYS, "{:?}", seen.entries);
 
-    // A token from long ago is good at a peer that has just come back, too: others have the rest.
+    // An old token also works at a peer that has just restarted: other peers have the older changes.
     let back = start_peer(&seeds, 1, dir.path(), 4).await;
-    back.wait_ready(PATIENCE).await.expect("serves again");
+    back.wait_ready(TIMEOUT).await.expect("serves again");
     let mut again = client(&back).await.watch("m").from(first.token).start();
     let mut replayed = Seen::default();
     changes(&mut again, WRITES + KEYS).await.iter().for_each(|event| replayed.take(event));
@@ -135,12 +135,12 @@ async fn alone(dir: &Path, limits: keystead::config::Limits) -> Grid {
     let config = keystead::config::NodeConfig { limits, ..Default::default() };
     let peer = Grid::builder().config(config).listen("127.0.0.1:0").partitions(2).data(dir);
     let peer = peer.start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     peer
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn behind_the_history_stands_a_code_and_a_snapshot_goes_on() {
+async fn a_compacted_token_fails_and_resumes_with_a_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let peer = small_history(dir.path()).await;
     let client = client(&peer).await;
@@ -153,7 +153,7 @@ async fn behind_the_history_stands_a_code_and_a_snapshot_goes_on() {
     }
     let mut late = client.watch("m").from(start.clone()).start();
     let error = loop {
-        match clock::timeout(PATIENCE, late.next()).await.expect("an end in time") {
+        match clock::timeout(TIMEOUT, late.next()).await.expect("an end in time") {
             Ok(message) => assert!(message.events.is_empty(), "there is a gap before {message:?}"),
             Err(error) => break error,
         }
@@ -161,13 +161,14 @@ async fn behind_the_history_stands_a_code_and_a_snapshot_goes_on() {
     assert_eq!(error.code, Code::Compacted);
     assert!(error.to_string().contains("KS7001"), "{error}");
 
-    // The same token with a snapshot: each partition begins anew, and ends with what is there.
+    // With a snapshot the same token works: each partition is reset and ends up with the current entries.
     let mut late = client.watch("m").from(start).snapshot().start();
     let mut seen = Seen::default();
     while seen.resets < 2 || seen.entries.len() < 50 {
         for event in next(&mut late).await.events {
             match event.kind {
-                // Of two partitions, one may begin anew behind the other: only its own are forgotten.
+                // The two partitions may be reset at different times, and a reset discards only that partition's
+                // entries.
                 WatchKind::Reset => seen.resets += 1,
                 _ => seen.take(&event),
             }
@@ -180,7 +181,7 @@ async fn behind_the_history_stands_a_code_and_a_snapshot_goes_on() {
     let gone = changes(&mut late, 1).await;
     assert_eq!(gone[0].kind, WatchKind::Removed(RemovalCause::Deleted));
 
-    // After a restart the history begins with what the log's replay gives, and resumes.
+    // After a restart, log replay rebuilds the change feed and the watch resumes.
     let token = late.token().expect("a token").clone();
     drop((late, client));
     peer.shutdown().await;
@@ -222,7 +223,7 @@ async fn a_snapshot_passes_over_into_changes_under_load() {
         }
     }
     writing.await.expect("wrote");
-    // What lies in the other partition may still be on its way.
+    // Events of the other partition may still be in flight.
     while seen.entries.len() != 201 || seen.entries.values().filter(|value| **value == "during").count() != 200 {
         for event in next(&mut watch).await.events {
             seen.take(&event);
@@ -240,17 +241,18 @@ async fn a_peer_without_replicas_serves_watches() {
     let map = peers[0].map::<str, u64>("typed").await.expect("opens");
     seeds.extend(common::addresses(&common::free_ports(1)));
     let joiner = start_peer(&seeds, 3, dir.path(), 4).await;
-    joiner.wait_ready(PATIENCE).await.expect("serves");
+    joiner.wait_ready(TIMEOUT).await.expect("serves");
     map.put("a", &1).await.expect("puts");
     let through = client(&joiner).await;
     let mut typed = through.watch("typed").snapshot().typed::<String, u64>();
-    let mut event = async || clock::timeout(PATIENCE, typed.next()).await.expect("in time").expect("goes on").change;
+    let mut event =
+        async || clock::timeout(TIMEOUT, typed.next()).await.expect("in time").expect("the watch continues").change;
     assert_eq!(event().await, TypedChange::Entry("a".to_owned(), 1));
     map.put("a", &2).await.expect("puts");
     assert_eq!(event().await, TypedChange::Put("a".to_owned(), 2));
     map.delete("a").await.expect("deletes");
     assert_eq!(event().await, TypedChange::Removed("a".to_owned(), RemovalCause::Deleted));
-    // One key, and what is refused.
+    // A single-key watch, then the error cases.
     let mut one = through.watch("typed").key("b").start();
     next(&mut one).await;
     map.put("c", &3).await.expect("puts");
@@ -270,7 +272,7 @@ async fn a_peer_without_replicas_serves_watches() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_end_of_a_snapshot_is_told_though_no_entry_comes_with_it() {
     let dir = tempfile::tempdir().expect("a directory");
-    // No report of progress comes to its help.
+    // Rule out a progress report, which would mask the failure.
     let limits = keystead::config::Limits { watch_progress_ms: 600_000, ..Default::default() };
     let peer = alone(dir.path(), limits).await;
     let client = client(&peer).await;
@@ -279,7 +281,7 @@ async fn the_end_of_a_snapshot_is_told_though_no_entry_comes_with_it() {
     peer.shutdown().await;
 }
 
-/// Two of the three peers follow, and hear of a commit later than the writer.
+/// Two of the three peers are followers, which learn of a commit later than the writer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_begins_behind_what_was_acknowledged_on_every_peer() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -325,7 +327,7 @@ async fn a_replicated_map_is_on_every_peer() {
         peers.push(peer.start().await.expect("starts"));
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = client(&peers[0]).await;
     let options = MapOptions::default().replicated();
@@ -335,21 +337,21 @@ async fn a_replicated_map_is_on_every_peer() {
     let mut newest = 0;
     for at in 0..50 {
         let written = client.put("rates", format!("k{at}"), Value::utf8(format!("rate {at}"))).await.expect("puts");
-        // All keys live in one partition, whatever they are: their revisions grow together.
+        // All keys are in one partition, so they share one revision sequence.
         assert!(written.revision > newest);
         newest = written.revision;
     }
     for peer in &peers {
-        // Every peer's own copy, once it has one's own last write.
-        let found = peer.get_local("rates", "k49", newest, PATIENCE).await.expect("reads");
+        // Read each peer's local replica once it includes the last write.
+        let found = peer.get_local("rates", "k49", newest, TIMEOUT).await.expect("reads");
         assert!(found.revision >= newest);
         assert_eq!(found.entry.expect("is there").value, Value::utf8("rate 49"));
-        let none = peer.get_local("rates", "none", 0, PATIENCE).await.expect("reads");
+        let none = peer.get_local("rates", "none", 0, TIMEOUT).await.expect("reads");
         assert_eq!((none.entry, none.revision >= newest), (None, true));
     }
-    // The grid's own read agrees, and so does a scan's worth of gets by their keys.
+    // A regular read returns the same value.
     assert_eq!(client.get("rates", "k7").await.expect("gets").expect("is there").value, Value::utf8("rate 7"));
-    // Tasks read the copy wherever their keys live.
+    // Tasks read the local replica, whichever partition their key is in.
     for at in 0..20 {
         let rate: String = client.submit("enrich", format!("event {at}"), &format!("k{at}")).await.expect("runs");
         assert_eq!(rate, format!("rate {at}"));
@@ -358,7 +360,7 @@ async fn a_replicated_map_is_on_every_peer() {
     assert!(deleted.existed && deleted.revision > newest);
     let gone = client.get_local("rates", "k1", deleted.revision).await.expect("reads");
     assert_eq!(gone.entry, None);
-    let plain = peers[0].get_local("enriched", "x", 0, PATIENCE).await.expect_err("is not replicated");
+    let plain = peers[0].get_local("enriched", "x", 0, TIMEOUT).await.expect_err("is not replicated");
     assert_eq!(plain.code, Code::NoLocalCopy);
     for peer in peers {
         peer.shutdown().await;

@@ -1,6 +1,6 @@
 //! Memory stays bounded: backpressure reaches the source, large state goes to disk, and a cancel frees everything.
 
-use crate::common::{PATIENCE, until};
+use crate::common::{TIMEOUT, until};
 use crate::peers::{PARTITIONS, Peers, report_until, stage};
 use keystead::clock::timeout;
 use keystead::node::GridService;
@@ -33,7 +33,7 @@ async fn a_subscriber_that_does_not_read_stops_its_source_and_no_other_pipeline(
     report_until(&blocked, "backpressure", is_blocked).await;
 
     let other = peers.grid(0).launch("other", &()).await.expect("launches");
-    timeout(PATIENCE, other.wait()).await.expect("ends").expect("finishes");
+    timeout(TIMEOUT, other.wait()).await.expect("ends").expect("finishes");
     assert_eq!(other.state("count").get(&1_u64).await.expect("answers"), Some(5_000));
     let stopped_at = GENERATED.load(SeqCst);
     assert!(stopped_at * EVENT_BYTES < 20 << 20, "{stopped_at} events are in flight");
@@ -65,7 +65,7 @@ async fn state_that_is_larger_than_the_memory_limit_goes_to_disk_and_comes_back(
     };
     let peers = Peers::start(1, |builder| builder.memory_limit(LIMIT).pipeline("large", large)).await;
     let running = peers.grid(0).launch("large", &()).await.expect("launches");
-    let report = timeout(4 * PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    let report = timeout(4 * TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
     assert!(stage(&report, "first").state_bytes > LIMIT);
     let state: Vec<(u64, (u64, String))> = running.state("first").scan().collect().await.expect("scans");
     assert!(state.len() as u64 == KEYS && state.iter().all(|(key, value)| *value == (key + KEYS, text(*key))));

@@ -1,6 +1,6 @@
 //! A panic, a poison event, a full map and a failing sink stay within their pipeline and lose nothing.
 
-use crate::common::{PATIENCE, until};
+use crate::common::{TIMEOUT, until};
 use crate::peers::{Peers, report_until, stage};
 use keystead::GridBuilder;
 use keystead::client::TypedOptions;
@@ -45,7 +45,7 @@ async fn a_panic_stops_the_pipeline_in_front_of_the_event_and_a_resume_loses_not
     let is_broken = Arc::new(AtomicBool::new(true));
     let peers = Peers::start(1, |builder| sums(builder, is_broken.clone())).await;
     let running = peers.grid(0).launch("sums", &false).await.expect("launches");
-    let error = timeout(PATIENCE, running.wait()).await.expect("stops").expect_err("fails");
+    let error = timeout(TIMEOUT, running.wait()).await.expect("stops").expect_err("fails");
     assert!(
         error.code == Code::TaskPanicked && error.what.contains("poison") && error.place.contains("sum"),
         "{error}"
@@ -55,7 +55,7 @@ async fn a_panic_stops_the_pipeline_in_front_of_the_event_and_a_resume_loses_not
 
     is_broken.store(false, SeqCst);
     running.resume().await.expect("resumes");
-    timeout(PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
     let totals = peers.grid(0).map::<u64, u64>("totals").await.expect("opens");
     for key in 0..KEYS {
         assert_eq!(totals.get(&key).await.expect("answers"), Some(total(key, |_| true)));
@@ -66,7 +66,7 @@ async fn a_panic_stops_the_pipeline_in_front_of_the_event_and_a_resume_loses_not
 async fn poison_events_become_dead_letters_and_leave_no_trace_in_state_or_counters() {
     let peers = Peers::start(1, |builder| sums(builder, Arc::new(AtomicBool::new(true)))).await;
     let running = peers.grid(0).launch("sums", &true).await.expect("launches");
-    let report = timeout(PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    let report = timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
     let mut state: Vec<(u64, (u64, u64))> = running.state("sum").scan().collect().await.expect("scans");
     state.sort_unstable();
     let expected = (0..KEYS).map(|key| (key, (total(key, |number| number % 1_000 != 777), EVENTS - KEYS + key)));
@@ -87,13 +87,13 @@ async fn a_full_map_stops_the_pipeline_and_a_larger_one_takes_the_rest() {
     let options = TypedOptions { map: Some(MapOptions::default().max_entries(8)), ..TypedOptions::default() };
     peers.grid(0).map_with::<u64, u64, keystead::client::Msgpack>("small", options).await.expect("creates");
     let running = peers.grid(0).launch("fill", &()).await.expect("launches");
-    let error = timeout(PATIENCE, running.wait()).await.expect("stops").expect_err("fails");
+    let error = timeout(TIMEOUT, running.wait()).await.expect("stops").expect_err("fails");
     assert_eq!(error.code, Code::MapFull, "{error}");
     let written = stage(&running.show().await.expect("shows"), "fill").events_in;
 
     peers.client().await.drop_map("small").await.expect("drops");
     running.resume().await.expect("resumes");
-    let report = timeout(PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    let report = timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
     let size = peers.grid(0).map::<u64, u64>("small").await.expect("opens").size().await.expect("counts");
     assert_eq!((stage(&report, "fill").events_in, written + size.entries), (200, 200));
 }
@@ -147,7 +147,7 @@ async fn an_evicting_map_takes_more_keys_in_one_step_than_it_holds() {
     let options = TypedOptions { map, ..TypedOptions::default() };
     let cache = peers.grid(0).map_with::<u64, u64, keystead::client::Msgpack>("cache", options).await.expect("creates");
     let running = peers.grid(0).launch("fill", &()).await.expect("launches");
-    timeout(PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
     assert_eq!(cache.get(&1_999).await.expect("answers"), Some(1_999));
     assert!((40..=100).contains(&cache.size().await.expect("counts").entries));
 }
@@ -171,7 +171,7 @@ async fn pausing_and_resuming_while_steps_are_in_flight_doubles_nothing() {
         running.resume().await.expect("resumes");
     }
     pusher.finish().await.expect("ends");
-    timeout(PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
     let each: Vec<(u64, u64)> = running.state("each").scan().collect().await.expect("scans");
     assert!(each.len() == 100 && each.iter().all(|(_, count)| *count == 20), "{each:?}");
     assert_eq!(running.state("all").get(&0_u64).await.expect("answers"), Some(2_000));
@@ -186,6 +186,6 @@ async fn a_source_stops_exactly_in_front_of_a_bad_event() {
     };
     let peers = Peers::start(1, |builder| builder.pipeline("checked", define)).await;
     let running = peers.grid(0).launch("checked", &()).await.expect("launches");
-    let error = timeout(PATIENCE, running.wait()).await.expect("stops").expect_err("fails");
+    let error = timeout(TIMEOUT, running.wait()).await.expect("stops").expect_err("fails");
     assert_eq!((error.code, running.state("count").get(&0_u64).await), (Code::TaskFailed, Ok(Some(700))));
 }

@@ -1,7 +1,7 @@
 //! Embedded peers, each on a runtime of its own, so that one can be killed: its tasks stop at once and its sockets
 //! close, without a leadership transfer or a goodbye.
 
-use crate::common::{PATIENCE, addresses, free_ports, until};
+use crate::common::{TIMEOUT, addresses, free_ports, until};
 use keystead::client::{Client, RunningPipeline};
 use keystead::stream::{PipelineReport, StageReport};
 use keystead::{Grid, GridBuilder};
@@ -31,7 +31,7 @@ impl Peers {
             peers.add(&register).await;
         }
         for at in 0..founders {
-            peers.grid(at).wait_ready(PATIENCE).await.expect("serves");
+            peers.grid(at).wait_ready(TIMEOUT).await.expect("serves");
         }
         peers
     }

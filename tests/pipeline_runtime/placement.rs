@@ -1,6 +1,6 @@
 //! Instances move with their partitions, and partitions are led by peers whose code fits the pipeline.
 
-use crate::common::{PATIENCE, until};
+use crate::common::{TIMEOUT, until};
 use crate::peers::{PARTITIONS, Peers, report_until, stage};
 use keystead::GridBuilder;
 use keystead::clock::timeout;
@@ -47,7 +47,7 @@ async fn no_state_is_read_over_the_network_through_a_join_and_a_drain() {
     until("the end of the drain", async || (round().await, peers.leads(0) == 0).1).await;
     round().await;
     pusher.finish().await.expect("ends");
-    timeout(PATIENCE, running.wait()).await.expect("ends").expect("finishes");
+    timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
 
     let mut spent: Vec<(u64, u64)> = running.state("spent").scan().collect().await.expect("scans");
     spent.sort_unstable();

@@ -1,6 +1,6 @@
 //! Watermarks and timers when nothing else happens: idle sources, and partitions that are parked.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::peers::Peers;
 use keystead::clock::timeout;
 use keystead::stream::*;
@@ -24,7 +24,7 @@ async fn an_idle_source_stops_holding_windows_back() {
     }
     busy.flush().await.expect("commits");
     let mut windows = running.subscribe::<Windowed<u64, u64>>("out");
-    let first = timeout(PATIENCE, windows.next()).await.expect("fires").expect("reads").expect("a window");
+    let first = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
     assert_eq!((first.start, first.value), (Timestamp(0), 2));
 }
 
@@ -48,7 +48,7 @@ async fn windows_on_the_clock_fire_without_further_events_and_after_their_leader
     for sink in ["a", "b"] {
         let (mut windows, mut fired) = (running.subscribe::<Windowed<u64, u64>>(sink), Vec::new());
         while fired.len() < 40 {
-            let window = timeout(PATIENCE, windows.next()).await.expect("fires").expect("reads").expect("a window");
+            let window = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
             fired.push((window.key, window.value));
         }
         fired.sort_unstable();

@@ -1,7 +1,7 @@
 //! Pushing, subscribing and querying state, through the Rust client and the commands.
 
 use crate::commands::Shell;
-use crate::common::{PATIENCE, addresses, free_ports, until};
+use crate::common::{TIMEOUT, addresses, free_ports, until};
 use keystead::Grid;
 use keystead::client::{Client, ClientConfig, RunningPipeline};
 use keystead::error::Code;
@@ -31,9 +31,9 @@ async fn launched(count: usize, dir: &Path) -> (Vec<Grid>, RunningPipeline) {
         peers.push(peer.partitions(4).pipeline("spending", spending).start().await.expect("starts"));
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
-    let config = ClientConfig { deadline: PATIENCE, ..ClientConfig::default() };
+    let config = ClientConfig { deadline: TIMEOUT, ..ClientConfig::default() };
     let client = Client::connect(seeds, config).await.expect("connects");
     (peers, client.pipelines().launch("spending", &()).await.expect("launches"))
 }

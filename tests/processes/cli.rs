@@ -1,7 +1,7 @@
-//! The commands as processes against a peer in this one: `watch`, `get --local`, jobs, cancelling,
-//! `scan`, and what wrong usage is told.
+//! Runs commands as child processes against an in-process peer: `watch`, `get --local`, jobs, cancellation, `scan` and
+//! usage errors.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use keystead::Grid;
 use keystead::clock;
 use keystead::compute::{Cursor, JobContext, PartitionScan, ResultMap, Scatter, TaskError};
@@ -20,7 +20,7 @@ pub(super) async fn peer(partitions: u32) -> Grid {
 
 async fn started(peer: GridBuilder) -> Grid {
     let peer = peer.name("n1").listen("127.0.0.1:0").memory().start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     peer
 }
 
@@ -30,20 +30,20 @@ pub(super) fn command(peer: &Grid, arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs a command to its end; a test that waits for ever fails here.
+/// Runs a command to completion; panics on timeout.
 async fn run(peer: &Grid, arguments: &[&str]) -> Output {
-    let output = clock::timeout(PATIENCE, command(peer, arguments).output()).await;
-    output.unwrap_or_else(|_| panic!("{arguments:?} does not end")).expect("runs")
+    let output = clock::timeout(TIMEOUT, command(peer, arguments).output()).await;
+    output.unwrap_or_else(|_| panic!("{arguments:?} timed out")).expect("runs")
 }
 
-/// What a command that succeeds prints.
+/// Runs a command that must succeed and returns its standard output.
 pub(super) async fn out(peer: &Grid, arguments: &[&str]) -> String {
     let output = run(peer, arguments).await;
     assert!(output.status.success(), "{arguments:?}: {output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Exit status and words of a command that fails.
+/// Returns the exit status and standard error of a failing command.
 pub(super) async fn refused(peer: &Grid, arguments: &[&str]) -> (i32, String) {
     let output = run(peer, arguments).await;
     (output.status.code().expect("a status"), String::from_utf8(output.stderr).expect("text"))
@@ -54,11 +54,11 @@ pub(super) fn json(line: &str) -> Json {
 }
 
 async fn next_line(lines: &mut Lines<BufReader<ChildStdout>>) -> String {
-    let line = clock::timeout(PATIENCE, lines.next_line()).await.expect("a line in time");
-    line.expect("reads").expect("goes on")
+    let line = clock::timeout(TIMEOUT, lines.next_line()).await.expect("a line in time");
+    line.expect("reads").expect("the output continues")
 }
 
-/// A watch that runs, and has said by its first token that it has begun.
+/// Starts a watch and waits for its first token, which shows that it is running.
 pub(super) async fn begun(peer: &Grid, arguments: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
     let mut child = command(peer, arguments).stdout(Stdio::piped()).spawn().expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("is piped")).lines();
@@ -74,7 +74,7 @@ async fn watch_prints_what_is_there_and_every_change_and_goes_on_by_its_token() 
     client.put("m", "a", Value::utf8("1")).await.expect("puts");
     assert_eq!(out(&peer, &["watch", "m", "--snapshot", "--count", "1"]).await, "entry a 1\n");
 
-    // While it runs: each change as it comes, and behind each the token to go on from.
+    // A running watch prints each change, followed by a resume token.
     let (mut child, mut lines) = begun(&peer, &["watch", "m", "--tokens"]).await;
     client.put("m", "a", Value::utf8("2")).await.expect("puts");
     let mut seen = Vec::new();
@@ -88,7 +88,7 @@ async fn watch_prints_what_is_there_and_every_change_and_goes_on_by_its_token() 
     let token = seen[1].strip_prefix("token ").expect("a token").to_owned();
     child.kill().await.expect("ends");
 
-    // What happened meanwhile, from the token on.
+    // Resuming from the token yields the changes made in the meantime.
     client.delete("m", "a").await.expect("deletes");
     client.put("m", "b", Value::utf8("3")).await.expect("puts");
     let text = out(&peer, &["watch", "m", "--from", &token, "--count", "2"]).await;
@@ -99,7 +99,7 @@ async fn watch_prints_what_is_there_and_every_change_and_goes_on_by_its_token() 
     assert_eq!((&lines[1]["value"], &lines[1]["codec"], &lines[1]["key"]), (&"3".into(), &"utf8".into(), &"b".into()));
     assert!(lines[1]["revision"].as_u64() > lines[0]["revision"].as_u64() && lines[1]["time_ms"].as_u64() > Some(0));
 
-    // One key, or those with a prefix, and nothing else.
+    // A key or prefix filter excludes all other keys.
     for keys in [["--key", "b2"], ["--prefix", "b2"]] {
         let (_child, mut lines) = begun(&peer, &["watch", "m", "--tokens", keys[0], keys[1]]).await;
         client.put("m", "b", Value::utf8("x")).await.expect("puts");
@@ -129,10 +129,10 @@ async fn get_local_reads_the_peers_own_copy_of_a_replicated_map() {
     assert_eq!((&shown["value"], &shown["codec"], &shown["map"]), (&"1.08".into(), &"utf8".into(), &"rates".into()));
     assert_eq!((shown["revision"].to_string(), shown["copy_revision"].to_string()), (revision.clone(), revision));
 
-    // A copy that is not as new as it must be says of which revision it is.
+    // If the local replica is too stale, the error reports its revision.
     let late = ["get", "rates", "EUR", "--local", "--at-least", "999999", "--timeout", "1"];
     let (status, said) = refused(&peer, &late).await;
-    assert!(status == 1 && said.contains("KS3007") && said.contains("not of 999999"), "{status}: {said}");
+    assert!(status == 1 && said.contains("KS3007") && said.contains("has not reached 999999"), "{status}: {said}");
     let (status, said) = refused(&peer, &["get", "rates", "USD", "--local"]).await;
     assert!(status == 3 && said.contains("KS2003"), "{status}: {said}");
     out(&peer, &["put", "orders", "42", "open"]).await;
@@ -146,7 +146,7 @@ async fn get_local_reads_the_peers_own_copy_of_a_replicated_map() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_printed_is_for_people() {
     let peer = peer(4).await;
-    // Without a command the help, and at its end what is wrong.
+    // A missing command prints the help, followed by the error.
     for nothing in [&[][..], &["rebalance"], &["job"]] {
         let (status, said) = refused(&peer, nothing).await;
         assert!(status == 2 && said.contains("Usage: keystead"), "{status}: {said}");
@@ -161,7 +161,7 @@ async fn what_is_printed_is_for_people() {
     let deleted = json(&out(&peer, &["delete", "m", "k", "--json"]).await);
     assert_eq!((&deleted["existed"], &deleted["revision"]), (&true.into(), &2.into()));
 
-    // What failed alike on all partitions is said once, and once more at the end.
+    // An error common to all partitions is printed once, and again in the final summary.
     let output = run(&peer, &["broadcast", "nope"]).await;
     let (printed, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(printed.starts_with("0-3    KS2002: ") && printed.lines().count() == 1, "{printed}");
@@ -177,14 +177,14 @@ async fn double(_: JobContext, number: i64) -> Result<i64, TaskError> {
     }
 }
 
-/// Goes on until it is asked to end.
+/// Runs until it is cancelled.
 async fn hang(job: JobContext, (): ()) -> Result<(), TaskError> {
     job.progress(0.5, "half of it");
     job.ending().await;
     Ok(job.check()?)
 }
 
-/// Reads the map again and again, for ever; says when it has begun.
+/// Reads the map in an endless loop and signals when it has started.
 struct Endless(Arc<Notify>);
 
 impl Scatter for Endless {
@@ -222,10 +222,10 @@ async fn jobs_are_started_waited_for_and_cancelled() {
     let shown = json(&String::from_utf8(output.stdout).expect("text"));
     assert!(output.status.code() == Some(1) && shown["state"] == "failed", "{shown}");
 
-    // One that is not waited for: its id, how it stands, its end.
+    // A job started without `--wait`: get its id, check its status, cancel it.
     let id = out(&peer, &["job", "start", "hang", "--key", "k"]).await.trim().to_owned();
     let status = async || json(&out(&peer, &["job", "status", &id, "--json"]).await);
-    let until = clock::Instant::now() + PATIENCE;
+    let until = clock::Instant::now() + TIMEOUT;
     let mut shown = status().await;
     while shown["progress"] != 0.5 {
         assert!(clock::Instant::now() < until, "{shown}");
@@ -256,9 +256,9 @@ async fn what_runs_is_cancelled_by_its_id() {
     out(&peer, &["put", "m", "k", "v"]).await;
     let scatter = ["scatter", "endless", "--payload", "\"m\"", "--id", "4711"];
     let child = command(&peer, &scatter).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("starts");
-    clock::timeout(PATIENCE, begun.notified()).await.expect("begins");
+    clock::timeout(TIMEOUT, begun.notified()).await.expect("begins");
     assert_eq!(out(&peer, &["cancel", "4711"]).await, "1 peers know\n");
-    let ended = clock::timeout(PATIENCE, child.wait_with_output()).await.expect("ends").expect("is waited for");
+    let ended = clock::timeout(TIMEOUT, child.wait_with_output()).await.expect("ends").expect("is waited for");
     let said = String::from_utf8(ended.stderr).expect("text");
     assert!(ended.status.code() == Some(1) && said.contains("KS4008"), "{said}");
     let shown = json(&out(&peer, &["cancel", "4712", "--json"]).await);
@@ -276,7 +276,7 @@ async fn errors_are_objects_for_machines_and_a_scan_keeps_an_entry_on_its_line()
     let error = json(&said)["error"].clone();
     assert_eq!((status, &error["exit_status"], &error["code"]), (3, &3.into(), &"KS2003".into()), "{said}");
     assert!(error["what"].as_str().is_some_and(|what| !what.is_empty()), "{said}");
-    // Also what is no command at all.
+    // Usage errors are JSON too.
     let (status, said) = refused(&peer, &["get", "m", "k", "--jsn", "--json"]).await;
     assert_eq!((status, &json(&said)["error"]["code"]), (2, &"KS1007".into()), "{said}");
     // A key may look like the option.

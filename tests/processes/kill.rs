@@ -1,6 +1,6 @@
-//! Peers as processes, killed without warning: what was acknowledged is there afterwards.
+//! Acknowledged writes survive a SIGKILL of all peer processes.
 
-use crate::common::{self, PATIENCE, addresses, free_ports};
+use crate::common::{self, TIMEOUT, addresses, free_ports};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock;
 use keystead::types::{KeyCodec, Value, ValueCodec};
@@ -20,7 +20,7 @@ fn start(seeds: &[String], at: usize, dir: &Path) -> PeerProcess {
 }
 
 async fn connect(seeds: &[String]) -> Client {
-    let until = clock::Instant::now() + PATIENCE;
+    let until = clock::Instant::now() + TIMEOUT;
     loop {
         match Client::connect(seeds.to_vec(), ClientConfig::default()).await {
             Ok(client) => return client,
@@ -30,9 +30,9 @@ async fn connect(seeds: &[String]) -> Client {
     }
 }
 
-/// Tries until the grid answers: it may be forming, or electing.
+/// Retries until the grid responds; it may be bootstrapping or electing leaders.
 async fn eventually<T, F: Future<Output = keystead::error::Result<T>>>(what: &str, attempt: impl Fn() -> F) -> T {
-    let until = clock::Instant::now() + PATIENCE;
+    let until = clock::Instant::now() + TIMEOUT;
     loop {
         match attempt().await {
             Ok(done) => return done,
@@ -43,14 +43,14 @@ async fn eventually<T, F: Future<Output = keystead::error::Result<T>>>(what: &st
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_survives_the_death_of_all_peers_at_once() {
+async fn acknowledged_writes_survive_killing_all_peers() {
     let dir = tempfile::tempdir().expect("a directory");
     let seeds = addresses(&free_ports(3));
     let mut peers: Vec<PeerProcess> = (0..3).map(|at| start(&seeds, at, dir.path())).collect();
     let client = connect(&seeds).await;
     eventually("the map", || client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0)).await;
 
-    // Eight writers, each with its own keys, until the grid is gone under them.
+    // Eight writers, each with its own keys, run until the grid is killed.
     let stop = Arc::new(AtomicBool::new(false));
     let total = Arc::new(AtomicU64::new(0));
     let writers: Vec<_> = (0..8)

@@ -1,6 +1,6 @@
 //! Runs the shell blocks of the guides against real peers. The Rust blocks are doctests (`src/lib.rs`).
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::process::peers;
 use keystead::clock;
 use std::path::Path;
@@ -26,11 +26,11 @@ async fn bash(script: &str, dir: &Path, endpoint: &str) -> Output {
     let binaries = Path::new(env!("CARGO_BIN_EXE_keystead")).parent().expect("a directory");
     let path = format!("{}:{}", binaries.display(), std::env::var("PATH").expect("a PATH"));
     // The default timeout of 5 s is too short for unoptimised peers beside other tests.
-    let script = format!("keystead() {{ command keystead \"$@\" --timeout {}; }}\n{script}", PATIENCE.as_secs());
+    let script = format!("keystead() {{ command keystead \"$@\" --timeout {}; }}\n{script}", TIMEOUT.as_secs());
     let mut command = Command::new("bash");
     command.args(["-ex", "-o", "pipefail", "-c", &script]).current_dir(dir);
     command.env("PATH", path).env("KEYSTEAD_ENDPOINT", endpoint).stdin(Stdio::null()).kill_on_drop(true);
-    clock::timeout(5 * PATIENCE, command.output()).await.expect("the script ends").expect("bash runs")
+    clock::timeout(5 * TIMEOUT, command.output()).await.expect("the script ends").expect("bash runs")
 }
 
 /// Runs a page against a new grid of `count` peers and returns what it printed.

@@ -1,7 +1,7 @@
 //! Command output: lossless, escaped, and ended by a closed pipe.
 
 use super::cli::{begun, command, json, out, peer, refused};
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use keystead::clock;
 use keystead::types::{KeyCodec, Value, ValueCodec};
 use std::process::Stdio;
@@ -55,7 +55,7 @@ async fn commands_that_follow_the_grid_end_when_their_reader_goes_away() {
         command(&peer, &["rebalance", "status", "--watch"]).stdout(Stdio::piped()).spawn().expect("starts");
     drop(status.stdout.take());
     for mut child in [watch, status] {
-        assert!(clock::timeout(PATIENCE, child.wait()).await.expect("ends").expect("has a status").success());
+        assert!(clock::timeout(TIMEOUT, child.wait()).await.expect("ends").expect("has a status").success());
     }
     peer.shutdown().await;
 }

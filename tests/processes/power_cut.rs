@@ -1,22 +1,22 @@
-//! The power fails for all peers at once, again and again, under load: nothing that was acknowledged
-//! is lost, and the grid serves again soon after the last peer was started.
+//! Kills all peers simultaneously and repeatedly under load. No acknowledged write is lost, and the grid serves again
+//! soon after the last peer restarts.
 
 use crate::common::load::{Load, MAP, every_partition_answers, key};
-use crate::common::{PATIENCE, process};
+use crate::common::{TIMEOUT, process};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock::{self, Instant};
 use keystead::node::ReplicaState;
 use keystead::types::{KeyCodec, Value, ValueCodec};
 use std::time::Duration;
 
-/// How often, how much there is, in how many partitions. A debug build on a busy machine has no time for more;
-/// the full measure is `KEYSTEAD_CUTS=10 KEYSTEAD_CUT_ENTRIES=100000 KEYSTEAD_CUT_PARTITIONS=64`.
+/// Reads a size setting from the environment. The defaults suit a debug build on a busy machine; the full run is
+/// `KEYSTEAD_CUTS=10 KEYSTEAD_CUT_ENTRIES=100000 KEYSTEAD_CUT_PARTITIONS=64`.
 fn setting(name: &str, usually: usize) -> usize {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(usually)
 }
 
 async fn connect(endpoints: &[String]) -> Client {
-    let config = ClientConfig { connect_deadline: PATIENCE, ..ClientConfig::default() };
+    let config = ClientConfig { connect_deadline: TIMEOUT, ..ClientConfig::default() };
     Client::connect(endpoints.to_vec(), config).await.expect("a peer answers")
 }
 
@@ -36,8 +36,8 @@ async fn a_grid_serves_soon_after_the_power_is_back_and_has_lost_nothing() {
     let mut load = Load::fill(&client, setting("KEYSTEAD_CUT_ENTRIES", 20_000)).await;
     for cut in 1..=setting("KEYSTEAD_CUTS", 2) {
         load.work(32, Duration::ZERO, |_| client.clone());
-        load.goes_on(5_000).await;
-        peers.iter_mut().for_each(process::Peer::strike);
+        load.wait_for_progress(5_000).await;
+        peers.iter_mut().for_each(process::Peer::send_sigkill);
         load.stop(Duration::ZERO).await;
         peers.iter_mut().for_each(process::Peer::kill);
         peers.iter_mut().for_each(process::Peer::start);
@@ -57,14 +57,15 @@ async fn a_grid_serves_soon_after_the_power_is_back_and_has_lost_nothing() {
         );
         assert!(serves < Duration::from_secs(20), "the grid serves again only after {serves:?}");
         load.check(&fresh).await;
-        // A client that lived through it goes on, too.
-        clock::timeout(PATIENCE, every_partition_answers(&client, partitions)).await.expect("it goes on");
+        // A client created before the outage recovers too.
+        clock::timeout(TIMEOUT, every_partition_answers(&client, partitions)).await.expect("the old client recovers");
     }
 }
 
-/// Until the partition is led and no copy of it is with `gone`, nor on its way. Who holds it and does not lead.
+/// Waits until the partition has a leader, no replica on `gone` and no move in flight. Returns the names of its
+/// followers.
 async fn settled(client: &Client, gone: &str) -> Vec<String> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let partitions = client.partitions().await.unwrap_or_default();
         if let Some(one) = partitions.first()
@@ -88,13 +89,13 @@ async fn a_partition_that_moves_between_two_power_cuts_loses_no_replica() {
     peers.iter_mut().for_each(process::Peer::start);
     let client = connect(&endpoints).await;
     client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("the map");
-    // More than a newcomer is sent as a log, and less than a checkpoint is made for: only the logs have it.
+    // Enough data that a new replica gets a snapshot, but too little to trigger a checkpoint, so only the logs hold it.
     let keys: Vec<String> = (0..3000).map(key).collect();
     let value = Value::utf8("v".repeat(1000));
     let entries: Vec<(String, Value)> = keys.iter().map(|key| (key.clone(), value.clone())).collect();
     client.put_many(MAP, entries).await.expect("filled");
     for cut in 0..2 {
-        peers.iter_mut().for_each(process::Peer::strike);
+        peers.iter_mut().for_each(process::Peer::send_sigkill);
         peers.iter_mut().for_each(process::Peer::kill);
         peers.iter_mut().for_each(process::Peer::start);
         for peer in &peers {
@@ -103,7 +104,7 @@ async fn a_partition_that_moves_between_two_power_cuts_loses_no_replica() {
         let client = connect(&endpoints).await;
         if cut == 0 {
             let others = settled(&client, "nobody").await;
-            client.drain_member(&others[0], false).await.expect("is taken");
+            client.drain_member(&others[0], false).await.expect("is accepted");
             settled(&client, &others[0]).await;
         }
     }

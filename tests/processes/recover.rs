@@ -1,7 +1,7 @@
-//! Peers that are lost for good take the majority with them: the grid says so, refuses to go on while they
-//! may come back, and goes on with what is left when it is told that data may be lost.
+//! Permanent loss of quorum: the grid reports it, refuses to recover while the peers may still return, and continues
+//! from the surviving replicas once the operator accepts data loss.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::load::key;
 use crate::common::process::{self, Peer, keystead};
 use keystead::client::{Client, ClientConfig};
@@ -12,9 +12,9 @@ use std::time::Duration;
 
 const MAP: &str = "m";
 const KEYS: usize = 500;
-/// After so long a peer counts as lost.
+/// Time after which an unreachable peer counts as lost.
 const LOST_AFTER_MS: u64 = 3_000;
-/// The same where the test wants to be refused before: a busy machine takes its time to ask.
+/// A longer timeout for tests that expect a refusal first, since a busy machine may be slow to run the command.
 const LOST_LATE_MS: u64 = 12_000;
 
 fn config(dir: &Path, lost_after_ms: u64) -> String {
@@ -25,7 +25,7 @@ fn config(dir: &Path, lost_after_ms: u64) -> String {
 }
 
 async fn connect(endpoints: &[&str]) -> Client {
-    let config = ClientConfig { connect_deadline: PATIENCE, ..ClientConfig::default() };
+    let config = ClientConfig { connect_deadline: TIMEOUT, ..ClientConfig::default() };
     Client::connect(endpoints.iter().map(|one| (*one).to_owned()).collect(), config).await.expect("a peer answers")
 }
 
@@ -35,7 +35,7 @@ async fn fill(client: &Client) {
     client.put_many(MAP, entries).await.expect("filled");
 }
 
-/// How many entries are there with the value that they were given.
+/// Counts the entries that exist, and asserts that each has its original value.
 async fn there(client: &Client) -> usize {
     let keys: Vec<String> = (0..KEYS).map(key).collect();
     let found = client.get_many(MAP, &keys).await.expect("reads");
@@ -49,7 +49,8 @@ async fn there(client: &Client) -> usize {
     found.iter().enumerate().filter(|(at, found)| is_right((*at, found))).count()
 }
 
-/// What was acknowledged may be on the two others alone: a peer that is ready after a start has all of it.
+/// Restarts the peer to make it catch up. An acknowledged write may be only on the other two, but a peer that is ready
+/// after a restart has them all.
 async fn has_everything(peer: &mut Peer) {
     peer.kill();
     peer.start();
@@ -62,9 +63,10 @@ fn recover(address: &str, arguments: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8_lossy(&said).into_owned())
 }
 
-/// Tries until the command has done it: before, it says that the peers may come back. Gives all that it said.
+/// Retries `recover`, which refuses while the peers may still return, until it succeeds. Returns the output of all
+/// attempts.
 async fn recover_when_it_may(address: &str) -> String {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let mut all = String::new();
     loop {
         let (done, said) = recover(address, &["--accept-data-loss"]);
@@ -77,12 +79,12 @@ async fn recover_when_it_may(address: &str) -> String {
     }
 }
 
-/// Waits until the command would do it, or has nothing left to do.
+/// Waits until `recover` would proceed or has nothing left to do.
 async fn until_it_may(address: &str) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let (_, said) = recover(address, &[]);
-        if said.contains("to go on with what is left") || said.contains("nothing is lost") {
+        if said.contains("to recover from the surviving replicas") || said.contains("nothing is lost") {
             return;
         }
         assert!(Instant::now() < until, "{said}");
@@ -90,9 +92,9 @@ async fn until_it_may(address: &str) {
     }
 }
 
-/// Waits until every partition has so many replicas.
+/// Waits until every partition has `wanted` replicas.
 async fn replicas(client: &Client, wanted: usize) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let partitions = client.partitions().await.unwrap_or_default();
         let whole = |one: &keystead::node::PartitionInfo| {
@@ -126,19 +128,19 @@ async fn one_of_three_goes_on_alone_and_the_lost_ones_are_refused() {
     let (done, said) = recover(&survivor, &["--accept-data-loss"]);
     assert!(done && said.contains("nothing is lost"), "{said}");
 
-    peers[0].strike();
-    peers[1].strike();
+    peers[0].send_sigkill();
+    peers[1].send_sigkill();
     peers[0].kill();
     peers[1].kill();
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !recover(&survivor, &[]).1.contains("may come back") {
         assert!(Instant::now() < until, "{}", recover(&survivor, &[]).1);
         clock::sleep(Duration::from_millis(50)).await;
     }
     let (done, said) = recover(&survivor, &["--accept-data-loss"]);
     assert!(!done && said.contains("may come back"), "{said}");
-    // Once they count as lost the survivor says so.
-    let until = Instant::now() + PATIENCE;
+    // Once the peers count as lost, the survivor reports it.
+    let until = Instant::now() + TIMEOUT;
     loop {
         let (status, why) = peers[2].ask("/readyz").expect("answers");
         if status == 503 && why.contains("keystead recover") {
@@ -148,7 +150,7 @@ async fn one_of_three_goes_on_alone_and_the_lost_ones_are_refused() {
         clock::sleep(Duration::from_millis(50)).await;
     }
     let (_, said) = recover(&survivor, &[]);
-    assert!(said.contains("16 partitions have lost their majority; n3 has most of"), "{said}");
+    assert!(said.contains("16 partitions have lost their quorum; n3 has the newest replica of"), "{said}");
     let said = keystead(&[&survivor], &["members"]);
     assert!(String::from_utf8_lossy(&said.stdout).contains("keystead recover"), "{said:?}");
 
@@ -157,9 +159,9 @@ async fn one_of_three_goes_on_alone_and_the_lost_ones_are_refused() {
     let client = connect(&[&survivor]).await;
     assert_eq!(there(&client).await, KEYS, "all of it was on the survivor");
     client.put(MAP, "new", Value::utf8("1")).await.expect("writes again");
-    before.put(MAP, "old-client", Value::utf8("1")).await.expect("a client from before goes on");
+    before.put(MAP, "old-client", Value::utf8("1")).await.expect("an existing client still works");
 
-    // Both lost peers come back, with all that they had: together they are a majority of what was.
+    // Both lost peers return with their data. Together they are a quorum of the old membership.
     for lost in &mut peers[..2] {
         lost.start();
     }
@@ -169,7 +171,7 @@ async fn one_of_three_goes_on_alone_and_the_lost_ones_are_refused() {
     }
     assert_eq!(client.get(MAP, "new").await.expect("reads").map(|entry| entry.value), Some(Value::utf8("1")));
 
-    // With empty disks they are new peers, and get their copies.
+    // With empty disks they join as new peers and receive replicas.
     wipe(dir.path(), "n1");
     peers[0].start();
     peers[3].start();
@@ -180,7 +182,7 @@ async fn one_of_three_goes_on_alone_and_the_lost_ones_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_that_dies_on_the_way_goes_on_where_it_was() {
+async fn recovery_resumes_after_the_survivor_crashes() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut peers =
         process::peers(3, dir.path(), &["--partitions", "16", "--config", &config(dir.path(), LOST_AFTER_MS)]);
@@ -195,7 +197,7 @@ async fn a_survivor_that_dies_on_the_way_goes_on_where_it_was() {
         lost.kill();
     }
     for death in 0..4u64 {
-        // Each start counts the others' absence anew; before that is long enough nothing is begun.
+        // Each restart resets the timer for unreachable peers, and recovery cannot start until it expires.
         until_it_may(&survivor).await;
         let address = survivor.clone();
         let asked = tokio::task::spawn_blocking(move || recover(&address, &["--accept-data-loss", "--within", "1"]));
@@ -212,7 +214,7 @@ async fn a_survivor_that_dies_on_the_way_goes_on_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_of_five_go_on_with_every_copy_that_is_left() {
+async fn two_of_five_recover_from_all_surviving_replicas() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut peers =
         process::peers(5, dir.path(), &["--partitions", "16", "--config", &config(dir.path(), LOST_AFTER_MS)]);
@@ -223,7 +225,7 @@ async fn two_of_five_go_on_with_every_copy_that_is_left() {
     let (one, other) = (peers[2].address.clone(), peers[4].address.clone());
     let client = connect(&[&one, &other]).await;
     fill(&client).await;
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while client
         .partitions()
         .await
@@ -247,7 +249,7 @@ async fn two_of_five_go_on_with_every_copy_that_is_left() {
         peers[lost].kill();
     }
     let said = recover_when_it_may(&other).await;
-    println!("{said}\npartitions without a copy: {without:?}");
+    println!("{said}\npartitions without a surviving replica: {without:?}");
     let client = connect(&[&one, &other]).await;
     replicas(&client, 2).await;
     let slots = 16384 / 16;
@@ -255,10 +257,10 @@ async fn two_of_five_go_on_with_every_copy_that_is_left() {
         let slot = keystead::types::slot_of(key(*at).as_bytes()).0;
         without.contains(&(u32::from(slot) / slots))
     });
-    assert_eq!(there(&client).await, KEYS - lost.count(), "only what had no copy left is lost");
+    assert_eq!(there(&client).await, KEYS - lost.count(), "only partitions without a surviving replica are lost");
     for at in 0..KEYS {
         client.put(MAP, key(at), Value::utf8(at.to_string())).await.expect("every partition takes writes");
     }
-    // One more may die now without taking anything along.
+    // Another peer could now die without data loss.
     assert_eq!(there(&client).await, KEYS);
 }

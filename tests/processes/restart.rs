@@ -1,7 +1,7 @@
-//! All peers are restarted, one after the other, under load: nobody gets an error.
+//! A rolling restart of all peers under load causes no client error.
 
 use crate::common::load::{Load, MAP, key};
-use crate::common::{PATIENCE, process};
+use crate::common::{TIMEOUT, process};
 use grid_proto::keystead::v1::{self, kv_client::KvClient};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock::{self, Instant, JoinHandle};
@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// What a caller allows a request, as the Rust client does.
+/// The request deadline, the same as the Rust client's.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// A client that knows one peer and no more than its `.proto` files: it waits for the connection before each
-/// call, as gRPC does when it is told to (`wait_for_ready`), and gets what the peer answers.
+/// A plain generated gRPC client of one peer. It waits for the connection before each call, like gRPC's
+/// `wait_for_ready`, and does not retry the peer's errors.
 struct Simple {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
@@ -23,8 +23,8 @@ struct Simple {
     worker: JoinHandle<()>,
 }
 
-/// Whether a request never left, because there was no connection, or it had just ended: gRPC's own clients send
-/// such a one again without a word.
+/// Whether the request was never sent because the connection was missing or had just closed. Standard gRPC clients
+/// retry such requests transparently.
 fn was_not_sent(status: &tonic::Status) -> bool {
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {
@@ -36,7 +36,7 @@ fn was_not_sent(status: &tonic::Status) -> bool {
     false
 }
 
-/// Makes a call as soon as there is a connection; everything else that goes wrong is the caller's.
+/// Makes a call as soon as a connection exists. Returns every other error to the caller.
 async fn call<T, F>(until: Instant, mut made: impl FnMut(u32) -> F) -> Result<T, tonic::Status>
 where
     F: Future<Output = Result<T, tonic::Status>>,
@@ -107,13 +107,13 @@ async fn all_peers_are_restarted_without_a_failed_request() {
     for peer in &peers {
         peer.ready().await;
     }
-    let config = ClientConfig { connect_deadline: PATIENCE, ..ClientConfig::default() };
+    let config = ClientConfig { connect_deadline: TIMEOUT, ..ClientConfig::default() };
     let client = Client::connect(endpoints.clone(), config).await.expect("connects");
     client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("the map");
     let mut load = Load::fill(&client, 5_000).await;
     load.work(16, Duration::from_millis(2), |_| client.clone());
     let simple: Vec<Simple> = endpoints.iter().map(|address| Simple::start(address)).collect();
-    load.goes_on(1_000).await;
+    load.wait_for_progress(1_000).await;
     let endpoints: Vec<&str> = endpoints.iter().map(String::as_str).collect();
     for peer in &mut peers {
         let begun = Instant::now();
@@ -130,9 +130,9 @@ async fn all_peers_are_restarted_without_a_failed_request() {
             peer.name,
             begun.elapsed()
         );
-        load.goes_on(200).await;
+        load.wait_for_progress(200).await;
     }
-    load.stop(PATIENCE).await;
+    load.stop(TIMEOUT).await;
     for one in simple {
         let (done, errors) = one.end().await;
         println!("a simple client got {done} answers");

@@ -1,6 +1,6 @@
 //! `export`, `import`, `put --value-file`, `incr --ttl`, and options before the command.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use keystead::types::Value;
 use keystead::{Grid, clock};
 use std::io::{Seek, Write};
@@ -9,7 +9,7 @@ use tokio::process::Command;
 
 async fn peer() -> Grid {
     let peer = Grid::builder().partitions(4).listen("127.0.0.1:0").memory().start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     peer
 }
 
@@ -19,7 +19,7 @@ async fn run(peer: &Grid, line: &str, input: &[u8]) -> Output {
     stdin.write_all(input).and_then(|()| stdin.rewind()).expect("writes");
     let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
     command.args(["--endpoint", peer.address()]).args(line.split(' ')).stdin(stdin).kill_on_drop(true);
-    clock::timeout(PATIENCE, command.output()).await.expect("ends").expect("runs")
+    clock::timeout(TIMEOUT, command.output()).await.expect("ends").expect("runs")
 }
 
 async fn piped(peer: &Grid, line: &str, input: &[u8]) -> String {

@@ -1,6 +1,6 @@
 //! Three peers in this process, with user code of all kinds.
 
-use crate::common::{PATIENCE, addresses, free_ports};
+use crate::common::{TIMEOUT, addresses, free_ports};
 use keystead::Grid;
 use keystead::client::Client;
 use keystead::clock;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 pub const PARTITIONS: u32 = 8;
 
-/// Holds handlers until the test opens it, and counts those that came.
+/// Blocks handlers until the test opens it, and counts the handlers that arrived.
 #[derive(Clone, Default)]
 pub struct Latch(Arc<(Mutex<(bool, u32)>, Condvar)>);
 
@@ -56,20 +56,20 @@ pub fn mark(context: &mut PartitionContext<'_, '_>, mark: String) -> Result<u64,
     Ok(seen)
 }
 
-/// Writes what the map does not take, which only the partition finds out.
+/// Writes a value with the wrong codec, which only the partition detects.
 fn spoil(context: &mut TaskContext<'_>, _: u64) -> Result<(), TaskError> {
     let key = context.key().to_vec();
     Ok(context.put_value("m", &key, Value::utf8("not a number"))?)
 }
 
-/// Notes beside the key whether the key named has an entry.
+/// Stores under the task's key whether the key `at` has an entry.
 fn look(context: &mut TaskContext<'_>, at: String) -> Result<bool, TaskError> {
     let (key, found) = (context.key().to_vec(), context.get_value("m", at.as_bytes())?.is_some());
     context.put_value("m", &key, Value::i64(i64::from(found)))?;
     Ok(found)
 }
 
-/// Copies the partition's entries of "m" to "copies", adding 1; says how far it is.
+/// Copies the partition's entries of "m" to "copies", adding 1, and reports progress.
 async fn copy(job: JobContext, pause_ms: u64) -> Result<u64, TaskError> {
     let (mut cursor, mut copied) = (Cursor::default(), 0);
     while !cursor.ended() {
@@ -84,7 +84,7 @@ async fn copy(job: JobContext, pause_ms: u64) -> Result<u64, TaskError> {
     Ok(copied)
 }
 
-/// Waits until it is to end, or longer.
+/// Waits for cancellation, panics or hangs forever, depending on `how`.
 async fn hang(job: JobContext, how: String) -> Result<(), TaskError> {
     job.progress(0.25, "hanging");
     match how.as_str() {
@@ -129,7 +129,7 @@ pub async fn start_three(dir: &Path, latch: &Latch) -> (Vec<String>, Vec<Grid>) 
         peers.push(start(&seeds, at, dir, latch).await);
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     (seeds, peers)
 }

@@ -1,5 +1,4 @@
-//! User code on a grid of three peers: in the partitions' turns, on all partitions, beside them,
-//! and what becomes of it when a peer is lost or somebody cancels.
+//! User code on a three-peer grid: tasks, broadcasts, scatters and jobs, including peer loss and cancellation.
 #![allow(missing_docs)]
 
 #[path = "../common/mod.rs"]

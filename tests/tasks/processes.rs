@@ -1,6 +1,6 @@
-//! Peers as processes: words are counted right though one is killed on the way; the commands.
+//! Peers as processes: word counts stay correct while a peer is killed, through both the client and the command line.
 
-use crate::common::{PATIENCE, addresses, free_ports};
+use crate::common::{TIMEOUT, addresses, free_ports};
 use crate::scatters::{check, counted, fill_texts, texts};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock;
@@ -20,7 +20,7 @@ fn start(seeds: &[String], at: usize, dir: &Path) -> PeerProcess {
 }
 
 async fn eventually<T, F: Future<Output = Result<T>>>(what: &str, attempt: impl Fn() -> F) -> T {
-    let until = clock::Instant::now() + PATIENCE;
+    let until = clock::Instant::now() + TIMEOUT;
     loop {
         match attempt().await {
             Ok(done) => return done,
@@ -57,7 +57,7 @@ async fn words_are_counted_right_though_a_peer_is_killed() {
     let expected = counted(&texts);
     let input = word_count::Input { map: "texts".into(), top: 20, into: None };
 
-    // Counts go on while a peer is killed; each that is answered is right.
+    // Keep counting while a peer is killed; every result must be correct.
     let counted_once = tokio::sync::Notify::new();
     let counting = async {
         let mut right = 0;
@@ -77,7 +77,7 @@ async fn words_are_counted_right_though_a_peer_is_killed() {
     let (right, ()) = tokio::join!(counting, killing);
     assert!(right >= 2, "only {right} counts in all that time");
 
-    // The same by the commands.
+    // The same from the command line.
     let shown = keystead(&seeds[0], &["word-count", "texts", "--top", "1", "--into", "counts"]);
     assert!(shown.status.success(), "{shown:?}");
     let (word, count) = expected.iter().max_by_key(|(_, count)| **count).expect("a word");

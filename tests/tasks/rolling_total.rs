@@ -1,6 +1,6 @@
 //! The stored formats of `rolling-total` behind the grid's version gate.
 
-use crate::common::{PATIENCE, until};
+use crate::common::{TIMEOUT, until};
 use keystead::Grid;
 use keystead::client::Client;
 use keystead::compute::rolling_total::{Input, NAME, Output};
@@ -14,7 +14,7 @@ async fn add(client: &Client, map: &str, hour: i64) -> i64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_window_raises_the_version_and_is_packed_unless_its_entries_expire() {
     let peer = Grid::builder().name("n1").listen("127.0.0.1:0").partitions(2).memory().start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     let version = || peer.node().watch_facts().borrow().grid.as_ref().expect("founded").row.active_version;
     for (map, ttl_ms) in [("plain", 0), ("expiring", 3_600_000)] {

@@ -1,6 +1,6 @@
-//! Scatters: right answers by an independent count, parts, partial answers, wrong payloads.
+//! Scatters: results checked against an independent count, client-side reduction, partial results and invalid payloads.
 
-use crate::common::{PATIENCE, until};
+use crate::common::{TIMEOUT, until};
 use crate::grid::{Latch, PARTITIONS, json, start_three};
 use keystead::client::{Client, Progress, SubmitOptions};
 use keystead::compute::{top_k, word_count};
@@ -9,7 +9,7 @@ use keystead::types::{KeyCodec, Value, ValueCodec};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Texts of a few words each, drawn by a small generator of their own.
+/// Generates short deterministic pseudo-random texts.
 pub fn texts(count: u64) -> Vec<String> {
     const WORDS: [&str; 12] =
         ["tea", "milk", "sugar", "water", "Tea", "bread", "salt", "oil", "rice", "beans", "corn", "fish"];
@@ -22,7 +22,7 @@ pub fn texts(count: u64) -> Vec<String> {
     (0..count).map(text).collect()
 }
 
-/// The counts, by other means.
+/// The expected word counts, computed independently.
 pub fn counted(texts: &[String]) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     for word in texts.iter().flat_map(|text| text.split(", ")) {
@@ -67,7 +67,7 @@ async fn words_are_counted_and_the_largest_found() {
     let progress = |progress: Progress| {
         most.fetch_max(progress.done, Ordering::SeqCst);
     };
-    let options = SubmitOptions { progress: Some(&progress), deadline: Some(PATIENCE), ..SubmitOptions::default() };
+    let options = SubmitOptions { progress: Some(&progress), deadline: Some(TIMEOUT), ..SubmitOptions::default() };
     let payload = json(r#"{"map": "counts", "k": 3}"#);
     let answer = client.scatter(top_k::NAME, payload, false, options).await.expect("finds").answer.expect("an answer");
     let found: serde_json::Value = serde_json::from_slice(&answer.data).expect("JSON");
@@ -82,8 +82,8 @@ async fn words_are_counted_and_the_largest_found() {
     assert_eq!(found, expected_top);
     assert_eq!(most.load(Ordering::SeqCst), PARTITIONS);
 
-    // Reduced here.
-    let options = SubmitOptions { deadline: Some(PATIENCE), ..SubmitOptions::default() };
+    // Reduce at the client.
+    let options = SubmitOptions { deadline: Some(TIMEOUT), ..SubmitOptions::default() };
     let (parts, failed) = client
         .scatter_to_parts::<_, BTreeMap<String, u64>>(word_count::NAME, &input, false, options)
         .await
@@ -94,7 +94,7 @@ async fn words_are_counted_and_the_largest_found() {
     }
     assert_eq!((all, failed), (expected, vec![]));
 
-    // What is wrong is said in the caller's words, with an example.
+    // The error names the invalid payload field and gives an example.
     let wrong =
         |payload: &'static str| client.scatter(word_count::NAME, json(payload), false, SubmitOptions::default());
     let error = wrong(r#"{"map": "texts", "top": "five"}"#).await.expect_err("refused");
@@ -116,21 +116,21 @@ async fn a_partial_answer_names_what_it_lacks() {
     let (_, mut peers) = start_three(dir.path(), &Latch::default()).await;
     let client = peers[0].client().await.expect("connects");
     fill_texts(&client, &texts(20)).await;
-    // Two of three peers gone: no partition has a majority.
+    // With two of three peers down, no partition has a quorum.
     peers.pop().expect("a peer").shutdown().await;
     peers.pop().expect("a peer").shutdown().await;
     let options = || SubmitOptions { deadline: Some(std::time::Duration::from_secs(3)), ..SubmitOptions::default() };
     let payload = || json(r#"{"map": "texts"}"#);
-    // The one that is left may answer until its last leases end.
+    // The remaining peer may respond until its leases expire.
     let mut refused = None;
-    until("an answer that nothing can be had", async || {
+    until("the scatter to fail", async || {
         refused = client.scatter(word_count::NAME, payload(), false, options()).await.err();
         refused.is_some()
     })
     .await;
     let error = refused.expect("refused");
     assert!(matches!(error.code, Code::PartitionsFailed | Code::DeadlineExceeded), "{error}");
-    // Whoever takes what there is has it in time, and the reason for each partition that is not in it.
+    // A caller that accepts a partial result gets it before the deadline, with a reason for each missing partition.
     let answer = client.scatter(word_count::NAME, payload(), true, options()).await.expect("a partial answer");
     let lacking: Vec<u32> = answer.failed.iter().map(|(partition, _)| partition.0).collect();
     assert_eq!(lacking, (0..PARTITIONS).collect::<Vec<_>>(), "{answer:?}");

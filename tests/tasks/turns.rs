@@ -1,6 +1,6 @@
-//! What runs in partitions' turns: broadcasts, and tasks that are cancelled.
+//! Code that runs in a partition's turn: broadcasts and cancelled tasks.
 
-use crate::common::{PATIENCE, until};
+use crate::common::{TIMEOUT, until};
 use crate::grid::{Latch, PARTITIONS, fill, json, marks, start_three};
 use grid_proto::keystead::v1;
 use keystead::client::{Progress, SubmitOptions};
@@ -20,7 +20,7 @@ async fn a_shutdown_waits_for_a_streamed_task_that_is_running() {
         Ok(number)
     });
     let peer = peer.start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     let stop = async {
         until("the task", async || latch.came() == 1).await;
@@ -45,7 +45,7 @@ async fn a_broadcast_runs_once_on_each_partition() {
     assert_eq!(counts.len(), PARTITIONS as usize);
     assert_eq!(counts.iter().map(|(_, count)| count.entries).sum::<u64>(), 100);
 
-    // Progress comes as the partitions answer, and every entry is marked by its own partition.
+    // Progress is reported as the partitions respond, and each partition marks its own entries.
     let most = AtomicU32::new(0);
     let progress = |progress: Progress| {
         assert_eq!(progress.of, PARTITIONS);
@@ -57,7 +57,7 @@ async fn a_broadcast_runs_once_on_each_partition() {
     assert_eq!(most.load(Ordering::SeqCst), PARTITIONS);
     assert_eq!(marks(&client, 100).await, vec![1; 100]);
 
-    // A failing partition undoes what it wrote and says why; the others have done it.
+    // A failing partition rolls back its writes and reports the error; the others commit.
     let answers = client.broadcast("mark", json("\"fail\""), SubmitOptions::default()).await.expect("answers");
     let failed: Vec<_> = answers.iter().filter(|answer| answer.outcome.is_err()).collect();
     assert_eq!(failed.len(), 1);
@@ -67,7 +67,7 @@ async fn a_broadcast_runs_once_on_each_partition() {
     let twice = marks(&client, 100).await.into_iter().filter(|count| *count == 2).count() as u64;
     assert_eq!(twice, 100 - counts[0].1.entries);
 
-    // One peer goes; every partition still runs it once.
+    // One peer stops; every partition still runs the task exactly once.
     let gone = peers.remove(1).shutdown();
     let (answers, ()) = tokio::join!(client.broadcast("mark", json("\"x\""), SubmitOptions::default()), gone);
     assert!(answers.expect("answers").iter().all(|answer| answer.outcome.is_ok()));
@@ -92,7 +92,7 @@ async fn a_cancelled_task_leaves_nothing_behind() {
     let (_, peers) = start_three(dir.path(), &latch).await;
     let client = peers[0].client().await.expect("connects");
     fill(&client, 1).await;
-    // While it runs: it comes to its end, and nothing of it is kept.
+    // Cancelled while running: the task finishes, but its writes are discarded.
     let (running, canceller) = (client.clone(), peers[2].client().await.expect("connects"));
     let id = ID.fetch_add(1, Ordering::SeqCst);
     let run = running.task_with_id("hold", "k0", json("500"), id);
@@ -107,12 +107,12 @@ async fn a_cancelled_task_leaves_nothing_behind() {
     let value = |entry: Option<keystead::types::StoredValue>| entry.map(|entry| entry.value);
     assert_eq!(value(client.get("m", "k0").await.expect("gets")), Some(Value::i64(0)), "it was undone");
 
-    // Before it runs: it never does.
+    // Cancelled before it starts: the task never runs.
     let id = ID.fetch_add(1, Ordering::SeqCst);
     canceller.cancel(id).await.expect("cancels");
     let error = client.task_with_id("hold", "k0", json("501"), id).await.expect_err("was cancelled");
     assert_eq!((error.code, latch.came()), (Code::TaskCancelled, 1));
-    // After it was committed: its answer stands.
+    // Cancelled after the commit: the result stands.
     let id = ID.fetch_add(1, Ordering::SeqCst);
     client.task_with_id("hold", "k0", json("502"), id).await.expect("runs");
     canceller.cancel(id).await.expect("cancels");
@@ -130,14 +130,14 @@ async fn a_task_sees_nothing_of_one_before_it_that_is_undone() {
     let (_, peers) = start_three(dir.path(), &latch).await;
     let client = peers[0].client().await.expect("connects");
     fill(&client, 1).await;
-    // While one task holds the partition, others gather behind it and run in one go.
+    // While one task blocks the partition, others queue behind it and then run in one turn.
     let first = client.submit::<_, ()>("hold", "{s}:held", &1_i64);
     let rest = async {
         until("the task runs", async || latch.came() == 1).await;
         let spoil = |_| client.submit::<_, ()>("spoil", "{s}:a", &1_u64);
         let look = |_| client.submit::<_, bool>("look", "{s}:c", &"{s}:a");
         let pairs = futures::future::join_all((0..20).map(|number| futures::future::join(spoil(number), look(number))));
-        // No event tells that they wait: were this too short, they would only run by themselves.
+        // No event signals that they are queued. If this sleep is too short, they merely run in separate turns.
         let open = async {
             keystead::clock::sleep(std::time::Duration::from_millis(300)).await;
             latch.open();
@@ -164,7 +164,7 @@ async fn a_task_whose_caller_has_gone_is_undone() {
     let (_, peers) = start_three(dir.path(), &latch).await;
     let client = peers[0].client().await.expect("connects");
     fill(&client, 1).await;
-    // Without a session nobody can come back for the answer.
+    // Without a session the caller cannot retry to get the response.
     let endpoint = format!("http://{}", peers[0].address());
     let mut tasks = v1::tasks_client::TasksClient::connect(endpoint).await.expect("connects");
     let payload = v1::Payload { codec: v1::ValueCodec::Json.into(), data: "500".into() };
@@ -174,9 +174,9 @@ async fn a_task_whose_caller_has_gone_is_undone() {
         answer = tasks.submit(submit) => panic!("{answer:?}"),
         () = until("the task runs", async || latch.came() > 0) => {}
     }
-    // The call was dropped with the `select`; every peer is told.
+    // The `select` dropped the call, so every peer receives a cancellation.
     let told = |peer: &keystead::Grid| peer.node().metrics().contains("keystead_task_cancellations_total 1");
-    until("the peers know", async || peers.iter().all(told)).await;
+    until("the cancellation to reach all peers", async || peers.iter().all(told)).await;
     latch.open();
     let entry = client.get("m", "k0").await.expect("gets").expect("is there");
     assert_eq!(entry.value, Value::i64(0), "it was undone");

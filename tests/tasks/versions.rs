@@ -1,6 +1,6 @@
-//! Tasks and jobs of an older program beside typed maps of a newer one.
+//! Tasks and jobs with an older schema, running alongside typed maps with a newer one.
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use keystead::Grid;
 use keystead::client::{Client, Json, Msgpack, Schema, TypedMap, TypedOptions};
 use keystead::compute::{JobContext, TaskContext, TaskError};
@@ -8,13 +8,13 @@ use keystead::error::Code;
 use keystead::types::MapOptions;
 use serde::{Deserialize, Serialize};
 
-/// As the tasks know it.
+/// The old schema, used by the tasks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Order {
     pieces: u32,
 }
 
-/// As the newer program knows it.
+/// The new schema.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct LaterOrder {
     pieces: u32,
@@ -53,7 +53,7 @@ async fn peer() -> Grid {
         Ok(context.put(&map, &key, &Order { pieces: 1 })?)
     });
     let peer = peer.start().await.expect("starts");
-    peer.wait_ready(PATIENCE).await.expect("serves");
+    peer.wait_ready(TIMEOUT).await.expect("serves");
     peer
 }
 
@@ -70,15 +70,15 @@ async fn check<C: keystead::client::Codec<LaterOrder>>(client: &Client, map: &st
     let orders = of_two::<C>(client, map).await;
     orders.put("k", &gift(3)).await.expect("puts");
 
-    // What the older programs do not know stays, and with it the newer version.
+    // Updates by the older code preserve unknown fields and the newer schema version.
     let added: Order = client.submit("add", "k", &(map, false)).await.expect("runs");
     assert_eq!(added, Order { pieces: 4 });
-    let added: Order = client.run_job("add-in-job", "k", &map, PATIENCE).await.expect("runs");
+    let added: Order = client.run_job("add-in-job", "k", &map, TIMEOUT).await.expect("runs");
     assert_eq!(added, Order { pieces: 5 });
     let entry = orders.entry("k").await.expect("reads").expect("is there");
     assert_eq!((entry.value, entry.schema), (gift(5), 2));
 
-    // What an older program is not to read, it does not rewrite: the same error as a typed map's.
+    // Older code that rejects newer versions does not rewrite the entry, and gets the same error as a typed map.
     let typed = TypedOptions { schema: 1, accepts_up_to: Some(1), map: None };
     let typed = TypedMap::<str, Order, Json>::open_with(client.clone(), map, typed.clone()).await.ok();
     let error = client.submit::<_, Order>("add", "k", &(map, true)).await.expect_err("newer");
@@ -89,7 +89,7 @@ async fn check<C: keystead::client::Codec<LaterOrder>>(client: &Client, map: &st
     }
     assert_eq!(orders.get("k").await, Ok(Some(gift(5))));
 
-    // A put has the map's codec and version, and none of the fields.
+    // A put uses the map's codec and version, and preserves no previous field.
     client.submit::<_, ()>("put", "k", &map).await.expect("runs");
     let entry = orders.entry("k").await.expect("reads").expect("is there");
     assert_eq!((entry.value, entry.schema), (LaterOrder { pieces: 1, gift: false }, 2));
@@ -109,7 +109,7 @@ async fn an_older_tasks_update_keeps_what_a_newer_writer_has_added() {
     check::<Msgpack>(&client, "packed").await;
     check::<Json>(&client, "text").await;
 
-    // A replicated map's copy gives typed values too.
+    // Local reads of a replicated map return typed values too.
     let options = TypedOptions { map: Some(MapOptions::default().replicated()), ..TypedOptions::default() };
     let rates = TypedMap::<str, Order>::open_with(client.clone(), "rates", options).await.expect("opens");
     let revision = rates.put("eur", &Order { pieces: 7 }).await.expect("puts");
@@ -117,7 +117,7 @@ async fn an_older_tasks_update_keeps_what_a_newer_writer_has_added() {
     assert!(rate == Some(Order { pieces: 7 }) && at >= revision, "{rate:?} at {at}");
     assert_eq!(rates.get_local("usd", revision).await.expect("a copy").0, None);
 
-    // A value of another kind is the same error too.
+    // A value of another type also gives the same error as a typed map.
     let names = TypedMap::<str, String, Msgpack>::open(client.clone(), "names").await.expect("opens");
     names.put("k", &"Ann".to_owned()).await.expect("puts");
     let error = client.submit::<_, Order>("add", "k", &("names", false)).await.expect_err("no order");

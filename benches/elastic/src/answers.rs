@@ -1,6 +1,6 @@
-//! What a load was answered, when, and what that says: gaps, quantiles, rates.
+//! The results of a load's operations, and the statistics derived from them: gaps, quantiles and rates.
 //!
-//! In: answers in any order. Out: figures of any span of time, and all of them in a file. Else pure.
+//! Takes results in any order and computes figures for any time span. Pure, except for writing the results to a file.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,42 +9,42 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-/// What was asked.
+/// The type of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// A linearizable read.
     Read,
-    /// A write, acknowledged when it is on disk at a majority.
+    /// A write, acknowledged when a quorum has it on disk.
     Write,
 }
 
-/// The end of one operation. Times count from the load's beginning.
+/// The result of one operation. Times are relative to the start of the load.
 #[derive(Clone, Copy, Debug)]
 pub struct Answer {
-    /// When it should have begun.
+    /// The scheduled start time.
     pub begun: Duration,
-    /// When it ended.
+    /// The completion time.
     pub ended: Duration,
-    /// Where its key lives.
+    /// The partition of its key.
     pub partition: u16,
-    /// What it was.
+    /// Read or write.
     pub kind: Kind,
-    /// Whether it was answered; else it failed.
+    /// Whether it succeeded.
     pub good: bool,
 }
 
 impl Answer {
-    /// How long it took, counted from when it should have begun.
+    /// The latency, measured from the scheduled start.
     pub fn took(&self) -> Duration {
         self.ended.saturating_sub(self.begun)
     }
 }
 
-/// Writes all answers to a file, one a line: to see beside the peers' logs which were slow. `begun_at` is the
-/// load's beginning in Unix milliseconds.
+/// Writes all results to a file, one per line, so that slow operations can be matched with the peers' logs. `begun_at`
+/// is the start of the load in Unix milliseconds.
 ///
 /// # Errors
-/// What the disk says.
+/// If the file cannot be written.
 pub fn keep(answers: &[Answer], begun_at: u64, file: &Path) -> std::io::Result<()> {
     let mut to = BufWriter::new(File::create(file)?);
     writeln!(to, "due_unix_ms,took_ms,partition,kind,good")?;
@@ -56,20 +56,19 @@ pub fn keep(answers: &[Answer], begun_at: u64, file: &Path) -> std::io::Result<(
     to.flush()
 }
 
-/// The longest time without an answer in one partition.
+/// The longest time without a response in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// Where.
+    /// The partition.
     pub partition: u16,
-    /// When it began.
+    /// The start time.
     pub from: Duration,
-    /// How long it was.
+    /// The duration.
     pub length: Duration,
 }
 
-/// The longest gap of each of so many partitions within a span; of reads or of writes, whichever waited
-/// longer. The span's ends count as answers: nothing is known of what lies beyond. Only gaps that `counts` says
-/// yes to are looked at.
+/// The longest gap of each partition within a span, of reads or of writes, whichever is longer. The ends of the span
+/// count as responses, since nothing is known beyond them. Only gaps that `counts` accepts are considered.
 pub fn longest_gaps(
     answers: &[Answer],
     span: &Range<Duration>,
@@ -97,14 +96,14 @@ pub fn longest_gaps(
     gaps.into_values().collect()
 }
 
-/// A quantile, by the nearest rank; zero of none.
+/// A nearest-rank quantile; zero for empty input.
 pub fn quantile(mut times: Vec<Duration>, quantile: f64) -> Duration {
     times.sort();
     let rank = (times.len() as f64 * quantile).ceil() as usize;
     times.get(rank.saturating_sub(1)).copied().unwrap_or_default()
 }
 
-/// A quantile of how long operations took that should have begun within a span.
+/// A latency quantile of the operations scheduled within a span.
 pub fn latency(answers: &[Answer], span: &Range<Duration>, at: f64) -> Duration {
     let within = answers.iter().filter(|answer| answer.good && span.contains(&answer.begun));
     quantile(within.map(Answer::took).collect(), at)
@@ -130,7 +129,7 @@ mod tests {
                 .map(|(partition, at, good)| answer(partition, Kind::Write, at, good)),
         );
         let gaps = longest_gaps(&answers, &(ms(100)..ms(1000)), 3, |_| true);
-        // Reads went on, writes did not; an error is no answer.
+        // Reads continued but writes did not; an error does not end a gap.
         assert_eq!(gaps[0], Gap { partition: 0, from: ms(200), length: ms(700) });
         assert_eq!(gaps[1].length, ms(900), "no read at all");
         assert_eq!(gaps[2].length, ms(900), "nothing at all");

@@ -1,6 +1,6 @@
-//! Who asks: the Rust client, or a simple one that knows a single peer and one call at a time.
+//! The load's clients: the Rust client, or a simple gRPC client that makes unary calls to a single peer.
 //!
-//! In: an operation on a key. Out: its answer, or an error with its code and what it says of a write.
+//! Runs an operation on a key and returns the response, or an error whose code determines the outcome of a write.
 
 use bytes::Bytes;
 use grid_proto::keystead::v1;
@@ -15,26 +15,26 @@ use v1::kv_client::KvClient;
 
 /// The map of a load.
 pub const MAP: &str = "load";
-/// How long a simple client waits; the Rust client's default is the same.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The simple client's timeout, equal to the Rust client's default.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What came of a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It happened, once.
+    /// Applied exactly once.
     Done,
-    /// It did not.
+    /// Not applied.
     Refused,
-    /// Nobody knows.
+    /// May or may not have been applied.
     Unknown,
 }
 
 /// A client.
 #[derive(Clone)]
 pub enum Caller {
-    /// It knows where partitions are led, and tries again until its time is over.
+    /// Routes to partition leaders and retries until its deadline.
     Rust(Client),
-    /// A stub made from the `.proto` files, with one endpoint. It never tries again.
+    /// A stub generated from the `.proto` files, with one endpoint and no retries.
     Simple(KvClient<Channel>),
 }
 
@@ -42,7 +42,7 @@ impl Caller {
     /// A simple client of this peer.
     ///
     /// # Errors
-    /// When the address is none.
+    /// If the address is invalid.
     pub fn simple(address: &str) -> anyhow::Result<Caller> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
         Ok(Caller::Simple(KvClient::new(endpoint.connect_lazy())))
@@ -56,11 +56,11 @@ impl Caller {
         }
     }
 
-    /// What a failed write's error says of it.
+    /// The outcome of a write, given its error.
     pub fn outcome(&self, error: Option<&Error>) -> Outcome {
         match (self, error) {
             (_, None) => Outcome::Done,
-            // Its connection may have broken behind the request.
+            // The connection may have broken after the request was sent.
             (Caller::Simple(_), Some(_)) => Outcome::Unknown,
             (Caller::Rust(_), Some(error)) => match error.code.facts().0 {
                 Class::Unavailable | Class::DeadlineExceeded | Class::Exhausted | Class::BadRequest => Outcome::Refused,
@@ -72,7 +72,7 @@ impl Caller {
     /// Reads a key's value.
     ///
     /// # Errors
-    /// What the grid answers.
+    /// If the request fails.
     pub async fn get(&self, key: String) -> Result<Option<Bytes>, Error> {
         match self {
             Caller::Rust(client) => Ok(client.get(MAP, key).await?.map(|entry| entry.value.data)),
@@ -87,7 +87,7 @@ impl Caller {
     /// Writes a key's value.
     ///
     /// # Errors
-    /// What the grid answers.
+    /// If the request fails.
     pub async fn put(&self, key: String, data: Vec<u8>) -> Result<(), Error> {
         match self {
             Caller::Rust(client) => client.put(MAP, key, Value::bytes(data)).await.map(drop),
@@ -103,7 +103,7 @@ impl Caller {
     /// Adds one to a counter.
     ///
     /// # Errors
-    /// What the grid answers.
+    /// If the request fails.
     pub async fn increment(&self, key: String) -> Result<(), Error> {
         match self {
             Caller::Rust(client) => client.increment(MAP, key, 1).await.map(drop),
@@ -118,14 +118,14 @@ impl Caller {
 /// Creates the load's map.
 ///
 /// # Errors
-/// What the grid answers.
+/// If the request fails.
 pub async fn create_map(client: &Client, values: ValueCodec) -> Result<(), Error> {
     client.create_map(MAP, keystead::types::KeyCodec::Utf8, values, 0).await.map(drop)
 }
 
 async fn within<T>(call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>) -> Result<T, Error> {
-    match clock::timeout(PATIENCE, call).await {
+    match clock::timeout(TIMEOUT, call).await {
         Ok(answer) => answer.map(tonic::Response::into_inner).map_err(|status| error_from_status(&status)),
-        Err(clock::Elapsed) => Err(Error::new(Code::DeadlineExceeded, "no answer in time")),
+        Err(clock::Elapsed) => Err(Error::new(Code::DeadlineExceeded, "the request timed out")),
     }
 }

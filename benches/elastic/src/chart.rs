@@ -1,6 +1,6 @@
-//! Pictures made of text: what happened over time, with the moments of faults.
+//! Text charts of a series over time, with markers for faults.
 //!
-//! In: numbers. Out: lines. Pure.
+//! Pure functions from numbers to lines.
 
 use crate::answers::Answer;
 use std::ops::Range;
@@ -8,18 +8,18 @@ use std::time::Duration;
 
 const LEVELS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// A bar for each number, the highest for `full` and more.
+/// One bar per number; `full` or more gives the tallest bar.
 pub fn bars(numbers: &[f64], full: f64) -> String {
     let level = |number: &f64| {
         let share = if full > 0.0 { (number / full).clamp(0.0, 1.0) } else { 0.0 };
-        // Whatever is not nothing can be seen.
+        // Keep every non-zero value visible.
         let least = if *number > 0.0 { 1 } else { 0 };
         LEVELS[((share * (LEVELS.len() - 1) as f64).round() as usize).max(least)]
     };
     numbers.iter().map(level).collect()
 }
 
-/// A line that marks some columns with a letter each; a mark that stands on another is left out.
+/// A line with a letter in each marked column. If marks collide, the first wins.
 pub fn marks(columns: usize, marks: &[(usize, char)]) -> String {
     let mut line = vec![' '; columns];
     for (at, mark) in marks {
@@ -30,7 +30,7 @@ pub fn marks(columns: usize, marks: &[(usize, char)]) -> String {
     line.into_iter().collect::<String>().trim_end().to_owned()
 }
 
-/// How many answers ended in each of so many equal parts of a span.
+/// Counts the successful operations that ended in each of `columns` equal parts of a span.
 pub fn answered<'a>(answers: impl Iterator<Item = &'a Answer>, span: &Range<Duration>, columns: usize) -> Vec<f64> {
     let mut counts = vec![0.0; columns];
     let width = (span.end - span.start).as_secs_f64() / columns as f64;

@@ -4,10 +4,10 @@ use clap::{Args, Parser, Subcommand};
 use std::fmt;
 use std::path::PathBuf;
 
-/// Measures what users notice while peers join, leave and die.
+/// Measures what clients observe while peers join, leave and die.
 ///
-/// Each point starts its own peers as processes on free ports, with default settings except those that
-/// it names, loads them, does something to them, and prints figures beside their bounds.
+/// Each scenario starts its own peer processes on free ports, with default settings unless it says otherwise. It
+/// applies a load, injects faults or membership changes, and prints each figure with its bound.
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "bench-elastic",
@@ -18,54 +18,54 @@ Example:
   cargo run --release -p bench-elastic -- failover --kills 5"
 )]
 pub struct Options {
-    /// What is measured.
+    /// The scenario to run.
     #[command(subcommand)]
     pub point: Point,
     /// Print JSON; progress goes to standard error
     #[arg(long, global = true)]
     pub json: bool,
-    /// Where the peers keep rows besides RAM
+    /// Storage backend of the peers
     #[arg(long, global = true, value_enum, default_value_t = Backend::Sled)]
     pub backend: Backend,
-    /// A keystead binary to start peers from [default: what this program was built with]
+    /// A keystead binary to start peers from [default: the version built into this program]
     #[arg(long, global = true, value_name = "FILE")]
     pub program: Option<PathBuf>,
-    /// Keep the peers' logs in this directory, and of `elastic` every answer and move; RUST_LOG says how much they tell
+    /// Keep the peers' logs in this directory, and for `elastic` every response and move; RUST_LOG sets the log level
     #[arg(long, global = true, value_name = "DIR")]
     pub logs: Option<PathBuf>,
 }
 
-/// What can be measured.
+/// The scenarios.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Point {
-    /// Everything below that has bounds, one after the other, as the defaults say; takes about a quarter of an hour
+    /// Run every scenario that has bounds, in sequence and with default options; takes about 15 minutes
     All,
-    /// Peers are killed or stopped under load: the gaps that clients see, and whether anything is lost
+    /// Kill or stop peers under load; measures the gaps that clients see and checks for data loss
     Failover(FailoverArgs),
-    /// Two peers join under load, then one is drained: errors, pauses, latencies, bytes moved
+    /// Add two peers under load, then drain one; measures errors, pauses, latency and bytes moved
     Elastic(ElasticArgs),
-    /// Peers that nobody asks anything: their share of a core, and their memory
+    /// Measure the CPU and memory use of idle peers
     Idle(IdleArgs),
-    /// A peer is lost for good and re-created elsewhere: how fast, against a plain copy
+    /// Lose a peer permanently and re-create its replicas elsewhere; compares the rate with a plain copy
     Recreate(RecreateArgs),
-    /// All peers are killed at once and started again: how soon the grid serves, and whether anything is lost
+    /// Kill all peers simultaneously and restart them; measures recovery time and checks for data loss
     Power(PowerArgs),
-    /// Another build under the same load at the same time: processor time and latencies of both
+    /// Run another build concurrently under the same load; compares CPU time and latency
     Beside(BesideArgs),
 }
 
 /// `failover`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-A gap is the longest time without an answer, of reads or of writes, in one partition after one kill.
+A gap is the longest time without a response, of reads or of writes, in one partition after one kill.
 
 Example:
   cargo run --release -p bench-elastic -- failover --stop --kills 5")]
 pub struct FailoverArgs {
-    /// How often a peer is killed; they take turns
+    /// Number of kills; the peers are killed round-robin
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub kills: u32,
-    /// Stop the peers (SIGSTOP) instead of killing them, and let them go on later
+    /// Stop the peers (SIGSTOP) instead of killing them, and resume them later
     #[arg(long)]
     pub stop: bool,
     /// Operations per second, half of them reads
@@ -74,7 +74,7 @@ pub struct FailoverArgs {
     /// Partitions of the grid
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub partitions: u32,
-    /// Seconds until a killed peer is started again, or a stopped one goes on [default: 2; stopped: 5]
+    /// Seconds until a killed peer restarts or a stopped peer resumes [default: 2; stopped: 5]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=60))]
     pub away: Option<u32>,
 }
@@ -82,7 +82,7 @@ pub struct FailoverArgs {
 /// `elastic`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-A tenth of the requests comes from simple clients, which know one peer each and never try again.
+A tenth of the requests comes from simple clients, which use one peer each and never retry.
 A third of all requests goes to partitions that are seen to move and to as many others. The time between two requests
 counts in a pause, too: with 64 partitions 13 ms at the mean there, and 48 ms in the fifth of a second before a move is
 seen.
@@ -99,13 +99,13 @@ pub struct ElasticArgs {
     /// Operations per second, half of them reads
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(64..=1_000_000))]
     pub rate: u32,
-    /// Partitions of the grid [default: the peers' own]
+    /// Partitions of the grid [default: the peers' default]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub partitions: Option<u32>,
-    /// Seconds of load before anything moves, to compare with; of two such spans the calmer counts
+    /// Seconds of baseline load before any move; of two such spans the one with the lower p99 is used
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=3600))]
     pub calm_seconds: u32,
-    /// Give up when joining, or draining, takes longer than so many seconds
+    /// Timeout for joining and for draining, in seconds
     #[arg(long, default_value_t = 300, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub within: u32,
 }
@@ -119,7 +119,7 @@ pub struct IdleArgs {
     /// Partitions of the grids that are measured, one after the other
     #[arg(long, value_name = "A,B", value_delimiter = ',', default_values_t = [64, 1024])]
     pub partitions: Vec<u32>,
-    /// Seconds of silence before the measurement
+    /// Seconds of idle time before the measurement
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(0..=3600))]
     pub rest_seconds: u32,
     /// Seconds that are measured
@@ -130,7 +130,7 @@ pub struct IdleArgs {
 /// `recreate`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-The grid is told to replace a lost peer after 2 s instead of 60.
+The grid is configured to replace a lost peer after 2 s instead of 60.
 
 Example:
   cargo run --release -p bench-elastic -- recreate --entries 100000")]
@@ -144,10 +144,10 @@ pub struct RecreateArgs {
     /// Operations per second, half of them reads
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(64..=1_000_000))]
     pub rate: u32,
-    /// Seconds of load before the loss, to compare with
+    /// Seconds of baseline load before the loss
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3600))]
     pub calm_seconds: u32,
-    /// Give up when it takes longer than so many seconds
+    /// Timeout in seconds
     #[arg(long, default_value_t = 150, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub within: u32,
 }
@@ -158,7 +158,7 @@ pub struct RecreateArgs {
 Example:
   cargo run --release -p bench-elastic -- power --cuts 3")]
 pub struct PowerArgs {
-    /// How often everything is killed
+    /// Number of times that all peers are killed
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub cuts: u32,
     /// Entries that the grid holds
@@ -175,7 +175,7 @@ pub struct PowerArgs {
 /// `beside`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-What disturbs the machine disturbs both alike, so that the ratio tells small differences.
+Machine noise affects both builds equally, so the ratio reveals small differences.
 
 Example:
   cargo run --release -p bench-elastic -- beside ./keystead-before")]
@@ -191,7 +191,7 @@ pub struct BesideArgs {
     /// Bytes of a value
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(8..=100_000))]
     pub value_size: u32,
-    /// How often both are compared
+    /// Number of rounds to compare
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
     /// Seconds of a round
@@ -199,14 +199,14 @@ pub struct BesideArgs {
     pub seconds: u32,
 }
 
-/// What `keystead start --backend` takes.
+/// The values of `keystead start --backend`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Backend {
     /// The default.
     Sled,
     /// Everything in RAM, checkpoints in files.
     Memory,
-    /// Only where --program names a build with it.
+    /// Requires --program with a build that includes fjall.
     Fjall,
 }
 

@@ -1,4 +1,4 @@
-//! What a figure depends on besides the code: the machine and its mood.
+//! Describes the measurement conditions: the machine and its current load.
 
 use crate::cli::Options;
 use keystead::clock::Instant;
@@ -11,7 +11,7 @@ const SYNCS: usize = 50;
 /// How long the cores are timed.
 const SPIN: Duration = Duration::from_millis(200);
 
-/// Lines for people; what the system does not say is left out.
+/// Human-readable lines. Values that the system does not report are omitted.
 pub fn describe(options: &Options) -> Vec<String> {
     settle_disks();
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -28,14 +28,14 @@ pub fn describe(options: &Options) -> Vec<String> {
     said
 }
 
-/// What other programs have left to be written, a compiler above all, would be written in the middle of the
-/// measurement. Where there is no such program it stays so.
+/// Runs `sync`, if it exists, so that dirty pages from other programs (mostly the compiler) are not flushed during the
+/// measurement.
 fn settle_disks() {
     drop(std::process::Command::new("sync").status());
 }
 
-/// What all cores do at once, in megabytes a second: a virtual machine does not always get what it shows, and the
-/// same build is then several times as slow.
+/// The combined hashing speed of all cores in MB/s. A virtual machine does not always get its advertised CPU, and the
+/// same build then runs several times slower.
 fn speed(cores: usize) -> f64 {
     let spin = || {
         let (begun, block, mut hasher, mut hashed) = (Instant::now(), [7_u8; 4096], DefaultHasher::new(), 0_u64);

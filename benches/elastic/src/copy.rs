@@ -1,7 +1,8 @@
-//! The yardstick: the same bytes, copied from process to process over loopback and synced to a file.
+//! The baseline for transfers: copies the same number of bytes between two processes over loopback and syncs them to a
+//! file.
 //!
-//! In: how many bytes. Out: how long it took. The receiving process is this program under another first
-//! argument; it writes what it reads, and answers when all of it is on disk.
+//! Returns the elapsed time. The receiver is this program with a different first argument; it writes everything it
+//! reads and responds once the data is on disk.
 
 use anyhow::{Context, Result};
 use keystead::clock::Instant;
@@ -14,15 +15,15 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
-/// As this program's first argument: receive a copy into the file that follows.
+/// First argument that makes this program receive a copy into the file named by the next argument.
 pub const AS_RECEIVER: &str = "as-receiver";
-/// Bytes that are sent and written at once.
+/// Bytes per send and write.
 const PIECE: usize = 1 << 20;
 
-/// Receives one copy: prints the port, reads to the end, syncs, answers with a byte.
+/// Receives one copy: prints the port, reads to the end, syncs, and responds with one byte.
 ///
 /// # Errors
-/// What the system says.
+/// On an I/O error.
 pub fn receive(file: &OsStr) -> Result<()> {
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     println!("{}", listener.local_addr()?);
@@ -40,10 +41,10 @@ pub fn receive(file: &OsStr) -> Result<()> {
     Ok(from.write_all(&[1])?)
 }
 
-/// Copies so many bytes into a file of this directory, which is removed again.
+/// Copies `bytes` bytes into a temporary file in `directory`.
 ///
 /// # Errors
-/// What the system says.
+/// On an I/O error.
 pub async fn copy(bytes: u64, directory: &Path) -> Result<Duration> {
     let file = directory.join("copy");
     let mut command = Command::new(std::env::current_exe()?);

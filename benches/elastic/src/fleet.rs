@@ -1,7 +1,7 @@
-//! The peers as processes: started, killed, stopped, started again.
+//! Starts, kills, stops and restarts peer processes for a scenario.
 //!
-//! In: orders of a point. Out: addresses for clients, and what a peer says of itself over HTTP. A peer
-//! keeps name, address and data over its lives.
+//! Provides client addresses and access to each peer's HTTP endpoint. A peer keeps its name, address and data across
+//! restarts.
 
 use crate::AS_PEER;
 use crate::cli::Options;
@@ -17,14 +17,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
-/// How long peers may take until they serve.
+/// Timeout for peers to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// Between two looks.
+/// Polling interval.
 const POLL: Duration = Duration::from_millis(50);
-/// The first of the seeds found the grid, so many of them.
-const FOUNDERS: usize = 3;
+/// The number of seeds that bootstrap the grid.
+const BOOTSTRAP_PEERS: usize = 3;
 
-/// How the grid is founded.
+/// The grid's bootstrap settings.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// Partitions; `None` is the default.
@@ -45,7 +45,7 @@ pub struct Peer {
     child: Option<Child>,
 }
 
-/// All peers. When this is dropped, processes and data are gone.
+/// All peers. Dropping this kills the processes and deletes their data.
 pub struct Fleet {
     peers: Vec<Peer>,
     options: Options,
@@ -55,10 +55,10 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Founds a grid of so many peers, and waits until they serve.
+    /// Bootstraps a grid of `count` peers and waits until they are ready.
     ///
     /// # Errors
-    /// When a peer cannot be started, or does not serve in time.
+    /// If a peer cannot be started or is not ready in time.
     pub async fn found(count: usize, options: &Options, settings: Settings) -> Result<Fleet> {
         let directory = tempfile::Builder::new().prefix("bench-elastic-").tempdir()?.keep();
         let janitor = Janitor::start(&directory)?;
@@ -66,7 +66,7 @@ impl Fleet {
             std::fs::write(directory.join("keystead.toml"), text)?;
         }
         if let Some(logs) = &options.logs {
-            std::fs::create_dir_all(logs).with_context(|| format!("{} cannot be made", logs.display()))?;
+            std::fs::create_dir_all(logs).with_context(|| format!("cannot create {}", logs.display()))?;
         }
         let mut fleet = Fleet { peers: Vec::new(), options: options.clone(), settings, directory, janitor };
         for _ in 0..count {
@@ -79,10 +79,10 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Another peer joins; its place in the list. It may not serve yet.
+    /// Starts an additional peer and returns its index. It may not be ready yet.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If it cannot be started.
     pub fn join(&mut self) -> Result<usize> {
         let at = self.name_one()?;
         self.start(at)?;
@@ -105,7 +105,7 @@ impl Fleet {
     /// # Errors
     /// When it cannot be started.
     pub fn start(&mut self, at: usize) -> Result<()> {
-        let seeds: Vec<String> = self.peers.iter().take(FOUNDERS).map(|peer| peer.address.clone()).collect();
+        let seeds: Vec<String> = self.peers.iter().take(BOOTSTRAP_PEERS).map(|peer| peer.address.clone()).collect();
         let peer = &self.peers[at];
         let log = std::fs::File::options().create(true).append(true).open(&peer.log)?;
         let mut command = match &self.options.program {
@@ -136,7 +136,7 @@ impl Fleet {
         &self.peers
     }
 
-    /// Where the peers that run are reached.
+    /// The addresses of the running peers.
     pub fn endpoints(&self) -> Vec<String> {
         self.peers.iter().filter(|peer| peer.child.is_some()).map(|peer| peer.address.clone()).collect()
     }
@@ -149,38 +149,38 @@ impl Fleet {
         Ok(Client::connect(self.endpoints(), ClientConfig::default()).await?)
     }
 
-    /// Kills a peer without warning, and waits until it is gone.
+    /// Kills a peer with SIGKILL and waits for it to exit.
     ///
     /// # Errors
-    /// When it had ended by itself.
+    /// If a peer had exited unexpectedly.
     pub async fn kill(&mut self, at: usize) -> Result<()> {
-        self.look()?;
+        self.check_running()?;
         if let Some(mut child) = self.peers[at].child.take() {
             child.kill().await?;
         }
         Ok(())
     }
 
-    /// Kills a peer and wipes its disk. It is not started again.
+    /// Kills a peer permanently and deletes its data.
     ///
     /// # Errors
-    /// What the system says.
+    /// On an I/O error.
     pub async fn lose(&mut self, at: usize) -> Result<()> {
         self.kill(at).await?;
         Ok(std::fs::remove_dir_all(&self.peers[at].data)?)
     }
 
-    /// Where the peers keep their data; gone with them.
+    /// The peers' data directory, deleted on drop.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Kills all peers at once.
+    /// Kills all peers simultaneously.
     ///
     /// # Errors
-    /// When one had ended by itself.
+    /// If a peer had exited unexpectedly.
     pub async fn kill_all(&mut self) -> Result<()> {
-        self.look()?;
+        self.check_running()?;
         for child in self.peers.iter_mut().filter_map(|peer| peer.child.as_mut()) {
             child.start_kill()?;
         }
@@ -203,27 +203,27 @@ impl Fleet {
         Ok(())
     }
 
-    /// Looks whether all peers that should run do.
+    /// Checks that no peer has exited unexpectedly.
     ///
     /// # Errors
-    /// The last words of one that has ended by itself.
-    pub fn look(&mut self) -> Result<()> {
+    /// If one has; includes the end of its log.
+    pub fn check_running(&mut self) -> Result<()> {
         for peer in &mut self.peers {
             let Some(status) = peer.child.as_mut().and_then(|child| child.try_wait().ok().flatten()) else { continue };
             peer.child = None;
-            bail!("{} has ended by itself, {status}; its last words: {}", peer.name, last_words(&peer.log));
+            bail!("{} exited unexpectedly, {status}; end of its log: {}", peer.name, log_tail(&peer.log));
         }
         Ok(())
     }
 
-    /// Waits until every peer that runs serves.
+    /// Waits until every running peer is ready.
     ///
     /// # Errors
-    /// What one lacks when the time is over.
+    /// On timeout; includes the response of a peer that is not ready.
     pub async fn all_ready(&mut self) -> Result<()> {
         let give_up = Instant::now() + READY_WITHIN;
         loop {
-            self.look()?;
+            self.check_running()?;
             let mut lacks = None;
             for peer in self.peers.iter().filter(|peer| peer.child.is_some()) {
                 let answer = peer.ask("/readyz").await;
@@ -244,10 +244,10 @@ impl Peer {
         self.child.as_ref().and_then(Child::id)
     }
 
-    /// What its HTTP port answers, head included.
+    /// Sends an HTTP GET and returns the response, including headers.
     ///
     /// # Errors
-    /// What the network says.
+    /// On a network error or timeout.
     pub async fn ask(&self, path: &str) -> Result<String> {
         let asked = async {
             let mut stream = TcpStream::connect(&self.http).await?;
@@ -256,11 +256,11 @@ impl Peer {
             stream.read_to_string(&mut answer).await?;
             Ok(answer)
         };
-        clock::timeout(Duration::from_secs(5), asked).await.map_err(|_| anyhow::anyhow!("no answer in time"))?
+        clock::timeout(Duration::from_secs(5), asked).await.map_err(|_| anyhow::anyhow!("the request timed out"))?
     }
 }
 
-fn last_words(log: &Path) -> String {
+fn log_tail(log: &Path) -> String {
     let text = std::fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text[text.len().saturating_sub(4096)..]).into_owned();
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();

@@ -1,30 +1,28 @@
-//! What peers and the system say of the peers: metrics, CPU time, memory.
-//!
-//! In: running peers. Out: numbers, read at one moment.
+//! Samples the metrics, CPU time and memory use of running peers.
 
 use crate::fleet::Peer;
 use anyhow::{Context, Result};
 
-/// Ticks of the kernel's CPU accounting in a second, on every Linux there is.
+/// CPU accounting ticks per second, the same on all Linux systems.
 const TICKS: f64 = 100.0;
 
-/// Seconds of CPU that a process has used, user and system.
+/// The user and system CPU time of a process, in seconds.
 ///
 /// # Errors
-/// When the system does not say.
+/// If `/proc` does not report it.
 pub fn cpu_seconds(process: u32) -> Result<f64> {
     let text = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // The second field, the program's name, stands in parentheses and may hold spaces.
+    // The second field, the program name, is in parentheses and may contain spaces.
     let fields = text.rsplit_once(')').context("no name in stat")?.1;
     let mut fields = fields.split_whitespace().skip(11);
     let mut next = || fields.next().context("too few fields in stat")?.parse::<f64>().map_err(anyhow::Error::from);
     Ok((next()? + next()?) / TICKS)
 }
 
-/// Bytes of a process that are in RAM.
+/// The resident set size of a process, in bytes.
 ///
 /// # Errors
-/// When the system does not say.
+/// If `/proc` does not report it.
 pub fn resident_bytes(process: u32) -> Result<u64> {
     let text = std::fs::read_to_string(format!("/proc/{process}/status"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS in status")?;
@@ -32,7 +30,7 @@ pub fn resident_bytes(process: u32) -> Result<u64> {
     Ok(kib * 1024)
 }
 
-/// The sum of a metric's lines, of those whose labels hold one of these words; of all, if none is named.
+/// Sums the samples of a metric whose labels contain one of `labels`, or all samples if `labels` is empty.
 pub fn metric_of(text: &str, name: &str, labels: &[&str]) -> f64 {
     let value = |line: &str| {
         let rest = line.strip_prefix(name)?;
@@ -46,10 +44,10 @@ pub fn metric_of(text: &str, name: &str, labels: &[&str]) -> f64 {
     text.lines().filter_map(value).sum()
 }
 
-/// The same over several peers. One that does not answer counts as an error: a sum without it would lie.
+/// Sums a metric over several peers.
 ///
 /// # Errors
-/// What the network says.
+/// If a peer does not respond, because the sum would be wrong without it.
 pub async fn metric(peers: &[&Peer], name: &str, labels: &[&str]) -> Result<f64> {
     let mut sum = 0.0;
     for peer in peers {

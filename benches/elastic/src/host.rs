@@ -1,8 +1,7 @@
-//! What the host of a virtual machine takes away from it: whoever measures pauses has to know which were its own.
+//! Tracks CPU steal time on a virtual machine, to separate pauses caused by the host from those caused by the grid.
 //!
-//! In: the kernel's account of each processor, fifty times a second. Out: how much of the processors was free and
-//! how much the host gave to others, in any span of the load's time; and the spells in which it let one stand still.
-//! Where the kernel keeps no such account, nothing is said.
+//! Samples the kernel's per-CPU counters 50 times per second. Reports the idle and stolen shares for any span of the
+//! load, and the intervals in which the host stalled a CPU. Reports nothing if the kernel has no such counters.
 
 use crate::answers::Gap;
 use keystead::clock::{self, Instant, JoinHandle};
@@ -10,15 +9,15 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(20);
-/// The kernel counts in these.
+/// Sampling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The unit of the kernel's counters.
 const TICK: Duration = Duration::from_millis(10);
-/// A processor that was taken away for so long between two looks stood still. Hosts that allot a machine so much
-/// of each tenth of a second stop it for the rest of it.
+/// A CPU with this much steal time between two samples counts as stalled. Hosts that enforce a quota per 100 ms stop
+/// the machine for the rest of that period.
 const LONG: Duration = Duration::from_millis(50);
 
-/// All processors together, in ticks since the machine's start.
+/// The totals of all CPUs, in ticks since boot.
 #[derive(Clone, Copy, Debug, Default)]
 struct Account {
     at: Duration,
@@ -27,27 +26,27 @@ struct Account {
     all: u64,
 }
 
-/// What was seen.
+/// The collected samples.
 #[derive(Debug, Default)]
 pub struct Host {
     accounts: Vec<Account>,
-    /// What was taken from each processor until the last look.
+    /// The steal time of each CPU at the last sample.
     taken: Vec<u64>,
-    /// When one stood still.
+    /// The intervals in which a CPU was stalled.
     spells: Vec<Range<Duration>>,
 }
 
-/// Shares of all processors' time.
+/// Shares of the total CPU time.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Shares {
-    /// Nobody here wanted it.
+    /// Idle time.
     pub free: f64,
-    /// Somebody here wanted it, and the host gave it to others.
+    /// Steal time: this machine was runnable, but the host ran others.
     pub taken: f64,
 }
 
 impl Host {
-    /// One look: `stat` is what `/proc/stat` says.
+    /// Records one sample; `stat` is the contents of `/proc/stat`.
     fn see(&mut self, at: Duration, stat: &str) {
         let (mut account, mut taken) = (Account { at, ..Account::default() }, Vec::new());
         for line in stat.lines().filter(|line| line.starts_with("cpu") && !line.starts_with("cpu ")) {
@@ -69,7 +68,7 @@ impl Host {
         self.accounts.push(account);
     }
 
-    /// The shares in a span; `None` where the kernel says nothing.
+    /// The shares in a span, or `None` if the kernel reports nothing.
     pub fn shares(&self, span: &Range<Duration>) -> Option<Shares> {
         let within = |account: &&Account| span.contains(&account.at);
         let first = self.accounts.iter().find(within)?;
@@ -79,19 +78,19 @@ impl Host {
         Some(Shares { free: part(|account| account.free), taken: part(|account| account.taken) })
     }
 
-    /// How often a processor stood still in a span.
+    /// The number of CPU stalls in a span.
     pub fn stops(&self, span: &Range<Duration>) -> usize {
         self.spells.iter().filter(|spell| span.contains(&spell.start)).count()
     }
 
-    /// Whether a processor stood still in a gap, or so shortly before that what had waited was still being done.
+    /// Whether a CPU stalled during the gap, or so shortly before it that the backlog was still being processed.
     pub fn disturbed(&self, gap: &Gap) -> bool {
         let end = gap.from + gap.length;
         self.spells.iter().any(|spell| spell.start < end && gap.from < spell.end + (spell.end - spell.start))
     }
 }
 
-/// Looks until it is ended.
+/// Samples in the background until it is ended.
 pub struct Watch {
     seen: Arc<Mutex<Host>>,
     work: JoinHandle<()>,
@@ -102,20 +101,20 @@ fn locked(seen: &Mutex<Host>) -> MutexGuard<'_, Host> {
 }
 
 impl Watch {
-    /// Begins; `now` is the load's time.
+    /// Starts sampling; `now` is the time since the load started.
     pub fn begin(now: Duration) -> Watch {
         let (seen, begun) = (Arc::new(Mutex::new(Host::default())), Instant::now());
         let to = seen.clone();
         let work = clock::spawn(async move {
             while let Ok(stat) = std::fs::read_to_string("/proc/stat") {
                 locked(&to).see(now + begun.elapsed(), &stat);
-                clock::sleep(LOOK).await;
+                clock::sleep(POLL_INTERVAL).await;
             }
         });
         Watch { seen, work }
     }
 
-    /// Ends, and says what was seen.
+    /// Stops sampling and returns the samples.
     pub fn end(self) -> Host {
         self.work.abort();
         std::mem::take(&mut *locked(&self.seen))
@@ -137,7 +136,7 @@ mod tests {
             let cpu = |at: usize| format!("cpu{at} 10 0 5 {idle} 0 0 0 {} 0 0\n", stolen[at]);
             format!("cpu  1 1 1 1 1 1 1 1 0 0\n{}{}intr 7\n", cpu(0), cpu(1))
         };
-        // Three ticks within 20 ms come from two short absences, ten from one long one.
+        // Three ticks within 20 ms come from two short stalls, ten from one long stall.
         for (at, idle, stolen) in [(0, 0, [0, 0]), (20, 1, [3, 0]), (40, 2, [3, 10]), (60, 5, [3, 10])] {
             host.see(ms(at + 1000), &stat(idle, stolen));
         }
@@ -146,7 +145,7 @@ mod tests {
         let gap = |from, length| Gap { partition: 0, from: ms(from), length: ms(length) };
         assert!(host.disturbed(&gap(1000, 30)) && host.disturbed(&gap(1130, 50)), "in it, and right behind it");
         assert!(!host.disturbed(&gap(1140, 50)) && !host.disturbed(&gap(900, 40)));
-        // 10 ticks of idleness and 13 taken, of 23.
+        // Of 23 ticks, 10 are idle and 13 stolen.
         let shares = host.shares(&(ms(0)..ms(2000))).expect("the kernel's account");
         assert!((shares.free - 10.0 / 23.0).abs() < 1e-9 && (shares.taken - 13.0 / 23.0).abs() < 1e-9, "{shares:?}");
         assert_eq!(host.shares(&(ms(0)..ms(10))), None);

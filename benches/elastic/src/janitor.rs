@@ -1,22 +1,21 @@
-//! Cleans up behind this program, however it ends: processes first, then their directory.
+//! Cleans up however this program exits: kills the peers, then deletes their directory.
 //!
-//! In: nothing but the end of its standard input, which nobody else holds. Out: no peer that runs or
-//! stands still, and no file. The peers are one process group, which exists as long as its first member
-//! sleeps.
+//! A shell waits for EOF on a pipe that only this program holds, then removes every running or stopped peer and all
+//! files. The peers share one process group, which a sleeping group leader keeps alive.
 
 use anyhow::{Context, Result};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// What the shell does. A process that was killed may take a moment to let go of its files.
+/// The cleanup script. It retries the removal because a killed process may take a moment to release its files.
 const SCRIPT: &str = "\
 trap '' INT TERM HUP
 cat > /dev/null
 kill -KILL \"-$1\"
 for _ in 1 2 3 4 5 6 7 8 9 10; do rm -rf -- \"$2\" && break; sleep 0.2; done";
 
-/// The shell that waits for the end. Dropping this is the end, and waits until all is clean.
+/// The cleanup shell. Dropping this triggers the cleanup and waits for it.
 pub struct Janitor {
     shell: Child,
     sleeper: Child,
@@ -40,7 +39,7 @@ impl Janitor {
         Ok(Janitor { shell, sleeper, group })
     }
 
-    /// The process group that it ends.
+    /// The process group that it kills.
     pub fn group(&self) -> i32 {
         self.group
     }
@@ -48,7 +47,7 @@ impl Janitor {
 
 impl Drop for Janitor {
     fn drop(&mut self) {
-        // The end of its input wakes it; both must be waited for, whatever they say.
+        // EOF wakes the shell. Both children must be reaped, whatever their status.
         drop(self.shell.stdin.take());
         drop(self.shell.wait());
         drop(self.sleeper.wait());

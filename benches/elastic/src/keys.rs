@@ -1,7 +1,6 @@
-//! Keys, and the partitions that they live in.
+//! Groups keys by partition.
 //!
-//! In: where partitions begin. Out: for each partition some keys, so that a load can visit the partitions
-//! by turns: then a partition without answers is noticed at once. Pure.
+//! This lets a load visit the partitions round-robin, so that an unresponsive partition is noticed immediately. Pure.
 
 use keystead::types::{affinity_of, slot_of};
 
@@ -16,7 +15,7 @@ pub fn name(number: u32) -> String {
     format!("key-{number:08}")
 }
 
-/// A number without pattern.
+/// Hashes a number.
 pub fn mixed(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
     z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -25,7 +24,7 @@ pub fn mixed(number: u64) -> u64 {
 }
 
 impl Keys {
-    /// So many keys, over partitions that begin at these slots, ascending.
+    /// Distributes `count` keys over the partitions that start at `first_slots`, in ascending order.
     pub fn new(count: u32, first_slots: &[u16]) -> Keys {
         let mut by_partition = vec![Vec::new(); first_slots.len()];
         for number in 0..count {
@@ -41,7 +40,7 @@ impl Keys {
         self.by_partition.len()
     }
 
-    /// A key of this partition, another for each `draw`; `None` if none lives there.
+    /// A pseudo-random key of the partition, chosen by `draw`; `None` if the partition has no keys.
     pub fn draw(&self, partition: usize, draw: u64) -> Option<u32> {
         let keys = &self.by_partition[partition];
         (!keys.is_empty()).then(|| keys[(mixed(draw) % keys.len() as u64) as usize])

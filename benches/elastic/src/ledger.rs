@@ -1,8 +1,8 @@
-//! What each key must hold: the proof that nothing acknowledged is lost and nothing happens twice.
+//! Tracks the expected value of each key, to detect lost and duplicated writes.
 //!
-//! Every key holds a number. A write raises it: an increment by one, or a value that carries the next
-//! number. In: what was begun and what came of it, from many tasks. Out: what contradicts it. Never
-//! believes more than it was told: a write whose outcome is unknown may have happened or not.
+//! Every key holds a number, which a write raises: by an increment, or by a put of the next number. Concurrent tasks
+//! record the start and outcome of each write, and the ledger counts the reads that contradict them. A write with an
+//! unknown outcome may or may not have been applied.
 
 use crate::caller::Outcome;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
@@ -11,43 +11,44 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 struct Entry {
     /// Writes begun.
     begun: AtomicU32,
-    /// What the key holds at least: acknowledged increments, or the highest acknowledged number.
+    /// The lower bound of the value: the acknowledged increments, or the highest acknowledged number.
     at_least: AtomicU32,
-    /// Writes that were refused for certain.
+    /// Writes that were definitely not applied.
     refused: AtomicU32,
-    /// A write is under way.
+    /// A write is in flight.
     busy: AtomicBool,
 }
 
-/// All keys' accounts.
+/// The expected state of all keys.
 #[derive(Debug)]
 pub struct Ledger {
     entries: Vec<Entry>,
     /// Writes of unknown outcome.
     unknown: AtomicU64,
-    /// Answers that contradict the account, as they came.
+    /// Counts of the reads that contradicted the ledger.
     lost: AtomicU64,
     twice: AtomicU64,
 }
 
-/// What was found wrong.
+/// The violations found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Wrongs {
-    /// Reads, during the load or after it, that miss something acknowledged.
+pub struct Violations {
+    /// Reads, during or after the load, that miss an acknowledged write.
     pub lost: u64,
-    /// Reads that show more than was ever asked for.
+    /// Reads that show more writes than were sent.
     pub twice: u64,
 }
 
 impl Ledger {
-    /// So many keys, which hold this number.
+    /// A ledger of `keys` keys that each hold `number`.
     pub fn new(keys: u32, number: u32) -> Ledger {
         let written = || Entry { begun: number.into(), at_least: number.into(), ..Entry::default() };
         let entries = (0..keys).map(|_| written()).collect();
         Ledger { entries, unknown: AtomicU64::new(0), lost: AtomicU64::new(0), twice: AtomicU64::new(0) }
     }
 
-    /// A write begins; its number. `None` while another is under way: two at once have no order.
+    /// Starts a write and returns its number. Returns `None` while another is in flight, because concurrent writes are
+    /// unordered.
     pub fn begin(&self, key: u32) -> Option<u32> {
         let entry = &self.entries[key as usize];
         let free = !entry.busy.swap(true, SeqCst);
@@ -71,7 +72,7 @@ impl Ledger {
         match outcome {
             Outcome::Done => drop(entry.at_least.fetch_max(number, SeqCst)),
             Outcome::Refused => {}
-            // It may still take effect, behind a later one: the key is only read from now on.
+            // The put may still be applied after a later one, so the key is read-only from now on.
             Outcome::Unknown => {
                 self.unknown.fetch_add(1, SeqCst);
                 return;
@@ -80,12 +81,12 @@ impl Ledger {
         entry.busy.store(false, SeqCst);
     }
 
-    /// What a read that begins now must show at least.
+    /// The minimum that a read starting now must return.
     pub fn floor(&self, key: u32) -> u32 {
         self.entries[key as usize].at_least.load(SeqCst)
     }
 
-    /// A read has shown this number; it began when [`Ledger::floor`] was that.
+    /// Checks a read that returned `number`; `floor` is [`Ledger::floor`] at the start of the read.
     pub fn seen(&self, key: u32, floor: u32, number: u64) {
         let entry = &self.entries[key as usize];
         if number < u64::from(floor) {
@@ -101,9 +102,9 @@ impl Ledger {
         self.unknown.load(SeqCst)
     }
 
-    /// What was wrong so far.
-    pub fn wrongs(&self) -> Wrongs {
-        Wrongs { lost: self.lost.load(SeqCst), twice: self.twice.load(SeqCst) }
+    /// The violations so far.
+    pub fn violations(&self) -> Violations {
+        Violations { lost: self.lost.load(SeqCst), twice: self.twice.load(SeqCst) }
     }
 }
 
@@ -124,10 +125,10 @@ mod tests {
 
     #[test]
     fn an_unknown_increment_may_count_or_not_and_nothing_else() {
-        for (seen, wrongs) in [(0, (1, 0)), (1, (0, 0)), (2, (0, 0)), (3, (0, 1))] {
+        for (seen, violations) in [(0, (1, 0)), (1, (0, 0)), (2, (0, 0)), (3, (0, 1))] {
             let ledger = three();
             ledger.seen(0, ledger.floor(0), seen);
-            assert_eq!(ledger.wrongs(), Wrongs { lost: wrongs.0, twice: wrongs.1 }, "{seen}");
+            assert_eq!(ledger.violations(), Violations { lost: violations.0, twice: violations.1 }, "{seen}");
             assert_eq!(ledger.unknown(), 1);
         }
     }
@@ -139,8 +140,8 @@ mod tests {
         let number = ledger.begin(0).expect("free");
         ledger.put(0, number, Outcome::Done);
         ledger.seen(0, floor, 0);
-        assert_eq!(ledger.wrongs(), Wrongs::default());
+        assert_eq!(ledger.violations(), Violations::default());
         ledger.seen(0, ledger.floor(0), 0);
-        assert_eq!(ledger.wrongs().lost, 1);
+        assert_eq!(ledger.violations().lost, 1);
     }
 }

@@ -1,9 +1,9 @@
-//! The load: operations have times at which they should begin, whatever became of those before them, so
-//! that a grid that stands still cannot hide it.
+//! An open-loop load: operations start on a fixed schedule regardless of earlier ones, so a stalled grid shows up in
+//! the latencies.
 //!
-//! In: clients, a rate, how values are made. Out: [`Answer`]s, and a [`Ledger`] that judges what was read.
-//! The partitions are visited by turns, each with reads and writes alternating. A part of the operations goes to
-//! partitions that are looked at closely: a pause is only known as well as requests are close to each other.
+//! Produces [`Answer`]s and checks reads against a [`Ledger`]. Partitions are visited round-robin, with alternating
+//! reads and writes. A share of the operations goes to focus partitions, because the interval between requests limits
+//! the resolution of a measured pause.
 
 use crate::answers::{Answer, Kind};
 use crate::caller::Caller;
@@ -18,22 +18,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Operations that may be under way; further ones wait, and their wait counts.
-const UNDER_WAY: u32 = 50_000;
-/// How long the pacing task sleeps at least.
+/// Maximum operations in flight. Further ones wait, and the wait counts as latency.
+const MAX_IN_FLIGHT: u32 = 50_000;
+/// The pacing task's minimum sleep.
 const TICK: Duration = Duration::from_millis(1);
-/// Keys read at once when everything is read in the end.
+/// Concurrent reads during the final verification.
 const READERS: u32 = 64;
-/// One key in so many belongs to the simple clients, where there are any.
+/// One in this many keys belongs to the simple clients, if there are any.
 const SIMPLE_PART: u32 = 10;
-/// One operation in so many goes to a partition that is looked at closely, where there are any.
-const CLOSE_PART: u64 = 3;
+/// One in this many operations goes to a focus partition, if there are any.
+const FOCUS_ONE_IN: u64 = 3;
 
-/// What is asked of the grid.
+/// The parameters of a load.
 pub struct Plan {
-    /// The clients that do most.
+    /// The main clients.
     pub clients: Vec<Caller>,
-    /// Those that do a tenth; may be none.
+    /// Simple clients, which send a tenth of the operations; may be empty.
     pub simple: Vec<Caller>,
     /// Operations a second, half of them reads.
     pub rate: u32,
@@ -41,7 +41,7 @@ pub struct Plan {
     pub keys: u32,
     /// What a write does.
     pub writes: Writes,
-    /// Where partitions begin.
+    /// The first slot of each partition.
     pub first_slots: Vec<u16>,
 }
 
@@ -50,11 +50,11 @@ pub struct Plan {
 pub enum Writes {
     /// Adds one to a counter, which begins at 0.
     Increments,
-    /// Puts a value of so many bytes; one is there already.
+    /// Overwrites an existing value with one of this many bytes.
     Values(usize),
 }
 
-/// Clients at work on a grid.
+/// A running load.
 pub struct Load {
     shared: Arc<Shared>,
     pacing: JoinHandle<()>,
@@ -66,9 +66,9 @@ struct Shared {
     ledger: Ledger,
     begun: Instant,
     stop: AtomicBool,
-    under_way: Arc<Semaphore>,
+    in_flight: Arc<Semaphore>,
     noted: Mutex<Noted>,
-    /// Partitions that are looked at closely.
+    /// The focus partitions, which get extra requests.
     close: Mutex<Vec<u16>>,
 }
 
@@ -76,7 +76,7 @@ struct Shared {
 struct Noted {
     answers: Vec<Answer>,
     errors: BTreeMap<String, Failures>,
-    /// The longest that the pacing task itself came too late: this machine's fault, not the grid's.
+    /// The pacing task's maximum lag, which is caused by this machine and not by the grid.
     late: Duration,
 }
 
@@ -85,11 +85,11 @@ struct Noted {
 pub struct Failures {
     /// How many there were.
     pub count: u64,
-    /// When the first one ended, how long it had taken, and what was said.
+    /// The time, latency and error of the first failure.
     pub first: String,
 }
 
-/// A value of so many bytes that carries a number; the rest has no pattern.
+/// A value of `bytes` bytes that starts with `number`; the rest is pseudo-random.
 pub fn value(key: u32, number: u32, bytes: usize) -> Vec<u8> {
     let mut value = u64::from(number).to_le_bytes().to_vec();
     let mut at = u64::from(key) << 32 | u64::from(number);
@@ -107,7 +107,7 @@ fn number(data: Option<&[u8]>) -> u64 {
 }
 
 impl Load {
-    /// Begins.
+    /// Starts the load.
     pub fn start(plan: Plan) -> Load {
         let holds = if plan.writes == Writes::Increments { 0 } else { 1 };
         let shared = Arc::new(Shared {
@@ -115,7 +115,7 @@ impl Load {
             ledger: Ledger::new(plan.keys, holds),
             begun: Instant::now(),
             stop: AtomicBool::new(false),
-            under_way: Arc::new(Semaphore::new(UNDER_WAY as usize)),
+            in_flight: Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize)),
             noted: Mutex::default(),
             close: Mutex::default(),
             plan,
@@ -124,7 +124,7 @@ impl Load {
         Load { shared, pacing }
     }
 
-    /// Time since the load began; answers are dated by it.
+    /// Time since the load started, the time base of all results.
     pub fn now(&self) -> Duration {
         self.shared.begun.elapsed()
     }
@@ -134,48 +134,48 @@ impl Load {
         self.shared.keys.partitions()
     }
 
-    /// Asks these partitions more often from now on, and the others less: the rate stays.
-    pub fn look_closely_at(&self, partitions: Vec<u16>) {
+    /// Sends more requests to these partitions and fewer to the others; the total rate is unchanged.
+    pub fn focus_on(&self, partitions: Vec<u16>) {
         *self.shared.close.lock().unwrap_or_else(PoisonError::into_inner) = partitions;
     }
 
-    /// What was answered since then, by the time of the answer.
+    /// The operations that completed at or after `then`.
     pub fn answers_since(&self, then: Duration) -> Vec<Answer> {
         self.shared.noted().answers.iter().filter(|answer| answer.ended >= then).copied().collect()
     }
 
-    /// Stops, waits for what is under way, and reads every key once more.
+    /// Stops the load, waits for operations in flight, and reads every key once more.
     ///
     /// # Errors
-    /// A key that cannot be read.
+    /// If a key cannot be read.
     pub async fn finish(self) -> Result<Finished> {
         self.shared.stop.store(true, Ordering::Relaxed);
         self.pacing.await?;
-        drop(self.shared.under_way.acquire_many(UNDER_WAY).await?);
+        drop(self.shared.in_flight.acquire_many(MAX_IN_FLIGHT).await?);
         let readers = (0..READERS).map(|first| clock::spawn(read_all(self.shared.clone(), first)));
         for reader in readers.collect::<Vec<_>>() {
             reader.await??;
         }
         let noted = std::mem::take(&mut *self.shared.noted());
-        let (wrongs, unknown) = (self.shared.ledger.wrongs(), self.shared.ledger.unknown());
+        let (violations, unknown) = (self.shared.ledger.violations(), self.shared.ledger.unknown());
         let (answers, errors, late) = (noted.answers, noted.errors, noted.late);
-        Ok(Finished { answers, errors, late, unknown, lost: wrongs.lost, twice: wrongs.twice })
+        Ok(Finished { answers, errors, late, unknown, lost: violations.lost, twice: violations.twice })
     }
 }
 
-/// What a load leaves behind.
+/// The results of a finished load.
 pub struct Finished {
     /// All answers.
     pub answers: Vec<Answer>,
-    /// Failed operations, by who asked and the error's code.
+    /// Failed operations, by client type and error code.
     pub errors: BTreeMap<String, Failures>,
-    /// The longest that the load itself came too late.
+    /// The load generator's maximum lag.
     pub late: Duration,
     /// Writes of unknown outcome.
     pub unknown: u64,
-    /// Reads that miss something acknowledged.
+    /// Reads that miss an acknowledged write.
     pub lost: u64,
-    /// Reads that show more than was asked for.
+    /// Reads that show more writes than were sent.
     pub twice: u64,
 }
 
@@ -194,13 +194,13 @@ impl Shared {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where the operation number `at` goes, and whether it is to write.
+    /// The partition of operation `at`, and whether it is a write.
     fn turn(&self, at: u64) -> (usize, bool) {
         let close = self.close.lock().unwrap_or_else(PoisonError::into_inner);
         turn(at, self.keys.partitions(), &close)
     }
 
-    /// Who asks for this key; always the same, so that its writes keep their order.
+    /// The client for this key. It is always the same one, so that the key's writes stay in order.
     fn caller(&self, key: u32) -> &Caller {
         let Plan { clients, simple, .. } = &self.plan;
         let at = (key / SIMPLE_PART) as usize;
@@ -259,7 +259,7 @@ async fn pace(shared: Arc<Shared>) {
         let now = shared.begun.elapsed();
         let late = now.saturating_sub(time_of(at));
         while time_of(at) <= now {
-            let Ok(permit) = shared.under_way.clone().acquire_owned().await else { return };
+            let Ok(permit) = shared.in_flight.clone().acquire_owned().await else { return };
             let (due, shared) = (time_of(at), shared.clone());
             clock::spawn(async move {
                 operate(&shared, at, due).await;
@@ -272,20 +272,20 @@ async fn pace(shared: Arc<Shared>) {
     }
 }
 
-/// The partition of the operation number `at` among so many and those that are looked at closely, and whether it writes.
+/// Picks the partition of operation `at`, favouring the focus partitions in `close`, and whether it is a write.
 fn turn(at: u64, partitions: usize, close: &[u16]) -> (usize, bool) {
     let by_turns = |at: u64, among: usize| ((at % among as u64) as usize, (at / among as u64).is_multiple_of(2));
     if close.is_empty() {
         return by_turns(at, partitions);
     }
-    if at.is_multiple_of(CLOSE_PART) {
-        let (which, writes) = by_turns(at / CLOSE_PART, close.len());
+    if at.is_multiple_of(FOCUS_ONE_IN) {
+        let (which, writes) = by_turns(at / FOCUS_ONE_IN, close.len());
         return (usize::from(close[which]), writes);
     }
-    by_turns(at - at / CLOSE_PART - 1, partitions)
+    by_turns(at - at / FOCUS_ONE_IN - 1, partitions)
 }
 
-/// The operation number `at`.
+/// Runs operation `at`.
 async fn operate(shared: &Shared, at: u64, due: Duration) {
     let (partition, is_write) = shared.turn(at);
     let Some(key) = shared.keys.draw(partition, at) else { return };
@@ -301,7 +301,7 @@ async fn operate(shared: &Shared, at: u64, due: Duration) {
 async fn read_all(shared: Arc<Shared>, first: u32) -> Result<()> {
     let mut key = first;
     while key < shared.plan.keys {
-        // A simple client's only peer may be gone by now.
+        // A simple client's only peer may be down by now.
         let caller = &shared.plan.clients[key as usize % shared.plan.clients.len()];
         shared.read(caller, key).await?;
         key += READERS;
@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_that_are_looked_at_closely_are_asked_more_often_and_no_other_is_left_out() {
+    fn focus_partitions_get_more_requests_and_no_partition_is_skipped() {
         let asked = |close: &[u16]| {
             let mut asked = [[0; 2]; 8];
             for at in 0..480 {

@@ -1,9 +1,7 @@
-//! What users notice while peers join, leave and die: a load runs against peers that are real
-//! processes, and things happen to them.
+//! Measures what clients observe while peers join, leave and die, by running a load against real peer processes.
 //!
-//! In: options. Out: figures, each beside its bound where it has one, as a table or as JSON; pictures of
-//! what happened over time. Peers stand on free ports of the loopback address, their data in a temporary
-//! directory; when this program has ended, in whatever way, both are gone. Judges figures, mends nothing.
+//! Prints each figure with its bound, if any, as a table or as JSON, plus charts over time. Peers use free loopback
+//! ports and a temporary directory, and are cleaned up however this program exits.
 
 mod answers;
 mod caller;
@@ -32,7 +30,7 @@ use tokio::signal::unix::{SignalKind, signal};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// As this program's first argument: be a Keystead peer instead, with the rest as arguments.
+/// First argument that makes this program run as a Keystead peer, with the remaining arguments.
 const AS_PEER: &str = "as-keystead";
 
 /// Exit status when everything was measured, and a bound does not hold.
@@ -49,11 +47,11 @@ fn main() -> ExitCode {
         return ended(copy::receive(&arguments.next().unwrap_or_default()).map(|()| true));
     }
     let options = cli::Options::parse();
-    // The load leaves a core to what is measured.
+    // The load generator leaves one core for the peers.
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let workers = cores.saturating_sub(1).max(1);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build();
-    ended(runtime.map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(until_told(&options))))
+    ended(runtime.map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(run_until_signal(&options))))
 }
 
 fn ended(measured: anyhow::Result<bool>) -> ExitCode {
@@ -67,12 +65,12 @@ fn ended(measured: anyhow::Result<bool>) -> ExitCode {
     }
 }
 
-/// Measures until it is done or a signal says to stop; either way the peers are ended in order.
-async fn until_told(options: &cli::Options) -> anyhow::Result<bool> {
+/// Measures until done or interrupted by a signal; the peers are cleaned up in both cases.
+async fn run_until_signal(options: &cli::Options) -> anyhow::Result<bool> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {
         measured = Box::pin(points::run(options)) => measured,
         _ = interrupt.recv() => anyhow::bail!("interrupted"),
-        _ = terminate.recv() => anyhow::bail!("told to end"),
+        _ = terminate.recv() => anyhow::bail!("terminated"),
     }
 }

@@ -1,9 +1,9 @@
-//! Figures beside their bounds, for people and for machines.
+//! Reports of figures and their bounds, as text or JSON.
 
 use serde::Serialize;
 use std::time::Duration;
 
-/// What a figure must be.
+/// A bound on a figure.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Bound {
@@ -36,36 +36,36 @@ impl Bound {
 /// A measured number.
 #[derive(Clone, Debug, Serialize)]
 pub struct Figure {
-    /// What it is.
+    /// The figure's name.
     pub name: String,
     /// The number.
     pub value: f64,
-    /// What it counts; may be empty.
+    /// The unit; may be empty.
     pub unit: &'static str,
-    /// What it must be, where that is said.
+    /// The bound, if there is one.
     pub bound: Option<Bound>,
-    /// Whether it is.
+    /// Whether the bound holds.
     pub holds: Option<bool>,
 }
 
-/// What was measured of one point.
+/// The results of one scenario.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// Which point.
+    /// The scenario's name.
     pub point: &'static str,
     /// What was done, in a sentence.
     pub what: String,
-    /// Under which conditions.
+    /// The measurement conditions.
     pub conditions: Vec<String>,
     /// The figures.
     pub figures: Vec<Figure>,
-    /// What happened over time.
+    /// A text chart over time.
     pub picture: Vec<String>,
-    /// What else is to be known.
+    /// Additional remarks.
     pub remarks: Vec<String>,
 }
 
-/// A number as people write it: three digits that matter, and whole where it is large.
+/// Formats a number with three significant digits, or as an integer if it is large.
 pub fn number(value: f64) -> String {
     let size = value.abs();
     match size {
@@ -77,12 +77,12 @@ pub fn number(value: f64) -> String {
 }
 
 impl Report {
-    /// Nothing measured yet.
+    /// An empty report.
     pub fn new(point: &'static str, what: String, conditions: Vec<String>) -> Report {
         Report { point, what, conditions, figures: Vec::new(), picture: Vec::new(), remarks: Vec::new() }
     }
 
-    /// Adds a figure that is only told.
+    /// Adds a figure without a bound.
     pub fn tell(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
         self.figures.push(Figure { name: name.into(), value, unit, bound: None, holds: None });
     }
@@ -98,7 +98,7 @@ impl Report {
         self.figures.iter().all(|figure| figure.holds != Some(false))
     }
 
-    /// The report for people.
+    /// The report as text.
     pub fn text(&self) -> String {
         let mut lines = vec![format!("{}: {}", self.point, self.what), format!("  {}", self.conditions.join("; "))];
         let width = self.figures.iter().map(|figure| figure.name.chars().count()).max().unwrap_or(0);

@@ -1,7 +1,4 @@
-//! A grid under load: what every point begins with.
-//!
-//! In: how large, how loaded. Out: peers that serve, full of entries where that is wanted, and clients at
-//! work on them.
+//! The common setup of the scenarios: a running grid, optionally filled with entries, under load.
 
 use crate::caller::{self, Caller};
 use crate::cli::Options;
@@ -16,16 +13,16 @@ use keystead::clock::{self, Instant};
 use keystead::types::{Value, ValueCodec};
 use std::time::Duration;
 
-/// A client of a load has so many operations a second at most: it may have some thousands of requests unanswered. More
-/// clients than needed would take processor time from the peers, which share the machine with them.
+/// Maximum operations per second per client, since a client allows only a few thousand requests in flight. More clients
+/// than needed would take CPU time from the peers, which share the machine.
 const RATE_OF_CLIENT: u32 = 2_000;
-/// Entries that are written by one call when a grid is filled, and calls at once.
+/// Entries per call, and concurrent calls, when filling a grid.
 const FILL_PIECE: u32 = 8192;
 const FILLERS: u32 = 4;
 
-/// The first checkpoints are written when they have made no more durable for so long...
+/// The initial checkpoints count as complete after this long without progress.
 const WRITTEN: Duration = Duration::from_secs(5);
-/// ... but they are waited for at most so long.
+/// Timeout for the initial checkpoints.
 const WRITING: Duration = Duration::from_secs(180);
 
 /// The load of a grid.
@@ -37,7 +34,7 @@ pub struct Demand {
     pub keys: u32,
     /// What a write does.
     pub writes: Writes,
-    /// The peers, by their places, that a simple client each is connected to.
+    /// The indexes of the peers that each get a simple client.
     pub simple: &'static [usize],
 }
 
@@ -45,17 +42,17 @@ pub struct Demand {
 pub struct Stage {
     /// The peers.
     pub fleet: Fleet,
-    /// Asks about the grid.
+    /// A client for status queries.
     pub observer: Client,
-    /// The clients at work.
+    /// The running load.
     pub load: Load,
 }
 
 impl Stage {
-    /// Founds the grid, fills it, begins the load.
+    /// Bootstraps the grid, fills it and starts the load.
     ///
     /// # Errors
-    /// What kept it from that.
+    /// If any of these steps fails.
     pub async fn begin(peers: usize, options: &Options, settings: Settings, demand: Demand) -> Result<Stage> {
         let fleet = Fleet::found(peers, options, settings).await?;
         let observer = fleet.client().await?;
@@ -78,17 +75,17 @@ impl Stage {
         Ok(Stage { fleet, observer, load })
     }
 
-    /// Waits while the peers write their first checkpoints, which take time and disk from everything else.
+    /// Waits for the peers' initial checkpoints, which compete with the load for CPU and disk.
     ///
     /// # Errors
-    /// A peer that does not answer.
+    /// If a peer does not respond.
     pub async fn until_written(&self) -> Result<()> {
         let peers: Vec<&Peer> = self.fleet.peers().iter().collect();
         let give_up = Instant::now() + WRITING;
         let (mut least, mut since) = (f64::MAX, Instant::now());
         while since.elapsed() < WRITTEN && Instant::now() < give_up {
             let changed = metric(&peers, "keystead_memory_changed_bytes", &[]).await?;
-            // What the load changes meanwhile is little.
+            // The load changes little data in the meantime.
             if changed < least * 0.99 {
                 (least, since) = (changed, Instant::now());
             }

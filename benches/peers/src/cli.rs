@@ -31,18 +31,18 @@ pub struct Options {
     /// Requests in flight, in the closed loop.
     #[arg(long, default_value_t = 256)]
     pub in_flight: usize,
-    /// Connections of the load generator to each system. Keystead's client has one to each peer, so
-    /// where it is measured this is 3.
+    /// Connections from the load generator to each system. Must be 3 if Keystead is measured, because its client has
+    /// one connection per peer.
     #[arg(long, default_value_t = 3)]
     pub connections: usize,
     /// Partitions of the Keystead grid. With 1 it has a single Raft group, as etcd does.
     #[arg(long, default_value_t = keystead::config::NodeConfig::default().partitions)]
     pub partitions: u32,
-    /// Seconds of each open loop, which runs at 80 % of etcd's closed loop, the median of three short
-    /// turns before the rounds; 0 leaves the open loops out.
+    /// Seconds of each open loop; 0 skips them. Their rate is 80 % of etcd's closed-loop rate, taken as the median of
+    /// three short calibration runs.
     #[arg(long, default_value_t = 10)]
     pub open_seconds: u64,
-    /// Where etcd's connections go: to its leader, which spares it a hop, or to all its members.
+    /// Whether to connect to etcd's leader, which saves a hop, or to all its members.
     #[arg(long, default_value = "leader")]
     pub etcd_to: EtcdTo,
     /// Writes the figures as JSON to this file.
@@ -50,11 +50,11 @@ pub struct Options {
     pub json: Option<PathBuf>,
 }
 
-/// Which of etcd's members are asked.
+/// The etcd members that receive requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum EtcdTo {
-    /// The leader alone.
+    /// Only the leader.
     Leader,
-    /// All, by turns.
+    /// All members, round-robin.
     All,
 }

@@ -1,8 +1,8 @@
-//! The loops: closed (a caller sends its next request when it has the answer to the last) and open
-//! (requests have times at which they should begin; latency counts from those, so that a system that
-//! falls behind cannot hide it).
+//! Closed and open load loops. In a closed loop a caller sends its next request when the previous one completes. In an
+//! open loop requests follow a schedule and latency counts from the scheduled start, so a system that falls behind
+//! shows it.
 //!
-//! In: a target, which keys, how many. Out: a rate and a histogram of latencies in microseconds.
+//! Both return a rate and a histogram of latencies in microseconds.
 
 use crate::target::Target;
 use anyhow::{Context, Result};
@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Latencies above this count as this, in microseconds.
+/// Latencies are clamped to this many microseconds.
 const LONGEST_US: u64 = 60_000_000;
-/// Requests that an open loop may have in flight; what comes later waits, and its wait counts.
+/// Maximum requests in flight in an open loop. Later ones wait, and the wait counts as latency.
 const OPEN_CALLERS: usize = 2_048;
 /// A prime: multiplying by it visits every key once before any twice.
 const STRIDE: u64 = 2_654_435_761;
 
-/// What is asked.
+/// The request type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Each key once, in an order without pattern.
+    /// Each key once, in scrambled order.
     Puts,
     /// Keys drawn at random.
     Gets,
@@ -39,7 +39,7 @@ pub struct Shape {
     pub salt: u64,
 }
 
-/// What a loop gave.
+/// The result of a loop.
 #[derive(Clone, Debug)]
 pub struct Measured {
     /// Requests answered per second.
@@ -101,10 +101,10 @@ fn record(latencies: &mut Histogram<u64>, since: Instant) {
     latencies.saturating_record((since.elapsed().as_micros() as u64).max(1));
 }
 
-/// `count` requests by `callers` callers.
+/// Runs a closed loop of `count` requests from `callers` callers.
 ///
 /// # Errors
-/// The first that any request gave: a figure with failed requests in it would mean nothing.
+/// The first request error, because a figure that includes failed requests would be meaningless.
 pub async fn closed(target: &Target, shape: Shape, kind: Kind, count: u64, callers: usize) -> Result<Measured> {
     let next = Arc::new(AtomicU64::new(0));
     let start = Instant::now();
@@ -126,7 +126,7 @@ pub async fn closed(target: &Target, shape: Shape, kind: Kind, count: u64, calle
     gather((0..callers).map(|_| caller()).collect(), start, count).await
 }
 
-/// Requests that should begin `rate` times a second, for `seconds`.
+/// Runs an open loop at `rate` requests per second for `seconds`.
 ///
 /// # Errors
 /// As [`closed`].

@@ -1,9 +1,8 @@
-//! Keystead beside etcd and Redis, on one machine and in turn.
+//! Compares Keystead with etcd and Redis on one machine, one system at a time.
 //!
-//! In: the programs `etcd` and `redis-server` on the path, or the options that leave one out. Out: a
-//! table of medians and of the ratios of each round, and the same as JSON. Every system is driven by
-//! the same loops with the same keys, values, connections and requests in flight, runs alone while it
-//! is measured, and keeps its data in a temporary directory that is removed. Judges nothing.
+//! Needs `etcd` and `redis-server` on the path, unless the options exclude them. Prints medians and per-round ratios as
+//! a table or as JSON, and enforces no bounds. Every system gets the same loops, keys, values, connections and requests
+//! in flight. It runs alone while it is measured, with its data in a temporary directory that is removed afterwards.
 
 mod cli;
 mod load;
@@ -20,7 +19,7 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// As this program's first argument: be a Keystead peer instead, with the rest as arguments.
+/// First argument that makes this program run as a Keystead peer, with the remaining arguments.
 const AS_PEER: &str = "as-keystead";
 
 fn main() -> ExitCode {
@@ -30,7 +29,7 @@ fn main() -> ExitCode {
         return ExitCode::from(keystead::cli::run(peer));
     }
     let options = cli::Options::parse();
-    // Whichever system it drives, the load leaves a core to what is measured.
+    // The load generator leaves one core for the system under test.
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let workers = cores.saturating_sub(1).max(1);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build();

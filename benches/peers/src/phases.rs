@@ -1,5 +1,5 @@
-//! The order of things: short turns of the reference that find the open loops' rate, then rounds in
-//! which every system is started, loaded in each way and stopped.
+//! The benchmark's sequence: short calibration runs of the reference system set the open-loop rate, then each round
+//! starts, loads and stops every system.
 
 use crate::cli::Options;
 use crate::load::{self, Kind, Measured, Shape};
@@ -10,24 +10,24 @@ use anyhow::{Context, Result};
 
 /// The open loops run at this share of the reference's closed loop.
 const OPEN_SHARE: f64 = 0.8;
-/// Turns whose median is the reference's closed loop: one alone is off by a third now and then.
+/// Calibration runs, of which the median is used: a single run is sometimes off by a third.
 const CALIBRATIONS: u64 = 3;
-/// How many fewer gets they have than those of the rounds. The keys are all there: among fewer, etcd's gets
-/// are quicker by a fifth.
+/// Calibration runs do this many times fewer gets than a round. They use all keys, because etcd's gets are 20 % faster
+/// with fewer keys.
 const CALIBRATION_PART: u64 = 3;
 
-/// Measures everything and prints it.
+/// Runs all measurements and prints the report.
 ///
 /// # Errors
-/// The first thing that fails: a program that is missing, a request that is refused.
+/// The first failure, such as a missing program or a refused request.
 pub async fn run(options: &Options) -> Result<()> {
     anyhow::ensure!(!options.systems.is_empty(), "no system is named");
-    anyhow::ensure!(options.rounds > 0 && options.keys > 0 && options.gets > 0, "rounds, keys and gets are not 0");
-    // Its client has one to each peer: another number would hold for the others alone.
+    anyhow::ensure!(options.rounds > 0 && options.keys > 0 && options.gets > 0, "rounds, keys and gets must not be 0");
+    // Keystead's client has one connection per peer, so another number would apply only to the other systems.
     anyhow::ensure!(
         options.connections == SERVERS || !options.systems.contains(&System::Keystead),
-        "--connections {} cannot be had from Keystead, whose client has one to each of {SERVERS} peers; leave the \
-         option out, or Keystead with --systems",
+        "--connections {} does not apply to Keystead, whose client has one connection to each of {SERVERS} peers; \
+         omit the option, or exclude Keystead with --systems",
         options.connections
     );
     let reference = if options.systems.contains(&System::Etcd) { System::Etcd } else { options.systems[0] };
@@ -61,7 +61,7 @@ async fn calibrate(reference: System, options: &Options) -> Result<(f64, f64)> {
     Ok((median(puts) * OPEN_SHARE, median(gets) * OPEN_SHARE))
 }
 
-/// One system from its start to its end.
+/// Starts, measures and stops one system.
 async fn turn(system: System, options: &Options, salt: u64, open: Option<(f64, f64)>) -> Result<Turn> {
     let servers = Servers::start(system, options)?;
     let target = servers.connect(options).await?;

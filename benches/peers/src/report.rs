@@ -1,4 +1,4 @@
-//! Medians, ratios and the words beside them.
+//! Computes and prints medians, ratios and remarks.
 
 use crate::cli::Options;
 use crate::load::Measured;
@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// What one loop gave.
+/// The figures of one loop.
 #[derive(Clone, Debug, Serialize)]
 pub struct Figures {
     /// Requests answered per second.
@@ -81,11 +81,11 @@ pub struct Report {
     turns: BTreeMap<System, Vec<Turn>>,
 }
 
-/// Shares of the reference's closed loop in the rounds between which the open loops compare what they
-/// are meant to compare: loaded, and not overloaded.
+/// The range of open-loop rates, as shares of the reference's closed-loop rate in the rounds, in which the comparison
+/// is fair: loaded but not overloaded.
 const FAIR_SHARES: std::ops::RangeInclusive<f64> = 0.70..=0.85;
 
-/// The middle of these numbers; 0 of none.
+/// The median; 0 for empty input.
 pub fn median(mut numbers: Vec<f64>) -> f64 {
     numbers.sort_by(f64::total_cmp);
     match numbers.len() {
@@ -96,7 +96,7 @@ pub fn median(mut numbers: Vec<f64>) -> f64 {
 }
 
 impl Report {
-    /// Nothing yet.
+    /// An empty report.
     pub fn new(options: &Options, reference: System, open: Option<(f64, f64)>) -> Self {
         Report { options: options.clone(), reference, open, turns: BTreeMap::new() }
     }
@@ -121,7 +121,7 @@ impl Report {
         })
     }
 
-    /// Keystead's figure over another system's, round by round; the median, the least and the most.
+    /// The median, minimum and maximum of the per-round ratios of Keystead's figure to another system's.
     fn ratio(&self, other: System, row: Row, pick: fn(&Figures) -> f64) -> Option<[f64; 3]> {
         let pairs = self.turns.get(&System::Keystead)?.iter().zip(self.turns.get(&other)?);
         let ratios: Vec<f64> =
@@ -131,15 +131,14 @@ impl Report {
         Some([median(ratios), least, most])
     }
 
-    /// The open loops' rates as shares of the reference's closed loops in the rounds, which is what
-    /// they were meant to be 80 % of.
+    /// The open-loop rates as shares of the reference's closed-loop rates in the rounds. The target is 80 %.
     fn open_shares(&self) -> Option<(f64, f64)> {
         let (puts, gets) = self.open?;
         let closed = |row| self.medians(self.reference, row).map(|figures| figures.per_second);
         Some((puts / closed(ROWS[0])?, gets / closed(ROWS[1])?))
     }
 
-    /// What is to be said of the open loops, and what is doubtful about them.
+    /// Remarks and warnings about the open loops.
     fn about_open_loops(&self) -> Vec<String> {
         let (Some((puts, gets)), Some(shares)) = (self.open, self.open_shares()) else { return Vec::new() };
         let percent = |share: f64| format!("{:.0} %", share * 100.0);
@@ -207,7 +206,7 @@ impl Report {
         }
     }
 
-    /// Everything, for programs.
+    /// The full report as JSON.
     pub fn json(&self) -> serde_json::Value {
         let named = |row: Row| {
             let medians: BTreeMap<String, _> = self

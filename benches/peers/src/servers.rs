@@ -1,5 +1,5 @@
-//! Starts a system's servers as processes of their own, on free ports of the loopback address and in
-//! a temporary directory, and stops them: when this is dropped, processes and directory are gone.
+//! Runs a system's servers as child processes on free loopback ports, in a temporary directory. Dropping them kills the
+//! processes and deletes the directory.
 
 use crate::AS_PEER;
 use crate::cli::{EtcdTo, Options};
@@ -14,11 +14,11 @@ use tempfile::TempDir;
 
 /// Servers of each system.
 pub const SERVERS: usize = 3;
-/// How long a system may take until it answers.
+/// Timeout for a system to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// Between two tries.
+/// Retry interval.
 const POLL: Duration = Duration::from_millis(100);
-/// Ticks of the kernel's CPU accounting in a second, on every Linux there is.
+/// CPU accounting ticks per second, the same on all Linux systems.
 const TICKS: f64 = 100.0;
 
 /// A system's servers.
@@ -95,10 +95,10 @@ impl Servers {
         command
     }
 
-    /// Connects as soon as the system answers.
+    /// Connects as soon as the system responds.
     ///
     /// # Errors
-    /// When it does not in time, with the end of its first server's log.
+    /// On timeout; includes the end of the first server's log.
     pub async fn connect(&self, options: &Options) -> Result<Target> {
         let give_up = Instant::now() + READY_WITHIN;
         loop {
@@ -109,7 +109,7 @@ impl Servers {
             if Instant::now() >= give_up {
                 let log = std::fs::read_to_string(self._directory.path().join("n0.log")).unwrap_or_default();
                 let last = log.lines().last().unwrap_or("nothing").to_owned();
-                return Err(error.context(format!("{} does not answer; its last words: {last}", self.system)));
+                return Err(error.context(format!("{} does not respond; end of its log: {last}", self.system)));
             }
             clock::sleep(POLL).await;
         }
@@ -135,8 +135,7 @@ impl Servers {
         Ok(target)
     }
 
-    /// Seconds of CPU that the servers have used, user and system; `None` where the kernel does not
-    /// say.
+    /// The servers' user and system CPU time in seconds, or `None` if the kernel does not report it.
     pub fn cpu_seconds(&self) -> Option<f64> {
         self.children.iter().map(|child| cpu_seconds(&format!("/proc/{}/stat", child.id()))).sum()
     }
@@ -149,7 +148,7 @@ pub fn own_cpu_seconds() -> Option<f64> {
 
 fn cpu_seconds(stat: &str) -> Option<f64> {
     let text = std::fs::read_to_string(stat).ok()?;
-    // The second field, the program's name, stands in parentheses and may hold spaces.
+    // The second field, the program name, is in parentheses and may contain spaces.
     let mut fields = text.rsplit_once(')')?.1.split_whitespace().skip(11);
     let (user, system): (f64, f64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     Some((user + system) / TICKS)

@@ -1,60 +1,59 @@
-//! Live copies never fall below the promise: a change of a group's voters leaves no fewer copies with
-//! their disks than there were, up to the promised number; and nobody votes before it has caught up.
+//! Live copies: a membership change never reduces the number of voters with intact disks (up to the replication
+//! factor), and no replica becomes a voter before it has caught up.
 //!
-//! Source: DESIGN section 5 ("a move": a newcomer catches up, then old is replaced by new in one joint
-//! change); Raft's dissertation (Ongaro 2014), section 4.2.1, on new servers that vote too early.
+//! In a move, a new replica catches up and then replaces the old one in one joint change. Source: the Raft dissertation
+//! (Ongaro 2014), section 4.2.1, on new servers that vote too early.
 
 use super::Violation;
-use keystead::raft::{Deed, LogPlace};
+use keystead::raft::{LogPosition, ReplicaEvent};
 use keystead::types::{GroupId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A newcomer may lack so many entries when it becomes a voter: the product's bound, and as many that
-/// were proposed between its look and the change.
+/// Maximum lag of a new voter, in entries: the product's bound, plus as many again for entries proposed between its
+/// check and the change.
 const BEHIND: u64 = 128;
 
 /// The sets of voters of a membership: two in a joint change.
 type Voters = Vec<BTreeSet<ReplicaId>>;
 
-/// Told of every deed of every replica, and of every disk that is lost.
+/// The checker. Receives every replica event and every disk loss.
 #[derive(Debug, Default)]
 pub struct Copies {
-    /// So many copies are promised, once there were so many.
+    /// The required number of replicas, once it has been reached.
     promised: usize,
     hosts: BTreeMap<(GroupId, ReplicaId), String>,
     lost: BTreeSet<(GroupId, ReplicaId)>,
-    /// Up to where a replica has its group's entries, in its log or its state.
+    /// The last index that each replica holds, in its log or its state.
     reached: BTreeMap<(GroupId, ReplicaId), u64>,
-    /// All memberships that anybody has put into a log.
-    memberships: BTreeMap<(GroupId, LogPlace), Voters>,
+    /// All memberships appended to any log.
+    memberships: BTreeMap<(GroupId, LogPosition), Voters>,
     /// Those in each replica's log.
     logs: BTreeMap<(GroupId, ReplicaId), BTreeMap<u64, Voters>>,
     /// The last one that was applied, with its index.
     applied: BTreeMap<GroupId, (u64, Voters)>,
-    /// Who became a voter behind the first membership of its group.
+    /// Replicas that became voters after their group's first membership.
     newcomers: BTreeSet<(GroupId, ReplicaId)>,
     violations: Vec<Violation>,
 }
 
 impl Copies {
-    /// A check of a grid that promises so many copies.
+    /// Creates the checker for this replication factor.
     pub fn new(promised: usize) -> Self {
         Copies { promised, ..Copies::default() }
     }
 
-    /// From now on no more copies than this are promised: a peer is to go, and so many stay.
+    /// Lowers the required number of replicas, because a peer is leaving and only `at_most` remain.
     pub fn promise(&mut self, at_most: usize) {
         self.promised = self.promised.min(at_most);
     }
 
-    /// This host's disk is gone with everything on it.
+    /// Records the loss of this host's disk.
     pub fn disk_lost(&mut self, host: &str) {
         let lost = self.hosts.iter().filter(|(_, at)| *at == host).map(|(key, _)| *key);
         self.lost.extend(lost);
     }
 
-    /// Whether the loss of this host's disk leaves a majority of three voters of every group whole, and
-    /// the grid is there.
+    /// Whether the grid is bootstrapped and every group would keep a quorum of three voters if this host lost its disk.
     pub fn may_lose(&self, host: &str) -> bool {
         let whole = |group: GroupId, set: &BTreeSet<ReplicaId>| {
             set.len() >= 3 && !set.iter().any(|replica| self.lost.contains(&(group, *replica)))
@@ -75,23 +74,26 @@ impl Copies {
             && self.applied.iter().all(safe)
     }
 
-    /// A replica on this host did something.
-    pub fn told(&mut self, host: &str, group: GroupId, replica: ReplicaId, deed: &Deed<'_>) {
+    /// Records an event of a replica on this host.
+    pub fn told(&mut self, host: &str, group: GroupId, replica: ReplicaId, deed: &ReplicaEvent<'_>) {
         let key = (group, replica);
         self.hosts.entry(key).or_insert_with(|| host.to_owned());
         match deed {
-            Deed::Appends { at, voters: Some(voters), .. } => self.appended(key, *at, voters),
-            Deed::Durable(upto) => self.reach(key, *upto),
-            Deed::Installs(at) => self.reach(key, at.index),
-            Deed::TakesBack(from) => self.cut(key, *from),
-            Deed::Truncates(after) => self.cut(key, after.map_or(0, |after| after + 1)),
-            Deed::Applies(at) => {
+            ReplicaEvent::Appends { at, voters: Some(voters), .. } => self.appended(key, *at, voters),
+            ReplicaEvent::Durable(upto) => self.reach(key, *upto),
+            ReplicaEvent::Installs(at) => self.reach(key, at.index),
+            ReplicaEvent::TakesBack(from) => self.cut(key, *from),
+            ReplicaEvent::Truncates(after) => self.cut(key, after.map_or(0, |after| after + 1)),
+            ReplicaEvent::Applies(at) => {
                 let known = self.applied.get(&group).is_some_and(|(index, _)| *index >= at.index);
                 if let Some(voters) = self.memberships.get(&(group, *at)).filter(|_| !known) {
                     self.applied.insert(group, (at.index, voters.clone()));
                 }
             }
-            Deed::Starts { .. } | Deed::Appends { .. } | Deed::Purges(_) | Deed::Votes(_) => {}
+            ReplicaEvent::Starts { .. }
+            | ReplicaEvent::Appends { .. }
+            | ReplicaEvent::Purges(_)
+            | ReplicaEvent::Votes(_) => {}
         }
     }
 
@@ -104,14 +106,14 @@ impl Copies {
         drop(self.logs.entry(key).or_default().split_off(&from));
     }
 
-    fn appended(&mut self, (group, replica): (GroupId, ReplicaId), at: LogPlace, voters: &Voters) {
+    fn appended(&mut self, (group, replica): (GroupId, ReplicaId), at: LogPosition, voters: &Voters) {
         let log = self.logs.entry((group, replica)).or_default();
         let before = log.range(..at.index).next_back().map(|(_, voters)| voters.clone());
         log.insert(at.index, voters.clone());
         if self.memberships.insert((group, at), voters.clone()).is_some() {
             return;
         }
-        // A log that begins behind the last membership: that one is applied.
+        // If the log starts after the last membership entry, that membership has been applied.
         let before = before.or_else(|| self.applied.get(&group).map(|(_, voters)| voters.clone()));
         let known: BTreeSet<ReplicaId> = before.iter().flatten().flatten().copied().collect();
         let came = voters.iter().flatten().filter(|replica| before.is_some() && !known.contains(*replica));
@@ -122,14 +124,14 @@ impl Copies {
         }
     }
 
-    fn wrong(&self, group: GroupId, at: LogPlace, before: &Voters, after: &Voters) -> Option<String> {
-        // One that has never run is no copy: its peer may have lost its disk before that.
+    fn wrong(&self, group: GroupId, at: LogPosition, before: &Voters, after: &Voters) -> Option<String> {
+        // A replica that never ran does not count: its peer may have lost its disk first.
         let runs = |key: &(GroupId, ReplicaId)| self.hosts.contains_key(key) && !self.lost.contains(key);
         let whole = |set: &BTreeSet<ReplicaId>| set.iter().filter(|replica| runs(&(group, **replica))).count();
         let copies = |voters: &Voters| voters.iter().map(whole).min().unwrap_or(0);
         let (had, has) = (copies(before), copies(after));
-        // Where a voter's disk was lost there is a copy less until another peer has it, and that one may be away
-        // for so long that it is not waited for.
+        // After a disk loss one replica is missing until another peer rebuilds it, and that peer may be unreachable for
+        // too long to wait for.
         let lost = self.lost.iter().any(|(of, _)| *of == group);
         if has < had.min(self.promised.saturating_sub(usize::from(lost))) {
             return Some(format!("{after:?} have {has} copies, {before:?} had {had}"));
@@ -146,7 +148,7 @@ impl Copies {
         self.newcomers.len() as u64
     }
 
-    /// What was wrong so far.
+    /// The violations so far.
     pub fn violations(&self) -> &[Violation] {
         &self.violations
     }
@@ -160,13 +162,13 @@ mod tests {
     const GROUP: GroupId = GroupId(1);
     static EMPTY: Bytes = Bytes::new();
 
-    fn members(index: u64, sets: &[&[ReplicaId]]) -> Deed<'static> {
+    fn members(index: u64, sets: &[&[ReplicaId]]) -> ReplicaEvent<'static> {
         let voters = sets.iter().map(|set| set.iter().copied().collect()).collect();
-        Deed::Appends { at: LogPlace { index, term: 1 }, bytes: &EMPTY, voters: Some(voters) }
+        ReplicaEvent::Appends { at: LogPosition { index, term: 1 }, bytes: &EMPTY, voters: Some(voters) }
     }
 
-    fn applies(index: u64) -> Deed<'static> {
-        Deed::Applies(LogPlace { index, term: 1 })
+    fn applies(index: u64) -> ReplicaEvent<'static> {
+        ReplicaEvent::Applies(LogPosition { index, term: 1 })
     }
 
     /// A group of three on n1 to n3, with a replica 4 on n4 that has come to an index.
@@ -179,12 +181,12 @@ mod tests {
             }
         }
         if let Some(upto) = reached {
-            check.told("n4", GROUP, 4, &Deed::Durable(upto));
+            check.told("n4", GROUP, 4, &ReplicaEvent::Durable(upto));
         }
         check
     }
 
-    fn found(mut check: Copies, change: &Deed<'_>) -> usize {
+    fn found(mut check: Copies, change: &ReplicaEvent<'_>) -> usize {
         check.told("n1", GROUP, 1, change);
         check.violations().len()
     }
@@ -253,6 +255,6 @@ mod tests {
         let mut check = group(None);
         check.told("n1", GROUP, 1, &members(5, &[&[1, 2, 3], &[1, 2]]));
         assert!(!check.may_lose("n1"), "there may be two");
-        assert!(!Copies::new(3).may_lose("n1"), "nothing is founded yet");
+        assert!(!Copies::new(3).may_lose("n1"), "the grid is not bootstrapped yet");
     }
 }

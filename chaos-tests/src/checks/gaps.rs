@@ -1,26 +1,23 @@
-//! A fault in one partition holds up no other: a client that asks one partition all the time waits no
-//! longer than a quiet grid lets it wait, as long as that partition's leader and a majority with it are
-//! whole; and a partition that lost its leader serves again as soon as an election can be over.
-//!
-//! Source: DESIGN section 1, promise 4; section 5, the target of a failover.
+//! Fault isolation between partitions. While a partition's leader and a quorum are healthy, its client waits no longer
+//! than in a fault-free grid. A partition that lost its leader serves again within the time of an election.
 
 use super::Violation;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What a fault leaves of a partition.
+/// The part of a partition that a fault leaves healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Left {
-    /// The leader, and a majority with it.
+    /// The leader and a quorum.
     Leader,
-    /// A majority, which needs another leader.
+    /// A quorum, which must elect a new leader.
     Majority,
-    /// Less.
+    /// Less than a quorum.
     Minority,
 }
 
 impl Left {
-    /// What is left when these hosts are struck.
+    /// Classifies a partition, given the faulty hosts.
     pub fn of(leader: &str, replicas: &[String], struck: &BTreeSet<String>) -> Left {
         let whole = replicas.iter().filter(|host| !struck.contains(*host)).count();
         match whole * 2 > replicas.len() {
@@ -30,17 +27,17 @@ impl Left {
         }
     }
 
-    /// For people.
+    /// The label in reports.
     pub fn name(self) -> &'static str {
         match self {
             Left::Leader => "gap of a partition that was not struck",
             Left::Majority => "gap of a partition whose leader was struck",
-            Left::Minority => "gap from the mending on of a partition without a majority",
+            Left::Minority => "gap after healing of a partition that lost its quorum",
         }
     }
 }
 
-/// The answers of a partition to its client.
+/// The response times that a partition's client saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Served {
     /// Which partition.
@@ -51,31 +48,30 @@ pub struct Served {
     pub answers: Vec<Duration>,
 }
 
-/// When the fault strikes, when it is mended, and when the clients stop.
+/// When the fault starts, when it is healed, and when the clients stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
     /// The fault begins.
     pub struck: Duration,
     /// It ends.
-    pub mended: Duration,
-    /// Until here the clients asked.
+    pub healed: Duration,
+    /// The clients stop.
     pub until: Duration,
 }
 
 /// The longest gaps that are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// Where the leader and a majority are whole.
+    /// With a healthy leader and quorum.
     pub whole: Duration,
-    /// Where another leader is needed, and for those that had no majority from the mending on.
+    /// If an election is needed; measured from healing if the quorum was lost.
     pub elected: Duration,
 }
 
 impl Served {
-    /// The longest time without an answer, from the fault on, or from the mending on where no majority
-    /// was left before.
+    /// The longest time without a response, measured from the fault, or from healing if the quorum was lost.
     pub fn gap(&self, times: &Times) -> Duration {
-        let from = if self.left == Left::Minority { times.mended } else { times.struck };
+        let from = if self.left == Left::Minority { times.healed } else { times.struck };
         let within = self.answers.iter().copied().filter(|at| (from..times.until).contains(at));
         let ends = within.clone().chain([times.until]);
         let begins = [from].into_iter().chain(within);
@@ -104,7 +100,7 @@ mod tests {
     }
 
     fn found(left: Left, answers: &[u64]) -> usize {
-        let times = Times { struck: millis(1000), mended: millis(3000), until: millis(5000) };
+        let times = Times { struck: millis(1000), healed: millis(3000), until: millis(5000) };
         let bounds = Bounds { whole: millis(100), elected: millis(1500) };
         let answers = answers.iter().copied().map(millis).collect();
         gaps(&[Served { partition: 1, left, answers }], &times, &bounds).len()

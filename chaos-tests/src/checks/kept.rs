@@ -1,12 +1,12 @@
-//! No acknowledged write is lost, and each acknowledgement names the level that was asked for.
+//! No acknowledged write is lost, and each acknowledgement has the requested level.
 //!
-//! Source: Jepsen's set and register checks (`jepsen.checker`); DESIGN section 1, promise 1.
+//! Source: Jepsen's set and register checks (`jepsen.checker`).
 
 use super::Violation;
 use crate::history::{Action, Answer, Operation, Outcome};
 use std::collections::BTreeMap;
 
-/// What each key held when everything was over, read linearizably.
+/// The final value of each key, read linearizably.
 pub type Finals = BTreeMap<String, Option<i64>>;
 
 /// Checks the final values of keys that were only put to, each value once.

@@ -13,8 +13,7 @@ struct Seen {
     violations: Vec<Violation>,
 }
 
-/// Told by the nodes themselves whenever one finds itself leader. Clones are the same log; it
-/// outlives the nodes' crashes.
+/// Records each leadership that a node reports. Clones share the log, which survives node crashes.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderLog {
     seen: Arc<Mutex<Seen>>,
@@ -37,7 +36,7 @@ impl LeaderLog {
         }
     }
 
-    /// Who was seen last to lead one of the groups, as the number says.
+    /// The last known leader of one group, selected by `number`.
     pub fn leader(&self, number: u64) -> Option<String> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let newest: BTreeMap<u32, &String> = seen.leaders.iter().map(|((group, _), node)| (*group, node)).collect();
@@ -45,7 +44,7 @@ impl LeaderLog {
         newest.into_values().nth(chosen as usize).cloned()
     }
 
-    /// What was wrong so far.
+    /// The violations so far.
     pub fn violations(&self) -> Vec<Violation> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).violations.clone()
     }

@@ -20,7 +20,8 @@ pub fn linearizable(operations: &[Operation]) -> Vec<Violation> {
     }
     let judge = |(key, operations): (&str, Vec<&Operation>)| {
         let quick = Search::new(&operations, observed(&operations)).run();
-        // What nobody saw may still be what another replaced. All of it is much to search: only in doubt.
+        // A `Replace` can depend on a write that no client observed. Including all such writes is expensive, so do it
+        // only if the quick search fails.
         let replaced = operations.iter().any(|operation| matches!(operation.action, Action::Replace(_)));
         let found = if quick.is_err() && replaced { Search::new(&operations, None).run() } else { quick };
         found.err().map(|what| violation(key, &what))
@@ -32,7 +33,7 @@ fn violation(key: &str, what: &str) -> Violation {
     Violation { check: "linearizability", what: format!("key {key}: {what}") }
 }
 
-/// What has been put in order so far, and the value that it leaves.
+/// The operations linearized so far, and the resulting value.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Configuration {
     placed: Box<[u64]>,
@@ -157,7 +158,7 @@ fn observed(operations: &[&Operation]) -> Option<BTreeSet<i64>> {
     let mut values = BTreeSet::new();
     for operation in operations {
         match (operation.action, operation.outcome) {
-            // What a counter or a successful deletion found cannot be told from its answer.
+            // The response to an increment or a successful deletion does not reveal the previous value.
             (Action::Increment(_), _) | (_, Outcome::Answered(Answer::Deleted(true))) => return None,
             (_, Outcome::Answered(Answer::Value(value) | Answer::Refused(value) | Answer::Replaced(value))) => {
                 values.extend(value);
@@ -174,8 +175,8 @@ fn observed(operations: &[&Operation]) -> Option<BTreeSet<i64>> {
     Some(values)
 }
 
-/// Whether an operation can bear on the verdict. A write of unknown outcome whose value nobody
-/// saw need not have happened.
+/// Whether an operation can affect the verdict. A write with unknown outcome whose value was never observed can be
+/// assumed not to have happened.
 fn matters(operation: &Operation, observed: Option<&BTreeSet<i64>>) -> bool {
     match operation.outcome {
         Outcome::Answered(_) => true,

@@ -1,4 +1,4 @@
-//! Local reads: each names the index that it reflects, so all replicas must show a key alike there.
+//! Local reads: each reports its applied index, and all replicas must agree on a key at that index.
 
 use super::Violation;
 use std::collections::BTreeMap;

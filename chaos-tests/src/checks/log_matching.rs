@@ -1,12 +1,11 @@
-//! Log matching and state machine safety: an index and a term name one entry, with one entry before
-//! it, whichever replica has it; and no two replicas apply different entries at an index.
+//! Log matching and state machine safety: an index and term identify the same entry and predecessor on every replica,
+//! and no two replicas apply different entries at one index.
 //!
-//! Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (USENIX ATC
-//! 2014), figure 3: Log Matching, State Machine Safety. The replicas tell of each entry as they put it
-//! into their logs, so that a log which its node's death or a purge takes away has been judged.
+//! Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (USENIX ATC 2014), figure 3.
+//! Replicas report entries as they append them, so entries later lost to a crash or purge are checked too.
 
 use super::Violation;
-use keystead::raft::{Deed, LogPlace};
+use keystead::raft::{LogPosition, ReplicaEvent};
 use keystead::types::{GroupId, ReplicaId};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
@@ -14,10 +13,10 @@ use xxhash_rust::xxh3::xxh3_64;
 /// What is known of an entry: digest of its bytes, and the term of the entry before it.
 type Entry = (u64, Option<u64>);
 
-/// Told of every deed of every replica.
+/// The checker. Receives every replica event.
 #[derive(Debug, Default)]
 pub struct LogMatching {
-    entries: BTreeMap<(GroupId, LogPlace), Entry>,
+    entries: BTreeMap<(GroupId, LogPosition), Entry>,
     /// The terms of each replica's entries, as far as known.
     logs: BTreeMap<(GroupId, ReplicaId), BTreeMap<u64, u64>>,
     applied: BTreeMap<(GroupId, u64), u64>,
@@ -27,28 +26,28 @@ pub struct LogMatching {
 }
 
 impl LogMatching {
-    /// A replica did something.
-    pub fn told(&mut self, group: GroupId, replica: ReplicaId, deed: &Deed<'_>) {
+    /// Records a replica event.
+    pub fn told(&mut self, group: GroupId, replica: ReplicaId, deed: &ReplicaEvent<'_>) {
         let key = (group, replica);
         match deed {
-            Deed::Starts { last, .. } => {
+            ReplicaEvent::Starts { last, .. } => {
                 self.last_applied.remove(&key);
                 self.logs.insert(key, last.iter().map(|at| (at.index, at.term)).collect());
             }
-            Deed::Appends { at, bytes, .. } => self.appended(key, *at, xxh3_64(bytes)),
-            Deed::TakesBack(from) => self.cut(key, *from),
-            Deed::Truncates(after) => self.cut(key, after.map_or(0, |after| after + 1)),
-            Deed::Purges(at) => {
+            ReplicaEvent::Appends { at, bytes, .. } => self.appended(key, *at, xxh3_64(bytes)),
+            ReplicaEvent::TakesBack(from) => self.cut(key, *from),
+            ReplicaEvent::Truncates(after) => self.cut(key, after.map_or(0, |after| after + 1)),
+            ReplicaEvent::Purges(at) => {
                 let log = self.logs.entry(key).or_default();
                 *log = log.split_off(&at.index);
                 log.insert(at.index, at.term);
             }
-            Deed::Installs(at) => {
+            ReplicaEvent::Installs(at) => {
                 self.logs.insert(key, [(at.index, at.term)].into());
                 self.last_applied.insert(key, at.index);
             }
-            Deed::Applies(at) => self.applies(key, *at),
-            Deed::Durable(_) | Deed::Votes(_) => {}
+            ReplicaEvent::Applies(at) => self.applies(key, *at),
+            ReplicaEvent::Durable(_) | ReplicaEvent::Votes(_) => {}
         }
     }
 
@@ -56,7 +55,7 @@ impl LogMatching {
         drop(self.logs.entry(key).or_default().split_off(&from));
     }
 
-    fn appended(&mut self, (group, replica): (GroupId, ReplicaId), at: LogPlace, digest: u64) {
+    fn appended(&mut self, (group, replica): (GroupId, ReplicaId), at: LogPosition, digest: u64) {
         let log = self.logs.entry((group, replica)).or_default();
         let before = at.index.checked_sub(1).and_then(|before| log.get(&before).copied());
         log.insert(at.index, at.term);
@@ -77,7 +76,7 @@ impl LogMatching {
         }
     }
 
-    fn applies(&mut self, (group, replica): (GroupId, ReplicaId), at: LogPlace) {
+    fn applies(&mut self, (group, replica): (GroupId, ReplicaId), at: LogPosition) {
         let term = *self.applied.entry((group, at.index)).or_insert(at.term);
         let mut wrong = |what: String| {
             let what = format!("group {group}, {at:?}, replica {replica}: {what}");
@@ -88,11 +87,11 @@ impl LogMatching {
         }
         let before = self.last_applied.insert((group, replica), at.index);
         if let Some(before) = before.filter(|before| before + 1 != at.index) {
-            wrong(format!("applied behind index {before}"));
+            wrong(format!("applied after index {before}"));
         }
     }
 
-    /// What was wrong so far.
+    /// The violations so far.
     pub fn violations(&self) -> &[Violation] {
         &self.violations
     }
@@ -105,19 +104,19 @@ mod tests {
 
     const GROUP: GroupId = GroupId(1);
 
-    fn at(index: u64, term: u64) -> LogPlace {
-        LogPlace { index, term }
+    fn at(index: u64, term: u64) -> LogPosition {
+        LogPosition { index, term }
     }
 
-    /// What is found after these deeds: replica, and an entry's bytes where it appends one.
-    fn found(deeds: &[(ReplicaId, Deed<'_>)]) -> usize {
+    /// The number of violations after these replica events.
+    fn found(deeds: &[(ReplicaId, ReplicaEvent<'_>)]) -> usize {
         let mut check = LogMatching::default();
         deeds.iter().for_each(|(replica, deed)| check.told(GROUP, *replica, deed));
         check.violations().len()
     }
 
-    fn append(at: LogPlace, bytes: &Bytes) -> Deed<'_> {
-        Deed::Appends { at, bytes, voters: None }
+    fn append(at: LogPosition, bytes: &Bytes) -> ReplicaEvent<'_> {
+        ReplicaEvent::Appends { at, bytes, voters: None }
     }
 
     #[test]
@@ -128,16 +127,16 @@ mod tests {
             (2, append(at(1, 1), &a)),
             (1, append(at(2, 1), &b)),
             (2, append(at(2, 2), &c)),
-            (1, Deed::Truncates(Some(1))),
+            (1, ReplicaEvent::Truncates(Some(1))),
             (1, append(at(2, 2), &c)),
-            (1, Deed::Applies(at(1, 1))),
-            (1, Deed::Applies(at(2, 2))),
-            (3, Deed::Installs(at(2, 2))),
+            (1, ReplicaEvent::Applies(at(1, 1))),
+            (1, ReplicaEvent::Applies(at(2, 2))),
+            (3, ReplicaEvent::Installs(at(2, 2))),
             (3, append(at(3, 2), &a)),
             (2, append(at(3, 2), &a)),
-            (3, Deed::Applies(at(3, 2))),
-            (3, Deed::Starts { last: Some(at(3, 2)), vote: None }),
-            (3, Deed::Applies(at(3, 2))),
+            (3, ReplicaEvent::Applies(at(3, 2))),
+            (3, ReplicaEvent::Starts { last: Some(at(3, 2)), vote: None }),
+            (3, ReplicaEvent::Applies(at(3, 2))),
         ];
         assert_eq!(found(&logs), 0);
     }
@@ -162,12 +161,12 @@ mod tests {
 
     #[test]
     fn different_entries_applied_at_an_index_are_found() {
-        assert_eq!(found(&[(1, Deed::Applies(at(5, 1))), (2, Deed::Applies(at(5, 2)))]), 1);
+        assert_eq!(found(&[(1, ReplicaEvent::Applies(at(5, 1))), (2, ReplicaEvent::Applies(at(5, 2)))]), 1);
     }
 
     #[test]
     fn an_entry_left_out_or_applied_twice_is_found() {
-        assert_eq!(found(&[(1, Deed::Applies(at(5, 1))), (1, Deed::Applies(at(7, 1)))]), 1);
-        assert_eq!(found(&[(1, Deed::Applies(at(5, 1))), (1, Deed::Applies(at(5, 1)))]), 1);
+        assert_eq!(found(&[(1, ReplicaEvent::Applies(at(5, 1))), (1, ReplicaEvent::Applies(at(7, 1)))]), 1);
+        assert_eq!(found(&[(1, ReplicaEvent::Applies(at(5, 1))), (1, ReplicaEvent::Applies(at(5, 1)))]), 1);
     }
 }

@@ -1,20 +1,17 @@
-//! The verdict on a run: from what was recorded to what is wrong with it, a file per invariant that
-//! says where the invariant comes from.
+//! The invariant checks: one file per invariant, each citing its source.
 //!
-//! In: operations ([`crate::history`]), final values, leaders seen, what replicas did to their logs and
-//! votes. Out: violations, each with
-//! the check's name and the facts that contradict each other. A check never guesses: what is not
-//! proven wrong passes.
+//! The checks take operations ([`crate::history`]), final values, observed leaders, and replicas' log and vote events.
+//! Each violation names its check and the contradicting observations. Anything not proven wrong passes.
 
 mod convergence;
 mod copies;
+mod durable_promises;
 mod gaps;
 mod kept;
 mod leaders;
 mod linearizable;
 mod local;
 mod log_matching;
-mod oaths;
 mod once;
 mod register;
 mod replicas;
@@ -27,13 +24,13 @@ mod tests;
 
 pub use convergence::{Milestone, converged};
 pub use copies::Copies;
+pub use durable_promises::DurablePromises;
 pub use gaps::{Bounds, Left, Served, Times, gaps};
 pub use kept::{Finals, kept, levels};
 pub use leaders::LeaderLog;
 pub use linearizable::linearizable;
 pub use local::{LocalRead, local_reads};
 pub use log_matching::LogMatching;
-pub use oaths::Oaths;
 pub use once::{once_each, once_in_counters};
 pub use replicas::{Copied, equal};
 pub use session::{Rising, in_session_order};
@@ -42,12 +39,12 @@ pub use witnessed::Witnessed;
 
 use std::fmt;
 
-/// A promise that was broken.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Which check found it.
     pub check: &'static str,
-    /// What contradicts what.
+    /// The contradicting observations.
     pub what: String,
 }
 

@@ -7,8 +7,8 @@ use super::{Finals, Violation};
 use crate::history::{Action, Answer, Operation, Outcome};
 use std::collections::BTreeMap;
 
-/// Checks the final values of keys that were only incremented by 1: at least as many as were
-/// acknowledged, at most those of unknown outcome more, and no answer given twice.
+/// Checks keys that were only incremented by 1: the final value lies between the acknowledged count and that count plus
+/// the unknown outcomes, and no value was returned twice.
 pub fn once_in_counters(operations: &[Operation], finals: &Finals) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (key, value) in finals {
@@ -49,7 +49,7 @@ fn repeated(key: &str, increments: &[&Operation]) -> Vec<Violation> {
 /// Checks marks that requests left in a list: each acknowledged one once, each of unknown
 /// outcome at most once, nothing else.
 pub fn once_each(place: &str, acknowledged: &[u64], unknown: &[u64], found: &[u64]) -> Vec<Violation> {
-    // Those of unknown outcome first: what was acknowledged as well counts as acknowledged.
+    // Insert unknown outcomes first, so that an acknowledgement of the same mark overrides them.
     let expected = unknown.iter().map(|mark| (*mark, (0, false)));
     let mut counts: BTreeMap<u64, (usize, bool)> =
         expected.chain(acknowledged.iter().map(|mark| (*mark, (0, true)))).collect();

@@ -1,4 +1,4 @@
-//! One key as a sequential object: what an operation may answer, and what it leaves.
+//! The sequential specification of one key: each operation's response and resulting value.
 
 use crate::history::{Action, Answer};
 

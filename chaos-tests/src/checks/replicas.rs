@@ -1,7 +1,7 @@
-//! Replicas are equal byte by byte once nothing is under way.
+//! Replicas are byte-for-byte equal once the grid is quiescent.
 //!
-//! Source: TigerBeetle's VOPR, whose storage checker compares replicas' disks byte by byte
-//! (`docs/internals/vopr.md`); Schneider's state machine approach (ACM Computing Surveys, 1990).
+//! Source: TigerBeetle's VOPR, whose storage checker compares replicas' disks byte by byte (`docs/internals/vopr.md`);
+//! Schneider's state machine approach (ACM Computing Surveys, 1990).
 
 use super::Violation;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ pub struct Copied {
     pub rows: Vec<(Bytes, Bytes)>,
 }
 
-/// Compares the copies of one place.
+/// Compares the replicas of one group.
 pub fn equal(place: &str, copies: &[Copied]) -> Option<Violation> {
     let (first, others) = copies.split_first()?;
     let other = others.iter().find(|other| (other.applied, &other.rows) != (first.applied, &first.rows))?;

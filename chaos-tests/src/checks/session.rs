@@ -1,12 +1,10 @@
-//! Session order: what one session wrote to a slot took effect in the order of its calls, one after the
-//! other or several at once, also where it gave up waiting for one: what was given up takes effect before
-//! whatever the session writes there afterwards, or never.
+//! Session order: a session's writes to one slot take effect in call order, whether sequential or concurrent. An
+//! abandoned write takes effect before the session's later writes to that slot, or never.
 //!
-//! What can be seen of that: marks in a list, which are in the order in which they took effect; and of a key
-//! to which rising numbers are put, that nobody reads an older one than was read or acknowledged before.
+//! Two workloads observe this: marks appended to a list, which show the order of effect, and increasing numbers put to
+//! one key, where no read may return less than was read or acknowledged earlier.
 //!
-//! Source: Ongaro's dissertation (2014), section 6.3, on linearizable sessions; DESIGN section 3: a
-//! request runs after the session's previous unanswered one to the same slot, and at most once.
+//! Source: Ongaro's dissertation (2014), section 6.3, on linearizable sessions.
 
 use super::Violation;
 use std::collections::BTreeMap;
@@ -34,7 +32,7 @@ pub struct Rising {
 }
 
 impl Rising {
-    /// The put of this number was acknowledged, so that none before it is still to take effect.
+    /// Records an acknowledged put; no earlier put may take effect after it.
     pub fn acknowledged(&mut self, number: u64) {
         self.newest = self.newest.max(number);
     }
@@ -70,12 +68,12 @@ mod tests {
     }
 
     #[test]
-    fn of_several_calls_at_once_each_may_be_given_up_before_the_next_takes_effect() {
-        // 2 and 5 were given up: 2 took effect in time, 5 never.
+    fn concurrent_calls_keep_their_order_when_some_are_abandoned() {
+        // 2 and 5 were abandoned: 2 took effect in time, 5 never.
         assert_eq!(in_session_order("list", &[mark(1, 1), mark(1, 2), mark(1, 3), mark(1, 4), mark(1, 6)]), []);
-        // 2 came behind 3, which was acknowledged while 1 was waited for.
+        // 2 took effect after 3, which was acknowledged while 1 was in flight.
         assert_eq!(in_session_order("list", &[mark(1, 3), mark(1, 2), mark(1, 4)]).len(), 1);
-        // Also 1, which was sent before 2 was given up, has its place.
+        // 1, sent before 2 was abandoned, must also stay in order.
         assert_eq!(in_session_order("list", &[mark(1, 2), mark(1, 3), mark(1, 1)]).len(), 1);
     }
 
@@ -88,7 +86,7 @@ mod tests {
         // That read began before 3 was acknowledged.
         assert_eq!(known.read("key", begun, 2), None);
         let begun = known;
-        // 4 was given up and took effect.
+        // 4 was abandoned but took effect.
         assert_eq!(known.read("key", begun, 4), None);
         assert_eq!(known.read("key", begun, 3), None, "it began before 4 was read");
     }

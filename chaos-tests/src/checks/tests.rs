@@ -15,7 +15,7 @@ struct Correct {
     value: Option<i64>,
     next_value: i64,
     clients: Vec<Client>,
-    /// Operations that nobody waits for any more, but which may still take effect.
+    /// Abandoned operations that may still take effect.
     ghosts: Vec<Action>,
 }
 
@@ -142,8 +142,7 @@ proptest! {
     #[test]
     fn a_doubled_increment_is_found(seed: u64) {
         let (mut operations, value) = Correct::run(seed, Kind::Counter, 400);
-        // From some acknowledged increment on everybody sees one more; nothing of unknown
-        // outcome is there to explain it.
+        // From one acknowledged increment on, every response is one too high, and no unknown outcome explains it.
         operations.retain(|operation| operation.outcome != Outcome::Unknown);
         prop_assume!(operations.len() > 20);
         let clean = Correct::replay(&operations);
@@ -181,8 +180,8 @@ fn double_one(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations
 }
 
-/// Makes the last read see a value that was overwritten by an acknowledged write before the
-/// read began, and that nobody else can have written.
+/// Makes the last read return a uniquely written value that an acknowledged write had overwritten before the read
+/// began.
 fn make_stale(operations: &mut [Operation]) -> bool {
     let Some(read) = operations.iter().rposition(|op| op.action == Action::Get && op.answer().is_some()) else {
         return false;

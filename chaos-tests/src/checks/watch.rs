@@ -1,8 +1,7 @@
-//! Watch without gap or repeat: what a watcher saw, against what clients were told and what is
-//! there in the end.
+//! Watches have no gaps or duplicates: compares a watcher's events with the client history and the final state.
 //!
-//! Source: etcd's guarantees of watches (ordered, unique, reliable, atomic, resumable), as its
-//! robustness tests check them (`tests/robustness`).
+//! Source: etcd's watch guarantees (ordered, unique, reliable, atomic, resumable), as its robustness tests check them
+//! (`tests/robustness`).
 
 use super::{Finals, Violation};
 use crate::history::{Action, Answer, Operation, Outcome};
@@ -17,19 +16,19 @@ pub struct Seen {
     pub revision: u64,
     /// The key.
     pub key: String,
-    /// The number that was written; `None`: the entry went.
+    /// The value written; `None` for a deletion.
     pub value: Option<i64>,
 }
 
-/// What one unbroken watch saw: it may have gone on, from tokens, through other peers.
+/// The events of one continuous watch, which may have resumed from tokens through other peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Watched {
-    /// Who watched.
+    /// The watcher's name.
     pub name: String,
-    /// Place of its beginning in the order of the history: what was invoked behind it must come.
+    /// Its start position in the history; writes invoked later must be delivered.
     pub from: u64,
-    /// What was there before the marks were written that it followed to, so that everything that
-    /// had happened by then had to be there. `None` for a watch that ended sooner.
+    /// The values read before the end markers were written. A watch that reached the markers must have delivered all
+    /// earlier changes. `None` if it ended sooner.
     pub end: Option<Finals>,
     /// The events.
     pub events: Vec<Seen>,
@@ -59,7 +58,7 @@ fn violation(watched: &Watched, key: &str, what: String) -> Violation {
     Violation { check: "watch without gap or repeat", what: format!("{}, key {key}: {what}", watched.name) }
 }
 
-/// Revisions rise within a partition: nothing comes twice, nothing backwards.
+/// Revisions strictly increase within a partition.
 fn in_order(watched: &Watched) -> Vec<Violation> {
     let mut newest: BTreeMap<u32, u64> = BTreeMap::new();
     let mut violations = Vec::new();
@@ -100,7 +99,7 @@ fn written_by_somebody(operations: &[&Operation], events: &[&Seen]) -> Option<St
     Some(format!("{nobody:?}, which nobody wrote"))
 }
 
-/// Of two writes, one answered before the other was asked for, the first comes first.
+/// A write acknowledged before another was invoked must be delivered first.
 fn in_real_time(operations: &[&Operation], events: &[&Seen]) -> Option<String> {
     let operation_of =
         |event: &&Seen| operations.iter().find(|operation| writes(operation.action) == event.value).copied();
@@ -119,7 +118,7 @@ fn counted(events: &[&Seen]) -> Option<String> {
     Some(format!("{:?} came next to {:?}", gap[1], gap[0]))
 }
 
-/// Each acknowledged write that was asked for behind the watch's beginning has come.
+/// Every acknowledged write invoked after the watch started was delivered.
 fn missing(operations: &[&Operation], events: &[&Seen], from: u64) -> Option<String> {
     let asked = || operations.iter().filter(|operation| operation.invoked > from && operation.acknowledged_change());
     let lost = asked().find(|operation| {
@@ -142,7 +141,7 @@ fn missing(operations: &[&Operation], events: &[&Seen], from: u64) -> Option<Str
     (gone < deleted).then(|| format!("{deleted} deletions were acknowledged, {gone} came"))
 }
 
-/// The last event is what the entry ends with.
+/// The last event matches the entry's final value.
 fn wrong_end(events: &[&Seen], end: Option<i64>) -> Option<String> {
     let last = events.last()?;
     (last.value != end).then(|| format!("the last event is {last:?}, the entry ends with {end:?}"))
@@ -204,7 +203,7 @@ mod tests {
         history.answered(put(1), Answer::Written, Some(AckLevel::MajorityFsync));
         history.unknown(put(2));
         let check = |events, end| watched(&watch(events, end), &history.operations(), &["k"]);
-        assert_eq!(check(vec![seen(1, Some(1))], Some(1)), [], "the one given up never took effect");
+        assert_eq!(check(vec![seen(1, Some(1))], Some(1)), [], "the abandoned write never took effect");
         assert_eq!(check(vec![seen(1, Some(1)), seen(2, Some(2))], Some(2)), [], "it did");
         assert!(!check(vec![seen(1, Some(1))], Some(2)).is_empty(), "it did, and never came");
         assert!(!check(vec![seen(1, Some(1)), seen(2, Some(2))], Some(1)).is_empty(), "it came, and never was there");

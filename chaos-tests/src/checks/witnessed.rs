@@ -1,15 +1,13 @@
-//! Hands what the replicas do to the checks that judge it as it happens.
-//!
-//! In: deeds from the witness of each node, lost disks from the nemesis. Out: violations.
+//! Passes replica events from each node's witness, and disk losses from the nemesis, to the checks that run online.
 
-use super::{Copies, LogMatching, Oaths, Violation};
-use keystead::raft::{Deed, Witness};
+use super::{Copies, DurablePromises, LogMatching, Violation};
+use keystead::raft::{ReplicaEvent, Witness};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Default)]
 struct Checks {
     log: LogMatching,
-    oaths: Oaths,
+    promises: DurablePromises,
     copies: Copies,
 }
 
@@ -20,7 +18,7 @@ pub struct Witnessed {
 }
 
 impl Witnessed {
-    /// The checks of a grid that promises so many copies.
+    /// Creates the checks for this replication factor.
     pub fn new(promised: usize) -> Self {
         let checks = Checks { copies: Copies::new(promised), ..Checks::default() };
         Witnessed { checks: Arc::new(Mutex::new(checks)) }
@@ -33,27 +31,27 @@ impl Witnessed {
     /// The witness of a node on this host.
     pub fn on(&self, host: &str) -> Witness {
         let (all, host) = (self.clone(), host.to_owned());
-        Witness(Arc::new(move |group, replica, deed: &Deed<'_>| {
+        Witness(Arc::new(move |group, replica, deed: &ReplicaEvent<'_>| {
             let mut checks = all.checks();
             checks.log.told(group, replica, deed);
-            checks.oaths.told(&host, group, replica, deed);
+            checks.promises.told(&host, group, replica, deed);
             checks.copies.told(&host, group, replica, deed);
         }))
     }
 
-    /// This host's disk is gone with everything on it.
+    /// Records the loss of this host's disk.
     pub fn disk_lost(&self, host: &str) {
         let mut checks = self.checks();
-        checks.oaths.disk_lost(host);
+        checks.promises.disk_lost(host);
         checks.copies.disk_lost(host);
     }
 
-    /// Whether this host may lose its disk, as far as copies go.
+    /// Whether enough replicas would remain if this host lost its disk.
     pub fn may_lose(&self, host: &str) -> bool {
         self.checks().copies.may_lose(host)
     }
 
-    /// From now on no more copies than this are promised.
+    /// Lowers the required number of replicas to `at_most`.
     pub fn promise(&self, at_most: usize) {
         self.checks().copies.promise(at_most);
     }
@@ -63,10 +61,10 @@ impl Witnessed {
         self.checks().copies.newcomers()
     }
 
-    /// What was wrong so far.
+    /// The violations so far.
     pub fn violations(&self) -> Vec<Violation> {
         let checks = self.checks();
-        let all = [checks.log.violations(), checks.oaths.violations(), checks.copies.violations()];
+        let all = [checks.log.violations(), checks.promises.violations(), checks.copies.violations()];
         all.into_iter().flatten().cloned().collect()
     }
 }

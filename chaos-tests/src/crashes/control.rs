@@ -1,18 +1,18 @@
-//! What the suite and a peer's process say to each other: a line on the peer's standard input, a line of
-//! JSON on its standard output. The end of the input is the end of the peer.
+//! The control protocol between the suite and a peer process: one line on the peer's standard input, one line of JSON
+//! on its standard output. The peer exits at end of input.
 
 use serde::{Deserialize, Serialize};
 
-/// Asked of a peer.
+/// A request to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Ask {
-    /// Arm a failpoint, in the words of the crate `fail`.
+    /// Arm a failpoint, in the syntax of the `fail` crate.
     Arm(String, String),
-    /// Let a failpoint do nothing again.
+    /// Disarm a failpoint.
     Disarm(String),
-    /// Say when the peer serves.
+    /// Respond once the peer is serving.
     Ready,
-    /// Say what the replicas hold.
+    /// Report the state of each replica.
     Replicas,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Held {
     pub(super) rows: (usize, u64),
 }
 
-/// What a peer answers.
+/// A peer's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Told {
     /// Done.

@@ -1,11 +1,10 @@
-//! Disks that are full, by failpoints that return the error. In: the name of a round. Out: what a peer did
-//! that it should not: it must give up its leaderships and say why, go on answering reads, let the others
-//! go on with writes, and come back by itself when there is room.
+//! Full-disk rounds, using failpoints that return the error. A peer with a full disk must give up its leaderships,
+//! report why, keep serving reads, not block other peers' writes, and recover automatically when space is freed.
 
 use super::control::Ask;
 use super::grid::{GUEST, Grid};
 use super::load::{COUNTERS, ENTRIES, Load};
-use super::patience::Patience;
+use super::poll_budget::PollBudget;
 use anyhow::Context;
 use keystead::client::{Client, ClientConfig};
 use keystead::clock;
@@ -18,10 +17,10 @@ use std::time::Duration;
 /// The failpoints behind the rounds.
 pub(super) const POINTS: &[&str] = &["log-room", "state-room"];
 
-/// A peer without room for its log; the same one, started so; all peers; states without room.
+/// The rounds: one peer's log disk is full; the same from startup; all log disks are full; all state disks are full.
 pub(super) const NAMES: &[&str] = &["log-full", "log-full-at-start", "log-full-everywhere", "state-full"];
 
-/// What a peer says when it has come to a disk without room.
+/// Log lines that show that a peer hit the full disk.
 pub(super) fn signs(name: &str) -> &'static [&'static str] {
     match name {
         "state-full" => &["no checkpoint could be made"],
@@ -29,12 +28,12 @@ pub(super) fn signs(name: &str) -> &'static [&'static str] {
     }
 }
 
-/// The peer whose disk is full where it is one.
+/// The affected peer in single-peer rounds.
 const PEER: usize = 1;
 const FULL: &str = "return(full)";
 /// How long a peer may take to give up its leaderships, and to come back.
 const AT_MOST: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Which peers a round arms.
 pub(super) fn armed(name: &str) -> &'static str {
@@ -59,10 +58,10 @@ async fn set(grid: &mut Grid, peers: &[usize], point: &str, full: bool) -> anyho
     Ok(())
 }
 
-/// Waits until a member is as wanted; gives what it was like at last where it never is.
+/// Waits until a member satisfies `wanted`; on timeout returns its last state.
 async fn until(grid: &Grid, name: &str, wanted: impl Fn(&MemberInfo) -> bool) -> Result<(), String> {
-    let (mut patience, mut last) = (Patience::of(AT_MOST, LOOK), String::new());
-    while patience.next().await {
+    let (mut polls, mut last) = (PollBudget::of(AT_MOST, POLL_INTERVAL), String::new());
+    while polls.next().await {
         match grid.client.members().await {
             Ok(members) => match members.into_iter().find(|member| member.name == name) {
                 Some(member) if wanted(&member) => return Ok(()),
@@ -78,7 +77,7 @@ fn says_why(member: &MemberInfo) -> bool {
     member.trouble.as_ref().is_some_and(|why| why.contains(&Code::DiskFull.to_string()))
 }
 
-/// The log of one peer has no room, from some moment on or from its start on.
+/// One peer's log disk is full, either at runtime or from startup.
 async fn one(grid: &mut Grid, load: &mut Load, at_start: bool) -> anyhow::Result<Vec<String>> {
     let name = grid.peers[PEER].name.clone();
     let mut found = Vec::new();
@@ -98,17 +97,17 @@ async fn one(grid: &mut Grid, load: &mut Load, at_start: bool) -> anyhow::Result
         found.extend(reads_at(grid).await);
     }
     if grid.peers[PEER].has_ended() {
-        found.push(format!("{name} has ended: {}", grid.peers[PEER].last_words()));
+        found.push(format!("{name} has ended: {}", grid.peers[PEER].log_tail()));
         return Ok(found);
     }
     set(grid, &[PEER], "log-room", false).await?;
     if let Err(last) = until(grid, &name, |member| member.trouble.is_none()).await {
-        found.push(format!("{name} does not come back by itself: {last}"));
+        found.push(format!("{name} does not recover automatically: {last}"));
     }
     Ok(found)
 }
 
-/// Local reads of the peer whose log has no room.
+/// Local reads on the peer whose log disk is full.
 async fn reads_at(grid: &Grid) -> Vec<String> {
     let peer = &grid.peers[PEER];
     let config = ClientConfig { read: ReadLevel::Local, ..ClientConfig::default() };
@@ -125,7 +124,7 @@ async fn reads_at(grid: &Grid) -> Vec<String> {
     found
 }
 
-/// No peer has room for its log: writes are refused with the reason, and all goes on when there is room.
+/// All log disks are full: writes are rejected with the reason, and resume when space is freed.
 async fn everywhere(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<String>> {
     let all: Vec<usize> = (0..grid.peers.len()).collect();
     let mut found = Vec::new();
@@ -133,20 +132,20 @@ async fn everywhere(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<Stri
     let config = ClientConfig { deadline: Duration::from_secs(3), ..ClientConfig::default() };
     let endpoints = grid.peers.iter().map(|peer| peer.listen.clone()).collect();
     let client = Client::connect(endpoints, config).await.context("no peer takes a client")?;
-    // The first ones may be on their way already.
+    // The first writes may still be accepted.
     let mut said = Vec::new();
     for _ in 0..5 {
         said.push(
             client.increment(COUNTERS, "full", 1).await.map_or_else(|error| error.to_string(), |_| "written".into()),
         );
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL_INTERVAL).await;
     }
     if !said.last().is_some_and(|said| said.contains("disk is full")) {
         found.push(format!("a write is not refused for want of room: {said:?}"));
     }
     for at in all.iter().copied() {
         if grid.peers[at].has_ended() {
-            found.push(format!("{} has ended: {}", grid.peers[at].name, grid.peers[at].last_words()));
+            found.push(format!("{} has ended: {}", grid.peers[at].name, grid.peers[at].log_tail()));
         }
     }
     set(grid, &all, "log-room", false).await?;
@@ -156,13 +155,13 @@ async fn everywhere(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<Stri
     Ok(found)
 }
 
-/// No peer has room for checkpoints: nothing else changes, and they are made when there is room.
+/// No peer has disk space for checkpoints: service is unaffected, and checkpoints resume when space is freed.
 async fn states(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<String>> {
     // The guest may hold nothing that would be checkpointed.
     let all: Vec<usize> = (0..GUEST).collect();
     let mut found = Vec::new();
     set(grid, &all, "state-room", true).await?;
-    // Those under way may still end.
+    // Checkpoints in progress may still complete.
     clock::sleep(Duration::from_millis(300)).await;
     let mut before = Vec::new();
     for at in all.iter().copied() {
@@ -173,19 +172,19 @@ async fn states(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<String>>
     }
     for at in all.iter().copied() {
         if grid.peers[at].has_ended() {
-            found.push(format!("{} has ended: {}", grid.peers[at].name, grid.peers[at].last_words()));
+            found.push(format!("{} has ended: {}", grid.peers[at].name, grid.peers[at].log_tail()));
             return Ok(found);
         }
-        if !grid.peers[at].has_said("no checkpoint could be made") {
+        if !grid.peers[at].has_logged("no checkpoint could be made") {
             found.push(format!("{} has not come to a checkpoint, or does not tell", grid.peers[at].name));
         }
     }
     set(grid, &all, "state-room", false).await?;
     for (at, before) in before.into_iter().enumerate() {
-        let mut patience = Patience::of(AT_MOST, LOOK);
+        let mut polls = PollBudget::of(AT_MOST, POLL_INTERVAL);
         let further =
             |now: BTreeMap<u32, u64>| now.iter().any(|(group, upto)| before.get(group).is_some_and(|b| upto > b));
-        while !further(grid.purged(at).await?) && patience.next().await {}
+        while !further(grid.purged(at).await?) && polls.next().await {}
         if !further(grid.purged(at).await?) {
             found.push(format!("{} makes no checkpoints any more", grid.peers[at].name));
         }

@@ -1,10 +1,10 @@
-//! The grid of the suite: four processes, the first three founders, and a client. In: which peers are to
-//! start or to die. Out: whether the grid has come to rest with equal replicas, and if not, why.
+//! The suite's grid: a client and four processes, the first three of them bootstrap peers. Starts and kills peers, and
+//! checks that the grid settles with equal replicas.
 
 use super::control::{Ask, Held, Told};
 use super::moving::Mover;
-use super::patience::Patience;
 use super::peer::PARTITIONS;
+use super::poll_budget::PollBudget;
 use super::process::Process;
 use anyhow::Context;
 use keystead::client::{Client, ClientConfig};
@@ -13,11 +13,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long the grid may take to come to rest once all peers are there.
-const REST: Duration = Duration::from_secs(60);
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(50);
-/// The name of the peer that comes and goes; it is no founder.
+/// How long the grid may take to settle once all peers are running.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Poll interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Index of the guest, the non-bootstrap peer that is repeatedly drained and refilled.
 pub(super) const GUEST: usize = 3;
 
 /// The grid.
@@ -25,12 +25,12 @@ pub(super) struct Grid {
     pub(super) peers: Vec<Process>,
     pub(super) client: Client,
     program: PathBuf,
-    /// Whether the guest is to hold its share.
+    /// Whether the guest is drained.
     pub(super) guest_drained: bool,
-    /// What keeps partitions moving, while it does.
+    /// The task that keeps partitions moving, if running.
     pub(super) mover: Option<Mover>,
-    /// Whether anything moved when a peer died last.
-    pub(super) died_amid: bool,
+    /// Whether a move was in progress at the last crash.
+    pub(super) died_during_move: bool,
 }
 
 impl Grid {
@@ -39,7 +39,7 @@ impl Grid {
         let ports = free_ports(4)?;
         let addresses: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let founders = &addresses[..GUEST];
-        // Both backends in one grid: whatever one of them does to a replica, others hold it with the other.
+        // Mix both backends, so that each one's replicas are compared with the other's.
         let backends = ["memory", "sled", "memory", "sled"];
         let mut peers = Vec::new();
         for (at, (address, backend)) in addresses.iter().zip(backends).enumerate() {
@@ -57,7 +57,14 @@ impl Grid {
             ..ClientConfig::default()
         };
         let client = Client::connect(addresses.clone(), config).await.context("no client")?;
-        Ok(Grid { peers, client, program: program.to_owned(), guest_drained: false, mover: None, died_amid: false })
+        Ok(Grid {
+            peers,
+            client,
+            program: program.to_owned(),
+            guest_drained: false,
+            mover: None,
+            died_during_move: false,
+        })
     }
 
     /// Starts a peer that is dead.
@@ -78,27 +85,27 @@ impl Grid {
         Ok(())
     }
 
-    /// Has the guest give away what it holds, or take its share again; returns at once.
+    /// Drains or undrains the guest, without waiting for the moves.
     pub(super) async fn drain_guest(&mut self, drained: bool) -> keystead::error::Result<()> {
         self.guest_drained = drained;
         self.client.drain_member("n4", !drained).await.map(drop)
     }
 
-    /// Keeps partitions moving from now on; something moves when this returns.
-    pub(super) async fn move_on(&mut self) {
+    /// Starts continuous moves and waits until one is in progress.
+    pub(super) async fn start_moves(&mut self) {
         let mover = Mover::start(&self.client, self.guest_drained);
         mover.until_moving().await;
         self.mover = Some(mover);
     }
 
-    /// Nothing new moves from now on.
-    pub(super) async fn move_no_more(&mut self) {
+    /// Stops triggering moves.
+    pub(super) async fn stop_moves(&mut self) {
         if let Some(mover) = self.mover.take() {
             self.guest_drained = mover.stop().await;
         }
     }
 
-    /// Where partitions are kept moving: waits until one does.
+    /// If continuous moves are on, waits until one is in progress.
     pub(super) async fn until_moving(&self) {
         if let Some(mover) = &self.mover {
             mover.until_moving().await;
@@ -115,10 +122,10 @@ impl Grid {
         Ok(all)
     }
 
-    /// Waits until a peer leads a partition, for some time; who has just started leads none.
+    /// Waits, with a timeout, until a peer leads a partition; a restarted peer leads none at first.
     pub(super) async fn until_leads(&mut self, at: usize) {
-        let mut patience = Patience::of(REST, LOOK);
-        while patience.next().await {
+        let mut polls = PollBudget::of(SETTLE_TIMEOUT, POLL_INTERVAL);
+        while polls.next().await {
             let partitions = self.client.partitions().await.unwrap_or_default();
             if partitions
                 .iter()
@@ -137,16 +144,16 @@ impl Grid {
         }
     }
 
-    /// Waits until nothing moves and all replicas of each group are equal; clients must be at rest.
-    pub(super) async fn come_to_rest(&mut self) -> Vec<String> {
-        let mut patience = Patience::of(REST, LOOK);
+    /// Waits until no move is in progress and each group's replicas are equal. Clients must be paused.
+    pub(super) async fn wait_until_settled(&mut self) -> Vec<String> {
+        let mut polls = PollBudget::of(SETTLE_TIMEOUT, POLL_INTERVAL);
         loop {
             let unrest = match self.unrest().await {
                 Ok(unrest) => unrest,
                 Err(error) => vec![format!("{error:#}")],
             };
-            if unrest.is_empty() || !patience.next().await {
-                return unrest.into_iter().map(|what| format!("does not come to rest: {what}")).collect();
+            if unrest.is_empty() || !polls.next().await {
+                return unrest.into_iter().map(|what| format!("the grid does not settle: {what}")).collect();
             }
         }
     }
@@ -155,7 +162,7 @@ impl Grid {
         let mut found = Vec::new();
         for peer in &mut self.peers {
             if peer.has_ended() {
-                found.push(format!("{} has died: {}", peer.name, peer.last_words()));
+                found.push(format!("{} has died: {}", peer.name, peer.log_tail()));
             }
         }
         if !found.is_empty() {
@@ -188,7 +195,7 @@ impl Grid {
     }
 }
 
-/// What keeps the replicas of a group from being equal.
+/// Describes how the replicas of each group differ.
 fn differences(all: &[(String, Held)]) -> Vec<String> {
     let mut groups: BTreeMap<u32, Vec<&(String, Held)>> = BTreeMap::new();
     for held in all {
@@ -197,8 +204,8 @@ fn differences(all: &[(String, Held)]) -> Vec<String> {
     let mut found = Vec::new();
     for (group, held) in groups {
         let states: BTreeSet<(u64, (usize, u64))> = held.iter().map(|(_, held)| (held.applied, held.rows)).collect();
-        // The meta group has a copy on each peer; a partition has three replicas, and one more that is
-        // being given up is not at rest.
+        // The meta group has a replica on each peer. A partition has three; a fourth means that a move has not
+        // finished.
         let wanted = if group == 0 { 4 } else { 3 };
         if states.len() > 1 || held.len() != wanted {
             let told =

@@ -1,8 +1,8 @@
-//! Clients that write while peers die: puts, deletions and increments, each worker on keys of its own.
-//! In: a client. Out: what each key may hold, judged by what was answered: an acknowledged write is there,
-//! one whose outcome is unknown may be, one that was refused is not.
+//! The write load of the crash suite: puts, deletions and increments, each worker on its own keys. Tracks each key's
+//! allowed values: an acknowledged write must be present, one with unknown outcome may be, and a rejected one must not
+//! be.
 
-use super::patience::Patience;
+use super::poll_budget::PollBudget;
 use crate::actions::{is_excused, says_without_effect};
 use keystead::client::Client;
 use keystead::clock::{self, JoinHandle};
@@ -20,16 +20,16 @@ pub(super) const COUNTERS: &str = "counters";
 const WORKERS: usize = 6;
 /// Keys of a worker.
 const KEYS: u64 = 16;
-/// What makes a value long enough for logs to grow.
+/// Padding per value, so that logs grow.
 const FILLING: usize = 200;
 /// Between two operations of a worker.
 const PAUSE: Duration = Duration::from_millis(1);
-/// How long a read may be tried when the grid is at rest.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(10);
+/// How long to retry a read once the grid has settled.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// Poll interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What an entry may be: the last one that is sure, or one of those written since with unknown outcome.
+/// An entry's allowed values: the last acknowledged one, or a later one with unknown outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Entry {
     sure: Option<u64>,
@@ -212,30 +212,30 @@ impl Load {
         lock(&self.book).errors.clone()
     }
 
-    /// Waits until so many more operations were acknowledged; `false` when the time is over.
+    /// Waits for `count` more acknowledged operations; `false` on timeout.
     pub(super) async fn more(&self, count: u64, at_most: Duration) -> bool {
-        let (mut patience, wanted) = (Patience::of(at_most, LOOK), self.acknowledged() + count);
+        let (mut polls, wanted) = (PollBudget::of(at_most, POLL_INTERVAL), self.acknowledged() + count);
         while self.acknowledged() < wanted {
-            if !patience.next().await {
+            if !polls.next().await {
                 return false;
             }
         }
         true
     }
 
-    /// Lets the clients end what they are at, and then rest.
+    /// Pauses the workers after their in-flight operations.
     pub(super) async fn pause(&mut self) {
         self.runs.send_replace(false);
         // The workers live as long as this.
         let _ = self.at_rest.wait_for(|resting| *resting == WORKERS).await;
     }
 
-    /// Lets the clients go on.
+    /// Resumes the workers.
     pub(super) fn go_on(&self) {
         self.runs.send_replace(true);
     }
 
-    /// Reads everything, linearizably, and says what must not be.
+    /// Reads every key linearizably and returns the violations.
     pub(super) async fn check(&self) -> Vec<String> {
         let (entries, counters) = {
             let mut book = lock(&self.book);
@@ -271,10 +271,10 @@ impl Load {
     }
 
     async fn read(&self, map: &str, key: &str) -> Result<Option<String>, Error> {
-        let mut patience = Patience::of(PATIENCE, LOOK);
+        let mut polls = PollBudget::of(TIMEOUT, POLL_INTERVAL);
         loop {
             let read = self.client.get(map, key).await;
-            if read.is_ok() || !patience.next().await {
+            if read.is_ok() || !polls.next().await {
                 return read.map(|found| found.map(|found| String::from_utf8_lossy(&found.value.data).into_owned()));
             }
         }

@@ -1,25 +1,24 @@
-//! Real peers that die at each step of their work. In: which points. Out: a table, and what was found.
+//! The crash suite: crashes real peers at each failpoint.
 //!
-//! Four processes on loopback serve a grid while clients write to it. For each failpoint of
-//! `keystead::failpoint` one peer is armed, brought to that step and dies there; it is started again;
-//! then everything that was acknowledged must be there, each increment once, and all replicas of a
-//! partition must have the same rows. A second pass arms all peers at once. At last the disk is full
-//! ([`full`]). The grid lives through the whole suite, so that each round begins with what the ones
-//! before have left. A point that nobody comes to is a finding.
+//! Four processes on loopback serve a grid under write load. For each failpoint in `keystead::failpoint`, one peer is
+//! armed, driven to the point, crashes and is restarted. Every acknowledged write must then be present, each increment
+//! counted once, and all replicas of a partition equal. A second pass arms all peers together, and a last one simulates
+//! full disks ([`full`]). One grid serves the whole suite, so each round starts from the state that the previous one
+//! left. A failpoint that is never reached is a finding.
 //!
-//! With moves asked for, partitions move at each of these moments ([`moving`]).
+//! Optionally, partitions move during each crash ([`moving`]).
 //!
-//! It never injects anything by itself: what happens between the peers is theirs. Time and processes are
-//! the machine's, so a round is not repeated exactly by its name.
+//! The suite does not interfere with traffic between peers. It uses real time and processes, so rounds are not exactly
+//! reproducible.
 
 mod control;
 mod full;
 mod grid;
 mod load;
 mod moving;
-mod patience;
 mod peer;
 mod points;
+mod poll_budget;
 mod process;
 mod provoke;
 mod rounds;

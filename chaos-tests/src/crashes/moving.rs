@@ -1,9 +1,8 @@
-//! Keeps partitions moving while peers die at their steps: the guest gives away what it holds and takes its
-//! share again, over and over. In: a client. Out: whether anything moves at the moment, as the grid says; where
-//! nobody answers, what moved last moves still, since a move ends by a write.
+//! Keeps partitions moving during crashes by repeatedly draining and undraining the guest, and tracks whether a move is
+//! in progress. While the grid does not respond, the last known state is kept, because finishing a move needs a write.
 
 use super::grid::GUEST;
-use super::patience::Patience;
+use super::poll_budget::PollBudget;
 use keystead::client::Client;
 use keystead::clock::{self, JoinHandle};
 use keystead::node::{PartitionInfo, ReplicaState};
@@ -11,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(10);
-/// How long a change is given to move something, and to be over, before the next.
+/// Poll interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Time allowed for the moves of one change to start and finish.
 const TURN: Duration = Duration::from_secs(5);
 /// How long a round waits for a move.
 const WAIT: Duration = Duration::from_secs(30);
@@ -25,7 +24,7 @@ struct State {
     stop: AtomicBool,
 }
 
-/// What keeps the guest's replicas coming and going.
+/// The task that drains and undrains the guest.
 pub(super) struct Mover {
     state: Arc<State>,
     work: JoinHandle<()>,
@@ -46,14 +45,14 @@ impl Mover {
 
     /// Waits until something moves.
     pub(super) async fn until_moving(&self) {
-        let mut patience = Patience::of(WAIT, LOOK);
-        while !self.is_moving() && patience.next().await {}
+        let mut polls = PollBudget::of(WAIT, POLL_INTERVAL);
+        while !self.is_moving() && polls.next().await {}
     }
 
-    /// Ends, with a last change that is asked for and not waited for; whether the guest is drained then.
+    /// Stops without waiting for the last change's moves; returns whether the guest is drained.
     pub(super) async fn stop(self) -> bool {
         self.state.stop.store(true, Relaxed);
-        // It has nothing to wait for any more but an answer.
+        // The task only waits for one last response.
         let _ = self.work.await;
         self.state.drained.load(Relaxed)
     }
@@ -63,14 +62,14 @@ async fn work(client: Client, state: Arc<State>) {
     while !state.stop.load(Relaxed) {
         let drained = !state.drained.load(Relaxed);
         if client.drain_member(&format!("n{}", GUEST + 1), !drained).await.is_err() {
-            // Perhaps it is done all the same: it is asked for again.
-            look(&client, &state).await;
+            // The request may have taken effect anyway; retry it.
+            poll_moving(&client, &state).await;
             continue;
         }
         state.drained.store(drained, Relaxed);
-        let (mut patience, mut moved) = (Patience::of(TURN, LOOK), false);
-        while !state.stop.load(Relaxed) && patience.next().await {
-            let moves = look(&client, &state).await;
+        let (mut polls, mut moved) = (PollBudget::of(TURN, POLL_INTERVAL), false);
+        while !state.stop.load(Relaxed) && polls.next().await {
+            let moves = poll_moving(&client, &state).await;
             if moved && !moves {
                 break;
             }
@@ -79,7 +78,7 @@ async fn work(client: Client, state: Arc<State>) {
     }
 }
 
-async fn look(client: &Client, state: &State) -> bool {
+async fn poll_moving(client: &Client, state: &State) -> bool {
     let moves = |partition: &PartitionInfo| partition.replicas.iter().any(|at| at.state != ReplicaState::Holding);
     if let Ok(partitions) = client.partitions().await {
         state.moving.store(partitions.iter().any(moves), Relaxed);

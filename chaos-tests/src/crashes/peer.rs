@@ -1,6 +1,5 @@
-//! A peer's process: a whole Keystead node with small bounds, so that segments end, checkpoints fall due
-//! and logs are purged within moments. In: options, and what the suite asks on standard input. Out: answers
-//! on standard output, the log on standard error, files in the data directory.
+//! A peer process: a complete Keystead node with small limits, so that segment rolls, checkpoints and purges happen
+//! quickly. It reads requests on standard input, responds on standard output and logs to standard error.
 
 use super::control::{Ask, Held, Told};
 use anyhow::Context;
@@ -11,7 +10,7 @@ use keystead::error::Result;
 use keystead::failpoint;
 use keystead::node::{Ended, NodeSettings, Ports};
 use keystead::storage::backend::{
-    DurableBackend, LandingBackend, ReopeningBackend, SledBackend, SledConfig, StateBackend,
+    DurableBackend, ReopeningBackend, SledBackend, SledConfig, StagingBackend, StateBackend,
 };
 use keystead::storage::disk::StdDisk;
 use keystead::storage::log::LogConfig;
@@ -37,7 +36,7 @@ pub struct PeerArgs {
     /// Where it listens.
     #[arg(long)]
     pub listen: String,
-    /// The founders, separated by commas.
+    /// The bootstrap peers, separated by commas.
     #[arg(long, value_delimiter = ',')]
     pub seeds: Vec<String>,
     /// The data directory.
@@ -91,7 +90,7 @@ async fn serve(args: PeerArgs) -> anyhow::Result<()> {
     }
 }
 
-/// Hands on what is asked; exits the process as a crash would when the suite is gone.
+/// Forwards requests; exits abruptly, like a crash, when the suite closes standard input.
 fn listen(sender: &tokio::sync::mpsc::Sender<Ask>) {
     for line in std::io::stdin().lock().lines() {
         let ask = line.ok().and_then(|line| serde_json::from_str(&line).ok());
@@ -135,8 +134,8 @@ fn held(grid: &Grid, group: GroupId) -> Option<Held> {
     Some(Held { group: group.0, replica, applied, purged, rows: (rows.len(), digest.digest()) })
 }
 
-/// The machine's ports; sled in small batches, so that a checkpoint has several. Received snapshots land in
-/// files beside it, as on a peer without a memory limit, or go into it at once.
+/// The real ports, with small sled batches so that a checkpoint spans several. Received snapshots are either staged in
+/// files, as on a peer without a memory limit, or written directly to the database.
 fn ports(backend: Backend, lands: bool) -> Ports {
     let mut ports = Ports::with_backend(backend, None);
     if backend == Backend::Sled {
@@ -148,7 +147,7 @@ fn ports(backend: Backend, lands: bool) -> Ports {
             let open = move || Ok(Box::new(SledBackend::open(&cache, config)?) as Box<dyn StateBackend>);
             let runs = DurableBackend::open("sled", Arc::new(StdDisk), &dir.join("runs"))?;
             let database = Arc::new(runs.with_cache(Box::new(ReopeningBackend::open(open)?)));
-            let landing = LandingBackend::open(database, Arc::new(StdDisk), &landed)?;
+            let landing = StagingBackend::open(database, Arc::new(StdDisk), &landed)?;
             if lands { Ok(Arc::new(landing)) } else { landing.into_database() }
         });
     }
@@ -166,7 +165,7 @@ fn adjust(settings: &mut NodeSettings) {
     settings.raft_network.snapshot_chunk_bytes = 2 << 10;
     settings.receptions.max_held_bytes = 4 << 10;
     settings.movement.settle = Duration::from_millis(200);
-    // Nobody's replicas are made anew elsewhere while a peer is being started again.
+    // Do not re-create a peer's replicas elsewhere while it restarts.
     settings.movement.replace_after = Duration::from_secs(600);
     settings.movement.abandon_after = Duration::from_secs(2);
     settings.log = LogConfig {

@@ -1,5 +1,5 @@
-//! Which failpoints are brought about where, and how. In: nothing. Out: the plan of the suite; a test says
-//! that it leaves no point out.
+//! The plan of the crash suite: which peer crashes at each failpoint, and how it is driven there. A test checks that no
+//! failpoint is missing.
 
 use super::grid::GUEST;
 
@@ -12,13 +12,13 @@ pub(super) enum How {
     Pauses,
     /// Another peer dies, and elections follow.
     Elections,
-    /// The guest gives its replicas away, and takes its share again.
+    /// The guest is drained and undrained.
     Moves,
-    /// The peer is away until the others' logs have gone on without it, and is armed as it starts.
+    /// The peer is down until the others have purged the entries it needs, and restarts armed.
     Absence,
     /// The peer is started armed.
     Start,
-    /// The peer writes what no other peer hears of, and is away while they go on; it is armed as it starts.
+    /// The peer appends entries that no other peer receives, is down while the others continue, and restarts armed.
     Alone,
 }
 
@@ -31,13 +31,13 @@ pub(super) struct Planned {
     pub(super) peer: usize,
     /// How it is brought there.
     pub(super) how: How,
-    /// So many times it passes unharmed.
+    /// Number of hits to skip before crashing.
     pub(super) skip: u32,
     /// Whether all peers that come to the point are armed in a second round.
     pub(super) all: bool,
 }
 
-/// A founder with snapshot files, and one with sled.
+/// A bootstrap peer with snapshot files, and one with sled.
 const FILES: usize = 0;
 const SLED: usize = 1;
 

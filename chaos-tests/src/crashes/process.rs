@@ -1,6 +1,5 @@
-//! A peer's process as the suite holds it: started, asked, stopped, and looked at after its death. In:
-//! what is done to it. Out: its answers, each death that nobody gave it, counted when it happens, and
-//! what its log says.
+//! The suite's handle on a peer process: starts it, sends requests, kills it, records every exit that the suite did not
+//! cause, and reads its log.
 
 use super::control::{Ask, Told};
 use crate::alarms;
@@ -14,10 +13,10 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-/// The longest time for an answer, on a machine that has hardly any time for the peer.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// Response timeout, long enough for a heavily overloaded machine.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A life of a peer.
+/// One incarnation of a peer.
 struct Life {
     child: Child,
     input: ChildStdin,
@@ -27,12 +26,12 @@ struct Life {
 /// The signal of kill -9.
 const KILLED: i32 = 9;
 
-/// The end of a life that nobody ended.
+/// An exit that the suite did not cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Death {
     /// The failpoint at which it came.
     pub(super) point: Option<String>,
-    /// How the process ended, and its last words.
+    /// The exit status and the last log lines.
     pub(super) how: String,
 }
 
@@ -76,7 +75,7 @@ impl Process {
 
     /// Starts it, with failpoints armed from the first step on.
     pub(super) fn start(&mut self, program: &Path, armed: Option<(&str, &str)>) -> anyhow::Result<()> {
-        // A death that nobody has looked for yet is noted here.
+        // This also records an exit that has not been noticed yet.
         if !self.has_ended() {
             bail!("{} runs already", self.name);
         }
@@ -97,7 +96,7 @@ impl Process {
         Ok(())
     }
 
-    /// Asks the peer; an error when it is dead, or dies over it.
+    /// Sends a request; fails if the peer is dead or dies before responding.
     pub(super) async fn ask(&mut self, ask: &Ask) -> anyhow::Result<Told> {
         let name = self.name.clone();
         let Some(life) = &mut self.life else { bail!("{name} does not run") };
@@ -106,10 +105,10 @@ impl Process {
             life.input.write_all(line.as_bytes()).await?;
             life.output.next_line().await
         };
-        match clock::timeout(PATIENCE, asked).await {
+        match clock::timeout(TIMEOUT, asked).await {
             Err(clock::Elapsed) => bail!("{name} does not answer {ask:?}"),
             Ok(Err(error)) => bail!("{name} has ended: {error}"),
-            Ok(Ok(None)) => bail!("{name} has ended: {}", self.last_words()),
+            Ok(Ok(None)) => bail!("{name} has ended: {}", self.log_tail()),
             Ok(Ok(Some(line))) => match serde_json::from_str(&line)? {
                 Told::Failed(why) => bail!("{name}: {why}"),
                 told => Ok(told),
@@ -117,7 +116,7 @@ impl Process {
         }
     }
 
-    /// Whether it is dead. A death that nobody gave it is noted.
+    /// Whether the process has exited. Records an exit that the suite did not cause.
     pub(super) fn has_ended(&mut self) -> bool {
         let Some(life) = &mut self.life else { return true };
         match life.child.try_wait() {
@@ -137,7 +136,7 @@ impl Process {
         }
         if let Some(mut life) = self.life.take() {
             let _ = life.child.start_kill();
-            // It may have died by itself this very moment.
+            // It may have just crashed on its own.
             let status = life.child.wait().await.ok();
             if status.is_some_and(|status| status.signal() != Some(KILLED)) {
                 self.note_death(status);
@@ -147,22 +146,22 @@ impl Process {
 
     fn note_death(&mut self, status: Option<ExitStatus>) {
         let point = point_of_death(&self.words());
-        let status = status.map_or_else(|| "nobody knows how".to_owned(), |status| status.to_string());
-        self.deaths.push(Death { point, how: format!("{status}: {}", self.last_words()) });
+        let status = status.map_or_else(|| "unknown exit status".to_owned(), |status| status.to_string());
+        self.deaths.push(Death { point, how: format!("{status}: {}", self.log_tail()) });
     }
 
     /// The log of this life, or of the last one.
     fn words(&self) -> String {
-        alarms::text_behind(&self.log(), &mut self.log_from.saturating_sub(1))
+        alarms::read_from(&self.log(), &mut self.log_from.saturating_sub(1))
     }
 
     /// Whether the log of this life, or the last one, has this text.
-    pub(super) fn has_said(&self, text: &str) -> bool {
+    pub(super) fn has_logged(&self, text: &str) -> bool {
         self.words().contains(text)
     }
 
     /// The last lines of its log.
-    pub(super) fn last_words(&self) -> String {
+    pub(super) fn log_tail(&self) -> String {
         let words = self.words();
         let mut lines: Vec<&str> = words.lines().rev().take(4).collect();
         lines.reverse();
@@ -171,14 +170,14 @@ impl Process {
 
     /// Ends the round for this peer: its deaths, and what its log says of the round.
     pub(super) fn end_round(&mut self) -> (Vec<Death>, String) {
-        // A death that nobody has looked for yet belongs to it.
+        // An exit that has not been noticed yet belongs to this round.
         self.has_ended();
-        let said = alarms::text_behind(&self.log(), &mut self.round_from);
+        let said = alarms::read_from(&self.log(), &mut self.round_from);
         (std::mem::take(&mut self.deaths), said)
     }
 }
 
-/// The failpoint at which the process ended that said this.
+/// The failpoint at which the process crashed, according to its log.
 fn point_of_death(words: &str) -> Option<String> {
     let point =
         |line: &str| line.strip_prefix("failpoint ")?.strip_suffix(": the process ends here").map(str::to_owned);
@@ -189,10 +188,11 @@ fn point_of_death(words: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// A peer whose program is a shell's words: it dies at once, as they say.
+    /// A peer whose program is the shell script `words`.
     fn dying(dir: &Path, words: &str) -> (Process, PathBuf) {
         let program = dir.join("peer");
-        // Written by another process: what this one has open to write, a child of another test may hold.
+        // Write the script from another process: a child forked by another test could inherit a descriptor that this
+        // process has open for writing.
         let write = r#"printf '#!/bin/sh\n%s\n' "$1" > "$0" && chmod 700 "$0""#;
         let mut shell = std::process::Command::new("sh");
         assert!(shell.args(["-c", write]).arg(&program).arg(words).status().expect("a shell").success());

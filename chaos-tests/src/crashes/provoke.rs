@@ -1,29 +1,28 @@
-//! Brings an armed peer to its point. In: the plan of a point. Out: the peer's death, or that it did not
-//! come to it in time. It does what an operator or a bad day would: drains, kills, waits.
+//! Drives an armed peer to its failpoint with ordinary operations: draining, killing peers and waiting.
 
 use super::control::Ask;
 use super::grid::{GUEST, Grid};
 use super::load::Load;
 use super::moving::Mover;
-use super::patience::Patience;
 use super::points::{How, Planned};
+use super::poll_budget::PollBudget;
 use keystead::clock;
 use std::time::Duration;
 
-/// How often a peer is brought near its point.
+/// Attempts to reach a failpoint.
 const TRIES: u32 = 12;
-/// Between two looks whether it has died.
-const LOOK: Duration = Duration::from_millis(10);
+/// Poll interval for the crash.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long one attempt is given before the next.
 const TRY: Duration = Duration::from_secs(4);
 /// Writes during which a peer's log falls behind by more than is kept for it.
 const GONE_ON: u64 = 2500;
-/// How long a peer is alone: less than the time after which it may not write any more.
+/// How long a peer runs alone: shorter than the time after which it stops accepting writes.
 const ALONE: Duration = Duration::from_millis(200);
-/// How long writes are answered slowly at most.
+/// Timeout for a number of writes to be acknowledged.
 const SLOW: Duration = Duration::from_secs(30);
 
-/// What a failpoint is to do: to end the process, after having been passed so often.
+/// The failpoint action that crashes the process after `skip` hits.
 pub(super) fn crash(skip: u32) -> String {
     if skip == 0 { "return(crash)".to_owned() } else { format!("{skip}*off->return(crash)") }
 }
@@ -52,7 +51,7 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
         }
         how => {
             if how == How::Moves && planned.peer != GUEST {
-                // Leaders take newcomers in and send them what they lack.
+                // Only leaders add new replicas and send them data.
                 grid.until_leads(planned.peer).await;
             }
             grid.until_moving().await;
@@ -63,18 +62,18 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
     Ok(())
 }
 
-/// The founder that may be killed to bring a peer to its point.
+/// The bootstrap peer that may be killed to drive a peer to its failpoint.
 pub(super) fn killed(grid: &Grid, planned: &Planned) -> Option<usize> {
     let lead_others = planned.how == How::Moves && planned.peer != GUEST && grid.mover.is_some();
     (planned.how == How::Elections || lead_others).then(|| victim(planned))
 }
 
-/// The founder that is killed again and again so that others are elected.
+/// The bootstrap peer that is killed repeatedly to force elections.
 fn victim(planned: &Planned) -> usize {
     (0..GUEST).find(|at| *at != planned.peer).unwrap_or_default()
 }
 
-/// Ends the peer in the way that lets it come to its point when it starts again.
+/// Stops the peer so that it reaches its failpoint on restart.
 async fn leave(grid: &mut Grid, load: &mut Load, planned: &Planned) -> anyhow::Result<()> {
     let others = || (0..=GUEST).filter(|at| *at != planned.peer);
     match planned.how {
@@ -83,8 +82,8 @@ async fn leave(grid: &mut Grid, load: &mut Load, planned: &Planned) -> anyhow::R
             load.more(GONE_ON, SLOW).await;
         }
         How::Alone => {
-            // What this one still writes while the others are dead, nobody else has. A peer that is only
-            // stopped would find it in its connections when it goes on.
+            // Entries that it appends while the others are dead exist only here. Paused peers would receive them from
+            // their sockets on resuming.
             for at in others() {
                 grid.peers[at].kill().await;
             }
@@ -101,10 +100,10 @@ async fn leave(grid: &mut Grid, load: &mut Load, planned: &Planned) -> anyhow::R
     Ok(())
 }
 
-/// Does what brings peers to the point until one of these has ended.
+/// Keeps provoking the failpoint until one of the `watched` peers exits.
 pub(super) async fn wait(grid: &mut Grid, load: &mut Load, planned: &Planned, watched: &[usize]) -> bool {
     for tried in 0..TRIES {
-        stir(grid, load, planned, tried).await;
+        provoke_once(grid, load, planned, tried).await;
         if ends(grid, watched).await {
             return true;
         }
@@ -114,18 +113,18 @@ pub(super) async fn wait(grid: &mut Grid, load: &mut Load, planned: &Planned, wa
 
 /// Whether one of these ends within the time of an attempt.
 async fn ends(grid: &mut Grid, watched: &[usize]) -> bool {
-    let mut patience = Patience::of(TRY, LOOK);
-    while patience.next().await {
+    let mut polls = PollBudget::of(TRY, POLL_INTERVAL);
+    while polls.next().await {
         let amid = grid.mover.as_ref().is_some_and(Mover::is_moving);
         if watched.iter().any(|at| grid.peers[*at].has_ended()) {
-            grid.died_amid = amid;
+            grid.died_during_move = amid;
             return true;
         }
     }
     false
 }
 
-/// Another founder is away for a moment: whoever is left leads what it led.
+/// Restarts another bootstrap peer, so that the remaining peers take over its leaderships.
 async fn elect(grid: &mut Grid, planned: &Planned) {
     let other = victim(planned);
     grid.peers[other].kill().await;
@@ -133,8 +132,8 @@ async fn elect(grid: &mut Grid, planned: &Planned) {
     drop(grid.start_peer(other, None));
 }
 
-/// One attempt. What does not succeed is tried again: peers are dying.
-async fn stir(grid: &mut Grid, load: &mut Load, planned: &Planned, tried: u32) {
+/// One attempt. Errors are expected while peers crash; the caller retries.
+async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, tried: u32) {
     match planned.how {
         How::Writes | How::Absence | How::Start | How::Alone => {}
         How::Pauses => {
@@ -143,8 +142,8 @@ async fn stir(grid: &mut Grid, load: &mut Load, planned: &Planned, tried: u32) {
             load.go_on();
         }
         How::Elections => elect(grid, planned).await,
-        // What keeps partitions moving all the time does so here, too. They are the same few each time: where the
-        // peer leads none of them, it never takes part.
+        // The mover already causes moves, but always of the same few partitions. A peer that leads none of them never
+        // takes part, so force elections.
         How::Moves if grid.mover.is_some() => {
             if tried > 0 && planned.peer != GUEST {
                 elect(grid, planned).await;

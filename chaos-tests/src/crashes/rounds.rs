@@ -1,14 +1,13 @@
-//! The rounds of the suite: one peer at each point, then all at some, then full disks. In: which points.
-//! Out: the table. After each round the clients rest and everything is looked at, the peers' logs and each
-//! of their deaths included.
+//! The rounds of the crash suite: one peer at each failpoint, then all peers at some, then full disks. After each round
+//! the clients pause and the data, the peers' logs and every exit are checked.
 
 use super::control::Ask;
 use super::full;
 use super::grid::{GUEST, Grid};
 use super::load::Load;
 use super::moving::Mover;
-use super::patience::Patience;
 use super::points::{PLAN, Planned};
+use super::poll_budget::PollBudget;
 use super::process::Death;
 use super::provoke;
 use super::table::{Row, Table};
@@ -18,19 +17,19 @@ use keystead::clock::Instant;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// After the first death at a point at which all are armed: so long the others may come to it, too.
+/// With all peers armed, how long the others get to reach the failpoint after the first crash.
 const OTHERS: Duration = Duration::from_millis(1500);
 /// Acknowledged writes before a round's fault, so that it meets a grid at work.
 const WARM: u64 = 30;
-/// How often a fault is to meet a move.
+/// Attempts to make a crash coincide with a move.
 const TRIES: u32 = 5;
-/// How long these may take.
+/// Timeout for the warm-up writes.
 const SLOW: Duration = Duration::from_secs(30);
 
 /// Which rounds are run, and where.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Points; all without any.
+    /// The failpoints to test; empty means all.
     pub points: Vec<String>,
     /// Partitions are kept moving in each round.
     pub moving: bool,
@@ -46,10 +45,10 @@ impl Options {
     }
 }
 
-/// Runs the rounds; tells each as it ends.
+/// Runs the rounds and reports each as it ends.
 ///
 /// # Errors
-/// When the grid cannot be started; a point that is not there.
+/// If the grid cannot start or a failpoint is unknown.
 pub async fn run(options: &Options, mut told: impl FnMut(&Row)) -> anyhow::Result<Table> {
     let known = |point: &String| PLAN.iter().any(|planned| planned.point == point) || full::NAMES.contains(&&**point);
     if let Some(unknown) = options.points.iter().find(|point| !known(point)) {
@@ -73,7 +72,7 @@ pub async fn run(options: &Options, mut told: impl FnMut(&Row)) -> anyhow::Resul
     }
     for name in full::NAMES.iter().filter(|name| options.wants(name)) {
         if options.moving {
-            grid.move_on().await;
+            grid.start_moves().await;
         }
         let row = full_round(&mut grid, &mut load, name).await;
         add(&mut table, row);
@@ -81,12 +80,12 @@ pub async fn run(options: &Options, mut told: impl FnMut(&Row)) -> anyhow::Resul
     Ok(table)
 }
 
-/// A round whose fault strikes while a partition moves: another try where a move was over a moment before.
+/// A round that must crash during a move; retried if the move finished just before.
 async fn moving_round(grid: &mut Grid, load: &mut Load, planned: &Planned, all: bool) -> Row {
     let mut tries = 0;
     loop {
         tries += 1;
-        grid.move_on().await;
+        grid.start_moves().await;
         let mut row = round(grid, load, planned, all).await;
         if row.amid || tries == TRIES || !row.findings.is_empty() {
             row.findings.extend((!row.amid).then(|| "nothing moved when the peer died".to_owned()));
@@ -95,7 +94,7 @@ async fn moving_round(grid: &mut Grid, load: &mut Load, planned: &Planned, all: 
     }
 }
 
-/// What a row begins with.
+/// Counters at the start of a round.
 struct Before {
     acknowledged: u64,
     restarts: u32,
@@ -113,7 +112,7 @@ impl Before {
     }
 }
 
-/// One round: to the point, death, a new start, and a look at everything.
+/// One round: reach the failpoint, crash, restart and verify.
 async fn round(grid: &mut Grid, load: &mut Load, planned: &Planned, all: bool) -> Row {
     let before = Before::of(grid, load);
     let armed = if all { "all".to_owned() } else { grid.peers[planned.peer].name.clone() };
@@ -126,8 +125,8 @@ async fn round(grid: &mut Grid, load: &mut Load, planned: &Planned, all: bool) -
     };
     row.findings.extend(done.err().map(|error| format!("{error:#}")));
     row.seconds[0] = begun.elapsed().as_secs_f64();
-    row.amid = std::mem::take(&mut grid.died_amid);
-    look(grid, load, (&[planned.point], &[]), &mut row).await;
+    row.amid = std::mem::take(&mut grid.died_during_move);
+    verify(grid, load, (&[planned.point], &[]), &mut row).await;
     before.into_row(grid, load, row)
 }
 
@@ -136,24 +135,24 @@ async fn everywhere(grid: &mut Grid, load: &mut Load, planned: &Planned) -> anyh
     for peer in &mut grid.peers {
         peer.ask(&Ask::Arm(planned.point.to_owned(), provoke::crash(planned.skip))).await?;
     }
-    // The one that is killed to bring elections about is armed in its first life only, and nobody waits
-    // for its death; if it comes to the point before it is killed, that counts.
+    // The peer that is killed to force elections is only armed until its first restart and is not waited for. If it
+    // reaches the failpoint first, that counts.
     let killed = provoke::killed(grid, planned);
     let watched: Vec<usize> = (0..grid.peers.len()).filter(|at| Some(*at) != killed).collect();
     let first = provoke::wait(grid, load, planned, &watched).await;
-    let mut patience = Patience::of(OTHERS, Duration::from_millis(10));
-    while first && (0..GUEST).any(|at| !grid.peers[at].has_ended()) && patience.next().await {}
+    let mut polls = PollBudget::of(OTHERS, Duration::from_millis(10));
+    while first && (0..GUEST).any(|at| !grid.peers[at].has_ended()) && polls.next().await {}
     for peer in &mut grid.peers {
         peer.kill().await;
     }
     Ok(())
 }
 
-/// Failpoints of a round, and what a peer says that has come to one and lives on.
+/// A round's failpoints, and the log lines of a peer that hits one and survives.
 type Points<'a> = (&'a [&'a str], &'a [&'a str]);
 
-/// Starts whoever is dead, lets the clients come to rest, and looks at everything.
-async fn look(grid: &mut Grid, load: &mut Load, points: Points<'_>, row: &mut Row) {
+/// Restarts dead peers, pauses the clients and runs all checks.
+async fn verify(grid: &mut Grid, load: &mut Load, points: Points<'_>, row: &mut Row) {
     let begun = Instant::now();
     // A peer that is started again is not armed any more.
     for peer in &mut grid.peers {
@@ -164,7 +163,7 @@ async fn look(grid: &mut Grid, load: &mut Load, points: Points<'_>, row: &mut Ro
         }
     }
     let started = grid.start_all().await;
-    grid.move_no_more().await;
+    grid.stop_moves().await;
     if let Err(error) = started {
         row.findings.push(format!("not started again: {error:#}"));
     }
@@ -174,7 +173,7 @@ async fn look(grid: &mut Grid, load: &mut Load, points: Points<'_>, row: &mut Ro
     row.seconds[1] = begun.elapsed().as_secs_f64();
     let begun = Instant::now();
     load.pause().await;
-    row.findings.extend(grid.come_to_rest().await);
+    row.findings.extend(grid.wait_until_settled().await);
     row.findings.extend(load.check().await);
     load.go_on();
     row.seconds[2] = begun.elapsed().as_secs_f64();
@@ -183,12 +182,12 @@ async fn look(grid: &mut Grid, load: &mut Load, points: Points<'_>, row: &mut Ro
         judge_peer(&peer.name, &deaths, &said, points, row);
     }
     if !row.reached {
-        row.findings.push("nobody came to the point".to_owned());
+        row.findings.push("no peer reached the failpoint".to_owned());
     }
 }
 
-/// What a round's deaths of a peer and its log say: deaths at the points are what was planned, others are
-/// findings, and so is what no peer may say.
+/// Checks a peer's exits and log for one round. Crashes at the round's failpoints are expected; other exits, panics and
+/// internal errors are findings.
 fn judge_peer(name: &str, deaths: &[Death], said: &str, (points, signs): Points<'_>, row: &mut Row) {
     for death in deaths {
         match &death.point {
@@ -206,15 +205,15 @@ async fn full_round(grid: &mut Grid, load: &mut Load, name: &str) -> Row {
     let mut row = Row { point: name.to_owned(), armed: full::armed(name).to_owned(), ..Row::default() };
     load.more(WARM, SLOW).await;
     let begun = Instant::now();
-    // What moves meets the full disk; nothing else begins to move.
+    // Moves in progress hit the full disk; no new ones start.
     row.amid = grid.mover.as_ref().is_some_and(Mover::is_moving);
-    grid.move_no_more().await;
+    grid.stop_moves().await;
     match full::round(grid, load, name).await {
         Ok(found) => row.findings.extend(found),
         Err(error) => row.findings.push(format!("{error:#}")),
     }
     row.seconds[0] = begun.elapsed().as_secs_f64();
-    look(grid, load, (full::POINTS, full::signs(name)), &mut row).await;
+    verify(grid, load, (full::POINTS, full::signs(name)), &mut row).await;
     before.into_row(grid, load, row)
 }
 

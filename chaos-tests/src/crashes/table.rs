@@ -1,4 +1,4 @@
-//! What a run of the suite tells: a row per round, and the findings below.
+//! The report of the crash suite: a row per round, followed by the findings.
 
 use std::fmt;
 

@@ -1,8 +1,8 @@
 //! A model of a database: trees of rows, changed by atomic batches.
 //!
-//! What was flushed survives the end of the process; of the batches since then a prefix does, in
-//! their order. The same holds after a power loss if a flush syncs, as fjall's does. sled's does
-//! not, and sled deletes old data before the new is durable: any of its rows may be gone then.
+//! Flushed batches survive a process crash, as does a prefix of the later ones. The same holds after a power loss if
+//! flushes sync, as fjall's do. sled's do not, and sled deletes old data before the new data is durable, so a power
+//! loss may drop any of its rows.
 
 use crate::dice::Dice;
 use bytes::Bytes;
@@ -52,7 +52,7 @@ impl Database {
         Database { is_sled: true, ..Database::default() }
     }
 
-    /// What a power loss does beyond ending the process: `survives` decides for each row of sled.
+    /// Applies the additional effects of a power loss; `survives` decides for each sled row.
     pub(crate) fn lose_power(&mut self, mut survives: impl FnMut() -> bool) {
         if self.is_sled {
             self.flushed.values_mut().for_each(|tree| tree.retain(|_, _| survives()));

@@ -1,10 +1,10 @@
-//! The contents of files: what a process reads now, and what would be left after a crash.
+//! File contents: the current view, and the state that would survive a crash.
 
 use crate::dice::Dice;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-/// Which file; names point to it.
+/// Identifies a file, like an inode number.
 pub(crate) type FileId = u64;
 
 /// A change that is not durable yet.
@@ -56,7 +56,7 @@ impl Content {
             1 => drop(self.keep_prefix(&unsynced, dice)),
             // A prefix, and a part of the next write.
             2 => self.keep_torn(&unsynced, dice),
-            // Any of them: the system writes pages back in any order.
+            // Any subset: the kernel writes pages back in any order.
             3 => unsynced.iter().filter(|_| dice.per_mille(500)).for_each(|change| apply(&mut self.durable, change)),
             // The length, but not the bytes.
             _ => {
@@ -131,7 +131,7 @@ impl Files {
         Ok(())
     }
 
-    /// A sync that fails: the system drops its dirty pages, so that later syncs miss them too.
+    /// A failed sync: the kernel drops the dirty pages, so later syncs miss them too.
     pub(crate) fn drop_unsynced(&mut self, file: FileId) -> io::Result<()> {
         self.content_mut(file)?.unsynced.clear();
         Ok(())
@@ -148,7 +148,7 @@ impl Files {
         Ok(())
     }
 
-    /// Where the durable bytes end, zeros behind them left out.
+    /// The end of the durable bytes, excluding trailing zeros.
     pub(crate) fn written_end(&self, file: FileId) -> io::Result<u64> {
         let durable = &self.content(file)?.durable;
         Ok(durable.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1))

@@ -1,10 +1,8 @@
-//! A disk that forgets at a crash whatever was not synced.
+//! A simulated disk that loses unsynced data in a crash.
 //!
-//! In: the calls of `keystead::storage::disk::Disk` through a [`Mount`], faults and crashes
-//! through [`SimDisk`]. Out: what a machine's disk would answer, and after [`SimDisk::crash`] one
-//! of the states that a real one could be left in: of each file some unsynced writes, of each
-//! directory a prefix of its unsynced changes. The seed decides which. It never blocks and never
-//! takes simulated time.
+//! A [`Mount`] implements `keystead::storage::disk::Disk`, and [`SimDisk`] injects faults. After [`SimDisk::crash`] the
+//! seed picks one of the states that a real disk could be in: some unsynced writes of each file survive, and a prefix
+//! of each directory's unsynced changes. Calls never block and take no simulated time.
 
 pub(crate) mod database;
 mod files;
@@ -27,10 +25,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How often the disk was asked.
+/// Operation counters of a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounts {
-    /// Calls that change something: writes, cuts, syncs, creations, renames, removals.
+    /// Mutating calls: writes, truncations, syncs, creations, renames, removals.
     pub changes: u64,
     /// Syncs of a file.
     pub file_syncs: u64,
@@ -42,20 +40,20 @@ pub struct DiskCounts {
     pub crashes: u64,
 }
 
-/// Faults that wait for their moment.
+/// Scheduled faults.
 #[derive(Clone, Copy, Debug, Default)]
 struct Faults {
     /// This sync of a file fails, counted from the disk's first.
     fail_sync: Option<u64>,
-    /// The power goes at this change, counted from the disk's first.
+    /// Power fails at this change, counted from the disk's first.
     power_off: Option<u64>,
     /// This write to a file fails, counted from the disk's first.
     fail_write: Option<u64>,
     /// Bytes that fit on the disk.
     capacity: Option<u64>,
-    /// How long each write of the log is put off.
+    /// Added latency of each log write.
     lag: Duration,
-    /// Syncs of files are acknowledged and not done.
+    /// File syncs are acknowledged but not performed.
     lying: bool,
 }
 
@@ -72,11 +70,11 @@ pub(crate) struct State {
     last_write: Duration,
     /// Calls of earlier mounts fail.
     generation: u64,
-    /// Since the power went every call fails.
+    /// Power is off: every call fails.
     off: bool,
-    /// The power went at a change, and the machine has not been crashed since.
+    /// Power failed during a change, and the machine has not been crashed yet.
     power_lost: bool,
-    /// A write or a sync has failed in this life.
+    /// A write or sync has failed in this incarnation.
     failed: bool,
     /// Bytes were damaged since the disk was new.
     damaged: bool,
@@ -116,14 +114,14 @@ impl SimDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Switches the disk on, for one life of a process: after the next crash this mount is dead.
+    /// Mounts the disk for one incarnation of a process; the next crash invalidates the mount.
     pub fn mount(&self) -> Mount {
         let mut state = self.state();
         state.off = false;
         Mount::new(self.clone(), state.generation)
     }
 
-    /// Power loss: forgets what was not synced, as the seed decides; kills mounts and locks.
+    /// Power loss: drops unsynced data as the seed decides, and invalidates mounts and locks.
     pub fn crash(&self) {
         let state = &mut *self.state();
         state.files.crash(&mut state.dice);
@@ -145,21 +143,20 @@ impl SimDisk {
         state.end_life();
     }
 
-    /// The process dies, the machine goes on: no file loses anything, but mounts and locks are
-    /// dead, and so is what a database kept in the process's memory.
+    /// Process crash: files keep all data, but mounts, locks and the database's in-memory state are lost.
     pub fn kill(&self) {
         let state = &mut *self.state();
         state.database.crash(&mut state.dice);
         state.end_life();
     }
 
-    /// The power goes at the n-th change from now, in the middle of it.
+    /// Cuts power in the middle of the n-th change from now.
     pub fn power_off_after(&self, changes: u64) {
         let mut state = self.state();
         state.faults.power_off = Some(state.counts.changes + changes.max(1));
     }
 
-    /// Whether the power went at a change; the simulation must then crash the machine.
+    /// Whether power failed during a change; the simulation must then crash the machine.
     pub fn has_lost_power(&self) -> bool {
         self.state().power_lost
     }
@@ -170,18 +167,18 @@ impl SimDisk {
         state.faults.fail_sync = Some(state.counts.file_syncs + syncs.max(1));
     }
 
-    /// Whether it acknowledges syncs of files without doing them. No software survives such a
-    /// disk's crashes: it is there to see that the checks notice.
+    /// Makes the disk acknowledge file syncs without performing them. No software survives crashes on such a disk; it
+    /// tests that the checks notice.
     pub fn set_lying(&self, lying: bool) {
         self.state().faults.lying = lying;
     }
 
-    /// Limits what fits; `None` for no limit. What is there already stays.
+    /// Limits the capacity; `None` for no limit. Existing data stays.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().faults.capacity = bytes;
     }
 
-    /// Forgets faults that have not struck; a lying disk stays one.
+    /// Cancels pending faults, except that a lying disk keeps lying.
     pub fn clear_faults(&self) {
         let mut state = self.state();
         state.faults = Faults { lying: state.faults.lying, ..Faults::default() };
@@ -193,14 +190,14 @@ impl SimDisk {
         state.faults.fail_write = Some(state.counts.writes + writes.max(1));
     }
 
-    /// No write or sync fails any more that has not failed yet.
+    /// Cancels pending write and sync failures.
     pub fn clear_errors(&self) {
         let mut state = self.state();
         state.faults.fail_write = None;
         state.faults.fail_sync = None;
     }
 
-    /// Puts each write of the log off by so long.
+    /// Delays each log write by `lag`.
     pub fn set_lag(&self, lag: Duration) {
         self.state().faults.lag = lag;
     }
@@ -227,20 +224,20 @@ impl SimDisk {
         self.state().damaged
     }
 
-    /// Whether a write or a sync has failed in this life.
+    /// Whether a write or sync has failed in this incarnation.
     pub fn has_failed(&self) -> bool {
         self.state().failed
     }
 
-    /// Whether only so many bytes fit on it.
+    /// Whether its capacity is limited.
     pub fn has_limit(&self) -> bool {
         self.state().faults.capacity.is_some()
     }
 
-    /// Where a file's durable bytes end, zeros behind them left out.
+    /// The end of a file's durable bytes, excluding trailing zeros.
     ///
     /// # Errors
-    /// `NotFound` without such a file.
+    /// `NotFound` if there is no such file.
     pub fn written_end(&self, path: &Path) -> io::Result<u64> {
         let state = self.state();
         state.files.written_end(state.names.file(path)?)
@@ -268,7 +265,7 @@ impl SimDisk {
         self.state().last_write
     }
 
-    /// How often it was asked.
+    /// The operation counters.
     pub fn counts(&self) -> DiskCounts {
         self.state().counts
     }
@@ -308,7 +305,7 @@ impl State {
         Ok(())
     }
 
-    /// Counts a change; true when the power goes at this one.
+    /// Counts a change; true if power fails during it.
     fn change(&mut self, generation: u64) -> io::Result<bool> {
         self.alive(generation)?;
         self.counts.changes += 1;
@@ -321,7 +318,7 @@ impl State {
         Ok(false)
     }
 
-    /// Counts a change that either happens or, when the power goes, does not.
+    /// Counts an atomic change, which does not happen if power fails.
     fn change_or_off(&mut self, generation: u64) -> io::Result<()> {
         if self.change(generation)? {
             return Err(io::Error::other("the disk has no power"));

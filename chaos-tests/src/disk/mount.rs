@@ -1,4 +1,4 @@
-//! The disk port over a [`SimDisk`], for one life of a process.
+//! The disk port over a [`SimDisk`], for one incarnation of a process.
 
 use super::database::{Batch, Database, Trees};
 use super::files::FileId;
@@ -20,12 +20,12 @@ impl Mount {
         Mount { disk, generation }
     }
 
-    /// Whether the power went at a change.
+    /// Whether power failed during a change.
     pub(crate) fn has_lost_power(&self) -> bool {
         self.disk.has_lost_power()
     }
 
-    /// Runs a change that happens as a whole or, when the power goes, not at all.
+    /// Runs an atomic change, which does not happen if power fails.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.disk.state();
         state.change_or_off(self.generation)?;
@@ -43,12 +43,12 @@ impl Mount {
         self.read(|state| Ok(read(state.database.trees())))
     }
 
-    /// Whether a write or a sync has failed in this life of the machine.
+    /// Whether a write or sync has failed in this incarnation.
     pub(crate) fn has_failed(&self) -> bool {
         self.disk.has_failed()
     }
 
-    /// Whether only so many bytes fit on it.
+    /// Whether the disk's capacity is limited.
     pub(crate) fn has_limit(&self) -> bool {
         self.disk.has_limit()
     }
@@ -188,7 +188,7 @@ impl OpenFile {
         let present = state.files.len(self.file)?;
         let free = capacity.saturating_sub(state.files.used());
         let end = (offset + length as u64).min(present.max(offset) + free);
-        // Past the end of the file the gap takes room as well.
+        // A gap past the end of the file takes disk space too.
         Ok(if offset > present + free { 0 } else { (end - offset) as usize })
     }
 }
@@ -202,7 +202,7 @@ impl DiskFile for OpenFile {
         self.check_writable()?;
         let mut state = self.mount.disk.state();
         if state.change(self.mount.generation)? {
-            // The power goes in the middle of the write.
+            // Power fails in the middle of the write.
             let part = state.dice.index(bytes.len() + 1);
             state.files.write(self.file, &bytes[..part], offset)?;
             return Err(io::Error::other("the disk has no power"));

@@ -92,7 +92,7 @@ impl Names {
         })
     }
 
-    /// The directory that a path lies in, and its last name.
+    /// A path's parent directory and file name.
     fn place(&self, path: &Path) -> io::Result<(DirId, String)> {
         let mut names = parts(path);
         let name = names.pop().ok_or(io::ErrorKind::InvalidInput)?;
@@ -103,7 +103,7 @@ impl Names {
         self.dirs.get_mut(&dir).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Creates directories. Each is durable at once, as the port says.
+    /// Creates directories. Each is durable immediately, as the port specifies.
     pub(crate) fn create_dir_all(&mut self, path: &Path) -> io::Result<()> {
         let mut dir = ROOT;
         for name in parts(path) {
@@ -177,7 +177,7 @@ impl Names {
         Ok(())
     }
 
-    /// Of each directory a prefix of the unsynced changes survives: none, some or all.
+    /// A prefix of each directory's unsynced changes survives: none, some or all.
     pub(crate) fn crash(&mut self, dice: &mut Dice) {
         for dir in self.dirs.values_mut() {
             let kept = match dice.below(3) {

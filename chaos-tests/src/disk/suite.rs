@@ -1,4 +1,4 @@
-//! What every disk behind the port must do, simulated or real, as long as nothing crashes.
+//! Conformance tests of the disk port without crashes, for simulated and real disks.
 
 use keystead::storage::disk::{Disk, OpenMode};
 use std::io::ErrorKind;

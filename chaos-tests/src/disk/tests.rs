@@ -123,7 +123,7 @@ fn the_power_goes_in_the_middle() {
 }
 
 #[test]
-fn a_failed_sync_is_not_mended_by_the_next() {
+fn a_failed_sync_is_not_repaired_by_the_next() {
     let disk = disk(6);
     let mount = disk.mount();
     put(&mount, "/f", b"x");

@@ -1,4 +1,4 @@
-//! Carries a plan out, between the simulation's steps.
+//! Executes a fault plan between the simulation's steps.
 
 use super::links::Links;
 use super::{Death, Fault, Insight, Plan, Planned, Spot};
@@ -10,12 +10,12 @@ use std::rc::Rc;
 use std::time::Duration;
 use turmoil::Sim;
 
-/// The longest that a message takes when nothing is wrong.
+/// Maximum message latency without faults.
 pub const LATENCY_MAX: Duration = Duration::from_millis(6);
-/// A log that was not written to for so long is sealed: after 100 ms, and a write.
+/// A log that is idle for this long is sealed: 100 ms, plus one write.
 const SEALED: Duration = Duration::from_millis(150);
 
-/// Carries a [`Plan`] out.
+/// Executes a [`Plan`].
 pub struct Nemesis {
     plan: Plan,
     machines: Vec<Machine>,
@@ -29,7 +29,7 @@ pub struct Nemesis {
     keep_down: BTreeSet<usize>,
     /// Nodes that never come back.
     gone: BTreeSet<usize>,
-    /// Whose streams a fault holds.
+    /// The host whose streams each leader-cut fault stalls.
     cut_leaders: BTreeMap<usize, String>,
     quiet: bool,
 }
@@ -59,7 +59,7 @@ impl Nemesis {
         }
     }
 
-    /// Does what is due now. Called after every step of the simulation.
+    /// Starts and ends the faults that are due. Called after every simulation step.
     pub fn step(&mut self, sim: &mut Sim<'_>) {
         let now = sim.elapsed();
         let buried = self.bury(sim);
@@ -81,7 +81,7 @@ impl Nemesis {
             self.begin(sim, number);
         }
         if now >= self.plan.quiet_from {
-            self.mend(sim);
+            self.heal(sim);
         }
     }
 
@@ -94,7 +94,7 @@ impl Nemesis {
         self.active.iter().copied().filter(|active| self.plan.faults[*active].until <= now).collect()
     }
 
-    /// Crashes the machines whose power went in the middle of a change, and names them.
+    /// Crashes the machines that lost power during a disk change, and returns them.
     fn bury(&mut self, sim: &mut Sim<'_>) -> Vec<usize> {
         let dark: Vec<usize> =
             (0..self.machines.len()).filter(|node| self.machines[*node].disk().has_lost_power()).collect();
@@ -102,8 +102,8 @@ impl Nemesis {
         dark
     }
 
-    /// What an operator does: a peer that refuses its damaged disk gets an empty one, and one that has
-    /// ended because its disk failed is started again. Who lost power has refused nothing.
+    /// Acts as the operator: replaces the disk of a peer that rejects it as damaged, and restarts a peer that exited on
+    /// a disk failure. A peer that merely lost power keeps its disk.
     fn attend(&mut self, sim: &mut Sim<'_>, buried: &[usize]) {
         for node in 0..self.machines.len() {
             let machine = self.machines[node].clone();
@@ -125,7 +125,7 @@ impl Nemesis {
         let fault = self.plan.faults[number].fault.clone();
         crate::event!("nemesis", "begin {fault:?}");
         self.insight.strikes();
-        // Asked before it strikes: it may take those who know.
+        // Query first: the fault may kill the nodes that know.
         let is_moving = self.insight.is_moving();
         if !self.strike(sim, number, &fault) {
             return crate::event!("nemesis", "{fault:?} is spared");
@@ -133,7 +133,7 @@ impl Nemesis {
         tally::fault(fault.name(), is_moving);
     }
 
-    /// Begins a fault; false where it may not strike.
+    /// Starts a fault; false if it is not allowed now.
     fn strike(&mut self, sim: &mut Sim<'_>, number: usize, fault: &Fault) -> bool {
         match *fault {
             Fault::Crash(node, death) => self.kill(sim, node, death),
@@ -207,7 +207,7 @@ impl Nemesis {
     }
 
     /// Ends all faults, whatever their plan says, and starts every node that is down.
-    fn mend(&mut self, sim: &mut Sim<'_>) {
+    fn heal(&mut self, sim: &mut Sim<'_>) {
         self.quiet = true;
         for number in std::mem::take(&mut self.active) {
             self.end(sim, number);
@@ -217,10 +217,10 @@ impl Nemesis {
             self.machines[node].order(GateOrder::Open);
             self.start_if_down(sim, node);
         }
-        crate::event!("nemesis", "everything is mended");
+        crate::event!("nemesis", "all faults are healed");
     }
 
-    /// Power loss that damages the disk, or takes it; false where no promise would survive that.
+    /// Cuts power and damages or wipes the disk; false if that exceeds what the grid guarantees to survive.
     fn lose_disk(&mut self, sim: &mut Sim<'_>, number: usize, node: usize, spot: Option<Spot>) -> bool {
         let machine = self.machines[node].clone();
         if !self.insight.may_lose_disk(machine.name()) {
@@ -242,9 +242,8 @@ impl Nemesis {
         true
     }
 
-    /// Whether the node ran undisturbed for so long that the end of its log is sealed: else damage to it
-    /// passes for a torn write, and no promise says otherwise. What another fault had held up may have reached
-    /// it all the same.
+    /// Whether the node has been undisturbed long enough for its log tail to be sealed. Damage to an unsealed tail is
+    /// indistinguishable from a torn write. Messages delayed by another fault may still have reached the node.
     fn has_rested(&self, now: Duration, node: usize) -> bool {
         let lately = |planned: &&Planned| planned.from < now && planned.until + super::RESTS > now;
         let undisturbed = !self.plan.faults.iter().filter(lately).any(|planned| planned.fault.disturbs(node));
@@ -272,7 +271,7 @@ impl Nemesis {
         }
     }
 
-    /// A machine without power says no farewell: its connections are left open at the others.
+    /// A machine that loses power does not close its connections; the other ends stay open.
     fn crash_silently(&self, sim: &mut Sim<'_>, name: &str) {
         let others: Vec<&String> = self.links.hosts().filter(|other| *other != name).collect();
         others.iter().for_each(|other| sim.partition(name, other.as_str()));
@@ -289,13 +288,13 @@ impl Nemesis {
 
     fn revive(&mut self, sim: &mut Sim<'_>, node: usize, death: Death) {
         if matches!(death, Death::PowerAtChange(_)) && sim.is_host_running(self.machines[node].name()) {
-            // It never changed its disk that often.
+            // The disk never reached the planned number of changes.
             self.kill(sim, node, Death::Power);
         }
         self.start_if_down(sim, node);
     }
 
-    /// Whether a fault keeps a node down that has not ended: its end then starts it. Or it is gone for good.
+    /// Whether the node is permanently down, or kept down by an active fault that will restart it.
     fn is_kept_down(&self, node: usize) -> bool {
         let gone = self.gone.contains(&node);
         gone || self.active.iter().any(|number| match self.plan.faults[*number].fault {
@@ -313,7 +312,7 @@ impl Nemesis {
         let name = self.machines[node].name().to_owned();
         if !self.is_kept_down(node) && !sim.is_host_running(name.as_str()) {
             crate::event!(&name, "starts");
-            // It may have ended by itself: what its process held is gone either way.
+            // The process may have exited on its own; release its mounts and locks either way.
             self.machines[node].disk().kill();
             sim.bounce(name.as_str());
         }

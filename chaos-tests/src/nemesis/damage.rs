@@ -1,4 +1,4 @@
-//! Which byte of a disk is damaged.
+//! Chooses the byte of a disk to corrupt.
 
 use crate::dice::Dice;
 use crate::disk::SimDisk;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// Where a disk is damaged; the number decides the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spot {
-    /// In the last bytes of the log: the last record that was acknowledged, or the seal behind it.
+    /// In the log's last bytes: the last acknowledged record, or the seal after it.
     LogEnd(u64),
     /// Anywhere in the log.
     Log(u64),
@@ -15,7 +15,7 @@ pub enum Spot {
     Other(u64),
 }
 
-/// The last bytes of the log are so many.
+/// Length of the range that counts as the end of the log.
 const END_BYTES: u64 = 96;
 
 impl Spot {
@@ -29,7 +29,7 @@ impl Spot {
         }
     }
 
-    /// Its kind, for people.
+    /// The label in reports.
     pub fn name(&self) -> &'static str {
         match self {
             Spot::LogEnd(_) => "disk: flipped bit in the log's last record",
@@ -38,7 +38,7 @@ impl Spot {
         }
     }
 
-    /// Damages a byte there; says where. `None` when there is nothing of the kind.
+    /// Corrupts a byte and returns its location; `None` if there is no suitable file.
     pub fn strike(self, disk: &SimDisk) -> Option<(PathBuf, u64)> {
         let written = |path: &PathBuf| disk.written_end(path).is_ok_and(|end| end > 0);
         let paths: Vec<PathBuf> = disk.paths().into_iter().filter(written).collect();

@@ -1,5 +1,5 @@
-//! The kinds of faults, and which of them a run has: a run with few kinds goes further into what
-//! those do together than one with all (swarm testing, Groce and others, ISSTA 2012). Pure.
+//! The kinds of faults, and the subset that a run uses. A run with few kinds explores their interactions more deeply
+//! than one with all (swarm testing, Groce and others, ISSTA 2012).
 
 use crate::dice::Dice;
 
@@ -8,31 +8,31 @@ use crate::dice::Dice;
 pub enum Kind {
     /// A node dies and starts again.
     Crash,
-    /// All nodes die at once.
+    /// All nodes crash simultaneously.
     CrashAll,
     /// Some nodes are cut off from the others.
     Partition,
     /// One direction between two nodes is cut.
     OneWay,
-    /// A leader's streams stand still while its gossip lives.
+    /// A leader's streams stall while its gossip continues.
     LeaderCut,
-    /// A link comes and goes.
+    /// A link goes down and up repeatedly.
     Flap,
     /// Nodes are cut off one after the other, and come back in another order.
     Swizzle,
-    /// Messages take long, and overtake each other.
+    /// Messages are delayed and reordered.
     Delay,
     /// Gossip is lost.
     Loss,
-    /// A node stands still for a while.
+    /// A node is paused.
     Pause,
-    /// A node stands still for longer than any lease.
+    /// A node is paused for longer than any lease.
     LongPause,
     /// A wall clock jumps.
     Jump,
     /// A wall clock runs too fast or too slow.
     Drift,
-    /// A disk is full, and then has room again.
+    /// A disk is temporarily full.
     DiskFull,
     /// A disk is slow.
     SlowDisk,
@@ -69,7 +69,7 @@ const WEIGHTS: [(Kind, u64); 19] = [
     (Kind::DiskLost, 8),
 ];
 
-/// What a machine of any software can suffer: no disk is damaged, fails or fills up.
+/// Faults that any software must tolerate: no disk is damaged, fails or fills up.
 const PLAIN: [Kind; 10] = [
     Kind::Crash,
     Kind::CrashAll,
@@ -88,7 +88,7 @@ const PLAIN: [Kind; 10] = [
 pub struct Kinds(Vec<(Kind, u64)>);
 
 impl Kinds {
-    /// Those that need nothing of what runs on the machines.
+    /// The kinds that assume nothing about the software under test.
     pub fn plain() -> Self {
         Kinds(WEIGHTS.into_iter().filter(|(kind, _)| PLAIN.contains(kind)).collect())
     }
@@ -98,7 +98,7 @@ impl Kinds {
         Kinds(WEIGHTS.to_vec())
     }
 
-    /// Some of all, as the dice say: in one of four runs all.
+    /// A random subset; all kinds in one run of four.
     pub fn swarm(dice: &mut Dice) -> Self {
         if dice.per_mille(250) {
             return Kinds::all();

@@ -1,4 +1,4 @@
-//! Which links are cut: several faults may cut the same one, and the last to end mends it.
+//! Tracks cut links. Several faults may cut one link; it heals when the last of them ends.
 
 use super::plan::Fault;
 use crate::network::Cuts;
@@ -19,7 +19,7 @@ pub(super) struct Links {
     held: BTreeMap<Direction, u32>,
 }
 
-/// Counts one fault more or less; says whether that changed anything.
+/// Adjusts the fault count; returns whether the link's state changed.
 fn count(counts: &mut BTreeMap<Direction, u32>, direction: &Direction, more: bool) -> bool {
     let count = counts.entry(direction.clone()).or_default();
     let before = *count;
@@ -44,7 +44,7 @@ impl Links {
         self.cut.contains_key(&(from.to_owned(), to.to_owned()))
     }
 
-    /// Cuts what a fault cuts, or mends it.
+    /// Cuts or heals the links of a fault.
     pub(super) fn set(&mut self, sim: &Sim<'_>, fault: &Fault, cut: bool) {
         for (from, to) in self.directions(fault) {
             if count(&mut self.cut, &(from.clone(), to.clone()), cut) {
@@ -57,7 +57,7 @@ impl Links {
         }
     }
 
-    /// Holds the streams between a node and the others, or lets them go on.
+    /// Stalls or resumes the streams between a node and the others.
     pub(super) fn hold(&mut self, sim: &Sim<'_>, node: &str, hold: bool) {
         let others: Vec<String> = self.nodes.iter().filter(|other| *other != node).cloned().collect();
         for (from, to) in others.into_iter().flat_map(|other| both(node.to_owned(), other)) {

@@ -1,9 +1,8 @@
-//! Breaks things on a schedule that the seed decides.
+//! Injects faults on a schedule derived from the seed.
 //!
-//! In: the seed's dice and what the run allows ([`Profile`]); what it must know of the run
-//! ([`Insight`]). Out: a [`Plan`] of faults, and a [`Nemesis`] that carries it out between the
-//! simulation's steps. After [`Plan::quiet_from`] everything is mended and every node runs: then all
-//! must finish.
+//! A [`Plan`] is drawn within the limits of a [`Profile`]. The [`Nemesis`] executes it between simulation steps and
+//! inspects the system through [`Insight`]. At [`Plan::quiet_from`] all faults are healed and every node runs; all
+//! clients must then finish.
 
 mod apply;
 mod damage;
@@ -21,34 +20,33 @@ use std::time::Duration;
 /// How a node dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Death {
-    /// The process is killed; the machine goes on.
+    /// The process is killed; the machine keeps running.
     Kill,
-    /// Power loss: of what was not synced some may be left.
+    /// Power loss: some unsynced data may survive.
     Power,
     /// Power loss: nothing that was not synced is left.
     PowerHard,
-    /// Power loss in the middle of a change of the disk, so many changes from now.
+    /// Power loss during the n-th disk change from now.
     PowerAtChange(u64),
 }
 
-/// What a nemesis must know of what runs on the machines, to strike where it hurts and not where no
-/// promise holds.
+/// The nemesis's view of the system under test, used to aim faults and to avoid those that exceed its guarantees.
 pub trait Insight {
-    /// The host that leads one of the groups, as the number says; `None` when nobody is known to.
+    /// The leader of one group, selected by `number`; `None` if no leader is known.
     fn leader(&self, number: u64) -> Option<String>;
 
-    /// Whether this host may lose its disk: enough copies of everything on it are elsewhere.
+    /// Whether this host may lose its disk: all of its data has enough replicas elsewhere.
     fn may_lose_disk(&self, host: &str) -> bool;
 
     /// This host's disk was lost or damaged.
     fn lost_disk(&self, host: &str, wholly: bool);
 
-    /// Whether data moves between the nodes right now: faults that strike then are counted once more.
+    /// Whether a move is in progress; faults during moves are also counted separately.
     fn is_moving(&self) -> bool {
         false
     }
 
-    /// Whether this is the moment for a fault that is to come amid changes.
+    /// Whether to inject a fault that waits for membership changes to be in progress.
     fn is_amid(&self) -> bool {
         self.is_moving()
     }
@@ -56,13 +54,13 @@ pub trait Insight {
     /// A fault begins now.
     fn strikes(&self) {}
 
-    /// Faults that are asked for in the course of the run, each with the time that it lasts.
+    /// Faults requested during the run, each with its duration.
     fn orders(&self) -> Vec<(Fault, Duration)> {
         Vec::new()
     }
 }
 
-/// Knows nothing: no leader is hunted, and no disk is lost.
+/// An empty view: no leader is targeted and no disk is lost.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Blind;
 

@@ -1,4 +1,4 @@
-//! Which faults, when. Pure: dice in, plan out.
+//! Draws the fault schedule, as a pure function of the random generator.
 
 use super::kind::{Kind, Kinds};
 use super::{Death, Spot};
@@ -10,13 +10,13 @@ use std::time::Duration;
 pub struct Profile {
     /// Nodes, numbered from 0.
     pub nodes: usize,
-    /// Nothing breaks before: the nodes have to find each other first.
+    /// No faults before this time, so that the nodes can discover each other.
     pub calm_until: Duration,
-    /// Everything is mended from here on.
+    /// All faults are healed at this time.
     pub quiet_from: Duration,
-    /// Faults begin at most so far apart.
+    /// Maximum interval between the starts of faults.
     pub pause_max: Duration,
-    /// A fault lasts at most so long.
+    /// Maximum duration of a fault.
     pub fault_max: Duration,
     /// What may happen.
     pub kinds: Kinds,
@@ -27,16 +27,15 @@ pub struct Profile {
 pub enum Fault {
     /// A node dies and starts again when the fault ends.
     Crash(usize, Death),
-    /// All nodes die at once.
+    /// All nodes crash simultaneously.
     CrashAll(Death),
-    /// A node dies and never comes back, nor does its disk; if so told, not before data moves, as long as the
-    /// fault's time is not over.
+    /// A node and its disk are permanently lost. Optionally waits for a move, at most for the fault's duration.
     Gone {
         /// The node.
         node: usize,
         /// How it dies.
         death: Death,
-        /// Whether it waits for a move. What is planned later waits with it.
+        /// Whether it waits for a move, which also delays all later faults.
         amid: bool,
     },
     /// These nodes cannot reach the others nor be reached; perhaps not even by clients.
@@ -48,34 +47,34 @@ pub enum Fault {
     },
     /// One node's messages to another are lost; the other way works.
     OneWay(usize, usize),
-    /// Streams between the leader of one of the groups, as the number says, and the other nodes
-    /// stand still; clients reach it, and its gossip lives.
+    /// Streams stall between the other nodes and the leader of one group, selected by the number. Clients and gossip
+    /// still reach it.
     LeaderCut(u64),
     /// Nothing passes between two nodes.
     Flap(usize, usize),
     /// A node is cut off from the other nodes.
     Clog(usize),
-    /// Messages between all hosts take up to so long.
+    /// Messages between all hosts are delayed by up to this time.
     Delay(Duration),
-    /// So many of 1000 gossip datagrams are lost.
+    /// This many of 1000 gossip datagrams are lost.
     Loss(u32),
-    /// A node stands still; its monotonic clock too, if so told.
+    /// A node is paused, optionally with its monotonic clock.
     Pause(usize, bool),
     /// The same for longer than any lease.
     LongPause(usize, bool),
-    /// A node's wall clock is off by so many milliseconds.
+    /// A node's wall clock is off by this many milliseconds.
     Jump(usize, i64),
-    /// A node's wall clock gains so many milliseconds per second.
+    /// A node's wall clock gains this many milliseconds per second.
     Drift(usize, i64),
-    /// Only so many bytes more fit on a node's disk.
+    /// A node's disk has only this many free bytes.
     DiskFull(usize, u64),
-    /// Each write of a node's log takes so much longer.
+    /// Each write of a node's log is delayed by this time.
     SlowDisk(usize, Duration),
     /// The n-th write of a node from now fails. The process ends, and is started when the fault ends.
     WriteError(usize, u64),
     /// The n-th sync of a node from now fails, likewise.
     SyncError(usize, u64),
-    /// Nothing reaches a node, so that its log comes to rest.
+    /// Isolates a node so that its log becomes idle and is sealed.
     Rest(usize),
     /// A node loses power, and a byte of its disk is damaged.
     Rot(usize, Spot),
@@ -84,7 +83,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Its kind, for people.
+    /// The label in reports.
     pub fn name(&self) -> &'static str {
         match self {
             Fault::Crash(_, Death::Kill) => "crash: process killed",
@@ -151,13 +150,13 @@ pub struct Plan {
     pub quiet_from: Duration,
 }
 
-/// How long a node rests before its disk is damaged: what it has acknowledged is sealed by then, and
-/// no damage to it can pass for a torn write.
+/// How long a node is isolated before its disk is damaged. Its acknowledged entries are sealed by then, so the damage
+/// cannot pass for a torn write.
 pub const RESTS: Duration = Duration::from_millis(700);
 
 impl Plan {
-    /// Draws a plan. Faults may overlap: safety must hold even if no majority is left. One disk at
-    /// most is damaged or lost, and that once: no promise survives more.
+    /// Draws a plan. Faults may overlap: safety must hold even without a quorum. At most one disk is damaged or lost,
+    /// once, because the guarantees cover no more.
     pub fn draw(dice: &mut Dice, profile: &Profile) -> Plan {
         let (mut faults, mut kinds) = (Vec::new(), profile.kinds.clone());
         let mut now = profile.calm_until;
@@ -317,7 +316,7 @@ mod tests {
                     Fault::CrashAll(_) | Fault::Delay(_) | Fault::Loss(_) | Fault::LeaderCut(_) => {}
                     Fault::OneWay(from, to) | Fault::Flap(from, to) => assert!(from != to && from < 3 && to < 3),
                     Fault::Partition { side, .. } => assert!(!side.is_empty() && side.len() < 3),
-                    Fault::Gone { .. } => panic!("no plan that is drawn takes a node for good"),
+                    Fault::Gone { .. } => panic!("no drawn plan kills a node permanently"),
                     Fault::Crash(node, _) | Fault::Pause(node, _) | Fault::LongPause(node, _) => assert!(node < 3),
                     Fault::Jump(node, _) | Fault::Drift(node, _) | Fault::DiskFull(node, _) => assert!(node < 3),
                     Fault::SlowDisk(node, _) | Fault::WriteError(node, _) | Fault::SyncError(node, _) => {

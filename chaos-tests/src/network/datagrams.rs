@@ -1,8 +1,7 @@
 //! Gossip datagrams: chitchat's transport over turmoil's UDP.
 //!
-//! chitchat keeps the codec of its envelopes to itself, so an envelope is parked in a table of
-//! the simulation's thread and its number travels; a datagram that is lost leaves its envelope
-//! there until it is too old to arrive.
+//! chitchat's envelope codec is private, so envelopes are kept in a thread-local table and only their numbers are sent.
+//! The envelope of a lost datagram stays there until it expires.
 
 use super::streams::any_address;
 use crate::dice::Dice;
@@ -19,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use turmoil::net::UdpSocket;
 
-/// An envelope under way for longer than this is lost.
+/// An envelope in flight for longer than this is dropped.
 const TOO_OLD: Duration = Duration::from_secs(20);
 
 #[derive(Default)]

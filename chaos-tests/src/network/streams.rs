@@ -1,4 +1,4 @@
-//! Streams.
+//! Simulated TCP streams.
 
 use super::Cuts;
 use crate::ports::{gated, poll_gate};

@@ -1,10 +1,9 @@
-//! Once all is mended and quiet, every replica holds what the leader says: all entries of the map, those of
-//! earlier rounds too. What else a replica has (sessions, dead entries) no call shows; the crash suite and
-//! the simulator compare that.
+//! Checks that, once the grid is healed and idle, every replica holds the same map entries as the leader, including
+//! those of earlier rounds. No API exposes the other rows (sessions, dead entries); the crash suite and the simulator
+//! compare those.
 //!
-//! In: the peers, each asked by itself for what it has applied (a local read is for the peer that is
-//! named). Out: replicas that stay different. A write of unknown outcome may still arrive meanwhile, so
-//! both sides are asked again until they agree or the time is over.
+//! Each peer is queried directly with local reads. A write with unknown outcome may still arrive, so both sides are
+//! read again until they agree or time runs out.
 
 use super::clients;
 use super::pulse::Pulse;
@@ -23,7 +22,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 
 type Entries = BTreeMap<Bytes, StoredValue>;
 
-/// Compares what each peer holds of the map with what the leaders say.
+/// Compares each peer's local entries with the leaders'.
 pub async fn agree(peers: &[(String, String)], from: Ipv4Addr, judge: &Client, pulse: &Pulse) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (name, endpoint) in peers {

@@ -1,4 +1,4 @@
-//! `chaos-tests processes`: rounds until the time is over, then the table.
+//! `chaos-tests processes`: runs rounds until the time limit, then prints the report.
 
 use super::clients;
 use super::fleet::Fleet;
@@ -17,21 +17,21 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the first peers may take to found the grid.
-const FOUND_WITHIN: Duration = Duration::from_secs(90);
+/// How long the first peers may take to bootstrap the grid.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(90);
 /// Clients, each with sessions of its own.
 const CLIENTS: u32 = 8;
 
 /// `processes`.
 #[derive(Clone, Debug, Args)]
 pub struct ProcessesArgs {
-    /// Rounds begin for so long; at least one does.
+    /// Starts new rounds for this many minutes; at least one runs.
     #[arg(long, default_value_t = 1.0)]
     minutes: f64,
-    /// Peers that found the grid; three to five.
+    /// Initial number of peers, three to five.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(3..=5))]
     peers: u32,
-    /// Decides what is done; default: another each time.
+    /// Seed of the faults and the workload; default: random.
     #[arg(long)]
     seed: Option<u64>,
     /// Partitions of the grid.
@@ -40,19 +40,19 @@ pub struct ProcessesArgs {
     /// Prints the table as JSON.
     #[arg(long)]
     json: bool,
-    /// The program whose `start` is run; default: this one, which hands over to the same code.
+    /// The program whose `start` command is run; default: this one, which contains the same code.
     #[arg(long)]
     program: Option<PathBuf>,
-    /// Uses the kernel's own faults too (tc netem in a network namespace), where that is permitted.
+    /// Also injects kernel faults (tc netem in a network namespace), where permitted.
     #[arg(long)]
     netem: bool,
-    /// Keeps partitions moving while everything breaks; a kind of fault that never met a move is a finding.
+    /// Keeps partitions moving during the faults; a kind of fault that never occurs during a move is a finding.
     #[arg(long)]
     moving: bool,
-    /// Says that this is the namespace.
+    /// Set when the program re-executes itself inside the namespace.
     #[arg(long, hide = true)]
     in_namespace: bool,
-    /// Keeps the peers' directory also when everything holds.
+    /// Keeps the peers' directory even if all checks pass.
     #[arg(long)]
     keep: bool,
 }
@@ -63,7 +63,7 @@ pub const AS_KEYSTEAD: &str = "keystead";
 /// Runs the rounds.
 ///
 /// # Errors
-/// What keeps them from being run, which is no verdict on the grid.
+/// If the harness fails, which says nothing about the grid.
 pub fn run(arguments: &ProcessesArgs) -> anyhow::Result<ExitCode> {
     if arguments.netem && !arguments.in_namespace {
         match namespace::permitted() {
@@ -78,7 +78,7 @@ pub fn run(arguments: &ProcessesArgs) -> anyhow::Result<ExitCode> {
     runtime.shutdown_timeout(Duration::from_secs(5));
     let holds = report.as_ref().is_ok_and(|report| report.findings.is_empty());
     if holds && !arguments.keep {
-        // What is left of it is in nobody's way.
+        // Leftover files are harmless.
         let _ = std::fs::remove_dir_all(&dir);
     } else {
         eprintln!("what the peers said is in {0}/n*.log, what was done to them in {0}/timeline.txt,", dir.display());
@@ -109,7 +109,7 @@ async fn rounds(arguments: &ProcessesArgs, dir: &Path) -> anyhow::Result<Report>
     let mut run = Run { seed, fleet: fleet.clone(), nemesis, pulse, clients: CLIENTS, settled };
     let report = all_rounds(arguments, dir, &mut run).await;
     drop(run);
-    // Whoever still has a part of it is a task that ends with the runtime; the peers end here.
+    // Any other reference belongs to a task that ends with the runtime; stop the peers here.
     if let Some(fleet) = Arc::into_inner(fleet) {
         fleet.into_inner().end().await;
     }
@@ -163,22 +163,22 @@ async fn found(run: &Run, peers: u32) -> anyhow::Result<()> {
         }
         None
     };
-    let found = run.pulse.until(FOUND_WITHIN, lacks).await;
-    found.map_err(|what| anyhow::anyhow!("the grid was not founded: {what}"))?;
+    let found = run.pulse.until(BOOTSTRAP_TIMEOUT, lacks).await;
+    found.map_err(|what| anyhow::anyhow!("the grid did not bootstrap: {what}"))?;
     let client = run.judge().await?;
     let lacks = || async { clients::create_map(&client).await.err().map(|error| error.to_string()) };
-    let created = run.pulse.until(FOUND_WITHIN, lacks).await;
+    let created = run.pulse.until(BOOTSTRAP_TIMEOUT, lacks).await;
     created.map(drop).map_err(|what| anyhow::anyhow!("there is no map: {what}"))
 }
 
-/// Says what is broken, and leaves everything where it can be looked at.
+/// Reports the violations and keeps the files for inspection.
 async fn tell(run: &Run, dir: &Path, round: u32, outcomes: &Outcomes) -> anyhow::Result<()> {
     report::write_history(&dir.join(format!("round-{round}.txt")), &outcomes.operations)?;
     for violation in &outcomes.violations {
         println!("round {round} FAILED: {violation}");
         run.fleet.lock().await.timeline.note(violation);
     }
-    // The logs' last lines are written.
+    // Let the peers write their last log lines.
     clock::sleep(Duration::from_millis(500)).await;
     Ok(())
 }

@@ -1,8 +1,7 @@
-//! Clients at work, through the real client and the proxy.
+//! The workload clients, which use the real client through the proxy.
 //!
-//! In: where the peers are reached, and dice. Out: a [`Record`] of what was asked and told; whatever no
-//! fault excuses. An error that promises that nothing happened is believed, and so checked; one that does
-//! not stays unknown.
+//! They fill a [`Record`] and report errors that no fault explains. An error that guarantees no effect is recorded as
+//! such, so the guarantee is checked; other errors leave the outcome unknown.
 
 use super::proxy::Place;
 use super::pulse::Pulse;
@@ -25,46 +24,46 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(4);
 /// Time for one attempt.
 const ATTEMPT: Duration = Duration::from_millis(1500);
-/// By so much may a call outlive its deadline: processes share few cores.
+/// How far a call may overrun its deadline, because the processes share few cores.
 const GRACE: Duration = Duration::from_secs(6);
-/// After this a call counts as lost for ever.
+/// After this time a call counts as hung.
 const NEVER: Duration = Duration::from_secs(60);
 
 /// The number of the client that reads everything in the end.
 pub const JUDGE: u32 = 99;
-/// The place of the first client; the judge has the one before. Only peers stand below.
+/// The address byte of the first client. The final reader has the previous one, and peers have lower ones.
 pub const FIRST_PLACE: Place = 201;
 
-/// What the clients of a round have in common.
+/// State shared by the clients of a round.
 #[derive(Clone)]
 pub struct Common {
-    /// Of the run.
+    /// The run's seed.
     pub seed: u64,
     /// Which round.
     pub round: u32,
-    /// What they asked and were told.
+    /// The history.
     pub record: Record,
-    /// They are to finish.
+    /// Signals the clients to stop.
     pub stop: Arc<AtomicBool>,
-    /// They have finished: what a watcher sees now is the end.
+    /// Set once the clients have stopped, so that watchers can finish.
     pub quiet: Arc<AtomicBool>,
     /// Answered operations per client.
     pub answered: Arc<Vec<AtomicU64>>,
-    /// Time for bounds.
+    /// The clock for timeouts.
     pub pulse: Pulse,
-    /// What nothing excuses.
+    /// Violations that the clients found.
     pub violations: Arc<Mutex<Vec<Violation>>>,
     /// Where the peers are reached at present.
     pub endpoints: Arc<Mutex<Vec<String>>>,
 }
 
 impl Common {
-    /// Notes what nothing excuses.
+    /// Records a violation.
     pub fn violation(&self, check: &'static str, what: String) {
         self.violations.lock().unwrap_or_else(PoisonError::into_inner).push(Violation { check, what });
     }
 
-    /// The peers' addresses, another first for each client.
+    /// The peers' addresses, rotated for each client.
     pub fn endpoints(&self, client: u32) -> Vec<String> {
         let mut endpoints = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let by = client as usize % endpoints.len().max(1);
@@ -73,10 +72,10 @@ impl Common {
     }
 }
 
-/// A client whose connections come from an address, once a peer answers.
+/// Connects a client from the source address `from`, retrying until a peer responds.
 ///
 /// # Errors
-/// What the last attempt gave.
+/// The last attempt's error.
 pub async fn connect(from: Ipv4Addr, endpoints: Vec<String>) -> Result<Client> {
     let config = ClientConfig {
         deadline: DEADLINE,
@@ -87,15 +86,15 @@ pub async fn connect(from: Ipv4Addr, endpoints: Vec<String>) -> Result<Client> {
     Client::builder().config(config).network(Arc::new(TcpFrom(from.into()))).connect(endpoints).await
 }
 
-/// Creates the map, unless it is there.
+/// Creates the map if it does not exist.
 ///
 /// # Errors
-/// What the grid answers.
+/// The grid's error.
 pub async fn create_map(client: &Client) -> Result<()> {
     client.create_map(MAP, KeyCodec::Utf8, ValueCodec::I64, 0).await.map(drop)
 }
 
-/// One client's work, until it is told to stop.
+/// Runs one client until it is stopped.
 pub async fn work(common: Common, number: u32, from: Ipv4Addr) {
     let mut actions = Actions::new(common.seed, common.round, number);
     let stopped = || common.stop.load(Ordering::Relaxed);
@@ -104,7 +103,7 @@ pub async fn work(common: Common, number: u32, from: Ipv4Addr) {
             sleep(Duration::from_millis(50)).await;
             continue;
         };
-        // Now and then a client ends, and another comes with another session.
+        // Occasionally replace the client, to start a new session.
         actions.another_session();
         let lifetime = actions.dice().between(100, 3000);
         for _ in 0..lifetime {
@@ -128,7 +127,7 @@ pub async fn work(common: Common, number: u32, from: Ipv4Addr) {
     }
 }
 
-/// Asks, and notes what came of it. Gives what was seen, if anything was.
+/// Runs an operation and records its outcome. Returns the observed value, if any.
 async fn operate(
     common: &Common,
     client: &Client,
@@ -171,16 +170,16 @@ async fn operate(
     }
 }
 
-/// What an error says of the operation, and whether the faults of this nemesis excuse it.
+/// The outcome that an error implies, and whether the injected faults can explain it.
 fn judged(error: &Error) -> (Outcome, bool) {
     let outcome = if says_without_effect(error.code) { Outcome::Refused } else { Outcome::Unknown };
     (outcome, is_excused(error.code))
 }
 
-/// Reads keys in the judge's name, one after the other, each until it is answered or the time is over.
+/// Reads the keys sequentially as the final reader, retrying each until the timeout.
 ///
 /// # Errors
-/// The key that was not answered, and why.
+/// The key that could not be read, and why.
 pub async fn read_all(
     client: &Client,
     keys: &[String],

@@ -1,4 +1,4 @@
-//! What must hold a bounded time after everything is mended.
+//! Conditions that must hold within a bounded time after all faults are healed.
 
 use super::clients::Common;
 use super::fleet::Fleet;
@@ -13,19 +13,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Copies that each partition is to have.
+/// The replication factor.
 const COPIES: usize = 3;
-/// How long it may take until everything is in its place: rows are few, processors too.
+/// Convergence timeout: there is little data, but also little CPU.
 const WITHIN: Duration = Duration::from_secs(120);
-/// How long the clients may take to get on.
+/// How long the clients may take to make progress.
 const GOING_ON_WITHIN: Duration = Duration::from_secs(30);
-/// Operations of each client that show that it gets on.
+/// Operations per client that count as progress.
 const GOES_ON: u64 = 10;
 
-/// Waits until all members, and no others, hold what they should; how long it took.
+/// Waits until exactly the expected members hold their replicas; returns the elapsed time.
 ///
 /// # Errors
-/// What is still missing.
+/// The conditions still unmet.
 pub async fn converged(
     fleet: &Arc<Mutex<Fleet>>,
     client: &Client,
@@ -36,14 +36,14 @@ pub async fn converged(
     removals.extend(change.before.map(|id| id.to_string()));
     let took = in_place(fleet, client, removals, pulse).await?;
     let Some(drained) = &change.drained else { return Ok(took) };
-    // It holds nothing: it may be switched off, and go.
+    // It holds no replicas, so it can be stopped and removed.
     if let Some(peer) = fleet.lock().await.peer(drained) {
         peer.leaving = true;
     }
     Ok(took + in_place(fleet, client, vec![drained.clone()], pulse).await?)
 }
 
-/// Waits until these have gone, and everything else is where it should be.
+/// Waits until these members have left and the placement has converged.
 async fn in_place(
     fleet: &Arc<Mutex<Fleet>>,
     client: &Client,
@@ -67,7 +67,7 @@ async fn in_place(
     pulse.until(WITHIN, lacks).await.map_err(violation)
 }
 
-/// What is not in its place: members, copies, peers that do not serve.
+/// Describes what has not converged: members, replicas, or peers that are not ready.
 pub async fn lacking(fleet: &Mutex<Fleet>, client: &Client) -> Option<String> {
     let members = match client.members().await {
         Ok(members) => members,
@@ -122,10 +122,10 @@ fn wrong_placement(members: &[MemberInfo], partitions: &[PartitionInfo]) -> Opti
     Some(format!("partition {} wants {copies} copies: {broken:?}", broken.id))
 }
 
-/// Waits until each client has been answered some more.
+/// Waits until each client has completed more operations.
 ///
 /// # Errors
-/// Those that have not.
+/// The clients that have not.
 pub async fn going_on(common: &Common) -> Result<(), Violation> {
     let counts = || common.answered.iter().map(|answered| answered.load(Ordering::Relaxed));
     let before: Vec<u64> = counts().collect();
@@ -141,10 +141,10 @@ pub async fn going_on(common: &Common) -> Result<(), Violation> {
     common.pulse.until(GOING_ON_WITHIN, lacks).await.map(drop).map_err(violation)
 }
 
-/// Waits until all removed peers have ended by themselves, and forgets them.
+/// Waits until all removed peers have exited on their own, and deletes them.
 ///
 /// # Errors
-/// That one has not.
+/// If one is still running.
 pub async fn departed(fleet: &Arc<Mutex<Fleet>>, change: &Change, pulse: &Pulse) -> Result<(), Violation> {
     let mut all = Ok(());
     for name in change.removed.iter().chain(&change.drained) {

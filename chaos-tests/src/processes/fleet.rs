@@ -1,7 +1,7 @@
-//! All peers of a run, with what stands between them and where they keep their data.
+//! All peer processes of a run, with their proxy and data directories.
 //!
-//! In: orders of the nemesis and of the rounds. Out: processes that live, stand still or are dead, and
-//! a log of it all. Names are never given twice; a peer keeps its data and its front over its lives.
+//! The nemesis and the rounds start, pause and kill peers through it, and each action is logged. Names are never
+//! reused; a peer keeps its data and its proxy address across restarts.
 
 use super::peer::{self, Identity, Peer, Program, Reaper};
 use super::proxy::{Place, Proxy};
@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Peers have places below this; clients stand above.
+/// Peers have address bytes below this, clients above.
 const PLACES: Place = 190;
-/// Peers that found the grid, and that joiners are told to ask.
+/// Number of bootstrap peers, which are also the seeds of joining peers.
 const FOUNDERS: usize = 3;
-/// Attempts to start a peer on a port that nobody else takes in the meantime.
+/// Attempts to start a peer, since another process may take its port first.
 const STARTS: usize = 5;
 
-/// What the peers are configured with: members that are gone are replaced within a round.
+/// The peers' configuration: dead members are replaced within a round.
 const CONFIG: &str = "\
 [limits]
 move_settle_ms = 500
@@ -29,7 +29,7 @@ move_abandon_after_ms = 3000
 
 /// The peers.
 pub struct Fleet {
-    /// What stands between them.
+    /// The proxy between them.
     pub proxy: Arc<Proxy>,
     /// What was done to them.
     pub timeline: Timeline,
@@ -39,15 +39,15 @@ pub struct Fleet {
     reaper: Reaper,
     dir: PathBuf,
     named: u32,
-    /// Peers that ended though they should not have.
+    /// Peers that exited unexpectedly.
     ended: Vec<Violation>,
 }
 
 impl Fleet {
-    /// No peers yet, to keep their data below a directory.
+    /// Creates an empty fleet that keeps its data under `dir`.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub fn new(seed: u64, dir: PathBuf, path: PathBuf, before: Vec<String>, partitions: u32) -> anyhow::Result<Fleet> {
         let config = dir.join("keystead.toml");
         std::fs::write(&config, CONFIG)?;
@@ -72,10 +72,10 @@ impl Fleet {
         self.reaper.end().await;
     }
 
-    /// Starts the first peers, which found the grid.
+    /// Starts the first peers, which bootstrap the grid.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn found(&mut self, count: u32) -> anyhow::Result<()> {
         let mut names = Vec::new();
         for _ in 0..count {
@@ -88,17 +88,17 @@ impl Fleet {
         Ok(())
     }
 
-    /// A new peer joins; its name.
+    /// Adds a peer and returns its name.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn add(&mut self) -> anyhow::Result<String> {
         let name = self.open().await?;
         self.start(&name).await?;
         Ok(name)
     }
 
-    /// Makes a place for a new peer.
+    /// Allocates a name and an address for a new peer.
     async fn open(&mut self) -> anyhow::Result<String> {
         self.named += 1;
         // The order of names is that of their numbers.
@@ -112,21 +112,21 @@ impl Fleet {
         Ok(name)
     }
 
-    /// Starts a peer that does not run.
+    /// Starts a peer that is not running.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn start(&mut self, name: &str) -> anyhow::Result<()> {
         self.start_armed(name, None).await
     }
 
-    /// Starts a peer that does not run, with these failpoints armed.
+    /// Starts a peer that is not running, with these failpoints armed.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn start_armed(&mut self, name: &str, failpoints: Option<&str>) -> anyhow::Result<()> {
-        // The first three found a grid: a joiner must never be one of them. After those anybody who runs
-        // will do, since the founders may have gone.
+        // The first three seeds bootstrap a grid, so a joining peer must never be among them. Add the running peers
+        // after them, since the bootstrap peers may have left.
         let others = self.peers.values().filter(|peer| peer.identity.name != name);
         let others: Vec<String> = others.map(|peer| peer.identity.front.to_string()).collect();
         let mut seeds = self.founders.clone();
@@ -147,12 +147,12 @@ impl Fleet {
         Err(last.unwrap_or_else(|| anyhow::anyhow!("no attempt was made")))
     }
 
-    /// Ends a peer for good, and its data with it.
+    /// Stops a peer permanently and deletes its data.
     pub async fn forget(&mut self, name: &str) {
         if let Some(mut peer) = self.peers.remove(name) {
             peer.kill().await;
             self.ended.extend(alarms_of(&mut peer));
-            // What is left of it is in nobody's way.
+            // Leftover files are harmless.
             let _ = std::fs::remove_dir_all(&peer.identity.data);
         }
     }
@@ -172,7 +172,7 @@ impl Fleet {
         self.peers.values().filter(|peer| !peer.leaving).map(|peer| peer.identity.name.clone()).collect()
     }
 
-    /// The places of all peers.
+    /// The address bytes of all peers.
     pub fn places(&self) -> Vec<Place> {
         self.peers.values().map(|peer| peer.identity.place).collect()
     }
@@ -182,12 +182,12 @@ impl Fleet {
         self.peers.values().map(|peer| peer.identity.front.to_string()).collect()
     }
 
-    /// Everything is mended: links, stopped processes, dead ones.
+    /// Heals all links, resumes paused processes and restarts dead ones.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn heal(&mut self) -> anyhow::Result<()> {
-        self.proxy.links().mend();
+        self.proxy.links().heal();
         let names: Vec<String> = self.peers.keys().cloned().collect();
         for name in names {
             if let Some(peer) = self.peers.get_mut(&name) {
@@ -213,7 +213,7 @@ impl Fleet {
         ran
     }
 
-    /// Stops a peer where it is; whether it ran.
+    /// Pauses a peer; returns whether it was running.
     pub async fn stop(&mut self, name: &str) -> bool {
         self.ended_by_itself(name);
         let Some(peer) = self.peers.get_mut(name) else { return false };
@@ -221,18 +221,18 @@ impl Fleet {
         peer.stopped
     }
 
-    /// Tells a peer to end in order; whether it ran.
-    pub async fn end_in_order(&mut self, name: &str) -> bool {
+    /// Requests a graceful shutdown; returns whether the peer was running.
+    pub async fn shut_down(&mut self, name: &str) -> bool {
         self.ended_by_itself(name);
         let Some(peer) = self.peers.get_mut(name) else { return false };
-        peer.end_in_order().await;
+        peer.shut_down().await;
         peer.is_ending()
     }
 
-    /// A peer dies, loses its disk, and comes back under its name and address.
+    /// Kills a peer, wipes its disk and restarts it with the same name and address.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn come_back_empty(&mut self, name: &str) -> anyhow::Result<()> {
         self.kill(name).await;
         let Some(peer) = self.peers.get(name) else { bail!("there is no {name}") };
@@ -240,10 +240,10 @@ impl Fleet {
         self.start(name).await
     }
 
-    /// Looks for peers that ended though nobody killed them or told them to go, and starts them again.
+    /// Records and restarts peers that exited unexpectedly.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn look(&mut self) -> anyhow::Result<()> {
         let names: Vec<String> = self.peers.keys().cloned().collect();
         for name in names {
@@ -254,12 +254,12 @@ impl Fleet {
         Ok(())
     }
 
-    /// Whether a peer that should live has ended. The end of its log says why; that somebody else took
-    /// the port in the meantime is nobody's fault.
+    /// Whether a peer exited unexpectedly. The end of its log gives the reason; losing its port to another process is
+    /// not a violation.
     fn ended_by_itself(&mut self, name: &str) -> bool {
         let Some(peer) = self.peers.get_mut(name) else { return false };
         let Some(status) = peer.ended() else { return false };
-        let what = format!("{name} ended by itself, {status}: {}", peer::last_words(&peer.identity.log));
+        let what = format!("{name} exited unexpectedly, {status}: {}", peer::log_tail(&peer.identity.log));
         self.timeline.note(&what);
         if peer.leaving || peer.is_ending() {
             return false;
@@ -275,7 +275,7 @@ impl Fleet {
         std::mem::take(&mut self.ended)
     }
 
-    /// What peers said that no peer may ever say.
+    /// Panics and internal errors in the peers' logs.
     pub fn alarms(&mut self) -> Vec<Violation> {
         self.peers.values_mut().flat_map(alarms_of).collect()
     }

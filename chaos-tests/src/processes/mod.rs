@@ -1,11 +1,10 @@
-//! The same promises, on real processes: `keystead start` under kills, stops, cut links and changes of
-//! its members, while clients write and read.
+//! Checks the guarantees on real processes: `keystead start` under kills, pauses, link faults and membership changes,
+//! while clients read and write.
 //!
-//! In: minutes, peers, a seed. Out: a line per round, a table, and what was broken, with the directory
-//! of the peers' logs. Needs no privileges: every link goes through a [`proxy`], processes are broken by
-//! signals ([`nemesis`], [`peer`]), and all of it ends with this program. The [`clients`]' histories, and
-//! what [`watchers`] saw, are judged by the same [`crate::checks`] as the simulator's. Time here is real, so a seed decides what is
-//! done and not what comes of it. A [`round`] ends in bounded time of the [`pulse`].
+//! It needs no privileges: every link goes through a [`proxy`], processes are disrupted by signals ([`nemesis`],
+//! [`peer`]), and all of them exit with this program. The histories of [`clients`] and [`watchers`] go through the same
+//! [`crate::checks`] as in the simulator. Time is real, so a seed determines the actions but not their outcomes. A
+//! [`round`] ends in bounded time as measured by the [`pulse`].
 
 pub mod agree;
 pub mod cli;

@@ -1,8 +1,7 @@
-//! The kernel's own delay and loss, in addition to the proxy's, where a network namespace with `tc netem`
-//! may be had without privileges.
+//! Kernel-level delay, loss and reordering through `tc netem`, in addition to the proxy's faults.
 //!
-//! In: the wish. Out: this program again in a namespace of its own, whose loopback device loses, delays
-//! and reorders real packets on demand; or why that cannot be.
+//! The program re-executes itself in its own network namespace, if one is available without privileges, and shapes that
+//! namespace's loopback device.
 
 use keystead::clock;
 use std::os::unix::process::CommandExt;
@@ -12,13 +11,13 @@ use std::time::Duration;
 /// How long `tc` may take.
 const WITHIN: Duration = Duration::from_secs(20);
 
-/// Runs what stands behind it with the loopback device up.
+/// Shell command that brings up the loopback device and executes its arguments.
 const INSIDE: &str = "ip link set lo up && exec \"$0\" \"$@\"";
 
-/// Whether it may be had.
+/// Checks that a namespace with netem is available.
 ///
 /// # Errors
-/// Why not.
+/// The reason why it is not.
 pub fn permitted() -> Result<(), String> {
     let mut command = Command::new("unshare");
     command.args(["-Urn", "sh", "-c", INSIDE, "tc", "qdisc", "add", "dev", "lo", "root", "netem", "delay", "1ms"]);
@@ -29,7 +28,7 @@ pub fn permitted() -> Result<(), String> {
     }
 }
 
-/// Becomes this program with further arguments, inside a namespace. Returns only if that fails.
+/// Re-executes this program inside a namespace with more arguments. Returns only on failure.
 pub fn enter(more: &[&str]) -> anyhow::Error {
     let program = match std::env::current_exe() {
         Ok(program) => program,
@@ -40,7 +39,7 @@ pub fn enter(more: &[&str]) -> anyhow::Error {
     command.exec().into()
 }
 
-/// Lets the loopback device of this namespace lose, delay and reorder, or no more. Whether that came about.
+/// Turns loss, delay and reordering on or off for this namespace's loopback device; returns whether that succeeded.
 pub async fn shape(how: Option<(u64, u64)>) -> bool {
     let mut command = tokio::process::Command::new("tc");
     match how {
@@ -54,6 +53,6 @@ pub async fn shape(how: Option<(u64, u64)>) -> bool {
         }
     }
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
-    // A fault that does not come about is no finding.
+    // Failing to inject a fault is not a finding.
     matches!(clock::timeout(WITHIN, command.status()).await, Ok(Ok(status)) if status.success())
 }

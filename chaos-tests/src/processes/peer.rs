@@ -1,8 +1,7 @@
-//! One peer as a process of its own.
+//! One peer process, which can be killed, paused and restarted.
 //!
-//! In: where it stands and what it is started with. Out: the process, which can be killed, stopped and
-//! started again, and what became of it. All processes of a run are one process group, led by a
-//! [`Reaper`], which ends them if this program ends in any way, also those that are stopped.
+//! All processes of a run form one process group, led by a [`Reaper`] that kills them, even paused ones, however this
+//! program exits.
 
 use crate::alarms;
 use anyhow::Context;
@@ -26,10 +25,10 @@ pub struct Reaper {
 }
 
 impl Reaper {
-    /// Starts it. It waits for the end of its standard input, which nobody else holds.
+    /// Starts the reaper, which waits for this process to close its standard input.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub fn start() -> anyhow::Result<Reaper> {
         let mut command = Command::new("sh");
         command.args(["-c", "trap '' INT TERM HUP; cat > /dev/null; kill -KILL 0"]);
@@ -47,20 +46,20 @@ impl Reaper {
     }
 }
 
-/// What does not change between a peer's lives.
+/// The settings that a peer keeps across restarts.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// Its name.
     pub name: String,
     /// The last byte of its loopback address.
     pub place: u8,
-    /// What others are told as its address.
+    /// Its advertised address, at the proxy.
     pub front: SocketAddr,
     /// Where it finds the grid.
     pub seeds: Vec<String>,
     /// Its data.
     pub data: PathBuf,
-    /// What it says on standard error, over all its lives.
+    /// The file that collects its standard error across restarts.
     pub log: PathBuf,
 }
 
@@ -73,15 +72,15 @@ pub struct Peer {
     child: Option<Child>,
     /// Whether it is stopped by a signal.
     pub stopped: bool,
-    /// It was told to go, or is no member any more: it may end by itself.
+    /// It is being removed or has been, so it may exit on its own.
     pub leaving: bool,
-    /// It is a member that is to hold nothing.
+    /// It is drained.
     pub drained: bool,
-    /// It was told to end, to be started again.
+    /// It is shutting down for a restart.
     ending: bool,
     /// How often it was started.
     pub lives: u32,
-    /// How much of its log has been looked at.
+    /// The log offset scanned so far.
     heard: u64,
 }
 
@@ -114,10 +113,10 @@ impl Peer {
         }
     }
 
-    /// Starts it, to listen and to serve HTTP at these addresses, with these failpoints armed.
+    /// Starts the process with these listen and HTTP addresses and armed failpoints.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub fn start(
         &mut self,
         program: &Program,
@@ -149,7 +148,7 @@ impl Peer {
         self.child.is_some()
     }
 
-    /// Kills it without warning; whether it ran. Until [`Peer::kill`] it counts as one that was told to end.
+    /// Kills it without waiting; returns whether it was running. Until [`Peer::kill`] it counts as shutting down.
     pub fn strike(&mut self) -> bool {
         self.ending = self.child.as_mut().is_some_and(|child| child.start_kill().is_ok());
         self.ending
@@ -163,7 +162,7 @@ impl Peer {
         self.stopped = false;
     }
 
-    /// How it ended, if it did so by itself.
+    /// Its exit status, if it exited on its own.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         let ended = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
         if ended.is_some() {
@@ -172,22 +171,22 @@ impl Peer {
         ended
     }
 
-    /// Tells it to end in order.
-    pub async fn end_in_order(&mut self) {
+    /// Requests a graceful shutdown.
+    pub async fn shut_down(&mut self) {
         self.ending = self.signal("-TERM").await;
     }
 
-    /// Whether it was told to end, and so may do it.
+    /// Whether its exit is expected.
     pub fn is_ending(&self) -> bool {
         self.ending
     }
 
-    /// Stops it where it is: the machine goes on, this process does not.
+    /// Pauses the process.
     pub async fn stop(&mut self) {
         self.stopped = self.signal("-STOP").await;
     }
 
-    /// Lets it go on.
+    /// Resumes the process.
     pub async fn go_on(&mut self) {
         if self.stopped {
             self.stopped = !self.signal("-CONT").await;
@@ -201,9 +200,9 @@ impl Peer {
         matches!(clock::timeout(SIGNAL_WITHIN, sent).await, Ok(Ok(status)) if status.success())
     }
 
-    /// What it said since it was heard last that no peer may ever say.
+    /// Panics and internal errors logged since the last call.
     pub fn alarms(&mut self) -> Vec<String> {
-        alarms::alarms(&alarms::text_behind(&self.identity.log, &mut self.heard))
+        alarms::alarms(&alarms::read_from(&self.identity.log, &mut self.heard))
     }
 
     /// How long its log is now.
@@ -211,12 +210,12 @@ impl Peer {
         std::fs::metadata(&self.identity.log).map_or(0, |log| log.len())
     }
 
-    /// Whether it has said this behind such a place of its log.
-    pub fn has_said(&self, text: &str, mut behind: u64) -> bool {
-        alarms::text_behind(&self.identity.log, &mut behind).contains(text)
+    /// Whether its log contains `text` after the given offset.
+    pub fn has_logged(&self, text: &str, mut behind: u64) -> bool {
+        alarms::read_from(&self.identity.log, &mut behind).contains(text)
     }
 
-    /// Whether it says that it serves; what it says else.
+    /// The reason why it is not ready, if it is not.
     pub async fn not_ready(&self) -> Option<String> {
         let Some(http) = self.http.filter(|_| self.child.is_some()) else {
             return Some(format!("{} does not run", self.identity.name));
@@ -240,7 +239,7 @@ async fn ask(address: SocketAddr, path: &str) -> std::io::Result<String> {
 }
 
 /// The end of a peer's log.
-pub fn last_words(log: &Path) -> String {
+pub fn log_tail(log: &Path) -> String {
     let text = std::fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text[text.len().saturating_sub(4096)..]).into_owned();
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();

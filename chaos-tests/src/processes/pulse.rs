@@ -1,8 +1,7 @@
-//! Time for bounds: it stands still while this whole machine does.
+//! A clock for timeouts that stops while this process does not run.
 //!
-//! A bound of real time would be broken by a machine that was asleep, or that gave this process no
-//! processor: nobody's fault. A thread of the runtime's ticks moves this time on, by a quarter of a
-//! second at most each, so what was missed does not count. Never used for what is measured.
+//! Real-time bounds would fail spuriously on a suspended or overloaded machine. Each tick advances this clock by at
+//! most 250 ms, so missed time does not count. Never used for measurements.
 
 use keystead::clock::{self, Instant};
 use std::sync::Arc;
@@ -13,14 +12,14 @@ const TICK: Duration = Duration::from_millis(50);
 /// The most that one tick counts.
 const MOST: Duration = Duration::from_millis(250);
 
-/// The time so far. Clones show the same.
+/// The clock. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Pulse {
     passed: Arc<AtomicU64>,
 }
 
 impl Pulse {
-    /// Begins at zero, and ticks while somebody has a clone.
+    /// Starts at zero and ticks while a clone exists.
     pub fn start() -> Pulse {
         let passed = Arc::new(AtomicU64::new(0));
         let shown = Arc::downgrade(&passed);
@@ -42,10 +41,10 @@ impl Pulse {
         Duration::from_millis(self.passed.load(Ordering::Relaxed))
     }
 
-    /// Waits until something holds; what it lacks if it does not in so much time.
+    /// Waits until `lacks` returns `None`.
     ///
     /// # Errors
-    /// What `lacks` said last.
+    /// Its last result, on timeout.
     pub async fn until<F: Future<Output = Option<String>>>(
         &self,
         at_most: Duration,
@@ -61,7 +60,7 @@ impl Pulse {
         }
     }
 
-    /// What the future gives; `None` if it takes longer.
+    /// The future's output, or `None` on timeout.
     pub async fn within<F: Future>(&self, at_most: Duration, future: F) -> Option<F::Output> {
         let until = self.now() + at_most;
         let over = async {

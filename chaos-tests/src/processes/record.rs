@@ -1,8 +1,7 @@
-//! What the clients of real peers asked and were told, in the order of real time.
+//! The history of the clients of real peers, in real-time order.
 //!
-//! An invocation is noted before the request leaves, an outcome after the answer came: so an operation's
-//! true moment lies between its two places in the order. The same [`Operation`]s as the simulator's, for
-//! the same [`crate::checks`].
+//! An invocation is recorded before the request is sent and an outcome after the response arrives, so an operation
+//! takes effect between its two positions. Uses the simulator's [`Operation`]s and [`crate::checks`].
 
 use crate::history::{Action, Operation, Outcome};
 use keystead::clock::Instant;
@@ -15,7 +14,7 @@ struct Noted {
     order: u64,
 }
 
-/// A record. Clones note into the same.
+/// A history. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Record {
     noted: Arc<Mutex<Noted>>,
@@ -33,7 +32,7 @@ impl Record {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A client asks. Until told otherwise the outcome is unknown.
+    /// Records an invocation. The outcome is unknown until one is recorded.
     pub fn invoke(&self, client: u32, key: &str, action: Action) -> usize {
         let at = self.begun.elapsed();
         let mut noted = self.noted();
@@ -64,7 +63,7 @@ impl Record {
         }
     }
 
-    /// The present place in the order of all events.
+    /// The current position in the global event order.
     pub fn mark(&self) -> u64 {
         self.noted().order
     }

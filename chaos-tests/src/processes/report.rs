@@ -1,4 +1,4 @@
-//! What a run did, as lines, as a table and as JSON.
+//! The report of a run, as lines, a table or JSON.
 
 use super::round::Outcomes;
 use crate::history::{Operation, Outcome};
@@ -22,7 +22,7 @@ pub struct Report {
     pub faults: BTreeMap<&'static str, u64>,
     /// Of those, the ones that struck while data moved between the peers.
     pub moving: BTreeMap<&'static str, u64>,
-    /// Faults that spared those whom they were meant for, by kind.
+    /// Faults that missed their target, by kind.
     pub spared: BTreeMap<&'static str, u64>,
     /// Watches that saw a round through to its end.
     pub watches: u64,
@@ -30,15 +30,15 @@ pub struct Report {
     pub events: u64,
     /// Operations that were answered.
     pub answered: u64,
-    /// Operations of which nobody knows what became.
+    /// Operations with unknown outcome.
     pub unknown: u64,
     /// Operations that were refused, so that nothing happened.
     pub refused: u64,
     /// Keys whose histories were judged.
     pub keys: usize,
-    /// The longest time from mending to everything in its place, in seconds.
+    /// The longest time from healing to convergence, in seconds.
     pub slowest_convergence: f64,
-    /// Broken promises.
+    /// Violated guarantees.
     pub findings: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ impl Report {
         self.moving.iter().filter(|(kind, count)| **count == 0 && often(kind)).map(|(kind, _)| *kind).collect()
     }
 
-    /// For people.
+    /// The human-readable table.
     pub fn table(&self) -> String {
         let mut rows = vec![
             ("rounds".to_owned(), self.rounds.to_string()),
@@ -103,10 +103,10 @@ fn seconds(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
 }
 
-/// Writes a history to a file, an operation a line.
+/// Writes a history to a file, one operation per line.
 ///
 /// # Errors
-/// What the system says.
+/// On I/O errors.
 pub fn write_history(path: &Path, operations: &[Operation]) -> std::io::Result<()> {
     let mut file = std::io::BufWriter::new(std::fs::File::create(path)?);
     for Operation { client, key, action, invoked, returned, outcome, at, .. } in operations {

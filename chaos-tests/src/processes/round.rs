@@ -1,7 +1,6 @@
-//! One round: clients at work, faults, everything mended, and the verdict.
+//! One round: start the clients, inject faults, heal them and run the checks.
 //!
-//! In: a running grid. Out: what was done, how long it took, and every promise that was broken. A round
-//! ends in bounded time whatever the grid does.
+//! A round ends in bounded time whatever the grid does.
 
 use super::agree;
 use super::clients::{self, Common, FIRST_PLACE};
@@ -23,25 +22,25 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How long clients have the grid to themselves at first.
-const CALM: Duration = Duration::from_secs(1);
-/// How long things break.
+/// The fault-free time at the start of a round.
+const WARM_UP: Duration = Duration::from_secs(1);
+/// Duration of the fault phase.
 const FAULTS: Duration = Duration::from_secs(20);
 /// How long the clients may take to finish, and the judge to read.
 const FINISH_WITHIN: Duration = Duration::from_secs(60);
 
-/// For so many rounds their keys are read again.
+/// Keys are read again for this many later rounds.
 const REMEMBERED: u32 = 60;
 
 /// What a run carries from round to round.
 pub struct Run {
-    /// Decides what can be decided.
+    /// The seed of all random choices.
     pub seed: u64,
     /// The peers.
     pub fleet: Arc<tokio::sync::Mutex<Fleet>>,
-    /// What breaks them.
+    /// The fault injector.
     pub nemesis: Nemesis,
-    /// Time for bounds.
+    /// The clock for timeouts.
     pub pulse: Pulse,
     /// How many clients.
     pub clients: u32,
@@ -56,16 +55,16 @@ pub struct Settled {
     operations: Vec<Operation>,
 }
 
-/// What came of a round.
+/// The results of a round.
 #[derive(Clone, Debug, Default)]
 pub struct Outcomes {
     /// Operations that were answered.
     pub answered: u64,
-    /// Operations of which nobody knows.
+    /// Operations with unknown outcome.
     pub unknown: u64,
     /// Operations that were refused, so that nothing happened.
     pub refused: u64,
-    /// Time until everything was in its place again.
+    /// Time from healing to convergence.
     pub converged: Duration,
     /// Time that the checks took.
     pub checked: Duration,
@@ -73,9 +72,9 @@ pub struct Outcomes {
     pub watches: u64,
     /// Events that watches showed.
     pub events: u64,
-    /// Broken promises.
+    /// Violated guarantees.
     pub violations: Vec<Violation>,
-    /// Everything that was asked and told.
+    /// The history.
     pub operations: Vec<Operation>,
 }
 
@@ -83,7 +82,7 @@ impl Run {
     /// Runs one round.
     ///
     /// # Errors
-    /// What keeps the round from being run, which is no verdict on the grid.
+    /// If the harness fails, which says nothing about the grid.
     pub async fn round(&mut self, round: u32) -> anyhow::Result<Outcomes> {
         let endpoints = self.fleet.lock().await.endpoints();
         let common = Common {
@@ -101,8 +100,8 @@ impl Run {
         let judge = self.judge().await?;
         let workers = self.start_clients(&common).await;
         let watcher = self.start_watcher(&common).await;
-        clock::sleep(CALM).await;
-        let change = self.nemesis.rage(round, &self.fleet, &judge, FAULTS).await?;
+        clock::sleep(WARM_UP).await;
+        let change = self.nemesis.inject_faults(round, &self.fleet, &judge, FAULTS).await?;
         let mut outcomes = Outcomes::default();
         {
             let mut fleet = self.fleet.lock().await;
@@ -127,10 +126,10 @@ impl Run {
         Ok(outcomes)
     }
 
-    /// A client that no fault concerns.
+    /// A client that faults do not affect.
     ///
     /// # Errors
-    /// That nobody answers it.
+    /// If no peer responds.
     pub async fn judge(&self) -> anyhow::Result<Client> {
         let (from, endpoints) = {
             let fleet = self.fleet.lock().await;
@@ -201,7 +200,7 @@ impl Run {
         outcomes.watches = watches.iter().filter(|watched| watched.end.is_some()).count() as u64;
         outcomes.events = watches.iter().map(|watched| watched.events.len() as u64).sum();
         let (operations, of, of_round) = (outcomes.operations.clone(), finals.clone(), keys.clone());
-        // The search takes a processor for itself for a while.
+        // The search is CPU-bound and can take a while.
         let check_all = move || [check(&operations, &of), watchers::check(&watches, &operations, &of_round)].concat();
         let checked = tokio::task::spawn_blocking(check_all).await?;
         outcomes.violations.extend(checked);
@@ -231,7 +230,7 @@ impl Run {
         Ok(())
     }
 
-    /// Reads the keys of earlier rounds again: nobody has written to them, but who was never answered.
+    /// Reads the keys of earlier rounds again. Only writes with unknown outcome may have changed them.
     async fn audit(&mut self, judge: &Client) -> Vec<Violation> {
         let keys: Vec<String> = self.settled.keys().cloned().collect();
         let record = Record::default();

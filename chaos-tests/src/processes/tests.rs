@@ -1,4 +1,4 @@
-//! Histories that must fail, each beside one that must not: the checker is what a run rests on.
+//! Tests of the history checks: each failing history is paired with a passing one.
 
 use super::round::check;
 use crate::checks::{Finals, linearizable};
@@ -49,7 +49,7 @@ fn a_stale_read_is_found() {
     };
     assert!(fails(&with(4)), "the second write had been acknowledged");
     assert!(!fails(&with(7)), "the two overlap: either may come first");
-    // Two reads that follow each other never go back, even while the write is under way.
+    // Consecutive reads never go back, even while the write is in flight.
     let back = [
         (1, 2, Action::Put(1), WRITTEN),
         (3, 0, Action::Put(2), UNKNOWN),
@@ -102,7 +102,7 @@ fn a_value_from_the_future_is_found() {
     let with = |invoked| [(1, 2, Action::Get, read(7)), (invoked, 9, Action::Put(7), WRITTEN)];
     assert!(fails(&with(3)), "it was read before anybody asked for it");
     assert!(!fails(&with(1)));
-    assert!(fails(&[(1, 2, Action::Get, read(7))]), "nobody ever wrote it");
+    assert!(fails(&[(1, 2, Action::Get, read(7))]), "the value was never written");
     assert!(fails(&[(1, 2, Action::Get, read(7)), (1, 2, Action::Put(7), Outcome::Refused)]), "its write was refused");
 }
 

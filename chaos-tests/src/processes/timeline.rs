@@ -1,4 +1,4 @@
-//! What was done to the peers, and when: in memory to count, in a file to look at afterwards.
+//! The timeline of injected faults: counted in memory, and written to a file for later inspection.
 
 use keystead::clock::{Instant, SystemClock, WallClock};
 use std::collections::BTreeMap;
@@ -14,9 +14,9 @@ struct Noted {
     spared: BTreeMap<&'static str, u64>,
     /// Faults that struck while data moved between the peers.
     moving: BTreeMap<&'static str, u64>,
-    /// When the faults began that are not over.
+    /// Start times of the active faults.
     begun: BTreeMap<&'static str, Instant>,
-    /// Whether data moves, as it was heard last, and when it last did.
+    /// Whether a move was in progress at the last poll, and when one last was.
     moves: bool,
     moved: Option<Instant>,
 }
@@ -49,7 +49,7 @@ impl Timeline {
     /// Something happened.
     pub fn note(&self, what: impl std::fmt::Display) {
         let mut noted = self.noted();
-        // Both clocks: this one is the operations', the wall's is that of the peers' logs.
+        // Write both clocks: the history uses this one, and the peers' logs use wall time.
         let wall = SystemClock.unix_ms();
         let _ = writeln!(noted.file, "{:>10.3} s, {wall} ms: {what}", self.begun.elapsed().as_secs_f64());
     }
@@ -64,8 +64,8 @@ impl Timeline {
         self.noted().begun.insert(kind, Instant::now());
     }
 
-    /// Whether data moves between the peers; `None` when nobody answers, and what moved moves still: a move ends
-    /// by a write.
+    /// Records whether a move is in progress. `None` (no response) keeps the last state, because finishing a move needs
+    /// a write.
     pub fn moves(&self, moves: Option<bool>) {
         let mut noted = self.noted();
         noted.moves = moves.unwrap_or(noted.moves);
@@ -79,8 +79,8 @@ impl Timeline {
         self.came_of(kind, true, what);
     }
 
-    /// A fault was meant, and either struck or spared those whom it was meant for: they did not run any
-    /// more, say, or nothing came to the link that was cut.
+    /// Records whether a fault hit or missed its target. It misses if, for example, the process was already dead or no
+    /// traffic used the cut link.
     pub fn came_of(&self, kind: &'static str, struck: bool, what: impl std::fmt::Display) {
         self.note(format_args!("{kind}{}: {what}", if struck { "" } else { " spared" }));
         let mut noted = self.noted();
@@ -103,7 +103,7 @@ impl Timeline {
         self.noted().moving.clone()
     }
 
-    /// Faults that spared those whom they were meant for, by kind.
+    /// Faults that missed their target, by kind.
     pub fn spared(&self) -> BTreeMap<&'static str, u64> {
         self.noted().spared.clone()
     }
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_strikes_amid_a_move_that_is_under_way_before_it_is_over() {
+    fn a_fault_that_overlaps_a_move_counts_as_during_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let timeline = Timeline::new(&dir.path().join("timeline.txt")).expect("a file");
         timeline.fault("join", "n5");

@@ -1,9 +1,8 @@
-//! A client that watches the map through all faults of a round, and drops its connection now and then to go
-//! on from its token through another peer.
+//! A client that watches the map throughout a round, and occasionally disconnects and resumes from its token through
+//! another peer.
 //!
-//! In: where the peers are reached, and when the clients have finished. Out: what it saw, as one or more
-//! unbroken watches, the last of which goes on until everything that had happened by its end must be there.
-//! It writes marks of its own, to see that each partition has come so far; nobody else writes those keys.
+//! It returns one or more continuous watches. The last one runs until it must have delivered every change: the watcher
+//! writes marker keys of its own and waits for one from each partition.
 
 use super::clients::{Common, connect};
 use super::workload::{self, MAP};
@@ -22,11 +21,11 @@ use std::time::Duration;
 
 /// The number of the client that watches, as a reader.
 pub const WATCHER: u32 = 98;
-/// What the keys of its marks begin with.
+/// Prefix of its marker keys.
 const MARK: &str = "z";
-/// After so long without a message it asks another peer.
-const PATIENCE: Duration = Duration::from_secs(4);
-/// How often what is there is read again because it went on changing.
+/// It switches to another peer after this long without a message.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum number of final reads while the data keeps changing.
 const READINGS: u32 = 20;
 
 /// Watches for a round.
@@ -61,12 +60,12 @@ pub async fn follow(common: Common, from: Ipv4Addr) -> Vec<Watched> {
     }
 }
 
-/// How far the end of a watch has come.
+/// Progress of the final phase of a watch.
 #[derive(Default)]
 struct End {
-    /// What was there before the marks from `first` on were written.
+    /// The values read before the markers from `first` on were written.
     read: Option<Finals>,
-    /// Partitions of which such a mark has come.
+    /// Partitions that have delivered such a marker.
     marked: BTreeSet<PartitionId>,
     first: u32,
     marks: u32,
@@ -85,7 +84,7 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// Connects to another peer, to go on from where the last one came to.
+    /// Resumes the watch through another peer.
     async fn go_on(&mut self) -> Option<(Client, Watch)> {
         let token = self.watch.as_ref().and_then(|(_, watch)| watch.token().cloned());
         self.turn += 1;
@@ -106,7 +105,7 @@ impl Watcher {
             }
         }
         let (_, watch) = self.watch.as_mut()?;
-        match timeout(PATIENCE, watch.next()).await {
+        match timeout(IDLE_TIMEOUT, watch.next()).await {
             Ok(message) => Some(message),
             Err(_) => {
                 if let Some(watch) = self.go_on().await {
@@ -137,7 +136,7 @@ impl Watcher {
         }
     }
 
-    /// Errors that no fault excuses are violations; others are waited out.
+    /// Errors that no fault explains are violations; others are retried after a pause.
     async fn failed(&mut self, error: &Error) {
         let class = error.code.facts().0;
         if !matches!(class, Class::Unavailable | Class::DeadlineExceeded | Class::Exhausted) {
@@ -150,14 +149,13 @@ impl Watcher {
         self.common.violation("watch without gap or repeat", what);
     }
 
-    /// What the marks of this watcher begin with.
+    /// Prefix of this watcher's markers.
     fn mark(&self) -> String {
         format!("{MARK}{}-", self.common.round)
     }
 
-    /// What is there in the end, once the clients have finished and this watch has seen all of it: a mark
-    /// of every partition, written after it was read. A write that a client gave up may still take effect
-    /// in between, and then it is read once more.
+    /// The final values, once the clients have stopped and each partition has delivered a marker written after the
+    /// values were read. An abandoned write may take effect in between; the values are then read again.
     async fn ends(&mut self, watched: &Watched) -> Option<Finals> {
         if !self.common.quiet.load(Ordering::Relaxed) || self.partitions == 0 {
             return None;
@@ -179,7 +177,7 @@ impl Watcher {
             self.end.first = self.end.marks + 1;
         }
         self.end.marks += 1;
-        // Whether it is acknowledged does not matter: others follow until each partition has one.
+        // The outcome does not matter: markers are written until each partition has delivered one.
         let _ = client.put(MAP, format!("{}{}", self.mark(), self.end.marks), Value::i64(0)).await;
         None
     }
@@ -190,7 +188,7 @@ async fn read_all(common: &Common, client: &Client) -> Option<Finals> {
     let mut finals = Finals::new();
     for key in workload::keys(common.round) {
         let operation = common.record.invoke(WATCHER, &key, Action::Get);
-        // One that is not answered stays unknown, which says nothing of a read.
+        // A failed read stays unknown, which the checks ignore.
         let (answer, level) = perform(client, MAP, &key, Action::Get).await.ok()?;
         common.record.end(operation, Outcome::Answered(answer), level);
         if let Answer::Value(value) = answer {
@@ -200,8 +198,8 @@ async fn read_all(common: &Common, client: &Client) -> Option<Finals> {
     Some(finals)
 }
 
-/// What the watches of a round show: every acknowledged change of its keys once and in order, and what one
-/// session wrote to a key in the order in which it was asked.
+/// Checks a round's watches: every acknowledged change appears once and in order, and each session's writes to a key
+/// appear in call order.
 pub fn check(watches: &[Watched], operations: &[Operation], keys: &[String]) -> Vec<Violation> {
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
     let mut violations = Vec::new();
@@ -274,6 +272,6 @@ mod tests {
         };
         let found = order(value(1, 1), value(1, 2));
         assert!(found.len() == 1 && found[0].check == "session order", "{found:?}");
-        assert_eq!(order(value(1, 1), value(2, 2)), [], "the client had begun anew");
+        assert_eq!(order(value(1, 1), value(2, 2)), [], "the client had started a new session");
     }
 }

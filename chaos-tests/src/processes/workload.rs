@@ -1,7 +1,6 @@
-//! What clients do in a round: registers, compare-and-set, counters, and keys with everything.
+//! The workload of a round: registers, compare-and-set, counters, and keys with all operations.
 //!
-//! In: dice. Out: keys and actions; each value is written by one action of one round only. The keys of
-//! a round are its own, and are there from the beginning of nobody's doing.
+//! Each value is written by only one action of one round, and each round uses new keys.
 
 use crate::dice::Dice;
 use crate::history::Action;
@@ -54,7 +53,7 @@ impl Actions {
         Actions { dice, round, client, session: 0, last: 0, seen: BTreeMap::new() }
     }
 
-    /// The dice, for what else is to be decided.
+    /// The random generator, for other decisions.
     pub fn dice(&mut self) -> &mut Dice {
         &mut self.dice
     }
@@ -64,7 +63,7 @@ impl Actions {
         self.seen.insert(key.to_owned(), value);
     }
 
-    /// What is drawn from now on is asked in another session.
+    /// Starts a new session for the following actions.
     pub fn another_session(&mut self) {
         self.session += 1;
     }
@@ -119,7 +118,7 @@ impl Actions {
     }
 }
 
-/// The mark that a written value is: who wrote it in its upper half, which counters do not have.
+/// The mark of a written value: its upper half identifies the writer. Counters have none.
 pub fn mark_of(value: i64) -> Option<u64> {
     u64::try_from(value).ok().filter(|value| value >> 32 > 0)
 }
@@ -139,7 +138,7 @@ mod tests {
         let marks = [one, two, three].map(|value| mark_of(value).expect("a mark"));
         assert!(marks[0] >> 32 == marks[1] >> 32 && marks[0] < marks[1], "{marks:?}");
         assert!(marks[2] >> 32 != marks[1] >> 32, "another session: {marks:?}");
-        assert_eq!((mark_of(17), mark_of(-1)), (None, None), "a counter's number names nobody");
+        assert_eq!((mark_of(17), mark_of(-1)), (None, None), "a counter's value identifies no writer");
     }
 
     #[test]

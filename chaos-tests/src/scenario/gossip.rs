@@ -1,4 +1,4 @@
-//! Gossip alone: three chitchats under faults. When all is mended, each must see all.
+//! Gossip alone: three chitchat instances under faults. After healing, each must see all.
 
 use crate::checks::Violation;
 use crate::dice::Dice;
@@ -17,7 +17,7 @@ const PORT: u16 = 7401;
 const QUIET_FROM: Duration = Duration::from_secs(12);
 const AT_MOST: Duration = Duration::from_secs(25);
 
-/// Who sees whom, by names; kept outside the nodes, which come and go.
+/// Each node's view of the live nodes, kept outside the nodes to survive restarts.
 type Views = Rc<RefCell<[BTreeSet<String>; 3]>>;
 
 /// Runs the scenario.

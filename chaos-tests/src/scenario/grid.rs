@@ -1,14 +1,14 @@
-//! Whole peers and real clients under faults: the promises of a grid, checked.
+//! Complete peers and real clients under faults.
 //!
-//! In: a seed. Out: violations of: no acknowledged write lost, linearizability per key, each
-//! request once, broadcasts once per partition, scatters that miss nothing, one leader per term, the
-//! level of each acknowledgement, watches without gap or repeat, entries hidden at their time, neither
-//! before nor after, that all finish once everything is mended, and that every partition then has its
-//! replicas where they should be, each with the same rows.
+//! Checks durability of acknowledged writes, linearizability per key, exactly-once requests and broadcasts, complete
+//! scatters, one leader per term, acknowledgement levels, watches without gaps or duplicates, and expiry at the right
+//! time. After healing, all clients must finish, and every partition's replicas must match the placement and hold the
+//! same rows.
 
 mod apart;
 mod big;
 mod cancels;
+mod churn;
 mod clients;
 mod copies;
 mod elastic;
@@ -23,7 +23,6 @@ mod pipelined;
 mod pipelines;
 mod scarce;
 mod shape;
-mod stirring;
 mod survey;
 mod transfers;
 mod walks;
@@ -45,15 +44,15 @@ use std::rc::Rc;
 use std::sync::Weak;
 use std::time::Duration;
 
-/// When everything is mended.
+/// When all faults are healed.
 const QUIET_FROM: Duration = Duration::from_secs(14);
 /// When everything must be over.
 const AT_MOST: Duration = Duration::from_secs(70);
-/// A clock may differ from the others by so much, and no peer says anything.
+/// The clock skew that peers tolerate without complaint.
 const FAR_MS: u64 = 5000;
-/// A grid that is left alone for so long at its start is founded.
+/// A grid bootstraps within this time if no fault interferes.
 const FOUNDED_IN_MS: u64 = 1000;
-/// How long it may take after the mending until everything is read.
+/// Deadline for the final reads, relative to healing.
 const READS_WITHIN: Duration = Duration::from_secs(20);
 
 /// What the clients of a run recorded together. They all run on the simulation's thread.
@@ -73,11 +72,11 @@ struct Records {
     local: Rc<RefCell<Vec<LocalRead>>>,
     /// Everything has been read in the end.
     judged: Rc<RefCell<bool>>,
-    /// Every replica is in its place, or never will be.
+    /// The placement has converged, or the wait for it has timed out.
     settled: Rc<RefCell<bool>>,
-    /// What came about in the end.
+    /// The convergence milestones.
     milestones: Rc<RefCell<Vec<Milestone>>>,
-    /// Peers whose removal somebody has asked for.
+    /// Peers whose removal was requested.
     asked: Rc<RefCell<BTreeSet<String>>>,
     /// Peers whose removal, or draining, was granted.
     granted: Rc<RefCell<BTreeSet<String>>>,
@@ -87,31 +86,31 @@ struct Records {
     witnessed: Witnessed,
     /// The running peers, to look at their replicas in the end.
     nodes: Rc<RefCell<BTreeMap<String, Weak<Node>>>>,
-    /// The life that each peer is in.
+    /// Each peer's current incarnation.
     lives: Rc<RefCell<BTreeMap<String, u64>>>,
-    /// How the changes of the set of peers went, where they are watched.
+    /// The progress of membership changes, if they are tracked.
     changes: Rc<RefCell<survey::Changes>>,
-    /// How many of them are under way right now.
+    /// How many of them are in progress.
     open: Rc<RefCell<usize>>,
     /// Partitions that were parked at their leaders when a fault began, each time.
     rested: Rc<RefCell<u64>>,
 }
 
 impl Records {
-    /// Something has come about that must, within such a time after the mending.
+    /// Records a milestone that must be reached within this time after healing.
     fn reached(&self, what: &'static str, within: Duration) {
         self.milestones.borrow_mut().push(Milestone { what, within, reached: Some(trace::now()) });
     }
 }
 
-/// What the nemesis learns of the grid.
-struct Hunter {
+/// The nemesis's view of the grid.
+struct GridInsight {
     records: Records,
-    /// Peers that are removed or drained lose no disk: who comes back under such a name stays.
+    /// Peers that are removed or drained never lose a disk, because they would return as new members that stay.
     spared: Vec<String>,
 }
 
-impl Insight for Hunter {
+impl Insight for GridInsight {
     fn leader(&self, number: u64) -> Option<String> {
         self.records.leaders.leader(number)
     }
@@ -140,7 +139,7 @@ impl Insight for Hunter {
     }
 
     fn is_amid(&self) -> bool {
-        // Whoever dies is the last of the changes.
+        // The death comes last among the changes.
         self.is_moving() && (self.records.kind != Kind::Elastic || *self.records.open.borrow() + 1 >= elastic::CHANGES)
     }
 }
@@ -150,7 +149,7 @@ pub fn grid(seed: u64) -> Vec<Violation> {
     run(seed, Kind::General)
 }
 
-/// The same with all kinds of faults, and harder on each promise.
+/// Like `grid`, with all kinds of faults and a heavier workload.
 pub fn harsh(seed: u64) -> Vec<Violation> {
     run(seed, Kind::Harsh)
 }
@@ -170,22 +169,22 @@ pub fn local_reads(seed: u64) -> Vec<Violation> {
     run(seed, Kind::LocalReads)
 }
 
-/// One fault that strikes some of the partitions: the others notice nothing.
+/// One fault that affects some partitions; the others must be unaffected.
 pub fn apart(seed: u64) -> Vec<Violation> {
     apart::run(seed)
 }
 
-/// Partitions that rest when something breaks.
+/// Faults while partitions are parked.
 pub fn idle(seed: u64) -> Vec<Violation> {
     run(seed, Kind::Idle)
 }
 
-/// Peers that join and go while nothing breaks: copies are counted all the time.
+/// Peers join and leave without faults, while replicas are counted continuously.
 pub fn moves(seed: u64) -> Vec<Violation> {
     run(seed, Kind::Moves)
 }
 
-/// Two peers join while a third is drained and a fourth dies for good.
+/// Two peers join while a third is drained and a fourth dies permanently.
 pub fn elastic(seed: u64) -> Vec<Violation> {
     run(seed, Kind::Elastic)
 }
@@ -220,7 +219,7 @@ fn run(seed: u64, kind: Kind) -> Vec<Violation> {
         simulation.machine(&name, run).disk().set_lying(kind == Kind::LyingDisks);
     }
     add_clients(&mut simulation, seed, &shape, &addresses, &records);
-    let hunter = Hunter { records: records.clone(), spared: shape.leaving() };
+    let hunter = GridInsight { records: records.clone(), spared: shape.leaving() };
     let ended = simulation.run_with(plan, Rc::new(hunter));
     judge_run(ended, &records, &shape)
 }
@@ -243,7 +242,7 @@ fn add_clients(simulation: &mut Simulation, seed: u64, shape: &Shape, addresses:
     let (kind, given) = (records.kind, || (addresses.to_vec(), records.clone()));
     *records.working.borrow_mut() = shape.clients;
     if records.kind != Kind::Idle {
-        // Jobs keep a partition awake, and limits are worked at all the time.
+        // Jobs and the enforcement of map limits keep partitions from parking.
         further::start(simulation, seed, shape, addresses, records);
     }
     for number in 0..shape.clients {
@@ -273,9 +272,9 @@ fn add_clients(simulation: &mut Simulation, seed: u64, shape: &Shape, addresses:
         let (shape, records) = (shape.clone(), given().1);
         simulation.spectator("surveyor", move |life| survey::watch(life, shape, records));
     }
-    if shape.stirred {
+    if shape.continuous_moves {
         let ((seeds, records), shape) = (given(), shape.clone());
-        simulation.client("stirrer", move |life| stirring::stir(life, seed, seeds, shape, records));
+        simulation.client("stirrer", move |life| churn::churn(life, seed, seeds, shape, records));
     }
     let (seeds, records) = given();
     simulation.client("caretaker", move |life| movement::remove_lost(life, seeds, records));
@@ -316,8 +315,8 @@ fn judge_run(ended: Result<Duration, String>, records: &Records, shape: &Shape) 
         let meanwhile = operations.iter().filter(|operation| operation.at < QUIET_FROM && operation.answer().is_some());
         let meanwhile = meanwhile.count();
         tally::operations("answered before the mending", meanwhile);
-        // Swarms of faults may leave a small grid without a majority for most of the time, and keep one that
-        // they strike at once from being founded before the mending.
+        // Fault swarms may leave a small grid without a quorum most of the time, or prevent its bootstrap until
+        // healing.
         let few = match records.kind {
             kind if kind.is_harsh() && shape.calm_ms < FOUNDED_IN_MS => 0,
             kind if kind.is_harsh() => 5,

@@ -1,5 +1,5 @@
-//! The shared log alone on a machine that loses power at any moment: whatever was acknowledged
-//! is there after the next start, and nothing else than what was written.
+//! The shared log alone, on a machine that loses power at any moment. After a restart it must hold every acknowledged
+//! entry, and nothing that was not written.
 
 mod model;
 mod rot;
@@ -28,7 +28,7 @@ struct Shared {
     groups: [Model; GROUPS as usize],
     violations: Vec<Violation>,
     starts: u32,
-    /// How many replicas of each group were given up: their ids are one more.
+    /// The number of retired replica ids per group; the current id is one more.
     given_up: [u64; GROUPS as usize],
 }
 
@@ -43,7 +43,7 @@ pub fn log(seed: u64) -> Vec<Violation> {
     run(seed, false)
 }
 
-/// The same on a disk on which acknowledged entries rot.
+/// Like `log`, with bit rot in acknowledged entries.
 pub fn rotten_log(seed: u64) -> Vec<Violation> {
     run(seed, true)
 }
@@ -81,7 +81,7 @@ fn violation(what: String) -> Violation {
 
 fn config(seed: u64) -> LogConfig {
     let mut dice = Dice::new(seed, "log settings");
-    // In smaller ones each segment's checkpoint would take most of the room.
+    // In smaller segments the checkpoint would take most of the space.
     let segment_bytes = dice.between(12, 32) << 10;
     LogConfig {
         segment_bytes,
@@ -96,14 +96,14 @@ fn config(seed: u64) -> LogConfig {
 async fn run_node(life: Life, seed: u64, rotten: bool, truth: Truth) {
     if rotten && life.number > 1 {
         let mut dice = Dice::new(seed, &format!("rot before life {}", life.number));
-        // The power may go meanwhile.
+        // Power may fail meanwhile.
         let flipped = rot::flip(&life.disk, Path::new("/log"), &mut dice);
         crate::event!(&life.name, "rot in an entry of group {:?}", flipped.ok().flatten().map(|body| body.group));
     }
     let opened = SharedLog::open(Arc::new(life.disk.clone()), Arc::new(SimThreads), Path::new("/log"), config(seed));
     let (log, recovery) = match opened {
         Ok(opened) => opened,
-        // The power may go while the log opens.
+        // Power may fail while the log opens.
         Err(error) => return crate::event!(&life.name, "the log does not open: {error}"),
     };
     lock(&truth).starts += 1;
@@ -129,10 +129,10 @@ async fn run_node(life: Life, seed: u64, rotten: bool, truth: Truth) {
     let _ = failed.wait_for(|health| matches!(health, LogHealth::Failed(_))).await;
 }
 
-/// A damaged replica's id is given up, and another begins with nothing.
+/// Retires a damaged replica's id and starts an empty replica under a new one.
 async fn give_up(log: &SharedLog, group: u32, replica: u64, truth: &Truth) -> keystead::error::Result<u64> {
     {
-        // Whether the tombstone becomes durable or not: the id is not used again.
+        // The id is never reused, even if the tombstone does not become durable.
         let mut truth = lock(truth);
         truth.groups[group as usize] = Model::default();
         truth.given_up[group as usize] = replica;
@@ -147,7 +147,7 @@ fn check_recovery(recovery: &Recovery, rotten: bool, truth: &Truth) {
     }
 }
 
-/// Compares what is there with what must be, and takes it for durable from now on, as Raft does.
+/// Compares the recovered log with the model, then treats it as durable, as Raft does.
 async fn adopt(handle: &GroupLog, dice: &mut Dice, group: u32, truth: &Truth) -> Result<(), String> {
     let extent = handle.extent();
     let most = dice.between(1, 2000) as usize;

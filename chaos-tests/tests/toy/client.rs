@@ -38,7 +38,7 @@ impl Connection<'_> {
         Ok(decode(&bytes).2)
     }
 
-    /// Asks, with the same id, until answered or tired. A connection that failed is not used again.
+    /// Retries with the same request id, up to `attempts` times. A failed connection is not reused.
     async fn try_ask(&mut self, frame: Frame, attempts: u32) -> Option<i64> {
         for _ in 0..attempts {
             match timeout(Duration::from_millis(500), self.ask(frame)).await {
@@ -55,7 +55,7 @@ fn shown(key: u8, value: i64) -> Option<i64> {
     (key >= COUNTERS || value != 0).then_some(value)
 }
 
-/// Works until everything is mended.
+/// Runs until the faults are healed.
 pub(crate) async fn work(life: &Life, seed: u64, number: u32, bug: Bug, history: &History) {
     let mut dice = Dice::new(seed, &format!("client {number}"));
     let reader = if bug == Bug::ReadsFromBackup { "backup" } else { "primary" };
@@ -91,14 +91,14 @@ fn answer(action: Action, key: u8, value: i64) -> Answer {
     }
 }
 
-/// Reads every key at the primary once the others have given up.
+/// Reads every key from the primary once the other clients have stopped.
 pub(crate) async fn read_all(life: &Life, history: &History) -> Finals {
     sleep(Duration::from_secs(3)).await;
     let mut connection = Connection { life, server: "primary", stream: None };
     let mut finals = Finals::new();
     for key in 0..KEYS {
         let operation = history.invoke(9, &key.to_string(), Action::Get, LEVEL);
-        let value = connection.try_ask((READ, key, 0, u64::MAX), 20).await.expect("all is mended");
+        let value = connection.try_ask((READ, key, 0, u64::MAX), 20).await.expect("all faults are healed");
         let answer = answer(Action::Get, key, value);
         history.answered(operation, answer, None);
         if let Answer::Value(value) = answer {

@@ -18,7 +18,7 @@ pub(crate) const PORT: u16 = 7000;
 pub(crate) const READ: u8 = 0;
 pub(crate) const PUT: u8 = 1;
 pub(crate) const ADD: u8 = 2;
-/// From the primary to the backup: this is what the request left.
+/// From the primary to the backup: the value that a request produced.
 const COPY: u8 = 3;
 
 /// A request or, with the same form, an answer: kind, key, number, id.
@@ -43,7 +43,7 @@ struct Store {
     file: Box<dyn DiskFile>,
     end: u64,
     values: BTreeMap<u8, i64>,
-    /// What each executed request was answered.
+    /// The response to each executed request.
     executed: BTreeMap<u64, i64>,
     bug: Bug,
 }
@@ -100,7 +100,7 @@ impl Store {
     }
 }
 
-/// One life of a server. It ends when the disk fails.
+/// One incarnation of a server. It ends when the disk fails.
 pub(crate) async fn serve(life: Life, bug: Bug) {
     let Ok(store) = Store::open(&life, bug) else { return };
     let store = Arc::new(Mutex::new(store));

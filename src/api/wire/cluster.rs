@@ -1,4 +1,4 @@
-//! Members, partitions, placement and maps, both ways.
+//! Converts members, partitions, placement and maps to and from protobuf.
 
 use super::values::{bad, key_codec_from_wire, key_codec_to_wire, value_codec_from_wire, value_codec_to_wire};
 use crate::error::Result;
@@ -6,19 +6,19 @@ use crate::node::{Explanation, MemberInfo, MemberState, PartitionInfo, Placement
 use crate::types::{Eviction, GridId, MapDescriptor, MapId, MapOptions, MapSpec, NodeId, PartitionId, Slot};
 use grid_proto::keystead::v1;
 
-/// A node's id, from the wire.
+/// Parses a node id.
 ///
 /// # Errors
-/// `InvalidRequest` when it is not readable.
+/// `InvalidRequest` when it is malformed.
 pub fn node_id(text: &str) -> Result<NodeId> {
     text.parse().map_err(|_| bad("a node id is not 16 hex digits"))
 }
 
 fn small(number: u32) -> Result<u16> {
-    u16::try_from(number).map_err(|_| bad(format!("{number} is no slot")))
+    u16::try_from(number).map_err(|_| bad(format!("{number} is not a valid slot")))
 }
 
-/// A member, for the wire.
+/// Converts a member to protobuf.
 pub fn member_to_wire(member: MemberInfo) -> v1::Member {
     let state = match member.state {
         MemberState::Alive => v1::MemberState::Alive,
@@ -40,10 +40,10 @@ pub fn member_to_wire(member: MemberInfo) -> v1::Member {
     }
 }
 
-/// A member, from the wire.
+/// Converts a member from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when a field is not readable.
+/// `InvalidRequest` when a field is malformed.
 pub fn member_from_wire(member: v1::Member) -> Result<MemberInfo> {
     let state = match member.state() {
         v1::MemberState::Alive => MemberState::Alive,
@@ -65,7 +65,7 @@ pub fn member_from_wire(member: v1::Member) -> Result<MemberInfo> {
     })
 }
 
-/// A partition, for the wire.
+/// Converts a partition to protobuf.
 pub fn partition_to_wire(partition: PartitionInfo) -> v1::Partition {
     let replica = |replica: ReplicaInfo| v1::Replica {
         replica: replica.replica,
@@ -93,10 +93,10 @@ pub fn partition_to_wire(partition: PartitionInfo) -> v1::Partition {
     }
 }
 
-/// A partition, from the wire.
+/// Converts a partition from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when a field is not readable.
+/// `InvalidRequest` when a field is malformed.
 pub fn partition_from_wire(partition: v1::Partition) -> Result<PartitionInfo> {
     let replica = |replica: v1::Replica| {
         let state = match replica.state() {
@@ -121,7 +121,7 @@ pub fn partition_from_wire(partition: v1::Partition) -> Result<PartitionInfo> {
     })
 }
 
-/// An explanation, for the wire.
+/// Converts an explanation to protobuf.
 pub fn explanation_to_wire(explanation: Explanation) -> v1::ExplainReply {
     v1::ExplainReply {
         key: explanation.key,
@@ -132,10 +132,10 @@ pub fn explanation_to_wire(explanation: Explanation) -> v1::ExplainReply {
     }
 }
 
-/// An explanation, from the wire.
+/// Converts an explanation from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when a field is missing or not readable.
+/// `InvalidRequest` when a field is missing or malformed.
 pub fn explanation_from_wire(reply: v1::ExplainReply) -> Result<Explanation> {
     let partition = reply.partition.ok_or_else(|| bad("an explanation names no partition"))?;
     Ok(Explanation {
@@ -147,7 +147,7 @@ pub fn explanation_from_wire(reply: v1::ExplainReply) -> Result<Explanation> {
     })
 }
 
-/// A placement, for the wire.
+/// Converts a placement table to protobuf.
 pub fn placement_to_wire(table: PlacementTable) -> v1::PlacementReply {
     let range = |(first_slot, leader, term): (u16, String, u64)| v1::LeaderRange {
         first_slot: first_slot.into(),
@@ -161,10 +161,10 @@ pub fn placement_to_wire(table: PlacementTable) -> v1::PlacementReply {
     }
 }
 
-/// A placement, from the wire.
+/// Converts a placement table from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when a field is not readable.
+/// `InvalidRequest` when a field is malformed.
 pub fn placement_from_wire(reply: v1::PlacementReply) -> Result<PlacementTable> {
     let grid: GridId = reply.grid.parse().map_err(|_| bad("a grid id is not 32 hex digits"))?;
     let range = |range: v1::LeaderRange| Ok((small(range.first_slot)?, range.leader, range.term));
@@ -173,7 +173,7 @@ pub fn placement_from_wire(reply: v1::PlacementReply) -> Result<PlacementTable> 
     Ok(PlacementTable { grid, version: reply.version, partitions })
 }
 
-/// A map's descriptor, for the wire.
+/// Converts a map descriptor to protobuf.
 pub fn map_to_wire(map: MapDescriptor) -> v1::MapDescriptor {
     v1::MapDescriptor {
         id: map.id.0,
@@ -185,7 +185,7 @@ pub fn map_to_wire(map: MapDescriptor) -> v1::MapDescriptor {
     }
 }
 
-/// A map's descriptor, from the wire.
+/// Converts a map descriptor from protobuf.
 ///
 /// # Errors
 /// `InvalidRequest` when a codec is unknown.
@@ -231,7 +231,7 @@ fn options_from_wire(options: v1::MapOptions) -> Result<MapOptions> {
     })
 }
 
-/// A map that is asked for, for the wire.
+/// Converts a map specification to protobuf.
 pub fn map_spec_to_wire(spec: &MapSpec) -> v1::CreateMapRequest {
     v1::CreateMapRequest {
         name: spec.name.clone(),
@@ -242,10 +242,10 @@ pub fn map_spec_to_wire(spec: &MapSpec) -> v1::CreateMapRequest {
     }
 }
 
-/// A map that is asked for, from the wire.
+/// Converts a map specification from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when a codec is missing or something is unknown.
+/// `InvalidRequest` when a codec is missing or an enum value is unknown.
 pub fn map_spec_from_wire(request: v1::CreateMapRequest) -> Result<MapSpec> {
     Ok(MapSpec {
         key_codec: key_codec_from_wire(request.key_codec)?,

@@ -1,4 +1,4 @@
-//! Broadcasts and scatters, both ways.
+//! Converts broadcasts and scatters to and from protobuf.
 
 use super::options::{self, served_from_wire, served_to_wire};
 use super::values::{bad, check_name, check_size, payload_from_wire, payload_to_wire};
@@ -29,7 +29,7 @@ pub fn broadcast_from_wire(request: v1::BroadcastRequest, limits: &Limits) -> Re
     })
 }
 
-/// A broadcast, for a peer.
+/// Converts a broadcast request to protobuf.
 pub fn broadcast_to_wire(request: Broadcast) -> v1::BroadcastRequest {
     let stamp = request.stamp.as_ref();
     v1::BroadcastRequest {
@@ -40,7 +40,7 @@ pub fn broadcast_to_wire(request: Broadcast) -> v1::BroadcastRequest {
     }
 }
 
-/// One partition's answer, for the client.
+/// Converts one partition's broadcast result to protobuf.
 pub fn partition_answer_to_wire(answer: PartitionAnswer) -> v1::BroadcastReply {
     let result = match answer.outcome {
         Ok(payload) => WireResult::Answer(payload_to_wire(payload)),
@@ -55,15 +55,15 @@ pub fn partition_answer_to_wire(answer: PartitionAnswer) -> v1::BroadcastReply {
     }
 }
 
-/// One partition's answer, from a peer.
+/// Converts one partition's broadcast result from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when the message makes no sense.
+/// `InvalidRequest` when the message is malformed.
 pub fn partition_answer_from_wire(reply: v1::BroadcastReply) -> Result<PartitionAnswer> {
     let outcome = match reply.result {
         Some(WireResult::Answer(payload)) => Ok(payload_from_wire(Some(payload))?),
         Some(WireResult::Error(error)) => Err(error_from_wire(error)),
-        None => return Err(bad("a partition's answer says nothing")),
+        None => return Err(bad("a partition's reply has no result")),
     };
     let served = reply.served.map(|served| served_from_wire(Some(served))).transpose()?;
     Ok(PartitionAnswer { partition: PartitionId(reply.partition), done: reply.done, of: reply.of, outcome, served })
@@ -85,7 +85,7 @@ pub fn scatter_from_wire(request: v1::ScatterRequest, limits: &Limits) -> Result
     Ok(Scatter { name: request.name, payload, id: request.task_id, partial, parts, deadline_ms })
 }
 
-/// A scatter, for a peer.
+/// Converts a scatter request to protobuf.
 pub fn scatter_to_wire(request: Scatter) -> v1::ScatterRequest {
     v1::ScatterRequest {
         name: request.name,
@@ -97,7 +97,7 @@ pub fn scatter_to_wire(request: Scatter) -> v1::ScatterRequest {
     }
 }
 
-/// What comes of a scatter, for the client.
+/// Converts a scatter event to protobuf.
 pub fn scatter_event_to_wire(event: ScatterEvent) -> v1::ScatterReply {
     let failure = |(partition, error): (PartitionId, _)| v1::PartitionFailure {
         partition: partition.0,
@@ -121,10 +121,10 @@ pub fn scatter_event_to_wire(event: ScatterEvent) -> v1::ScatterReply {
     }
 }
 
-/// What comes of a scatter, from a peer.
+/// Converts a scatter event from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when the message makes no sense.
+/// `InvalidRequest` when the message is malformed.
 pub fn scatter_event_from_wire(reply: v1::ScatterReply) -> Result<ScatterEvent> {
     let Some(end) = reply.end else {
         let part = reply.part.map(|part| part.data);

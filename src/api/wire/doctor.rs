@@ -1,4 +1,4 @@
-//! What `doctor` says, both ways.
+//! Converts the `doctor` report to and from protobuf.
 
 use crate::node::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
 use crate::partition::HotKey;
@@ -88,7 +88,7 @@ fn busy_from_wire(busy: v1::BusyPartition) -> BusyPartition {
     }
 }
 
-/// What `doctor` says, for the wire.
+/// Converts a `doctor` report to protobuf.
 pub fn checkup_to_wire(checkup: Checkup) -> v1::DoctorReply {
     v1::DoctorReply {
         findings: checkup.findings.into_iter().map(finding_to_wire).collect(),
@@ -102,7 +102,7 @@ pub fn checkup_to_wire(checkup: Checkup) -> v1::DoctorReply {
     }
 }
 
-/// What `doctor` says, from the wire.
+/// Converts a `doctor` report from protobuf.
 pub fn checkup_from_wire(reply: v1::DoctorReply) -> Checkup {
     Checkup {
         findings: reply.findings.into_iter().map(finding_from_wire).collect(),

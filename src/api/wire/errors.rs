@@ -1,4 +1,4 @@
-//! Errors: as messages on streams, as status with details in unary calls.
+//! Converts errors: to messages on streams, and to a status with details in unary calls.
 
 use crate::error::{Code, Error, Retry};
 use grid_proto::keystead::v1;
@@ -28,7 +28,7 @@ fn error_in_details(bytes: &[u8]) -> Option<v1::Error> {
     })
 }
 
-/// An error, for a stream or a status' details.
+/// Converts an error to protobuf, for a stream or the details of a status.
 pub fn error_to_wire(error: &Error) -> v1::Error {
     let retry = match error.code.retry() {
         Retry::Never => v1::Retry::Never,
@@ -82,7 +82,7 @@ pub fn error_from_status(status: &Status) -> Error {
     if let Some(error) = error_in_details(status.details()) {
         return error_from_wire(error);
     }
-    // A refusal at the door has no details: its code stands beside its words.
+    // A rejected connection has no details: the code is in the metadata and the text in the message.
     let named = status.metadata().get(CODE_METADATA).and_then(|code| code.to_str().ok());
     let known = named.and_then(|code| code.strip_prefix("KS")?.parse().ok()).and_then(Code::from_number);
     if let (Some(named), Some(code)) = (named, known) {
@@ -97,7 +97,7 @@ pub fn error_from_status(status: &Status) -> Error {
         tonic::Code::InvalidArgument => Code::InvalidRequest,
         tonic::Code::Unimplemented => Code::ProtocolMismatch,
         tonic::Code::PermissionDenied | tonic::Code::Unauthenticated => Code::Unauthorized,
-        // What tonic itself says when a connection breaks is one of these.
+        // tonic reports a broken connection with one of these codes.
         tonic::Code::Unavailable | tonic::Code::Cancelled | tonic::Code::Unknown | tonic::Code::Internal => {
             Code::PeerUnreachable
         }

@@ -1,5 +1,5 @@
-//! Fuzz targets: messages of the gRPC services as clients send them and as a client gets them, from the
-//! bytes on: what prost makes of them is checked and translated as the services do it.
+//! Fuzz targets for gRPC requests and replies: raw bytes are decoded by prost, then validated and converted as in the
+//! services.
 
 use super::*;
 use crate::config::Limits;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use grid_proto::keystead::v1;
 use prost::Message;
 
-/// Small limits, so that they are met.
+/// Small limits, so that inputs reach them.
 fn limits() -> Limits {
     Limits {
         max_key_bytes: 64,
@@ -93,7 +93,7 @@ fn refused(error: &Error) -> String {
     let known = [Code::InvalidRequest, Code::InvalidName, Code::TooLarge, Code::WrongCodec, Code::TaskCodec];
     let known = known.contains(&error.code) || error.code == Code::InvalidToken;
     assert!(known, "{error}");
-    // What is refused can be said, and is heard as it was said.
+    // Every rejection must survive a round trip through a status.
     let heard = error_from_status(&status(error));
     assert_eq!((heard.code, &heard.what), (error.code, &error.what));
     error.what.clone()
@@ -118,7 +118,7 @@ fn kv_request() {
     let mut seeds: Vec<Vec<u8>> =
         operations().into_iter().map(|op| v1::KvBatch { requests: vec![request((1, op))] }.encode_to_vec()).collect();
     seeds.push(v1::KvBatch { requests: (1..).zip(operations()).map(request).collect() }.encode_to_vec());
-    // A message is taken apart into what may be much larger in RAM: an empty request takes two bytes.
+    // A decoded message can be much larger than its encoding: an empty request takes two bytes.
     Fuzz::new("kv_request", seeds).protobuf().bytes_per_byte(1024).run(|input| {
         let batch = match v1::KvBatch::decode(input) {
             Ok(batch) => batch,
@@ -131,7 +131,7 @@ fn kv_request() {
                 Ok((kind, request)) => {
                     check_request(&request, &limits);
                     let wire = kv_request_to_wire(request.clone()).expect("a Kv request");
-                    let again = kv_request_from_wire(Some(wire), &limits).expect("is let pass again");
+                    let again = kv_request_from_wire(Some(wire), &limits).expect("is accepted again");
                     assert_eq!(again, (kind, request));
                     said = format!("{kind:?}");
                 }
@@ -273,7 +273,7 @@ fn map_request() {
     });
 }
 
-/// What a peer may answer, as a client reads it.
+/// Replies from a peer, as a client decodes them.
 #[test]
 fn reply() {
     let served = Served { node: NodeId(3), term: 4, hops: 1, time: HybridTime(5), applied: 6, ack: AckLevel::Accepted };

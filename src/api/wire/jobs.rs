@@ -1,4 +1,4 @@
-//! Job tasks, both ways.
+//! Converts job tasks to and from protobuf.
 
 use super::values::{bad, check_key, check_name, check_size, payload_from_wire, payload_to_wire};
 use super::{error_from_wire, error_to_wire};
@@ -9,10 +9,10 @@ use crate::types::{JobId, JobInfo, JobState, TaskPayload};
 use grid_proto::keystead::v1;
 use v1::job::Outcome;
 
-/// Time for a job that names none: an hour.
+/// The default time limit of a job: one hour.
 const DEFAULT_TIME_MS: u64 = 3_600_000;
 
-/// Checks a job that is to be started.
+/// Validates a request to start a job.
 ///
 /// # Errors
 /// `InvalidRequest`, `InvalidName`, `TooLarge`, `TaskCodec`.
@@ -26,13 +26,13 @@ pub fn start_job_from_wire(request: v1::StartJobRequest, limits: &Limits) -> Res
     Ok(StartJob { name: request.name, key: request.key, payload, random: request.random, time_ms })
 }
 
-/// A job that is to be started, for a peer.
+/// Converts a request to start a job to protobuf.
 pub fn start_job_to_wire(job: StartJob) -> v1::StartJobRequest {
     let payload = Some(payload_to_wire(job.payload));
     v1::StartJobRequest { name: job.name, key: job.key, payload, random: job.random, time_ms: job.time_ms }
 }
 
-/// A job, for the client.
+/// Converts a job to protobuf.
 pub fn job_to_wire(job: JobInfo) -> v1::Job {
     let state = match job.state {
         JobState::Queued => v1::JobState::Queued,
@@ -63,10 +63,10 @@ pub fn job_to_wire(job: JobInfo) -> v1::Job {
     }
 }
 
-/// A job, from a peer.
+/// Converts a job from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when the message makes no sense.
+/// `InvalidRequest` when the message is malformed.
 pub fn job_from_wire(job: v1::Job) -> Result<JobInfo> {
     let state = match v1::JobState::try_from(job.state) {
         Ok(v1::JobState::Queued) => JobState::Queued,
@@ -74,11 +74,11 @@ pub fn job_from_wire(job: v1::Job) -> Result<JobInfo> {
         Ok(v1::JobState::Done) => JobState::Done,
         Ok(v1::JobState::Failed) => JobState::Failed,
         Ok(v1::JobState::Cancelled) => JobState::Cancelled,
-        Ok(v1::JobState::Unspecified) | Err(_) => return Err(bad("a job's state is not named")),
+        Ok(v1::JobState::Unspecified) | Err(_) => return Err(bad("a job's state is missing or unknown")),
     };
     let node = match job.node.as_str() {
         "" => None,
-        text => Some(text.parse().map_err(|_| bad("a job's node is no node id"))?),
+        text => Some(text.parse().map_err(|_| bad("a job's node is not a valid node id"))?),
     };
     let outcome: Option<std::result::Result<TaskPayload, _>> = match job.outcome {
         None => None,

@@ -1,7 +1,7 @@
-//! Translation between the generated protobuf types and the grid's own, both ways.
+//! Converts between the generated protobuf types and the grid's requests, replies and errors.
 //!
-//! In: messages of `keystead.v1` (untrusted: every field is checked against the limits) or the
-//! grid's requests, replies and errors. Out: the other. Pure; never panics on any message.
+//! Messages of `keystead.v1` are untrusted, so every field is checked against the limits. The conversions are pure and
+//! never panic on any message.
 
 mod cluster;
 mod compute;

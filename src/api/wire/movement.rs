@@ -1,16 +1,16 @@
-//! How data moves, both ways.
+//! Converts the rebalance status to and from protobuf.
 
 use crate::meta::MoveReason;
 use crate::node::{BudgetInfo, MoveInfo, MoveStep, PauseInfo, RebalanceInfo};
 use crate::types::PartitionId;
 use grid_proto::keystead::v1;
 
-/// Who has paused movement, for the wire.
+/// Converts a rebalance pause to protobuf.
 pub fn pause_to_wire(pause: PauseInfo) -> v1::Pause {
     v1::Pause { by: pause.by, since_ms: pause.since_ms, repairs_too: pause.repairs_too }
 }
 
-/// Who has paused movement, from the wire.
+/// Converts a rebalance pause from protobuf.
 pub fn pause_from_wire(pause: v1::Pause) -> PauseInfo {
     PauseInfo { by: pause.by, since_ms: pause.since_ms, repairs_too: pause.repairs_too }
 }
@@ -54,7 +54,7 @@ fn move_from_wire(one: v1::Move) -> MoveInfo {
     }
 }
 
-/// How data moves, for the wire.
+/// Converts the rebalance status to protobuf.
 pub fn rebalance_to_wire(info: RebalanceInfo) -> v1::RebalanceReply {
     let budget = |budget: BudgetInfo| v1::CopyBudget { peer: budget.peer, bytes_per_second: budget.rate };
     v1::RebalanceReply {
@@ -64,7 +64,7 @@ pub fn rebalance_to_wire(info: RebalanceInfo) -> v1::RebalanceReply {
     }
 }
 
-/// How data moves, from the wire.
+/// Converts the rebalance status from protobuf.
 pub fn rebalance_from_wire(reply: v1::RebalanceReply) -> RebalanceInfo {
     let budget = |budget: v1::CopyBudget| BudgetInfo { peer: budget.peer, rate: budget.bytes_per_second };
     RebalanceInfo {
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_moves_comes_back_as_it_was() {
+    fn rebalance_status_round_trips() {
         let one = |step, why| MoveInfo {
             partition: PartitionId(7),
             why,

@@ -1,10 +1,11 @@
-//! Levels, stamps, affinity and deadline of a request; who served a reply.
+//! Converts request options (levels, stamp, affinity, deadline) and the `Served` metadata of replies.
 
 use super::values::{bad, check_key};
 use crate::config::Limits;
 use crate::error::Result;
 use crate::types::{
-    AckLevel, HybridTime, MAX_GIVEN_UP, NodeId, NumberRange, ReadLevel, Request, Served, SessionId, SessionStamp,
+    AckLevel, HybridTime, MAX_ABANDONED_RANGES, NodeId, NumberRange, ReadLevel, Request, Served, SessionId,
+    SessionStamp,
 };
 use bytes::Bytes;
 use grid_proto::keystead::v1;
@@ -54,9 +55,9 @@ fn stamp_from_wire(stamp: v1::SessionStamp) -> Result<SessionStamp> {
     let given_up: Vec<NumberRange> = stamp.given_up.iter().map(|range| (range.first, range.last)).collect();
     let ascending = given_up.windows(2).all(|two| two[0].1 < two[1].0);
     let whole = given_up.iter().all(|(first, last)| (1..=*last).contains(first) && *last < stamp.number);
-    if !ascending || !whole || given_up.len() > MAX_GIVEN_UP {
+    if !ascending || !whole || given_up.len() > MAX_ABANDONED_RANGES {
         return Err(bad(
-            "a session stamp's ranges of numbers given up are too many, or not ascending below its number",
+            "a session stamp has too many given_up ranges, or they are not ascending and below its number",
         ));
     }
     Ok(SessionStamp {
@@ -109,7 +110,7 @@ fn ack_to_wire(ack: AckLevel) -> i32 {
     level.into()
 }
 
-/// `wrote` is false for reads, whose level would mean nothing.
+/// `wrote` is false for reads, which have no acknowledgement level.
 pub(super) fn served_to_wire(served: &Served, wrote: bool) -> Option<v1::Served> {
     // `to_string` would grow its buffer twice for every reply.
     let mut served_by = String::with_capacity(16);
@@ -128,7 +129,7 @@ pub(super) fn served_from_wire(served: Option<v1::Served>) -> Result<Served> {
     let served = served.unwrap_or_default();
     let node: NodeId = match served.served_by.as_str() {
         "" => NodeId::default(),
-        text => text.parse().map_err(|_| bad("served_by is no node id"))?,
+        text => text.parse().map_err(|_| bad("served_by is not a valid node id"))?,
     };
     let ack = match v1::AckLevel::try_from(served.ack) {
         Ok(v1::AckLevel::Accepted) => AckLevel::Accepted,

@@ -1,4 +1,4 @@
-//! What would move if members came or went, both ways.
+//! Converts rebalance previews to and from protobuf.
 
 use super::values::bad;
 use super::{check_name, node_id};
@@ -7,7 +7,7 @@ use crate::meta::{Preview, PreviewMember, PreviewMove, WhatIf};
 use crate::types::{NodeId, PartitionId};
 use grid_proto::keystead::v1;
 
-/// What is to be imagined, for the wire.
+/// Converts a hypothetical membership change to protobuf.
 pub fn what_if_to_wire(what_if: &WhatIf) -> v1::PlanRebalanceRequest {
     v1::PlanRebalanceRequest {
         add: what_if.add,
@@ -18,10 +18,10 @@ pub fn what_if_to_wire(what_if: &WhatIf) -> v1::PlanRebalanceRequest {
     }
 }
 
-/// What is to be imagined, from the wire.
+/// Converts a hypothetical membership change from protobuf.
 ///
 /// # Errors
-/// `InvalidName` for a zone without a name; `InvalidRequest` for a weight that no member can have.
+/// `InvalidName` for an invalid zone name; `InvalidRequest` for a weight that is out of range.
 pub fn what_if_from_wire(request: v1::PlanRebalanceRequest) -> Result<WhatIf> {
     request.zones.iter().try_for_each(|zone| check_name("zone", zone))?;
     let most = crate::config::MAX_WEIGHT;
@@ -45,7 +45,7 @@ fn nodes(ids: &[String]) -> Result<Vec<NodeId>> {
     ids.iter().map(|id| node_id(id)).collect()
 }
 
-/// A preview, for the wire.
+/// Converts a preview to protobuf.
 pub fn preview_to_wire(preview: Preview) -> v1::PlanRebalanceReply {
     let member = |member: PreviewMember| v1::PlannedMember {
         id: member.node.to_string(),
@@ -73,10 +73,10 @@ pub fn preview_to_wire(preview: Preview) -> v1::PlanRebalanceReply {
     }
 }
 
-/// A preview, from the wire.
+/// Converts a preview from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when a field is not readable.
+/// `InvalidRequest` when a field is malformed.
 pub fn preview_from_wire(reply: v1::PlanRebalanceReply) -> Result<Preview> {
     let member = |member: v1::PlannedMember| {
         Ok(PreviewMember {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_imagined_is_checked() {
+    fn hypothetical_changes_are_validated() {
         let what_if = WhatIf { add: 2, zones: vec!["b".to_owned()], weight: 3, ..WhatIf::default() };
         assert_eq!(what_if_from_wire(what_if_to_wire(&what_if)), Ok(what_if.clone()));
         let unnamed = WhatIf { zones: vec![String::new()], ..what_if.clone() };

@@ -1,4 +1,4 @@
-//! What is lost, both ways.
+//! Converts recovery reports to and from protobuf.
 
 use super::node_id;
 use crate::error::Result;
@@ -6,7 +6,7 @@ use crate::node::{LostMember, LostPartition, RecoveryReport};
 use crate::types::PartitionId;
 use grid_proto::keystead::v1;
 
-/// A report, for the wire.
+/// Converts a recovery report to protobuf.
 pub fn recovery_to_wire(report: RecoveryReport) -> v1::RecoverReply {
     let member =
         |member: LostMember| v1::LostMember { name: member.name, id: member.id.to_string(), away_s: member.away_s };
@@ -26,10 +26,10 @@ pub fn recovery_to_wire(report: RecoveryReport) -> v1::RecoverReply {
     }
 }
 
-/// A report, from the wire.
+/// Converts a recovery report from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest` when a field is not readable.
+/// `InvalidRequest` when a field is malformed.
 pub fn recovery_from_wire(reply: v1::RecoverReply) -> Result<RecoveryReport> {
     let some = |text: String| Some(text).filter(|text| !text.is_empty());
     let member =
@@ -55,7 +55,7 @@ mod tests {
     use crate::types::NodeId;
 
     #[test]
-    fn reports_come_back_as_they_were() {
+    fn reports_round_trip() {
         let partition = |best: Option<&str>, whole| LostPartition {
             id: PartitionId(3),
             best: best.map(str::to_owned),

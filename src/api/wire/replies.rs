@@ -1,4 +1,4 @@
-//! Replies, both ways.
+//! Converts replies to and from protobuf.
 
 use super::options::{served_from_wire, served_to_wire};
 use super::values::{bad, payload_from_wire, payload_to_wire, stored_from_wire, stored_to_wire};
@@ -9,7 +9,7 @@ use grid_proto::keystead::v1;
 use v1::kv_reply::Result as WireResult;
 use v1::task_reply::Result as WireTaskResult;
 
-/// What kind of operation a reply answers.
+/// The kind of operation that a reply belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Reads one entry.
@@ -37,7 +37,7 @@ pub enum Kind {
 }
 
 pub(super) fn unexpected(body: &ReplyBody) -> Error {
-    Error::internal(format!("a reply of another kind than its request: {body:?}"))
+    Error::internal(format!("the reply's kind does not match its request: {body:?}"))
 }
 
 /// A write gets an answer of another kind only when its session had stored one under the same number.
@@ -141,7 +141,7 @@ pub(crate) fn submit_reply(reply: Reply) -> Result<v1::SubmitReply> {
     }
 }
 
-/// What came of a `Kv` request, for a stream.
+/// Converts the outcome of a `Kv` request to a stream reply.
 pub fn kv_reply_to_wire(kind: Kind, outcome: Result<Reply>) -> WireResult {
     let result = outcome.and_then(|reply| {
         Ok(match kind {
@@ -161,7 +161,7 @@ pub fn kv_reply_to_wire(kind: Kind, outcome: Result<Reply>) -> WireResult {
     result.unwrap_or_else(|error| WireResult::Error(error_to_wire(&error)))
 }
 
-/// What came of a task, for a stream.
+/// Converts the outcome of a task to a stream reply.
 pub fn task_reply_to_wire(outcome: Result<Reply>) -> WireTaskResult {
     let result = outcome.and_then(submit_reply).map(WireTaskResult::Submit);
     result.unwrap_or_else(|error| WireTaskResult::Error(error_to_wire(&error)))
@@ -175,12 +175,12 @@ fn maybe_stored(entry: Option<v1::StoredValue>) -> Result<Option<StoredValue>> {
     entry.map(stored_from_wire).transpose()
 }
 
-/// What a `Kv` stream says came of a request.
+/// Converts a reply on a `Kv` stream to its outcome.
 ///
 /// # Errors
-/// The error that it carries; `InvalidRequest` when the message is not readable.
+/// The error that it carries; `InvalidRequest` when the message is malformed.
 pub fn kv_reply_from_wire(result: Option<WireResult>) -> Result<Reply> {
-    match result.ok_or_else(|| bad("a reply says nothing"))? {
+    match result.ok_or_else(|| bad("a reply has no result"))? {
         WireResult::Error(error) => Err(error_from_wire(error)),
         WireResult::Get(get) => reply(get.served, ReplyBody::Entry(maybe_stored(get.entry)?)),
         WireResult::Put(put) if put.condition_failed => {
@@ -212,12 +212,12 @@ pub fn kv_reply_from_wire(result: Option<WireResult>) -> Result<Reply> {
     }
 }
 
-/// What a `Tasks` stream says came of a task.
+/// Converts a reply on a `Tasks` stream to its outcome.
 ///
 /// # Errors
 /// As [`kv_reply_from_wire`].
 pub fn task_reply_from_wire(result: Option<WireTaskResult>) -> Result<Reply> {
-    match result.ok_or_else(|| bad("a reply says nothing"))? {
+    match result.ok_or_else(|| bad("a reply has no result"))? {
         WireTaskResult::Error(error) => Err(error_from_wire(error)),
         WireTaskResult::Submit(submit) => reply(submit.served, ReplyBody::Task(payload_from_wire(submit.answer)?)),
     }

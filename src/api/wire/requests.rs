@@ -1,4 +1,4 @@
-//! Requests, both ways.
+//! Converts requests to and from protobuf.
 
 use super::values::{bad, check_key, check_name, check_size, new_value, payload_from_wire, payload_to_wire};
 use super::values::{value_from_wire, value_to_wire};
@@ -41,7 +41,7 @@ fn condition_from_wire(condition: Option<v1::Condition>) -> Result<Condition> {
     use v1::condition::Is;
     let Some(condition) = condition else { return Ok(Condition::Always) };
     match condition.is {
-        None => Err(bad("the condition says nothing")),
+        None => Err(bad("the condition is empty")),
         Some(Is::Absent(true)) => Ok(Condition::Absent),
         Some(Is::Absent(false)) => Err(bad("the condition `absent` can only be true")),
         Some(Is::Value(value)) => Ok(Condition::Value(value_from_wire(value)?)),
@@ -156,7 +156,7 @@ pub fn task_request_from_wire(submit: Option<v1::SubmitRequest>, limits: &Limits
     Ok(request(options::from_wire(submit.options, limits)?, op))
 }
 
-/// A request, for the `Kv` service; `None` for a task.
+/// Converts a request for the `Kv` service to protobuf; `None` for a task.
 pub fn kv_request_to_wire(request: Request) -> Option<WireOp> {
     let options = options::to_wire(&request);
     Some(match request.op {
@@ -191,7 +191,7 @@ pub fn kv_request_to_wire(request: Request) -> Option<WireOp> {
     })
 }
 
-/// A task, for the `Tasks` service; `None` for anything else.
+/// Converts a task for the `Tasks` service to protobuf; `None` for any other operation.
 pub fn task_request_to_wire(request: Request) -> Option<v1::SubmitRequest> {
     let options = options::to_wire(&request);
     match request.op {

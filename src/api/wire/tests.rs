@@ -1,4 +1,4 @@
-//! Round trips, refusals, and the error table on the wire.
+//! Tests round trips, rejection of bad input, and the encoding of every error code.
 
 use super::*;
 use crate::config::Limits;
@@ -306,7 +306,7 @@ fn a_status_without_details_is_judged_by_its_grpc_code() {
     assert_eq!(error_from_status(&tonic::Status::unimplemented("no")).code, Code::ProtocolMismatch);
 }
 
-/// Bytes of a request that were changed here and there, or are no request at all.
+/// An encoded request with a few bytes changed, or random bytes.
 fn mangled() -> impl Strategy<Value = Vec<u8>> {
     let changes = proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6);
     let changed = (op(), proptest::option::of(stamp()), changes);
@@ -327,7 +327,7 @@ fn mangled() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    /// Whatever can be decoded is either a request or refused with a code: nothing panics.
+    /// Every decodable message is accepted or rejected with a code, without a panic.
     #[test]
     fn no_bytes_make_the_translation_panic(bytes in mangled()) {
         let limits = Limits::default();

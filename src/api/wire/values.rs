@@ -18,7 +18,7 @@ pub fn ack_level_name(level: AckLevel) -> &'static str {
     }
 }
 
-/// The wire's number of a key codec.
+/// The protobuf enum number of a key codec.
 pub fn key_codec_to_wire(codec: KeyCodec) -> i32 {
     let codec = match codec {
         KeyCodec::Bytes => v1::KeyCodec::Bytes,
@@ -28,10 +28,10 @@ pub fn key_codec_to_wire(codec: KeyCodec) -> i32 {
     codec.into()
 }
 
-/// The key codec of a wire number.
+/// The key codec for a protobuf enum number.
 ///
 /// # Errors
-/// `InvalidRequest` when the number is unknown or says that none is named.
+/// `InvalidRequest` when the number is unknown or means "unspecified".
 pub fn key_codec_from_wire(number: i32) -> Result<KeyCodec> {
     match v1::KeyCodec::try_from(number) {
         Ok(v1::KeyCodec::Bytes) => Ok(KeyCodec::Bytes),
@@ -42,7 +42,7 @@ pub fn key_codec_from_wire(number: i32) -> Result<KeyCodec> {
     }
 }
 
-/// The wire's number of a value codec.
+/// The protobuf enum number of a value codec.
 pub fn value_codec_to_wire(codec: ValueCodec) -> i32 {
     let codec = match codec {
         ValueCodec::Bytes => v1::ValueCodec::Bytes,
@@ -54,10 +54,10 @@ pub fn value_codec_to_wire(codec: ValueCodec) -> i32 {
     codec.into()
 }
 
-/// The value codec of a wire number.
+/// The value codec for a protobuf enum number.
 ///
 /// # Errors
-/// `InvalidRequest` when the number is unknown or says that none is named.
+/// `InvalidRequest` when the number is unknown or means "unspecified".
 pub fn value_codec_from_wire(number: i32) -> Result<ValueCodec> {
     match v1::ValueCodec::try_from(number) {
         Ok(v1::ValueCodec::Bytes) => Ok(ValueCodec::Bytes),
@@ -80,7 +80,7 @@ pub fn check_name(what: &str, name: &str) -> Result<()> {
         return Ok(());
     }
     let shown: String = name.chars().take(40).collect();
-    Err(Error::new(Code::InvalidName, format!("\"{}\" is no name of a {what}", shown.escape_default())))
+    Err(Error::new(Code::InvalidName, format!("\"{}\" is not a valid {what} name", shown.escape_default())))
 }
 
 /// Checks a key (or an affinity) against the limits.
@@ -109,7 +109,7 @@ pub(super) fn value_from_wire(value: v1::Value) -> Result<Value> {
     Ok(Value { codec: value_codec_from_wire(value.codec)?, schema: value.schema, data: value.data })
 }
 
-/// A value that is to be written: present, of a known codec, within the limit, readable.
+/// Validates a value to write: it must be present, within the size limit and well-formed for a known codec.
 pub(super) fn new_value(value: Option<v1::Value>, limits: &Limits) -> Result<Value> {
     let value = value_from_wire(value.ok_or_else(|| bad("the value is missing"))?)?;
     check_size("value", value.data.len(), limits.max_value_bytes)?;
@@ -119,7 +119,7 @@ pub(super) fn new_value(value: Option<v1::Value>, limits: &Limits) -> Result<Val
         ValueCodec::Bytes | ValueCodec::Json | ValueCodec::Msgpack => true,
     };
     if !fits {
-        return Err(Error::new(Code::WrongCodec, "the value's bytes are not of the codec that it names"));
+        return Err(Error::new(Code::WrongCodec, "the value's bytes are not valid for its codec"));
     }
     Ok(value)
 }

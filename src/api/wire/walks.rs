@@ -1,4 +1,4 @@
-//! Transactions, scans, sizes and clearing, both ways.
+//! Converts transaction, scan, size and clear operations to and from protobuf.
 
 use super::options::{self, served_from_wire, served_to_wire};
 use super::requests::{check_count, request};
@@ -12,7 +12,7 @@ use grid_proto::keystead::v1;
 use v1::kv_reply::Result as WireResult;
 use v1::kv_request::Op as WireOp;
 
-/// Entries of a page, or of a piece of a deletion, when the request names no limit.
+/// The default number of entries per scan page or per chunk of a clear.
 const DEFAULT_PAGE: u32 = 1000;
 
 const LAST: Slot = Slot(SLOTS - 1);
@@ -47,7 +47,7 @@ pub(super) fn transact_from_wire(transact: v1::TransactRequest, limits: &Limits)
             }
             Some(v1::check::Is::Absent(false)) => return Err(bad("a check `absent` can only be true")),
             Some(v1::check::Is::Present(false)) => return Err(bad("a check `present` can only be true")),
-            None => return Err(bad("a check says nothing")),
+            None => return Err(bad("a check has no condition")),
         });
     }
     check_size("checks", bytes, limits.max_value_bytes)?;
@@ -58,7 +58,7 @@ pub(super) fn transact_from_wire(transact: v1::TransactRequest, limits: &Limits)
             Some(v1::change::Does::Put(value)) => Some(new_value(Some(value), limits)?),
             Some(v1::change::Does::Delete(true)) => None,
             Some(v1::change::Does::Delete(false)) => return Err(bad("a change `delete` can only be true")),
-            None => return Err(bad("a change says nothing")),
+            None => return Err(bad("a change has neither `put` nor `delete`")),
         };
         bytes += change.key.len() + value.as_ref().map_or(0, |value| value.data.len());
         writes.push((change.key, value));
@@ -94,11 +94,11 @@ pub(super) fn clear_from_wire(clear: v1::ClearRequest, limits: &Limits) -> Resul
     Ok(request(options::from_wire(clear.options, limits)?, op))
 }
 
-/// A request of this family, for the wire; `None` for others.
+/// Converts a transaction, scan, size or clear request to protobuf; `None` for other operations.
 pub(super) fn to_wire(options: Option<v1::RequestOptions>, op: Op) -> Option<WireOp> {
     Some(match op {
         Op::Transact { map, checks, writes } => {
-            // What demands nothing is no check.
+            // A condition that always holds needs no check.
             let check = |(key, condition): (Bytes, Condition)| {
                 let is = match condition {
                     Condition::Always => return None,
@@ -181,7 +181,7 @@ pub(crate) fn clear_reply(reply: Reply) -> Result<v1::ClearReply> {
     }
 }
 
-/// What a stream says came of a request of this family; `None` for others.
+/// Converts a transaction, scan, size or clear reply from protobuf; `None` for other replies.
 pub(super) fn reply_from_wire(result: WireResult) -> Option<Result<Reply>> {
     let read = |served, body: Result<ReplyBody>| Ok(Reply { body: body?, served: served_from_wire(served)? });
     Some(match result {

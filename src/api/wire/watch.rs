@@ -1,4 +1,4 @@
-//! Watches: requests, messages and events, both ways.
+//! Converts watch requests, messages and events to and from protobuf.
 
 use super::values::{bad, check_key, check_name, stored_from_wire, stored_to_wire, value_from_wire, value_to_wire};
 use crate::config::Limits;
@@ -11,7 +11,7 @@ use grid_proto::keystead::v1;
 use v1::watch_event::Kind;
 use v1::watch_request::Keys;
 
-/// A checked request for a watch.
+/// Validates a watch request.
 ///
 /// # Errors
 /// `InvalidRequest`, `InvalidName`, `TooLarge`, `InvalidToken`.
@@ -40,7 +40,7 @@ pub fn watch_request_from_wire(request: v1::WatchRequest, limits: &Limits) -> Re
     Ok(WatchRequest { map: request.map, keys, affinity: request.affinity, start, resnapshot: request.snapshot })
 }
 
-/// A request for a watch on the wire.
+/// Converts a watch request to protobuf.
 pub fn watch_request_to_wire(request: &WatchRequest) -> v1::WatchRequest {
     let keys = match &request.keys {
         WatchKeys::All => None,
@@ -94,7 +94,7 @@ fn event_from_wire(event: v1::WatchEvent) -> Result<WatchEvent> {
         Some(Kind::Put(value)) => WatchKind::Put(value_from_wire(value)?),
         Some(Kind::Removed(cause)) => WatchKind::Removed(cause_from_wire(cause)?),
         Some(Kind::Reset(_)) => WatchKind::Reset,
-        None => return Err(bad("a watch's event says nothing")),
+        None => return Err(bad("a watch event has no kind")),
     };
     Ok(WatchEvent {
         partition: PartitionId(event.partition),
@@ -105,7 +105,7 @@ fn event_from_wire(event: v1::WatchEvent) -> Result<WatchEvent> {
     })
 }
 
-/// A message on the wire.
+/// Converts a watch message to protobuf.
 pub fn watch_message_to_wire(message: WatchMessage) -> v1::WatchMessage {
     v1::WatchMessage {
         events: message.events.into_iter().map(event_to_wire).collect(),
@@ -114,10 +114,10 @@ pub fn watch_message_to_wire(message: WatchMessage) -> v1::WatchMessage {
     }
 }
 
-/// A message from the wire.
+/// Converts a watch message from protobuf.
 ///
 /// # Errors
-/// `InvalidRequest`, `InvalidToken`: the peer speaks otherwise than this client.
+/// `InvalidRequest` or `InvalidToken` when the peer uses a format that this client does not know.
 pub fn watch_message_from_wire(message: v1::WatchMessage) -> Result<WatchMessage> {
     Ok(WatchMessage {
         events: message.events.into_iter().map(event_from_wire).collect::<Result<Vec<_>>>()?,
@@ -126,12 +126,12 @@ pub fn watch_message_from_wire(message: v1::WatchMessage) -> Result<WatchMessage
     })
 }
 
-/// An entry of a copy on the wire.
+/// Converts an entry of a local map replica to protobuf.
 pub fn local_entry_to_wire(found: LocalEntry) -> v1::GetLocalReply {
     v1::GetLocalReply { entry: found.entry.map(stored_to_wire), revision: found.revision }
 }
 
-/// An entry of a copy from the wire.
+/// Converts an entry of a local map replica from protobuf.
 ///
 /// # Errors
 /// `InvalidRequest`.

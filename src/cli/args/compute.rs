@@ -12,16 +12,16 @@ Example:
 pub struct TaskArgs {
     /// The task's registered name
     pub name: String,
-    /// The key beside which it runs
+    /// The key whose partition runs the task
     #[arg(long, allow_hyphen_values = true)]
     pub key: String,
-    /// What the task is given, as JSON
+    /// The task's input, as JSON
     #[arg(long, default_value = "null", allow_hyphen_values = true)]
     pub payload: String,
-    /// A number to cancel it by, from elsewhere [default: none]
+    /// An id for cancelling the task from another client [default: none]
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     pub id: u64,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -36,16 +36,16 @@ Example:
 pub struct BroadcastArgs {
     /// The partition task's registered name
     pub name: String,
-    /// What each partition's handler is given, as JSON
+    /// The input for each partition's handler, as JSON
     #[arg(long, default_value = "null", allow_hyphen_values = true)]
     pub payload: String,
-    /// Time for all of it, in seconds
+    /// Overall timeout in seconds
     #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=60))]
     pub within: u32,
-    /// A number to cancel it by [default: drawn at random and printed]
+    /// An id for cancelling the broadcast [default: random, and printed]
     #[arg(long)]
     pub id: Option<u64>,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -58,7 +58,7 @@ pub enum JobCommand {
     /// Show a job task
     #[command(after_help = "Example:\n  keystead job status 1a2b00c3d4e5f607")]
     Status(JobArgs),
-    /// Ask a job task to end
+    /// Request cancellation of a job task
     #[command(after_help = "Example:\n  keystead job cancel 1a2b00c3d4e5f607")]
     Cancel(JobArgs),
 }
@@ -69,19 +69,19 @@ pub enum JobCommand {
 pub struct JobStartArgs {
     /// The job task's registered name
     pub name: String,
-    /// The key beside whose partition's leader it runs
+    /// The key whose partition leader runs the job
     #[arg(long, allow_hyphen_values = true)]
     pub key: String,
-    /// What it is given, as JSON
+    /// The job's input, as JSON
     #[arg(long, default_value = "null", allow_hyphen_values = true)]
     pub payload: String,
-    /// How long it may take in all, in seconds
+    /// Overall time limit in seconds
     #[arg(long, default_value_t = 3600, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub time: u32,
-    /// Wait for its end, with a line of progress, and print its answer
+    /// Wait for the job to finish, show its progress and print its result
     #[arg(long)]
     pub wait: bool,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -92,7 +92,7 @@ pub struct JobArgs {
     /// The job's id, as `job start` and `jobs` print it
     #[arg(value_parser = job_id)]
     pub id: crate::types::JobId,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -105,24 +105,24 @@ fn job_id(text: &str) -> Result<crate::types::JobId, String> {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  keystead jobs --json")]
 pub struct JobsArgs {
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
 
-/// How long a scatter may take, and what it may lack.
+/// Options shared by all scatters.
 #[derive(Clone, Debug, Args)]
 pub struct ScatterOptions {
-    /// Time for all of it, in seconds
+    /// Overall timeout in seconds
     #[arg(long, default_value_t = 600, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=600))]
     pub within: u32,
-    /// Take an answer that lacks partitions; they are named, and the exit status is 1
+    /// Accept a result that is missing partitions; they are reported, and the exit status is 1
     #[arg(long)]
     pub partial: bool,
-    /// A number to cancel it by [default: drawn at random and printed]
+    /// An id for cancelling the scatter [default: random, and printed]
     #[arg(long)]
     pub id: Option<u64>,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -137,10 +137,10 @@ Example:
 pub struct ScatterArgs {
     /// The scatter's registered name
     pub name: String,
-    /// What its steps are given, as JSON
+    /// The input for its steps, as JSON
     #[arg(long, default_value = "null", allow_hyphen_values = true)]
     pub payload: String,
-    /// How.
+    /// Scatter options.
     #[command(flatten)]
     pub options: ScatterOptions,
 }
@@ -151,13 +151,13 @@ pub struct ScatterArgs {
 pub struct WordCountArgs {
     /// The map whose values are counted
     pub map: String,
-    /// How many words are shown, the most frequent first
+    /// Number of words to show, most frequent first
     #[arg(long, default_value_t = 20)]
     pub top: u32,
-    /// A map that takes the counts of all words; created if there is none
+    /// A map to store all word counts in; created if it does not exist
     #[arg(long, value_name = "MAP")]
     pub into: Option<String>,
-    /// How.
+    /// Scatter options.
     #[command(flatten)]
     pub options: ScatterOptions,
 }
@@ -168,13 +168,13 @@ pub struct WordCountArgs {
 pub struct TopKArgs {
     /// The map
     pub map: String,
-    /// How many entries
+    /// Number of entries to show
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub k: u32,
-    /// The field of JSON or MessagePack values that holds the number, with dots between names
+    /// Dot-separated path of the numeric field in JSON or MessagePack values
     #[arg(long)]
     pub field: Option<String>,
-    /// How.
+    /// Scatter options.
     #[command(flatten)]
     pub options: ScatterOptions,
 }
@@ -183,9 +183,9 @@ pub struct TopKArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  keystead cancel 4711")]
 pub struct CancelArgs {
-    /// The id that it was submitted under
+    /// The submission's id
     pub id: u64,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }

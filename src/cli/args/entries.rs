@@ -11,10 +11,10 @@ use std::time::Duration;
 /// When a write is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Ack {
-    /// On disk at a majority of the partition's replicas
+    /// On disk at a quorum of the partition's replicas
     #[default]
     MajorityFsync,
-    /// The leader has it; it may be lost
+    /// Accepted by the leader; may be lost
     Accepted,
 }
 
@@ -33,7 +33,7 @@ pub enum Fresh {
     /// Sees every write acknowledged before the read began
     #[default]
     Linearizable,
-    /// From the asked peer's own replica, without asking others; may be old
+    /// Served by the contacted peer's own replica; may be stale
     Local,
 }
 
@@ -46,10 +46,10 @@ impl From<Fresh> for ReadLevel {
     }
 }
 
-/// What decides where an entry lives.
+/// The affinity option, which determines an entry's slot.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Affinity {
-    /// What decides where the key lives, instead of the key; all that ask for it must name the same
+    /// Place the entry by this text instead of its key; every access must use the same affinity
     #[arg(long, allow_hyphen_values = true)]
     pub affinity: Option<String>,
 }
@@ -70,25 +70,25 @@ impl Affinity {
 pub struct PutArgs {
     /// The map
     pub map: String,
-    /// The key; what stands in {braces} decides where it lives
+    /// The key; a tag in {braces} determines its slot
     #[arg(allow_hyphen_values = true)]
     pub key: String,
-    /// The value, as text; encoded as the map's codec wants it
+    /// The value as text; it is encoded with the map's codec
     #[arg(allow_hyphen_values = true)]
     pub value: String,
-    /// How long the entry lives, such as 90s or 10m; 0s: for good [default: as the map says]
+    /// Time to live, such as 90s or 10m; 0s never expires [default: the map's]
     #[arg(long, value_name = "TIME", value_parser = crate::config::parse_duration)]
     pub ttl: Option<Duration>,
-    /// What must hold.
+    /// Conditions on the current entry.
     #[command(flatten)]
     pub conditions: Conditions,
     /// When the write is acknowledged
     #[arg(long, value_enum, default_value_t)]
     pub ack: Ack,
-    /// Where it lives.
+    /// The affinity option.
     #[command(flatten)]
     pub affinity: Affinity,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -106,13 +106,13 @@ pub struct TouchArgs {
     /// The key
     #[arg(allow_hyphen_values = true)]
     pub key: String,
-    /// How long the entry lives from now on; 0s: for good [default: as the map says]
+    /// New time to live, counted from now; 0s never expires [default: the map's]
     #[arg(long, value_name = "TIME", value_parser = crate::config::parse_duration)]
     pub ttl: Option<Duration>,
-    /// Where it lives.
+    /// The affinity option.
     #[command(flatten)]
     pub affinity: Affinity,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -126,19 +126,19 @@ pub struct KeyArgs {
     /// The key
     #[arg(allow_hyphen_values = true)]
     pub key: String,
-    /// Read the asked peer's copy of a replicated map
+    /// Read from the contacted peer's replica of a replicated map
     #[arg(long, conflicts_with = "affinity")]
     pub local: bool,
-    /// With --local: wait until the copy is of this revision, that of a write of one's own, say
+    /// With --local: wait until the replica has reached this revision, for example to read your own write
     #[arg(long, value_name = "REVISION", requires = "local", default_value_t = 0)]
     pub at_least: u64,
     /// How fresh the value must be
     #[arg(long, value_enum, default_value_t)]
     pub read: Fresh,
-    /// Where it lives.
+    /// The affinity option.
     #[command(flatten)]
     pub affinity: Affinity,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -152,16 +152,16 @@ pub struct DeleteArgs {
     /// The key
     #[arg(allow_hyphen_values = true)]
     pub key: String,
-    /// What must hold.
+    /// Conditions on the current entry.
     #[command(flatten)]
     pub conditions: Conditions,
     /// When the deletion is acknowledged
     #[arg(long, value_enum, default_value_t)]
     pub ack: Ack,
-    /// Where it lives.
+    /// The affinity option.
     #[command(flatten)]
     pub affinity: Affinity,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -175,16 +175,16 @@ pub struct IncrArgs {
     /// The key
     #[arg(allow_hyphen_values = true)]
     pub key: String,
-    /// What to add
+    /// The amount to add
     #[arg(default_value_t = 1, allow_hyphen_values = true)]
     pub delta: i64,
     /// When the sum is acknowledged
     #[arg(long, value_enum, default_value_t)]
     pub ack: Ack,
-    /// Where it lives.
+    /// The affinity option.
     #[command(flatten)]
     pub affinity: Affinity,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }

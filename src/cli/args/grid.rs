@@ -1,21 +1,19 @@
-//! Options of the commands that ask about the grid itself.
+//! Options of the commands that inspect the grid.
 
 use super::{Affinity, Connection};
 use clap::Args;
 
 /// `members`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-TASKS are those that the member's program registered, the first two of them; --json shows all.
-
-Example:
-  keystead members --json
-  keystead members --wait 120    # after a restart: until the next peer may be restarted")]
+#[command(
+    after_help = "TASKS lists the first two tasks that the member has registered; --json shows all.\n\nExample:\n  keystead \
+     members --json\n  keystead members --wait 120    # after a restart: until the next peer may be restarted"
+)]
 pub struct MembersArgs {
-    /// First wait until every member is there and has caught up, at most for so many seconds
+    /// First wait up to this many seconds until every member is reachable and caught up
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub wait: Option<u32>,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -31,7 +29,7 @@ Exit status: 0 when all is well, 1 when something needs attention.
 Example:
   keystead doctor || keystead doctor --json | jq '.findings[].what'")]
 pub struct DoctorArgs {
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -40,7 +38,7 @@ pub struct DoctorArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  keystead partitions --json")]
 pub struct PartitionsArgs {
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -52,10 +50,10 @@ pub struct ExplainArgs {
     /// The key
     #[arg(allow_hyphen_values = true)]
     pub key: String,
-    /// Where it lives.
+    /// The affinity option.
     #[command(flatten)]
     pub affinity: Affinity,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }

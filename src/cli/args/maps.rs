@@ -25,22 +25,22 @@ pub struct CreateMapArgs {
     /// Schema version of its values
     #[arg(long, default_value_t = 0)]
     pub schema: u32,
-    /// How long an entry lives if its write names no time, such as 90s or 10m [default: it stays]
+    /// Default time to live of entries, such as 90s or 10m [default: no expiry]
     #[arg(long, value_name = "TIME", value_parser = crate::config::parse_duration)]
     pub ttl: Option<Duration>,
-    /// Entries that the map may hold [default: any number]
+    /// Maximum number of entries [default: unlimited]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub max_entries: Option<u64>,
-    /// Bytes of keys and values that the map may hold, such as 64MiB [default: any number]
+    /// Maximum total size of keys and values, such as 64MiB [default: unlimited]
     #[arg(long, value_name = "SIZE", value_parser = crate::config::parse_size)]
     pub max_bytes: Option<u64>,
-    /// What makes room at a limit: none, lru or lfu; with none a write is refused
+    /// Eviction policy at a limit: none, lru or lfu; with none, writes are refused
     #[arg(long, value_name = "HOW", default_value = "none", value_parser = eviction)]
     pub eviction: Eviction,
-    /// Keep a copy of the map on every peer, to read from
+    /// Keep a replica of the map on every peer, for local reads
     #[arg(long)]
     pub replicated: bool,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -48,53 +48,52 @@ pub struct CreateMapArgs {
 fn key_codec(text: &str) -> Result<KeyCodec, String> {
     let all = [KeyCodec::Bytes, KeyCodec::Utf8, KeyCodec::I64];
     let named = all.into_iter().find(|codec| codec.name() == text);
-    named.ok_or_else(|| format!("\"{text}\" is none of bytes, utf8 and i64"))
+    named.ok_or_else(|| format!("\"{text}\" is not one of bytes, utf8 and i64"))
 }
 
 fn value_codec(text: &str) -> Result<ValueCodec, String> {
     let named = (0..=u8::MAX).map_while(ValueCodec::from_number).find(|codec| codec.name() == text);
-    named.ok_or_else(|| format!("\"{text}\" is none of bytes, utf8, json, msgpack and i64"))
+    named.ok_or_else(|| format!("\"{text}\" is not one of bytes, utf8, json, msgpack and i64"))
 }
 
 fn eviction(text: &str) -> Result<Eviction, String> {
     let named = [Eviction::None, Eviction::Lru, Eviction::Lfu].into_iter().find(|eviction| eviction.name() == text);
-    named.ok_or_else(|| format!("\"{text}\" is none of none, lru and lfu"))
+    named.ok_or_else(|| format!("\"{text}\" is not one of none, lru and lfu"))
 }
 
 /// `watch`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Each change comes once, in order for each key, also when peers fail. With --tokens the place behind
-each message is printed; --from goes on there. The history is bounded: a watch that went on too late
-fails with KS7001; with --snapshot it prints `reset` and the entries that are there instead.
-
-Example:
-  keystead watch orders --prefix 2026- --snapshot")]
+#[command(
+    after_help = "Each change is delivered once, in order per key, even if peers fail. --tokens prints the position after each \
+     message, and --from resumes there. The history is bounded: a watch that resumes too late fails with KS7001, \
+     or, with --snapshot, prints `reset` and the current entries.\n\nExample:\n  keystead watch orders --prefix \
+     2026- --snapshot"
+)]
 pub struct WatchArgs {
     /// The map
     pub map: String,
     /// Only this key
     #[arg(long, conflicts_with = "prefix", allow_hyphen_values = true)]
     pub key: Option<String>,
-    /// Only keys that start so
+    /// Only keys with this prefix
     #[arg(long, allow_hyphen_values = true)]
     pub prefix: Option<String>,
-    /// What decides where the keys live, if their writes named it
+    /// The affinity that the keys were written with, if any
     #[arg(long, allow_hyphen_values = true)]
     pub affinity: Option<String>,
-    /// Go on behind this token
+    /// Resume after this token
     #[arg(long, value_name = "TOKEN")]
     pub from: Option<String>,
-    /// Begin with the entries that are there
+    /// Start with the existing entries
     #[arg(long)]
     pub snapshot: bool,
-    /// Print the token behind each message, too
+    /// Also print the token after each message
     #[arg(long)]
     pub tokens: bool,
-    /// End behind the message in which so many events have come
+    /// Exit after the message that reaches this many events
     #[arg(long, value_name = "EVENTS")]
     pub count: Option<u64>,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }

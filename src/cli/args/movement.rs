@@ -15,38 +15,37 @@ pub struct RemoveArgs {
     /// The member's name or id
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub member: String,
-    /// Return at once
+    /// Return immediately
     #[arg(long)]
     pub no_wait: bool,
-    /// Give up waiting after so many seconds; the removal goes on
+    /// Stop waiting after this many seconds; the removal continues
     #[arg(long, default_value_t = 600, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(0..=86_400))]
     pub within: u32,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
 
 /// `drain`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-The command waits until the member holds nothing, unless no other peer is left to take it.
-
-Example:
-  keystead drain n2 && systemctl stop keystead")]
+#[command(
+    after_help = "Waits until the member holds no replicas. Fails if no other peer can take them.\n\nExample:\n  keystead drain \
+     n2 && systemctl stop keystead"
+)]
 pub struct DrainArgs {
     /// The member's name or id
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub member: String,
-    /// Let the member hold its share again
+    /// Cancel the drain, so that the member holds replicas again
     #[arg(long)]
     pub undo: bool,
-    /// Return at once
+    /// Return immediately
     #[arg(long)]
     pub no_wait: bool,
-    /// Give up waiting after so many seconds; the drain goes on
+    /// Stop waiting after this many seconds; the drain continues
     #[arg(long, default_value_t = 600, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(0..=86_400))]
     pub within: u32,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -54,13 +53,13 @@ pub struct DrainArgs {
 /// `rebalance`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RebalanceCommand {
-    /// Show what would move if peers came or went; nothing is changed
+    /// Preview the moves that adding or removing peers would cause; nothing is changed
     Plan(Box<PlanArgs>),
-    /// Show what moves, from where to where, how far, and why
+    /// Show the current moves with source, target, progress and reason
     Status(RebalanceStatusArgs),
-    /// Let no move begin, and copying for those under way stand still
+    /// Start no new moves, and suspend the transfers in flight
     Pause(PauseArgs),
-    /// Let data move again
+    /// Resume data movement
     Resume(RebalanceArgs),
 }
 
@@ -68,29 +67,28 @@ pub enum RebalanceCommand {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Example:\n  keystead rebalance status --watch")]
 pub struct RebalanceStatusArgs {
-    /// Show it anew every second
+    /// Refresh every second
     #[arg(long)]
     pub watch: bool,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
 
 /// `rebalance pause`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-What a lost peer held is created anew all the same, unless --repairs-too is given.
-
-Example:
-  keystead rebalance pause --by ann")]
+#[command(
+    after_help = "Lost replicas are still re-created, unless --repairs-too is given.\n\nExample:\n  keystead rebalance pause \
+     --by ann"
+)]
 pub struct PauseArgs {
-    /// Who asks, shown to the others
+    /// Your name, shown to other operators
     #[arg(long, value_name = "NAME", env = "USER", default_value = "somebody")]
     pub by: String,
-    /// Let also wait what brings back lost replicas
+    /// Also pause the re-creation of lost replicas
     #[arg(long)]
     pub repairs_too: bool,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -99,7 +97,7 @@ pub struct PauseArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Example:\n  keystead rebalance resume")]
 pub struct RebalanceArgs {
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }

@@ -1,4 +1,4 @@
-//! Options of the commands that start peers, and of the one that measures them.
+//! Options of `start`, `dev`, `demo` and `bench`.
 
 use super::Connection;
 use clap::Args;
@@ -18,16 +18,16 @@ pub struct DemoArgs {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
-    /// Leave out rows that are broken, and count them
+    /// Skip and count malformed rows
     #[arg(long)]
     pub skip_bad: bool,
-    /// Events per second; 0 is as fast as it can, with a pause until the joined peer leads its part
+    /// Events per second; 0 is unthrottled, with a pause until the joining peer leads its share of partitions
     #[arg(long, default_value_t = 2000)]
     pub rate: u64,
-    /// Seed of the made-up events
+    /// Seed for the generated events
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// How many events are made up
+    /// Number of events to generate
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub events: u64,
 }
@@ -40,36 +40,34 @@ While it runs, type: kill N, start N, add, load RATE, quit.
 Example:
   keystead dev --load 500")]
 pub struct DevArgs {
-    /// Writes and reads a second to begin with
+    /// Initial rate of writes and reads per second
     #[arg(long, value_name = "RATE", default_value_t = 0)]
     pub load: u32,
-    /// Print a JSON object per look
+    /// Print a JSON object at each refresh
     #[arg(long)]
     pub json: bool,
 }
 
 /// `start`. Every option can also come from a `KEYSTEAD_*` variable or from the file.
 #[derive(Clone, Debug, Default, Args)]
-#[command(after_help = "\
-An option beats a variable (KEYSTEAD_LISTEN and so on) beats the file. The log goes to standard error;
-RUST_LOG=warn makes it short.
-
-Example, three peers on one machine:
-  S=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403
-  keystead start --name n1 --listen 127.0.0.1:7401 --seeds $S &
-  keystead start --name n2 --listen 127.0.0.1:7402 --seeds $S &
-  keystead start --name n3 --listen 127.0.0.1:7403 --seeds $S &")]
+#[command(
+    after_help = "Options override environment variables (KEYSTEAD_LISTEN and so on), which override the file. The log goes to \
+     standard error; RUST_LOG=warn reduces it.\n\nExample, three peers on one machine:\n  \
+     S=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403\n  keystead start --name n1 --listen 127.0.0.1:7401 --seeds $S \
+     &\n  keystead start --name n2 --listen 127.0.0.1:7402 --seeds $S &\n  keystead start --name n3 --listen \
+     127.0.0.1:7403 --seeds $S &"
+)]
 pub struct StartArgs {
     /// The peer's name, for people [default: from its address, as n7401 or n7401-10.0.0.5]
     #[arg(long)]
     pub name: Option<String>,
-    /// Where clients and peers are listened for; port 0 takes a free one [default: 127.0.0.1:7401]
+    /// Listen address for clients and peers; port 0 picks a free port [default: 127.0.0.1:7401]
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// Where others reach the peer [default: where it listens]
+    /// Address advertised to clients and peers [default: the listen address]
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Option<String>,
-    /// Where /healthz, /readyz and /metrics are served [default: nowhere]
+    /// Address for /healthz, /readyz and /metrics [default: disabled]
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
     /// Addresses to find the grid by, in any order; a name stands for all its addresses
@@ -86,26 +84,26 @@ pub struct StartArgs {
     /// Replicas per partition of a new grid [default: 3]
     #[arg(long)]
     pub replicas: Option<u32>,
-    /// Where rows are kept besides RAM: sled, memory or fjall (where built in) [default: sled]
+    /// Storage backend: sled, memory or fjall (if compiled in) [default: sled]
     #[arg(long, value_parser = backend)]
     pub backend: Option<crate::config::Backend>,
-    /// RAM for the state, such as 256MiB; with sled, values beyond it are served from disk, with
-    /// memory, writes beyond it are refused [default: no limit]
+    /// RAM limit for the state, such as 256MiB; beyond it, sled serves values from disk and the memory backend refuses
+    /// writes [default: no limit]
     #[arg(long, value_name = "SIZE")]
     pub memory_limit: Option<String>,
-    /// The zone that the peer stands in
+    /// The peer's zone
     #[arg(long)]
     pub zone: Option<String>,
     /// The peer's share of partitions, relative to the others' [default: 1]
     #[arg(long)]
     pub weight: Option<u32>,
-    /// Allow an address that is open to the network although nothing is encrypted
+    /// Allow a network-reachable address even though traffic is not encrypted
     #[arg(long)]
     pub insecure: bool,
     /// Stop when standard input ends; for programs that start peers
     #[arg(long, hide = true)]
     pub exit_with_parent: bool,
-    /// The address that connections to other peers come from, for whoever stands between them
+    /// Source address for connections to other peers, so that a proxy can identify them
     #[arg(long, hide = true, value_name = "IP")]
     pub connect_from: Option<std::net::IpAddr>,
     /// A TOML file with these options [default: none]
@@ -121,27 +119,27 @@ Example:
   keystead bench --load task --keys 200 --buckets 168
   keystead bench --load pipeline --ops 20000000 --keys 100000")]
 pub struct BenchArgs {
-    /// Operations in all
+    /// Total number of operations
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub ops: u64,
-    /// Operations in flight at once
+    /// Concurrent operations
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub concurrency: u32,
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, default_value_t = 100, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(0..=524_288))]
     pub value_size: u32,
-    /// How many of a hundred operations are linearizable reads
+    /// Percentage of operations that are linearizable reads
     #[arg(long, default_value_t = 0, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     pub reads: u32,
-    /// Different keys
+    /// Number of distinct keys
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     pub keys: u64,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }
 
-/// Its error without the code: the whole line gets one.
+/// Parses a backend name. The error omits its code, because the usage message adds one.
 fn backend(text: &str) -> Result<crate::config::Backend, String> {
     text.parse().map_err(|error: crate::error::Error| error.what)
 }

@@ -5,16 +5,15 @@ use clap::Args;
 
 /// `rebalance plan`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Nothing is changed. Without --add, --drain and --remove it shows what the grid has still to do.
-
-Example:
-  keystead rebalance plan --add 2 --zone b")]
+#[command(
+    after_help = "Nothing is changed. Without --add, --drain or --remove, shows the moves that are still pending.\n\nExample:\n  \
+     keystead rebalance plan --add 2 --zone b"
+)]
 pub struct PlanArgs {
-    /// Imagine so many new peers
+    /// Assume N new peers
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub add: Option<u32>,
-    /// The zone of the new peers; several, with commas between, are taken in turns
+    /// The zone of the new peers; a comma-separated list is assigned round-robin
     #[arg(
         long,
         value_name = "ZONE[,..]",
@@ -26,16 +25,16 @@ pub struct PlanArgs {
     /// The weight of each new peer
     #[arg(long, requires = "add", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub weight: u32,
-    /// Imagine that a member, by name or id, is drained; may be given more than once
+    /// Assume that a member, by name or id, is drained; may be repeated
     #[arg(long, value_name = "MEMBER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub drain: Vec<String>,
-    /// Imagine that a member, by name or id, is removed; may be given more than once
+    /// Assume that a member, by name or id, is removed; may be repeated
     #[arg(long, value_name = "MEMBER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub remove: Vec<String>,
-    /// List so many of the moves, in the order in which they would begin; --json lists them all
+    /// List the first N moves, in the order in which they would start; --json lists all
     #[arg(long, value_name = "N", default_value_t = 10)]
     pub moves: usize,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }

@@ -5,21 +5,19 @@ use clap::Args;
 
 /// `recover`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Without --accept-data-loss nothing is changed: the command shows which partitions have lost most of their
-replicas, what is left of them, and which members would be removed. It refuses while those may come back.
-
-Example:
-  keystead recover
-  keystead recover --accept-data-loss")]
+#[command(
+    after_help = "Without --accept-data-loss nothing is changed: the command shows which partitions have lost their quorum, what \
+     is left of them, and which members would be removed. It refuses to recover while those members may still \
+     return.\n\nExample:\n  keystead recover\n  keystead recover --accept-data-loss"
+)]
 pub struct RecoverArgs {
-    /// Go on with what is left; newer writes are lost, and so are the missing members, for good
+    /// Recover from the surviving replicas; newer writes are lost and the missing members are permanently removed
     #[arg(long)]
     pub accept_data_loss: bool,
-    /// Give up waiting after so many seconds; run it again to go on
+    /// Stop waiting after this many seconds; run the command again to resume
     #[arg(long, default_value_t = 120, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(0..=86_400))]
     pub within: u32,
-    /// Where and how.
+    /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
 }

@@ -1,4 +1,4 @@
-//! What both modes of the demo share: the setting of a run, the kill and the join on its way, and its outcomes.
+//! Code shared by both demo modes: a run's inputs, the kill and the join during it, and its outcomes.
 
 use super::event::Event;
 use super::readings::StateReads;
@@ -11,55 +11,55 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The victim is chosen at this share of the events, in percent, so that the kill need not wait.
+/// The victim is chosen at this percentage of the events, so that choosing does not delay the kill.
 const CHOOSE_PERCENT: usize = 35;
-/// The kill is at this share of the events, in percent.
+/// The victim is killed at this percentage of the events.
 const KILL_PERCENT: usize = 40;
-/// Another peer joins at this share of the events, in percent.
+/// Another peer joins at this percentage of the events.
 const JOIN_PERCENT: usize = 50;
-/// Without a rate the input pauses at this share of the events, in percent, ...
+/// Without a rate, the input pauses at this percentage of the events.
 pub(super) const PAUSE_PERCENT: usize = 60;
-/// ... until the joined peer leads one of so many partitions, ...
+/// The pause ends when the joining peer leads one in this many partitions.
 const PAUSE_UNTIL_ONE_OF: usize = 5;
-/// ... but no longer than this.
+/// Maximum length of the pause.
 const PAUSE_AT_MOST: Duration = Duration::from_secs(60);
-/// Between two looks at who leads.
-const LOOK: Duration = Duration::from_millis(100);
+/// Interval between polls of the partition leaders.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The setting of a run.
+/// The inputs of a run.
 #[derive(Clone, Copy)]
 pub(super) struct Run<'a> {
     pub(super) client: &'a Client,
     pub(super) peers: &'a Peers,
     pub(super) events: &'a [Event],
-    /// Events per second; 0 is as fast as answers come.
+    /// Events per second; 0 is unthrottled.
     pub(super) rate: u64,
     pub(super) scenes: Scenes,
 }
 
-/// What came of one event. Times count from the first event's sending.
+/// The outcome of one event. Times are relative to when the first event was sent.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
     /// When it was sent, or released to the source.
     pub(super) sent: Duration,
-    /// When it was answered.
+    /// When its result arrived.
     pub(super) answered: Duration,
-    /// The answer.
+    /// The result.
     pub(super) total: Result<i64>,
-    /// The peer that computed it, as a key of [`Ran::names`].
+    /// The peer that computed it, as a key of [`RunResult::names`].
     pub(super) by: Option<u64>,
 }
 
 /// The kill.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Kill {
-    /// Who was killed.
+    /// The killed peer.
     pub(super) peer: String,
     /// How many partitions it led.
     pub(super) led: usize,
     /// How many partitions there are.
     pub(super) partitions: usize,
-    /// When, from the first event's sending.
+    /// Time of the kill, relative to the first event.
     pub(super) at: Duration,
     /// The victim's counters just before.
     pub(super) reads: StateReads,
@@ -70,28 +70,28 @@ pub(super) struct Kill {
 pub(super) struct Joiner {
     /// Its name.
     pub(super) peer: String,
-    /// When its process was started, from the first event's sending.
+    /// When its process was started, relative to the first event.
     pub(super) at: Duration,
 }
 
-/// When nothing was sent, so that the joined peer could take its part: from and to, from the first
-/// event's sending. Of no length where there was no pause.
+/// The interval, relative to the first event, in which the input paused to let the joining peer take over its share.
+/// Empty if there was no pause.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Pause {
     pub(super) from: Duration,
     pub(super) to: Duration,
-    /// Whether the joined peer led its part when the input went on.
+    /// Whether the joining peer led its share when the input resumed.
     pub(super) joiner_leads: bool,
 }
 
 impl Pause {
-    /// A time, as it would be without the pause.
+    /// Subtracts the pause from a time.
     pub(super) fn without(&self, at: Duration) -> Duration {
         at - at.min(self.to).saturating_sub(self.from)
     }
 }
 
-/// What came of sending the events.
+/// The results of sending the events.
 pub(super) struct Drive {
     /// One outcome for each event.
     pub(super) outcomes: Vec<Option<Outcome>>,
@@ -103,16 +103,16 @@ pub(super) struct Drive {
     pub(super) pause: Pause,
 }
 
-/// A drive, and what the grid holds after it.
-pub(super) struct Ran {
+/// A [`Drive`], and the grid's state after it.
+pub(super) struct RunResult {
     pub(super) drive: Drive,
-    /// The stored total for each of the final questions.
+    /// The stored total for each final query.
     pub(super) stored: Vec<Option<i64>>,
-    /// Outputs for an event that had one already.
+    /// Number of duplicate outputs.
     pub(super) repeated: u64,
     /// State reads of pipeline stages, which the counters of tasks do not include.
     pub(super) stage_reads: u64,
-    /// The peers' names, by what [`Outcome::by`] calls them.
+    /// Peer names, keyed by the ids in [`Outcome::by`].
     pub(super) names: BTreeMap<u64, String>,
 }
 
@@ -142,7 +142,7 @@ impl Run<'_> {
     }
 
     async fn until_sent(self, percent: usize, sent: &mut watch::Receiver<usize>) {
-        // A sender that has ended has sent everything, or failed and says so itself.
+        // A dropped sender has either sent everything or reports its own failure.
         drop(sent.wait_for(|sent| *sent >= self.events.len() * percent / 100).await);
     }
 
@@ -164,7 +164,7 @@ impl Run<'_> {
         Ok(Kill { peer, led, partitions: partitions.len(), at, reads })
     }
 
-    /// Waits until the joined peer leads its part. What keeps it from that, the figures tell.
+    /// Waits until the joining peer leads its share. If it never does, the figures report that.
     pub(super) async fn pause(self, began: Instant, joins: &mut watch::Receiver<Option<String>>) -> Pause {
         let from = began.elapsed();
         let joined = joins.wait_for(Option::is_some).await.ok().and_then(|joined| joined.clone());
@@ -176,7 +176,7 @@ impl Run<'_> {
             if joiner_leads {
                 break;
             }
-            clock::sleep(LOOK).await;
+            clock::sleep(POLL_INTERVAL).await;
         }
         Pause { from, to: began.elapsed(), joiner_leads }
     }

@@ -1,6 +1,5 @@
-//! What the grid must answer, computed in one place from the events alone. Shares nothing with
-//! the pipeline and the task but the question: here each customer keeps every sub-window there
-//! ever was, and the window is summed up anew.
+//! Computes the expected totals from the events alone. It shares no code with the pipeline or the task: it keeps every
+//! sub-window of every customer and sums the window from scratch.
 
 use super::event::{BUCKETS, Event};
 use std::collections::BTreeMap;
@@ -12,7 +11,7 @@ pub(super) struct Ledger<'a> {
 }
 
 impl<'a> Ledger<'a> {
-    /// Adds an event and gives the customer's total over the window that ends with it.
+    /// Adds an event and returns the customer's total over the window that ends with it.
     pub(super) fn add(&mut self, event: &'a Event) -> i64 {
         let own = self.customers.entry(&event.customer).or_default();
         *own.entry(event.bucket()).or_default() += event.pence;
@@ -20,7 +19,7 @@ impl<'a> Ledger<'a> {
     }
 }
 
-/// The expected answers, one for each event.
+/// The expected total for each event.
 #[cfg(test)]
 pub(super) fn totals(events: &[Event]) -> Vec<i64> {
     let mut ledger = Ledger::default();
@@ -45,7 +44,7 @@ mod tests {
             event("b", 1000, 5, 7),
             event("a", 1001, 0, -50),
             event("a", 1000 + week - 1, 0, 1),
-            // The first sub-window has just left, the second is the oldest one in.
+            // The first sub-window has just left the window; the second is now the oldest.
             event("a", 1000 + week, 0, 2),
             event("a", 1001 + week, 0, 0),
             event("b", 1000 + 2 * week, 0, 3),

@@ -1,4 +1,4 @@
-//! From outcomes to figures: rates, latencies, gaps. Pure.
+//! Computes rates, latencies and gaps from the outcomes. No I/O.
 
 use super::Mode;
 use super::drive::{Drive, Outcome};
@@ -9,17 +9,17 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The share of all events that the joined peer must answer as a leader, in percent.
+/// The percentage of all events that the joining peer must process as a leader.
 pub(super) const JOINER_PERCENT: f64 = 5.0;
 
-/// Everything that the demo found; `--json` prints it as it is.
+/// The demo's results, as printed by `--json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Figures {
     pub(super) mode: Mode,
-    /// Whether every answer agrees and no state was read over the network.
+    /// Whether every result is correct and no state was read over the network.
     pub(super) agrees: bool,
     pub(super) events: u64,
-    /// Rows of the input that were broken and left out.
+    /// Malformed input rows that were skipped.
     pub(super) skipped_rows: u64,
     pub(super) customers: u64,
     pub(super) answered: u64,
@@ -38,31 +38,30 @@ pub(super) struct Figures {
     pub(super) killed_at_s: f64,
     pub(super) joined: String,
     pub(super) joined_at_s: f64,
-    /// Events that the joined peer answered as a leader, in percent of all.
+    /// Percentage of all events that the joining peer processed as a leader.
     pub(super) joined_percent: f64,
-    /// Whether that is enough, or it led its part of the partitions while events were left. On a small input its
-    /// share of the events is a matter of chance.
+    /// Whether that percentage is sufficient, or the peer led its share of partitions before the input ended. On a
+    /// small input its share of the events is down to chance.
     pub(super) joiner_led: bool,
-    /// When the joined peer gave its first answer, from the first event's sending.
+    /// Time of the joining peer's first result, relative to the first event.
     pub(super) joined_first_answer_s: Option<f64>,
-    /// Events that each peer answered as a leader.
+    /// Events that each peer processed as a leader.
     pub(super) answers_by_peer: BTreeMap<String, u64>,
-    /// How long nothing was sent, so that the joined peer could take its part; the
-    /// rate and the longest gap are without it.
+    /// How long the input paused for the joining peer. The rate and the longest gap exclude this time.
     pub(super) waited_for_joiner_s: f64,
-    /// The longest time between two answers, one after the other, after the kill.
+    /// The longest time between two consecutive results after the kill.
     pub(super) longest_gap_after_kill_ms: f64,
-    /// The longest time that an event sent or unanswered after the kill waited for its answer.
+    /// The highest latency of an event that was in flight at the kill or sent after it.
     pub(super) slowest_after_kill_ms: f64,
-    /// Rows of state that were read over the network; `None`: a peer did not say.
+    /// State rows read over the network; `None` if a peer did not report its counter.
     pub(super) state_reads_over_network: Option<u64>,
-    /// The same, locally; what the killed peer read is in it as of just before the kill.
+    /// State rows read locally, including the killed peer's count just before the kill.
     pub(super) state_reads_local: Option<u64>,
-    /// Sub-windows that the events read in all.
+    /// Total number of sub-windows that the events read.
     pub(super) state_reads_expected_by_a_remote_store: u64,
-    /// Answers in each whole second from the first event's sending.
+    /// Results in each whole second since the first event.
     pub(super) answers_by_second: Vec<u64>,
-    /// The first error that an event got instead of an answer.
+    /// The first error that an event received.
     pub(super) first_failure: Option<String>,
 }
 
@@ -80,7 +79,7 @@ pub(super) fn figures(
     waits.sort_unstable();
     let kill = &drive.kill;
     let seconds = ends.last().map_or(0.0, Duration::as_secs_f64);
-    // As if there had been no pause.
+    // Exclude the pause.
     let steady: Vec<Duration> = ends.iter().map(|end| drive.pause.without(*end)).collect();
     let sending = steady.last().map_or(0.0, Duration::as_secs_f64);
     let waited = outcomes.iter().filter(|outcome| outcome.answered >= kill.at);
@@ -133,7 +132,7 @@ pub(super) fn figures(
     }
 }
 
-/// When answers came, ascending; an error is no answer.
+/// Completion times of the successful events, ascending.
 pub(super) fn answer_times(outcomes: &[&Outcome]) -> Vec<Duration> {
     let answered = outcomes.iter().filter(|outcome| outcome.total.is_ok());
     let mut ends: Vec<Duration> = answered.map(|outcome| outcome.answered).collect();
@@ -151,7 +150,7 @@ pub(super) fn counts(times: &[Duration], step: Duration) -> Vec<u64> {
     counts
 }
 
-/// The longest time without an answer from `from` on: from it to the first answer, or between two.
+/// The longest time without a result after `from`, including the wait for the first one.
 fn longest_gap(ends: &[Duration], from: Duration) -> Duration {
     let after = ends.iter().copied().filter(|end| *end >= from);
     let mut last = from;
@@ -163,7 +162,7 @@ fn longest_gap(ends: &[Duration], from: Duration) -> Duration {
     longest
 }
 
-/// The smallest value that so many per mille of the values do not exceed.
+/// The nearest-rank quantile, given in per mille.
 fn quantile(sorted: &[Duration], per_mille: usize) -> Duration {
     let rank = (sorted.len() * per_mille).div_ceil(1000).max(1);
     sorted.get(rank - 1).copied().unwrap_or_default()

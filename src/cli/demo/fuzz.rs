@@ -24,7 +24,7 @@ fn csv_file() {
             }
             Err(error) => {
                 assert_eq!(error.code, Code::InvalidRequest);
-                // Without the broken rows it is read, unless it is no such table at all.
+                // Skipping malformed rows makes the file readable, unless it is not an invoice table at all.
                 let skipped = read(input, true, Mode::Tasks).map(|found| found.skipped > 0);
                 assert!(skipped != Ok(false), "a file with broken rows has some: {error}");
                 error.what

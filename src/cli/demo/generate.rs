@@ -1,23 +1,23 @@
-//! Makes card transactions when no input is named. In: a number and a seed. Out: events in time
-//! order; the same seed gives the same events with every version of this program.
+//! Generates card transactions in time order when no input file is given. A seed yields the same events in every
+//! version of this program.
 
 use super::event::Event;
 
-/// Cards that may be used; few of them are used most.
+/// Number of cards. Usage is skewed towards a few of them.
 const CARDS: u64 = 2_000;
-/// When the year begins that the events are from: 2025-01-01 00:00:00 UTC.
+/// Start of the year that the events fall in: 2025-01-01 00:00:00 UTC.
 const YEAR_START_S: i64 = 1_735_689_600;
 const YEAR_SECONDS: u64 = 365 * 86_400;
-/// A card's purchases of one outing lie within so many seconds.
+/// A card's purchases in one outing lie within this many seconds.
 const OUTING_SECONDS: u64 = 3 * 86_400;
-/// Most purchases of one outing.
+/// Maximum number of purchases in one outing.
 const OUTING_MAX: u64 = 8;
-/// One in so many transactions is a refund.
+/// One in this many transactions is a refund.
 const REFUND_ONE_IN: u64 = 40;
 /// The largest amount, in pence.
 const AMOUNT_MAX: u64 = 25_000;
 
-/// SplitMix64 (Steele, Lea, Flood 2014): small, and its numbers will never change.
+/// SplitMix64 (Steele, Lea, Flood 2014): small, and its sequence is stable across versions.
 struct Numbers(u64);
 
 impl Numbers {
@@ -29,18 +29,18 @@ impl Numbers {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, all alike but for a bias below 2^-40 for the bounds used here.
+    /// A uniform number below `bound`. The bias is below 2^-40 for the bounds used here.
     fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number below `bound`, small ones far more often: the smallest of three.
+    /// A number below `bound`, skewed towards zero: the minimum of three draws.
     fn skewed(&mut self, bound: u64) -> u64 {
         self.below(bound).min(self.below(bound)).min(self.below(bound))
     }
 }
 
-/// So many transactions within a year, in time order.
+/// Generates `count` transactions within one year, in time order.
 pub(super) fn card_transactions(count: usize, seed: u64) -> Vec<Event> {
     let mut numbers = Numbers(seed);
     let mut drawn: Vec<(i64, u64, i64)> = Vec::with_capacity(count);

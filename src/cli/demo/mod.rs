@@ -27,13 +27,13 @@ mod reference_tests;
 mod retail_tests;
 
 use super::args::DemoArgs;
-use super::local::{FOUNDERS, Peers};
+use super::local::{BOOTSTRAP_PEERS, Peers};
 use super::output::{json, print};
 use super::signals::Signals;
 use crate::client::{Client, ClientConfig};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
-use drive::{Drive, Ran, Run};
+use drive::{Drive, Run, RunResult};
 use event::Event;
 use figures::Figures;
 use output::Output;
@@ -46,14 +46,13 @@ use std::path::Path;
 use std::time::Duration;
 use verify::{Answered, Verdict, judge};
 
-/// Time for one event, its retries through the failover included. Thousands of them wait at once, and a machine
-/// that is busy with other things answers a hundred a second: that makes the demo slow, and not wrong.
+/// Deadline for one event, including its retries during the failover. It is generous because thousands of events are in
+/// flight and a busy machine may process only a hundred per second, which must not fail the demo.
 const EVENT_DEADLINE: Duration = Duration::from_secs(120);
-/// How long the grid may take, once its peers are ready, until every partition has its replicas
-/// and a leader.
+/// Timeout, after the peers are ready, for every partition to get its replicas and a leader.
 const FORMED_WITHIN: Duration = Duration::from_secs(60);
-/// Pause between two looks at the partitions.
-const LOOK: Duration = Duration::from_millis(100);
+/// Interval between polls of the partitions.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How the grid computes the totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
@@ -66,11 +65,11 @@ pub(super) enum Mode {
     Tasks,
 }
 
-/// Runs the demo; what it prints goes to `out`.
+/// Runs the demo and writes its output to `out`.
 ///
 /// # Errors
-/// What keeps the demo from running, `ShuttingDown` when it is interrupted, and `Internal` when
-/// the grid's answers do not all agree.
+/// Any error that prevents the run, `ShuttingDown` if it is interrupted, and `Internal` if the grid's results differ
+/// from the expected ones.
 pub(super) async fn demo(args: &DemoArgs, mode: Mode, out: &mut (dyn Write + Send)) -> Result<()> {
     let file = args.input.as_deref().map(InputFile::open).transpose()?;
     let Input { events, skipped } = events(args, file.as_ref(), mode)?;
@@ -82,7 +81,7 @@ pub(super) async fn demo(args: &DemoArgs, mode: Mode, out: &mut (dyn Write + Sen
         signal = signals.wait() => Err(stopped_by(signal)),
         ran = Box::pin(run(&peers, &events, file.as_ref().map(InputFile::path), args, mode)) => ran,
     };
-    let last_words = ran.as_ref().map(|(drive, ..)| peers.last_words(&drive.joiner.peer)).unwrap_or_default();
+    let log_tail = ran.as_ref().map(|(drive, ..)| peers.log_tail(&drive.joiner.peer)).unwrap_or_default();
     peers.stop();
     let (drive, mut figures, ring) = ran?;
     figures.skipped_rows = skipped;
@@ -93,15 +92,16 @@ pub(super) async fn demo(args: &DemoArgs, mode: Mode, out: &mut (dyn Write + Sen
     show(args, &drive, &figures, out)?;
     match (figures.agrees, figures.joiner_led) {
         (true, true) => Ok(()),
-        (true, false) => Err(too_little(&figures, &last_words)),
+        (true, false) => Err(joiner_led_too_little(&figures, &log_tail)),
         (false, _) => Err(disagreement(&figures)),
     }
 }
 
-fn too_little(figures: &Figures, last_words: &str) -> Error {
+fn joiner_led_too_little(figures: &Figures, log_tail: &str) -> Error {
     let least = figures::JOINER_PERCENT;
     let what = format!(
-        "peer {} joined and answered {:.1} % of the events as a leader, less than {least} %; its last words: {last_words}",
+        "peer {} joined and answered {:.1} % of the events as a leader, less than {least} %; its last log lines: \
+         {log_tail}",
         figures.joined, figures.joined_percent
     );
     Error::new(Code::NotReady, what)
@@ -138,51 +138,52 @@ async fn run(
     mode: Mode,
 ) -> Result<(Drive, Figures, String)> {
     let scenes = Scenes { shown: !args.json };
-    scenes.say(&format!("Starting {FOUNDERS} peers, each a process of its own."));
+    scenes.say(&format!("Starting {BOOTSTRAP_PEERS} peers, each a process of its own."));
     peers.wait_ready().await?;
     let config = ClientConfig {
         deadline: EVENT_DEADLINE,
-        // More than ever wait at once, so that an event is taken in as soon as it is sent.
+        // Higher than the number of events in flight, so that the client accepts each event immediately.
         max_outstanding: 2 * tasks::WINDOW_PACED,
         ..ClientConfig::default()
     };
     let client = Client::connect(peers.addresses(), config).await?;
     wait_formed(&client).await?;
     let before = StateReads::sum(peers, StateReads::none()).await;
-    let (run, questions) = (Run { client: &client, peers, events, rate: args.rate, scenes }, final_questions(events));
+    let (run, queries) = (Run { client: &client, peers, events, rate: args.rate, scenes }, final_queries(events));
     let ran = match mode {
-        Mode::Pipeline => pipeline::run(run, input, args.skip_bad, &questions).await?,
-        Mode::Tasks => tasks::run(run, &questions).await?,
+        Mode::Pipeline => pipeline::run(run, input, args.skip_bad, &queries).await?,
+        Mode::Tasks => tasks::run(run, &queries).await?,
     };
     let mut reads = StateReads::sum(peers, ran.drive.kill.reads).await.since(before);
     reads.local = reads.local.map(|by_tasks| by_tasks + ran.stage_reads);
-    let figures = figures::figures(&ran.drive, questions.len(), verdict(events, &questions, &ran), reads, &ran.names);
+    let figures = figures::figures(&ran.drive, queries.len(), verdict(events, &queries, &ran), reads, &ran.names);
     Ok((ran.drive, Figures { mode, ..figures }, scenes.end(&client, peers).await))
 }
 
 /// Waits until every partition has its replicas and a leader.
 async fn wait_formed(client: &Client) -> Result<()> {
-    let give_up = Instant::now() + FORMED_WITHIN;
+    let deadline = Instant::now() + FORMED_WITHIN;
     loop {
         let partitions = client.partitions().await?;
         let is_whole = |partition: &crate::node::PartitionInfo| {
-            partition.leader.is_some() && partition.under_replicated == 0 && partition.replicas.len() >= FOUNDERS
+            partition.leader.is_some() && partition.under_replicated == 0 && partition.replicas.len() >= BOOTSTRAP_PEERS
         };
         let whole = partitions.iter().filter(|partition| is_whole(partition)).count();
         if whole == partitions.len() && whole > 0 {
             return Ok(());
         }
-        if Instant::now() >= give_up {
-            let what = format!("{whole} of {} partitions have {FOUNDERS} replicas and a leader", partitions.len());
+        if Instant::now() >= deadline {
+            let what =
+                format!("{whole} of {} partitions have {BOOTSTRAP_PEERS} replicas and a leader", partitions.len());
             return Err(Error::new(Code::NotReady, what).remedy("run the demo again"));
         }
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// For each customer an event that adds nothing, at the time of the last one: its answer tells
-/// what the grid has kept.
-fn final_questions(events: &[Event]) -> Vec<Event> {
+/// Builds a zero-amount event for each customer, at the time of that customer's last event. Its result reveals the
+/// total that the grid has stored.
+fn final_queries(events: &[Event]) -> Vec<Event> {
     let mut last: BTreeMap<&str, &Event> = BTreeMap::new();
     for event in events {
         let newest = last.entry(&event.customer).or_insert(event);
@@ -193,10 +194,10 @@ fn final_questions(events: &[Event]) -> Vec<Event> {
     last.into_values().map(|event| Event { pence: 0, ..event.clone() }).collect()
 }
 
-fn verdict(events: &[Event], questions: &[Event], ran: &Ran) -> Verdict {
+fn verdict(events: &[Event], queries: &[Event], ran: &RunResult) -> Verdict {
     let mut ledger = expected::Ledger::default();
     let answers = ran.drive.outcomes.iter().map(|outcome| outcome.as_ref()?.total.clone().ok());
-    let all = events.iter().chain(questions).zip(answers.chain(ran.stored.iter().copied()));
+    let all = events.iter().chain(queries).zip(answers.chain(ran.stored.iter().copied()));
     let verdict = judge(all.map(|(event, answer)| Answered { event, expected: ledger.add(event), answer }));
     Verdict { duplicated: verdict.duplicated + ran.repeated, ..verdict }
 }
@@ -224,20 +225,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_joined_peer_that_led_too_little_is_an_error_with_its_last_words() {
+    fn a_joined_peer_that_led_too_little_is_an_error_with_its_log_tail() {
         let figures = Figures { joiner_led: false, joined_percent: 1.25, ..figures::tests::sample() };
-        let error = too_little(&figures, "KS3004: not ready");
+        let error = joiner_led_too_little(&figures, "KS3004: not ready");
         assert_eq!((error.code, error.code.exit_status()), (Code::NotReady, 1));
         assert!(error.what.contains("peer n4 joined and answered 1.2 % of the events as a leader, less than 5 %"));
-        assert!(error.what.ends_with("its last words: KS3004: not ready") && error.remedy.contains("more events"));
+        assert!(error.what.ends_with("its last log lines: KS3004: not ready") && error.remedy.contains("more events"));
     }
 
     #[test]
-    fn the_final_question_asks_at_the_last_time_and_adds_nothing() {
+    fn the_final_query_uses_the_last_time_and_adds_nothing() {
         let event = |row, customer: &str, time_s| Event { row, customer: customer.to_owned(), time_s, pence: 5 };
-        let questions = final_questions(&[event(1, "b", 10), event(2, "a", 20), event(3, "b", 30), event(4, "b", 25)]);
+        let queries = final_queries(&[event(1, "b", 10), event(2, "a", 20), event(3, "b", 30), event(4, "b", 25)]);
         let seen: Vec<(&str, i64, i64)> =
-            questions.iter().map(|event| (event.customer.as_str(), event.time_s, event.pence)).collect();
+            queries.iter().map(|event| (event.customer.as_str(), event.time_s, event.pence)).collect();
         assert_eq!(seen, [("a", 20, 0), ("b", 30, 0)]);
     }
 }

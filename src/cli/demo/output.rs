@@ -1,4 +1,4 @@
-//! Writes what the grid answered: a line for each event, in the input's order.
+//! Writes the grid's results, one line per event, in input order.
 
 use super::drive::Outcome;
 use super::event::Event;
@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 /// The first line.
 const HEADER: &str = "row,customer,total_pence";
 
-/// A file that can be written, found out before anything is started.
+/// The output file. It is opened before any peer starts, to fail early if it is not writable.
 pub(super) struct Output {
     path: PathBuf,
     file: File,
 }
 
 impl Output {
-    /// Opens the file, or creates it; what is in it stays until there are answers.
+    /// Opens or creates the file. Existing content is kept until there are results.
     ///
     /// # Errors
-    /// `InvalidConfig` when it cannot be written, or is the input.
+    /// `InvalidConfig` if the file is not writable or is the input.
     pub(super) fn open(path: &Path, input: Option<&Path>) -> Result<Output> {
         let opened = File::options().write(true).create(true).truncate(false).open(path);
         let file = opened.map_err(|error| cannot(path, &error.to_string()))?;
@@ -31,10 +31,10 @@ impl Output {
         Ok(Output { path: path.to_owned(), file })
     }
 
-    /// Replaces what is in the file by the header and a line for each event that was answered.
+    /// Replaces the file's content with the header and one line per successful event.
     ///
     /// # Errors
-    /// `InvalidConfig` when the disk refuses.
+    /// `InvalidConfig` if writing fails.
     pub(super) fn write(self, events: &[Event], outcomes: &[Option<Outcome>]) -> Result<()> {
         let written = self.file.set_len(0).and_then(|()| lines(BufWriter::new(self.file), events, outcomes));
         written.map_err(|error| cannot(&self.path, &error.to_string()))
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_is_named_at_once() {
+    fn an_unwritable_file_is_reported_immediately() {
         let error = Output::open(Path::new("/no/such/place.csv"), None).err().expect("no such place");
         assert!(error.place.contains("/no/such/place.csv"), "{error}");
         assert_eq!(error.code.exit_status(), 2);

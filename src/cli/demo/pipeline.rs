@@ -3,7 +3,7 @@
 //! The demo only sets the pace, by telling the source how many events it may read. An event's latency is the time
 //! from that release until its output arrives, so it includes any wait for a failover of the source.
 
-use super::drive::{Drive, Outcome, PAUSE_PERCENT, Pause, Ran, Run};
+use super::drive::{Drive, Outcome, PAUSE_PERCENT, Pause, Run, RunResult};
 use super::event::Event;
 use super::progress::Progress;
 use crate::cli::escape;
@@ -19,21 +19,21 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Between two releases of events.
+/// Interval between releases of events.
 const TICK: Duration = Duration::from_millis(10);
-/// With a rate, the input pauses at this share of the events, in percent, if the joined peer does not lead its part.
+/// With a rate, the input pauses at this percentage of the events if the joining peer does not lead its share yet.
 const PACED_PAUSE_PERCENT: usize = 80;
-/// Without a rate, one of so many events is in flight, so that the kill falls between the first output and the last.
+/// Without a rate, one in this many events is in flight, so that the kill falls between the first output and the last.
 const IN_FLIGHT_ONE_OF: usize = 10;
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(500);
-/// The demo gives up after so long without an output. It is longer than any pause.
-const SILENCE: Duration = Duration::from_secs(180);
+/// The demo fails after this long without an output. It is longer than any pause.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Launches the pipeline over the invoice lines in `input`, or else over the run's events, and follows it to its end.
 ///
 /// # Errors
 /// What stops the pipeline, or keeps the demo from following it.
-pub(super) async fn run(run: Run<'_>, input: Option<&Path>, skip_bad: bool, questions: &[Event]) -> Result<Ran> {
+pub(super) async fn run(run: Run<'_>, input: Option<&Path>, skip_bad: bool, queries: &[Event]) -> Result<RunResult> {
     let directory = run.peers.path()?;
     let arguments = Arguments {
         input: std::path::absolute(input.unwrap_or(&directory.join("events.csv"))).map_err(cannot_write)?,
@@ -49,7 +49,7 @@ pub(super) async fn run(run: Run<'_>, input: Option<&Path>, skip_bad: bool, ques
     let plan: Vec<String> = pipeline.info().await?.plan.lines().map(escape::text).collect();
     run.scenes.say(&format!("The pipeline is launched:\n{}", plan.join("\n")));
 
-    // The victim's process is gone afterwards, and the joiner's is not there yet.
+    // Collect names before and after the run: the victim exists only before, the joining peer only after.
     let mut names = process_names(run);
     let (drive, repeated) = drive(run, &pipeline, &gate).await?;
     names.extend(process_names(run));
@@ -57,13 +57,13 @@ pub(super) async fn run(run: Run<'_>, input: Option<&Path>, skip_bad: bool, ques
     let stages = pipeline.show().await?.stages;
     let stage_reads = stages.iter().find(|stage| stage.uid == TOTALS).map_or(0, |stage| stage.events_in);
     let state: BTreeMap<String, Vec<i64>> = pipeline.state(TOTALS).scan().collect().await?.into_iter().collect();
-    let stored = questions.iter().map(|question| state.get(&question.customer)?.first().copied()).collect();
-    Ok(Ran { drive, stored, repeated, stage_reads, names })
+    let stored = queries.iter().map(|query| state.get(&query.customer)?.first().copied()).collect();
+    Ok(RunResult { drive, stored, repeated, stage_reads, names })
 }
 
 fn cannot_write(error: std::io::Error) -> Error {
     Error::new(Code::Internal, format!("a temporary file cannot be written: {error}"))
-        .remedy("make room in the temporary directory, or name another in TMPDIR")
+        .remedy("free disk space in the temporary directory, or set TMPDIR to another one")
 }
 
 fn write_events(path: &Path, events: &[Event]) -> std::io::Result<()> {
@@ -79,7 +79,7 @@ fn process_names(run: Run<'_>) -> BTreeMap<u64, String> {
     run.peers.all().iter().filter_map(|peer| Some((peer.process_id()?.into(), peer.name.clone()))).collect()
 }
 
-/// The drive, and the number of repeated outputs.
+/// Runs the events through the pipeline. Also returns the number of duplicate outputs.
 async fn drive(run: Run<'_>, pipeline: &RunningPipeline, gate: &File) -> Result<(Drive, u64)> {
     let began = Instant::now();
     let (sent, watch_sent) = watch::channel(0);
@@ -155,10 +155,10 @@ async fn receive(
     let (mut outcomes, mut done, mut repeated) = (vec![None; events.len()], 0, 0);
     let mut progress = Progress::new(events.len());
     let silent = |_| {
-        Error::new(Code::NotReady, format!("the pipeline has had no output for {} s", SILENCE.as_secs()))
+        Error::new(Code::NotReady, format!("the pipeline has had no output for {} s", OUTPUT_TIMEOUT.as_secs()))
             .remedy("run the demo again, and do not change the input while it runs")
     };
-    while let Some(totals) = clock::timeout(SILENCE, subscriber.next_batch()).await.map_err(silent)?? {
+    while let Some(totals) = clock::timeout(OUTPUT_TIMEOUT, subscriber.next_batch()).await.map_err(silent)?? {
         let answered = began.elapsed();
         for total in totals {
             let by = Some(total.process.into());
@@ -187,8 +187,8 @@ fn index_of(events: &[Event], total: &Total) -> Result<usize> {
     })
 }
 
-/// Acknowledges outputs, and returns only if that or the pipeline fails. It runs beside the reading, because an
-/// acknowledgement waits for every partition and would stretch the gap that a failover leaves in the output.
+/// Acknowledges outputs, and returns only if that or the pipeline fails. It runs concurrently with the reader, because
+/// an acknowledgement waits for every partition and would lengthen the output gap of a failover.
 async fn supervise(pipeline: &RunningPipeline, token: watch::Receiver<SubscriptionToken>) -> Error {
     loop {
         clock::sleep(ACKNOWLEDGE_EVERY).await;
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_event_is_due_at_once_and_the_others_at_the_rate() {
+    fn the_first_event_is_due_immediately_and_the_others_at_the_rate() {
         let us = Duration::from_micros;
         assert_eq!([0, 499, 500, 25_000_000].map(|time| due_by(us(time), 2000)), [1, 1, 2, 50_001]);
         assert_eq!(due_by(us(5_000_000), u64::MAX), usize::MAX);

@@ -1,5 +1,4 @@
-//! One line on standard error that shows how far the demo is: redrawn on a terminal, else a line
-//! for every tenth.
+//! The demo's progress on standard error: one redrawn line on a terminal, otherwise a new line every 10 %.
 
 use std::io::{IsTerminal, Write, stderr};
 use std::time::Duration;
@@ -7,7 +6,7 @@ use std::time::Duration;
 /// Shortest time between two redraws.
 const REDRAW: Duration = Duration::from_millis(200);
 
-/// How far the demo is.
+/// The progress display.
 pub(super) struct Progress {
     total: usize,
     redraws: bool,
@@ -16,16 +15,16 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Nothing of so many events is done.
+    /// Starts at zero of `total` events.
     pub(super) fn new(total: usize) -> Self {
         Progress { total, redraws: stderr().is_terminal(), drawn_at: Duration::ZERO, tenths: 0 }
     }
 
-    /// So many are done after that time.
+    /// Reports that `done` events have completed after the given time.
     pub(super) fn show(&mut self, done: usize, after: Duration) {
         if let Some(line) = self.line(done, after) {
             let (begin, end) = if self.redraws { ("\r\x1b[K", "") } else { ("", "\n") };
-            // Progress is a courtesy: if nobody can see it the demo goes on.
+            // Progress is best effort: write errors are ignored.
             drop(write!(stderr(), "{begin}{line}{end}"));
             drop(stderr().flush());
         }

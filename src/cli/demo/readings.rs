@@ -1,4 +1,4 @@
-//! The peers' own counts of how tasks read state: beside it, or over the network.
+//! Reads the peers' counters of local and remote state reads by tasks.
 
 use crate::cli::local::Peers;
 use crate::clock;
@@ -6,11 +6,11 @@ use std::time::Duration;
 
 /// Names of the counters: reads over the network, local reads.
 const READ_COUNTERS: [&str; 2] = ["keystead_task_state_reads_remote_total", "keystead_task_state_reads_local_total"];
-/// A peer that is busy or has only just started is asked so many times.
+/// Number of attempts, because a peer may be busy or still starting.
 const ATTEMPTS: usize = 20;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Rows of state that tasks have read; `None` if a peer did not say.
+/// State rows that tasks have read; `None` if a peer did not report them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct StateReads {
     /// Over the network.
@@ -41,18 +41,18 @@ impl StateReads {
         StateReads { remote: sum(self.remote, other.remote), local: sum(self.local, other.local) }
     }
 
-    /// What came on top of an earlier reading.
+    /// The increase since an earlier reading.
     pub(super) fn since(self, earlier: StateReads) -> Self {
         let difference = |now: Option<u64>, then: Option<u64>| Some(now?.saturating_sub(then?));
         StateReads { remote: difference(self.remote, earlier.remote), local: difference(self.local, earlier.local) }
     }
 
-    /// Nothing read: where a sum begins.
+    /// Zero reads.
     pub(super) fn none() -> Self {
         StateReads { remote: Some(0), local: Some(0) }
     }
 
-    /// The sum over the peers that live and `others`, what a killed peer had read.
+    /// Sums the counts of the live peers and `others`, the counts of a killed peer.
     pub(super) async fn sum(peers: &Peers, others: StateReads) -> Self {
         let mut sum = others;
         for name in peers.alive() {

@@ -1,5 +1,5 @@
-//! The computation beside the grid against the reference program, on the real input. Both lie
-//! beside the project, not in it: without them there is nothing to compare and the test says so.
+//! Compares the expected totals with a reference program on real input. Both are outside the repository; the test is
+//! skipped if they are absent.
 
 use super::retail::InputFile;
 use super::{Mode, expected, output};

@@ -1,11 +1,10 @@
-//! Shows the figures to people: a short table, and a picture of the events answered over time.
-//! Pure: figures in, text out.
+//! Renders the figures as a short table and a chart of throughput over time. No I/O.
 
 use super::figures::{Figures, counts};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// Most columns of the picture.
+/// Maximum width of the chart, in columns.
 const COLUMNS: usize = 72;
 /// Heights of a column.
 const BARS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -71,14 +70,13 @@ fn answered_by(figures: &Figures) -> String {
     figures.answers_by_peer.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-/// The picture: events answered per second over time, with what happened marked. `ends` are the
-/// times of the answers, ascending.
+/// Draws events completed per second over time, annotated with `marks`. `ends` are the completion times, ascending.
 pub(super) fn picture(ends: &[Duration], marks: &[(Duration, String)]) -> String {
     let Some(last) = ends.last() else { return String::new() };
     let step = Duration::from_nanos((last.as_nanos() / COLUMNS as u128) as u64 + 1);
     let counts = counts(ends, step);
     let highest = counts.iter().copied().max().unwrap_or(0).max(1);
-    // What is not empty shows, however low.
+    // Round up, so that every non-zero count is visible.
     let bar = |count: &u64| BARS[(count * 8).div_ceil(highest) as usize];
     let bars: String = counts.iter().map(bar).collect();
     let per_second = (highest as f64 / step.as_secs_f64()).round() as u64;
@@ -126,7 +124,7 @@ fn millis(micros: u64) -> String {
     format!("{:.1} ms", micros as f64 / 1e3)
 }
 
-/// With a comma between thousands.
+/// Formats a number with thousands separators.
 fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
@@ -165,7 +163,7 @@ local state reads              1,680
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn faults_are_reported() {
         let mut figures = sample();
         assert!(sentence(&figures).starts_with("Every answer agrees"));
         figures.agrees = false;

@@ -1,5 +1,5 @@
-//! Reads the demo's input file with the file source, before any peer starts: to name broken rows at once, and for
-//! the independent computation.
+//! Reads the demo's input with the file source before any peer starts, to report malformed rows early and to feed the
+//! independent computation.
 
 use super::Mode;
 use super::event::{BUCKETS, Event};
@@ -12,19 +12,19 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
-/// Broken rows that an error names.
+/// Maximum number of malformed rows listed in an error.
 const NAMED_MAX: usize = 5;
-/// The most that is copied from a pipe, in GiB.
+/// Maximum size copied from a pipe, in GiB.
 const PIPE_GIB: u64 = 1;
-/// The most pence of all events together, so that no total, and no difference of two, overflows.
+/// Limit on the sum of all amounts, so that no total and no difference of two totals overflows.
 const PENCE_MAX: u64 = 1 << 61;
 
-/// What a file holds.
+/// The contents of an input file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Input {
     /// Its events.
     pub(super) events: Vec<Event>,
-    /// Rows that were broken and left out.
+    /// Malformed rows that were skipped.
     pub(super) skipped: u64,
 }
 
@@ -55,16 +55,16 @@ impl InputFile {
         Ok(InputFile { named: path.to_owned(), copy })
     }
 
-    /// Where the content is.
+    /// The path to read the content from.
     pub(super) fn path(&self) -> &Path {
         self.copy.as_ref().map_or(&self.named, NamedTempFile::path)
     }
 
-    /// One event for each row that names a customer. With `skip_bad` broken rows are left out and counted.
+    /// Reads one event for each row that names a customer. With `skip_bad`, malformed rows are skipped and counted.
     ///
     /// # Errors
-    /// `InvalidRequest` with file, line, column and cause when it is no such table or, without `skip_bad`, when rows
-    /// are broken.
+    /// `InvalidRequest` with file, line, column and cause if the file is not an invoice table or, without `skip_bad`,
+    /// has malformed rows.
     pub(super) fn read(&self, skip_bad: bool, mode: Mode) -> Result<Input> {
         let name = self.named.display().to_string();
         let refuse = |what: &str, remedy: &str| Error::new(Code::InvalidRequest, what).at(&name).remedy(remedy);
@@ -118,7 +118,7 @@ fn line_of(location: &str) -> Option<&str> {
     location.rsplit_once(", line ").map(|(_, line)| line)
 }
 
-/// Each customer's newest bucket so far, and the row that it is of.
+/// Each customer's newest bucket so far, and the row that it came from.
 #[derive(Default)]
 struct Newest(HashMap<String, (i64, u64)>);
 
@@ -128,7 +128,9 @@ impl Newest {
         let bucket = event.bucket();
         match self.0.get(&event.customer).copied() {
             Some((newest, row)) if bucket <= newest - i64::from(BUCKETS) => {
-                return Some(format!("row {row} of the same customer is over a week newer, and stands before it"));
+                return Some(format!(
+                    "row {row} of the same customer is over a week newer, but comes earlier in the file"
+                ));
             }
             Some((newest, _)) if newest >= bucket => {}
             _ => _ = self.0.insert(event.customer.clone(), (bucket, event.row)),
@@ -137,7 +139,7 @@ impl Newest {
     }
 }
 
-/// The broken rows: how many, and what is wrong with the first.
+/// The number of malformed rows, and the errors of the first few.
 #[derive(Default)]
 struct Broken {
     count: u64,

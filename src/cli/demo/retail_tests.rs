@@ -1,4 +1,4 @@
-//! What the demo makes of invoice lines: their times, their amounts, and the errors of broken files.
+//! Tests of invoice parsing: times, amounts and the errors for malformed files.
 
 use super::Mode;
 use super::event::Event;
@@ -57,7 +57,7 @@ fn rows_become_events_and_keep_their_numbers() {
 fn a_row_over_a_week_behind_its_customer_is_broken_for_tasks_only() {
     let dated = |date: &str| GOOD.replace("2010-12-01 08:34", date);
     let other = GOOD.replace("13047", "1");
-    // Late, but within the week; then a typing error in a year; then a row that this leaves behind.
+    // Late but within the week; then a mistyped year; then a row that is too old because of it.
     let rows = [dated("2010-12-07 23:59"), dated("2010-12-01 00:30"), dated("9010-12-08 00:00"), GOOD.to_owned()];
     let rows = format!("{}{other}", rows.concat());
     let error = parse(&rows).expect_err("one row is broken");

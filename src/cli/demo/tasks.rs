@@ -1,11 +1,10 @@
-//! `demo --tasks`: sends each event to the task `rolling-total` and takes its answer.
+//! `demo --tasks`: sends each event to the task `rolling-total` and collects the results.
 //!
-//! Events are sent in order and in one session, without waiting for each other's answers, so each
-//! customer's events take effect in their order whatever happens to a peer. A bounded number of
-//! them is unanswered at once. Without a rate the sending pauses until the joined peer leads its
-//! part, since the events would else be over before; the pause is told apart in the figures.
+//! Events are pipelined in order on one session, so each customer's events take effect in order even if a peer fails.
+//! The number in flight is bounded. Without a rate, sending pauses until the joining peer leads its share, because the
+//! input would otherwise end first; the figures report the pause separately.
 
-use super::drive::{Drive, Outcome, PAUSE_PERCENT, Pause, Ran, Run};
+use super::drive::{Drive, Outcome, PAUSE_PERCENT, Pause, Run, RunResult};
 use super::event::{BUCKET_SECONDS, BUCKETS, Event};
 use super::progress::Progress;
 use crate::client::Client;
@@ -22,20 +21,20 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 /// The map that holds the sub-windows.
 const MAP: &str = "rolling-totals";
-/// Unanswered events when the rate is given: enough for a failover to pass without a pause.
+/// Maximum events in flight with a rate: enough to keep sending through a failover.
 pub(super) const WINDOW_PACED: usize = 4096;
-/// Unanswered events when there is no rate.
+/// Maximum events in flight without a rate.
 const WINDOW_UNPACED: usize = 1024;
-/// Keys enough for some to lie with each peer.
+/// Enough keys to reach every peer.
 const KEYS_EVERYWHERE: usize = 256;
-/// Final questions in flight.
-const FINAL_AT_ONCE: usize = 256;
+/// Maximum final queries in flight.
+const FINAL_QUERIES_IN_FLIGHT: usize = 256;
 
-/// Sends all events, then the final questions.
+/// Sends all events, then the final queries.
 ///
 /// # Errors
-/// When the kill or the join fails, or an event cannot be encoded. An event that fails is an [`Outcome`].
-pub(super) async fn run(run: Run<'_>, questions: &[Event]) -> Result<Ran> {
+/// If the kill or the join fails, or an event cannot be encoded. A failed event is reported in its [`Outcome`].
+pub(super) async fn run(run: Run<'_>, queries: &[Event]) -> Result<RunResult> {
     create_map(run.client).await?;
     let began = Instant::now();
     let (sent, watch_sent) = watch::channel(0);
@@ -47,25 +46,29 @@ pub(super) async fn run(run: Run<'_>, questions: &[Event]) -> Result<Ran> {
         run.kill_and_join(began, watch_sent, joined),
     );
     let (pause, (kill, joiner)) = (pause?, faults?);
-    let stored = ask_finally(run.client, questions).await?;
+    let stored = run_final_queries(run.client, queries).await?;
     let names = run.client.members().await?.into_iter().map(|member| (member.id.0, member.name)).collect();
-    Ok(Ran { drive: Drive { outcomes, kill, joiner, pause }, stored, repeated: 0, stage_reads: 0, names })
+    Ok(RunResult { drive: Drive { outcomes, kill, joiner, pause }, stored, repeated: 0, stage_reads: 0, names })
 }
 
-/// Creates the map and waits until those who lead have heard of it: unlike a task, a read of a map
-/// waits for it there.
+/// Creates the map and waits until all leaders know it. A read waits for the map to become known on its leader, whereas
+/// a task does not.
 async fn create_map(client: &Client) -> Result<()> {
     client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Msgpack, 1).await?;
     let keys: Vec<String> = (0..KEYS_EVERYWHERE).map(|number| number.to_string()).collect();
     client.get_many(MAP, &keys).await.map(|_| ())
 }
 
-async fn ask_finally(client: &Client, questions: &[Event]) -> Result<Vec<Option<i64>>> {
-    let mut calls = Vec::with_capacity(questions.len());
-    for question in questions {
-        calls.push(ask(client.clone(), question.customer.clone(), payload(question)?));
+async fn run_final_queries(client: &Client, queries: &[Event]) -> Result<Vec<Option<i64>>> {
+    let mut calls = Vec::with_capacity(queries.len());
+    for query in queries {
+        calls.push(run_task(client.clone(), query.customer.clone(), payload(query)?));
     }
-    Ok(stream::iter(calls).buffered(FINAL_AT_ONCE).map(|answer| answer.ok().map(|(total, _)| total)).collect().await)
+    Ok(stream::iter(calls)
+        .buffered(FINAL_QUERIES_IN_FLIGHT)
+        .map(|answer| answer.ok().map(|(total, _)| total))
+        .collect()
+        .await)
 }
 
 /// The task's payload for an event.
@@ -84,11 +87,11 @@ fn payload(event: &Event) -> Result<TaskPayload> {
     Ok(TaskPayload { codec: ValueCodec::Msgpack, data: data.into() })
 }
 
-/// Asks the task and reads its answer: the total, and who answered.
-async fn ask(client: Client, customer: String, payload: TaskPayload) -> Result<(i64, NodeId)> {
+/// Runs the task. Returns the total and the peer that computed it.
+async fn run_task(client: Client, customer: String, payload: TaskPayload) -> Result<(i64, NodeId)> {
     let answer = client.task(rolling_total::NAME, customer, payload).await?;
     let output: rolling_total::Output = crate::types::msgpack::from_slice(&answer.payload.data)
-        .map_err(|error| Error::internal(format!("an unreadable answer: {error}")))?;
+        .map_err(|error| Error::internal(format!("could not decode the task's result: {error}")))?;
     Ok((output.total, answer.served.node))
 }
 
@@ -103,18 +106,18 @@ async fn send(
 ) -> Result<Pause> {
     let Run { client, events, rate, .. } = run;
     let mut pause = Pause::default();
-    let places = Arc::new(Semaphore::new(if rate == 0 { WINDOW_UNPACED } else { WINDOW_PACED }));
+    let permits = Arc::new(Semaphore::new(if rate == 0 { WINDOW_UNPACED } else { WINDOW_PACED }));
     for (at, event) in events.iter().enumerate() {
         if rate > 0 {
             wait_until(began + due(at, rate)).await;
         } else if at == events.len() * PAUSE_PERCENT / 100 {
             pause = run.pause(began, &mut joins).await;
         }
-        let place = places.clone().acquire_owned().await.map_err(|error| Error::internal(error.to_string()))?;
-        let call = ask(client.clone(), event.customer.clone(), payload(event)?);
-        // The client takes a call in when it is first polled: that happens here, in order. Only
-        // the waiting is left to a task of its own. Without tokio's budget the poll is never
-        // put off; a place among the client's outstanding calls is free (see WINDOW_PACED).
+        let permit = permits.clone().acquire_owned().await.map_err(|error| Error::internal(error.to_string()))?;
+        let call = run_task(client.clone(), event.customer.clone(), payload(event)?);
+        // The client enqueues a call when it is first polled, so poll it here to preserve the order, and spawn only the
+        // wait. The poll is never deferred: tokio's budget is disabled, and the client always has a free permit (see
+        // WINDOW_PACED).
         let mut call = Box::pin(tokio::task::unconstrained(call));
         let sent_at = began.elapsed();
         let early = poll_once(call.as_mut()).await;
@@ -126,9 +129,9 @@ async fn send(
             };
             let by = answer.as_ref().ok().map(|(_, by)| by.0);
             let total = answer.map(|(total, _)| total);
-            // The collector ends last; if it is gone the demo has been given up.
+            // The collector outlives the senders unless the demo was aborted.
             drop(answers.send((at, Outcome { sent: sent_at, answered: began.elapsed(), total, by })));
-            drop(place);
+            drop(permit);
         });
         sent.send_replace(at + 1);
     }

@@ -1,22 +1,20 @@
-//! Compares what the grid answered with what it had to answer. Pure: events, expected totals and
-//! answers in, counts out.
+//! Compares the grid's results with the expected totals. No I/O.
 //!
-//! An event's effect shows in every later answer of its customer whose window holds it. So the
-//! answers are walked in order with what is already known to be wrong in each sub-window, and a
-//! new difference is put down to one event: if it is that event's amount with the sign turned,
-//! the effect is missing (lost); if it is the amount once more, it was counted twice.
+//! An event affects every later result of its customer whose window contains it. The results are therefore checked in
+//! order, tracking the known error of each sub-window, and each new difference is attributed to one event: the negated
+//! amount means that the event was lost, and the amount itself means that it was counted twice.
 
 use super::event::{BUCKETS, Event};
 use std::collections::BTreeMap;
 
-/// What the comparison found.
+/// The result of the comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Verdict {
-    /// Answers that came.
+    /// Results received.
     pub(super) answered: u64,
-    /// Events without an answer.
+    /// Events without a result.
     pub(super) unanswered: u64,
-    /// Answers that differ from the expected ones, final questions included.
+    /// Results that differ from the expected ones, including final queries.
     pub(super) mismatches: u64,
     /// Acknowledged events whose effect is missing.
     pub(super) lost: u64,
@@ -25,20 +23,20 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    /// Whether the grid gave every answer, and each the right one.
+    /// Whether every result arrived and is correct.
     pub(super) fn is_flawless(&self) -> bool {
         self.unanswered + self.mismatches + self.lost + self.duplicated == 0
     }
 }
 
-/// What was asked and what came: an event, the answer that it should have, the answer it got.
+/// An event with its expected and its actual result.
 pub(super) struct Answered<'a> {
     pub(super) event: &'a Event,
     pub(super) expected: i64,
     pub(super) answer: Option<i64>,
 }
 
-/// Judges all answers, in the order of the events.
+/// Checks all results, in event order.
 pub(super) fn judge<'a>(answers: impl IntoIterator<Item = Answered<'a>>) -> Verdict {
     let mut verdict = Verdict::default();
     let mut customers: BTreeMap<&str, Customer<'a>> = BTreeMap::new();
@@ -83,7 +81,7 @@ impl Customer<'_> {
         self.errors.range(bucket - i64::from(BUCKETS) + 1..=bucket).map(|(_, error)| error).sum()
     }
 
-    /// Puts a new difference down to the youngest event in the window that it fits.
+    /// Attributes a new difference to the newest matching event in the window.
     fn explain(&mut self, bucket: i64, difference: i64) -> Option<Effect> {
         if difference == 0 {
             return None;
@@ -94,7 +92,7 @@ impl Customer<'_> {
             !seen.explained && at > oldest && at <= bucket && seen.event.pence.abs() == difference.abs()
         };
         let Some(seen) = self.seen.iter_mut().rev().find(fits) else {
-            // Not one event's doing; it counts as a mismatch once and is then taken as given.
+            // No single event explains it: count one mismatch, then treat the difference as known.
             *self.errors.entry(bucket).or_default() += difference;
             return None;
         };
@@ -140,10 +138,10 @@ mod tests {
 
     #[test]
     fn a_lost_event_is_found_once() {
-        // The event of 30 was answered rightly, then it was gone.
+        // The event of 30 got the correct result and was lost afterwards.
         let verdict = judge_against(&events(ROWS), &[Some(100), Some(5), Some(130), Some(93), Some(1)]);
         assert_eq!(verdict, Verdict { answered: 5, mismatches: 1, lost: 1, ..Verdict::default() });
-        // Lost at once: every later answer of the window is wrong, and one event explains them all.
+        // Lost immediately: every later result in the window is wrong, and one event explains them all.
         let verdict = judge_against(&events(ROWS), &[Some(0), Some(5), Some(30), Some(23), Some(1)]);
         assert_eq!(verdict, Verdict { answered: 5, mismatches: 3, lost: 1, ..Verdict::default() });
     }

@@ -1,6 +1,6 @@
-//! What can be typed. Pure.
+//! Parses the interactive commands of `dev`.
 
-/// What the commands are.
+/// The list of commands.
 pub(super) const HELP: &str = "kill N, start N, add, load RATE, quit";
 
 /// A command.
@@ -12,7 +12,7 @@ pub(super) enum DevCommand {
     Start(String),
     /// Start one more peer.
     Add,
-    /// Write and read so often a second.
+    /// Set the rate of writes and reads per second.
     Load(u32),
     /// Show the commands.
     Help,
@@ -24,21 +24,21 @@ pub(super) enum DevCommand {
 const MAX_RATE: u32 = 100_000;
 
 impl DevCommand {
-    /// Reads a line; `None` for an empty one.
+    /// Parses a line; `None` if it is empty.
     ///
     /// # Errors
-    /// What is wrong, and what would be right.
+    /// A message that describes the mistake and the correct usage.
     pub(super) fn parse(line: &str) -> Result<Option<Self>, String> {
         let mut words = line.split_whitespace();
         let Some(first) = words.next() else { return Ok(None) };
         let argument = words.next();
         if words.next().is_some() {
-            return Err(format!("{line:?} has too many words; there are: {HELP}"));
+            return Err(format!("{line:?} has too many words; commands: {HELP}"));
         }
         let peer = |verb: &str| match argument {
             Some(name) if name.parse::<u32>().is_ok() => Ok(format!("n{name}")),
             Some(name) => Ok(name.to_owned()),
-            None => Err(format!("{verb} whom? For example: {verb} 2")),
+            None => Err(format!("{verb} needs a peer, for example: {verb} 2")),
         };
         let command = match first {
             "kill" => DevCommand::Kill(peer("kill")?),
@@ -46,11 +46,11 @@ impl DevCommand {
             "add" => DevCommand::Add,
             "load" => match argument.and_then(|rate| rate.parse().ok()).filter(|rate| *rate <= MAX_RATE) {
                 Some(rate) => DevCommand::Load(rate),
-                None => return Err(format!("load wants a number up to {MAX_RATE}, for example: load 500")),
+                None => return Err(format!("load needs a number up to {MAX_RATE}, for example: load 500")),
             },
             "help" | "?" => DevCommand::Help,
             "quit" | "exit" | "q" => DevCommand::Quit,
-            _ => return Err(format!("{first:?} is not known; there are: {HELP}")),
+            _ => return Err(format!("{first:?} is not known; commands: {HELP}")),
         };
         Ok(Some(command))
     }

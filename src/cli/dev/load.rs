@@ -1,4 +1,4 @@
-//! A gentle load, so that the table has something to show: writes and reads of a map, at a rate.
+//! A light load of map writes and reads at a fixed rate, so that the table shows some activity.
 
 use crate::client::Client;
 use crate::clock::{self, Instant};
@@ -10,18 +10,18 @@ use tokio::sync::{Semaphore, watch};
 const MAP: &str = "dev";
 /// Keys that are written and read.
 const KEYS: u64 = 10_000;
-/// Requests at once; while so many wait, none is added.
-const AT_ONCE: usize = 256;
-/// Between two helpings.
-const HELPING: Duration = Duration::from_millis(20);
+/// Maximum requests in flight. Further requests are skipped.
+const MAX_IN_FLIGHT: usize = 256;
+/// Interval between bursts of requests.
+const TICK: Duration = Duration::from_millis(20);
 
-/// The load; it ends when this is dropped.
+/// The load generator. It stops when dropped.
 pub(super) struct Load {
     rate: watch::Sender<u32>,
 }
 
 impl Load {
-    /// Begins at a rate.
+    /// Starts the load at the given rate.
     pub(super) fn new(client: Client, rate: u32) -> Self {
         let (sender, receiver) = watch::channel(rate);
         clock::spawn(work(client, receiver));
@@ -33,7 +33,7 @@ impl Load {
         self.rate.send_replace(rate);
     }
 
-    /// Requests a second.
+    /// Requests per second.
     pub(super) fn rate(&self) -> u32 {
         *self.rate.borrow()
     }
@@ -44,18 +44,18 @@ async fn work(client: Client, mut rate: watch::Receiver<u32>) {
         return;
     }
     while client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Utf8, 0).await.is_err() {
-        clock::sleep(HELPING).await;
+        clock::sleep(TICK).await;
     }
-    let room = Arc::new(Semaphore::new(AT_ONCE));
-    let mut tick = clock::interval(HELPING);
+    let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
+    let mut tick = clock::interval(TICK);
     let (mut owed, mut number, mut last) = (0.0, 0u64, Instant::now());
-    // The sender's end is the end of the command.
+    // The sender is dropped when the command exits.
     while rate.has_changed().is_ok() {
         tick.tick().await;
         owed += f64::from(*rate.borrow_and_update()) * last.elapsed().as_secs_f64();
         last = Instant::now();
         while owed >= 1.0 {
-            let Ok(place) = room.clone().try_acquire_owned() else {
+            let Ok(permit) = permits.clone().try_acquire_owned() else {
                 owed = 0.0;
                 break;
             };
@@ -64,13 +64,13 @@ async fn work(client: Client, mut rate: watch::Receiver<u32>) {
             let (client, number) = (client.clone(), number);
             clock::spawn(async move {
                 let key = format!("key-{}", number.wrapping_mul(7919) % KEYS);
-                // A failure shows in the table as a rate that falls.
+                // Failures show in the table as a lower rate.
                 if number % 2 == 0 {
                     drop(client.get(MAP, key).await);
                 } else {
                     drop(client.put(MAP, key, Value::utf8(number.to_string())).await);
                 }
-                drop(place);
+                drop(permit);
             });
         }
     }

@@ -1,9 +1,8 @@
-//! `dev`: a grid of three peers on this machine, with a live table and commands that break and grow
-//! it.
+//! `dev`: a local grid of three peers, with a live table and commands to kill and add peers.
 //!
-//! In: lines typed while it runs (`kill 2`, `add`, ...). Out: a table of the peers and the ring, drawn anew
-//! twice a second on a terminal; elsewhere one table when something changed, or one JSON object per look.
-//! Never leaves a process or a directory behind.
+//! Commands (`kill 2`, `add`, ...) are read from standard input. On a terminal, the peer table and the ring are redrawn
+//! twice a second. Otherwise the output is one table per change, or one JSON object per sample. All processes and
+//! directories are cleaned up on exit.
 
 mod command;
 #[cfg(test)]
@@ -23,17 +22,17 @@ use crate::clock::{self, SystemThreads, ThreadKind, Threads};
 use crate::error::{Error, Result};
 use command::DevCommand;
 use load::Load;
-use look::{Look, Looker};
+use look::{Sample, Sampler};
 use std::collections::VecDeque;
 use std::io::{BufRead, IsTerminal, Write};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Between two looks.
+/// Interval between samples.
 const PERIOD: Duration = Duration::from_millis(500);
-/// Happenings that stay on the screen.
-const HAPPENINGS: usize = 10;
-/// Lines typed ahead that are kept.
+/// Number of recent events kept on the screen.
+const MAX_EVENTS: usize = 10;
+/// Number of buffered input lines.
 const TYPED: usize = 16;
 
 /// Runs until `quit`, the end of the input, a closed output, or a signal.
@@ -59,7 +58,7 @@ struct Screen {
     live: bool,
     as_json: bool,
     paint: Paint,
-    happenings: VecDeque<String>,
+    events: VecDeque<String>,
     shown: Option<String>,
 }
 
@@ -72,10 +71,10 @@ async fn run(args: &DevArgs, peers: &Peers, out: &mut (dyn Write + Send)) -> Res
     let client = Client::connect(peers.addresses(), ClientConfig::default()).await?;
     let mut load = Load::new(client.clone(), args.load);
     let mut screen =
-        Screen { live, as_json: args.json, paint: Paint::for_stdout(), happenings: VecDeque::new(), shown: None };
-    screen.happened(&format!("try: keystead put orders 42 open --endpoint {}", peers.addresses()[0]));
+        Screen { live, as_json: args.json, paint: Paint::for_stdout(), events: VecDeque::new(), shown: None };
+    screen.push_event(&format!("try: keystead put orders 42 open --endpoint {}", peers.addresses()[0]));
     let mut typed = typed_lines();
-    let mut looker = Looker::new(client);
+    let mut sampler = Sampler::new(client);
     let mut tick = clock::interval(PERIOD);
     if live {
         print(out, view::CLEAR.as_bytes())?;
@@ -86,25 +85,25 @@ async fn run(args: &DevArgs, peers: &Peers, out: &mut (dyn Write + Send)) -> Res
             text = typed.recv() => {
                 let Some(text) = text else { return Ok(()) };
                 if live {
-                    // The typed line has moved the cursor on: what follows draws everything anew.
+                    // The typed line has moved the cursor, so redraw the whole screen.
                     print(out, view::CLEAR.as_bytes())?;
                 }
                 match DevCommand::parse(&text) {
                     Ok(Some(DevCommand::Quit)) => return Ok(()),
-                    Ok(Some(command)) => screen.happened(&obey(&command, peers, &mut load).unwrap_or_else(|error| error.to_string())),
+                    Ok(Some(command)) => screen.push_event(&execute(&command, peers, &mut load).unwrap_or_else(|error| error.to_string())),
                     Ok(None) => {}
-                    Err(what) => screen.happened(&what),
+                    Err(what) => screen.push_event(&what),
                 }
             }
             _ = tick.tick() => {}
         }
-        let look = looker.look(peers, load.rate()).await;
-        screen.show(look, out)?;
+        let sample = sampler.sample(peers, load.rate()).await;
+        screen.show(sample, out)?;
     }
 }
 
-/// Does what was typed; says what was done.
-fn obey(command: &DevCommand, peers: &Peers, load: &mut Load) -> Result<String> {
+/// Executes a command and returns a message that describes the result.
+fn execute(command: &DevCommand, peers: &Peers, load: &mut Load) -> Result<String> {
     Ok(match command {
         DevCommand::Kill(name) if peers.kill(name) => format!("{name} killed"),
         DevCommand::Kill(name) => format!("{name} does not run"),
@@ -121,41 +120,41 @@ fn obey(command: &DevCommand, peers: &Peers, load: &mut Load) -> Result<String> 
 }
 
 impl Screen {
-    fn happened(&mut self, what: &str) {
-        self.happenings.push_back(what.to_owned());
-        while self.happenings.len() > HAPPENINGS {
-            self.happenings.pop_front();
+    fn push_event(&mut self, what: &str) {
+        self.events.push_back(what.to_owned());
+        while self.events.len() > MAX_EVENTS {
+            self.events.pop_front();
         }
     }
 
-    fn show(&mut self, look: Look, out: &mut (dyn Write + Send)) -> Result<()> {
-        for what in &look.changes {
-            self.happened(what);
+    fn show(&mut self, sample: Sample, out: &mut (dyn Write + Send)) -> Result<()> {
+        for what in &sample.changes {
+            self.push_event(what);
         }
         if self.as_json {
-            let mut fields = serde_json::to_value(&look).map_err(|error| Error::internal(error.to_string()))?;
-            fields["happenings"] = std::mem::take(&mut self.happenings).into_iter().collect();
+            let mut fields = serde_json::to_value(&sample).map_err(|error| Error::internal(error.to_string()))?;
+            fields["happenings"] = std::mem::take(&mut self.events).into_iter().collect();
             return json(out, &fields);
         }
         if self.live {
-            let happenings: Vec<&str> = self.happenings.iter().map(String::as_str).collect();
-            let screen = view::screen(&look, &happenings, self.paint, height_of_stdout());
+            let events: Vec<&str> = self.events.iter().map(String::as_str).collect();
+            let screen = view::screen(&sample, &events, self.paint, height_of_stdout());
             return print(out, screen.as_bytes());
         }
-        // Rates change all the time; only what the peers are is worth a new table in a file.
-        let standing = view::standing(&look);
-        for what in self.happenings.drain(..) {
+        // Rates change constantly, so without a terminal print a new table only if the peers' state changes.
+        let state_summary = view::state_summary(&sample);
+        for what in self.events.drain(..) {
             line(out, &what)?;
         }
-        if self.shown.as_ref() != Some(&standing) {
-            print(out, view::table(&look).as_bytes())?;
-            self.shown = Some(standing);
+        if self.shown.as_ref() != Some(&state_summary) {
+            print(out, view::table(&sample).as_bytes())?;
+            self.shown = Some(state_summary);
         }
         Ok(())
     }
 }
 
-/// The lines of the standard input, read on a thread of its own since that blocks.
+/// Reads lines from standard input on a dedicated thread, because reading blocks.
 fn typed_lines() -> mpsc::Receiver<String> {
     let (typed, lines) = mpsc::channel(TYPED);
     let read = move || {

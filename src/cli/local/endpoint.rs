@@ -1,5 +1,5 @@
-//! Asks a peer's HTTP endpoint. In: an address and a path. Out: status and body. One request per
-//! connection, in HTTP/1.0, so that the answer ends where the connection does.
+//! A minimal client for a peer's HTTP endpoint. It sends one HTTP/1.0 request per connection, so the response ends when
+//! the connection closes.
 
 use crate::clock;
 use crate::error::{Code, Error, Result};
@@ -7,32 +7,32 @@ use crate::net::{Network, TcpNetwork};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// The longest answer that is read.
-const ANSWER_MAX: u64 = 16 << 20;
+/// Maximum response size in bytes.
+const MAX_RESPONSE_BYTES: u64 = 16 << 20;
 
-/// Gets a path; status and body.
+/// Sends a GET request. Returns the status and the body.
 ///
 /// # Errors
-/// `PeerUnreachable` when nothing sensible comes within the time.
+/// `PeerUnreachable` if no valid response arrives within `at_most`.
 pub(in crate::cli) async fn get(address: &str, path: &str, at_most: Duration) -> Result<(u16, String)> {
     let asked = async {
         let mut connection = TcpNetwork.connect(address).await?;
         let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         connection.write_all(request.as_bytes()).await?;
-        let mut answer = Vec::new();
-        connection.take(ANSWER_MAX).read_to_end(&mut answer).await?;
-        Ok::<_, std::io::Error>(answer)
+        let mut response = Vec::new();
+        connection.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;
+        Ok::<_, std::io::Error>(response)
     };
     let failed = |what: String| Error::new(Code::PeerUnreachable, what).at(format!("http://{address}{path}"));
-    let answer = clock::timeout(at_most, asked)
+    let response = clock::timeout(at_most, asked)
         .await
-        .map_err(|_| failed(format!("no answer within {} ms", at_most.as_millis())))?
+        .map_err(|_| failed(format!("no response within {} ms", at_most.as_millis())))?
         .map_err(|error| failed(error.to_string()))?;
-    parse(&String::from_utf8_lossy(&answer)).ok_or_else(|| failed("the answer is not HTTP".to_owned()))
+    parse(&String::from_utf8_lossy(&response)).ok_or_else(|| failed("the response is not HTTP".to_owned()))
 }
 
-fn parse(answer: &str) -> Option<(u16, String)> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+fn parse(response: &str) -> Option<(u16, String)> {
+    let (head, body) = response.split_once("\r\n\r\n")?;
     let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?.parse().ok()?;
     Some((status, body.to_owned()))
 }
@@ -60,8 +60,8 @@ mod tests {
 
     #[test]
     fn an_answer_has_status_and_body() {
-        let answer = "HTTP/1.0 503 Service Unavailable\r\ncontent-length: 4\r\n\r\nwait";
-        assert_eq!(parse(answer), Some((503, "wait".to_owned())));
+        let response = "HTTP/1.0 503 Service Unavailable\r\ncontent-length: 4\r\n\r\nwait";
+        assert_eq!(parse(response), Some((503, "wait".to_owned())));
         assert_eq!(parse("nonsense"), None);
     }
 

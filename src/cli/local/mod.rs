@@ -1,8 +1,7 @@
-//! Peers on this machine as processes of their own, with a temporary directory: what the demo and
-//! `dev` run. In: this program's own file. Out: addresses to talk to, and the means to add, kill and
-//! start again. Whatever happens to the command, the processes and the directory go with it: when
-//! this is dropped they are killed and removed, and if the command itself is killed the peers see
-//! their standard input end and stop.
+//! Runs local peers as child processes in a temporary directory, for `demo` and `dev`.
+//!
+//! The peers run this program's own executable, and can be added, killed and restarted. Dropping [`Peers`] kills them
+//! and removes the directory. If the command itself is killed, the peers stop when their standard input closes.
 
 pub(super) mod endpoint;
 mod parent;
@@ -20,15 +19,15 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Peers that found the grid.
-pub(super) const FOUNDERS: usize = 3;
-/// Ports are looked for in this range: below those that systems hand out for outgoing connections.
+/// Number of bootstrap peers.
+pub(super) const BOOTSTRAP_PEERS: usize = 3;
+/// The range searched for free ports. It lies below the ephemeral port range.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// How long an HTTP question may take.
-const ASK: Duration = Duration::from_millis(500);
-/// Pause between two questions whether a peer is ready.
+/// Timeout for an HTTP request.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// Interval between readiness checks.
 const POLL: Duration = Duration::from_millis(50);
-/// How long the peers may take until they are ready.
+/// Timeout for the peers to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Lines of a peer's log that an error shows.
 const LOG_LINES: usize = 3;
@@ -52,16 +51,16 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Starts the founders; see [`Peers::wait_ready`].
+    /// Starts the bootstrap peers; see [`Peers::wait_ready`].
     ///
     /// # Errors
-    /// `Internal` when a port, the directory or a process cannot be had.
+    /// `Internal` if no port is free, or the directory or a process cannot be created.
     pub(super) fn start() -> Result<Peers> {
         let directory =
             tempfile::Builder::new().prefix("keystead-peers-").tempdir().map_err(cannot("temporary directory"))?;
         let program = std::env::current_exe().map_err(cannot("own program file"))?;
-        let ports = free_ports(2 * FOUNDERS, &[])?;
-        let (listen, http) = ports.split_at(FOUNDERS);
+        let ports = free_ports(2 * BOOTSTRAP_PEERS, &[])?;
+        let (listen, http) = ports.split_at(BOOTSTRAP_PEERS);
         let seeds: Vec<String> = listen.iter().map(|port| loopback(*port)).collect();
         let started = Peers { program, seeds, peers: RwLock::default(), directory: Mutex::new(Some(directory)) };
         for (listen, http) in listen.iter().zip(http) {
@@ -70,7 +69,7 @@ impl Peers {
         Ok(started)
     }
 
-    /// Starts one more peer, which joins the grid; its name.
+    /// Starts another peer, which joins the grid. Returns its name.
     ///
     /// # Errors
     /// As [`Peers::start`].
@@ -103,7 +102,7 @@ impl Peers {
         let log = log.map_err(cannot("log file"))?;
         let errors = log.try_clone().map_err(cannot("log file"))?;
         let mut command = Command::new(&self.program);
-        // A variable that is meant for another peer must not change these: each stands for an option.
+        // Inherited `KEYSTEAD_*` variables are meant for another peer and would act as options here.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("KEYSTEAD_")) {
             command.env_remove(name);
         }
@@ -122,7 +121,7 @@ impl Peers {
         Ok(())
     }
 
-    /// Starts a peer again that has been killed or has ended, with its data; whether there was one.
+    /// Restarts a killed or exited peer with its data. Returns whether there was such a peer.
     ///
     /// # Errors
     /// As [`Peers::start`].
@@ -146,24 +145,24 @@ impl Peers {
         self.all().iter().map(|peer| peer.address.clone()).collect()
     }
 
-    /// Waits until every peer says that it is ready.
+    /// Waits until every peer reports that it is ready.
     ///
     /// # Errors
-    /// `NotReady` with the peer's own reason, or with its last words if it has ended.
+    /// `NotReady` with the peer's reason and the end of its log.
     pub(super) async fn wait_ready(&self) -> Result<()> {
-        let give_up = Instant::now() + READY_WITHIN;
+        let deadline = Instant::now() + READY_WITHIN;
         for peer in self.all() {
             loop {
-                let why = match endpoint::get(&peer.http, "/readyz", ASK).await {
+                let why = match endpoint::get(&peer.http, "/readyz", REQUEST_TIMEOUT).await {
                     Ok((200, _)) => break,
                     Ok((_, body)) => body.trim().to_owned(),
                     Err(error) => error.what,
                 };
                 let ended = peer.has_ended();
-                if ended || Instant::now() >= give_up {
-                    let what = if ended { "the peer has ended".to_owned() } else { format!("not ready: {why}") };
+                if ended || Instant::now() >= deadline {
+                    let what = if ended { "the peer has exited".to_owned() } else { format!("not ready: {why}") };
                     let last = self.path().map(|path| last_lines(&log_of(&path, &peer.name))).unwrap_or_default();
-                    return Err(Error::new(Code::NotReady, format!("{what}; its last words: {last}"))
+                    return Err(Error::new(Code::NotReady, format!("{what}; its last log lines: {last}"))
                         .at(format!("peer {}", peer.name))
                         .remedy("run it again; `keystead start` by hand shows the whole log"));
                 }
@@ -173,12 +172,12 @@ impl Peers {
         Ok(())
     }
 
-    /// The last words of a peer's log.
-    pub(super) fn last_words(&self, name: &str) -> String {
+    /// The last lines of a peer's log.
+    pub(super) fn log_tail(&self, name: &str) -> String {
         self.path().map(|path| last_lines(&log_of(&path, name))).unwrap_or_default()
     }
 
-    /// Kills the peer of this name with SIGKILL; whether there was one.
+    /// Kills the named peer with SIGKILL. Returns whether it was running.
     pub(super) fn kill(&self, name: &str) -> bool {
         self.find(name).is_some_and(|peer| peer.kill())
     }
@@ -186,7 +185,7 @@ impl Peers {
     /// The sum of a counter over one peer's metrics; `None` if it is not there.
     pub(super) async fn counters(&self, name: &str, counters: [&str; 2]) -> [Option<u64>; 2] {
         let Some(peer) = self.find(name) else { return [None; 2] };
-        match endpoint::get(&peer.http, "/metrics", ASK).await {
+        match endpoint::get(&peer.http, "/metrics", REQUEST_TIMEOUT).await {
             Ok((200, metrics)) => counters.map(|counter| endpoint::counter(&metrics, counter)),
             _ => [None; 2],
         }
@@ -197,7 +196,7 @@ impl Peers {
         self.all().iter().filter(|peer| !peer.has_ended()).map(|peer| peer.name.clone()).collect()
     }
 
-    /// Kills what still runs and removes the directory.
+    /// Kills the remaining peers and removes the directory.
     pub(super) fn stop(&self) {
         for peer in self.all() {
             peer.kill();
@@ -228,21 +227,21 @@ impl Peer {
         self.child().as_ref().map(Child::id)
     }
 
-    /// Where it answers HTTP.
+    /// Its HTTP address.
     pub(super) fn http(&self) -> &str {
         &self.http
     }
 
-    /// Kills it with SIGKILL; whether it ran.
+    /// Kills the process with SIGKILL. Returns whether it was running.
     fn kill(&self) -> bool {
         let Some(mut child) = self.child().take() else { return false };
-        // The process may have ended by itself; it must be waited for all the same.
+        // The process must be reaped even if it has already exited.
         let killed = child.kill().is_ok();
         drop(child.wait());
         killed
     }
 
-    /// Whether its process runs no more.
+    /// Whether its process has exited.
     pub(super) fn has_ended(&self) -> bool {
         self.child().as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
     }
@@ -253,16 +252,16 @@ fn log_of(directory: &Path, name: &str) -> PathBuf {
 }
 
 fn cannot(what: &'static str) -> impl Fn(std::io::Error) -> Error {
-    move |error| Error::new(Code::Internal, format!("the {what} cannot be had: {error}")).remedy("run it again")
+    move |error| Error::new(Code::Internal, format!("could not obtain the {what}: {error}")).remedy("run it again")
 }
 
 fn loopback(port: u16) -> String {
     format!("{}:{port}", Ipv4Addr::LOCALHOST)
 }
 
-/// Ports that nobody uses for TCP or UDP at the moment, all different and not among `used`.
+/// Finds distinct ports that are currently free for both TCP and UDP and are not in `used`.
 fn free_ports(count: usize, used: &[String]) -> Result<Vec<u16>> {
-    // Two commands that start together begin to look at different places.
+    // Concurrent commands start their search at different offsets.
     let width = u32::from(PORTS.end - PORTS.start);
     let start = std::process::id().wrapping_mul(61) % width;
     let ports = (0..width).map(|step| PORTS.start + ((start + step) % width) as u16);

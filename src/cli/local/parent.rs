@@ -1,5 +1,5 @@
-//! Ends a child with its parent: the parent holds the other end of the child's standard input and
-//! never writes, so the end of input is the end of the parent, however it came about.
+//! Makes a child exit with its parent. The parent holds the child's standard input open and never writes, so end of
+//! input means that the parent has exited, for whatever reason.
 
 use crate::clock::{ThreadKind, Threads};
 use std::io::{ErrorKind, Read, stdin};
@@ -8,7 +8,7 @@ use std::io::{ErrorKind, Read, stdin};
 pub(in crate::cli) fn exit_with_parent(threads: &dyn Threads) {
     let wait = || {
         wait_for_end(stdin());
-        tracing::warn!("the process that started this peer is gone; the peer stops");
+        tracing::warn!("the parent process has exited; stopping this peer");
         std::process::exit(1);
     };
     threads.run(ThreadKind::Backend, Box::new(wait));
@@ -29,7 +29,7 @@ fn wait_for_end(mut input: impl Read) {
 mod tests {
     use super::*;
 
-    /// Gives some bytes, is interrupted once, gives more, then fails or ends.
+    /// A reader that returns scripted results, last first.
     struct Words(Vec<std::io::Result<usize>>);
 
     impl Read for Words {

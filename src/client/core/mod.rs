@@ -1,15 +1,14 @@
-//! The client's decisions: what to send where and when, what to send again, what to answer.
+//! The client's state machine: decides routing, retries and the outcome of each call.
 //!
-//! In: calls, replies, broken streams, placements, and the time. Out: [`Effect`]s. Does no I/O,
-//! reads no clock; the same inputs give the same effects.
+//! It turns calls, replies, stream failures, placement updates and the time into [`Effect`]s. It does no I/O and reads
+//! no clock, so it is deterministic.
 //!
-//! Its rules, which make retries safe and keep order:
-//! 1. A write gets its session number when it is submitted and keeps it over all retries.
-//! 2. Of two writes to one slot the later is never sent while the earlier waits to be sent, and
-//!    names the earlier as its predecessor while that is unanswered; the partition executes it
-//!    only after the predecessor.
-//! 3. A write of several slots is sent when nothing earlier is unanswered in the slots besides
-//!    its first, and holds back what is later there: predecessors chain only within one slot.
+//! These rules make retries safe and preserve order:
+//! 1. A write gets its session number on submission and keeps it across retries.
+//! 2. A write is never sent while an earlier write to the same slot is waiting to be sent. While the earlier one has no
+//!    reply, the later one names it as its predecessor, and the partition executes them in that order.
+//! 3. Predecessor chains cover only one slot. A multi-slot write is therefore sent only when no earlier write is
+//!    outstanding in its other slots, and it holds back later writes there.
 
 mod patience;
 mod replies;
@@ -28,8 +27,8 @@ pub(super) use time::GridTime;
 use crate::clock::{Instant, Random};
 use crate::error::{Code, Error, Result};
 use crate::flow::Backoff;
-use crate::types::{AckLevel, HybridTime, Op, Reach, Reply, Request, SessionId, Slot};
-use patience::Patience;
+use crate::types::{AckLevel, HybridTime, Op, Reply, Request, SessionId, Slot, SlotSet};
+use patience::AdaptiveTimeout;
 use session::Sessions;
 use silence::Silences;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -49,19 +48,19 @@ pub(super) enum LaneKind {
 /// One stream to one peer.
 pub(super) type LaneKey = (Peer, LaneKind);
 
-/// What the core decides by.
+/// The core's timeouts and backoff.
 #[derive(Clone, Debug)]
 pub(super) struct Timing {
-    /// How long a first attempt may take. Each that ended for want of time gives the next one twice as long: a
-    /// request that stood in a long line is not to stand in it anew for ever.
+    /// The timeout of a first attempt. It doubles after each attempt that times out, so that a request behind a long
+    /// queue is not requeued forever.
     pub(super) attempt: Duration,
-    /// The shortest pause before a retry; doubles up to the longest.
+    /// The initial retry backoff; doubles up to the maximum.
     pub(super) backoff_min: Duration,
-    /// The longest pause before a retry.
+    /// The maximum retry backoff.
     pub(super) backoff_max: Duration,
 }
 
-/// Time that a reply may be on its way after the peer's own deadline.
+/// Allowance for a reply's transit time after the peer's own deadline.
 const GRACE: Duration = Duration::from_millis(500);
 
 /// A call as it is submitted. `others` are the further slots that a write touches.
@@ -72,30 +71,30 @@ pub(super) struct Call {
     pub(super) deadline: Instant,
 }
 
-/// What is to be done.
+/// An action for the driver to execute.
 #[derive(Debug)]
 pub(super) enum Effect {
     /// Send a request on a stream, opening it if need be.
     Send { lane: LaneKey, epoch: u64, wire_id: u64, request: Request },
-    /// Give a stream up.
+    /// Close a stream.
     Close { lane: LaneKey },
-    /// Ask a peer for the placement, and wait so long for it.
+    /// Request the placement from a peer, with a timeout.
     Refresh { peer: Peer, within: Duration },
-    /// Ask a peer for the grid's time.
+    /// Request the grid's time from a peer.
     AskTime { peer: Peer },
-    /// Answer a call.
+    /// Complete a call.
     Answer { id: u64, outcome: Result<Reply> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
-    /// To be sent at this time, if order allows.
+    /// Due to be sent at this time, if ordering allows.
     Waiting { until: Instant },
-    /// On its way.
+    /// In flight.
     Sent { lane: LaneKey, epoch: u64, at: Instant },
 }
 
-/// A write's place in its session.
+/// A write's position in its session.
 struct Write {
     session: SessionId,
     number: u64,
@@ -107,60 +106,60 @@ struct Pending {
     slot: Slot,
     others: Vec<Slot>,
     deadline: Instant,
-    /// Half of its time: until then a refusal for want of room may be mended by another peer.
+    /// Halfway to the deadline. Until then `DiskFull` is retried, since another peer may take over.
     half_time: Instant,
     write: Option<Write>,
     state: State,
-    /// When it is looked at; `None` only while it is being submitted.
+    /// When its timer fires; `None` only during submission.
     timer: Option<Instant>,
-    /// Times sent; its low bits tell the replies of attempts apart.
+    /// The number of attempts; its low bits match replies to attempts.
     attempts: u64,
-    /// The latest term of the partition that was known when it was sent last.
+    /// The partition's latest known term when the last attempt was sent.
     sent_term: u64,
-    /// How many times its next attempt's time is doubled, since earlier ones ended for want of it.
-    late: u32,
-    /// How many times that of its present attempt was.
+    /// How many times the next attempt's timeout is doubled, because earlier attempts timed out.
+    next_doublings: u32,
+    /// How many times the current attempt's timeout was doubled.
     doublings: u32,
-    /// Failures that call for a growing pause.
+    /// Failures that count towards the backoff.
     failures: u32,
-    /// The peer to ask next, when a peer has named it.
+    /// The peer to try next, after a redirect.
     target: Option<Peer>,
-    /// The peer not to ask next.
+    /// The peer to avoid in the next attempt.
     avoid: Option<Peer>,
     last_error: Option<Error>,
-    /// An attempt ended without a word on whether it took effect.
+    /// An attempt ended with an unknown outcome.
     unsure: bool,
-    /// Attempts that were refused because the leader's peer does not carry the task.
+    /// Attempts rejected because the task is not registered on the leader's peer.
     refused: u64,
-    /// Attempts that found no connection.
+    /// Attempts that failed to connect.
     unsent: u64,
 }
 
 impl Pending {
-    /// How long its present attempt may take.
-    fn attempt_time(&self, timing: &Timing) -> Duration {
-        Backoff::doubling(timing.attempt, LATE_MAX).delay(self.doublings)
+    /// The timeout of the current attempt.
+    fn attempt_timeout(&self, timing: &Timing) -> Duration {
+        Backoff::doubling(timing.attempt, MAX_DOUBLINGS).delay(self.doublings)
     }
 
-    /// Whether its present attempt has had its time.
-    fn has_had_its_time(&self, timing: &Timing, now: Instant) -> bool {
-        matches!(self.state, State::Sent { at, .. } if now >= at + self.attempt_time(timing))
+    /// Whether the current attempt's timeout has elapsed.
+    fn attempt_timed_out(&self, timing: &Timing, now: Instant) -> bool {
+        matches!(self.state, State::Sent { at, .. } if now >= at + self.attempt_timeout(timing))
     }
 
     /// The slots that it may write to.
-    fn reach(&self) -> Reach {
+    fn reach(&self) -> SlotSet {
         match self.request.op {
-            // It walks over slots.
-            Op::Clear { .. } => Reach::new(),
+            // A clear can touch any slot.
+            Op::Clear { .. } => SlotSet::new(),
             _ => std::iter::once(self.slot).chain(self.others.iter().copied()).collect(),
         }
     }
 }
 
-/// The most that an attempt's time grows, as a power of two.
-const LATE_MAX: u32 = 6;
+/// The maximum number of doublings of an attempt's timeout.
+const MAX_DOUBLINGS: u32 = 6;
 
-/// Calls in the order of their ids, which rise from call to call.
+/// Call ids in ascending order, which is submission order.
 #[derive(Default)]
 struct Ids(VecDeque<u64>);
 
@@ -188,7 +187,7 @@ impl Ids {
     }
 }
 
-/// The unanswered writes that touch a slot, in order.
+/// The outstanding writes that touch a slot, in order.
 #[derive(Default)]
 struct SlotQueue {
     ids: Ids,
@@ -206,13 +205,13 @@ pub(super) struct Core {
     routes: Routes,
     sessions: Sessions,
     time: GridTime,
-    /// Boxed: a call is large, and a tree moves what lies beside a place that is taken or given up.
+    /// Boxed because calls are large, and a B-tree shifts neighbouring elements on insertion and removal.
     pending: BTreeMap<u64, Box<Pending>>,
     slots: BTreeMap<Slot, SlotQueue>,
     timers: BTreeSet<(Instant, u64)>,
     epochs: BTreeMap<LaneKey, u64>,
     silences: Silences,
-    patience: Patience,
+    adaptive_timeout: AdaptiveTimeout,
     effects: Vec<Effect>,
 }
 
@@ -230,14 +229,14 @@ impl Core {
             timers: BTreeSet::new(),
             epochs: BTreeMap::new(),
             silences: Silences::default(),
-            patience: Patience::default(),
+            adaptive_timeout: AdaptiveTimeout::default(),
             effects: Vec::new(),
         }
     }
 
-    /// What has been decided since the last time.
+    /// Takes the effects produced since the last call.
     pub(super) fn take_effects(&mut self) -> Vec<Effect> {
-        // As many are to be expected again.
+        // Expect about as many next time.
         let next = Vec::with_capacity(self.effects.len());
         std::mem::replace(&mut self.effects, next)
     }
@@ -247,7 +246,7 @@ impl Core {
         self.routes.peers()
     }
 
-    /// Takes a call; `id` rises from call to call.
+    /// Submits a call. `id` must increase from call to call.
     pub(super) fn submit(&mut self, id: u64, call: Call, now: Instant) {
         let write = (!call.request.op.is_read()).then(|| {
             let (session, number) = self.sessions.begin();
@@ -265,7 +264,7 @@ impl Core {
             timer: None,
             attempts: 0,
             sent_term: 0,
-            late: 0,
+            next_doublings: 0,
             doublings: 0,
             failures: 0,
             target: None,
@@ -292,18 +291,18 @@ impl Core {
         }
     }
 
-    /// The grid's time came.
+    /// Records the grid's time as reported by a peer.
     pub(super) fn on_time(&mut self, time: HybridTime, now: Instant) {
         self.time.observe(time, now);
     }
 
-    /// When [`Core::tick`] is to be called next.
+    /// When [`Core::tick`] is next due.
     pub(super) fn next_wakeup(&self) -> Option<Instant> {
         let timer = self.timers.first().map(|(at, _)| *at);
         [timer, self.routes.refresh_at(), self.silences.next()].into_iter().flatten().min()
     }
 
-    /// Does what the time has come for.
+    /// Fires the timers that are due.
     pub(super) fn tick(&mut self, now: Instant) {
         while let Some((at, id)) = self.timers.first().copied()
             && at <= now
@@ -315,27 +314,27 @@ impl Core {
             if pending.deadline <= now {
                 let error = timed_out(pending);
                 if let Some(pending) = self.pending.get_mut(&id) {
-                    // It may arrive yet.
+                    // The request may still arrive.
                     pending.unsure |= matches!(pending.state, State::Sent { .. });
                 }
                 self.finish(id, Err(error), now);
-                // Its partition may be led by another peer since.
+                // Its partition's leader may have changed.
                 self.routes.want_refresh();
                 continue;
             }
             match pending.state.clone() {
                 State::Sent { lane, epoch, at } => {
                     self.set_timer(id, pending.deadline);
-                    self.attempt_is_over(id, &lane, epoch, at, now);
+                    self.on_attempt_timeout(id, &lane, epoch, at, now);
                 }
                 State::Waiting { .. } => {
-                    // Held back by an earlier write: looked at again when that is sent or answered.
+                    // If an earlier write holds it back, it is retried when that write is sent or completes.
                     self.set_timer(id, pending.deadline);
                     self.pump(id, now);
                 }
             }
         }
-        self.look_at_silences(now);
+        self.check_silent_streams(now);
         self.refresh_if_due(now);
     }
 
@@ -362,7 +361,7 @@ impl Core {
                 }
             }
         }
-        let attempt = pending.attempt_time(&self.timing);
+        let attempt = pending.attempt_timeout(&self.timing);
         let timer = match &state {
             State::Waiting { until } => (*until).min(pending.deadline),
             State::Sent { lane, at, .. } => {
@@ -377,7 +376,7 @@ impl Core {
         self.set_timer(id, timer);
     }
 
-    /// Answers a call and forgets it.
+    /// Completes a call and removes it.
     fn finish(&mut self, id: u64, outcome: Result<Reply>, now: Instant) {
         let Some(pending) = self.pending.remove(&id) else { return };
         if let Some(timer) = pending.timer {
@@ -389,8 +388,8 @@ impl Core {
         let kept = outcome.is_ok() && pending.request.ack == AckLevel::MajorityFsync;
         self.effects.push(Effect::Answer { id, outcome });
         let Some(write) = &pending.write else { return };
-        // What was answered is known where it was written, once it is on disk there, and a late copy of it gets
-        // the kept answer.
+        // A durably acknowledged write has a deduplication record, which catches late duplicates. Other writes with an
+        // uncertain attempt are marked abandoned.
         self.sessions.end(write.session, write.number, (!kept && pending.unsure).then(|| pending.reach()));
         let waited = matches!(pending.state, State::Waiting { .. });
         for slot in std::iter::once(pending.slot).chain(pending.others) {
@@ -406,23 +405,23 @@ impl Core {
     }
 }
 
-/// Why a call is given up at its deadline. A write that was sent may have taken effect.
+/// The error for a call that reached its deadline. A write that was sent may have taken effect.
 fn timed_out(pending: &Pending) -> Error {
     let sent = matches!(pending.state, State::Sent { .. });
     let unsure = pending.write.is_some() && (pending.unsure || sent);
-    // Every attempt was refused, so nothing can have happened.
+    // Every attempt was rejected, so none took effect.
     let refused = pending.refused > 0 && pending.refused + pending.unsent == pending.attempts;
-    // What a peer can see is said as it says it, and nothing else.
+    // If a peer reported a definite cause, return that error unchanged.
     if let Some(error) = &pending.last_error
         && (refused || (matches!(error.code, Code::NoMajority | Code::DiskFull) && !unsure))
     {
         return error.clone();
     }
-    let trouble = pending.last_error.as_ref().map_or(String::new(), |error| format!("; last: {}", error.brief()));
+    let last_error = pending.last_error.as_ref().map_or(String::new(), |error| format!("; last: {}", error.brief()));
     if pending.write.is_some() && pending.attempts > pending.unsent {
-        return Error::new(Code::OutcomeUnknown, format!("no answer within the deadline{trouble}"))
+        return Error::new(Code::OutcomeUnknown, format!("no answer within the deadline{last_error}"))
             .remedy("read the key to see whether the write took effect");
     }
-    Error::new(Code::DeadlineExceeded, format!("no answer within the deadline{trouble}"))
-        .remedy("allow more time; `keystead members` shows who is there")
+    Error::new(Code::DeadlineExceeded, format!("no answer within the deadline{last_error}"))
+        .remedy("allow more time; `keystead members` shows which peers are reachable")
 }

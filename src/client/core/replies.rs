@@ -1,4 +1,4 @@
-//! What follows from replies, broken streams and new placements.
+//! Handles replies, broken streams and placement updates.
 
 use super::{ATTEMPT_BITS, Core, Effect, LaneKey, Peer, Pending, State};
 use crate::clock::Instant;
@@ -8,19 +8,19 @@ use crate::node::PlacementTable;
 use crate::types::{Reply, Slot};
 use std::time::Duration;
 
-/// Redirections that are followed without a pause.
+/// The number of redirects followed without backoff.
 const FREE_REDIRECTIONS: u32 = 3;
 
 impl Core {
-    /// A reply came on a stream.
+    /// Handles a reply on a stream.
     pub(in crate::client) fn on_reply(&mut self, lane: &LaneKey, wire_id: u64, outcome: Result<Reply>, now: Instant) {
         self.routes.mark_up(&lane.0);
-        self.silences.heard(lane, now);
+        self.silences.record_reply(lane, now);
         let id = wire_id >> ATTEMPT_BITS;
         let Some(pending) = self.pending.get(&id) else { return };
         let attempt = pending.attempts & ((1 << ATTEMPT_BITS) - 1);
         let is_current = attempt == wire_id & ((1 << ATTEMPT_BITS) - 1);
-        // An earlier attempt's reply proves nothing that the current attempt's will not.
+        // Ignore replies to earlier attempts: the current attempt's reply will carry the outcome.
         if !is_current || !matches!(pending.state, State::Sent { .. }) {
             return;
         }
@@ -32,7 +32,7 @@ impl Core {
                     self.routes.answered(pending.slot, &lane.0, reply.served.term, now);
                 }
                 if reply.served.hops > 0 {
-                    // Somebody else leads: worth a look, at most a few times a second.
+                    // The request was forwarded, so the cached leader is stale. Refreshes are rate-limited.
                     self.routes.want_refresh();
                     self.refresh_if_due(now);
                 } else if reply.served.term > 0 && self.routes.leader(pending.slot).is_none() {
@@ -44,13 +44,13 @@ impl Core {
         }
     }
 
-    /// An attempt failed: answers the call, or arranges the next attempt by the code's advice.
+    /// Handles a failed attempt: completes the call or schedules a retry, as the error code advises.
     fn failed(&mut self, id: u64, lane: &LaneKey, error: Error, now: Instant) {
         if error.code == Code::SessionEnded
             && let Some(write) = self.pending.get(&id).and_then(|pending| pending.write.as_ref())
             && self.sessions.replace(write.session, &*self.random)
         {
-            // The machine may have slept, and its clock with it: then the next session would be too old as well.
+            // If the machine was suspended, its clock is behind and the next session would expire too.
             self.effects.push(Effect::AskTime { peer: lane.0.clone() });
         }
         if error.code.retry() == Retry::Never {
@@ -64,21 +64,22 @@ impl Core {
         }
         let other_peer = error.code.retry() == Retry::OtherPeer;
         let Some(pending) = self.pending.get_mut(&id) else { return };
-        // Whoever could take over has had the time to. To try until the end would only make it unsure.
+        // Another peer has had enough time to take over. Retrying until the deadline would only make the outcome
+        // unknown.
         if error.code == Code::DiskFull && !pending.unsure && now >= pending.half_time {
             self.finish(id, Err(error), now);
             return;
         }
         pending.failures += 1;
-        // Who answers that an earlier write is missing may have sent this one on before.
+        // A peer that reports a missing predecessor may already have forwarded this write.
         pending.unsure |= matches!(
             error.code,
             Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable | Code::ResendFrom
         );
-        let had_its_time = error.code == Code::OutcomeUnknown && pending.has_had_its_time(&self.timing, now);
-        if error.code == Code::DeadlineExceeded || had_its_time {
-            pending.late = pending.doublings + 1;
-            self.patience.ended_late(pending.late, self.timing.attempt, now);
+        let timed_out = error.code == Code::OutcomeUnknown && pending.attempt_timed_out(&self.timing, now);
+        if error.code == Code::DeadlineExceeded || timed_out {
+            pending.next_doublings = pending.doublings + 1;
+            self.adaptive_timeout.record_timeout(pending.next_doublings, self.timing.attempt, now);
         }
         pending.refused += u64::from(error.code == Code::TaskNotCarried);
         let failures = pending.failures;
@@ -95,12 +96,12 @@ impl Core {
             }
             self.routes.want_refresh();
         } else if matches!(error.code, Code::OutcomeUnknown | Code::DeadlineExceeded) {
-            // A leader that is cut off from the others may be reached from here all the time: the next attempt
-            // goes to another peer, which knows who leads since. The number keeps it from happening twice.
+            // A leader that is partitioned from its followers may stay reachable from here, so try another peer, which
+            // knows the new leader. The session number prevents double execution.
             pending.avoid = Some(lane.0.clone());
             self.routes.want_refresh();
         }
-        // What a peer answered says more than that another is not there.
+        // An error from a peer is more informative than another peer being unreachable.
         let says_less = error.code == Code::PeerUnreachable;
         if !(says_less && pending.last_error.as_ref().is_some_and(|last| last.code != Code::PeerUnreachable)) {
             pending.last_error = Some(error);
@@ -111,8 +112,8 @@ impl Core {
         self.refresh_if_due(now);
     }
 
-    /// The partition misses an earlier write of the slot. Those that went out on another stream
-    /// may be stuck there: they are sent again, in order.
+    /// Handles a missing predecessor. Earlier writes to the slot that were sent on another stream may be stuck there,
+    /// so they are resent in order.
     fn recall_earlier(&mut self, id: u64, lane: &LaneKey, now: Instant) {
         let Some(slot) = self.pending.get(&id).map(|pending| pending.slot) else { return };
         let Some(queue) = self.slots.get(&slot) else { return };
@@ -120,7 +121,7 @@ impl Core {
         for id in earlier {
             let Some(pending) = self.pending.get_mut(&id) else { continue };
             if pending.slot == slot && matches!(&pending.state, State::Sent { lane: other, .. } if other != lane) {
-                // What was sent there may have arrived: its answer is not waited for any more.
+                // The earlier attempt may have arrived, but its reply is no longer awaited.
                 pending.unsure = true;
                 self.set_state(id, State::Waiting { until: now });
             }
@@ -132,24 +133,24 @@ impl Core {
         backoff.jittered(failures.saturating_sub(1), self.random.next_u64())
     }
 
-    /// An attempt that was sent at `sent` had no reply in its time. Where another has come since, its partition is
-    /// slow; where none has, the stream is taken for broken, and all that is on it is sent again. Less than the
-    /// whole time must not count: a crowded peer is silent for a moment now and then, and would get everything twice.
-    pub(super) fn attempt_is_over(&mut self, id: u64, lane: &LaneKey, epoch: u64, sent: Instant, now: Instant) {
+    /// Handles the timeout of an attempt sent at `sent`. If other replies have arrived since, only its partition is
+    /// slow. Otherwise the stream is considered broken and all its requests are resent. A shorter silence must not
+    /// count: an overloaded peer pauses occasionally and would receive everything twice.
+    pub(super) fn on_attempt_timeout(&mut self, id: u64, lane: &LaneKey, epoch: u64, sent: Instant, now: Instant) {
         if !self.silences.has_been_silent_since(lane, sent) {
             let error = Error::new(Code::DeadlineExceeded, "no answer in time").at(&*lane.0);
             return self.failed(id, lane, error, now);
         }
         if let Some(pending) = self.pending.get_mut(&id) {
-            pending.late = pending.doublings + 1;
+            pending.next_doublings = pending.doublings + 1;
         }
         let error = Error::new(Code::PeerUnreachable, "no answer in time").at(&*lane.0);
         self.lane_down(lane, epoch, &error, true, now);
     }
 
-    /// Where nothing comes any more, others are asked who leads.
-    pub(super) fn look_at_silences(&mut self, now: Instant) {
-        let silent = self.silences.look(now);
+    /// Refreshes the placement from other peers when a stream has gone silent.
+    pub(super) fn check_silent_streams(&mut self, now: Instant) {
+        let silent = self.silences.poll(now);
         if silent.is_empty() {
             return;
         }
@@ -157,12 +158,12 @@ impl Core {
             self.routes.mark_silent(peer, now);
         }
         self.routes.want_refresh();
-        self.leave_silent(now);
+        self.reroute_from_silent(now);
     }
 
-    /// What is on a silent stream goes to whoever leads in a later term than was known when it was sent. One
-    /// that leads still, as far as anybody knows, is only slow, and keeps what it has.
-    fn leave_silent(&mut self, now: Instant) {
+    /// Resends requests on a silent stream if their partition has another leader in a later term than when they were
+    /// sent. A peer that is still the known leader is only slow and keeps its requests.
+    fn reroute_from_silent(&mut self, now: Instant) {
         let is_led_elsewhere = |pending: &Pending| match &pending.state {
             State::Sent { lane, .. } => {
                 self.routes.term(pending.slot) > pending.sent_term
@@ -184,7 +185,7 @@ impl Core {
         }
     }
 
-    /// A stream broke or could not be opened. Without a connection nothing was sent on it.
+    /// Handles a stream that broke or could not be opened. If it never connected, nothing was sent on it.
     pub(in crate::client) fn lane_down(
         &mut self,
         lane: &LaneKey,
@@ -209,7 +210,7 @@ impl Core {
             .map(|(id, _)| *id)
             .collect();
         for id in affected {
-            // A retry of an earlier one may have answered or sent it meanwhile.
+            // Retrying an earlier call may already have completed or resent this one.
             let still = self.pending.get(&id).is_some_and(
                 |pending| matches!(&pending.state, State::Sent { lane: of, epoch: then, .. } if of == lane && *then == epoch),
             );
@@ -234,13 +235,14 @@ impl Core {
         }
     }
 
-    /// The placement came, or did not; what waits for a partition whose leader changed goes at once.
+    /// Handles the result of a placement refresh. Calls waiting for a partition whose leader changed are sent
+    /// immediately.
     pub(in crate::client) fn on_placement(&mut self, table: Option<PlacementTable>, now: Instant) {
         let changed = self.routes.refreshed(table, now);
         if changed.is_empty() {
             return;
         }
-        self.leave_silent(now);
+        self.reroute_from_silent(now);
         let moved = |slot: Slot| changed.iter().any(|(first, last)| (*first..=*last).contains(&slot.0));
         let waiting: Vec<u64> = self
             .pending

@@ -1,5 +1,4 @@
-//! Where to send: the cached placement, which peers seem to be down, and when to ask for a newer
-//! placement.
+//! Client-side routing: the cached placement, peer health, and the schedule of placement refreshes.
 
 use super::Peer;
 use crate::clock::Instant;
@@ -11,25 +10,25 @@ use std::time::Duration;
 
 /// The shortest time between two requests for the placement.
 const REFRESH_PAUSE: Duration = Duration::from_millis(50);
-/// The longest, when they fail.
+/// The longest time between them, after failures.
 const REFRESH_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How long a first answer with the placement is waited for; doubles with each that does not come.
+/// The timeout of a placement request; doubles after each failure.
 const REFRESH_WITHIN: Duration = Duration::from_millis(400);
-/// How long a peer on whose stream nothing comes is asked about others' partitions only if there is no other.
+/// How long a silent peer is avoided for partitions that it does not lead.
 const SILENT_FOR: Duration = Duration::from_secs(1);
-/// How long a peer whose stream broke is asked only if there is no other; doubles up to the longest.
+/// How long a peer is avoided after its stream broke; doubles up to the maximum.
 const DOWN_MIN: Duration = Duration::from_millis(100);
 const DOWN_MAX: Duration = Duration::from_secs(2);
-/// How long an answer of a later term counts for more than placements of earlier ones.
-const HEARD: Duration = Duration::from_secs(2);
+/// How long a later term seen in a reply overrides placements from earlier terms.
+const OBSERVED_TERM_TTL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
 struct Range {
     first_slot: u16,
     leader: Option<Peer>,
     term: u64,
-    /// A later term that an answer has told of, and until when placements of earlier ones are not believed.
-    heard: Option<(u64, Instant)>,
+    /// A later term seen in a reply, and until when placements from earlier terms are ignored.
+    observed_term: Option<(u64, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,17 +44,17 @@ pub(in crate::client) struct Routes {
     ranges: Vec<Range>,
     endpoints: Vec<Peer>,
     down: BTreeMap<Peer, Down>,
-    /// Peers on whose streams nothing comes, and until when they are avoided.
+    /// Peers with silent streams, and until when they are avoided.
     silent: BTreeMap<Peer, Instant>,
     turn: usize,
     wanted: bool,
-    under_way: bool,
+    refresh_in_flight: bool,
     not_before: Option<Instant>,
     failed: u32,
 }
 
 impl Routes {
-    /// Routes by a first placement; the endpoints are always known peers.
+    /// Creates routes from an initial placement. The endpoints always remain known peers.
     pub(in crate::client) fn new(endpoints: Vec<Peer>, table: PlacementTable) -> Self {
         let mut routes = Routes {
             grid: table.grid,
@@ -65,7 +64,7 @@ impl Routes {
             silent: BTreeMap::new(),
             turn: 0,
             wanted: false,
-            under_way: false,
+            refresh_in_flight: false,
             not_before: None,
             failed: 0,
         };
@@ -97,30 +96,31 @@ impl Routes {
     /// The latest term that is known of a slot's partition.
     pub(super) fn term(&self, slot: Slot) -> u64 {
         let range = self.range_of(slot).map(|at| &self.ranges[at]);
-        range.map_or(0, |range| range.heard.map_or(0, |(term, _)| term).max(range.term))
+        range.map_or(0, |range| range.observed_term.map_or(0, |(term, _)| term).max(range.term))
     }
 
-    /// A peer has named the leader.
+    /// Records the leader that a peer reported.
     pub(super) fn set_leader(&mut self, slot: Slot, leader: Peer) {
         if let Some(at) = self.range_of(slot) {
             self.ranges[at].leader = Some(leader);
         }
     }
 
-    /// A peer has answered for the leader of this term, or is it, after the known one had failed to. In a later
-    /// term than the known one whoever led before leads no more, though it may be reached: this peer is asked
-    /// until a placement of that term comes. Not for ever: the answer may be of another partition than the
-    /// slot's, where the peers know better than the client what a map's partition is.
+    /// Records that `by` served or forwarded a request in `term` after the cached leader failed.
+    ///
+    /// If the term is later than the cached one, the old leader is deposed even if it is reachable, so requests go to
+    /// `by` until a placement of that term arrives. The override expires, because the reply may come from another
+    /// partition than the slot's if the peers route the map differently from the client.
     pub(super) fn answered(&mut self, slot: Slot, by: &Peer, term: u64, now: Instant) {
         let Some(range) = self.range_of(slot).map(|at| &mut self.ranges[at]) else { return };
         if term > range.term {
             range.leader = Some(by.clone());
-            range.heard = Some((term, now + HEARD));
+            range.observed_term = Some((term, now + OBSERVED_TERM_TTL));
         }
     }
 
-    /// The peer to ask about a slot: the leader if it is there and not to be avoided, else any
-    /// other, by turns; peers that are down only if there is no other.
+    /// Chooses the peer for a slot: the leader unless it is down or to be avoided, otherwise another peer in
+    /// round-robin order. Peers that are down are a last resort.
     pub(super) fn choose(&mut self, slot: Slot, avoid: Option<&Peer>, now: Instant) -> Option<Peer> {
         if let Some(leader) = self.leader(slot)
             && Some(leader) != avoid
@@ -131,18 +131,18 @@ impl Routes {
         self.any(avoid, now)
     }
 
-    /// The first endpoint that is there; else any peer.
+    /// The first responsive endpoint, otherwise any peer.
     pub(super) fn endpoint(&mut self, avoid: Option<&Peer>, now: Instant) -> Option<Peer> {
-        let there = self.endpoints.iter().find(|peer| Some(*peer) != avoid && self.is_there(peer, now));
-        there.cloned().or_else(|| self.any(avoid, now))
+        let responsive = self.endpoints.iter().find(|peer| Some(*peer) != avoid && self.is_responsive(peer, now));
+        responsive.cloned().or_else(|| self.any(avoid, now))
     }
 
     fn any(&mut self, avoid: Option<&Peer>, now: Instant) -> Option<Peer> {
         let peers = self.peers();
-        let there: Vec<&Peer> = peers.iter().filter(|peer| self.is_there(peer, now)).collect();
-        let up = match there.is_empty() {
+        let responsive: Vec<&Peer> = peers.iter().filter(|peer| self.is_responsive(peer, now)).collect();
+        let up = match responsive.is_empty() {
             true => peers.iter().filter(|peer| !self.is_down(peer, now)).collect(),
-            false => there,
+            false => responsive,
         };
         let best: Vec<&Peer> = up.iter().copied().filter(|peer| Some(*peer) != avoid).collect();
         self.turn = self.turn.wrapping_add(1);
@@ -156,11 +156,11 @@ impl Routes {
     }
 
     /// Neither broken nor silent.
-    fn is_there(&self, peer: &Peer, now: Instant) -> bool {
+    fn is_responsive(&self, peer: &Peer, now: Instant) -> bool {
         !self.is_down(peer, now) && self.silent.get(peer).is_none_or(|until| now >= *until)
     }
 
-    /// Nothing comes from a peer though replies are due.
+    /// Records that a peer sends nothing although replies are due.
     pub(super) fn mark_silent(&mut self, peer: Peer, now: Instant) {
         self.silent.insert(peer, now + SILENT_FOR);
     }
@@ -182,30 +182,30 @@ impl Routes {
         }
     }
 
-    /// A newer placement is wanted.
+    /// Requests a placement refresh.
     pub(super) fn want_refresh(&mut self) {
         self.wanted = true;
     }
 
-    /// When a placement is to be asked for.
+    /// When the next placement refresh is due.
     pub(super) fn refresh_at(&self) -> Option<Instant> {
-        if self.wanted && !self.under_way { self.not_before } else { None }
+        if self.wanted && !self.refresh_in_flight { self.not_before } else { None }
     }
 
-    /// The peer to ask for the placement, if it is wanted and time for it, and how long to wait. Counts as asked.
+    /// If a refresh is due, marks it as in flight and returns the peer to query and the timeout.
     pub(super) fn due_refresh(&mut self, now: Instant) -> Option<(Peer, Duration)> {
-        if !self.wanted || self.under_way || self.not_before.is_some_and(|at| now < at) {
+        if !self.wanted || self.refresh_in_flight || self.not_before.is_some_and(|at| now < at) {
             return None;
         }
         let peer = self.any(None, now)?;
-        self.under_way = true;
+        self.refresh_in_flight = true;
         self.wanted = false;
         Some((peer, Backoff::doubling(REFRESH_WITHIN, 8).delay(self.failed)))
     }
 
-    /// The answer to a request for the placement; returns the slots' ranges whose leader changed.
+    /// Applies the result of a refresh and returns the slot ranges whose leader changed.
     pub(super) fn refreshed(&mut self, table: Option<PlacementTable>, now: Instant) -> Vec<(u16, u16)> {
-        self.under_way = false;
+        self.refresh_in_flight = false;
         self.failed = if table.is_some() { 0 } else { self.failed.saturating_add(1) };
         let pause = Backoff::new(REFRESH_PAUSE, REFRESH_PAUSE_MAX).delay(self.failed);
         self.not_before = Some(now + pause);
@@ -218,7 +218,7 @@ impl Routes {
         }
     }
 
-    /// Takes over what is newer: per partition the higher term wins, since a peer may lag behind.
+    /// Merges a placement. The higher term wins for each partition, since a peer may be lagging.
     fn merge(&mut self, table: PlacementTable, now: Option<Instant>) -> Vec<(u16, u16)> {
         let same_shape = self.grid == table.grid
             && self.ranges.len() == table.partitions.len()
@@ -227,7 +227,7 @@ impl Routes {
             first_slot,
             leader: Some(leader).filter(|leader| !leader.is_empty()).map(Peer::from),
             term,
-            heard: None,
+            observed_term: None,
         };
         let ranges: Vec<Range> = table.partitions.into_iter().map(fresh).collect();
         if !same_shape {
@@ -238,9 +238,10 @@ impl Routes {
         let lasts: Vec<u16> = ranges.iter().skip(1).map(|range| range.first_slot - 1).chain([u16::MAX]).collect();
         let mut changed = Vec::new();
         for ((mine, theirs), last) in self.ranges.iter_mut().zip(ranges).zip(lasts) {
-            let heard = mine.heard.filter(|(_, until)| now.is_some_and(|now| now < *until)).map_or(0, |(term, _)| term);
+            let observed_term =
+                mine.observed_term.filter(|(_, until)| now.is_some_and(|now| now < *until)).map_or(0, |(term, _)| term);
             let newer = theirs.term > mine.term || (theirs.term == mine.term && theirs.leader.is_some());
-            let newer = newer && theirs.term >= heard;
+            let newer = newer && theirs.term >= observed_term;
             if newer && theirs.leader != mine.leader {
                 changed.push((mine.first_slot, last));
             }

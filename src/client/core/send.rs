@@ -1,9 +1,9 @@
-//! Sending in order.
+//! Sends calls while preserving the order of writes per slot.
 
-use super::{ATTEMPT_BITS, Core, Effect, LATE_MAX, LaneKind, State};
+use super::{ATTEMPT_BITS, Core, Effect, LaneKind, MAX_DOUBLINGS, State};
 use crate::clock::Instant;
 use crate::error::{Code, Error};
-use crate::types::{MAX_GIVEN_UP, NumberRange, Op, ReadLevel, SessionStamp, Slot};
+use crate::types::{MAX_ABANDONED_RANGES, NumberRange, Op, ReadLevel, SessionStamp, Slot};
 
 impl Core {
     /// Sends a waiting call if order allows.
@@ -22,7 +22,7 @@ impl Core {
         if queue.waiting == 0 {
             return;
         }
-        // The usual case, one new write behind others on their way, looks only at the last.
+        // In the common case, one new write behind in-flight ones, only the last needs checking.
         let waits = |id: &u64| self.pending.get(id).is_some_and(|call| matches!(call.state, State::Waiting { .. }));
         let only = queue.ids.last().filter(|last| queue.waiting == 1 && waits(last));
         let all: Vec<u64> = if only.is_some() { Vec::new() } else { queue.ids.before(u64::MAX).collect() };
@@ -35,8 +35,8 @@ impl Core {
             if waits_until.is_some_and(|until| until > now) {
                 return;
             }
-            // A write whose first slot is another one holds back what is later here. It is sent
-            // from there; ids order both slots alike, so this ends.
+            // A multi-slot write that starts in another slot holds back later writes here and is sent from its first
+            // slot. Ids order both slots alike, so the recursion terminates.
             if pending.slot != slot {
                 if waits_until.is_some() {
                     let home = pending.slot;
@@ -56,7 +56,7 @@ impl Core {
         }
     }
 
-    /// Whether an earlier unanswered write stands in the way that cannot be named as predecessor.
+    /// Whether an earlier outstanding write that cannot be named as predecessor blocks this one.
     fn is_held_back(&self, id: u64) -> bool {
         let Some(pending) = self.pending.get(&id) else { return true };
         let earlier = |slot: &Slot| self.slots.get(slot).and_then(|queue| queue.ids.before(id).next_back());
@@ -90,9 +90,9 @@ impl Core {
         })
     }
 
-    /// What a write's stamp says of those before it in its slots that were given up. Every older write there
-    /// has been executed before it, is named by this, or is answered: the chain of predecessors sees to that,
-    /// so that nothing is named which its predecessor names.
+    /// The abandoned earlier writes in this write's slots, for its stamp. The predecessor chain ensures that every
+    /// older write there was executed before it, is listed here, or has completed. Writes that the predecessor lists
+    /// are therefore omitted.
     fn given_up_before(&self, id: u64) -> Vec<NumberRange> {
         let Some(pending) = self.pending.get(&id) else { return Vec::new() };
         let Some(write) = pending.write.as_ref().filter(|write| self.sessions.any_given_up(write.session)) else {
@@ -103,25 +103,25 @@ impl Core {
         self.sessions.given_up_before(write.session, write.number, &reach, after.unwrap_or(0))
     }
 
-    /// Whether more was given up than a stamp can say, so that this write has to wait.
-    fn is_crowded(&self, id: u64, stamp: Option<&SessionStamp>) -> bool {
+    /// Whether this write must wait because more writes were abandoned than a stamp can list.
+    fn exceeds_abandoned_limit(&self, id: u64, stamp: Option<&SessionStamp>) -> bool {
         let Some(stamp) = stamp else { return false };
         let first = self.pending.get(&id).is_some_and(|pending| pending.attempts == 0);
-        stamp.given_up.len() > MAX_GIVEN_UP || (first && self.sessions.is_full(stamp.session))
+        stamp.given_up.len() > MAX_ABANDONED_RANGES || (first && self.sessions.is_full(stamp.session))
     }
 
     fn send(&mut self, id: u64, now: Instant) {
         let stamp = self.stamp(id, now);
-        if self.is_crowded(id, stamp.as_ref()) {
+        if self.exceeds_abandoned_limit(id, stamp.as_ref()) {
             let Some(pending) = self.pending.get_mut(&id) else { return };
-            pending.last_error = Some(too_many_given_up());
+            pending.last_error = Some(too_many_abandoned());
             self.set_state(id, State::Waiting { until: now + self.timing.backoff_max });
             return;
         }
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let peer = match pending.target.take() {
             Some(target) => Some(target),
-            // A local read is for the peer that the caller named.
+            // A local read goes to an endpoint that the caller configured.
             None if pending.request.op.is_read() && pending.request.read == ReadLevel::Local => {
                 self.routes.endpoint(pending.avoid.take().as_ref(), now)
             }
@@ -136,12 +136,12 @@ impl Core {
         let wire_id = (id << ATTEMPT_BITS) | (pending.attempts & ((1 << ATTEMPT_BITS) - 1));
         pending.sent_term = self.routes.term(pending.slot);
         let left = pending.deadline.saturating_duration_since(now);
-        // What others have learnt must leave time for another attempt: this one's partition may have lost its leader.
+        // The shared timeout must leave time for another attempt, since this partition may have lost its leader.
         let fits = |doublings: &u32| self.timing.attempt * (1 << *doublings) * 3 <= left * 2;
-        let learnt = self.patience.doublings(self.timing.attempt, now);
+        let learnt = self.adaptive_timeout.doublings(self.timing.attempt, now);
         let learnt = (0..=learnt).rev().find(fits).unwrap_or(0);
-        pending.doublings = learnt.max(pending.late).min(LATE_MAX);
-        let left = left.min(pending.attempt_time(&self.timing));
+        pending.doublings = learnt.max(pending.next_doublings).min(MAX_DOUBLINGS);
+        let left = left.min(pending.attempt_timeout(&self.timing));
         let mut request = pending.request.clone();
         request.stamp = stamp;
         request.deadline_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
@@ -150,6 +150,9 @@ impl Core {
     }
 }
 
-fn too_many_given_up() -> Error {
-    Error::new(Code::SessionFull, "too many writes to these slots were given up while older ones are waited for")
+fn too_many_abandoned() -> Error {
+    Error::new(
+        Code::SessionFull,
+        "too many writes to these slots were abandoned while older ones are still outstanding",
+    )
 }

@@ -1,7 +1,7 @@
-//! The client's sessions: numbers given to writes, and which of them are unanswered.
+//! The client's sessions: assigns sequence numbers to writes and tracks the outstanding ones.
 
 use crate::clock::Random;
-use crate::types::{NumberRange, Numbers, Reach, SessionId, Slot};
+use crate::types::{NumberRange, Numbers, SessionId, Slot, SlotSet};
 
 struct Session {
     id: SessionId,
@@ -15,7 +15,7 @@ impl Session {
     }
 }
 
-/// The session for new writes, last, and older ones that still have unanswered writes.
+/// The current session (last), and older ones that still have outstanding writes.
 pub(super) struct Sessions {
     all: Vec<Session>,
 }
@@ -32,8 +32,8 @@ impl Sessions {
         (session.id, session.numbers.begin())
     }
 
-    /// A write is waited for no more. `given_up`: it may still be on its way, to these slots.
-    pub(super) fn end(&mut self, session: SessionId, number: u64, given_up: Option<Reach>) {
+    /// Ends a write. `given_up`: it was abandoned and may still arrive at these slots.
+    pub(super) fn end(&mut self, session: SessionId, number: u64, given_up: Option<SlotSet>) {
         let current = self.all.len() - 1;
         if let Some(at) = self.all.iter().position(|known| known.id == session) {
             let numbers = &mut self.all[at].numbers;
@@ -51,17 +51,17 @@ impl Sessions {
         self.all.iter().find(|known| known.id == session).map(|known| &known.numbers)
     }
 
-    /// Whether it has given up writes of which the lowest number does not tell.
+    /// Whether the session has abandoned writes above its lowest outstanding number.
     pub(super) fn any_given_up(&self, session: SessionId) -> bool {
         self.numbers(session).is_some_and(Numbers::any_given_up)
     }
 
-    /// Whether so many were given up that no more may be begun.
+    /// Whether so many writes were abandoned that no more may start.
     pub(super) fn is_full(&self, session: SessionId) -> bool {
         self.numbers(session).is_some_and(Numbers::is_full)
     }
 
-    /// What a write says of those before it in its slots, and above `after`, that were given up.
+    /// The abandoned writes in the slots of `reach`, with numbers above `after` and below `number`.
     pub(super) fn given_up_before(
         &self,
         session: SessionId,
@@ -72,12 +72,12 @@ impl Sessions {
         self.numbers(session).map_or_else(Vec::new, |numbers| numbers.given_up_before(number, reach, after))
     }
 
-    /// The lowest number that the session waits for, not above `number`.
+    /// The session's lowest outstanding number, capped at `number`.
     pub(super) fn lowest(&self, session: SessionId, number: u64) -> u64 {
         self.numbers(session).map_or(number, |numbers| numbers.lowest(number))
     }
 
-    /// The grid has forgotten this session: new writes get another one. False if they do already.
+    /// Starts a new session because the grid has expired `ended`. Returns false if it was already replaced.
     pub(super) fn replace(&mut self, ended: SessionId, random: &dyn Random) -> bool {
         let is_current = self.all.last().is_some_and(|current| current.id == ended);
         if is_current {

@@ -1,24 +1,24 @@
-//! Streams on which replies are due and nothing comes.
+//! Detects silent streams: replies are due but none arrive.
 //!
-//! In: what was sent, what came, and the time. Out: which streams are silent, and when to look at each
-//! again. A stream of a peer that is only slow is not silent: now and then something comes.
+//! Tracks sends and replies per stream and schedules the next check. A peer that is merely slow is not silent, because
+//! it still delivers occasional replies.
 
 use super::LaneKey;
 use crate::clock::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// After so long without any reply a stream is silent.
+/// A stream is silent after this long without a reply.
 pub(super) const SILENT: Duration = Duration::from_millis(300);
-/// The shortest time until a silent stream is looked at again; it grows with the silence.
-const AGAIN: Duration = Duration::from_millis(100);
+/// The minimum interval between checks of a silent stream; the interval grows with the silence.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 struct Due {
     replies: usize,
-    /// When something came last, or when the first of these was sent.
+    /// When the last reply arrived, or when the first outstanding request was sent.
     since: Instant,
-    /// When it is looked at.
-    look: Instant,
+    /// When the stream is next checked.
+    poll: Instant,
 }
 
 /// The streams on which replies are due.
@@ -30,11 +30,11 @@ impl Silences {
     pub(super) fn sent(&mut self, lane: &LaneKey, now: Instant) {
         match self.0.get_mut(lane) {
             Some(due) => due.replies += 1,
-            None => drop(self.0.insert(lane.clone(), Due { replies: 1, since: now, look: now + SILENT })),
+            None => drop(self.0.insert(lane.clone(), Due { replies: 1, since: now, poll: now + SILENT })),
         }
     }
 
-    /// A reply is not waited for any more: it came, or the request was given up there.
+    /// A reply is no longer expected: it arrived, or the attempt was abandoned.
     pub(super) fn ended(&mut self, lane: &LaneKey) {
         if let Some(due) = self.0.get_mut(lane) {
             due.replies -= 1;
@@ -44,37 +44,37 @@ impl Silences {
         }
     }
 
-    /// Something came.
-    pub(super) fn heard(&mut self, lane: &LaneKey, now: Instant) {
+    /// A reply arrived.
+    pub(super) fn record_reply(&mut self, lane: &LaneKey, now: Instant) {
         if let Some(due) = self.0.get_mut(lane) {
-            (due.since, due.look) = (now, now + SILENT);
+            (due.since, due.poll) = (now, now + SILENT);
         }
     }
 
-    /// Whether nothing has come for long.
+    /// Whether no reply has arrived for [`SILENT`].
     pub(super) fn is_silent(&self, lane: &LaneKey, now: Instant) -> bool {
         self.0.get(lane).is_some_and(|due| now >= due.since + SILENT)
     }
 
-    /// Whether nothing has come since then.
+    /// Whether no reply has arrived since `then`.
     pub(super) fn has_been_silent_since(&self, lane: &LaneKey, then: Instant) -> bool {
         self.0.get(lane).is_some_and(|due| due.since <= then)
     }
 
-    /// When to look next.
+    /// When the next check is due.
     pub(super) fn next(&self) -> Option<Instant> {
-        self.0.values().map(|due| due.look).min()
+        self.0.values().map(|due| due.poll).min()
     }
 
-    /// The silent streams that are to be looked at now.
-    pub(super) fn look(&mut self, now: Instant) -> Vec<LaneKey> {
+    /// Returns the silent streams that are due for a check, and schedules their next one.
+    pub(super) fn poll(&mut self, now: Instant) -> Vec<LaneKey> {
         if self.next().is_none_or(|at| now < at) {
             return Vec::new();
         }
         let mut silent = Vec::new();
-        for (lane, due) in self.0.iter_mut().filter(|(_, due)| now >= due.look) {
+        for (lane, due) in self.0.iter_mut().filter(|(_, due)| now >= due.poll) {
             let silence = now.saturating_duration_since(due.since);
-            due.look = now + (silence / 3).max(AGAIN);
+            due.poll = now + (silence / 3).max(MIN_POLL_INTERVAL);
             silent.push(lane.clone());
         }
         silent

@@ -1,5 +1,6 @@
-//! The core against a model of partitions that lose, delay, refuse and reorder. Whatever happens,
-//! each write runs once, writes to a slot run in their order, and every call is answered.
+//! Tests the core against a model of partitions that lose, delay, reject and reorder requests.
+//!
+//! Each write must run once, writes to a slot must run in order, and every call must complete.
 
 mod silence;
 
@@ -98,9 +99,8 @@ fn start() -> Instant {
     Instant::now()
 }
 
-/// What a call is answered whose first attempt met this error and whose second, at a peer that is
-/// not there, met nothing.
-fn given_up(op: Op, error: Error) -> Error {
+/// The final error of a call whose first attempt failed with `error` and whose second hit an unreachable peer.
+fn error_after_unreachable_retry(op: Op, error: Error) -> Error {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
     core.submit(1, call(op, now + Duration::from_secs(5)), now);
@@ -120,22 +120,22 @@ fn given_up(op: Op, error: Error) -> Error {
         Effect::Answer { outcome, .. } => outcome.err(),
         _ => None,
     });
-    answer.expect("the call is given up")
+    answer.expect("the call times out")
 }
 
 #[tokio::test]
-async fn a_call_that_is_given_up_says_what_a_peer_knew_of_it() {
+async fn a_timed_out_call_reports_the_peers_error() {
     let missing = || Error::new(Code::NoMajority, "2 of 3 peers of partition 0 cannot be reached: n2, n3");
     let get = Op::Get { map: "m".into(), key: Bytes::from_static(b"k") };
-    assert_eq!(given_up(get, missing()), missing());
-    // The second attempt at a write may have arrived: that is said first.
-    let write = given_up(put("k", 1), missing());
+    assert_eq!(error_after_unreachable_retry(get, missing()), missing());
+    // The write's second attempt may have arrived, so the unknown outcome takes precedence.
+    let write = error_after_unreachable_retry(put("k", 1), missing());
     assert_eq!(write.code, Code::OutcomeUnknown);
     assert!(write.what.contains("KS3013: 2 of 3 peers") && !write.what.contains("refused"), "{write}");
 }
 
 #[tokio::test]
-async fn a_write_that_no_peer_has_room_for_is_refused_after_half_of_its_time() {
+async fn disk_full_is_final_after_half_of_the_deadline() {
     for (unsure, ends) in [(false, true), (true, false)] {
         let now = start();
         let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
@@ -148,13 +148,13 @@ async fn a_write_that_no_peer_has_room_for_is_refused_after_half_of_its_time() {
             core.pending.len()
         };
         let first = if unsure { Code::OutcomeUnknown } else { Code::DiskFull };
-        assert_eq!(refuse(first, 0), 1, "another peer may have room");
+        assert_eq!(refuse(first, 0), 1, "another peer may have disk space");
         assert_eq!(refuse(Code::DiskFull, 4), 1);
         assert_eq!(refuse(Code::DiskFull, 6), usize::from(!ends), "unsure: {unsure}");
     }
 }
 
-/// What a call is answered at its deadline.
+/// The error that a call returns at its deadline.
 fn at_the_end(core: &mut Core, id: u64, now: Instant) -> Error {
     core.take_effects();
     core.pending.values_mut().for_each(|pending| pending.state = State::Waiting { until: now });
@@ -163,11 +163,11 @@ fn at_the_end(core: &mut Core, id: u64, now: Instant) -> Error {
         Effect::Answer { id: of, outcome } if of == id => outcome.err(),
         _ => None,
     });
-    answer.expect("the call is given up")
+    answer.expect("the call times out")
 }
 
 #[tokio::test]
-async fn a_leader_that_cannot_say_what_came_of_a_write_is_not_asked_again_and_again() {
+async fn an_unknown_outcome_is_retried_at_another_peer() {
     for silent in [Code::OutcomeUnknown, Code::DeadlineExceeded] {
         let now = start();
         let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
@@ -184,7 +184,7 @@ async fn a_leader_that_cannot_say_what_came_of_a_write_is_not_asked_again_and_ag
 }
 
 #[tokio::test]
-async fn a_write_that_was_sent_elsewhere_before_is_not_said_to_have_been_refused() {
+async fn a_write_already_sent_elsewhere_is_not_reported_as_rejected() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
     let deadline = now + Duration::from_secs(5);
@@ -196,7 +196,7 @@ async fn a_write_that_was_sent_elsewhere_before_is_not_said_to_have_been_refused
     assert_eq!(&*lane.0, "b");
     let missing = |number| Error::new(Code::ResendFrom, "a write is missing").resend_from(number);
     core.on_reply(&lane, wire_id, Err(missing(1)), now);
-    // The first is sent again, there; what came of it at "a" nobody knows.
+    // The first write is resent to "b"; its outcome at "a" is unknown.
     core.tick(now + Duration::from_secs(1));
     for (lane, wire_id, _) in sends(&mut core) {
         core.on_reply(&lane, wire_id, Err(Error::new(Code::NoMajority, "2 of 3")), now + Duration::from_secs(1));
@@ -205,7 +205,7 @@ async fn a_write_that_was_sent_elsewhere_before_is_not_said_to_have_been_refused
 }
 
 #[tokio::test]
-async fn a_refusal_of_who_asks_does_not_hide_that_an_attempt_may_take_effect() {
+async fn rejecting_the_caller_does_not_hide_an_unknown_outcome() {
     for (second, said) in [(Code::ForeignGrid, Code::OutcomeUnknown), (Code::MapFull, Code::MapFull)] {
         let now = start();
         let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
@@ -224,7 +224,7 @@ async fn a_refusal_of_who_asks_does_not_hide_that_an_attempt_may_take_effect() {
 }
 
 #[tokio::test]
-async fn not_leader_goes_to_the_leader_at_once_with_the_same_number() {
+async fn not_leader_redirects_immediately_with_the_same_number() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
     core.submit(1, call(put("k", 1), now + Duration::from_secs(10)), now);
@@ -296,7 +296,7 @@ async fn a_write_is_unknown_only_if_it_may_have_been_sent() {
                     core.lane_down(&lane, epoch, &Error::new(Code::PeerUnreachable, "gone"), connected, at);
                     None
                 }
-                Effect::Answer { outcome, .. } => Some(outcome.expect_err("nobody is there").code),
+                Effect::Answer { outcome, .. } => Some(outcome.expect_err("no peer is reachable").code),
                 _ => None,
             })
         });
@@ -325,7 +325,7 @@ async fn silence_ends_at_the_attempts_end_and_at_last_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn an_ended_session_is_told_and_replaced() {
+async fn an_ended_session_is_reported_and_replaced() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
     core.submit(1, call(put("k", 1), now + Duration::from_secs(3)), now);
@@ -388,22 +388,22 @@ async fn a_write_of_several_slots_waits_for_what_is_before_it_and_holds_what_is_
     assert_eq!(order, [1, 2, 3, 4]);
 }
 
-/// One random history. Returns how many writes ran. `impatient`: some calls have little time, and what was
-/// on a stream that broke may arrive all the same, late.
+/// Runs one random history and returns the number of executed writes. `impatient`: some calls have short deadlines, and
+/// requests on a broken stream may still arrive late.
 fn history(seed: u64, impatient: bool) -> usize {
     let dice = Arc::new(Dice(AtomicU64::new(seed | 1)));
     let mut now = start();
     let mut core = core(dice.clone(), now);
     let world = World::new();
     let (mut leader, mut term) = ("a", 1);
-    let mut on_way: Vec<(LaneKey, u64, u64, Request)> = Vec::new();
+    let mut in_flight: Vec<(LaneKey, u64, u64, Request)> = Vec::new();
     let mut back: Vec<(LaneKey, u64, Result<Reply>)> = Vec::new();
     let mut late: Vec<Request> = Vec::new();
     let (mut answered, mut submitted, mut ok) = (0, 0, 0);
-    // Long enough for the longest attempt whose answer was lost to end, and for another.
+    // Long enough for the longest attempt with a lost reply to time out and be retried.
     for step in 0..6000u64 {
         now += Duration::from_millis(dice.below(8));
-        let calm = step > 2000;
+        let fault_free = step > 2000;
         if step < 1500 && dice.below(3) == 0 {
             submitted += 1;
             let key = ["p", "q", "r"][dice.below(3) as usize];
@@ -420,30 +420,30 @@ fn history(seed: u64, impatient: bool) -> usize {
             let request = late.swap_remove(dice.below(late.len() as u64) as usize);
             drop(world.execute(&request));
         }
-        if !calm && dice.below(60) == 0 {
+        if !fault_free && dice.below(60) == 0 {
             leader = if leader == "a" { "b" } else { "a" };
             term += 1;
         }
         // Deliver something, in order per stream.
-        if !on_way.is_empty() {
-            let at = dice.below(on_way.len() as u64) as usize;
-            let lane = on_way[at].0.clone();
-            let at = on_way.iter().position(|(of, ..)| *of == lane).expect("it is there");
-            let (lane, _, wire_id, request) = on_way.remove(at);
-            let trouble = if calm { 9 } else { dice.below(10) };
+        if !in_flight.is_empty() {
+            let at = dice.below(in_flight.len() as u64) as usize;
+            let lane = in_flight[at].0.clone();
+            let at = in_flight.iter().position(|(of, ..)| *of == lane).expect("it is there");
+            let (lane, _, wire_id, request) = in_flight.remove(at);
+            let fault = if fault_free { 9 } else { dice.below(10) };
             let outcome = if &*lane.0 != leader {
                 Err(Error::new(Code::NotLeader, "no").leader(leader))
-            } else if trouble == 0 {
+            } else if fault == 0 {
                 Err(Error::new(Code::NoLeader, "refused"))
             } else {
                 let body = world.execute(&request);
-                if trouble == 1 {
+                if fault == 1 {
                     Err(Error::new(Code::OutcomeUnknown, "lost"))
                 } else {
                     body.map(|body| Reply { body, served: Served::default() })
                 }
             };
-            if trouble != 2 {
+            if fault != 2 {
                 back.push((lane, wire_id, outcome));
             }
         }
@@ -452,10 +452,10 @@ fn history(seed: u64, impatient: bool) -> usize {
             let (lane, wire_id, outcome) = back.remove(at);
             core.on_reply(&lane, wire_id, outcome, now);
         }
-        if !calm && dice.below(100) == 0 {
+        if !fault_free && dice.below(100) == 0 {
             let lane = (Peer::from(["a", "b"][dice.below(2) as usize]), LaneKind::Kv);
             let epoch = core.epochs.get(&lane).copied().unwrap_or(0);
-            let broken: Vec<_> = on_way.extract_if(.., |(of, ..)| *of == lane).collect();
+            let broken: Vec<_> = in_flight.extract_if(.., |(of, ..)| *of == lane).collect();
             late.extend(broken.into_iter().map(|(.., request)| request).filter(|_| impatient));
             back.retain(|(of, ..)| *of != lane);
             core.lane_down(&lane, epoch, &Error::new(Code::PeerUnreachable, "broke"), true, now);
@@ -463,9 +463,9 @@ fn history(seed: u64, impatient: bool) -> usize {
         core.tick(now);
         for effect in core.take_effects() {
             match effect {
-                Effect::Send { lane, epoch, wire_id, request } => on_way.push((lane, epoch, wire_id, request)),
+                Effect::Send { lane, epoch, wire_id, request } => in_flight.push((lane, epoch, wire_id, request)),
                 Effect::Close { lane } => {
-                    let broken: Vec<_> = on_way.extract_if(.., |(of, ..)| *of == lane).collect();
+                    let broken: Vec<_> = in_flight.extract_if(.., |(of, ..)| *of == lane).collect();
                     late.extend(broken.into_iter().map(|(.., request)| request).filter(|_| impatient));
                     back.retain(|(of, ..)| *of != lane);
                 }
@@ -477,7 +477,7 @@ fn history(seed: u64, impatient: bool) -> usize {
                 }
             }
         }
-        if calm && answered == submitted {
+        if fault_free && answered == submitted {
             break;
         }
     }
@@ -515,7 +515,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_given_up_never_runs_behind_what_was_written_after(seed: u64) {
+    fn an_abandoned_write_never_runs_after_a_later_write(seed: u64) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("runtime");
         let ran = runtime.block_on(async { history(seed, true) });
         prop_assert!(ran > 100, "only {ran} writes");
@@ -554,7 +554,7 @@ async fn a_leader_of_an_earlier_term_that_has_failed_is_not_asked_again_for_a_wh
         first
     };
     assert_eq!(next(1, table("a", 1), now), "a");
-    // Another peer answered for a leader of a later term. Who has not heard of that one is not believed.
+    // Another peer replied in a later term, so placements from earlier terms are ignored.
     let soon = now + Duration::from_secs(2);
     assert_eq!(next(2, table("a", 1), soon), "b");
     assert_eq!(next(3, table("c", 5), soon), "c");
@@ -562,7 +562,7 @@ async fn a_leader_of_an_earlier_term_that_has_failed_is_not_asked_again_for_a_wh
 }
 
 #[tokio::test]
-async fn an_answer_of_another_partition_does_not_lead_astray() {
+async fn a_reply_from_another_partition_does_not_misroute_permanently() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
     let mut next = |id: u64, fails: bool, at: Instant| {

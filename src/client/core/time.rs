@@ -3,8 +3,7 @@
 use crate::clock::Instant;
 use crate::types::HybridTime;
 
-/// The newest time that a reply named, carried on by the own monotonic clock; the client's wall
-/// clock plays no part.
+/// The latest time seen in a reply, advanced by the local monotonic clock. The client's wall clock is not used.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::client) struct GridTime {
     newest: HybridTime,
@@ -12,12 +11,12 @@ pub(in crate::client) struct GridTime {
 }
 
 impl GridTime {
-    /// A first sight of the grid's time.
+    /// Starts from a first observation of the grid's time.
     pub(in crate::client) fn new(newest: HybridTime, seen_at: Instant) -> Self {
         GridTime { newest, seen_at }
     }
 
-    /// Another sight; the newest counts.
+    /// Records an observation if it is the latest so far.
     pub(super) fn observe(&mut self, time: HybridTime, now: Instant) {
         if time > self.newest {
             *self = GridTime::new(time, now);

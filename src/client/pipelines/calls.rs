@@ -2,7 +2,7 @@
 
 use super::Pipelines;
 use crate::client::core::Peer;
-use crate::client::peers::{Line, error_of};
+use crate::client::peers::{GridChannel, error_of};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
 use crate::flow::Backoff;
@@ -17,7 +17,7 @@ use tonic::{Response, Status};
 const SHORTEST_ATTEMPT: Duration = Duration::from_secs(1);
 
 /// Sends a request once. The number is the peer's deadline in milliseconds.
-type Attempt<R, T> = fn(PipelinesClient<Line>, R, u32) -> BoxFuture<'static, Result<Response<T>, Status>>;
+type Attempt<R, T> = fn(PipelinesClient<GridChannel>, R, u32) -> BoxFuture<'static, Result<Response<T>, Status>>;
 
 impl Pipelines {
     /// Sends a request until a peer answers it, the error is final, or the client's deadline has passed.
@@ -78,7 +78,7 @@ impl Pipelines {
     }
 
     fn known_peers(&self) -> Vec<Peer> {
-        self.client.shared.sight.read().map(|sight| sight.peers.clone()).unwrap_or_default()
+        self.client.shared.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default()
     }
 
     /// Turns to the peer after one that failed.

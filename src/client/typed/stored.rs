@@ -1,5 +1,6 @@
-//! Between a typed map's values and what the grid stores: the encoded value with its writer's schema
-//! version. What cannot be read is an error that says what, where and of which versions.
+//! Converts between a typed map's values and stored values, which carry the writer's schema version.
+//!
+//! Decoding errors name the cause, the map, the key and the versions.
 
 use super::{Entry, TypedMap};
 use crate::client::keys::{MapKey, shown_key};

@@ -14,7 +14,7 @@ struct Order {
     pieces: u32,
 }
 
-/// A later version: one field more, one less.
+/// A later version, with one field added and one removed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct LaterOrder {
     pieces: u32,
@@ -72,13 +72,13 @@ async fn programs_of_two_versions_share_a_map() {
     // The removed field stayed for the old reader.
     assert_eq!(old.get(&1).await, Ok(Some(order())));
 
-    // The old program's update leaves what the new one has written.
+    // The old program's update preserves the new program's field.
     old.update(&1, |present| present.map(|order| Order { pieces: 9, ..order })).await.expect("updates");
     let read = new.entry(&1).await.expect("reads").expect("there");
     assert_eq!((read.value, read.schema), (LaterOrder { pieces: 9, gift: true }, 2));
 
-    // A new entry without the removed field is none to the old program: it says what, where and
-    // of which versions.
+    // The old program cannot read a new entry without the removed field; the error names the cause, the location and
+    // the versions.
     new.put(&2, &LaterOrder { pieces: 1, gift: false }).await.expect("put");
     let error = old.get(&2).await.expect_err("no item");
     assert_eq!(error.code, Code::ValueMismatch);

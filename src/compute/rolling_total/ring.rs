@@ -134,9 +134,9 @@ fn decode_page(value: &Value, buckets: &mut Vec<(i64, i64)>) -> Option<()> {
     Some(())
 }
 
-/// What the keys of a ring start with: kind and length of the task's key, the key itself in a
-/// form that lives in the same slot, and the window's shape. The length keeps the rings of two
-/// keys apart even if one key starts with the other. If the key is text, so is this.
+/// Builds the key prefix of a ring: the kind and length of the task's key, the key itself in a form that hashes to the
+/// same slot, and the window's shape. The length separates the rings of two keys even if one key is a prefix of the
+/// other. The prefix is valid text if the key is.
 fn key_prefix(key: &[u8], bucket_s: i64, buckets: u32) -> Vec<u8> {
     let affinity = affinity_of(key);
     let length = key.len();
@@ -150,7 +150,7 @@ fn key_prefix(key: &[u8], bucket_s: i64, buckets: u32) -> Vec<u8> {
         out.extend_from_slice(key);
         out.push(b'}');
     } else {
-        // No tag can hold this key: one that lives in the same slot stands in.
+        // This key cannot be used as a tag, so substitute a tag that hashes to the same slot.
         append(&mut out, format_args!("rt:o{length}:{{{}}}", tag_of(slot_of(affinity))));
         out.extend_from_slice(key);
     }
@@ -163,8 +163,8 @@ fn append(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
     let _ = out.write_fmt(text);
 }
 
-/// The smallest number whose digits live in a slot.
+/// The smallest number whose decimal form hashes to the slot.
 fn tag_of(slot: Slot) -> u32 {
-    // Of sixteen times as many numbers as there are slots, some number hits each; see the test.
+    // The first `16 * SLOTS` numbers cover every slot; a test verifies this.
     (0..u32::from(SLOTS) * 16).find(|number| slot_of(number.to_string().as_bytes()) == slot).unwrap_or(0)
 }

@@ -53,7 +53,7 @@ const LEARN_LESS: f64 = 0.5;
 #[derive(Clone, Debug)]
 pub(crate) struct CopyBudget {
     config: BudgetConfig,
-    /// The 99th percentile while nothing is copied, in seconds.
+    /// The baseline: the commit p99 while no transfer runs, in seconds.
     baseline: Option<f64>,
     /// The baseline is only an estimate, because it was measured during a copy.
     is_guess: bool,
@@ -67,7 +67,7 @@ impl CopyBudget {
         CopyBudget { config, baseline: None, is_guess: true, rate }
     }
 
-    /// The 99th percentile of commits while nothing is copied, as far as it is known.
+    /// The commit p99 while no transfer runs, if known.
     pub(crate) fn baseline(&self) -> Option<Duration> {
         self.baseline.map(Duration::from_secs_f64)
     }
@@ -114,7 +114,7 @@ impl CopyBudget {
         self.baseline = Some(self.baseline.map_or(p99, |baseline| baseline + (p99 - baseline) * learn(baseline)));
     }
 
-    /// The rate while something is copied and clients write.
+    /// The next rate while transfers and client writes run concurrently.
     fn next(&mut self, p99: f64, sample: &CopySample) -> u64 {
         // Without a limit, the measured rate is the starting point.
         let copied = sample.copied as f64 / sample.span.as_secs_f64().max(1e-3);
@@ -133,7 +133,7 @@ impl CopyBudget {
         let fine = FINE.as_secs_f64();
         let next = match () {
             () if p99 > (baseline * SHRINK_ABOVE).max(fine) => rate.min(copied * 2.0) * SHRINK,
-            // A rate that is not used up says nothing of what a higher one would do.
+            // Grow only if the current rate is being used; otherwise the sample says nothing about a higher one.
             () if p99 < (baseline * GROW_BELOW).max(fine) && copied * 2.0 > rate => rate * GROW,
             () => rate,
         };
@@ -156,7 +156,7 @@ mod tests {
         CopySample { span: Duration::from_secs(1), commits, p99: Duration::from_millis(p99_ms), copied, repairs: false }
     }
 
-    /// A machine on which copying costs the clients time: 10 ms, and one more for each 8 MiB a second.
+    /// Simulates a machine on which transfers add client latency: 10 ms, plus 1 ms per 8 MiB/s.
     fn settle(budget: &mut CopyBudget, samples: usize) -> Vec<u64> {
         let mut rates = Vec::new();
         for _ in 0..samples {
@@ -211,11 +211,11 @@ mod tests {
             budget.update(&sample(500, 900, 8 * MIB));
         }
         budget.update(&sample(500, 10, 0));
-        assert_eq!(budget.rate, Some(10 * MIB), "not at once what was too much");
+        assert_eq!(budget.rate, Some(10 * MIB), "does not jump back to a rate that was too high");
         for _ in 0..10 {
             budget.update(&sample(500, 10, 0));
         }
-        assert_eq!(budget.rate, Some(32 * MIB), "in the end it begins as it did at first");
+        assert_eq!(budget.rate, Some(32 * MIB), "eventually returns to the initial rate");
     }
 
     #[test]
@@ -233,7 +233,7 @@ mod tests {
         assert!((10..=11).contains(&baseline), "{baseline} ms");
         let rate = budget.rate.expect("a rate");
         budget.update(&sample(500, 30, 8 * MIB));
-        assert!(budget.rate.expect("a rate") < rate, "three times that is suffering");
+        assert!(budget.rate.expect("a rate") < rate, "three times the baseline lowers the rate");
     }
 
     #[test]
@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(bounded.update(&repair), Some(20 * MIB));
 
         let mut baseline = budget();
-        assert_eq!(baseline.repair(), None, "nobody writes: there is no bound to raise");
+        assert_eq!(baseline.repair(), None, "without writes there is no limit to raise");
         baseline.update(&sample(500, 10, 0));
         assert_eq!(baseline.repair(), Some(REPAIR), "without waiting for the next sample");
     }

@@ -1,12 +1,11 @@
-//! Fuzz target: datagrams that anybody may send to the gossip port. Whatever comes, gossip goes on
-//! answering.
+//! Fuzz target for arbitrary datagrams on the gossip port. Gossip must keep responding.
 
 use super::*;
 use crate::clock::timeout;
 use crate::fuzzing::Fuzz;
 use tokio::net::UdpSocket;
 
-/// UDP that answers the test alone: what a made-up digest names is not greeted.
+/// A UDP transport that sends only to the test's sockets, so addresses in fuzzed digests are never contacted.
 struct Home(Vec<SocketAddr>);
 
 struct HomeSocket {
@@ -57,7 +56,7 @@ struct World {
     gossip: Arc<ChitchatGossip>,
     probe: UdpSocket,
     stranger: UdpSocket,
-    /// What gossip sends: a greeting, its answer, and the answer to that.
+    /// The three messages of a gossip handshake.
     messages: [Vec<u8>; 3],
 }
 
@@ -91,7 +90,7 @@ impl World {
 
     async fn case(&self, input: &[u8]) {
         let to = self.gossip.advertised();
-        // What is too long for a datagram cannot be sent.
+        // Truncate to fit in a datagram.
         let input = &input[..input.len().min(60_000)];
         self.stranger.send_to(input, to).await.expect("sent");
         self.probe.send_to(&self.messages[0], to).await.expect("sent");

@@ -1,4 +1,4 @@
-//! The version gate, the issuing of ids, and who may lead.
+//! Tests of the version gate, id allocation and leader eligibility.
 
 use super::*;
 use crate::meta::member_change;

@@ -4,13 +4,13 @@ use crate::meta::codec::{Extra, Row, text};
 use crate::types::{GridId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// A founder, as the grid remembers it.
+/// A bootstrap peer, as recorded in the grid row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GridFounder {
+pub struct GridBootstrapPeer {
     /// The node.
     #[serde(with = "text")]
     pub node: NodeId,
-    /// Its address at birth.
+    /// Its address at bootstrap.
     pub address: String,
 }
 
@@ -20,13 +20,13 @@ pub struct GridRow {
     /// Its identity.
     #[serde(with = "text")]
     pub grid: GridId,
-    /// Who founded it.
-    pub founders: Vec<GridFounder>,
-    /// Partitions, chosen at birth.
+    /// The bootstrap peers.
+    pub founders: Vec<GridBootstrapPeer>,
+    /// The number of partitions, fixed at bootstrap.
     pub partitions: u32,
     /// Replicas wanted per partition.
     pub replicas: usize,
-    /// When it was founded, in Unix milliseconds.
+    /// Bootstrap time, in Unix milliseconds.
     pub created_ms: u64,
     /// Entry kinds above this version are not written.
     pub active_version: u32,

@@ -4,16 +4,16 @@ use crate::meta::codec::{Extra, Row, text};
 use crate::types::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// What is to become of a member.
+/// The desired state of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberIntent {
     /// It holds its share.
     #[default]
     Active,
-    /// It is to hold nothing, and stays a member.
+    /// Its replicas are moved away, but it stays a member.
     Draining,
-    /// It is to hold nothing, and then to be no member any more.
+    /// Its replicas are moved away, and it is then removed.
     Removing,
 }
 
@@ -23,8 +23,8 @@ impl MemberIntent {
     }
 }
 
-/// A task that a peer carries. The grid needs each task that a member's row names, in the highest
-/// version that one names: only peers that carry all of them are to lead.
+/// A task registered on a peer. The grid needs every task listed in a member's row, at the highest listed version. Only
+/// peers that have all of them should lead.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TaskMark {
     /// Its name.
@@ -36,7 +36,7 @@ pub struct TaskMark {
 }
 
 impl TaskMark {
-    /// As people are shown it: its name, with the version if that is not the first.
+    /// The display form: the name, with the version unless it is 1.
     pub fn shown(&self) -> String {
         match self.version {
             1 => self.name.clone(),
@@ -51,23 +51,23 @@ pub struct MemberRow {
     /// Its identity.
     #[serde(with = "text")]
     pub node: NodeId,
-    /// Its name, for people.
+    /// Its display name.
     pub name: String,
     /// Where clients and peers reach it.
     pub address: String,
-    /// What fails together with it.
+    /// Its failure domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
     /// Its share of the data, relative to the others'.
     pub weight: u32,
-    /// The latest of its lives that the meta group knows; 0 before it has reported one.
+    /// Its latest incarnation known to the meta group; 0 before it has reported one.
     pub incarnation: Incarnation,
     /// When it joined, in Unix milliseconds.
     pub since: u64,
-    /// What is to become of it.
+    /// Its desired state.
     #[serde(default, skip_serializing_if = "MemberIntent::is_active")]
     pub intent: MemberIntent,
-    /// The tasks that it carries besides the built-in ones, by name.
+    /// Its registered tasks, excluding built-in ones, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tasks: Vec<TaskMark>,
     /// Fields of later versions.
@@ -75,7 +75,7 @@ pub struct MemberRow {
     pub extra: Extra,
 }
 
-/// A node that was removed for good: it is refused if it comes back.
+/// A permanently removed node, which is not allowed to rejoin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedRow {
     /// The node.

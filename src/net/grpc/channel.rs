@@ -11,7 +11,7 @@ use tonic::transport::{Channel, Endpoint};
 /// Connects to `host:port`.
 ///
 /// # Errors
-/// `InvalidConfig` when the address is none, `PeerUnreachable` when nobody answers in time.
+/// `InvalidConfig` for an invalid address, `PeerUnreachable` when the connection fails or times out.
 pub async fn channel(network: Arc<dyn Network>, address: &str, config: &GrpcConfig) -> Result<Channel> {
     let mut endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Error::new(Code::InvalidConfig, format!("not an address: {error}")).at(address))?
@@ -31,11 +31,11 @@ pub async fn channel(network: Arc<dyn Network>, address: &str, config: &GrpcConf
         Ok(Err(error)) => {
             Err(Error::new(Code::PeerUnreachable, format!("no connection: {}", innermost(&error))).at(address))
         }
-        Err(clock::Elapsed) => Err(Error::new(Code::PeerUnreachable, "no connection in time").at(address)),
+        Err(clock::Elapsed) => Err(Error::new(Code::PeerUnreachable, "connection attempt timed out").at(address)),
     }
 }
 
-/// What really happened: tonic's own message says only "transport error".
+/// The root cause; tonic's own message is only "transport error".
 fn innermost(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(next) = cause.source() {

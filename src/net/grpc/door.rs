@@ -1,7 +1,5 @@
-//! What every call of a connection passes: it notes that something was asked, and on a connection
-//! beyond the limit lets none through.
-//!
-//! In: HTTP requests of one connection. Out: the same to the routes, or a refusal with a code.
+//! Per-connection admission control. Records whether a request has arrived, and rejects all calls with an error code on
+//! a connection that exceeds the connection limit.
 
 use crate::error::{Code, Error};
 use futures::future::{Either, Ready, ready};
@@ -17,24 +15,24 @@ use tonic::service::Routes;
 /// The metadata key that carries the `KSnnnn` code of a refused call.
 pub const CODE_METADATA: &str = "keystead-code";
 
-/// A connection's door to the routes.
+/// Wraps the routes for one connection.
 #[derive(Clone)]
-pub(super) struct Door {
+pub(super) struct Admission {
     routes: Routes,
-    /// Over the limit: no call may pass, and this is the limit.
-    shut: Option<usize>,
-    asked: Arc<AtomicBool>,
+    /// The connection limit, if this connection exceeds it; all calls are then rejected.
+    exceeded_limit: Option<usize>,
+    admitted: Arc<AtomicBool>,
     refused: Arc<Notify>,
 }
 
-impl Door {
-    pub(super) fn new(routes: Routes, shut: Option<usize>) -> Self {
-        Door { routes, shut, asked: Arc::default(), refused: Arc::default() }
+impl Admission {
+    pub(super) fn new(routes: Routes, exceeded_limit: Option<usize>) -> Self {
+        Admission { routes, exceeded_limit, admitted: Arc::default(), refused: Arc::default() }
     }
 
-    /// Whether anything that may pass was asked.
-    pub(super) fn was_asked(&self) -> bool {
-        self.asked.load(Ordering::Relaxed)
+    /// Whether any request was admitted.
+    pub(super) fn has_admitted(&self) -> bool {
+        self.admitted.load(Ordering::Relaxed)
     }
 
     /// Waits until a call has been refused.
@@ -43,32 +41,32 @@ impl Door {
     }
 }
 
-type Answer = http::Response<tonic::body::Body>;
+type HttpResponse = http::Response<tonic::body::Body>;
 
-impl<B> tower::Service<http::Request<B>> for Door
+impl<B> tower::Service<http::Request<B>> for Admission
 where
     B: hyper::body::Body<Data = bytes::Bytes> + Send + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    type Response = Answer;
+    type Response = HttpResponse;
     type Error = Infallible;
-    type Future = Either<<Routes as tower::Service<http::Request<B>>>::Future, Ready<Result<Answer, Infallible>>>;
+    type Future = Either<<Routes as tower::Service<http::Request<B>>>::Future, Ready<Result<HttpResponse, Infallible>>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         tower::Service::<http::Request<B>>::poll_ready(&mut self.routes, context)
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        if let Some(most) = self.shut {
+        if let Some(most) = self.exceeded_limit {
             self.refused.notify_one();
             return Either::Right(ready(Ok(refusal(most))));
         }
-        self.asked.store(true, Ordering::Relaxed);
+        self.admitted.store(true, Ordering::Relaxed);
         Either::Left(self.routes.call(request))
     }
 }
 
-fn refusal(most: usize) -> Answer {
+fn refusal(most: usize) -> HttpResponse {
     let error = Error::new(Code::Overloaded, format!("this peer serves {most} connections, its limit"))
         .remedy("use one connection for many calls, ask another peer, or raise max_connections in the [limits] table");
     let mut status = Status::new(tonic::Code::from_i32(error.code.grpc()), error.to_string());

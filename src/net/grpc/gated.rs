@@ -1,5 +1,5 @@
-//! A connection behind its node's gate: while the gate is shut, no byte is read or written.
-//! Outside the simulator there is no gate, and nothing is added but two checks.
+//! A connection behind its node's gate: while the gate is shut, no byte is read or written. Outside the simulator there
+//! is no gate, and the overhead is two checks.
 
 use crate::clock::Gate;
 use crate::net::BoxIo;
@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub struct GatedIo {
     gate: Option<Arc<Gate>>,
     io: BoxIo,
-    /// Read already, and put back.
+    /// Bytes that were read and pushed back.
     head: Bytes,
 }
 
@@ -24,7 +24,7 @@ impl GatedIo {
         GatedIo { gate: Gate::current(), io, head: Bytes::new() }
     }
 
-    /// Lets these bytes be read again, before what follows them.
+    /// Pushes bytes back, so that the next read returns them first.
     pub(super) fn put_back(&mut self, head: Vec<u8>) {
         self.head = head.into();
     }

@@ -1,10 +1,9 @@
-//! gRPC over the [`Network`](crate::net::Network) port: one listening address for clients and
-//! peers, and client channels through a connector.
+//! gRPC over the [`Network`](crate::net::Network) port: one listening address for clients and peers, and client
+//! channels through a connector.
 //!
-//! In: connections, tonic services, and perhaps a [`RawService`]. Out: a served address, and channels to others.
-//! Every task that HTTP/2 needs is spawned by [`crate::clock::spawn`], and each connection's bytes pass a
-//! [`GatedIo`], so that a node paused in the simulator neither answers nor sends. This module
-//! never knows which services it serves.
+//! The server takes tonic services and an optional [`RawService`], and does not depend on specific services. All HTTP/2
+//! tasks are spawned by [`crate::clock::spawn`], and all connection I/O passes through a [`GatedIo`], so that a node
+//! paused in the simulator neither responds nor sends.
 
 mod channel;
 mod door;
@@ -31,25 +30,22 @@ pub struct GrpcConfig {
     pub stream_window_bytes: u32,
     /// HTTP/2 flow-control window of one connection. Default 8 MiB.
     pub connection_window_bytes: u32,
-    /// The largest message that is sent or accepted; each service and client is to be built with
-    /// it. Default 32 MiB.
+    /// The largest message sent or accepted; each service and client must be built with this limit. Default 32 MiB.
     pub max_message_bytes: usize,
     /// Concurrent streams that a client may open on one connection. Default 1024.
     pub max_streams: u32,
-    /// Connections that are served at once; of further ones only those of the [`RawService`] are. Default 4096.
+    /// Maximum concurrent connections; beyond it, only those of the [`RawService`] are served. Default 4096.
     pub max_connections: usize,
-    /// Connections beyond `max_connections`, for the [`RawService`], so that no crowd of clients keeps a node's peers
-    /// out; further ones are closed at once. Default 256.
+    /// Connections beyond `max_connections` reserved for the [`RawService`], so that clients cannot lock out peers.
+    /// Further ones are closed immediately. Default 256.
     pub reserved_connections: usize,
-    /// A connection on which nothing has been asked for so long is closed. Default 10 s; 1 s on
-    /// those beyond `max_connections`.
+    /// Timeout for a connection's first request. Default 10 s; 1 s for connections beyond `max_connections`.
     pub first_call: Duration,
-    /// How long a connection may stay silent before HTTP/2 asks whether the other side lives;
-    /// `None` (the simulator's choice) never asks. Default 10 s.
+    /// Idle time before an HTTP/2 keepalive ping; `None` (used by the simulator) disables pings. Default 10 s.
     pub keepalive: Option<Duration>,
     /// How long a connection attempt may take. Default 1 s.
     pub connect_timeout: Duration,
-    /// How long requests under way may take to end at shutdown. Default 2 s.
+    /// Grace period for in-flight requests at shutdown. Default 2 s.
     pub shutdown_grace: Duration,
 }
 
@@ -70,7 +66,7 @@ impl Default for GrpcConfig {
     }
 }
 
-/// Lets HTTP/2 spawn its tasks where the node's own run.
+/// Spawns HTTP/2 tasks behind the node's gate.
 #[derive(Clone, Copy, Debug)]
 struct NodeExecutor;
 

@@ -1,7 +1,5 @@
-//! Two protocols at one address: a connection that opens with the bytes of a [`RawService`] is that service's, any
-//! other is HTTP/2's.
-//!
-//! In: a connection of which nothing is read yet. Out: whose it is, and all its bytes but that opening.
+//! Serves two protocols on one address. A connection that starts with the preamble of a [`RawService`] goes to that
+//! service, without the preamble; any other is HTTP/2.
 
 use super::GatedIo;
 use std::io;
@@ -11,17 +9,17 @@ use tokio::io::AsyncReadExt;
 /// Serves connections that do not speak HTTP/2.
 #[async_trait::async_trait]
 pub trait RawService: Send + Sync + 'static {
-    /// What each such connection begins with. Its first byte must not be `P`, with which HTTP/2 begins.
+    /// The preamble of such connections. It must not start with `P`, the first byte of the HTTP/2 preface.
     fn opening(&self) -> &'static [u8];
 
-    /// Serves one connection, whose opening has been read, until it ends.
+    /// Serves one connection, whose preamble has been read, until it closes.
     async fn serve(&self, io: GatedIo);
 }
 
-/// Tells whose a connection is: the service's, or HTTP/2's.
+/// Detects the protocol: returns the raw service, or `None` for HTTP/2.
 ///
 /// # Errors
-/// What the connection says; `UnexpectedEof` when it ends before that is clear.
+/// Any I/O error; `UnexpectedEof` if the connection closes before the protocol is known.
 pub(super) async fn recognized(
     io: &mut GatedIo,
     raw: Option<Arc<dyn RawService>>,

@@ -1,7 +1,7 @@
 //! The accept loop. It is written here rather than taken from tonic because tonic spawns each
 //! connection with `tokio::spawn`, outside the node's gate.
 
-use super::door::Door;
+use super::door::Admission;
 use super::raw::{RawService, recognized};
 use super::{GatedIo, GrpcConfig, NodeExecutor};
 use crate::clock;
@@ -16,20 +16,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-/// Pause after a failed accept: the usual cause, too few file descriptors, does not pass at once.
+/// Backoff after a failed accept: the usual cause, running out of file descriptors, takes time to clear.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a connection beyond the limit may take to say whose it is.
-const FIRST_CALL_CROWDED: Duration = Duration::from_secs(1);
-/// The largest frame of HTTP/2 that is taken, in bytes.
+/// Time for a connection beyond the limit to identify its protocol.
+const FIRST_CALL_OVER_LIMIT: Duration = Duration::from_secs(1);
+/// The largest accepted HTTP/2 frame, in bytes.
 const MAX_FRAME: u32 = 1 << 20;
 
-/// What is served at one address.
+/// The services at one address.
 #[derive(Clone)]
 pub struct Services {
-    /// What is called over HTTP/2.
+    /// The HTTP/2 routes.
     pub routes: Routes,
-    /// What speaks a protocol of its own.
+    /// A service with its own protocol.
     pub raw: Option<Arc<dyn RawService>>,
 }
 
@@ -39,8 +39,8 @@ impl From<Routes> for Services {
     }
 }
 
-/// Serves connections until `shutdown`, then lets requests under way end within the configured
-/// grace. A long-lived stream takes all of it unless its service ends it.
+/// Serves connections until `shutdown`, then gives in-flight requests the configured grace period. A long-lived stream
+/// uses the whole period unless its service ends it.
 pub async fn serve(
     mut listener: Box<dyn Listener>,
     services: impl Into<Services>,
@@ -52,7 +52,7 @@ pub async fn serve(
     let stopping = CancellationToken::new();
     // Ends when every connection's clone of the sender is gone.
     let (alive, mut all_ended) = mpsc::channel::<()>(1);
-    let room = Room::new(&config);
+    let limiter = ConnectionLimiter::new(&config);
     let mut shutdown = std::pin::pin!(shutdown);
     loop {
         let accepted = tokio::select! {
@@ -61,16 +61,16 @@ pub async fn serve(
             accepted = accept(&mut listener) => accepted,
         };
         let Some(io) = accepted else { continue };
-        let Some(place) = room.place() else {
-            tracing::debug!("a connection was closed: there is no place for it");
+        let Some(slot) = limiter.slot() else {
+            tracing::debug!("closed a connection: the connection limit is reached");
             continue;
         };
-        let beyond = place.is_reserved.then_some(config.max_connections);
+        let beyond = slot.is_reserved.then_some(config.max_connections);
         let connection = serve_connection(GatedIo::new(io), services.clone(), beyond, config.clone(), stopping.clone());
         let alive = alive.clone();
         clock::spawn(async move {
             connection.await;
-            drop((place, alive));
+            drop((slot, alive));
         });
     }
     drop((alive, listener));
@@ -78,30 +78,30 @@ pub async fn serve(
     all_ended.recv().await;
 }
 
-/// The places for connections.
-struct Room {
+/// Limits the number of connections.
+struct ConnectionLimiter {
     any: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
 }
 
-struct Place {
+struct ConnectionPermit {
     _permit: OwnedSemaphorePermit,
     is_reserved: bool,
 }
 
-impl Room {
+impl ConnectionLimiter {
     fn new(config: &GrpcConfig) -> Self {
-        Room {
+        ConnectionLimiter {
             any: Arc::new(Semaphore::new(config.max_connections)),
             reserved: Arc::new(Semaphore::new(config.reserved_connections)),
         }
     }
 
-    /// A place, a reserved one if there is no other; `None` when there is none left.
-    fn place(&self) -> Option<Place> {
+    /// Acquires a permit, falling back to the reserved ones; `None` when all are taken.
+    fn slot(&self) -> Option<ConnectionPermit> {
         let of = |places: &Arc<Semaphore>, is_reserved| {
             let permit = places.clone().try_acquire_owned().ok()?;
-            Some(Place { _permit: permit, is_reserved })
+            Some(ConnectionPermit { _permit: permit, is_reserved })
         };
         of(&self.any, false).or_else(|| of(&self.reserved, true))
     }
@@ -121,22 +121,22 @@ async fn accept(listener: &mut Box<dyn Listener>) -> Option<BoxIo> {
     }
 }
 
-/// Waits until nothing has been asked for too long, or a call has been refused.
-async fn unwanted(door: Door, within: Duration) {
+/// Completes when the first request is overdue or a call has been refused.
+async fn idle_or_refused(admission: Admission, within: Duration) {
     let silent = async {
         clock::sleep(within).await;
-        if door.was_asked() {
+        if admission.has_admitted() {
             std::future::pending::<()>().await;
         }
     };
     tokio::select! {
         biased;
-        () = door.refused() => {}
+        () = admission.refused() => {}
         () = silent => {}
     }
 }
 
-/// Serves a connection, whosever it is; `beyond` the limit, if given, only a raw one.
+/// Serves a connection of either protocol. If `beyond` holds the exceeded limit, only a raw one is served.
 async fn serve_connection(
     mut io: GatedIo,
     services: Services,
@@ -144,7 +144,7 @@ async fn serve_connection(
     config: GrpcConfig,
     stopping: CancellationToken,
 ) {
-    let first_call = if beyond.is_some() { config.first_call.min(FIRST_CALL_CROWDED) } else { config.first_call };
+    let first_call = if beyond.is_some() { config.first_call.min(FIRST_CALL_OVER_LIMIT) } else { config.first_call };
     let recognized = tokio::select! {
         biased;
         () = stopping.cancelled() => return,
@@ -159,32 +159,38 @@ async fn serve_connection(
                 () = &mut served => {}
             }
         }
-        Ok(Ok(None)) => serve_http(io, Door::new(services.routes, beyond), first_call, config, stopping).await,
-        Ok(Err(error)) => tracing::trace!(%error, "a connection ended before it asked anything"),
-        Err(clock::Elapsed) => tracing::trace!("a connection that asks nothing is closed"),
+        Ok(Ok(None)) => serve_http(io, Admission::new(services.routes, beyond), first_call, config, stopping).await,
+        Ok(Err(error)) => tracing::trace!(%error, "a connection closed before its first request"),
+        Err(clock::Elapsed) => tracing::trace!("closing a connection that sent no request"),
     }
 }
 
-async fn serve_http(io: GatedIo, door: Door, first_call: Duration, config: GrpcConfig, stopping: CancellationToken) {
+async fn serve_http(
+    io: GatedIo,
+    admission: Admission,
+    first_call: Duration,
+    config: GrpcConfig,
+    stopping: CancellationToken,
+) {
     let mut builder = Builder::new(NodeExecutor).http2_only();
     builder
         .http2()
-        // The machine's clock would be read behind the port, and gRPC has no use for the header.
+        // The date header would read the system clock, bypassing the clock port, and gRPC does not need it.
         .auto_date_header(false)
         .initial_stream_window_size(config.stream_window_bytes)
         .initial_connection_window_size(config.connection_window_bytes)
-        // What is larger than a frame costs both sides a system call for each.
+        // Each frame of a large message costs both sides a system call.
         .max_frame_size(MAX_FRAME)
         .max_concurrent_streams(config.max_streams);
     if let Some(period) = config.keepalive {
         builder.http2().timer(TokioTimer::new()).keep_alive_interval(period).keep_alive_timeout(period);
     }
-    let connection = builder.serve_connection(TokioIo::new(io), TowerToHyperService::new(door.clone()));
+    let connection = builder.serve_connection(TokioIo::new(io), TowerToHyperService::new(admission.clone()));
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         biased;
         () = stopping.cancelled() => None,
-        () = unwanted(door, first_call) => None,
+        () = idle_or_refused(admission, first_call) => None,
         ended = connection.as_mut() => Some(ended),
     };
     let ended = match ended {

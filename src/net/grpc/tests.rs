@@ -1,4 +1,4 @@
-//! The server's life: requests under way at shutdown, addresses where nobody is, limits.
+//! Server lifecycle: in-flight requests at shutdown, unreachable addresses, limits.
 
 use super::*;
 use crate::error::Code;
@@ -23,7 +23,7 @@ struct Served {
     release: Arc<Notify>,
 }
 
-/// Serves `/now`, which answers at once, and `/held`, which waits to be released.
+/// Serves `/now`, which responds immediately, and `/held`, which waits to be released.
 async fn served(network: &dyn Network, host: &str, config: GrpcConfig) -> Served {
     let (entered, release) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (inside, free) = (entered.clone(), release.clone());
@@ -46,7 +46,7 @@ async fn served(network: &dyn Network, host: &str, config: GrpcConfig) -> Served
 }
 
 #[tokio::test]
-async fn a_request_under_way_ends_before_the_server_does() {
+async fn an_in_flight_request_completes_before_shutdown() {
     let network: Arc<dyn Network> = Arc::new(TcpNetwork);
     let served = served(&*network, "127.0.0.1:0", GrpcConfig::default()).await;
     let channel = channel(network.clone(), &served.address, &GrpcConfig::default()).await.expect("connects");
@@ -58,7 +58,7 @@ async fn a_request_under_way_ends_before_the_server_does() {
     assert_eq!(held.await.expect("task"), Some(200));
     served.server.await.expect("server");
     let refused = super::channel(network, &served.address, &GrpcConfig::default()).await;
-    assert_eq!(refused.expect_err("nobody listens").code, Code::PeerUnreachable);
+    assert_eq!(refused.expect_err("the server has stopped").code, Code::PeerUnreachable);
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,7 +77,7 @@ async fn a_request_that_does_not_end_is_cut_off_after_the_grace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_address_that_is_none_and_one_that_is_silent_are_told_apart() {
+async fn invalid_and_unresponsive_addresses_give_different_errors() {
     let memory = MemoryNetwork::default();
     let network: Arc<dyn Network> = Arc::new(memory.clone());
     let config = GrpcConfig::default();
@@ -88,7 +88,7 @@ async fn an_address_that_is_none_and_one_that_is_silent_are_told_apart() {
     assert_eq!((silent.code, silent.place.as_str()), (Code::PeerUnreachable, "m:1"));
 }
 
-/// Says what it reads.
+/// Echoes its input.
 struct Echo;
 
 #[async_trait::async_trait]
@@ -111,7 +111,7 @@ async fn echo(network: &Arc<dyn Network>, address: &str) -> Option<crate::net::B
 }
 
 #[tokio::test]
-async fn an_opening_may_come_in_parts_and_what_is_none_is_read_again() {
+async fn a_preamble_may_be_split_and_other_bytes_are_pushed_back() {
     for (sent, is_raw, rest) in [("echo!", true, "!"), ("ecru!", false, "ecru!"), ("PRI *", false, "PRI *")] {
         // Two bytes at a time.
         let (mut there, here) = tokio::io::duplex(2);
@@ -136,7 +136,7 @@ async fn connections_over_the_limit_are_refused_but_for_raw_ones() {
     let first = channel(network.clone(), &served.address, &config).await.expect("connects");
     assert_eq!(get(first.clone(), "/now").await, Some(200));
     let kept = echo(&network, &served.address).await;
-    assert!(kept.is_some(), "it has a place of its own");
+    assert!(kept.is_some(), "it gets a reserved permit");
     assert!(echo(&network, &served.address).await.is_none(), "the reserve is taken too");
     assert_eq!(get_closed(&network, &served.address, &config).await, None);
     drop((first, kept));
@@ -159,7 +159,7 @@ async fn a_refused_call_has_a_code_and_its_connection_is_closed() {
     let refused = tower::ServiceExt::oneshot(second, request).await.expect("is answered");
     assert_eq!(refused.headers().get("keystead-code").map(|code| code.as_bytes()), Some(&b"KS3006"[..]));
     assert_eq!(refused.headers().get("grpc-status").map(|code| code.as_bytes()), Some(&b"8"[..]));
-    // The first goes: there is room again.
+    // Closing the first connection frees its permit.
     drop(first);
     let until = clock::Instant::now() + Duration::from_secs(10);
     loop {
@@ -169,7 +169,7 @@ async fn a_refused_call_has_a_code_and_its_connection_is_closed() {
         if answer.is_ok_and(|answer| answer.headers().get("keystead-code").is_none()) {
             break;
         }
-        assert!(clock::Instant::now() < until, "the place was never given back");
+        assert!(clock::Instant::now() < until, "the permit was never released");
         clock::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -190,7 +190,7 @@ async fn a_connection_that_asks_nothing_and_one_whose_client_is_dead_are_closed(
     let mut io = network.connect(&at.address).await.expect("connects");
     assert!(is_closed(&mut io).await, "not a byte was sent");
 
-    // This one says what HTTP/2 wants, asks, and then never answers a ping.
+    // This client completes the HTTP/2 handshake, sends a request and then ignores pings.
     let dead = GrpcConfig { keepalive: Some(short), ..Default::default() };
     let at = served(&*network, "127.0.0.1:0", dead).await;
     let mut io = network.connect(&at.address).await.expect("connects");
@@ -198,5 +198,5 @@ async fn a_connection_that_asks_nothing_and_one_whose_client_is_dead_are_closed(
     // HEADERS, END_STREAM and END_HEADERS: GET http /held; the path is a literal.
     io.write_all(b"\0\0\x09\x01\x05\0\0\0\x01\x82\x86\x04\x05/held").await.expect("asks");
     at.entered.notified().await;
-    assert!(is_closed(&mut io).await, "nobody answers there any more");
+    assert!(is_closed(&mut io).await, "the client ignores pings");
 }

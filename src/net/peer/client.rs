@@ -1,4 +1,4 @@
-//! The calling side of one connection: sends request frames, matches answers to calls by id.
+//! The client side of one connection: sends request frames and matches responses by id.
 
 use super::error_codec::decode_error;
 use super::pack::{HeldBytes, Queued, batch};
@@ -22,35 +22,35 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 struct Waiting {
     kind: u8,
-    answer: oneshot::Sender<Result<Bytes>>,
+    response: oneshot::Sender<Result<Bytes>>,
 }
 
 #[derive(Default)]
 struct Calls {
     next_id: u64,
     waiting: BTreeMap<u64, Waiting>,
-    /// Since when answers have been due and nothing has arrived.
+    /// Start of the current period in which responses are outstanding and nothing has arrived.
     silent_since: Option<Instant>,
     ended: bool,
 }
 
 /// How a call ended.
 pub(super) enum CallEnd {
-    /// The other side answered.
-    Answered(Result<Bytes>),
+    /// The peer responded.
+    Responded(Result<Bytes>),
     /// The connection had ended before the call was sent.
     NotSent,
-    /// The connection ended while the answer was due.
+    /// The connection closed while the response was outstanding.
     Broken,
-    /// The time was over.
+    /// The deadline passed.
     TimedOut,
 }
 
 /// One connection to one peer.
 pub(super) struct Connection {
-    /// Who answers.
+    /// The remote peer.
     pub(super) peer: PeerIdentity,
-    /// What was said of oneself; a connection under an old identity is not used any more.
+    /// The local identity sent in the handshake. The connection is not used after the identity changes.
     pub(super) greeted_as: PeerIdentity,
     calls: Arc<Mutex<Calls>>,
     frames: mpsc::UnboundedSender<Queued<RequestFrame, HeldBytes>>,
@@ -58,7 +58,7 @@ pub(super) struct Connection {
     _stop_on_drop: DropGuard,
 }
 
-/// What a connection is opened with.
+/// Parameters for opening a connection.
 pub(super) struct Opening {
     pub(super) io: GatedIo,
     pub(super) me: PeerIdentity,
@@ -71,18 +71,18 @@ pub(super) struct Opening {
 }
 
 impl Connection {
-    /// Exchanges greetings on a new connection.
+    /// Performs the handshake on a new connection.
     pub(super) async fn open(opening: Opening, config: &PeerConfig) -> Result<Connection> {
         let Opening { io, me, oldest, stats, positions, on_lost } = opening;
         let (mut inbound, mut outbound) = halves::<ToCaller>(io, OPENING);
         let greeting = ToCallee { content: Some(to_callee::Content::Greeting(me.greeting())) };
-        let failed = |error| Error::new(Code::PeerUnreachable, format!("no greeting could be sent: {error}"));
+        let failed = |error| Error::new(Code::PeerUnreachable, format!("could not send the handshake: {error}"));
         outbound.send(&greeting).await.map_err(failed)?;
         let peer = match inbound.next().await.map(|first| first.content) {
             Some(Some(to_caller::Content::Greeting(greeting))) => me.accept_from(&greeting, oldest)?,
             Some(Some(to_caller::Content::Refused(error))) => return Err(decode_error(&error)),
-            Some(_) => return Err(Error::new(Code::ProtocolMismatch, "the peer did not greet")),
-            None => return Err(Error::new(Code::PeerUnreachable, "the connection ended before a greeting came")),
+            Some(_) => return Err(Error::new(Code::ProtocolMismatch, "the peer sent no handshake")),
+            None => return Err(Error::new(Code::PeerUnreachable, "the connection closed during the handshake")),
         };
         inbound.allow(config.grpc.max_message_bytes);
         (inbound.position, outbound.position) = (positions.slot(&peer), positions.own());
@@ -91,7 +91,7 @@ impl Connection {
         let reader = Reader { calls: calls.clone(), stats, stop: stop.clone() };
         let other = peer.clone();
         clock::spawn(async move {
-            if reader.run(inbound).await == Ended::ByItself {
+            if reader.run(inbound).await == Ended::Lost {
                 on_lost(&other);
             }
         });
@@ -115,17 +115,17 @@ impl Connection {
         self.calls().end();
     }
 
-    /// Whether answers have been due for so long without a sign of life.
+    /// Whether responses have been outstanding for this long with nothing received.
     pub(super) fn silent_for(&self, at_least: Duration) -> bool {
         self.calls().silent_since.is_some_and(|since| since.elapsed() >= at_least)
     }
 
-    /// Sends one frame and waits for its answer. `frame.id` is set here.
+    /// Sends one frame and waits for its response. `frame.id` is set here.
     pub(super) async fn call(&self, frame: RequestFrame, held: HeldBytes, deadline: Instant) -> CallEnd {
-        let Some((id, answered)) = self.send(frame, held) else { return CallEnd::NotSent };
+        let Some((id, receiver)) = self.send(frame, held) else { return CallEnd::NotSent };
         let _forget = Forget { connection: self, id };
-        match clock::timeout_at(deadline, answered).await {
-            Ok(Ok(answer)) => CallEnd::Answered(answer),
+        match clock::timeout_at(deadline, receiver).await {
+            Ok(Ok(response)) => CallEnd::Responded(response),
             Ok(Err(_)) => CallEnd::Broken,
             Err(clock::Elapsed) => CallEnd::TimedOut,
         }
@@ -133,7 +133,7 @@ impl Connection {
 
     /// Queues a frame; under the lock, so that ids rise in the queue.
     fn send(&self, mut frame: RequestFrame, held: HeldBytes) -> Option<(u64, oneshot::Receiver<Result<Bytes>>)> {
-        let (answer, answered) = oneshot::channel();
+        let (response, receiver) = oneshot::channel();
         let mut calls = self.calls();
         if calls.ended {
             return None;
@@ -141,18 +141,18 @@ impl Connection {
         calls.next_id += 1;
         let id = calls.next_id;
         frame.id = id;
-        calls.waiting.insert(id, Waiting { kind: frame.kind as u8, answer });
+        calls.waiting.insert(id, Waiting { kind: frame.kind as u8, response });
         calls.silent_since.get_or_insert_with(Instant::now);
         let bytes = frame.payload.len();
         if self.frames.send(Queued { frame, bytes, _held: held }).is_err() {
             calls.waiting.remove(&id);
             return None;
         }
-        Some((id, answered))
+        Some((id, receiver))
     }
 }
 
-/// Forgets a call that nobody waits for any more.
+/// Unregisters a call when its future is dropped.
 struct Forget<'a> {
     connection: &'a Connection,
     id: u64,
@@ -177,7 +177,7 @@ fn lock(calls: &Mutex<Calls>) -> MutexGuard<'_, Calls> {
 
 #[derive(PartialEq)]
 enum Ended {
-    ByItself,
+    Lost,
     OnRequest,
 }
 
@@ -199,12 +199,12 @@ impl Reader {
                 };
                 match message {
                     Some(message) => self.take(message),
-                    None => break Ended::ByItself,
+                    None => break Ended::Lost,
                 }
             }
         };
         lock(&self.calls).end();
-        // Ends the other half.
+        // Stops the writer.
         self.stop.cancel();
         ended
     }
@@ -213,23 +213,23 @@ impl Reader {
         let Some(to_caller::Content::Responses(responses)) = message.content else { return };
         let mut calls = lock(&self.calls);
         for frame in responses.frames {
-            // An answer to a call that was given up finds nobody; that is no error.
+            // A response to an abandoned call is ignored.
             let Some(waiting) = calls.waiting.remove(&frame.id) else { continue };
-            let answer = match frame.outcome {
+            let response = match frame.outcome {
                 Some(Outcome::Payload(payload)) => Ok(payload),
                 Some(Outcome::Error(bytes)) => Err(decode_error(&bytes)),
                 None => Ok(Bytes::new()),
             };
-            self.stats.received(waiting.kind, answer.as_ref().map_or(0, Bytes::len));
-            drop(waiting.answer.send(answer));
+            self.stats.received(waiting.kind, response.as_ref().map_or(0, Bytes::len));
+            drop(waiting.response.send(response));
         }
         calls.silent_since = if calls.waiting.is_empty() { None } else { Some(Instant::now()) };
     }
 }
 
-/// A payload from so many bytes on is sent from where it lies: copying took as long as sending it.
+/// Payloads of at least this size are sent without copying, which took as long as sending them.
 const LONG: usize = 32 << 10;
-/// Where a request's payload is: the fields of [`ToCallee`] and [`Requests`] around its frame, and its own.
+/// Protobuf field numbers of the frame within [`ToCallee`] and [`Requests`], and of the payload within the frame.
 pub(super) const AROUND_FRAME: &[u8] = &[2, 1];
 pub(super) const PAYLOAD: u8 = 5;
 
@@ -245,7 +245,7 @@ async fn send(outbound: &mut Outgoing, mut frames: Vec<RequestFrame>) -> io::Res
     Ok(())
 }
 
-/// Sends what is queued until the connection has ended or is not wanted any more.
+/// Sends queued frames until the connection fails or is closed.
 async fn write(
     mut outbound: Outgoing,
     mut queue: mpsc::UnboundedReceiver<Queued<RequestFrame, HeldBytes>>,
@@ -255,8 +255,8 @@ async fn write(
     let sending = async {
         while let Some(frames) = batch(&mut queue, pack_bytes).await {
             if let Err(error) = send(&mut outbound, frames).await {
-                // Who reads hears of it as well.
-                tracing::debug!(%error, "nothing more can be sent on a connection");
+                // The reader detects the failure too.
+                tracing::debug!(%error, "could not write to a peer connection");
                 break;
             }
         }

@@ -1,6 +1,6 @@
-//! Errors on the wire: a version byte, then code number, sentence, place, remedy, leader and, if
-//! there is one, the number to resend from, in MessagePack. A code that this version does not know
-//! arrives as `Internal` with its number.
+//! The wire format of errors: a version byte, then in MessagePack the code number, message, location, remedy, leader
+//! and, if present, the sequence number to resend from. An unknown code is decoded as `Internal`, with its number in
+//! the message.
 
 use crate::error::{Code, Error};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ struct Fields<'a>(
     Cow<'a, str>,
     Cow<'a, str>,
     Option<Cow<'a, str>>,
-    // Left out when there is none: so older peers wrote all errors, and read most.
+    // Omitted when absent: older peers wrote all errors that way and can therefore read most of ours.
     #[serde(default, skip_serializing_if = "Option::is_none")] Option<u64>,
 );
 

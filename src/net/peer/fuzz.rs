@@ -1,4 +1,4 @@
-//! Fuzz targets: what peers send each other: messages with frames, greetings, errors.
+//! Fuzz targets for peer messages: frames, handshakes, errors.
 
 use super::*;
 use crate::error::{Code, Error};
@@ -36,7 +36,7 @@ fn peer_message() {
         let callee = match ToCallee::decode(input) {
             Ok(ToCallee { content: Some(to_callee::Content::Greeting(greeting)) }) => greeted(&greeting),
             Ok(ToCallee { content: Some(to_callee::Content::Requests(requests)) }) => {
-                // Kinds beyond a byte are refused, not cut.
+                // Kinds above 255 are rejected, not truncated.
                 let known = requests.frames.iter().filter(|frame| u8::try_from(frame.kind).is_ok()).count();
                 format!("requests {} {}", known.min(2), requests.frames.len().min(2))
             }

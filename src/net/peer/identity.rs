@@ -1,4 +1,4 @@
-//! Who a peer says it is, and whether one talks to it.
+//! Peer identities and handshake validation.
 
 use crate::error::{Code, Error, Result};
 use crate::types::{GridId, Incarnation, NodeId};
@@ -11,16 +11,16 @@ pub const PROTOCOL_MIN: u32 = 1;
 /// The newest protocol that this version speaks. Protocol 2 adds the frames of pipelines.
 pub const PROTOCOL_MAX: u32 = 2;
 
-/// A peer, as it greets.
+/// A peer's identity, as sent in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerIdentity {
-    /// Its grid; `None` before it has founded or joined one.
+    /// Its grid; `None` before it has bootstrapped or joined one.
     pub grid: Option<GridId>,
-    /// Which node it is.
+    /// Its node id.
     pub node: NodeId,
-    /// Its present life.
+    /// Its current incarnation.
     pub incarnation: Incarnation,
-    /// Its name, for people.
+    /// Its display name.
     pub name: Arc<str>,
 }
 
@@ -36,7 +36,7 @@ impl PeerIdentity {
         }
     }
 
-    /// Reads a greeting and refuses a peer that must not be talked to.
+    /// Parses a handshake and rejects an incompatible peer.
     pub(super) fn accept(&self, greeting: &Greeting) -> Result<PeerIdentity> {
         let them = format!("peer {} ({})", greeting.name, NodeId(greeting.node));
         if greeting.protocol_min > PROTOCOL_MAX || greeting.protocol_max < PROTOCOL_MIN {
@@ -71,11 +71,11 @@ impl PeerIdentity {
         Ok(peer)
     }
 
-    /// Refuses a peer of another grid; one without a grid is let in, for its handler to judge.
+    /// Rejects a peer of another grid. A peer without a grid is admitted, and the handler decides.
     pub(super) fn same_grid(&self, peer: &PeerIdentity) -> Result<()> {
         match (self.grid, peer.grid) {
             (Some(ours), Some(theirs)) if ours != theirs => {
-                let what = format!("grid {theirs} meets grid {ours}");
+                let what = format!("grid {theirs} does not match grid {ours}");
                 Err(Error::new(Code::ForeignGrid, what).at(format!("peer {} ({})", peer.name, peer.node)))
             }
             _ => Ok(()),

@@ -1,5 +1,4 @@
-//! One lane to one peer: its connection, if there is one, the pause after failed attempts, and the
-//! limits on what is under way.
+//! One lane to one peer: its connection, reconnect backoff, and limits on in-flight calls.
 
 use super::alarms::FalseAlarms;
 use super::client::{CallEnd, Connection, Opening};
@@ -17,25 +16,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Whom a lane leads to.
+/// The destination of a lane.
 #[derive(Clone, Debug)]
 pub(super) enum Target {
-    /// A node, wherever it is.
+    /// A node, at its current address.
     Node(NodeId),
-    /// An address, whoever is there.
+    /// Any node at this address.
     Address(Arc<str>),
 }
 
-/// What is asked beside a long call, and how often.
-pub(super) struct Sign {
+/// The keepalive probe sent during a long call, and its interval.
+pub(super) struct Keepalive {
     pub(super) frame: RequestFrame,
     pub(super) every: Duration,
 }
 
 enum State {
     Down,
-    /// After a failed attempt: when the next may start, the present pause, and what went wrong.
-    Pausing {
+    /// Backing off after a failed attempt: the time of the next attempt, the current backoff, and the error.
+    BackingOff {
         until: Instant,
         pause: Duration,
         error: Error,
@@ -45,12 +44,12 @@ enum State {
     Up(Arc<Connection>),
 }
 
-/// With a connection that is silent.
+/// State of the adaptive timeout for stalled connections.
 #[derive(Default)]
-struct Patience {
+struct StallState {
     false_alarms: FalseAlarms,
-    /// When one was given up that no other has replaced yet, and with which life of the peer it was.
-    given_up: Option<(Instant, Incarnation)>,
+    /// When a stalled connection was abandoned, and the peer's incarnation then. Cleared on reconnect.
+    abandoned: Option<(Instant, Incarnation)>,
 }
 
 /// A lane to a peer.
@@ -58,7 +57,7 @@ pub(super) struct LaneSlot {
     context: Arc<Context>,
     target: Target,
     state: Mutex<State>,
-    patience: Mutex<Patience>,
+    stall_state: Mutex<StallState>,
     outstanding: AtomicUsize,
     queued_bytes: Arc<AtomicUsize>,
 }
@@ -77,7 +76,7 @@ impl LaneSlot {
             context,
             target,
             state: Mutex::new(State::Down),
-            patience: Mutex::default(),
+            stall_state: Mutex::default(),
             outstanding: AtomicUsize::new(0),
             queued_bytes: Arc::default(),
         })
@@ -87,18 +86,18 @@ impl LaneSlot {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn patience(&self) -> MutexGuard<'_, Patience> {
-        self.patience.lock().unwrap_or_else(PoisonError::into_inner)
+    fn stall_state(&self) -> MutexGuard<'_, StallState> {
+        self.stall_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn idle(&self) -> bool {
         self.outstanding.load(Relaxed) == 0
     }
 
-    /// Lets the next call try at once.
+    /// Clears the backoff, so that the next call reconnects immediately.
     pub(super) fn reset(&self) {
         let mut state = self.state();
-        if matches!(*state, State::Pausing { .. }) {
+        if matches!(*state, State::BackingOff { .. }) {
             *state = State::Down;
         }
     }
@@ -112,21 +111,26 @@ impl LaneSlot {
         }
     }
 
-    /// Sends one frame within the limits and waits for its answer.
+    /// Sends one frame, subject to the limits, and waits for its response.
     pub(super) async fn call(self: &Arc<Self>, frame: RequestFrame, wait: Duration) -> Result<(PeerIdentity, Bytes)> {
         self.call_while(frame, wait, None).await
     }
 
-    /// As [`LaneSlot::call`], and ends when its own connection does not answer the sign either.
-    pub(super) async fn call_long(self: &Arc<Self>, frame: RequestFrame, wait: Duration, sign: Sign) -> Result<Bytes> {
-        self.call_while(frame, wait, Some(sign)).await.map(|(_, answer)| answer)
+    /// As [`LaneSlot::call`], but also fails when keepalive probes on the same connection get no response.
+    pub(super) async fn call_long(
+        self: &Arc<Self>,
+        frame: RequestFrame,
+        wait: Duration,
+        keepalive: Keepalive,
+    ) -> Result<Bytes> {
+        self.call_while(frame, wait, Some(keepalive)).await.map(|(_, response)| response)
     }
 
     async fn call_while(
         self: &Arc<Self>,
         frame: RequestFrame,
         wait: Duration,
-        sign: Option<Sign>,
+        keepalive: Option<Keepalive>,
     ) -> Result<(PeerIdentity, Bytes)> {
         let deadline = Instant::now() + wait;
         let config = &self.context.config;
@@ -149,15 +153,17 @@ impl LaneSlot {
         let ended = tokio::select! {
             biased;
             ended = connection.call(frame, held, deadline) => ended,
-            () = self.silence(&connection, sign) => {
+            () = self.silence(&connection, keepalive) => {
                 self.retire_if_silent(&connection);
-                return Err(self.error(Code::OutcomeUnknown, "no sign of life while the answer was waited for"));
+                return Err(self.error(Code::OutcomeUnknown, "a keepalive probe failed while waiting for the response"));
             }
         };
         match ended {
-            CallEnd::Answered(answer) => answer.map(|payload| (connection.peer.clone(), payload)),
+            CallEnd::Responded(response) => response.map(|payload| (connection.peer.clone(), payload)),
             CallEnd::NotSent => Err(self.error(Code::PeerUnreachable, "the connection has just ended")),
-            CallEnd::Broken => Err(self.error(Code::OutcomeUnknown, "the connection broke before the answer")),
+            CallEnd::Broken => {
+                Err(self.error(Code::OutcomeUnknown, "the connection broke before the response arrived"))
+            }
             CallEnd::TimedOut => {
                 self.retire_if_silent(&connection);
                 Err(self.error(Code::DeadlineExceeded, "no answer in time"))
@@ -165,70 +171,70 @@ impl LaneSlot {
         }
     }
 
-    /// Ends when the connection gives no sign of life, which any other answer is, too; never without a sign.
-    async fn silence(&self, connection: &Connection, sign: Option<Sign>) {
-        let Some(Sign { frame, every }) = sign else { return std::future::pending().await };
+    /// Completes when a probe fails and no other response has arrived either. Never completes without a probe.
+    async fn silence(&self, connection: &Connection, keepalive: Option<Keepalive>) {
+        let Some(Keepalive { frame, every }) = keepalive else { return std::future::pending().await };
         loop {
             clock::sleep(every).await;
             let Some(held) = HeldBytes::take(&self.queued_bytes, frame.payload.len(), usize::MAX) else { return };
             match connection.call(frame.clone(), held, Instant::now() + every).await {
-                CallEnd::Answered(_) => {}
+                CallEnd::Responded(_) => {}
                 CallEnd::TimedOut if !connection.silent_for(every) => {}
                 CallEnd::NotSent | CallEnd::Broken | CallEnd::TimedOut => return,
             }
         }
     }
 
-    /// The connection, made if need be.
+    /// Returns the connection, connecting if needed.
     async fn connection(self: &Arc<Self>, deadline: Instant) -> Result<Arc<Connection>> {
         let me = (self.context.me)();
-        // A connection that ends as soon as it is made is not made for ever.
+        // Bounded, in case connections close as soon as they open.
         for _ in 0..3 {
-            let mut attempt = match self.look(&me) {
-                Look::Use(connection) => return Ok(connection),
-                Look::Fail(error) => return Err(error),
-                Look::Wait(attempt) => attempt,
+            let mut attempt = match self.next_step(&me) {
+                NextStep::Use(connection) => return Ok(connection),
+                NextStep::Fail(error) => return Err(error),
+                NextStep::Wait(attempt) => attempt,
             };
             if clock::timeout_at(deadline, attempt.changed()).await.is_err() {
-                return Err(self.error(Code::PeerUnreachable, "no connection in time"));
+                return Err(self.error(Code::PeerUnreachable, "connection attempt timed out"));
             }
         }
         Err(self.error(Code::PeerUnreachable, "connections end as soon as they are made"))
     }
 
-    fn look(self: &Arc<Self>, me: &PeerIdentity) -> Look {
+    fn next_step(self: &Arc<Self>, me: &PeerIdentity) -> NextStep {
         let mut state = self.state();
         let mut pause = self.context.config.backoff_first;
         match &*state {
             State::Up(connection) if !connection.ended() && connection.greeted_as == *me => {
-                return Look::Use(connection.clone());
+                return NextStep::Use(connection.clone());
             }
-            State::Connecting(attempt) => return Look::Wait(attempt.clone()),
-            State::Pausing { until, error, .. } if *until > Instant::now() => return Look::Fail(error.clone()),
-            State::Pausing { pause: last, .. } => pause = (*last * 2).min(self.context.config.backoff_max),
+            State::Connecting(attempt) => return NextStep::Wait(attempt.clone()),
+            State::BackingOff { until, error, .. } if *until > Instant::now() => return NextStep::Fail(error.clone()),
+            State::BackingOff { pause: last, .. } => pause = (*last * 2).min(self.context.config.backoff_max),
             State::Up(_) | State::Down => {}
         }
         let (done, attempt) = watch::channel(());
         *state = State::Connecting(attempt.clone());
         let ending = AttemptEnding { slot: self.clone(), pause, result: None, _done: done };
         clock::spawn(connect(ending, me.clone()));
-        Look::Wait(attempt)
+        NextStep::Wait(attempt)
     }
 
     fn retire_if_silent(&self, connection: &Arc<Connection>) {
         let stalled = self.context.config.stall_after;
-        // Nearly always it is not even silent for that long.
+        // The first check almost always decides, which avoids the lock.
         if !connection.silent_for(stalled)
-            || !connection.silent_for(stalled * self.patience().false_alarms.factor(Instant::now()))
+            || !connection.silent_for(stalled * self.stall_state().false_alarms.factor(Instant::now()))
         {
             return;
         }
         let mut state = self.state();
         if matches!(&*state, State::Up(current) if Arc::ptr_eq(current, connection)) {
-            tracing::debug!(target_peer = ?self.target, "a silent connection is given up");
+            tracing::debug!(target_peer = ?self.target, "abandoning a stalled connection");
             *state = State::Down;
             drop(state);
-            self.patience().given_up = Some((Instant::now(), connection.peer.incarnation));
+            self.stall_state().abandoned = Some((Instant::now(), connection.peer.incarnation));
             // Calls still waiting on it keep their own deadlines; it ends with the last of them.
             self.context.notify(PeerEvent::Lost(connection.peer.node));
         }
@@ -250,7 +256,7 @@ impl LaneSlot {
             Target::Address(address) => address.clone(),
             Target::Node(node) => match self.context.addresses.address_of(*node) {
                 Some(address) => address.into(),
-                None => return Err(self.error(Code::PeerUnreachable, "no address of it is known")),
+                None => return Err(self.error(Code::PeerUnreachable, "the peer's address is unknown")),
             },
         };
         let config = &self.context.config;
@@ -283,7 +289,7 @@ impl LaneSlot {
     }
 }
 
-enum Look {
+enum NextStep {
     Use(Arc<Connection>),
     Wait(watch::Receiver<()>),
     Fail(Error),
@@ -300,7 +306,7 @@ impl Drop for RetireIfSilent<'_> {
     }
 }
 
-/// Records how an attempt ended, even when its task is dropped half-way; then wakes who waits.
+/// Records the outcome of a connection attempt, even if its task is cancelled, and wakes the waiters.
 struct AttemptEnding {
     slot: Arc<LaneSlot>,
     pause: Duration,
@@ -313,13 +319,13 @@ impl Drop for AttemptEnding {
         let result = self.result.take().unwrap_or_else(|| Err(self.slot.error(Code::PeerUnreachable, "not connected")));
         let (state, event) = match result {
             Ok(connection) => {
-                let mut patience = self.slot.patience();
-                if let Some((given_up, life)) = patience.given_up.take()
-                    && life == connection.peer.incarnation
+                let mut stall_state = self.slot.stall_state();
+                if let Some((abandoned, known_incarnation)) = stall_state.abandoned.take()
+                    && known_incarnation == connection.peer.incarnation
                 {
-                    patience.false_alarms.was_there(given_up, Instant::now());
+                    stall_state.false_alarms.was_there(abandoned, Instant::now());
                 }
-                drop(patience);
+                drop(stall_state);
                 let event = PeerEvent::Connected(connection.peer.node, connection.peer.incarnation);
                 (State::Up(Arc::new(connection)), Some(event))
             }
@@ -329,7 +335,7 @@ impl Drop for AttemptEnding {
                     Target::Node(node) => Some(PeerEvent::Lost(node)),
                     Target::Address(_) => None,
                 };
-                (State::Pausing { until: Instant::now() + self.pause, pause: self.pause, error }, event)
+                (State::BackingOff { until: Instant::now() + self.pause, pause: self.pause, error }, event)
             }
         };
         *self.slot.state() = state;
@@ -339,12 +345,12 @@ impl Drop for AttemptEnding {
     }
 }
 
-/// A task of its own, so that an impatient caller does not cut short what the next one needs.
+/// Runs as its own task, so that a caller's short deadline does not cancel an attempt that the next caller needs.
 async fn connect(mut ending: AttemptEnding, me: PeerIdentity) {
     let slot = ending.slot.clone();
     let attempt = clock::timeout(slot.context.config.connect_timeout, slot.try_connect(me)).await;
     ending.result =
         Some(attempt.unwrap_or_else(|clock::Elapsed| {
-            Err(slot.error(Code::PeerUnreachable, "no connection and greeting in time"))
+            Err(slot.error(Code::PeerUnreachable, "connection and handshake timed out"))
         }));
 }

@@ -1,13 +1,12 @@
-//! Connections between peers: one for each ordered pair of peers and lane, with many calls at a time.
+//! Connections between peers: one per ordered pair of peers and lane, multiplexing many calls.
 //!
-//! In: calls (group, kind, payload, deadline) to a node or an address. Out: the answer, or a typed
-//! error that says whether the call can have been heard: `PeerUnreachable` (not delivered),
-//! `DeadlineExceeded` and `OutcomeUnknown` (perhaps delivered), or whatever the other side's
-//! [`PeerHandler`] answered. Lanes are separate connections, so that a snapshot never delays a
-//! heartbeat. This module never looks into a payload and never retries.
+//! A call (group, kind, payload, deadline) goes to a node or an address. It returns the response, the error of the
+//! remote [`PeerHandler`], or a transport error that shows whether the request may have been delivered:
+//! `PeerUnreachable` (not delivered), `DeadlineExceeded` and `OutcomeUnknown` (possibly delivered). Lanes are separate
+//! connections, so that a snapshot never delays a heartbeat. This module never inspects payloads and never retries.
 //!
-//! Frames of one lane arrive in the order sent, but each is handled by a task of its own: whoever
-//! needs an order has one call outstanding at a time, as the Raft adapter does for appends.
+//! Frames of one lane arrive in order, but each is handled in its own task. A caller that needs ordering keeps one call
+//! outstanding at a time, as the Raft adapter does for appends.
 
 mod alarms;
 mod client;
@@ -47,64 +46,63 @@ pub enum Lane {
     Bulk,
     /// Requests forwarded for clients, and what tasks and jobs send.
     Request,
-    /// Long polls of watches: they wait, and must not take the places of what does not.
+    /// Long polls of watches, kept separate so that they do not use up the capacity of short calls.
     Watch,
 }
 
-/// A call whose answer may take long, and the question that tells in the meantime whether it can
-/// still come.
+/// A long-running call, with a keepalive probe that detects a dead connection in the meantime.
 #[derive(Clone, Debug)]
 pub struct LongCall {
-    /// What it asks.
+    /// The request type.
     pub kind: u8,
-    /// The rest, in the kind's own format.
+    /// The request body, in the format of its kind.
     pub payload: Bytes,
-    /// How long the answer is waited for.
+    /// The timeout for the response.
     pub deadline: Duration,
-    /// A small question that is asked on the same connection; any answer is a sign of life.
+    /// A small probe request (kind and payload) sent on the same connection; any response counts as alive.
     pub sign: (u8, Bytes),
-    /// The pause before each question, and the time that it has to be answered.
+    /// The interval between probes, and the timeout of each.
     pub every: Duration,
 }
 
-/// A call that has arrived.
+/// An incoming call.
 #[derive(Clone, Debug)]
 pub struct IncomingFrame {
     /// The group that it concerns.
     pub group: GroupId,
-    /// What it asks.
+    /// The request type.
     pub kind: u8,
     /// How long the caller waits; the handler's future is dropped after that.
     pub deadline: Duration,
-    /// The rest, in the kind's own format.
+    /// The request body, in the format of its kind.
     pub payload: Bytes,
 }
 
-/// Answers calls.
+/// Handles incoming calls.
 #[async_trait::async_trait]
 pub trait PeerHandler: Send + Sync + 'static {
-    /// Answers one call. A caller without a grid (`from.grid` is `None`) may only be answered what
-    /// founding and joining need. The future is dropped when the deadline is over.
+    /// Handles one call. A caller without a grid (`from.grid` is `None`) may only be served bootstrap and join
+    /// requests. The future is dropped at the deadline.
     ///
     /// # Errors
-    /// Any; the caller receives it as it is.
+    /// Any; the caller receives it unchanged.
     async fn handle(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes>;
 }
 
 /// Where nodes are, according to gossip.
 pub trait AddressBook: Send + Sync + 'static {
-    /// The `host:port` of a node; asked at each new connection.
+    /// The `host:port` of a node; looked up for each new connection.
     fn address_of(&self, node: NodeId) -> Option<String>;
 }
 
-/// What the transport noticed; a hint, never a decision.
+/// A connection event, used only as a hint for failure detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerEvent {
-    /// This node ended a connection that was made from here, as a process does that dies.
+    /// The node closed an outgoing connection, as happens when its process dies.
     Broke(NodeId),
-    /// A connection with this node was given up, here or there, or could not be made.
+    /// A connection with the node was abandoned by either side, or could not be established.
     Lost(NodeId),
-    /// A connection with this node was made, in this life of it.
+    /// A connection with this incarnation of the node was established.
     Connected(NodeId, Incarnation),
 }
 
@@ -113,27 +111,27 @@ pub enum PeerEvent {
 pub struct PeerConfig {
     /// The connections' own settings.
     pub grpc: GrpcConfig,
-    /// How long connection and greeting may take together. Default 1 s.
+    /// Timeout for connecting, including the handshake. Default 1 s.
     pub connect_timeout: Duration,
-    /// The pause after a first failed attempt; it doubles with each further one. Default 100 ms.
+    /// The backoff after a first failed attempt; it doubles with each further one. Default 100 ms.
     pub backoff_first: Duration,
-    /// The longest pause between attempts. Default 1 s.
+    /// The maximum backoff. Default 1 s.
     pub backoff_max: Duration,
-    /// A call that ends unanswered gives up its connection if nothing at all has arrived on it for
-    /// so long while answers were due; longer after false alarms. Default 300 ms.
+    /// A call that ends without a response abandons its connection if nothing has arrived on it for this long while
+    /// responses were outstanding; longer after false alarms. Default 300 ms.
     pub stall_after: Duration,
-    /// Unanswered calls per peer and lane. Default 4096.
+    /// Maximum in-flight calls per peer and lane. Default 4096.
     pub max_outstanding: usize,
     /// Bytes queued and not yet handed to the connection, per peer and lane. Default 64 MiB.
     pub max_queued_bytes: usize,
     /// The largest payload. Default 16 MiB; must lie below the largest gRPC message.
     pub max_payload_bytes: usize,
-    /// Frames that wait together travel together up to this many bytes. Default 64 KiB.
+    /// Queued frames are batched into one message up to this many bytes. Default 64 KiB.
     pub pack_bytes: usize,
-    /// Calls from one peer and lane that are handled at once; more wait on the wire. Default 256.
+    /// Calls from one peer and lane that are handled concurrently; backpressure holds further ones. Default 256.
     pub max_handlers: usize,
-    /// Of these, calls that concern one group: more are refused, so that a partition that does not answer leaves
-    /// room for the others. Default 128.
+    /// The share of `max_handlers` for one group. Further calls are refused, so that an unresponsive partition does not
+    /// starve the others. Default 128.
     pub max_handlers_per_group: usize,
     /// Addresses of unknown nodes to which connections are kept. Default 32.
     pub max_addresses: usize,

@@ -1,10 +1,10 @@
-//! Packing: frames that wait together travel in one message, because a message costs far more than a frame.
+//! Batches queued frames into one message, because a message costs far more than a frame.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// A frame in a queue, with whatever is to be given back when it leaves the queue.
+/// A queued frame, with a guard that is released when it leaves the queue.
 pub(super) struct Queued<F, G> {
     pub(super) frame: F,
     pub(super) bytes: usize,
@@ -19,8 +19,7 @@ pub(super) struct HeldBytes {
 }
 
 impl HeldBytes {
-    /// Counts bytes; `None` when the limit would be passed. One frame always fits when nothing
-    /// else is held.
+    /// Reserves bytes; `None` if that would exceed the limit. One frame always fits when nothing else is held.
     pub(super) fn take(count: &Arc<AtomicUsize>, bytes: usize, limit: usize) -> Option<HeldBytes> {
         let fits = |held: usize| (held == 0 || held + bytes <= limit).then_some(held + bytes);
         count.fetch_update(Relaxed, Relaxed, fits).ok()?;
@@ -34,11 +33,10 @@ impl Drop for HeldBytes {
     }
 }
 
-/// The frames of a queue that are ready, up to about `limit` bytes; waits for the first one. `None` when there will be
-/// no more.
+/// Waits for one frame and adds the other ready ones, up to about `limit` bytes. `None` when the queue is closed.
 pub(super) async fn batch<F, G>(queue: &mut UnboundedReceiver<Queued<F, G>>, limit: usize) -> Option<Vec<F>> {
     let first = queue.recv().await?;
-    // Whatever else is ready to run may have more for the same connection.
+    // Other runnable tasks may have frames for the same connection.
     tokio::task::yield_now().await;
     let mut bytes = first.bytes;
     let mut frames = vec![first.frame];

@@ -1,4 +1,4 @@
-//! The answering side of a connection: greets, hands frames to the handler, sends answers back.
+//! The server side of a connection: performs the handshake, dispatches frames to the handler and sends responses.
 
 use super::error_codec::encode_error;
 use super::pack::{Queued, batch};
@@ -21,9 +21,9 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-type Answers = mpsc::UnboundedSender<Queued<ResponseFrame, OwnedSemaphorePermit>>;
+type ResponseSender = mpsc::UnboundedSender<Queued<ResponseFrame, OwnedSemaphorePermit>>;
 
-/// What answers other peers.
+/// Serves calls from other peers.
 pub struct PeerService {
     context: Arc<Context>,
     handler: Arc<dyn PeerHandler>,
@@ -34,7 +34,7 @@ impl PeerService {
         PeerService { context, handler }
     }
 
-    /// The caller, and its newest protocol.
+    /// Reads the handshake; returns the caller and its newest protocol.
     async fn greeted(&self, me: &PeerIdentity, inbound: &mut Incoming<ToCallee>) -> Result<(PeerIdentity, u32)> {
         if self.context.stop.is_cancelled() {
             return Err(Error::new(Code::ShuttingDown, "this peer is shutting down"));
@@ -44,7 +44,7 @@ impl PeerService {
             Ok(Some(ToCallee { content: Some(to_callee::Content::Greeting(greeting)) })) => {
                 me.accept_from(&greeting, self.context.oldest()).map(|from| (from, greeting.protocol_max))
             }
-            _ => Err(Error::new(Code::ProtocolMismatch, "the caller did not greet")),
+            _ => Err(Error::new(Code::ProtocolMismatch, "the caller sent no handshake")),
         }
     }
 }
@@ -69,7 +69,7 @@ impl RawService for PeerService {
                 inbound.allow(self.context.config.grpc.max_message_bytes);
                 let positions = &self.context.positions;
                 (inbound.position, outbound.position) = (positions.slot(&from), positions.own());
-                let (answers, queue) = mpsc::unbounded_channel();
+                let (outbox, queue) = mpsc::unbounded_channel();
                 let writing =
                     AbortOnDropHandle::new(clock::spawn(write(outbound, queue, self.context.config.pack_bytes)));
                 let session = Session {
@@ -78,28 +78,28 @@ impl RawService for PeerService {
                     me,
                     from: Arc::new(from),
                     protocol,
-                    answers,
-                    room: Arc::new(Semaphore::new(self.context.config.max_handlers)),
-                    crowds: Arc::default(),
+                    outbox,
+                    permits: Arc::new(Semaphore::new(self.context.config.max_handlers)),
+                    group_counts: Arc::default(),
                 };
-                if session.run(&mut inbound).await == Ended::Here {
-                    // Calls that are being handled are still answered.
+                if session.run(&mut inbound).await == Ended::Locally {
+                    // In-flight calls still get their responses.
                     drop(writing.await);
                 }
             }
-            (Ok(_), Err(error)) => tracing::debug!(%error, "a peer has gone before it was greeted"),
+            (Ok(_), Err(error)) => tracing::debug!(%error, "a peer disconnected during the handshake"),
             (Err(error), _) => {
                 tracing::debug!(%error, "a peer was refused");
                 outbound.close().await;
             }
         }
         if clock::timeout(self.context.config.connect_timeout, inbound.drain()).await.is_err() {
-            tracing::trace!("the caller keeps a connection that has ended");
+            tracing::trace!("the caller did not close a finished connection");
         }
     }
 }
 
-/// Sends answers until there will be no more, or nobody takes them.
+/// Sends responses until the queue closes or a write fails.
 async fn write(
     mut outbound: Outgoing,
     mut queue: mpsc::UnboundedReceiver<Queued<ResponseFrame, OwnedSemaphorePermit>>,
@@ -118,46 +118,46 @@ async fn write(
 struct Session {
     context: Arc<Context>,
     handler: Arc<dyn PeerHandler>,
-    /// What was said of oneself in the greeting.
+    /// The local identity sent in the handshake.
     me: PeerIdentity,
     from: Arc<PeerIdentity>,
     /// The caller's newest protocol.
     protocol: u32,
-    /// Bounded by `room`: a permit travels with each answer until it is packed.
-    answers: Answers,
-    room: Arc<Semaphore>,
-    crowds: Arc<Crowds>,
+    /// Bounded by `permits`: each response holds a permit until it is packed.
+    outbox: ResponseSender,
+    permits: Arc<Semaphore>,
+    group_counts: Arc<GroupCounts>,
 }
 
-/// Who has ended a connection.
+/// The side that closed a connection.
 #[derive(Clone, Copy, PartialEq)]
 enum Ended {
-    Here,
-    There,
+    Locally,
+    Remotely,
 }
 
 /// How many calls are being handled, by group.
 #[derive(Default)]
-struct Crowds(Mutex<BTreeMap<u32, usize>>);
+struct GroupCounts(Mutex<BTreeMap<u32, usize>>);
 
-impl Crowds {
+impl GroupCounts {
     fn counts(&self) -> MutexGuard<'_, BTreeMap<u32, usize>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place among those of a group, if there are fewer than so many.
-    fn enter(self: &Arc<Self>, group: u32, most: usize) -> Option<Entered> {
+    /// Admits a call for a group if fewer than `most` are in flight.
+    fn enter(self: &Arc<Self>, group: u32, most: usize) -> Option<GroupPermit> {
         let mut counts = self.counts();
         let count = counts.entry(group).or_default();
         let fits = *count < most;
         *count += usize::from(fits);
-        fits.then(|| Entered(self.clone(), group))
+        fits.then(|| GroupPermit(self.clone(), group))
     }
 }
 
-struct Entered(Arc<Crowds>, u32);
+struct GroupPermit(Arc<GroupCounts>, u32);
 
-impl Drop for Entered {
+impl Drop for GroupPermit {
     fn drop(&mut self) {
         let mut counts = self.0.counts();
         if let Some(count) = counts.get_mut(&self.1) {
@@ -175,8 +175,8 @@ impl Session {
         let mut ending = pin!(async {
             tokio::select! {
                 biased;
-                () = stop.cancelled() => Ended::Here,
-                () = self.answers.closed() => Ended::There,
+                () = stop.cancelled() => Ended::Locally,
+                () = self.outbox.closed() => Ended::Remotely,
             }
         });
         let ended = loop {
@@ -186,38 +186,39 @@ impl Session {
                 message = inbound.next() => message,
             };
             let Some(ToCallee { content: Some(to_callee::Content::Requests(requests)) }) = message else {
-                break Ended::There;
+                break Ended::Remotely;
             };
-            // The grid has raised its version since the greeting. The next greeting is refused with the reason.
+            // The grid's version was raised after the handshake. The next handshake is rejected with the reason.
             if self.protocol < self.context.oldest() {
-                break Ended::Here;
+                break Ended::Locally;
             }
             for frame in requests.frames {
                 self.take(frame).await;
             }
-            // The caller must see the new greeting: its next call makes a new connection.
+            // The local identity changed: close, so that the caller reconnects and sees the new one.
             if (self.context.me)() != self.me {
-                break Ended::Here;
+                break Ended::Locally;
             }
         };
-        if ended == Ended::There {
+        if ended == Ended::Remotely {
             self.context.notify(PeerEvent::Lost(self.from.node));
         }
         ended
     }
 
-    /// Starts a frame's handler; waits while too many run, so that more stay on the wire.
+    /// Starts a frame's handler. Waits while too many are running, which applies backpressure to the connection.
     async fn take(&self, frame: RequestFrame) {
-        let Ok(permit) = self.room.clone().acquire_owned().await else { return };
+        let Ok(permit) = self.permits.clone().acquire_owned().await else { return };
         let kind = frame.kind as u8;
         self.context.stats.received(kind, frame.payload.len());
-        // What concerns no partition bears the meta group's number, whatever it asks.
-        let is_of_one = GroupId(frame.group) != GroupId::META;
-        let most = if is_of_one { self.context.config.max_handlers_per_group } else { usize::MAX };
-        let entered = self.crowds.enter(frame.group, most);
-        let crowded = || Error::new(Code::Overloaded, "too many calls wait for this group").at(frame.group.to_string());
-        let refused = (self.context.me)().same_grid(&self.from).err().or_else(|| entered.is_none().then(crowded));
-        let (context, answers, id) = (self.context.clone(), self.answers.clone(), frame.id);
+        // All calls that concern no partition carry the meta group's id, so it has no per-group limit.
+        let is_partition = GroupId(frame.group) != GroupId::META;
+        let most = if is_partition { self.context.config.max_handlers_per_group } else { usize::MAX };
+        let entered = self.group_counts.enter(frame.group, most);
+        let overloaded =
+            || Error::new(Code::Overloaded, "too many calls wait for this group").at(frame.group.to_string());
+        let refused = (self.context.me)().same_grid(&self.from).err().or_else(|| entered.is_none().then(overloaded));
+        let (context, outbox, id) = (self.context.clone(), self.outbox.clone(), frame.id);
         let handling = handle(self.handler.clone(), self.from.clone(), frame, refused);
         clock::spawn(async move {
             let _entered = entered;
@@ -227,8 +228,8 @@ impl Session {
             };
             context.stats.sent(kind, bytes);
             let frame = ResponseFrame { id, outcome: Some(outcome) };
-            // A caller that has gone needs no answer.
-            drop(answers.send(Queued { frame, bytes, _held: permit }));
+            // The caller may have disconnected.
+            drop(outbox.send(Queued { frame, bytes, _held: permit }));
         });
     }
 }
@@ -248,7 +249,7 @@ async fn handle(
     let deadline = Duration::from_millis(u64::from(frame.deadline_ms));
     let frame = IncomingFrame { group: GroupId(frame.group), kind, deadline, payload: frame.payload };
     match clock::timeout(deadline, handler.handle(&from, frame)).await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(clock::Elapsed) => Err(Error::new(Code::DeadlineExceeded, "the call was not answered in time")),
     }
 }

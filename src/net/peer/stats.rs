@@ -1,18 +1,17 @@
-//! Counters of what went over the network, by kind of frame. Answers count under the kind of
-//! their call.
+//! Traffic counters by frame kind. A response counts under the kind of its request.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// What one kind of frame has cost.
+/// The traffic of one frame kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KindStats {
     /// The kind.
     pub kind: u8,
-    /// Calls and answers sent.
+    /// Requests and responses sent.
     pub frames_out: u64,
     /// Their payloads' bytes.
     pub bytes_out: u64,
-    /// Calls and answers received.
+    /// Requests and responses received.
     pub frames_in: u64,
     /// Their payloads' bytes.
     pub bytes_in: u64,

@@ -17,7 +17,7 @@ const FAIL: u8 = 3;
 const HELD: u8 = 4;
 const WHO: u8 = 5;
 
-/// Answers by kind; counts how many `HELD` calls run at once.
+/// Responds by kind and counts concurrent `HELD` calls.
 struct Handler {
     gate: Semaphore,
     running: AtomicUsize,
@@ -195,7 +195,7 @@ async fn a_peer_of_another_grid_is_refused_both_ways() {
 }
 
 #[tokio::test]
-async fn a_peer_without_a_grid_is_known_as_such_and_known_anew_once_it_has_one() {
+async fn a_caller_repeats_the_handshake_once_it_has_a_grid() {
     let fixture = Fixture::tcp();
     let (a, b) = (fixture.peer(1, None).await, fixture.peer(2, GRID).await);
     let nobody = Bytes::new();
@@ -210,7 +210,7 @@ async fn a_peer_without_a_grid_is_known_as_such_and_known_anew_once_it_has_one()
 }
 
 #[tokio::test]
-async fn the_callee_greets_anew_once_it_has_a_grid() {
+async fn the_callee_repeats_the_handshake_once_it_has_a_grid() {
     let fixture = Fixture::tcp();
     let (a, b) = (fixture.peer(1, None).await, fixture.peer(2, None).await);
     let ask = || a.transport.call_address(&b.address, Lane::Control, GroupId(0), ECHO, Bytes::new(), WAIT);
@@ -305,12 +305,12 @@ async fn pauses_double_up_to_the_limit() {
 async fn a_peer_that_comes_back_at_another_address_is_found() {
     let fixture = Fixture::tcp();
     let (a, b) = (fixture.peer(1, GRID).await, fixture.peer(2, GRID).await);
-    call(&a, 2, ECHO, b"", WAIT).await.expect("first life");
+    call(&a, 2, ECHO, b"", WAIT).await.expect("first incarnation");
     let mut events = a.transport.events();
     b.stop().await;
     assert_eq!(events.recv().await, Ok(PeerEvent::Broke(NodeId(2))));
     let b = fixture.peer(2, GRID).await;
-    assert_eq!(call(&a, 2, ECHO, b"again", WAIT).await.expect("second life"), "again");
+    assert_eq!(call(&a, 2, ECHO, b"again", WAIT).await.expect("second incarnation"), "again");
     drop(b);
 }
 
@@ -326,7 +326,7 @@ async fn a_broken_stream_leaves_the_outcome_open() {
         b.transport.shutdown();
         b.server.abort();
     };
-    // The handler still runs; cutting the answers' way needs the caller's side.
+    // The handler is still running, so only the caller can break the response path.
     let (outcome, ()) = tokio::join!(pending, async {
         breaker.await;
         a.transport.disconnect(NodeId(2));
@@ -397,7 +397,7 @@ async fn a_long_call_is_not_waited_for_on_a_dead_connection_though_another_one_l
         let lost = call(&a, 2, ECHO, b"", Duration::from_millis(100)).await;
         assert_eq!(code(lost), Code::DeadlineExceeded);
         memory.swallow(false);
-        // Another caller has noticed, and has a new connection before a sign of life is due.
+        // Another caller detects the stall and reconnects before a keepalive probe is due.
         assert_eq!(call(&a, 2, ECHO, b"after", WAIT).await.expect("after"), "after");
         std::future::pending::<()>().await;
     };
@@ -410,13 +410,13 @@ async fn a_long_call_is_not_waited_for_on_a_dead_connection_though_another_one_l
 }
 
 #[tokio::test]
-async fn a_long_call_waits_while_signs_of_life_come() {
+async fn a_long_call_waits_while_keepalives_succeed() {
     let (fixture, memory) = Fixture::memory();
     let (a, b) = (fixture.peer(1, GRID).await, fixture.peer(2, GRID).await);
     let often = Duration::from_millis(20);
     let held = call_long(&a, HELD, Duration::from_secs(3600), often);
     let signs = async {
-        // Errors are signs of life as well.
+        // Error responses also count as alive.
         while !a.transport.stats().iter().any(|of| of.kind == FAIL && of.frames_in >= 3) {
             clock::sleep(Duration::from_millis(5)).await;
         }
@@ -448,11 +448,11 @@ async fn limits_are_kept() {
     let (answers, ()) = tokio::join!(calls, check);
     assert!(answers.iter().all(Result::is_ok));
     assert_eq!(b.handler.most.load(SeqCst), 3);
-    call(&a, 2, ECHO, b"", WAIT).await.expect("room again");
+    call(&a, 2, ECHO, b"", WAIT).await.expect("capacity is available again");
 }
 
 #[tokio::test]
-async fn calls_for_a_group_that_does_not_answer_leave_room_for_the_others() {
+async fn an_unresponsive_group_does_not_starve_the_others() {
     let (mut fixture, _) = Fixture::memory();
     (fixture.config.max_handlers, fixture.config.max_handlers_per_group) = (4, 2);
     let (a, b) = (fixture.peer(1, GRID).await, fixture.peer(2, GRID).await);
@@ -468,7 +468,7 @@ async fn calls_for_a_group_that_does_not_answer_leave_room_for_the_others() {
     let (answers, ()) = tokio::join!(calls, check);
     let refused = answers.into_iter().filter_map(Result::err).map(|error| error.code).collect::<Vec<_>>();
     assert_eq!(refused, [Code::Overloaded; 4]);
-    call(&a, 2, ECHO, b"", WAIT).await.expect("room again");
+    call(&a, 2, ECHO, b"", WAIT).await.expect("capacity is available again");
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
-//! The transport: finds the lane for a call and hands it over.
+//! The transport: dispatches each call to its lane.
 
-use super::lane::{LaneSlot, Sign, Target};
+use super::lane::{Keepalive, LaneSlot, Target};
 use super::positions::Positions;
 use super::server::PeerService;
 use super::stats::Stats;
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 /// Events that a slow subscriber may leave unread; it then misses the oldest.
 const EVENTS: usize = 256;
 
-/// What lanes and service share.
+/// State shared by the lanes and the service.
 pub(super) struct Context {
     pub(super) me: Arc<dyn Fn() -> PeerIdentity + Send + Sync>,
     pub(super) network: Arc<dyn Network>,
@@ -40,7 +40,7 @@ impl Context {
     }
 
     pub(super) fn notify(&self, event: PeerEvent) {
-        // Nobody may listen.
+        // There may be no subscribers.
         drop(self.events.send(event));
     }
 }
@@ -59,8 +59,8 @@ pub struct PeerTransport {
 }
 
 impl PeerTransport {
-    /// A transport without connections. `me` is asked at each call: when the answer changes (a
-    /// grid was founded or joined), connections are made anew under the new identity.
+    /// Creates a transport without connections. `me` is evaluated for each call: when the identity changes (a grid was
+    /// bootstrapped or joined), the lanes reconnect with the new one.
     pub fn new(
         me: Arc<dyn Fn() -> PeerIdentity + Send + Sync>,
         network: Arc<dyn Network>,
@@ -116,7 +116,7 @@ impl PeerTransport {
         deadline: Duration,
     ) -> Result<Bytes> {
         let slot = self.slot_of_node(to, lane);
-        slot.call(frame(group, kind, payload, deadline), deadline).await.map(|(_, answer)| answer)
+        slot.call(frame(group, kind, payload, deadline), deadline).await.map(|(_, response)| response)
     }
 
     /// As [`PeerTransport::call`], on a connection that carries only the frames of pipelines.
@@ -128,19 +128,19 @@ impl PeerTransport {
         deadline: Duration,
     ) -> Result<Bytes> {
         let slot = self.slot_of_node(to, None);
-        slot.call(frame(GroupId::META, kind, payload, deadline), deadline).await.map(|(_, answer)| answer)
+        slot.call(frame(GroupId::META, kind, payload, deadline), deadline).await.map(|(_, response)| response)
     }
 
-    /// Calls a node and waits long, as long as the connection of the call gives signs of life: its
-    /// answer cannot come on another one.
+    /// Calls a node and waits as long as keepalive probes succeed on the call's own connection, since the response
+    /// cannot arrive on another.
     ///
     /// # Errors
-    /// As [`PeerTransport::call`]; `OutcomeUnknown` when a sign of life did not come.
+    /// As [`PeerTransport::call`]; `OutcomeUnknown` when a probe fails.
     pub async fn call_long(&self, to: NodeId, lane: Lane, group: GroupId, call: LongCall) -> Result<Bytes> {
         long(self.slot_of_node(to, lane), group, call).await
     }
 
-    /// Calls whoever is at an address; for seeds, whose node id is not known yet.
+    /// Calls the node at an address; for seeds, whose node id is not known yet.
     ///
     /// # Errors
     /// As [`PeerTransport::call`].
@@ -157,15 +157,15 @@ impl PeerTransport {
         slot.call(frame(group, kind, payload, deadline), deadline).await
     }
 
-    /// As [`PeerTransport::call_long`], to whoever is at an address.
+    /// As [`PeerTransport::call_long`], to the node at an address.
     ///
     /// # Errors
-    /// As there.
+    /// As [`PeerTransport::call_long`].
     pub async fn call_address_long(&self, address: &str, lane: Lane, group: GroupId, call: LongCall) -> Result<Bytes> {
         long(self.slot_of_address(address, lane), group, call).await
     }
 
-    /// What answers other peers' calls; served where clients are, too.
+    /// The service for other peers' calls, served on the same address as clients.
     pub fn service(&self, handler: Arc<dyn PeerHandler>) -> Arc<PeerService> {
         Arc::new(PeerService::new(self.context.clone(), handler))
     }
@@ -185,14 +185,14 @@ impl PeerTransport {
         self.context.positions.of(node)
     }
 
-    /// Ends the pause after failed attempts: gossip says that the node is back.
+    /// Clears the reconnect backoff when gossip reports that the node is back.
     pub fn reset(&self, node: NodeId) {
         for slot in self.lanes(node) {
             slot.reset();
         }
     }
 
-    /// Ends all connections to a node and forgets it; calls under way end as `OutcomeUnknown`.
+    /// Closes all connections to a node and forgets it; in-flight calls fail with `OutcomeUnknown`.
     pub fn disconnect(&self, node: NodeId) {
         for slot in self.lanes(node) {
             slot.disconnect();
@@ -204,12 +204,12 @@ impl PeerTransport {
         self.slots().nodes.iter().filter(|(key, _)| key.0 == node).map(|(_, slot)| slot.clone()).collect()
     }
 
-    /// What the transport notices from now on.
+    /// Subscribes to connection events.
     pub fn events(&self) -> broadcast::Receiver<PeerEvent> {
         self.context.events.subscribe()
     }
 
-    /// What went over the network so far, by kind, ascending.
+    /// Traffic counters by kind, ascending.
     pub fn stats(&self) -> Vec<KindStats> {
         self.context.stats.read()
     }
@@ -224,7 +224,7 @@ impl PeerTransport {
 
 async fn long(slot: Arc<LaneSlot>, group: GroupId, call: LongCall) -> Result<Bytes> {
     let (kind, payload) = call.sign;
-    let sign = Sign { frame: frame(group, kind, payload, call.every), every: call.every };
+    let sign = Keepalive { frame: frame(group, kind, payload, call.every), every: call.every };
     slot.call_long(frame(group, call.kind, call.payload, call.deadline), call.deadline, sign).await
 }
 

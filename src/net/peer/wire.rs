@@ -1,9 +1,9 @@
-//! Messages on a connection between peers: the caller's opening, then on each side every message after its length, as
+//! Framing between peers: the caller's preamble, then messages in both directions, each prefixed with its length as
 //! four little-endian bytes.
 //!
-//! In: a connection. Out: its two halves, each for messages of one type. Payloads are not copied when they are read:
-//! they are slices of what came. Nor are long ones when they are sent. HTTP/2 has nothing to add here, since each lane
-//! is a connection of its own, and cost two more tasks for each connection: see docs/PERFORMANCE.md.
+//! Received payloads are slices of the read buffer, and large payloads are also sent without copying. HTTP/2 is not
+//! used: each lane has its own connection, so it would add nothing and cost two more tasks per connection (see
+//! docs/design/replication.md).
 
 use crate::net::grpc::GatedIo;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
-/// How a caller begins.
+/// The caller's preamble.
 pub(super) const OPENING: &[u8] = b"KSPEER1\n";
-/// The largest message before the greetings are exchanged: nothing else is known of who sends it.
+/// The message size limit before the handshake, while the sender is still unknown.
 const MAX_GREETING: usize = 64 << 10;
 /// A buffer that has grown beyond this is not kept.
 const KEPT_BUFFER: usize = 2 << 20;
@@ -28,7 +28,7 @@ const POSITION_KEY: u8 = 15 << 3 | 1;
 /// The length of that field.
 const POSITION_BYTES: usize = 9;
 
-/// What comes.
+/// The read half.
 pub(super) struct Incoming<M> {
     frames: FramedRead<ReadHalf<GatedIo>, LengthDelimitedCodec>,
     message: PhantomData<fn() -> M>,
@@ -36,7 +36,7 @@ pub(super) struct Incoming<M> {
     pub(super) position: Option<Arc<AtomicU64>>,
 }
 
-/// What goes.
+/// The write half.
 pub(super) struct Outgoing {
     io: WriteHalf<GatedIo>,
     buffer: BytesMut,
@@ -53,13 +53,12 @@ pub(super) fn halves<M>(io: GatedIo, opening: &[u8]) -> (Incoming<M>, Outgoing) 
 }
 
 impl<M: Message + Default> Incoming<M> {
-    /// Takes messages of up to so many bytes from now on.
+    /// Sets the maximum message size.
     pub(super) fn allow(&mut self, bytes: usize) {
         self.frames.decoder_mut().set_max_frame_length(bytes);
     }
 
-    /// The next message; `None` when the connection has ended, or what came is no message. May be dropped and called
-    /// again.
+    /// The next message; `None` when the connection has closed or the data is malformed. Cancel-safe.
     pub(super) async fn next(&mut self) -> Option<M> {
         let decoded = match self.frames.next().await? {
             Ok(frame) => {
@@ -72,10 +71,11 @@ impl<M: Message + Default> Incoming<M> {
             }
             Err(error) => Err(error),
         };
-        decoded.inspect_err(|error| tracing::debug!(%error, "a connection between peers is given up")).ok()
+        decoded.inspect_err(|error| tracing::debug!(%error, "closing a peer connection after a read error")).ok()
     }
 
-    /// Reads until the other side has closed, too. Whoever closes with something unread takes back what it has sent.
+    /// Reads until the other side closes too. Closing with unread data resets the connection, which can discard sent
+    /// data.
     pub(super) async fn drain(&mut self) {
         while self.next().await.is_some() {}
     }
@@ -108,9 +108,9 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Sends a message that ends with a payload, without copying that: the same bytes as [`Outgoing::send`] gives for
-    /// the whole. `message` lacks the payload, which is its field `field`; `around` are the fields in which it lies
-    /// itself, the outermost first. All their numbers are below 16.
+    /// Sends a message that ends with a payload, without copying the payload; the bytes equal those of
+    /// [`Outgoing::send`]. `message` lacks the payload, which is its field `field`. `around` lists the enclosing
+    /// fields, outermost first. All field numbers must be below 16.
     pub(super) async fn send_long(
         &mut self,
         around: &[u8],
@@ -132,7 +132,7 @@ impl Outgoing {
         Ok(())
     }
 
-    /// A length-delimited field's number and length, as protobuf has them.
+    /// Encodes the protobuf tag and length of a length-delimited field.
     fn begin_field(&mut self, field: u8, length: usize) -> io::Result<()> {
         const LENGTH_DELIMITED: u8 = 2;
         debug_assert!(field < 16, "its key would not fit into a byte");
@@ -140,9 +140,9 @@ impl Outgoing {
         Ok(prost::encode_length_delimiter(length, &mut self.buffer)?)
     }
 
-    /// Tells the other side that nothing more comes.
+    /// Shuts down the write half.
     pub(super) async fn close(mut self) {
-        // It may have gone already.
+        // The other side may have disconnected already.
         drop(self.io.shutdown().await);
     }
 }

@@ -1,17 +1,17 @@
-//! Since when things are as they are: replicas without a leader, replicas that lag, moves that come no
-//! further, leaders that should be elsewhere. In: a look at what this node holds, from time to time. Out:
-//! what lasts, and for how long. What it remembers is lost with the process, and then counted anew.
+//! Tracks how long problems have persisted on this node: replicas without a leader, lagging replicas, stalled moves and
+//! misplaced leaders. The local replicas are sampled periodically. The state is held in memory only, so the timers
+//! restart with the process.
 
-use super::facts::{Lag, Lasting};
+use super::facts::{Lag, Ongoing};
 use crate::clock::Instant;
 use crate::node::directory::Directory;
 use crate::node::hosting::Hosting;
-use crate::storage::disk::DiskRoom;
+use crate::storage::disk::DiskSpace;
 use crate::types::{GroupId, NodeId, ReplicaId};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Remembers since when each of some things is so.
+/// Records since when a condition has held for each item.
 #[derive(Debug)]
 struct Since<T>(BTreeMap<T, Instant>);
 
@@ -22,15 +22,15 @@ impl<T> Default for Since<T> {
 }
 
 impl<T: Ord + Copy> Since<T> {
-    /// These are so now, and no others.
-    fn are(&mut self, now: Instant, those: impl IntoIterator<Item = T>) {
+    /// Sets the items for which the condition holds now, keeping the start times of those already present.
+    fn update(&mut self, now: Instant, those: impl IntoIterator<Item = T>) {
         let before = std::mem::take(&mut self.0);
         self.0 = those.into_iter().map(|one| (one, before.get(&one).copied().unwrap_or(now))).collect();
     }
 
-    fn lasting(&self, now: Instant) -> Vec<Lasting<T>> {
-        let lasting = |(what, since): (&T, &Instant)| Lasting { what: *what, for_ms: since_ms(*since, now) };
-        self.0.iter().map(lasting).collect()
+    fn ongoing(&self, now: Instant) -> Vec<Ongoing<T>> {
+        let ongoing = |(what, since): (&T, &Instant)| Ongoing { what: *what, for_ms: since_ms(*since, now) };
+        self.0.iter().map(ongoing).collect()
     }
 }
 
@@ -38,11 +38,11 @@ fn since_ms(since: Instant, now: Instant) -> u64 {
     now.saturating_duration_since(since).as_millis() as u64
 }
 
-/// How far a move is: the revision of its row, what the newcomers have acknowledged, and the bytes of rows that
-/// have gone to them.
+/// The progress of a move: the revision of its row, the log indexes acknowledged by the new replicas, and the snapshot
+/// bytes sent to them.
 type Progress = (u64, Vec<Option<u64>>, u64);
 
-/// What is remembered between two looks.
+/// The state kept between samples.
 #[derive(Debug, Default)]
 struct Seen {
     leaderless: Since<GroupId>,
@@ -50,36 +50,36 @@ struct Seen {
     lags: BTreeMap<(GroupId, ReplicaId), (NodeId, u64)>,
     misplaced: Since<(GroupId, NodeId)>,
     moves: BTreeMap<GroupId, (Progress, Instant)>,
-    disk_room: Option<DiskRoom>,
+    disk_space: Option<DiskSpace>,
 }
 
-/// What lasts.
+/// The current problems with their durations.
 #[derive(Debug, Default)]
-pub(super) struct Lasts {
-    pub(super) leaderless: Vec<Lasting<GroupId>>,
+pub(super) struct Problems {
+    pub(super) leaderless: Vec<Ongoing<GroupId>>,
     pub(super) lagging: Vec<Lag>,
-    pub(super) misplaced: Vec<Lasting<(GroupId, NodeId)>>,
-    pub(super) stuck_moves: Vec<Lasting<GroupId>>,
+    pub(super) misplaced: Vec<Ongoing<(GroupId, NodeId)>>,
+    pub(super) stuck_moves: Vec<Ongoing<GroupId>>,
 }
 
-/// Remembers since when things are as they are.
+/// Tracks how long problems have persisted.
 #[derive(Debug, Default)]
-pub(super) struct Chart(Mutex<Seen>);
+pub(super) struct ProblemTracker(Mutex<Seen>);
 
-impl Chart {
+impl ProblemTracker {
     fn seen(&self) -> MutexGuard<'_, Seen> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks who has no leader: cheap, so that it may be often.
-    pub(super) fn look_for_leaders(&self, hosting: &Hosting) {
+    /// Samples the replicas without a leader. Cheap enough to run often.
+    pub(super) fn sample_leaderless(&self, hosting: &Hosting) {
         let all = hosting.all();
         let without = all.iter().filter(|(_, hosted)| hosted.leadership().leader.is_none());
-        self.seen().leaderless.are(Instant::now(), without.map(|(group, _)| *group));
+        self.seen().leaderless.update(Instant::now(), without.map(|(group, _)| *group));
     }
 
-    /// Looks at the groups that are led here.
-    pub(super) fn look_at_led(&self, hosting: &Hosting, directory: &Directory) {
+    /// Samples the groups that this node leads.
+    pub(super) fn sample_led(&self, hosting: &Hosting, directory: &Directory) {
         let now = Instant::now();
         let view = directory.view();
         let (mut lags, mut misplaced, mut moves) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
@@ -99,7 +99,7 @@ impl Chart {
             }
             let Some(placed) = view.placement.get(&group) else { continue };
             if placed.row.is_moving() && !view.may_copy(&placed.row) {
-                // It rests because movement is paused.
+                // Not stalled: rebalancing is paused.
             } else if placed.row.is_moving() {
                 let matched = |(id, _): &(ReplicaId, NodeId)| status.matched.get(id).copied().flatten();
                 let sent = sent.get(&group).copied().unwrap_or(0);
@@ -117,37 +117,37 @@ impl Chart {
                 misplaced.push((group, *node));
             }
         }
-        seen.lagging.are(now, lags.keys().copied());
+        seen.lagging.update(now, lags.keys().copied());
         seen.lags = lags;
-        seen.misplaced.are(now, misplaced);
+        seen.misplaced.update(now, misplaced);
         seen.moves = moves;
     }
 
-    /// Notes the room on the disk.
-    pub(super) fn note_disk_room(&self, room: Option<DiskRoom>) {
-        self.seen().disk_room = room;
+    /// Records the disk space.
+    pub(super) fn record_disk_space(&self, space: Option<DiskSpace>) {
+        self.seen().disk_space = space;
     }
 
-    /// The room on the disk, as noted last.
-    pub(super) fn disk_room(&self) -> Option<DiskRoom> {
-        self.seen().disk_room
+    /// The last recorded disk space.
+    pub(super) fn disk_space(&self) -> Option<DiskSpace> {
+        self.seen().disk_space
     }
 
-    /// What lasts, as of the last looks.
-    pub(super) fn lasts(&self) -> Lasts {
+    /// The problems as of the last samples, with their durations.
+    pub(super) fn problems(&self) -> Problems {
         let (seen, now) = (self.seen(), Instant::now());
-        let lag = |lasting: Lasting<(GroupId, ReplicaId)>| {
-            let (node, entries) = seen.lags.get(&lasting.what).copied().unwrap_or_default();
-            Lag { group: lasting.what.0, node, entries, for_ms: lasting.for_ms }
+        let lag = |ongoing: Ongoing<(GroupId, ReplicaId)>| {
+            let (node, entries) = seen.lags.get(&ongoing.what).copied().unwrap_or_default();
+            Lag { group: ongoing.what.0, node, entries, for_ms: ongoing.for_ms }
         };
-        let mut lagging: Vec<Lag> = seen.lagging.lasting(now).into_iter().map(lag).collect();
+        let mut lagging: Vec<Lag> = seen.lagging.ongoing(now).into_iter().map(lag).collect();
         lagging.sort_by_key(|lag| std::cmp::Reverse(lag.entries));
         let moves =
-            seen.moves.iter().map(|(group, (_, since))| Lasting { what: *group, for_ms: since_ms(*since, now) });
-        Lasts {
-            leaderless: seen.leaderless.lasting(now),
+            seen.moves.iter().map(|(group, (_, since))| Ongoing { what: *group, for_ms: since_ms(*since, now) });
+        Problems {
+            leaderless: seen.leaderless.ongoing(now),
             lagging,
-            misplaced: seen.misplaced.lasting(now),
+            misplaced: seen.misplaced.ongoing(now),
             stuck_moves: moves.collect(),
         }
     }
@@ -159,14 +159,14 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn what_goes_on_keeps_its_beginning_and_what_comes_back_begins_anew() {
+    fn an_ongoing_condition_keeps_its_start_and_a_recurring_one_restarts() {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
         let mut since = Since::default();
-        since.are(start, [1, 2]);
-        since.are(start + second, [2, 3]);
-        since.are(start + 2 * second, [1, 2, 3]);
-        let lasting = since.lasting(start + 5 * second);
-        let times: Vec<(i32, u64)> = lasting.iter().map(|one| (one.what, one.for_ms)).collect();
+        since.update(start, [1, 2]);
+        since.update(start + second, [2, 3]);
+        since.update(start + 2 * second, [1, 2, 3]);
+        let ongoing = since.ongoing(start + 5 * second);
+        let times: Vec<(i32, u64)> = ongoing.iter().map(|one| (one.what, one.for_ms)).collect();
         assert_eq!(times, [(1, 3_000), (2, 5_000), (3, 4_000)]);
     }
 }

@@ -1,32 +1,32 @@
-//! What `doctor` judges by: what each peer says of itself, and the grid's own rows. Plain data; a peer's
-//! report travels between peers in MessagePack with field names, so that one of another version is read.
+//! The observations that `doctor` evaluates: each peer's report and the cluster metadata. Plain data. Reports are sent
+//! as MessagePack with field names, so that peers of different versions can decode them.
 
 use crate::meta::MemberIntent;
 use crate::partition::HotKey;
-use crate::storage::disk::DiskRoom;
+use crate::storage::disk::DiskSpace;
 use crate::types::{GroupId, NodeId, PartitionId, Took};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// How a peer stands, by its own word.
+/// A peer's report on its own health.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PeerReport {
-    /// Why it gives up its leaderships, while it does.
+    /// The health fault that makes it give up its leaderships, if any.
     pub trouble: Option<String>,
     /// How far its clock is ahead of the members' median, in milliseconds.
     pub clock_offset_ms: i64,
-    /// How long its log's writes took lately, syncs included.
+    /// The recent latency of its log writes, including syncs.
     pub syncs: Took,
-    /// The room on the disk of its data directory, where that is known.
-    pub disk: Option<DiskRoom>,
-    /// Nothing can be written to its log for want of room.
+    /// The disk space of its data directory, if known.
+    pub disk: Option<DiskSpace>,
+    /// Whether its log cannot be written because the disk is full.
     pub disk_full: bool,
-    /// Bytes that its state takes in RAM.
+    /// Bytes of RAM used by its state.
     pub memory_used: u64,
-    /// Bytes that it may take; 0 without a limit.
+    /// Its memory limit in bytes; 0 if unlimited.
     pub memory_limit: u64,
-    /// Nothing is left to evict: writes are refused.
+    /// Whether writes are rejected because nothing is left to evict.
     pub memory_exhausted: bool,
     /// Bytes of keys and values in the largest partition that it leads.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,46 +35,46 @@ pub struct PeerReport {
     pub stuck_threads: u32,
     /// The groups that it leads.
     pub led: Vec<GroupId>,
-    /// Commands a second that its partitions were asked lately.
+    /// Recent commands per second over all its partitions.
     pub commands_per_second: u64,
-    /// The partitions led here that were asked most, the busiest first.
+    /// The busiest partitions that it leads, in descending order.
     pub busiest: Vec<Busy>,
-    /// Groups with a replica here that know no leader.
-    pub leaderless: Vec<Lasting<GroupId>>,
-    /// Replicas that lag behind the leaders here, the furthest first; no more than [`MOST_LAGS`].
+    /// Groups whose local replica knows no leader.
+    pub leaderless: Vec<Ongoing<GroupId>>,
+    /// Lagging replicas of the groups that it leads, in descending order of lag; at most [`MAX_LAGS`].
     pub lagging: Vec<Lag>,
-    /// Groups led here that another living replica should lead, with that replica's peer.
-    pub misplaced: Vec<Lasting<(GroupId, NodeId)>>,
-    /// Partitions led here that move, and have come no further for a while.
-    pub stuck_moves: Vec<Lasting<GroupId>>,
-    /// At the leader of the meta group: members that are away.
-    pub away: Vec<Lasting<NodeId>>,
+    /// Groups that it leads although another live replica is preferred, each with that replica's peer.
+    pub misplaced: Vec<Ongoing<(GroupId, NodeId)>>,
+    /// Moving partitions that it leads, each with the time since its last progress.
+    pub stuck_moves: Vec<Ongoing<GroupId>>,
+    /// On the meta group's leader: the unreachable members.
+    pub away: Vec<Ongoing<NodeId>>,
     /// Its data directory is an older copy, and some replicas have not been replaced yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rebuilding: bool,
 }
 
-/// Lags that a report names.
-pub const MOST_LAGS: usize = 64;
+/// Maximum number of lagging replicas in a report.
+pub const MAX_LAGS: usize = 64;
 
-/// Something that has been so for a while.
+/// A condition and how long it has persisted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lasting<T> {
-    /// What.
+pub struct Ongoing<T> {
+    /// The item that the condition applies to.
     pub what: T,
-    /// For how long, in milliseconds.
+    /// The duration, in milliseconds.
     pub for_ms: u64,
 }
 
-/// What a partition was asked lately.
+/// The recent load of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Busy {
     /// Its group.
     pub group: GroupId,
-    /// Commands a second.
+    /// Commands per second.
     pub per_second: u64,
-    /// Commands refused because too many waited.
+    /// Commands rejected because the queue was full.
     pub refused: u64,
     /// Its hottest keys.
     pub keys: Vec<HotKey>,
@@ -88,37 +88,37 @@ pub struct Lag {
     pub group: GroupId,
     /// The peer that holds it.
     pub node: NodeId,
-    /// Log entries that it lacks.
+    /// Number of log entries that it lacks.
     pub entries: u64,
-    /// For how long it has lacked some, in milliseconds.
+    /// How long it has been lagging, in milliseconds.
     pub for_ms: u64,
 }
 
-/// A member, and what it said.
+/// The observations about one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PeerFacts {
-    /// Which.
+pub struct PeerObservations {
+    /// Its node id.
     pub node: NodeId,
     /// Its name.
     pub name: String,
-    /// Where it is reached.
+    /// Its address.
     pub address: String,
-    /// Whether gossip holds it for alive.
+    /// Whether gossip considers it alive.
     pub alive: bool,
-    /// What is to become of it.
+    /// Whether it is active, draining or being removed.
     pub intent: MemberIntent,
-    /// Partition replicas that it is to hold.
+    /// Number of partition replicas assigned to it.
     pub replicas: u32,
-    /// Its report, if it gave one.
+    /// Its report, if it responded.
     pub report: Option<PeerReport>,
-    /// Why there is none.
-    pub silence: String,
+    /// The reason why there is no report.
+    pub report_error: String,
 }
 
-/// Where a partition should be.
+/// The placement of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PartitionFacts {
-    /// Which.
+pub struct PartitionObservations {
+    /// The partition id.
     pub id: PartitionId,
     /// The peers of its replicas.
     pub nodes: Vec<NodeId>,
@@ -126,71 +126,71 @@ pub struct PartitionFacts {
     pub moving: bool,
 }
 
-/// All that is known.
+/// All observations about the grid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GridFacts {
-    /// Why the asked peer does not serve, if it does not.
+pub struct GridObservations {
+    /// Why the queried peer is not ready, if it is not.
     pub not_ready: Option<String>,
     /// The members, by name.
-    pub peers: Vec<PeerFacts>,
+    pub peers: Vec<PeerObservations>,
     /// Replicas that were behind their leader and made no progress while they were observed.
     pub stalled: Vec<Lag>,
-    /// Replicas that each partition should have.
+    /// The configured number of replicas per partition.
     pub replicas: usize,
     /// The partitions.
-    pub partitions: Vec<PartitionFacts>,
+    pub partitions: Vec<PartitionObservations>,
     /// The peers that vote in the meta group.
     pub meta_voters: Vec<NodeId>,
-    /// A peer that is away for so long has its replicas created elsewhere, in milliseconds.
+    /// How long a peer may be unreachable before its replicas are re-created elsewhere, in milliseconds.
     pub replace_after_ms: u64,
-    /// Who has paused movement, if somebody has.
+    /// The user who paused rebalancing, if it is paused.
     pub paused_by: Option<String>,
 }
 
-impl GridFacts {
-    /// A member.
-    pub fn peer(&self, node: NodeId) -> Option<&PeerFacts> {
+impl GridObservations {
+    /// Looks up a member.
+    pub fn peer(&self, node: NodeId) -> Option<&PeerObservations> {
         self.peers.iter().find(|peer| peer.node == node)
     }
 
-    /// A member's name, for people.
+    /// A member's display name.
     pub fn name(&self, node: NodeId) -> String {
         self.peer(node).map_or_else(|| node.to_string(), |peer| peer.name.clone())
     }
 
-    /// The reports that came, with the peers that gave them.
-    pub fn reports(&self) -> impl Iterator<Item = (&PeerFacts, &PeerReport)> {
+    /// The reports received, each with its peer.
+    pub fn reports(&self) -> impl Iterator<Item = (&PeerObservations, &PeerReport)> {
         self.peers.iter().filter_map(|peer| Some((peer, peer.report.as_ref()?)))
     }
 
-    /// Whether a member is there: gossip hears it, or it has answered.
-    pub fn is_there(&self, node: NodeId) -> bool {
+    /// Whether a member is reachable: gossip sees it, or it has responded.
+    pub fn is_reachable(&self, node: NodeId) -> bool {
         self.peer(node).is_some_and(|peer| peer.alive || peer.report.is_some())
     }
 
-    /// For how long a member has been away, in milliseconds, if the meta group's leader says so.
-    pub fn away_for(&self, node: NodeId) -> Option<u64> {
+    /// How long a member has been unreachable, in milliseconds, if the meta group's leader reports it.
+    pub fn unreachable_for(&self, node: NodeId) -> Option<u64> {
         let all = self.reports().flat_map(|(_, report)| &report.away);
         all.filter(|away| away.what == node).map(|away| away.for_ms).max()
     }
 
-    /// For how long a partition has lacked the majority of its replicas, in milliseconds; 0 if that is not known, `None`
-    /// if it has one. Nobody can read or write there, whoever takes itself for the leader.
-    pub fn without_majority(&self, partition: &PartitionFacts) -> Option<u64> {
-        let away = partition.nodes.iter().filter(|node| !self.is_there(**node));
-        let mut away: Vec<u64> = away.map(|node| self.away_for(*node).unwrap_or(0)).collect();
+    /// How long a partition has lacked a quorum, in milliseconds: 0 if the duration is unknown, `None` if it has a
+    /// quorum. Without one, the partition serves no reads or writes, even if a replica believes that it leads.
+    pub fn without_quorum(&self, partition: &PartitionObservations) -> Option<u64> {
+        let away = partition.nodes.iter().filter(|node| !self.is_reachable(**node));
+        let mut away: Vec<u64> = away.map(|node| self.unreachable_for(*node).unwrap_or(0)).collect();
         away.sort_unstable_by_key(|ms| std::cmp::Reverse(*ms));
-        // The majority went with the last of so many.
+        // The quorum was lost when the last of this many replicas became unreachable.
         away.get(partition.nodes.len().div_ceil(2).checked_sub(1)?).copied()
     }
 
-    /// How many of the partitions that a member has a replica of lack their majority: nobody can take its place there.
-    pub fn needing(&self, node: NodeId) -> usize {
+    /// How many of a member's partitions lack a quorum. Its replicas of those cannot be replaced.
+    pub fn count_without_quorum(&self, node: NodeId) -> usize {
         let held = self.partitions.iter().filter(|partition| partition.nodes.contains(&node));
-        held.filter(|partition| self.without_majority(partition).is_some()).count()
+        held.filter(|partition| self.without_quorum(partition).is_some()).count()
     }
 
-    /// The groups that somebody leads, by his own word.
+    /// The groups for which some peer reports itself as leader.
     pub fn led(&self) -> BTreeSet<GroupId> {
         self.reports().flat_map(|(_, report)| report.led.iter().copied()).collect()
     }
@@ -203,13 +203,13 @@ mod tests {
 
     #[test]
     fn a_report_has_golden_bytes_and_one_of_another_version_is_read() {
-        let lasting = Lasting { what: GroupId(1), for_ms: 2 };
+        let lasting = Ongoing { what: GroupId(1), for_ms: 2 };
         let keys = vec![HotKey { map: "m".to_owned(), key: "k".to_owned(), percent: 3 }];
         let report = PeerReport {
             trouble: Some("t".to_owned()),
             clock_offset_ms: -4,
             syncs: Took { count: 5, p50_us: 6, p99_us: 7, max_us: 8 },
-            disk: Some(DiskRoom { free: 9, total: 10 }),
+            disk: Some(DiskSpace { free: 9, total: 10 }),
             disk_full: true,
             memory_used: 11,
             memory_limit: 12,
@@ -221,16 +221,16 @@ mod tests {
             busiest: vec![Busy { group: GroupId(16), per_second: 17, refused: 18, keys }],
             leaderless: vec![lasting],
             lagging: vec![Lag { group: GroupId(1), node: NodeId(2), entries: 19, for_ms: 20 }],
-            misplaced: vec![Lasting { what: (GroupId(1), NodeId(2)), for_ms: 21 }],
+            misplaced: vec![Ongoing { what: (GroupId(1), NodeId(2)), for_ms: 21 }],
             stuck_moves: vec![lasting],
-            away: vec![Lasting { what: NodeId(2), for_ms: 22 }],
+            away: vec![Ongoing { what: NodeId(2), for_ms: 22 }],
             rebuilding: false,
         };
         let bytes = wire::encode(&report).expect("encodes");
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, GOLDEN);
         assert_eq!(wire::decode::<PeerReport>(&bytes).expect("decodes"), report);
-        // An older peer says less, a newer one more.
+        // An older peer sends fewer fields, a newer one more.
         let other = wire::decode::<PeerReport>(b"\x01\x82\xadstuck_threads\x02\xa6colour\x05").expect("decodes");
         assert_eq!(other, PeerReport { stuck_threads: 2, ..PeerReport::default() });
     }

@@ -1,35 +1,35 @@
-//! What `doctor` says: findings, and the key figures behind them. Plain data.
+//! The output of `doctor`: findings and the key figures behind them. Plain data.
 
 use crate::partition::HotKey;
 use serde::Serialize;
 
-/// How much a finding matters.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Requests fail, or data is about to be at risk.
     Critical,
-    /// It should be mended before something else happens.
+    /// Should be fixed before another failure occurs.
     Warning,
-    /// Good to know; nothing has to be done.
+    /// Informational; no action is needed.
     #[default]
     Note,
 }
 
-/// Something that is not as it should be.
+/// A problem found by `doctor`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// How much it matters.
+    /// Its severity.
     pub severity: Severity,
-    /// Which rule found it: a stable name.
+    /// The stable name of the rule that found it.
     pub kind: String,
-    /// What is wrong, in one sentence.
+    /// The problem, in one sentence.
     pub what: String,
-    /// What shows it.
+    /// The observations that support it.
     pub evidence: Vec<String>,
-    /// What to do.
+    /// How to fix it.
     pub remedy: String,
-    /// The command that does it, where there is one.
+    /// The command that applies the remedy, if there is one.
     pub command: Option<String>,
 }
 
@@ -40,73 +40,73 @@ impl Finding {
         Finding { severity, kind, what, evidence: Vec::new(), remedy, command: None }
     }
 
-    /// With something that shows it.
+    /// Adds a piece of evidence.
     pub fn shown_by(mut self, evidence: impl Into<String>) -> Self {
         self.evidence.push(evidence.into());
         self
     }
 
-    /// With the command that mends it.
+    /// Sets the command that fixes the problem.
     pub fn run(mut self, command: impl Into<String>) -> Self {
         self.command = Some(command.into());
         self
     }
 }
 
-/// A peer in figures.
+/// The key figures of a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PeerFigures {
     /// Its name.
     pub name: String,
-    /// Whether it answered; the other figures are 0 if not.
+    /// Whether it responded. If not, the figures that it reports are 0.
     pub answers: bool,
-    /// Partitions that it leads.
+    /// Number of partitions that it leads.
     pub leaders: u32,
-    /// Partition replicas that it is to hold.
+    /// Number of partition replicas assigned to it.
     pub replicas: u32,
-    /// Commands a second, lately.
+    /// Recent commands per second.
     pub commands_per_second: u64,
-    /// 99 of 100 writes of its log took no longer, syncs included, in microseconds; 0 without any.
+    /// The p99 latency of its log writes, including syncs, in microseconds; 0 if there were none.
     pub sync_p99_us: u64,
-    /// Bytes free on its disk; 0 where that is not known.
+    /// Free bytes on its disk; 0 if unknown.
     pub disk_free: u64,
-    /// Bytes that its state takes in RAM.
+    /// Bytes of RAM used by its state.
     pub memory_used: u64,
-    /// Bytes that it may take; 0 without a limit.
+    /// Its memory limit in bytes; 0 if unlimited.
     pub memory_limit: u64,
     /// How far its clock is ahead of the members' median, in milliseconds.
     pub clock_offset_ms: i64,
 }
 
-/// A partition that is asked much.
+/// A partition under high load.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BusyPartition {
-    /// Which.
+    /// The partition id.
     pub partition: u32,
     /// The peer that leads it.
     pub leader: String,
-    /// Commands a second, lately.
+    /// Recent commands per second.
     pub per_second: u64,
-    /// Its share of what all partitions are asked, in percent.
+    /// Its share of the commands of all partitions, in percent.
     pub percent: u32,
     /// Its hottest keys, with their shares of the partition's commands.
     pub keys: Vec<HotKey>,
 }
 
-/// The whole page.
+/// The complete report of `doctor`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Checkup {
-    /// The worst first.
+    /// The findings, most severe first.
     pub findings: Vec<Finding>,
-    /// Partitions of the grid.
+    /// Number of partitions in the grid.
     pub partitions: u32,
-    /// Replicas that each should have.
+    /// The configured number of replicas per partition.
     pub replicas: u32,
-    /// Partitions whose replicas are being replaced.
+    /// Number of partitions whose replicas are being replaced.
     pub moving: u32,
-    /// Partitions with fewer living replicas than they should have.
+    /// Number of partitions with fewer live replicas than configured.
     pub under_replicated: u32,
-    /// Partitions that nobody leads.
+    /// Number of partitions without a leader.
     pub leaderless: u32,
     /// The peers, by name.
     pub peers: Vec<PeerFigures>,

@@ -1,6 +1,6 @@
-//! `doctor`: what is wrong with the grid, and what to do. Each peer reports how it stands; the asked one
-//! gathers the reports, within a bounded time, and judges them by rules that are a pure function of the facts
-//! (`rules`). It changes nothing, and asks only when it is asked.
+//! `doctor`: diagnoses the grid's problems and suggests remedies. The queried peer collects a report from every peer,
+//! with a timeout, and evaluates them with rules that are pure functions of the observations (`rules`). It changes
+//! nothing, and contacts other peers only on request.
 
 mod chart;
 mod facts;
@@ -19,43 +19,43 @@ use crate::error::Error;
 use crate::meta::{MetaView, PlacementRow};
 use crate::net::peer::{AddressBook, Lane, PeerTransport};
 use crate::partition::HeatReading;
-use crate::storage::disk::DiskRoom;
+use crate::storage::disk::DiskSpace;
 use crate::types::{GroupId, NodeId, PartitionId};
 use bytes::Bytes;
-use chart::{Chart, Lasts};
+use chart::{ProblemTracker, Problems};
 pub use facts::PeerReport;
-use facts::{Busy, GridFacts, Lasting, MOST_LAGS, PartitionFacts, PeerFacts};
+use facts::{Busy, GridObservations, MAX_LAGS, Ongoing, PartitionObservations, PeerObservations};
 pub use finding::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a peer may take to report; a silent one is a finding.
-const ASK: Duration = Duration::from_secs(1);
-/// Between two looks for groups without a leader.
-const LOOK: Duration = Duration::from_secs(1);
-/// Every so many looks the groups led here are looked at, too.
-const LOOKS: u32 = 5;
-/// Busy partitions that a peer names, and that the page shows.
+/// Timeout for a peer's report. A peer that does not respond becomes a finding.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Sampling interval for groups without a leader.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The groups that this node leads are examined once per this many samples.
+const LED_SAMPLE_EVERY: u32 = 5;
+/// Number of busy partitions in a peer's report and in the final result.
 const BUSIEST: usize = 5;
 
-/// Examines the grid.
+/// Diagnoses the grid.
 pub struct Doctor {
-    /// What the node knows of the grid.
+    /// This node's view of the grid.
     pub directory: Arc<Directory>,
     /// The node's replicas.
     pub hosting: Arc<Hosting>,
-    /// Compares the clock with the others'.
+    /// Monitors the offset of the wall clock.
     pub clock: Arc<ClockWatch>,
-    /// Directs movement, and knows since when peers are away.
+    /// The rebalancing controller, which tracks how long peers have been unreachable.
     pub movement: Arc<Movement>,
-    /// Connections to the others.
+    /// Connections to the other peers.
     pub transport: Arc<PeerTransport>,
-    chart: Chart,
+    tracker: ProblemTracker,
 }
 
 impl Doctor {
-    /// Has looked at nothing yet.
+    /// Creates a doctor without any samples.
     pub fn new(
         directory: Arc<Directory>,
         hosting: Arc<Hosting>,
@@ -63,28 +63,28 @@ impl Doctor {
         movement: Arc<Movement>,
         transport: Arc<PeerTransport>,
     ) -> Self {
-        Doctor { directory, hosting, clock, movement, transport, chart: Chart::default() }
+        Doctor { directory, hosting, clock, movement, transport, tracker: ProblemTracker::default() }
     }
 
-    /// Notes since when things are as they are, until it is dropped.
+    /// Samples the local replicas to track how long problems persist. Runs until the future is dropped.
     pub async fn work(&self) {
-        let mut tick = clock::interval(LOOK);
+        let mut tick = clock::interval(SAMPLE_INTERVAL);
         for turn in 0u32.. {
             tick.tick().await;
-            self.chart.look_for_leaders(&self.hosting);
-            if turn.is_multiple_of(LOOKS) {
-                self.chart.look_at_led(&self.hosting, &self.directory);
-                self.chart.note_disk_room(self.disk_room().await);
+            self.tracker.sample_leaderless(&self.hosting);
+            if turn.is_multiple_of(LED_SAMPLE_EVERY) {
+                self.tracker.sample_led(&self.hosting, &self.directory);
+                self.tracker.record_disk_space(self.disk_space().await);
             }
         }
     }
 
-    /// How this node stands.
+    /// This node's health report.
     pub async fn report(&self) -> PeerReport {
-        self.chart.look_for_leaders(&self.hosting);
-        self.chart.look_at_led(&self.hosting, &self.directory);
-        let Lasts { leaderless, mut lagging, misplaced, stuck_moves } = self.chart.lasts();
-        lagging.truncate(MOST_LAGS);
+        self.tracker.sample_leaderless(&self.hosting);
+        self.tracker.sample_led(&self.hosting, &self.directory);
+        let Problems { leaderless, mut lagging, misplaced, stuck_moves } = self.tracker.problems();
+        lagging.truncate(MAX_LAGS);
         let parts = &self.hosting.parts;
         let led: Vec<_> = self.hosting.all().into_iter().filter(|(_, hosted)| hosted.leadership().is_me).collect();
         let (commands_per_second, busiest) = busiest(&led);
@@ -92,7 +92,7 @@ impl Doctor {
             trouble: self.directory.trouble(),
             clock_offset_ms: self.clock.offset_ms(),
             syncs: parts.log.took(),
-            disk: self.disk_room().await,
+            disk: self.disk_space().await,
             disk_full: parts.log.is_full(),
             memory_used: parts.memory.used(),
             memory_limit: parts.memory.limit().unwrap_or(0),
@@ -115,40 +115,41 @@ impl Doctor {
         }
     }
 
-    /// The room on the disk of the data directory.
-    async fn disk_room(&self) -> Option<DiskRoom> {
+    /// The disk space of the data directory.
+    async fn disk_space(&self) -> Option<DiskSpace> {
         let ports = &self.hosting.parts.ports;
         let (disk, data) = (ports.disk.clone(), self.hosting.parts.data.clone());
         run_on(&ports.threads, ThreadKind::Backend, move || disk.room(&data)).await.ok()?.ok()?
     }
 
-    fn away(&self) -> Vec<Lasting<NodeId>> {
+    fn away(&self) -> Vec<Ongoing<NodeId>> {
         let away = self.movement.away().into_iter();
-        away.map(|(what, since)| Lasting { what, for_ms: since.as_millis() as u64 }).collect()
+        away.map(|(what, since)| Ongoing { what, for_ms: since.as_millis() as u64 }).collect()
     }
 
     async fn ask(&self, node: NodeId) -> Result<PeerReport, Error> {
         if node == self.directory.me() {
             return Ok(self.report().await);
         }
-        let call = self.transport.call(node, Lane::Request, GroupId::META, kind::DOCTOR, Bytes::new(), ASK);
+        let call = self.transport.call(node, Lane::Request, GroupId::META, kind::DOCTOR, Bytes::new(), REQUEST_TIMEOUT);
         wire::decode(&call.await?)
     }
 
-    /// Asks all members and judges what they say. `not_ready` is why this peer does not serve, if so.
+    /// Collects the reports of all members and evaluates them. `not_ready` is the reason why this peer is not ready, if
+    /// any.
     pub async fn examine(&self, not_ready: Option<String>) -> Checkup {
         let view = self.directory.view();
-        // Those that gossip holds for dead, too: that they answer says what is wrong.
+        // Include members that gossip considers dead: a response from one shows that gossip is the problem.
         let asked = view.members.keys().map(|node| async move { (*node, self.ask(*node).await) });
         let mut reports: BTreeMap<NodeId, _> = futures::future::join_all(asked).await.into_iter().collect();
         let peer = |(node, member): (&NodeId, &crate::meta::Versioned<crate::meta::MemberRow>)| {
             let report = reports.remove(node);
-            let (report, silence) = match report {
+            let (report, report_error) = match report {
                 Some(Ok(report)) => (Some(report), String::new()),
                 Some(Err(error)) => (None, error.brief()),
                 None => (None, String::new()),
             };
-            PeerFacts {
+            PeerObservations {
                 node: *node,
                 name: member.row.name.clone(),
                 address: self.directory.address_of(*node).unwrap_or_else(|| member.row.address.clone()),
@@ -156,13 +157,13 @@ impl Doctor {
                 intent: member.row.intent,
                 replicas: view.held_by(*node).filter(|(group, _)| *group != GroupId::META).count() as u32,
                 report,
-                silence,
+                report_error,
             }
         };
-        let mut peers: Vec<PeerFacts> = view.members.iter().map(peer).collect();
+        let mut peers: Vec<PeerObservations> = view.members.iter().map(peer).collect();
         peers.sort_by(|a, b| (&a.name, a.node).cmp(&(&b.name, b.node)));
         let answering = peers.iter().filter(|peer| peer.report.is_some()).map(|peer| peer.node).collect();
-        let facts = GridFacts {
+        let observations = GridObservations {
             stalled: self.stalled(&view, answering).await,
             not_ready,
             peers,
@@ -172,11 +173,11 @@ impl Doctor {
             replace_after_ms: self.movement.config.replace_after.as_millis() as u64,
             paused_by: view.pause.as_ref().map(|pause| pause.row.by.clone()),
         };
-        checkup(&facts)
+        checkup(&observations)
     }
 }
 
-/// Commands a second of all partitions led here, and those that are asked most.
+/// The total commands per second of the partitions that this node leads, and the busiest of them.
 fn busiest(led: &[(GroupId, Arc<Hosted>)]) -> (u64, Vec<Busy>) {
     let partitions = led.iter().filter(|(group, _)| *group != GroupId::META);
     let mut busy: Vec<(GroupId, HeatReading)> =
@@ -193,26 +194,26 @@ fn busiest(led: &[(GroupId, Arc<Hosted>)]) -> (u64, Vec<Busy>) {
     (all, named.map(shown).collect())
 }
 
-fn partitions(view: &MetaView) -> Vec<PartitionFacts> {
-    let facts = |id: PartitionId| {
+fn partitions(view: &MetaView) -> Vec<PartitionObservations> {
+    let observations = |id: PartitionId| {
         let row = view.placement_of(id.group());
-        PartitionFacts {
+        PartitionObservations {
             id,
             nodes: view.replicas(id.group()).iter().map(|(_, node)| *node).collect(),
             moving: row.is_some_and(PlacementRow::is_moving),
         }
     };
-    (0..view.partitions()).map(|id| facts(PartitionId(id))).collect()
+    (0..view.partitions()).map(|id| observations(PartitionId(id))).collect()
 }
 
-/// Judges the facts, and sums them up.
-fn checkup(facts: &GridFacts) -> Checkup {
-    let living = |partition: &&PartitionFacts| {
-        partition.nodes.iter().filter(|node| facts.is_there(**node)).count() < facts.replicas
+/// Evaluates the observations and summarizes them.
+fn checkup(observations: &GridObservations) -> Checkup {
+    let living = |partition: &&PartitionObservations| {
+        partition.nodes.iter().filter(|node| observations.is_reachable(**node)).count() < observations.replicas
     };
-    let all: u64 = facts.reports().map(|(_, report)| report.commands_per_second).sum();
-    let busy = facts.reports().flat_map(|(peer, report)| report.busiest.iter().map(move |busy| (peer, busy)));
-    let shown = |(peer, busy): (&PeerFacts, &Busy)| {
+    let all: u64 = observations.reports().map(|(_, report)| report.commands_per_second).sum();
+    let busy = observations.reports().flat_map(|(peer, report)| report.busiest.iter().map(move |busy| (peer, busy)));
+    let shown = |(peer, busy): (&PeerObservations, &Busy)| {
         Some(BusyPartition {
             partition: busy.group.partition()?.0,
             leader: peer.name.clone(),
@@ -225,18 +226,18 @@ fn checkup(facts: &GridFacts) -> Checkup {
     busiest.sort_by_key(|busy| std::cmp::Reverse(busy.per_second));
     busiest.truncate(BUSIEST);
     Checkup {
-        findings: rules::examine(facts),
-        partitions: facts.partitions.len() as u32,
-        replicas: facts.replicas as u32,
-        moving: facts.partitions.iter().filter(|partition| partition.moving).count() as u32,
-        under_replicated: facts.partitions.iter().filter(living).count() as u32,
-        leaderless: rules::leaderless(facts).len() as u32,
-        peers: facts.peers.iter().map(figures).collect(),
+        findings: rules::examine(observations),
+        partitions: observations.partitions.len() as u32,
+        replicas: observations.replicas as u32,
+        moving: observations.partitions.iter().filter(|partition| partition.moving).count() as u32,
+        under_replicated: observations.partitions.iter().filter(living).count() as u32,
+        leaderless: rules::leaderless(observations).len() as u32,
+        peers: observations.peers.iter().map(figures).collect(),
         busiest,
     }
 }
 
-fn figures(peer: &PeerFacts) -> PeerFigures {
+fn figures(peer: &PeerObservations) -> PeerFigures {
     let report = peer.report.clone().unwrap_or_default();
     PeerFigures {
         name: peer.name.clone(),

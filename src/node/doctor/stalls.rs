@@ -2,7 +2,7 @@
 //! bookkeeping cannot show all of them: it believes that a replica still has what it once acknowledged.
 
 use super::facts::Lag;
-use super::{ASK, Doctor};
+use super::{Doctor, REQUEST_TIMEOUT};
 use crate::clock::{self, Instant};
 use crate::meta::MetaView;
 use crate::net::peer::Lane;
@@ -54,7 +54,7 @@ impl Doctor {
             });
             return Some(all.collect());
         }
-        let call = self.transport.call(node, Lane::Request, GroupId::META, kind::STATUS, Bytes::new(), ASK);
+        let call = self.transport.call(node, Lane::Request, GroupId::META, kind::STATUS, Bytes::new(), REQUEST_TIMEOUT);
         let report: StatusReport = wire::decode(&call.await.ok()?).ok()?;
         let all = report.groups.into_iter();
         Some(all.map(|one| ((one.group, one.replica), (one.applied, one.leader == Some(node)))).collect())

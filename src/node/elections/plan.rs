@@ -1,8 +1,8 @@
-//! When a replica stands for election in place of a leader whose peer seems to be gone (pure).
+//! Decides when a replica campaigns to replace a leader whose peer appears to have failed. Pure: no I/O and no clock.
 //!
-//! In: hints about peers, what each replica here knows of its leader, and whose turn it is. Out: who is
-//! to stand now, and when to look again. A hint alone never makes anybody stand: the replica's own lease
-//! must have ended, too, and voters go by theirs.
+//! The inputs are failure hints about peers, each local replica's last contact with its leader, and the campaign order.
+//! The outputs are the replicas that campaign now and the time of the next poll. A hint alone never starts a campaign:
+//! the replica's own lease must also have expired, and each voter checks its own lease.
 
 use crate::clock::Instant;
 use crate::net::peer::FalseAlarms;
@@ -11,37 +11,37 @@ use crate::types::{GroupId, Incarnation, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How much earlier each replica stands than the next in the order. An election takes less, also under load.
-const TURN: Duration = Duration::from_millis(150);
-/// The pause before a replica asks again whose voters still held for the leader...
-const AGAIN: Duration = Duration::from_millis(20);
-/// ... which they do for little longer than this one did; from then on the pause doubles each time.
-const AGAIN_SOON: u32 = 8;
-const AGAIN_MAX: Duration = Duration::from_millis(640);
-/// It looks at least so often: nobody says when a group has got a leader, who may then fall silent.
-const ROUND: Duration = Duration::from_secs(1);
-/// A hint is forgotten after so long; Raft's own time-outs have come by then.
-const HINT: Duration = Duration::from_secs(3);
-/// Who looks so much later than planned was held up itself, and cannot have heard of anybody...
-const HELD_UP: Duration = Duration::from_millis(200);
-/// ... so that the others have so long to be heard of: more than a heartbeat.
-const LISTEN: Duration = Duration::from_millis(250);
-/// A word of a peer that comes so soon after a hint was on its way before.
-const ON_ITS_WAY: Duration = Duration::from_millis(50);
+/// Delay between consecutive replicas in the campaign order. An election takes less than this, even under load.
+const CAMPAIGN_STAGGER: Duration = Duration::from_millis(150);
+/// Backoff before a replica campaigns again after voters refused it because their leases had not expired.
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+/// Number of retries before the backoff starts to double. The voters' leases expire shortly after this replica's.
+const FAST_RETRIES: u32 = 8;
+const MAX_BACKOFF: Duration = Duration::from_millis(640);
+/// Maximum polling interval. No event signals that a group has a new leader, which may then fall silent.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A hint expires after this time; Raft's own timeouts have fired by then.
+const HINT_TTL: Duration = Duration::from_secs(3);
+/// A poll that is this late means that this process was stalled and could not have received heartbeats.
+const STALL_THRESHOLD: Duration = Duration::from_millis(200);
+/// Grace period after such a stall for the leaders' messages to arrive; longer than a heartbeat interval.
+const STALL_GRACE: Duration = Duration::from_millis(250);
+/// A message that arrives this soon after a hint was already in flight, and does not refute the hint.
+const IN_FLIGHT_GRACE: Duration = Duration::from_millis(50);
 
-/// What a replica here that does not lead knows of its leader.
+/// What a local follower knows about its leader.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Follower {
     pub(super) group: GroupId,
-    /// The leader's node; `None` while a vote is given and nobody leads yet.
+    /// The leader's node; `None` if a vote has been cast but no leader is elected yet.
     pub(super) leader: Option<NodeId>,
-    /// Since when it is silent.
+    /// The start of the leader's current silence.
     pub(super) heard: Option<Instant>,
-    /// When it last said anything itself: a replica that was parked listens anew, and has heard nothing yet.
+    /// The time of the leader's last actual message. Waking a parked replica restarts `heard`, but not this.
     pub(super) spoke: Option<Instant>,
-    /// For how long the replica holds for its leader after that.
+    /// The duration of the replica's lease for its leader.
     pub(super) lease: Duration,
-    /// When its latest vote was given, if nobody leads since.
+    /// The time of its latest vote, if no leader has been elected since.
     pub(super) voted: Option<Instant>,
 }
 
@@ -49,221 +49,226 @@ pub(super) struct Follower {
 struct Hint {
     since: Instant,
     reason: Reason,
-    /// The node has started again since: the hint was right, and stands for what it led before.
-    outlived: bool,
+    /// The node has restarted since the hint, so the hint was correct and stays valid for the groups that it led
+    /// before.
+    restarted: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Orphan {
-    /// Who led it.
-    gone: NodeId,
+    /// The failed leader's node.
+    failed_leader: NodeId,
     reason: Reason,
     since: Instant,
-    /// No voter holds for the leader any more.
+    /// No voter holds a lease for the leader any longer.
     free: bool,
     times: u32,
-    /// Elections in which somebody had votes and nobody won.
+    /// Number of elections in which votes were cast but no candidate won.
     lost: u32,
-    again: Instant,
+    retry_at: Instant,
 }
 
-/// What is to be done.
+/// The decisions of one poll.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Look {
-    /// Who is to stand, and why.
-    pub(super) stand: Vec<(GroupId, Reason)>,
-    /// Nodes that have fallen silent for all groups here that they lead.
+pub(super) struct PollResult {
+    /// The groups whose local replicas must campaign, each with the reason.
+    pub(super) campaign: Vec<(GroupId, Reason)>,
+    /// Nodes that have fallen silent in all local groups that they lead.
     pub(super) silent: Vec<NodeId>,
-    /// When to look again, whatever happens until then.
+    /// The latest time for the next poll.
     pub(super) next: Option<Instant>,
 }
 
-impl Look {
+impl PollResult {
     fn by(&mut self, at: Instant) {
         self.next = Some(self.next.map_or(at, |next| next.min(at)));
     }
 }
 
-/// The hints of a node, and the groups that lost their leaders.
+/// The failure hints about other nodes, and the groups that have lost their leaders.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct FailureDetector {
     hints: BTreeMap<NodeId, Hint>,
     orphans: BTreeMap<GroupId, Orphan>,
     false_alarms: BTreeMap<NodeId, FalseAlarms>,
-    /// The lives of nodes, as they were connected with last.
-    lives: BTreeMap<NodeId, Incarnation>,
-    /// Nothing follows from a silence before: this node has just begun to run, or was held up.
-    listens_until: Instant,
-    /// When it was to be looked at next.
+    /// Each node's incarnation as of the latest connection.
+    incarnations: BTreeMap<NodeId, Incarnation>,
+    /// Silence is ignored until this time, because this node has just started or was stalled.
+    grace_until: Instant,
+    /// The scheduled time of the next poll.
     due: Option<Instant>,
 }
 
-impl Watch {
+impl FailureDetector {
     pub(super) fn new(now: Instant) -> Self {
-        let (hints, orphans, false_alarms, lives) = Default::default();
-        Watch { hints, orphans, false_alarms, lives, listens_until: now, due: None }
+        let (hints, orphans, false_alarms, incarnations) = Default::default();
+        FailureDetector { hints, orphans, false_alarms, incarnations, grace_until: now, due: None }
     }
 
-    /// Something speaks for it that a node is gone.
+    /// Records a hint that a node has failed.
     pub(super) fn hint(&mut self, node: NodeId, reason: Reason, now: Instant) {
-        let hint = self.hints.entry(node).or_insert(Hint { since: now, reason, outlived: false });
+        let hint = self.hints.entry(node).or_insert(Hint { since: now, reason, restarted: false });
         if reason == Reason::Connection {
             hint.reason = reason;
         }
-        // What was said of a life before this one says nothing of when this one ended.
-        let is_anew = hint.outlived && reason == Reason::Connection;
-        if is_anew || now >= hint.since + HINT {
-            *hint = Hint { since: now, reason, outlived: false };
+        // A hint about an earlier incarnation says nothing about when the current one failed.
+        let is_new_failure = hint.restarted && reason == Reason::Connection;
+        if is_new_failure || now >= hint.since + HINT_TTL {
+            *hint = Hint { since: now, reason, restarted: false };
         }
     }
 
-    /// A connection with a node was made. One that has started again since the last one leads nothing of what it
-    /// led before: what was said of it stands.
-    pub(super) fn connected(&mut self, node: NodeId, life: Incarnation, now: Instant) {
-        if self.lives.get(&node).is_none_or(|before| *before == life) {
-            self.is_there(node, now);
+    /// Records a new connection to a node. If the node has restarted since the previous one, it has lost all its
+    /// leaderships, so the hint about it stays valid.
+    pub(super) fn connected(&mut self, node: NodeId, incarnation: Incarnation, now: Instant) {
+        if self.incarnations.get(&node).is_none_or(|before| *before == incarnation) {
+            self.mark_alive(node, now);
         } else if let Some(hint) = self.hints.get_mut(&node) {
-            // There are several connections with each node: the next one is no news of the life before.
-            hint.outlived = true;
+            // There are several connections to each node: the following ones must not refute a hint about the previous
+            // incarnation.
+            hint.restarted = true;
         }
-        self.lives.insert(node, life);
+        self.incarnations.insert(node, incarnation);
     }
 
-    /// A node is there: it has answered.
-    fn is_there(&mut self, node: NodeId, now: Instant) {
-        let Some(hint) = self.hints.get(&node).copied().filter(|hint| !hint.outlived) else { return };
+    /// Records that a node has responded, which refutes the hint about it.
+    fn mark_alive(&mut self, node: NodeId, now: Instant) {
+        let Some(hint) = self.hints.get(&node).copied().filter(|hint| !hint.restarted) else { return };
         self.hints.remove(&node);
-        // Who has just started finds nobody at first; that says nothing of later hints.
-        if !self.lives.contains_key(&node) {
+        // A node that has just started reaches no peer at first; that is not a false alarm.
+        if !self.incarnations.contains_key(&node) {
             return;
         }
         if self.false_alarms.entry(node).or_default().was_there(hint.since, now) {
-            tracing::debug!(%node, why = hint.reason.text(), "a false alarm");
+            tracing::debug!(%node, why = hint.reason.text(), "false alarm: the suspected node is alive");
         }
     }
 
-    /// How long a silence of a node has to be before a hint at it counts.
-    fn patience(&self, node: NodeId, lease: Duration, now: Instant) -> Duration {
+    /// How long a node must be silent before a hint about it takes effect.
+    fn timeout(&self, node: NodeId, lease: Duration, now: Instant) -> Duration {
         lease * self.false_alarms.get(&node).map_or(1, |alarms| alarms.factor(now))
     }
 
-    /// A group lost its leader, for whom no voter holds any more: a parked one, say.
-    pub(super) fn orphaned(&mut self, group: GroupId, gone: NodeId, reason: Reason, now: Instant) {
-        let orphan = Orphan { gone, reason, since: now, free: true, times: 0, lost: 0, again: now };
+    /// Records that a group has lost its leader and that no voter holds a lease for it, as in a parked group.
+    pub(super) fn orphaned(&mut self, group: GroupId, failed_leader: NodeId, reason: Reason, now: Instant) {
+        let orphan = Orphan { failed_leader, reason, since: now, free: true, times: 0, lost: 0, retry_at: now };
         self.orphans.entry(group).or_insert(orphan);
     }
 
-    /// Looks at all replicas here that do not lead. `turn` says how many others are to stand before this
-    /// one in a group, given which nodes are hinted at; `None` where it cannot lead.
-    pub(super) fn look(
+    /// Evaluates all local followers. `rank` returns how many replicas of a group campaign before the local one, given
+    /// the suspected nodes, or `None` if the local one cannot lead.
+    pub(super) fn poll(
         &mut self,
         followers: &[Follower],
-        turn: impl Fn(GroupId, &dyn Fn(NodeId) -> bool) -> Option<usize>,
+        rank: impl Fn(GroupId, &dyn Fn(NodeId) -> bool) -> Option<usize>,
         now: Instant,
-    ) -> Look {
-        if self.due.is_some_and(|due| now >= due + HELD_UP) {
-            self.listens_until = now + LISTEN;
+    ) -> PollResult {
+        if self.due.is_some_and(|due| now >= due + STALL_THRESHOLD) {
+            self.grace_until = now + STALL_GRACE;
         }
-        let mut look = Look { next: Some(now + ROUND), ..Look::default() };
-        self.listen(followers, &mut look, now);
+        let mut poll = PollResult { next: Some(now + MAX_POLL_INTERVAL), ..PollResult::default() };
+        self.update_hints(followers, &mut poll, now);
         let mut orphans = BTreeMap::new();
         for follower in followers {
             let Some(mut orphan) = self.orphan(follower, now) else { continue };
-            let is_gone = |node: NodeId| node == orphan.gone || self.hints.contains_key(&node);
-            if let Some(turn) = turn(follower.group, &is_gone) {
-                let at = self.may_stand(follower, &orphan, turn, now).max(orphan.again);
+            let is_suspected = |node: NodeId| node == orphan.failed_leader || self.hints.contains_key(&node);
+            if let Some(rank) = rank(follower.group, &is_suspected) {
+                let at = self.campaign_time(follower, &orphan, rank, now).max(orphan.retry_at);
                 if at <= now {
-                    look.stand.push((follower.group, orphan.reason));
-                    orphan.again = now + (AGAIN * (1 << orphan.times.saturating_sub(AGAIN_SOON).min(8))).min(AGAIN_MAX);
+                    poll.campaign.push((follower.group, orphan.reason));
+                    orphan.retry_at = now
+                        + (RETRY_BACKOFF * (1 << orphan.times.saturating_sub(FAST_RETRIES).min(8))).min(MAX_BACKOFF);
                     orphan.times += 1;
                     orphan.lost += u32::from(follower.voted.is_some());
                 }
-                look.by(at.max(orphan.again));
+                poll.by(at.max(orphan.retry_at));
             }
             orphans.insert(follower.group, orphan);
         }
         self.orphans = orphans;
-        self.due = look.next;
-        look
+        self.due = poll.next;
+        poll
     }
 
-    /// Hints go when their node is heard of again, or get old; a node that is silent for all groups that
-    /// it leads gives one itself.
-    fn listen(&mut self, followers: &[Follower], look: &mut Look, now: Instant) {
+    /// Drops hints that have expired or whose node has sent a message since. Adds a hint for each node that is silent
+    /// in all groups that it leads.
+    fn update_hints(&mut self, followers: &[Follower], poll: &mut PollResult, now: Instant) {
         let mut leaders: BTreeMap<NodeId, (Instant, Duration, Option<Instant>)> = BTreeMap::new();
         for follower in followers {
             let (Some(leader), Some(heard)) = (follower.leader, follower.heard) else { continue };
             let known = leaders.entry(leader).or_insert((heard, follower.lease, None));
-            // The shortest lease: whoever is silent for all of them is so for that one, too.
+            // Use the shortest lease: a node that is silent in all groups is silent in that one too.
             *known = (known.0.max(heard), known.1.min(follower.lease), known.2.max(follower.spoke));
         }
-        self.hints.retain(|_, hint| now < hint.since + HINT);
+        self.hints.retain(|_, hint| now < hint.since + HINT_TTL);
         self.false_alarms.retain(|_, alarms| alarms.factor(now) > 1);
         for (node, (heard, lease, spoke)) in leaders {
             if let Some(spoke) = spoke
-                && self.hints.get(&node).is_some_and(|hint| spoke > hint.since + ON_ITS_WAY)
+                && self.hints.get(&node).is_some_and(|hint| spoke > hint.since + IN_FLIGHT_GRACE)
             {
-                self.is_there(node, spoke);
+                self.mark_alive(node, spoke);
             }
-            let silent = (heard + self.patience(node, lease, now) + lease / 5).max(self.listens_until);
+            let silent = (heard + self.timeout(node, lease, now) + lease / 5).max(self.grace_until);
             if now >= silent {
                 if !self.hints.contains_key(&node) {
-                    look.silent.push(node);
+                    poll.silent.push(node);
                 }
                 self.hint(node, Reason::Silence, now);
             } else {
-                look.by(silent);
+                poll.by(silent);
             }
         }
     }
 
-    /// A replica whose leader's node is hinted at, or was when it was last looked at and nobody leads yet.
+    /// The failover state of a replica whose leader's node is suspected, or was suspected at the last poll if there is
+    /// no new leader yet.
     fn orphan(&self, follower: &Follower, now: Instant) -> Option<Orphan> {
         let known = self.orphans.get(&follower.group).copied();
-        let recent = known.filter(|orphan| now < orphan.since + HINT);
+        let recent = known.filter(|orphan| now < orphan.since + HINT_TTL);
         let Some(leader) = follower.leader else { return recent };
-        let known = known.filter(|orphan| orphan.gone == leader);
-        if let Some(orphan) = recent.filter(|orphan| orphan.free && orphan.gone == leader) {
+        let known = known.filter(|orphan| orphan.failed_leader == leader);
+        if let Some(orphan) = recent.filter(|orphan| orphan.free && orphan.failed_leader == leader) {
             return Some(orphan);
         }
         let Hint { reason, since, .. } = *self.hints.get(&leader)?;
         let known = known.map(|orphan| Orphan { reason, ..orphan });
-        known.or(Some(Orphan { gone: leader, reason, since, free: false, times: 0, lost: 0, again: now }))
+        known.or(Some(Orphan { failed_leader: leader, reason, since, free: false, times: 0, lost: 0, retry_at: now }))
     }
 
-    fn may_stand(&self, follower: &Follower, orphan: &Orphan, turn: usize, now: Instant) -> Instant {
+    fn campaign_time(&self, follower: &Follower, orphan: &Orphan, rank: usize, now: Instant) -> Instant {
         let free = match follower.voted {
-            // Where elections take longer, under load say, each gets twice the time of the one before.
+            // Double the timeout after each failed election, in case elections are slow, for example under load.
             Some(voted) => voted + ELECTION * (1 << orphan.lost.min(4)),
             None if orphan.free => orphan.since,
             None => {
-                // False alarms come of silences, where processor time is short. A process that ends is none.
-                let patience = match orphan.reason {
+                // False alarms come from silence under CPU pressure. They do not extend the timeout for a broken
+                // connection, which indicates a process exit.
+                let timeout = match orphan.reason {
                     Reason::Connection => follower.lease,
-                    _ => self.patience(orphan.gone, follower.lease, now),
+                    _ => self.timeout(orphan.failed_leader, follower.lease, now),
                 };
-                follower.heard.map_or(orphan.since, |heard| (heard + patience).max(orphan.since))
+                follower.heard.map_or(orphan.since, |heard| (heard + timeout).max(orphan.since))
             }
         };
-        free.max(self.listens_until) + TURN * u32::try_from(turn).unwrap_or(u32::MAX).min(16)
+        free.max(self.grace_until) + CAMPAIGN_STAGGER * u32::try_from(rank).unwrap_or(u32::MAX).min(16)
     }
 }
 
-/// A voter that could take over, in the order of the placement.
+/// A voter that could take over. Candidates are listed in placement order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
     pub(super) node: NodeId,
-    /// Nothing speaks against it that its peer is there.
+    /// Its peer is not suspected.
     pub(super) alive: bool,
-    /// Its peer is fit, and carries everything that runs beside the group's data.
+    /// Its peer is fit to lead and has registered all user code that the group's leader must run.
     pub(super) may_lead: bool,
 }
 
-/// How many of the candidates stand before a node: living ones that may lead, then the others, each in
-/// order. `None` for a node that is not among them.
-pub(super) fn turn_of(me: NodeId, candidates: &[Candidate]) -> Option<usize> {
+/// How many candidates campaign before a node. Live candidates that may lead go first, then the other live ones, each
+/// in order. `None` if the node is not a candidate.
+pub(super) fn rank_of(me: NodeId, candidates: &[Candidate]) -> Option<usize> {
     let mut order: Vec<&Candidate> = candidates.iter().filter(|each| each.alive || each.node == me).collect();
-    // A stable sort: the placement's order stays.
+    // The sort is stable, which preserves the placement order.
     order.sort_by_key(|each| !each.may_lead);
     order.iter().position(|each| each.node == me)
 }

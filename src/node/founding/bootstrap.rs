@@ -5,11 +5,11 @@
 
 use super::plan::{self, Outcome, is_legacy, waiting};
 use super::seeds::{Seed, distinct};
-use super::{ASK, Founding, is_final};
+use super::{Bootstrap, REQUEST_TIMEOUT, is_final};
 use crate::clock;
 use crate::config::DEFAULT_PARTITIONS;
 use crate::error::{Code, Error, Result};
-use crate::meta::{Founder, FoundingRecord, founder_list};
+use crate::meta::{BootstrapPeer, BootstrapRecord, founder_list};
 use crate::net::peer::Lane;
 use crate::node::wire::{Hello, kind};
 use crate::types::{GridId, GroupId, NodeId};
@@ -38,7 +38,7 @@ pub struct Progress {
     obstacle: Option<Error>,
 }
 
-impl Founding {
+impl Bootstrap {
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -53,7 +53,7 @@ impl Founding {
     ///
     /// # Errors
     /// `MemberRemoved` and disk errors. Conflicting options are logged, since another peer may be corrected.
-    pub async fn find_grid(&self) -> Result<FoundingRecord> {
+    pub async fn find_grid(&self) -> Result<BootstrapRecord> {
         let (mut round, mut resolved) = (0_u32, Vec::new());
         loop {
             if let Some(record) = self.directory.record() {
@@ -79,7 +79,7 @@ impl Founding {
         }
     }
 
-    fn report_partitions(&self, record: &FoundingRecord) {
+    fn report_partitions(&self, record: &BootstrapRecord) {
         if let Some(requested) = self.settings.partitions.filter(|requested| *requested != record.partitions) {
             tracing::warn!(
                 name = %self.settings.name,
@@ -134,17 +134,17 @@ impl Founding {
         })
     }
 
-    fn is_own(&self, record: &FoundingRecord) -> bool {
+    fn is_own(&self, record: &BootstrapRecord) -> bool {
         record.founders.first().is_some_and(|proposer| proposer.node == self.directory.me())
     }
 
-    async fn outcome(&self, record: &FoundingRecord, seeds: &[Seed]) -> Result<Outcome> {
+    async fn outcome(&self, record: &BootstrapRecord, seeds: &[Seed]) -> Result<Outcome> {
         let answers = join_all(record.founders.iter().map(|founder| self.find_founder(founder, seeds))).await;
         plan::outcome(record, &answers, seeds.iter().all(|seed| seed.hello.is_ok()))
     }
 
     /// The founder's answer, or that of the peer which has its address now.
-    async fn find_founder(&self, founder: &Founder, seeds: &[Seed]) -> Option<Hello> {
+    async fn find_founder(&self, founder: &BootstrapPeer, seeds: &[Seed]) -> Option<Hello> {
         match seeds.iter().find(|seed| seed.node() == Some(founder.node)) {
             _ if founder.node == self.directory.me() => Some(self.hello()),
             Some(seed) => seed.hello.clone().ok(),
@@ -153,7 +153,7 @@ impl Founding {
     }
 
     /// Drops the uncommitted record, if `applies` to it.
-    async fn withdraw(&self, applies: impl FnOnce(&FoundingRecord) -> bool) -> Result<()> {
+    async fn withdraw(&self, applies: impl FnOnce(&BootstrapRecord) -> bool) -> Result<()> {
         self.change_identity(
             |identity| Ok(!identity.founded && identity.record.take_if(|held| applies(held)).is_some()),
         )
@@ -161,7 +161,7 @@ impl Founding {
     }
 
     /// Notes that all founders have acknowledged the record.
-    async fn commit(&self, record: &FoundingRecord) -> Result<()> {
+    async fn commit(&self, record: &BootstrapRecord) -> Result<()> {
         self.change_identity(|identity| match identity.record.as_ref() == Some(record) {
             true => Ok(!std::mem::replace(&mut identity.founded, true)),
             false => Err(waiting("another founder's proposal has replaced this peer's")),
@@ -189,8 +189,8 @@ impl Founding {
         let mut refusal = waiting("no seed has a grid");
         // One seed may be cut off from the meta group while another is not.
         for seed in grids.first().into_iter().flatten() {
-            match self.ask_in(&seed.address, None).await {
-                Ok(welcome) => return self.settle_in(welcome).await,
+            match self.request_join(&seed.address, None).await {
+                Ok(welcome) => return self.persist_join(welcome).await,
                 Err(error) if is_final(&error) => return Err(error),
                 Err(error) => refusal = waiting(format!("{} could not admit this peer ({})", seed.address, error.what)),
             }
@@ -202,11 +202,11 @@ impl Founding {
     async fn propose(&self, founders: &[Hello]) -> Result<()> {
         let requested = plan::requested_partitions(founders)?;
         let wanted = self.new_record(founders, requested);
-        let places = |record: &FoundingRecord| {
+        let places = |record: &BootstrapRecord| {
             record.founders.iter().map(|founder| (founder.node, founder.address.clone())).collect::<BTreeSet<_>>()
         };
         // Founders of release 0.1.0 never drop a record, so one that still fits is kept.
-        let fits = |held: &FoundingRecord| {
+        let fits = |held: &BootstrapRecord| {
             let partitions = requested.unwrap_or(held.partitions);
             places(held) == places(&wanted)
                 && held.check_settings(&self.settings.seeds, partitions, self.settings.replicas).is_ok()
@@ -223,9 +223,13 @@ impl Founding {
         self.commit(&record).await
     }
 
-    async fn send_record(&self, founder: &Founder, record: &FoundingRecord) -> Result<()> {
+    async fn send_record(&self, founder: &BootstrapPeer, record: &BootstrapRecord) -> Result<()> {
         let (address, payload) = (&founder.address, record.encode()?);
-        match self.transport.call_address(address, Lane::Control, GroupId::META, kind::RECORD, payload, ASK).await {
+        match self
+            .transport
+            .call_address(address, Lane::Control, GroupId::META, kind::RECORD, payload, REQUEST_TIMEOUT)
+            .await
+        {
             Ok((peer, _)) if peer.node == founder.node => Ok(()),
             Ok((peer, _)) => {
                 let what = format!("founder {} advertises {address}, where {} answers", founder.name, peer.name);
@@ -245,7 +249,7 @@ impl Founding {
     /// # Errors
     /// `FoundingMismatch` if it conflicts with this peer's options; `NotReady` if this peer cannot tell yet, or still
     /// holds another record.
-    pub async fn acknowledge(&self, record: FoundingRecord) -> Result<()> {
+    pub async fn acknowledge(&self, record: BootstrapRecord) -> Result<()> {
         self.change_identity(|identity| {
             if identity.record.as_ref() == Some(&record) {
                 return Ok(false);
@@ -266,7 +270,7 @@ impl Founding {
         .await
     }
 
-    fn check_record(&self, record: &FoundingRecord, founders: &[Hello]) -> Result<()> {
+    fn check_record(&self, record: &BootstrapRecord, founders: &[Hello]) -> Result<()> {
         if founders.is_empty() || self.is_own(record) {
             return Err(waiting(self.obstacle().unwrap_or_else(|| "it has not asked its seeds yet".to_owned())));
         }
@@ -286,8 +290,8 @@ impl Founding {
         checked.inspect_err(|error| self.report(error))
     }
 
-    fn new_record(&self, founders: &[Hello], requested: Option<u32>) -> FoundingRecord {
-        let founder = |hello: &Hello| Founder {
+    fn new_record(&self, founders: &[Hello], requested: Option<u32>) -> BootstrapRecord {
+        let founder = |hello: &Hello| BootstrapPeer {
             node: hello.node,
             name: hello.name.clone(),
             address: hello.address.clone(),
@@ -295,7 +299,7 @@ impl Founding {
             weight: hello.weight,
         };
         let default = if founders.iter().any(is_legacy) { LEGACY_PARTITIONS } else { DEFAULT_PARTITIONS };
-        FoundingRecord {
+        BootstrapRecord {
             grid: GridId((u128::from(self.random.next_u64()) << 64) | u128::from(self.random.next_u64())),
             founders: founders.iter().map(founder).collect(),
             founder_list: founder_list(&self.settings.seeds).to_vec(),

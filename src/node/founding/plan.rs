@@ -5,7 +5,7 @@
 
 use super::seeds::Seed;
 use crate::error::{Code, Error, Result};
-use crate::meta::{FOUNDERS_MAX, FoundingRecord};
+use crate::meta::{BootstrapRecord, MAX_BOOTSTRAP_PEERS};
 use crate::node::wire::Hello;
 use crate::types::NodeId;
 use std::collections::BTreeSet;
@@ -36,14 +36,14 @@ pub(super) fn choose_founders(me: &Hello, seeds: &[Seed]) -> Result<Vec<Hello>> 
     if seeds.is_empty() {
         return Ok(vec![me.clone()]);
     }
-    let (first, rest) = seeds.split_at(seeds.len().min(FOUNDERS_MAX));
+    let (first, rest) = seeds.split_at(seeds.len().min(MAX_BOOTSTRAP_PEERS));
     let first = answers(me, first, "")?;
     let group: Nodes = first.iter().map(|peer| peer.node).collect();
     if first.iter().all(|peer| is_legacy(peer) || first_seeds(peer).as_ref() == Some(&group)) {
         // Three other seeds could list themselves first, and create a second grid.
         let may_be_rival =
             |seed: &&Seed| seed.hello.as_ref().ok().and_then(first_seeds).is_none_or(|first| first.is_disjoint(&group));
-        if rest.iter().filter(may_be_rival).count() < FOUNDERS_MAX {
+        if rest.iter().filter(may_be_rival).count() < MAX_BOOTSTRAP_PEERS {
             return Ok(proposer_first(first));
         }
         return choose_from_set(me, seeds, "; all but two of the seeds must run before a grid is created");
@@ -82,7 +82,7 @@ fn choose_from_set(me: &Hello, seeds: &[Seed], why_all: &str) -> Result<Vec<Hell
         members.all(|peer| first_seeds(peer).as_ref() == Some(group))
     };
     let group = peers.iter().filter_map(first_seeds).filter(agrees).min();
-    let group = group.unwrap_or_else(|| all.into_iter().take(FOUNDERS_MAX).collect());
+    let group = group.unwrap_or_else(|| all.into_iter().take(MAX_BOOTSTRAP_PEERS).collect());
     peers.retain(|peer| group.contains(&peer.node));
     Ok(proposer_first(peers))
 }
@@ -98,7 +98,7 @@ fn answers(me: &Hello, seeds: &[Seed], why_needed: &str) -> Result<Vec<Hello>> {
 /// The first three seeds of a peer, once it has reached them.
 fn first_seeds(peer: &Hello) -> Option<Nodes> {
     let seeds = &peer.bootstrap.as_ref()?.seeds;
-    seeds.iter().take(FOUNDERS_MAX).copied().collect::<Option<Nodes>>().filter(|nodes| !nodes.is_empty())
+    seeds.iter().take(MAX_BOOTSTRAP_PEERS).copied().collect::<Option<Nodes>>().filter(|nodes| !nodes.is_empty())
 }
 
 /// Prefers a founder that is its own first seed, as release 0.1.0 does; the lowest node id breaks ties.
@@ -145,7 +145,7 @@ pub(super) enum Outcome {
 ///
 /// # Errors
 /// `NotReady` while the record may still be committed, or may have been.
-pub(super) fn outcome(record: &FoundingRecord, answers: &[Option<Hello>], all_seeds_answer: bool) -> Result<Outcome> {
+pub(super) fn outcome(record: &BootstrapRecord, answers: &[Option<Hello>], all_seeds_answer: bool) -> Result<Outcome> {
     if answers.iter().flatten().any(|peer| peer.grid.as_ref().is_some_and(|grid| grid.grid == record.grid)) {
         return Ok(Outcome::Committed);
     }

@@ -1,9 +1,9 @@
 //! Turns the configured seeds into distinct peers: resolves names, asks every address, and merges aliases.
 
-use super::{ASK, Founding};
+use super::{Bootstrap, REQUEST_TIMEOUT};
 use crate::clock;
 use crate::error::{Code, Error, Result};
-use crate::meta::FOUNDERS_MAX;
+use crate::meta::MAX_BOOTSTRAP_PEERS;
 use crate::node::wire::Hello;
 use crate::types::NodeId;
 use futures::future::join_all;
@@ -25,7 +25,7 @@ impl Seed {
     }
 }
 
-impl Founding {
+impl Bootstrap {
     /// The sorted addresses of each configured seed, so that all peers see them in the same order.
     pub(super) async fn resolve_seeds(&self) -> Vec<Result<Vec<String>>> {
         join_all(self.settings.seeds.iter().map(|seed| self.resolve(seed))).await
@@ -35,7 +35,7 @@ impl Founding {
         if seed == self.settings.address {
             return Ok(vec![seed.to_owned()]);
         }
-        let cause = match clock::timeout(ASK, self.network.resolve(seed)).await {
+        let cause = match clock::timeout(REQUEST_TIMEOUT, self.network.resolve(seed)).await {
             Ok(Ok(addresses)) if !addresses.is_empty() => {
                 return Ok(BTreeSet::from_iter(addresses).into_iter().take(MAX_ADDRESSES).collect());
             }
@@ -101,7 +101,7 @@ pub(super) fn distinct(me: &Hello, entries: &[Vec<Seed>]) -> Result<Vec<Seed>> {
             match earlier {
                 None => seeds.push(seed.clone()),
                 // Other hosts may resolve the two differently, and would then choose other founders.
-                Some(earlier) if is_plain_list && seeds.len() < FOUNDERS_MAX => {
+                Some(earlier) if is_plain_list && seeds.len() < MAX_BOOTSTRAP_PEERS => {
                     let what = format!("two of the first seeds are the same peer, at {}", earlier.address);
                     return Err(Error::new(Code::FoundingMismatch, what).remedy("name each peer once in --seeds"));
                 }

@@ -1,7 +1,7 @@
-//! Starts a replica in the place of those that are lost: it begins with what a replica here has, or with
-//! nothing where no copy is left. The old one stays on disk until others decide that it may go.
+//! Starts a replica that replaces a group's lost replicas during forced recovery. It starts from the data of a local
+//! replica, or empty if no replica survived. The old replica stays on disk until it is retired separately.
 
-use super::{Hosted, Hosting, check_whole};
+use super::{Hosted, Hosting, check_state_complete};
 use crate::clock::{ThreadKind, run_on};
 use crate::error::Result;
 use crate::partition::{ReplicaMachine, ReplicaState};
@@ -12,12 +12,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
 impl Hosting {
-    /// Starts `replica` as the only voter of its group, with the state of the replica `from` and all that
-    /// its log has. A crash on the way does no harm: it is done again.
+    /// Starts `replica` as the only voter of its group, with the state and all log entries of the replica `from`.
+    /// Idempotent, so it can be repeated after a crash.
     ///
     /// # Errors
-    /// Damage in what `from` has; the disk's.
-    pub async fn refound(&self, group: GroupId, from: Option<ReplicaId>, replica: ReplicaId) -> Result<Arc<Hosted>> {
+    /// Damage in the data of `from`; disk errors.
+    pub async fn force_recover(
+        &self,
+        group: GroupId,
+        from: Option<ReplicaId>,
+        replica: ReplicaId,
+    ) -> Result<Arc<Hosted>> {
         let _change = self.changes.begin(group).await?;
         if let Some(hosted) = self.get(group) {
             if hosted.group.replica() == replica {
@@ -29,13 +34,13 @@ impl Hosting {
             self.take_over(group, from, replica).await?;
         }
         let hosted = Arc::new(self.start(group, replica).await?);
-        // Nothing to do where something was taken over.
+        // A no-op if existing state was taken over.
         hosted.group.initialize(BTreeMap::from([(replica, self.parts.directory.me())])).await?;
         self.hosted.write().unwrap_or_else(PoisonError::into_inner).insert(group, hosted.clone());
         Ok(hosted)
     }
 
-    /// Stops the replica of a group that is here, if any; what it has stays on disk.
+    /// Stops a group's local replica, if there is one. Its data stays on disk.
     ///
     /// # Errors
     /// `ShuttingDown`.
@@ -63,16 +68,16 @@ impl Hosting {
         if new.goes_on() {
             return Ok(());
         }
-        // Not registered: one that was given up, or was never here, must not pass for an empty one.
+        // Look the log up instead of registering it: a retired or unknown replica must not pass for an empty one.
         let old = LogStore::new(parts.log.group(group, from)?);
         let (key, backend, memory) = (ReplicaKey { group, replica: from }, parts.backend.clone(), parts.memory.clone());
         let threads = parts.ports.threads.clone();
         let load = move || ReplicaState::load(key, backend, threads, memory);
         let state = run_on(&parts.ports.threads, ThreadKind::Backend, load).await??;
-        check_whole(old.log(), &state)?;
+        check_state_complete(old.log(), &state)?;
         let Some(last) = old.apply_all(&ReplicaMachine(state.clone())).await? else { return Ok(()) };
         if !state.may_serve() {
-            tracing::warn!(%group, from, "the copy that is left was being made: its rows are of different moments");
+            tracing::warn!(%group, from, "the surviving replica had not caught up after a snapshot: its rows are from different points in time");
         }
         let members = only_voter(Some(last), replica, parts.directory.me())?;
         let written = state.clone();
@@ -80,7 +85,7 @@ impl Hosting {
         run_on(&parts.ports.threads, ThreadKind::Backend, write).await??;
         new.go_on_behind(&old, last).await?;
         state.close().await;
-        tracing::warn!(%group, from, replica, index = last.index, "a group is founded anew from what is left here");
+        tracing::warn!(%group, from, replica, index = last.index, "force-recovered a group from the local replica");
         Ok(())
     }
 }

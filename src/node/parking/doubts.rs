@@ -1,26 +1,26 @@
-//! Groups that are parked here and whose leader somebody has missed. In: the router, whose forward
-//! failed, and another replica that asks for votes. Out: the groups, to whoever asks their leaders.
+//! The locally parked groups whose leaders are suspected to have failed. A group is added when forwarding a request
+//! fails or another replica requests votes. The parking task takes the groups and probes their leaders.
 
 use crate::types::GroupId;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::Notify;
 
-/// What is to be asked. Bounded by the replicas held.
+/// The groups whose leaders must be probed. Bounded by the number of local replicas.
 #[derive(Debug, Default)]
-pub struct Doubts {
+pub struct Suspects {
     groups: Mutex<BTreeSet<GroupId>>,
     raised: Notify,
 }
 
-impl Doubts {
-    /// The leader of a parked group may be gone.
+impl Suspects {
+    /// Marks the leader of a parked group as suspected.
     pub fn raise(&self, group: GroupId) {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner).insert(group);
         self.raised.notify_one();
     }
 
-    /// Waits for doubts, and takes them.
+    /// Waits until there are suspected groups, and takes them all.
     pub async fn take(&self) -> BTreeSet<GroupId> {
         loop {
             let groups = std::mem::take(&mut *self.groups.lock().unwrap_or_else(PoisonError::into_inner));

@@ -1,6 +1,6 @@
-//! Since when members are away, and what follows from it: groups that have lost their majority, it seems
-//! for good. In: gossip's live peers, and the groups here. Out: a warning in the log, and words for whoever
-//! asks how this peer stands. Every peer counts for itself, from its own start; nothing is decided here.
+//! Tracks how long members have been unreachable, and detects local groups that appear to have lost their quorum
+//! permanently. The result is a warning in the log and a message in this peer's status. Each peer measures
+//! independently, from its own start. This module takes no action.
 
 use crate::clock::{self, Instant};
 use crate::node::directory::Directory;
@@ -10,26 +10,26 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_secs(1);
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Since when who is away.
+/// Tracks how long each member has been unreachable.
 pub(crate) struct Absence {
     directory: Arc<Directory>,
     hosting: Arc<Hosting>,
-    /// Whoever is away for longer counts as lost.
-    pub(super) patience: Duration,
+    /// A peer that is unreachable for longer than this counts as lost.
+    pub(super) lost_after: Duration,
     begun: Instant,
     seen: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl Absence {
-    pub(crate) fn new(directory: Arc<Directory>, hosting: Arc<Hosting>, patience: Duration) -> Self {
-        Absence { directory, hosting, patience, begun: Instant::now(), seen: Mutex::default() }
+    pub(crate) fn new(directory: Arc<Directory>, hosting: Arc<Hosting>, lost_after: Duration) -> Self {
+        Absence { directory, hosting, lost_after, begun: Instant::now(), seen: Mutex::default() }
     }
 
-    /// For how long nobody has heard of a node, as far as this one knows.
-    pub(super) fn away_for(&self, node: NodeId) -> Duration {
+    /// How long a node has been unreachable, as far as this node knows.
+    pub(super) fn unreachable_for(&self, node: NodeId) -> Duration {
         if self.directory.is_alive(node) {
             return Duration::ZERO;
         }
@@ -37,9 +37,9 @@ impl Absence {
         seen.unwrap_or(self.begun).elapsed()
     }
 
-    /// Looks from time to time, until it is dropped.
+    /// Polls periodically. Runs until the future is dropped.
     pub(crate) async fn watch(&self) {
-        let mut tick = clock::interval(LOOK);
+        let mut tick = clock::interval(POLL_INTERVAL);
         loop {
             tick.tick().await;
             let now = Instant::now();
@@ -47,30 +47,30 @@ impl Absence {
                 let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
                 seen.extend(self.directory.live().keys().map(|node| (*node, now)));
             }
-            let forsaken = self.forsaken();
-            if self.directory.set_forsaken(forsaken.clone()) {
-                match forsaken {
+            let lost_quorum = self.lost_quorum();
+            if self.directory.set_lost_quorum(lost_quorum.clone()) {
+                match lost_quorum {
                     Some(what) => tracing::warn!("{what}"),
-                    None => tracing::info!("every group here has a majority again, or may have one soon"),
+                    None => tracing::info!("every group on this peer has a quorum again, or may have one soon"),
                 }
             }
         }
     }
 
-    /// Which groups here cannot go on without members that have been away for long.
-    fn forsaken(&self) -> Option<String> {
+    /// Describes the local groups that have no quorum without members that have long been unreachable.
+    fn lost_quorum(&self) -> Option<String> {
         if self.directory.view().members.keys().all(|node| self.directory.is_alive(*node)) {
             return None;
         }
-        let (mut meta, mut partitions, mut gone) = (false, 0, BTreeMap::new());
+        let (mut meta, mut partitions, mut lost) = (false, 0, BTreeMap::new());
         for (group, hosted) in self.hosting.all() {
             let voters = hosted.group.status().voters;
-            let away = voters.values().copied().map(|node| (node, self.away_for(node)));
-            let away: Vec<_> = away.filter(|(_, away)| *away >= self.patience).collect();
-            if voters.is_empty() || voters.len() - away.len() > voters.len() / 2 {
+            let unreachable = voters.values().copied().map(|node| (node, self.unreachable_for(node)));
+            let unreachable: Vec<_> = unreachable.filter(|(_, unreachable)| *unreachable >= self.lost_after).collect();
+            if voters.is_empty() || voters.len() - unreachable.len() > voters.len() / 2 {
                 continue;
             }
-            gone.extend(away);
+            lost.extend(unreachable);
             match group {
                 GroupId::META => meta = true,
                 _ => partitions += 1,
@@ -79,16 +79,16 @@ impl Absence {
         let what = match (meta, partitions) {
             (false, 0) => return None,
             (true, 0) => "the meta group has".to_owned(),
-            (true, some) => format!("the meta group and {some} partitions here have"),
-            (false, some) => format!("{some} partitions here have"),
+            (true, some) => format!("the meta group and {some} partitions on this peer have"),
+            (false, some) => format!("{some} partitions on this peer have"),
         };
-        let gone: Vec<String> = gone.keys().map(|node| self.directory.name_of(*node)).collect();
+        let lost: Vec<String> = lost.keys().map(|node| self.directory.name_of(*node)).collect();
         Some(format!(
-            "{what} no majority: {} away for long. Start them again; if their disks are lost for good, `keystead \
-             recover` shows what is left",
-            match &gone[..] {
-                [one] => format!("{one} is"),
-                all => format!("{} are", all.join(", ")),
+            "{what} no quorum: {} unreachable for a long time. Restart them; if their disks are permanently lost, \
+             `keystead recover` shows what is left",
+            match &lost[..] {
+                [one] => format!("{one} has been"),
+                all => format!("{} have been", all.join(", ")),
             }
         ))
     }

@@ -1,11 +1,12 @@
-//! `keystead recover`: groups whose majority is lost for good are founded anew from what survived.
+//! `keystead recover`: force-recovers groups that have permanently lost their quorum from the surviving replicas.
 //!
-//! In: what the surviving peers have, since when the others are away, and somebody's word that data may be
-//! lost. Out: a report; and, with that word, the meta group founded anew by the survivor that has most of
-//! it, and rows that let the partitions follow. It refuses while a majority is there or may come back, and
-//! never acts by itself.
+//! It builds a report from the survivors' replicas and from how long the other peers have been unreachable. If the
+//! operator accepts data loss, the survivor with the most advanced meta group replica force-recovers that group, and
+//! then writes the rows that make the partitions follow. Recovery is refused while a quorum exists or may return, and
+//! never starts automatically.
 //!
-//! New groups have new replica ids, so that no old replica ever votes in them, nor they in the old group.
+//! Recovered groups use new replica ids, so that no old replica ever votes in a new group, and no new replica in an old
+//! one.
 
 mod absence;
 mod anew;
@@ -16,8 +17,8 @@ pub(super) use absence::Absence;
 pub use messages::{LostMember, LostPartition, RecoveryReport};
 
 use super::directory::Directory;
-use super::facts::Facts;
-use super::founding::Founding;
+use super::facts::MetaStore;
+use super::founding::Bootstrap;
 use super::hosting::Hosting;
 use super::wire::kind;
 use crate::clock;
@@ -30,37 +31,37 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How long one question to another peer may take.
-const ASK: Duration = Duration::from_secs(2);
-/// Between two attempts at what must come to its end.
-const AGAIN: Duration = Duration::from_millis(200);
-/// Partitions that are founded anew by one write.
-const AT_ONCE: usize = 256;
+/// Timeout for one request to another peer.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Backoff between attempts at a step that must complete.
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// Maximum number of partitions force-recovered by one metadata write.
+const PARTITIONS_PER_WRITE: usize = 256;
 
-/// Finds out what is lost, and founds it anew.
+/// Finds the groups that have lost their quorum and force-recovers them.
 pub struct Recover {
-    /// What the node knows of the grid.
+    /// This node's view of the grid.
     pub(super) directory: Arc<Directory>,
     /// The node's replicas.
     pub(super) hosting: Arc<Hosting>,
-    /// The grid's facts.
-    pub(super) facts: Arc<Facts>,
-    /// Keeps the identity, and asks others for a place.
-    pub(super) founding: Arc<Founding>,
-    /// Connections to the others.
+    /// The cluster metadata.
+    pub(super) facts: Arc<MetaStore>,
+    /// Persists the identity and sends join requests.
+    pub(super) bootstrap: Arc<Bootstrap>,
+    /// Connections to the other peers.
     pub(super) transport: Arc<PeerTransport>,
-    /// Since when who is away.
+    /// Tracks how long each member has been unreachable.
     pub(super) absence: Absence,
-    /// One recovery at a time is directed here.
+    /// Ensures that this node coordinates one recovery at a time.
     pub(super) one: tokio::sync::Mutex<()>,
-    /// Why the last one came to no end.
+    /// The error of the last attempt, if it failed.
     pub(super) failed: Mutex<Option<Error>>,
 }
 
-/// What is seen of the grid.
-struct Sight {
+/// The result of surveying the surviving peers.
+struct Survey {
     survivors: BTreeSet<NodeId>,
-    /// The highest replica id that a survivor has heard of.
+    /// The highest replica id that any survivor has seen.
     highest: ReplicaId,
     meta: Option<Loss>,
     partitions: Vec<Loss>,
@@ -68,56 +69,59 @@ struct Sight {
 }
 
 impl Recover {
-    /// What is lost. With `accept`, what can be done now is begun, unless it is under way.
+    /// Reports what is lost. With `accept`, also starts the next possible recovery step, unless one is in progress.
     ///
     /// # Errors
-    /// When a peer that is there does not answer; why the last attempt failed.
+    /// If a live peer does not respond; the error of the last attempt.
     pub async fn recover(self: &Arc<Self>, accept: bool) -> Result<RecoveryReport> {
         if accept && let Some(error) = self.failed.lock().unwrap_or_else(PoisonError::into_inner).take() {
             return Err(error);
         }
-        let sight = self.look().await?;
-        let report = sight.report.clone();
+        let survey = self.survey_grid().await?;
+        let report = survey.report.clone();
         if !accept || report.is_whole() || report.waits_for.is_some() {
             return Ok(report);
         }
         let recovery = self.clone();
         clock::spawn(async move {
             let Ok(_one) = recovery.one.try_lock() else { return };
-            if let Err(error) = recovery.found_anew(sight).await {
-                tracing::warn!(%error, "what is lost could not be founded anew yet");
+            if let Err(error) = recovery.run_recovery_step(survey).await {
+                tracing::warn!(%error, "could not force-recover the lost groups yet");
                 *recovery.failed.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
             }
         });
         Ok(report)
     }
 
-    /// The next step: the meta group first, since the partitions' new places are written there.
-    async fn found_anew(&self, sight: Sight) -> Result<()> {
+    /// Runs the next recovery step. The meta group goes first, because it stores the partitions' new placements.
+    async fn run_recovery_step(&self, survey: Survey) -> Result<()> {
         let me = self.directory.me();
-        match &sight.meta {
+        match &survey.meta {
             Some(Loss { best: Some(best), .. }) if best.node == me => {
-                self.found_meta_anew(best.replica, sight.highest, sight.survivors).await
+                self.force_recover_meta(best.replica, survey.highest, survey.survivors).await
             }
             Some(Loss { best: Some(best), .. }) => {
                 let call = self.call(best.node, kind::RECOVER, Bytes::new());
                 call.await.map(drop)
             }
-            Some(_) => Err(Error::new(Code::NoMajority, "no copy of the meta group is left: the grid cannot go on")),
-            None => self.found_partitions_anew(&sight).await,
+            Some(_) => {
+                Err(Error::new(Code::NoMajority, "no replica of the meta group survived: the grid cannot be recovered"))
+            }
+            None => self.force_recover_partitions(&survey).await,
         }
     }
 
-    async fn found_partitions_anew(&self, sight: &Sight) -> Result<()> {
-        for some in sight.partitions.chunks(AT_ONCE) {
-            let plan = |view: &meta::MetaView| Ok(((), meta::partitions_founded_anew(view, some, &sight.survivors)?));
+    async fn force_recover_partitions(&self, survey: &Survey) -> Result<()> {
+        for some in survey.partitions.chunks(PARTITIONS_PER_WRITE) {
+            let plan =
+                |view: &meta::MetaView| Ok(((), meta::force_recovered_partitions(view, some, &survey.survivors)?));
             self.facts.change(plan).await?;
         }
         Ok(())
     }
 
     async fn call(&self, node: NodeId, kind: u8, payload: Bytes) -> Result<Bytes> {
-        self.transport.call(node, Lane::Control, GroupId::META, kind, payload, ASK).await
+        self.transport.call(node, Lane::Control, GroupId::META, kind, payload, REQUEST_TIMEOUT).await
     }
 }
 

@@ -2,7 +2,7 @@
 //! has seen. So a peer that counted a vote never gets a second one from a copy that has forgotten the first.
 
 use super::history::Sighting;
-use super::witness::{self, ASK};
+use super::witness::{self, REQUEST_TIMEOUT};
 use crate::clock;
 use crate::error::{Code, Error, Result};
 use crate::net::peer::{Lane, LongCall, PeerTransport};
@@ -61,7 +61,7 @@ impl Gate {
 
     async fn confirm(&self, node: NodeId) -> Result<()> {
         let turn = self.asking.lock().unwrap_or_else(PoisonError::into_inner).entry(node).or_default().clone();
-        let asked = clock::timeout(ASK, async {
+        let asked = clock::timeout(REQUEST_TIMEOUT, async {
             let _turn = turn.lock().await;
             if self.is_confirmed_by(node) { Ok(()) } else { self.ask(node).await }
         });
@@ -75,7 +75,8 @@ impl Gate {
 
     /// Asks `node` what it has seen of this peer, and judges the answer.
     pub(super) async fn ask(&self, node: NodeId) -> Result<()> {
-        let call = |kind, payload| self.transport.call(node, Lane::Control, GroupId::META, kind, payload, ASK);
+        let call =
+            |kind, payload| self.transport.call(node, Lane::Control, GroupId::META, kind, payload, REQUEST_TIMEOUT);
         let seen = witness::ask(self.directory.me(), call).await?;
         self.judge(seen.sightings)?;
         self.confirmed.write().unwrap_or_else(PoisonError::into_inner).insert(node);

@@ -13,7 +13,7 @@ mod witness;
 
 pub(super) use gate::Gate;
 pub(super) use history::History;
-pub(super) use witness::{check_start, testify};
+pub(super) use witness::{check_start, inventory};
 
 /// Why a peer with fenced replicas is not ready.
 pub(super) const REBUILDING: &str =

@@ -71,7 +71,7 @@ impl Node {
     async fn fence_replicas(&self, sighting: Sighting) -> Result<()> {
         let (foreign, _) = sighting;
         let is_superseded = foreign > self.directory.greeting().incarnation;
-        let fenced = self.founding.change_identity(|identity| {
+        let fenced = self.bootstrap.change_identity(|identity| {
             // An answer that was in flight during the last fence is about a loss that has been handled.
             let lacks = identity.history.lacks(sighting);
             if lacks {
@@ -124,7 +124,7 @@ impl Node {
             Some(new) => new,
             None => self.new_meta_id(fence).await?,
         };
-        let placed = self.founding.change_identity(|identity| {
+        let placed = self.bootstrap.change_identity(|identity| {
             if identity.meta_replica != Some(new) {
                 check_not_recovering(identity, fence)?;
             }
@@ -143,9 +143,9 @@ impl Node {
         for peer in live.values().filter(|peer| peer.node != identity.node && peer.grid == grid) {
             let replaced = async {
                 // The id may have changed since the copy was taken, so the present one is asked for first.
-                let present = self.founding.ask_in(&peer.address, None).await?.meta_replica;
+                let present = self.bootstrap.request_join(&peer.address, None).await?.meta_replica;
                 check_not_recovering(&self.directory.identity(), fence)?;
-                self.founding.ask_in(&peer.address, Some(present)).await
+                self.bootstrap.request_join(&peer.address, Some(present)).await
             };
             match replaced.await {
                 Ok(welcome) => return Ok(welcome.meta_replica),
@@ -177,7 +177,7 @@ impl Node {
             replaced.await?;
         }
         checked.into_iter().try_for_each(|quorum| quorum.map(drop))?;
-        self.recover.forget_old_meta().await?;
+        self.recover.retire_old_meta().await?;
         // With tombstones, not even outdated metadata can start one of the old ids again.
         let view = self.directory.view();
         for (group, replica) in self.log.replicas() {
@@ -185,7 +185,7 @@ impl Node {
                 self.hosting.retire(group, replica).await?;
             }
         }
-        self.founding.change_identity(|identity| Ok(identity.history.fence.take().is_some())).await?;
+        self.bootstrap.change_identity(|identity| Ok(identity.history.fence.take().is_some())).await?;
         tracing::info!("all replicas of the older copy have new ids and are catching up");
         Ok(())
     }
@@ -195,7 +195,7 @@ impl Node {
             return Ok(());
         }
         tracing::warn!(partitions = only.len(), "partitions without another replica continue from the older copy");
-        let kept = self.founding.change_identity(|identity| {
+        let kept = self.bootstrap.change_identity(|identity| {
             Ok(identity.history.fence.as_mut().map(|fence| fence.kept.extend(only)).is_some())
         });
         kept.await

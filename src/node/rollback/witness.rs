@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout of one question.
-pub(super) const ASK: Duration = Duration::from_secs(1);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a peer that has just started may take to load its metadata before it answers without.
 const LOAD_METADATA: Duration = Duration::from_millis(200);
 /// Timeout of the read that stands in for the question at a peer of release 0.1.0.
@@ -38,7 +38,7 @@ pub(crate) struct Seen {
 ///
 /// # Errors
 /// `NotReady` until the replica of the meta group has been started.
-pub(crate) async fn testify(hosting: &Hosting, node: NodeId) -> Result<Seen> {
+pub(crate) async fn inventory(hosting: &Hosting, node: NodeId) -> Result<Seen> {
     let directory = &hosting.parts.directory;
     if !directory.has_tried_meta() {
         return Err(Error::new(Code::NotReady, "this peer is starting"));
@@ -117,7 +117,7 @@ pub(crate) async fn check_start(
 pub(super) fn fence(identity: &mut Identity, foreign: Incarnation) {
     tracing::warn!("other peers have seen a later state of this data directory; its replicas get new ids");
     identity.incarnation = identity.incarnation.max(Incarnation(foreign.0.saturating_add(1)));
-    let meta = identity.meta_replica.or_else(|| identity.founding_replica()).unwrap_or(0);
+    let meta = identity.meta_replica.or_else(|| identity.bootstrap_replica()).unwrap_or(0);
     identity.history.fence(identity.incarnation, meta);
 }
 
@@ -153,7 +153,8 @@ async fn ask_all(identity: &Identity, settings: &NodeSettings, ports: &Ports) ->
 
 /// What the peer at an address has seen; nothing if it does not answer. Fails only if it has this peer's identity.
 async fn ask_address(transport: &PeerTransport, me: NodeId, address: &str) -> Result<Seen> {
-    let call = |kind, payload| transport.call_address(address, Lane::Control, GroupId::META, kind, payload, ASK);
+    let call =
+        |kind, payload| transport.call_address(address, Lane::Control, GroupId::META, kind, payload, REQUEST_TIMEOUT);
     match call(kind::HELLO, Bytes::new()).await {
         Ok((peer, _)) if peer.node == me => {
             let what = format!("the data directory is a copy of that of peer {}, which runs at {address}", peer.name);

@@ -1,4 +1,4 @@
-//! One attempt at a request: at the replica here if it leads, else at the peer that does; and reads of
+//! One attempt at a request, on the local replica if it leads and otherwise on the leader's peer. Also serves reads at
 //! level `local`.
 
 use super::Router;
@@ -7,7 +7,7 @@ use crate::error::{Code, Error, Result};
 use crate::flow::Backoff;
 use crate::net::peer::Lane;
 use crate::node::hosting::Hosted;
-use crate::node::trouble::{self, place};
+use crate::node::trouble::{self, group_name};
 use crate::node::wire::{self, Forward, kind};
 use crate::partition::executor::{Job, ReplyTo};
 use crate::partition::{View, read, rows_read};
@@ -17,42 +17,41 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// A first attempt at one peer takes no longer than this, so that a stuck connection costs a retry
-/// and not the whole deadline.
-const ATTEMPT: Duration = Duration::from_secs(1);
-/// The most that an attempt's time grows, as a power of two.
-const LATE_MAX: u32 = 6;
+/// Timeout for the first attempt on a peer, so that a stuck connection costs one retry instead of the whole deadline.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of times that the attempt timeout doubles.
+const MAX_DOUBLINGS: u32 = 6;
 
-/// What has been tried for a request.
+/// The attempts made for a request so far.
 #[derive(Default)]
-pub(super) struct Tries {
-    /// Attempts.
+pub(super) struct Attempts {
+    /// Number of attempts.
     pub(super) asked: usize,
-    /// Those that ended for want of time.
+    /// Number of attempts that timed out.
     pub(super) late: u32,
 }
 
-impl Tries {
-    /// How long another peer may take. Twice as long after each that took too long: where a partition's line is
-    /// longer than an attempt, whoever gives up and asks again would stand in it for ever.
+impl Attempts {
+    /// The timeout for the next forwarded attempt. It doubles after each timeout: if a partition's queueing delay
+    /// exceeded a fixed timeout, every retry would rejoin the queue and none would complete.
     fn time(&self) -> Duration {
-        Backoff::doubling(ATTEMPT, LATE_MAX).delay(self.late)
+        Backoff::doubling(ATTEMPT_TIMEOUT, MAX_DOUBLINGS).delay(self.late)
     }
 }
 
-/// How long an executor may take to say that its replica leads no more.
-const FAREWELL: Duration = Duration::from_millis(100);
+/// How long an executor gets to report that its replica has lost leadership.
+const STEP_DOWN_GRACE: Duration = Duration::from_millis(100);
 
-/// Waits until the replica here leads no more and its executor has had the time to say so: while that runs user
-/// code, it does not look.
+/// Waits until the local replica has lost leadership and its executor has had time to report that. An executor that is
+/// running user code does not notice the change.
 async fn led_elsewhere(hosted: &Hosted) {
     let mut leadership = hosted.group.leadership();
-    // One that has stopped leads no more, either.
+    // An error means that the replica has stopped, so it no longer leads either.
     let _ = leadership.wait_for(|now| !now.is_me).await;
-    clock::sleep(FAREWELL).await;
+    clock::sleep(STEP_DOWN_GRACE).await;
 }
 
-/// Where a group is led.
+/// The location of a group's leader.
 pub(super) enum Route {
     Here(Arc<Hosted>),
     There(NodeId),
@@ -60,8 +59,8 @@ pub(super) enum Route {
 }
 
 impl Router {
-    /// The replica here, if it can tell who leads. One that has moved away hears of nothing any more; one that is
-    /// new knows nobody of its group until it has got the state, which may take longer than anybody waits.
+    /// The local replica, if its view of the leader is usable. A replica that has moved away receives no more updates.
+    /// A new replica knows no members until it has received the state, which may take longer than any request waits.
     pub(super) fn member_here(&self, group: GroupId) -> Option<Arc<Hosted>> {
         let hosted = self.hosting.get(group)?;
         let leadership = hosted.leadership();
@@ -71,7 +70,7 @@ impl Router {
     }
 
     pub(super) fn route(&self, group: GroupId, asked: usize) -> Route {
-        // A replica that has stopped, its disk being full, say, knows of no leader: others do.
+        // A replica that has stopped, for example on a full disk, knows no leader: ask the other replicas.
         if let Some(hosted) = self.member_here(group).filter(|hosted| !hosted.group.has_stopped()) {
             let leadership = hosted.leadership();
             return match leadership.leader {
@@ -101,15 +100,16 @@ impl Router {
         map: Option<&MapDescriptor>,
         hops: u32,
         left: Duration,
-        tries: &Tries,
+        tries: &Attempts,
     ) -> Result<Reply> {
         match self.route(group, tries.asked) {
             Route::Here(hosted) => {
-                // What cannot be written is not begun: another replica may lead in a moment, and if none
-                // does, the caller is to hear why.
-                match self.no_room(group, request) {
+                // Do not start a write that cannot be logged. Another replica may lead shortly, and otherwise the
+                // caller needs the reason.
+                match self.disk_full_error(group, request) {
                     Some(full) => Err(full),
-                    // No answer can get lost on the way: to ask again would only make the line longer.
+                    // Use the whole remaining time: a local response cannot be lost, so a retry would only lengthen the
+                    // queue.
                     None => self.execute_here(&hosted, request, map, hops, left).await,
                 }
             }
@@ -117,38 +117,39 @@ impl Router {
                 tokio::select! {
                     biased;
                     answer = self.forward(node, group, request, left.min(tries.time())) => answer,
-                    () = self.leads_no_more(group, node) => {
-                        Err(Error::new(Code::OutcomeUnknown, "the leadership changed meanwhile").at(place(group)))
+                    () = self.leader_changed(group, node) => {
+                        Err(Error::new(Code::OutcomeUnknown, "leadership changed during the request").at(group_name(group)))
                     }
                 }
             }
             Route::There(node) => {
-                // Whoever asks here has not found the leader, or has not looked.
-                self.hosting.doubt(group);
-                // Where all replicas have stopped for want of room, each names another.
-                let error = self.stopped_for_room(group).unwrap_or_else(|| {
-                    Error::new(Code::NotLeader, "this peer does not lead the partition").at(place(group))
+                // The sender has not found the leader or has not looked for it, so the leader may have failed.
+                self.hosting.suspect(group);
+                // If all replicas have stopped on full disks, each would redirect to another; report the full disk
+                // instead.
+                let error = self.stopped_on_full_disk(group).unwrap_or_else(|| {
+                    Error::new(Code::NotLeader, "this peer does not lead the partition").at(group_name(group))
                 });
                 Err(error.leader(node.to_string()))
             }
-            Route::Nowhere => Err(self
-                .stopped_for_room(group)
-                .unwrap_or_else(|| Error::new(Code::NoLeader, "no leader is known at the moment").at(place(group)))),
+            Route::Nowhere => Err(self.stopped_on_full_disk(group).unwrap_or_else(|| {
+                Error::new(Code::NoLeader, "no leader is known at the moment").at(group_name(group))
+            })),
         }
     }
 
-    fn stopped_for_room(&self, group: GroupId) -> Option<Error> {
+    fn stopped_on_full_disk(&self, group: GroupId) -> Option<Error> {
         self.trouble(group).filter(|error| error.code == Code::DiskFull)
     }
 
-    /// Why a request cannot be executed here because it writes.
-    pub(super) fn no_room(&self, group: GroupId, request: &Request) -> Option<Error> {
+    /// The error for a write that cannot be executed here because the disk is full.
+    pub(super) fn disk_full_error(&self, group: GroupId, request: &Request) -> Option<Error> {
         if request.op.is_read() { None } else { trouble::of_log(&self.hosting, group) }
     }
 
-    /// Waits until the replica here knows that another node than this leads; for ever without one.
-    async fn leads_no_more(&self, group: GroupId, node: NodeId) {
-        // One that has stopped knows nothing any more.
+    /// Waits until the local replica learns that `node` no longer leads. Never completes without a local replica.
+    async fn leader_changed(&self, group: GroupId, node: NodeId) {
+        // A stopped replica receives no leadership updates.
         let hosted = self.member_here(group).filter(|hosted| !hosted.group.has_stopped());
         let Some(hosted) = hosted else { return std::future::pending().await };
         let mut leadership = hosted.group.leadership();
@@ -176,13 +177,13 @@ impl Router {
             biased;
             answer = clock::timeout_at(expires, answer) => answer,
             () = led_elsewhere(hosted) => {
-                return Err(Error::new(Code::OutcomeUnknown, "the leadership ended before the partition answered"));
+                return Err(Error::new(Code::OutcomeUnknown, "leadership was lost before the partition responded"));
             }
         };
         match answer {
-            Ok(Ok(answer)) => answer.map_err(|error| self.directory.not_carried(error, request)),
-            Ok(Err(_)) => Err(Error::new(Code::OutcomeUnknown, "the partition stopped before it answered")),
-            Err(_) => Err(Error::new(Code::DeadlineExceeded, "the partition did not answer in time")),
+            Ok(Ok(answer)) => answer.map_err(|error| self.directory.explain_unregistered(error, request)),
+            Ok(Err(_)) => Err(Error::new(Code::OutcomeUnknown, "the partition stopped before it responded")),
+            Err(_) => Err(Error::new(Code::DeadlineExceeded, "the partition did not respond in time")),
         }
     }
 
@@ -195,14 +196,14 @@ impl Router {
         let transport = &self.hosting.parts.transport;
         let answer = transport.call(node, Lane::Request, group, kind, payload, time).await;
         if answer.is_err() {
-            // If the group is parked here, its leader may be gone, whatever gossip says.
-            self.hosting.doubt(group);
+            // If the group is parked here, its leader may have failed, regardless of gossip.
+            self.hosting.suspect(group);
         }
         wire::decode(&answer?)
     }
 
-    /// A read at level `local`, from the applied state of a replica here. `None` if there is none
-    /// that may serve.
+    /// Serves a read at level `local` from the applied state of a local replica. `None` if no local replica can serve
+    /// it.
     pub(super) async fn read_here(
         &self,
         group: GroupId,
@@ -217,7 +218,7 @@ impl Router {
         }
         let view = View::new(hosted.state.clone(), self.directory.clone());
         let rows = rows_read(&view, map, request);
-        // Values that are not in RAM are loaded where waiting is allowed, and stay until they are read.
+        // Load cold values on a thread that may block, and pin them until they are read.
         let _pinned = match hosted.state.any_cold(rows.iter().map(|row| &row[..])) {
             true => hosted.state.warm(rows).await,
             false => Ok(None),

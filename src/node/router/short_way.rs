@@ -1,6 +1,5 @@
-//! The short way: a stream's request that its partition's executor can take here and now. In: a
-//! checked request. Out: whether it was taken; its answer goes to the stream. Never waits, never
-//! asks another peer, and leaves whatever is unusual to the router.
+//! The fast path: submits a validated stream request directly to its partition's local executor, which sends the
+//! response to the stream. It never waits and never contacts another peer; every other case is left to the routed path.
 
 use super::attempt::Route;
 use super::{META_MAP, Router};
@@ -24,18 +23,18 @@ impl Router {
         request: Request,
         mut reply: StreamReply,
     ) -> std::result::Result<GroupId, Box<(Request, StreamReply)>> {
-        let Some((hosted, map)) = self.short_way(&request) else { return Err(Box::new((request, reply))) };
+        let Some((hosted, map)) = self.fast_path(&request) else { return Err(Box::new((request, reply))) };
         if request.op.is_task() {
             reply.hold(&self.streamed_tasks);
         }
         let expires = Instant::now() + Duration::from_millis(u64::from(request.deadline_ms));
         let job = Job { request, map, hops: 0, expires, flown: false, reply: ReplyTo::Stream(reply) };
-        // One that is refused answers so: its stream goes the long way.
+        // A rejection is sent as the response, and the stream then uses the routed path.
         hosted.executor.submit_or_refuse(job);
         Ok(hosted.group.id())
     }
 
-    fn short_way(&self, request: &Request) -> Option<(Arc<Hosted>, Option<MapDescriptor>)> {
+    fn fast_path(&self, request: &Request) -> Option<(Arc<Hosted>, Option<MapDescriptor>)> {
         let is_read = request.op.is_read();
         if (is_read && request.read == ReadLevel::Local) || (!is_read && request.stamp.is_none()) {
             return None;
@@ -58,7 +57,7 @@ impl Router {
         };
         let group = view.partition_of(slot_in(request, key))?.group();
         match self.route(group, 0) {
-            Route::Here(hosted) if self.no_room(group, request).is_none() => Some((hosted, map.cloned())),
+            Route::Here(hosted) if self.disk_full_error(group, request).is_none() => Some((hosted, map.cloned())),
             _ => None,
         }
     }

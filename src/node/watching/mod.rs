@@ -1,11 +1,9 @@
-//! Watches: following a map's changes through any peer. In: a request. Out: a stream of messages,
-//! each with the token behind it.
+//! Watches: stream a map's changes through any peer. Each message carries the token for resuming after it.
 //!
-//! A watch is a cursor, never a queue: it pulls, from the replica here or by long polls from a
-//! peer that has one, when its consumer asks for more, and holds one page per source. Who is slow
-//! falls behind and finds its history compacted; nobody's memory grows. A token says revisions and
-//! no peer, so a watch goes on from another replica after any failure: a replica that is behind
-//! the token waits until it is not, and so nothing comes twice and nothing backwards.
+//! A watch is a cursor, not a queue. When its consumer requests more, it pulls from the local replica or long-polls a
+//! peer that has one, and it buffers one page per source. A slow consumer falls behind and finds its history compacted;
+//! no buffer grows. A token contains revisions but no peer, so a watch can resume on another replica after any failure.
+//! A replica that is behind the token waits until it has caught up, so events are never duplicated or reordered.
 
 mod pulls;
 mod resume;
@@ -19,11 +17,11 @@ pub(super) use pulls::{Pull, Pulled};
 
 use super::directory::Directory;
 use super::hosting::Hosting;
-use super::router::{Router, unsure_of_map};
+use super::router::{Router, map_unknown_error};
 use crate::clock::Instant;
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
-use crate::partition::{FeedLimits, Followed, check_key};
+use crate::partition::{FeedLimits, WatchTarget, check_key};
 use crate::types::{
     MapDescriptor, PartitionId, Position, WatchKeys, WatchMessage, WatchRequest, WatchStart, affinity_of, slot_of,
 };
@@ -36,32 +34,33 @@ use stream::Watcher;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-/// The messages of a watch; it ends behind its first error.
+/// The messages of a watch. The stream ends after its first error.
 pub type WatchStream = BoxStream<'static, Result<WatchMessage>>;
 
-/// Longer than a failover, and well below the silence at which a client gives a peer up.
-const LONGEST_BEGIN: Duration = Duration::from_secs(5);
+/// Upper limit on the time to start a watch: longer than a failover, and well below the silence after which a client
+/// abandons a peer.
+const MAX_START_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bounds of a node's watches.
+/// Limits of a node's watches.
 #[derive(Clone, Debug)]
 pub struct WatchConfig {
-    /// Watches served at once.
+    /// Maximum number of concurrent watches.
     pub max_watches: usize,
-    /// Bytes of events at which a message is full.
+    /// A message is full at this many bytes of events.
     pub message_bytes: usize,
-    /// A watch hears at least so often how far it has come.
+    /// Maximum interval between the progress messages of a watch.
     pub progress: Duration,
-    /// So long a new watch waits for the leaders to say where it begins.
+    /// How long a new watch waits for the leaders to provide its start positions.
     pub begin_within: Duration,
-    /// Pulls from other peers under way at once; further ones wait.
+    /// Maximum number of concurrent pulls from other peers; further pulls wait.
     pub max_pulls: usize,
-    /// History per partition, in bytes.
+    /// Size of the change feed per partition, in bytes.
     pub feed_per_partition: usize,
-    /// History of all partitions, in bytes.
+    /// Total size of all change feeds, in bytes.
     pub feed_per_node: usize,
-    /// Bytes that a replicated map may hold.
+    /// Maximum size of a replicated map, in bytes.
     pub replicated_map_bytes: usize,
-    /// Bytes of RAM that the copies of all replicated maps may take.
+    /// Maximum RAM for the local copies of all replicated maps, in bytes.
     pub replicated_bytes_per_node: usize,
 }
 
@@ -71,7 +70,7 @@ impl From<&Limits> for WatchConfig {
             max_watches: limits.max_watches,
             message_bytes: limits.watch_message_bytes.min(limits.max_message_bytes / 2).max(1),
             progress: Duration::from_millis(u64::from(limits.watch_progress_ms.max(10))),
-            begin_within: Duration::from_millis(u64::from(limits.default_deadline_ms)).min(LONGEST_BEGIN),
+            begin_within: Duration::from_millis(u64::from(limits.default_deadline_ms)).min(MAX_START_TIMEOUT),
             max_pulls: limits.max_watch_pulls.max(1),
             feed_per_partition: limits.feed_bytes_per_partition,
             feed_per_node: limits.feed_bytes_per_node,
@@ -82,7 +81,7 @@ impl From<&Limits> for WatchConfig {
 }
 
 impl WatchConfig {
-    /// Bounds of the history; beside a memory limit it takes no more than a sixteenth of that.
+    /// The limits of the change feeds. With a memory limit, the feeds use at most a sixteenth of it.
     pub fn feed_limits(&self, memory_limit: Option<u64>) -> FeedLimits {
         let most = memory_limit.map_or(usize::MAX, |limit| usize::try_from(limit / 16).unwrap_or(usize::MAX));
         let per_node = self.feed_per_node.min(most);
@@ -103,23 +102,23 @@ pub struct Watching {
     router: Arc<Router>,
     pulls: Arc<Pulls>,
     config: WatchConfig,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     remote: Arc<Semaphore>,
     /// When the replicas of each partition may next be told that it is watched.
     renew_at: Mutex<BTreeMap<PartitionId, Instant>>,
-    /// Ends all watches: they would hold up the peer's end.
+    /// Ends all watches, which would otherwise block the peer's shutdown.
     stop: CancellationToken,
 }
 
 impl Watching {
-    /// No watches yet.
+    /// Creates the component without any watches.
     pub fn new(hosting: Arc<Hosting>, router: Arc<Router>, config: WatchConfig, stop: CancellationToken) -> Arc<Self> {
         Arc::new(Watching {
             directory: hosting.parts.directory.clone(),
             pulls: Arc::new(Pulls::new(hosting.clone())),
             hosting,
             router,
-            room: Arc::new(Semaphore::new(config.max_watches)),
+            permits: Arc::new(Semaphore::new(config.max_watches)),
             remote: Arc::new(Semaphore::new(config.max_pulls)),
             renew_at: Mutex::default(),
             config,
@@ -132,33 +131,34 @@ impl Watching {
         &self.config
     }
 
-    /// Answers other peers' pulls.
+    /// The handler of other peers' pulls.
     pub fn pulls(&self) -> &Arc<Pulls> {
         &self.pulls
     }
 
-    /// How many watches are served.
+    /// The number of active watches.
     pub fn active(&self) -> usize {
-        self.config.max_watches.saturating_sub(self.room.available_permits())
+        self.config.max_watches.saturating_sub(self.permits.available_permits())
     }
 
-    /// Begins a watch; without a token, behind all that was acknowledged before. Where a partition has no leader to
-    /// say what that is, the stream fails as a read would.
+    /// Starts a watch. Without a token, it starts after all writes acknowledged so far. If a partition has no leader to
+    /// provide that position, the stream fails as a read would.
     ///
     /// # Errors
     /// `NoSuchMap`, `WrongCodec`, `InvalidToken`, `TooManyWatches`, `NotReady`.
     pub async fn watch(self: &Arc<Self>, request: WatchRequest) -> Result<WatchStream> {
-        let permit = self.room.clone().try_acquire_owned().map_err(|_| {
-            Error::new(Code::TooManyWatches, format!("{} watches are served here already", self.config.max_watches))
+        let permit = self.permits.clone().try_acquire_owned().map_err(|_| {
+            Error::new(Code::TooManyWatches, format!("this peer already serves {} watches", self.config.max_watches))
         })?;
         self.begin(request, Some(permit)).await
     }
 
-    /// Begins a watch of this peer's own, which takes no client's place and begins where the nearest replica is.
+    /// Starts an internal watch. It does not count against the limit for clients, and starts at the position of the
+    /// nearest replica.
     ///
     /// # Errors
     /// As [`Watching::watch`].
-    pub async fn watch_inside(self: &Arc<Self>, request: WatchRequest) -> Result<WatchStream> {
+    pub async fn watch_internal(self: &Arc<Self>, request: WatchRequest) -> Result<WatchStream> {
         self.begin(request, None).await
     }
 
@@ -181,16 +181,16 @@ impl Watching {
             _ => None,
         };
         let watching = self.clone();
-        // Within the stream: a peer that waits for an election must not look as if it could not be reached.
+        // Do this inside the stream, so that a peer that is waiting for an election does not appear unreachable.
         let begun = async move {
             let positions = if asks_leaders { watching.at_leaders(positions).await? } else { positions };
-            let doubts = match token {
+            let suspects = match token {
                 Some(token) => watching.check_token(&map, &token, &positions).await?,
                 None => None,
             };
             let mut watcher = Watcher::new(watching, map, followed, positions, request.resnapshot, permit);
             let first = (request.start == WatchStart::Now && !watcher.is_starting()).then(|| Ok(watcher.message()));
-            Ok(futures::stream::iter(first).chain(resume::until_refuted(watcher.into_stream(), doubts)))
+            Ok(futures::stream::iter(first).chain(resume::until_refuted(watcher.into_stream(), suspects)))
         };
         Ok(begun.try_flatten_stream().boxed())
     }
@@ -200,13 +200,13 @@ impl Watching {
         if let Some(map) = known() {
             return Ok(map);
         }
-        // It may have been made a moment ago, through another peer.
-        self.router.catch_up().await.map_err(|error| unsure_of_map(name, &error))?;
+        // Another peer may just have created the map.
+        self.router.catch_up().await.map_err(|error| map_unknown_error(name, &error))?;
         known().ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))
     }
 
-    /// What is followed, and the partitions in which it lies.
-    fn followed(&self, request: &WatchRequest, map: &MapDescriptor) -> Result<(Followed, Vec<PartitionId>)> {
+    /// The watched keys and the partitions that contain them.
+    fn followed(&self, request: &WatchRequest, map: &MapDescriptor) -> Result<(WatchTarget, Vec<PartitionId>)> {
         let not_ready = || Error::new(Code::NotReady, "this peer does not know its grid's partitions yet");
         let view = self.directory.view();
         let affinity = map.affinity().or_else(|| request.affinity.clone());
@@ -220,11 +220,11 @@ impl Watching {
             None if view.partitions() == 0 => return Err(not_ready()),
             None => (0..view.partitions()).map(PartitionId).collect(),
         };
-        Ok((Followed { map: map.id, keys: request.keys.clone(), slot }, partitions))
+        Ok((WatchTarget { map: map.id, keys: request.keys.clone(), slot }, partitions))
     }
 }
 
-/// Where each partition begins.
+/// The start position of each partition.
 fn positions(
     request: &WatchRequest,
     map: &MapDescriptor,
@@ -238,13 +238,13 @@ fn positions(
     };
     let bad = |what: String| Err(Error::new(Code::InvalidToken, what).at(format!("map {:?}", map.name)));
     if token.map != map.id {
-        return bad("the token is of another map, or of one that was dropped".to_owned());
+        return bad("the token belongs to another map, or to one that was dropped".to_owned());
     }
     let mut positions = BTreeMap::new();
     for partition in partitions {
         match token.positions.get(partition) {
             Some(position) => positions.insert(*partition, position.clone()),
-            None => return bad(format!("the token is of a watch of other keys: it lacks partition {partition}")),
+            None => return bad(format!("the token belongs to a watch of other keys: it lacks partition {partition}")),
         };
     }
     Ok(positions)

@@ -1,69 +1,68 @@
-//! Pulls: one question to one node for what comes behind some positions, answered when there is
-//! something, or when the time is over. In: positions. Out: events and positions, at most a
-//! message's worth.
+//! Pulls: long polls to one node for the events after given positions. A pull returns when there are events or its
+//! timeout expires, with at most one message's worth of events and the new positions.
 
 use crate::clock::{self, Instant, ThreadKind, run_on};
 use crate::error::Result;
 use crate::node::hosting::{Hosted, Hosting};
-use crate::partition::{Followed, Step};
+use crate::partition::{Step, WatchTarget};
 use crate::types::{MapId, PartitionId, Position, Slot, WatchEvent, WatchKeys};
 use futures::future::{BoxFuture, select_all};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// After changes that nobody here asked for, a pull looks again only so much later: under load it
-/// looks at many at once.
-const QUIET: Duration = Duration::from_millis(2);
+/// Delay before a woken pull polls again, so that under load it handles many changes at once, including those that it
+/// filters out.
+const COALESCE_DELAY: Duration = Duration::from_millis(2);
 
-/// A question for what comes behind some positions.
+/// A request for the events after the given positions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pull {
     /// The map.
     pub map: MapId,
-    /// Which of its keys.
+    /// The keys to watch.
     pub keys: WatchKeys,
-    /// The slot of the keys, if it is one.
+    /// The slot of the keys, if they are all in one.
     pub slot: Option<Slot>,
-    /// From where on.
+    /// The position to continue from in each partition.
     pub positions: Vec<(PartitionId, Position)>,
-    /// Bytes of events at which the answer is full.
+    /// The response is full at this many bytes of events.
     pub max_bytes: u32,
-    /// How long to wait for something, in milliseconds.
+    /// How long to wait for events, in milliseconds.
     pub wait_ms: u32,
 }
 
-/// What came of one partition.
+/// The result of a pull for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pulled {
-    /// Events, perhaps none, and the position behind them.
+    /// Zero or more events, and the position after them.
     On(Vec<WatchEvent>, Position),
-    /// The node no longer has what comes behind the position: only what is above this revision.
+    /// The node no longer has the events after the position; it has only those above this revision.
     Compacted(u64),
-    /// The node holds no replica that can serve.
+    /// The node has no replica that can serve the pull.
     Unable,
 }
 
-/// Answers pulls from the replicas that this node holds.
+/// Serves pulls from this node's replicas.
 pub struct Pulls {
     hosting: Arc<Hosting>,
 }
 
-/// What one look gave.
-struct Look {
+/// The result of one poll.
+struct PollResult {
     parts: Vec<(PartitionId, Pulled)>,
-    /// There is something to tell.
-    telling: bool,
+    /// There is something to report, so the pull returns.
+    should_return: bool,
 }
 
 impl Pulls {
-    /// Answers from what `hosting` holds.
+    /// Serves pulls from the replicas in `hosting`.
     pub fn new(hosting: Arc<Hosting>) -> Self {
         Pulls { hosting }
     }
 
-    /// Looks until there is something to tell, or the time is over. Partitions for which there was
-    /// no room are not in the answer.
+    /// Polls until there is something to report or the timeout expires. Partitions that did not fit are omitted from
+    /// the response.
     ///
     /// # Errors
     /// `CorruptRow`.
@@ -71,11 +70,11 @@ impl Pulls {
         self.mark_watched(&pull.positions);
         let until = Instant::now() + Duration::from_millis(u64::from(pull.wait_ms));
         loop {
-            let look = self.look(&pull).await?;
-            if look.telling || Instant::now() >= until {
-                return Ok(look.parts);
+            let poll = self.poll(&pull).await?;
+            if poll.should_return || Instant::now() >= until {
+                return Ok(poll.parts);
             }
-            pull.positions = look
+            pull.positions = poll
                 .parts
                 .into_iter()
                 .filter_map(|(partition, pulled)| match pulled {
@@ -84,7 +83,7 @@ impl Pulls {
                 })
                 .collect();
             self.wait(&pull.positions, until).await;
-            clock::sleep(QUIET).await;
+            clock::sleep(COALESCE_DELAY).await;
         }
     }
 
@@ -97,53 +96,55 @@ impl Pulls {
         }
     }
 
-    async fn look(&self, pull: &Pull) -> Result<Look> {
-        let followed = Followed { map: pull.map, keys: pull.keys.clone(), slot: pull.slot };
-        let mut look = Look { parts: Vec::with_capacity(pull.positions.len()), telling: false };
-        let mut room = pull.max_bytes as usize;
+    async fn poll(&self, pull: &Pull) -> Result<PollResult> {
+        let followed = WatchTarget { map: pull.map, keys: pull.keys.clone(), slot: pull.slot };
+        let mut poll = PollResult { parts: Vec::with_capacity(pull.positions.len()), should_return: false };
+        let mut remaining_bytes = pull.max_bytes as usize;
         for (partition, position) in &pull.positions {
-            if room == 0 {
+            if remaining_bytes == 0 {
                 break;
             }
             let pulled = match self.hosting.get(partition.group()) {
-                Some(hosted) => follow(&self.hosting, &hosted, *partition, &followed, position, room).await?,
+                Some(hosted) => {
+                    follow(&self.hosting, &hosted, *partition, &followed, position, remaining_bytes).await?
+                }
                 None => Step::Unable,
             };
             let pulled = match pulled {
-                Step::On { events, position: behind, more } => {
-                    room = room.saturating_sub(events.iter().map(size_of_event).sum());
+                Step::On { events, position: next_position, more } => {
+                    remaining_bytes = remaining_bytes.saturating_sub(events.iter().map(size_of_event).sum());
                     let is_live = |position: &Position| matches!(position, Position::Live { .. });
-                    look.telling |= more || !events.is_empty() || (is_live(&behind) && !is_live(position));
-                    Pulled::On(events, behind)
+                    poll.should_return |= more || !events.is_empty() || (is_live(&next_position) && !is_live(position));
+                    Pulled::On(events, next_position)
                 }
                 Step::Compacted(floor) => {
-                    look.telling = true;
+                    poll.should_return = true;
                     Pulled::Compacted(floor)
                 }
                 Step::Unable => {
-                    look.telling = true;
+                    poll.should_return = true;
                     Pulled::Unable
                 }
             };
-            look.parts.push((*partition, pulled));
+            poll.parts.push((*partition, pulled));
         }
-        Ok(look)
+        Ok(poll)
     }
 
-    /// Waits until one of the partitions has something behind its position, or the time is over.
+    /// Waits until one of the partitions has an event after its position, or the timeout expires.
     async fn wait(&self, positions: &[(PartitionId, Position)], until: Instant) {
         let mut heads: Vec<BoxFuture<'_, ()>> = Vec::with_capacity(positions.len());
         for (partition, position) in positions {
             let revision = match *position {
                 Position::Live { revision } => revision,
-                // The replica may be behind where the scan stands.
+                // The replica may be behind the revision of the scan.
                 Position::Scan { revision, .. } => revision.saturating_sub(1),
                 Position::Now | Position::Begin => return,
             };
             let Some(hosted) = self.hosting.get(partition.group()) else { return };
             let Some(mut head) = hosted.state.feed().map(|feed| feed.head()) else { return };
             heads.push(Box::pin(async move {
-                // An end of the feed is something to look at, too.
+                // A closed feed also ends the wait.
                 let _ = head.wait_for(|head| *head > revision).await;
             }));
         }
@@ -157,20 +158,20 @@ async fn follow(
     hosting: &Hosting,
     hosted: &Arc<Hosted>,
     partition: PartitionId,
-    followed: &Followed,
+    followed: &WatchTarget,
     position: &Position,
-    room: usize,
+    remaining_bytes: usize,
 ) -> Result<Step> {
     let scans = matches!(position, Position::Begin | Position::Scan { .. });
     if !scans || !hosted.state.may_block() {
-        return hosted.state.follow(partition, followed, position, room);
+        return hosted.state.follow(partition, followed, position, remaining_bytes);
     }
     let (hosted, followed, position) = (hosted.clone(), followed.clone(), position.clone());
-    let load = move || hosted.state.follow(partition, &followed, &position, room);
+    let load = move || hosted.state.follow(partition, &followed, &position, remaining_bytes);
     run_on(&hosting.parts.ports.threads, ThreadKind::Backend, load).await?
 }
 
-/// About the bytes that an event takes in a message.
+/// The approximate size of an event in a message, in bytes.
 pub(super) fn size_of_event(event: &WatchEvent) -> usize {
     use crate::types::WatchKind;
     let value = match &event.kind {
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn pulls_and_their_answers_have_golden_bytes() {
+    fn pulls_and_their_responses_have_golden_bytes() {
         let pull = Pull {
             map: MapId(1),
             keys: WatchKeys::Prefix(Bytes::from_static(b"p")),

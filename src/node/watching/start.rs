@@ -1,9 +1,9 @@
-//! Where a new watch begins: behind all that was acknowledged before it was asked for. In: partitions that have no
-//! position yet. Out: positions at their leaders' revisions.
+//! Determines the start positions of a new watch: after all writes acknowledged before it was requested.
 //!
-//! A watch reads the nearest replica, and a follower hears of a commit later than the writer does. So each leader is
-//! asked once, as for a linearizable read, and a replica that is behind its answer waits as it does behind a token
-//! (the read index of Ongaro's thesis, section 6.4). Never for a watch that goes on by a token: that needs no leader.
+//! A watch reads from the nearest replica, and a follower learns of a commit later than the writer does. So each leader
+//! is queried once for its revision, as for a linearizable read, and a replica that is behind that revision waits as it
+//! does for a token (the read index of Ongaro's thesis, section 6.4). A watch that resumes from a token skips this and
+//! needs no leader.
 
 use super::Watching;
 use crate::clock::Instant;
@@ -14,14 +14,14 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use std::collections::BTreeMap;
 
-/// Leaders that one watch asks at a time.
-const AT_ONCE: usize = 64;
+/// Maximum number of leaders that one watch queries concurrently.
+const MAX_CONCURRENT: usize = 64;
 
 impl Watching {
-    /// Gives each position the revision of its partition's leader.
+    /// Sets each position to the revision of its partition's leader.
     ///
     /// # Errors
-    /// As a read of each partition; `ShuttingDown`.
+    /// As for a read of each partition; `ShuttingDown`.
     pub(super) async fn at_leaders(
         &self,
         positions: BTreeMap<PartitionId, Position>,
@@ -31,12 +31,12 @@ impl Watching {
             let position = match (self.barrier(partition, expires).await?, position) {
                 (ReplyBody::Revision(revision), Position::Now) => Position::Live { revision },
                 (ReplyBody::Revision(revision), Position::Begin) => Position::Scan { revision, after: Bytes::new() },
-                // A leader of an earlier release names no revision: the replica that is read says where to begin.
+                // A leader of an earlier release returns no revision: the replica being read determines the start.
                 (_, position) => position,
             };
             Ok((partition, position))
         });
-        let all = self.stop.run_until_cancelled(asked.buffer_unordered(AT_ONCE).try_collect()).await;
+        let all = self.stop.run_until_cancelled(asked.buffer_unordered(MAX_CONCURRENT).try_collect()).await;
         all.unwrap_or_else(|| Err(Error::new(Code::ShuttingDown, "this peer is shutting down")))
     }
 

@@ -1,5 +1,5 @@
-//! One watch: which node to pull each partition from, and what comes of it. It works only while
-//! its consumer asks for the next message.
+//! A single watch: chooses the node to pull each partition from, and turns the results into messages. It runs only
+//! while its consumer is waiting for the next message.
 
 use super::pulls::{Pull, Pulled};
 use super::retention::RENEW_EVERY;
@@ -8,7 +8,7 @@ use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
 use crate::net::peer::Lane;
 use crate::node::wire::{self, kind};
-use crate::partition::Followed;
+use crate::partition::WatchTarget;
 use crate::types::{
     GroupId, MapDescriptor, NodeId, PartitionId, Position, WatchEvent, WatchKind, WatchMessage, WatchToken,
 };
@@ -21,66 +21,66 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// When no replica could answer, they are asked again after this.
-const PAUSE: Duration = Duration::from_millis(50);
-/// A pull from another peer may take so much longer than the wait that it asks for.
+/// Backoff before retrying when no replica could serve a pull.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// Margin added to a remote pull's wait time to get its timeout.
 const SLACK: Duration = Duration::from_secs(1);
-/// How long a pull waits at its source while others wait for their turn.
-const CROWDED: Duration = Duration::from_millis(50);
+/// How long a pull waits at its source while other pulls are queued.
+const CONTENDED_WAIT: Duration = Duration::from_millis(50);
 
-/// So long all replicas are asked again for a history that some have no more, while another does not answer.
-const UNHEARD: Duration = Duration::from_secs(2);
+/// How long all replicas are retried when some have compacted the history and another does not respond.
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One partition of a watch.
 struct Part {
     position: Position,
-    /// In a pull or a pause.
+    /// A pull or a backoff is in progress.
     busy: bool,
-    /// Nodes that could not go on from the position.
+    /// Nodes that could not continue from the position.
     tried: BTreeSet<NodeId>,
-    /// One of them had it no more: the lowest floor of these.
+    /// The lowest feed floor among the nodes that have compacted the position, if any have.
     compacted: Option<u64>,
-    /// One of them could not say whether it has it.
-    unheard: bool,
-    /// Since when all are asked again because of such a one.
-    again_since: Option<Instant>,
+    /// Some node could not report whether it has the position.
+    unresponsive: bool,
+    /// When the retries caused by such a node started.
+    retrying_since: Option<Instant>,
 }
 
-/// A pull's answer, or the end of a pause.
-struct Answer {
+/// The response to a pull, or the end of a backoff.
+struct PullResponse {
     source: Option<NodeId>,
     asked: Vec<PartitionId>,
     reply: Result<Vec<(PartitionId, Pulled)>>,
 }
 
-/// What an answer was good for.
+/// The effect of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Taken {
-    /// Nothing: its source could not go on.
+enum Effect {
+    /// None: its source could not continue.
     Nothing,
-    /// A source said that there is nothing new.
-    Heard,
-    /// A position has moved.
+    /// A source confirmed that there is nothing new.
+    Unchanged,
+    /// A position has advanced.
     Moved,
 }
 
-/// A watch under way.
+/// A running watch.
 pub(super) struct Watcher {
     watching: Arc<Watching>,
     map: MapDescriptor,
-    followed: Followed,
+    followed: WatchTarget,
     resnapshot: bool,
     parts: BTreeMap<PartitionId, Part>,
-    pulls: FuturesUnordered<BoxFuture<'static, Answer>>,
+    pulls: FuturesUnordered<BoxFuture<'static, PullResponse>>,
     asking: BTreeSet<NodeId>,
-    /// Events that have come and belong to the next message.
+    /// Received events for the next message.
     events: Vec<WatchEvent>,
-    /// Where the next pull begins among the partitions, so that all have their turn.
+    /// Rotates the first partition of each pull, so that no partition starves.
     turn: usize,
-    told: Option<Instant>,
+    last_sent: Option<Instant>,
     /// When the replicas were last told to keep their history.
     retained: Instant,
-    /// A place among the watches of clients.
+    /// A permit that counts against the limit on client watches.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -88,7 +88,7 @@ impl Watcher {
     pub(super) fn new(
         watching: Arc<Watching>,
         map: MapDescriptor,
-        followed: Followed,
+        followed: WatchTarget,
         positions: BTreeMap<PartitionId, Position>,
         resnapshot: bool,
         permit: Option<OwnedSemaphorePermit>,
@@ -98,8 +98,8 @@ impl Watcher {
             busy: false,
             tried: BTreeSet::new(),
             compacted: None,
-            unheard: false,
-            again_since: None,
+            unresponsive: false,
+            retrying_since: None,
         };
         Watcher {
             watching,
@@ -111,7 +111,7 @@ impl Watcher {
             asking: BTreeSet::new(),
             events: Vec::new(),
             turn: 0,
-            told: None,
+            last_sent: None,
             retained: Instant::now(),
             _permit: permit,
         }
@@ -149,30 +149,30 @@ impl Watcher {
                 answer = self.pulls.next() => answer,
             };
             let answer = answer.ok_or_else(|| Error::internal("a watch without partitions"))?;
-            let taken = self.take_in(answer);
-            let is_due = self.told.is_none_or(|told| told.elapsed() >= self.watching.config.progress);
+            let effect = self.process_response(answer);
+            let is_due = self.last_sent.is_none_or(|last_sent| last_sent.elapsed() >= self.watching.config.progress);
             if !self.is_starting()
-                && (taken == Taken::Moved || !self.events.is_empty() || (taken == Taken::Heard && is_due))
+                && (effect == Effect::Moved || !self.events.is_empty() || (effect == Effect::Unchanged && is_due))
             {
                 return Ok(self.message());
             }
         }
     }
 
-    /// Whether a partition has not said yet where it begins: no token could name it.
+    /// Whether some partition has no start position yet, which a token could not represent.
     pub(super) fn is_starting(&self) -> bool {
         self.parts.values().any(|part| part.position == Position::Now)
     }
 
-    /// The events that have come, and the token behind them.
+    /// Builds a message from the received events and the token after them.
     pub(super) fn message(&mut self) -> WatchMessage {
-        self.told = Some(Instant::now());
+        self.last_sent = Some(Instant::now());
         let positions = self.parts.iter().map(|(partition, part)| (*partition, part.position.clone())).collect();
         let token = WatchToken { map: self.map.id, positions };
         WatchMessage { events: std::mem::take(&mut self.events), live: token.is_live(), token }
     }
 
-    /// Asks for all partitions that nobody has been asked for: one pull per node, one at a time.
+    /// Starts pulls for all idle partitions, with at most one pull in flight per node.
     fn begin_pulls(&mut self) -> Result<()> {
         let starting = self.is_starting();
         let idle = |part: &Part| !part.busy && (!starting || part.position == Position::Now);
@@ -206,21 +206,21 @@ impl Watcher {
                     self.pulls.push(self.pull(node, partitions));
                 }
                 None => self.pulls.push(Box::pin(async move {
-                    clock::sleep(PAUSE).await;
-                    Answer { source: None, asked: partitions, reply: Ok(Vec::new()) }
+                    clock::sleep(RETRY_BACKOFF).await;
+                    PullResponse { source: None, asked: partitions, reply: Ok(Vec::new()) }
                 })),
             }
         }
         Ok(())
     }
 
-    /// The node to pull a partition from: this one, else the leader's, else any that is alive.
+    /// The node to pull a partition from: this one, otherwise the leader's, otherwise any live one.
     fn source(&self, partition: PartitionId) -> Option<NodeId> {
         let part = self.parts.get(&partition)?;
         let watching = &self.watching;
         let (group, me) = (partition.group(), watching.directory.me());
         let hosted = watching.hosting.get(group).filter(|hosted| hosted.state.may_serve());
-        // A replica that hears of no leader may be cut off from what is new.
+        // A replica that knows no leader may be cut off from new writes.
         let in_touch = hosted.as_ref().filter(|hosted| hosted.leadership().leader.is_some()).map(|_| me);
         let here = hosted.map(|_| me);
         let leader = watching.router.leader_of(group).filter(|node| *node != me);
@@ -230,22 +230,22 @@ impl Watcher {
         all.find(|node| !part.tried.contains(node) && watching.directory.is_alive(*node))
     }
 
-    /// All replicas were asked. If the history is gone, the partition begins anew or the watch
-    /// ends; else they are asked again after a pause.
+    /// Handles a partition whose replicas have all been tried. If the history is compacted, the partition restarts from
+    /// a snapshot or the watch fails; otherwise the replicas are retried after a backoff.
     fn without_source(&mut self, partition: PartitionId) -> Result<Option<NodeId>> {
         let Some(part) = self.parts.get_mut(&partition) else { return Ok(None) };
         part.tried.clear();
-        // It may have the history, and be back in a moment.
-        let unheard = std::mem::take(&mut part.unheard);
-        if unheard && part.again_since.get_or_insert_with(Instant::now).elapsed() < UNHEARD {
+        // A node that did not respond may have the history and return shortly.
+        let unresponsive = std::mem::take(&mut part.unresponsive);
+        if unresponsive && part.retrying_since.get_or_insert_with(Instant::now).elapsed() < UNRESPONSIVE_TIMEOUT {
             return Ok(None);
         }
         let Some(floor) = part.compacted.take() else { return Ok(None) };
         if !self.resnapshot {
-            let what = format!("partition {partition} keeps no changes up to revision {floor} any more");
+            let what = format!("partition {partition} no longer keeps the changes up to revision {floor}");
             return Err(Error::new(Code::Compacted, what).at(format!("map {:?}", self.map.name)));
         }
-        // It begins at the newest revision, and not before what is known already.
+        // The scan starts at the newest revision, and never before the position already reached.
         let revision = match part.position {
             Position::Live { revision } | Position::Scan { revision, .. } => revision.max(floor),
             Position::Now | Position::Begin => floor,
@@ -256,7 +256,7 @@ impl Watcher {
         Ok(None)
     }
 
-    fn pull(&self, node: NodeId, asked: Vec<PartitionId>) -> BoxFuture<'static, Answer> {
+    fn pull(&self, node: NodeId, asked: Vec<PartitionId>) -> BoxFuture<'static, PullResponse> {
         let watching = self.watching.clone();
         let positions = asked.iter().filter_map(|partition| Some((*partition, self.parts.get(partition)?)));
         let mut pull = Pull {
@@ -270,22 +270,22 @@ impl Watcher {
         Box::pin(async move {
             let source = Some(node);
             if node == watching.directory.me() {
-                return Answer { source, asked, reply: watching.pulls.pull(pull).await };
+                return PullResponse { source, asked, reply: watching.pulls.pull(pull).await };
             }
             let Ok(_turn) = watching.remote.acquire().await else {
                 let stopped = Error::new(Code::ShuttingDown, "this peer is shutting down");
-                return Answer { source, asked, reply: Err(stopped) };
+                return PullResponse { source, asked, reply: Err(stopped) };
             };
             if watching.remote.available_permits() == 0 {
-                pull.wait_ms = pull.wait_ms.min(CROWDED.as_millis() as u32);
+                pull.wait_ms = pull.wait_ms.min(CONTENDED_WAIT.as_millis() as u32);
             }
             let reply = ask(&watching, node, &pull).await;
-            Answer { source, asked, reply }
+            PullResponse { source, asked, reply }
         })
     }
 
-    /// Takes in an answer.
-    fn take_in(&mut self, answer: Answer) -> Taken {
+    /// Processes a response.
+    fn process_response(&mut self, answer: PullResponse) -> Effect {
         if let Some(source) = answer.source {
             self.asking.remove(&source);
         }
@@ -294,29 +294,29 @@ impl Watcher {
                 part.busy = false;
             }
         }
-        let Some(source) = answer.source else { return Taken::Nothing };
+        let Some(source) = answer.source else { return Effect::Nothing };
         let pulled = match answer.reply {
             Ok(pulled) => pulled,
             Err(error) => {
-                tracing::debug!(%source, %error, "a watch asks another peer");
+                tracing::debug!(%source, %error, "a watch pull failed; trying another peer");
                 for partition in &answer.asked {
                     if let Some(part) = self.parts.get_mut(partition) {
                         part.tried.insert(source);
-                        part.unheard = true;
+                        part.unresponsive = true;
                     }
                 }
-                return Taken::Nothing;
+                return Effect::Nothing;
             }
         };
-        let mut taken = Taken::Nothing;
+        let mut effect = Effect::Nothing;
         for (partition, pulled) in pulled {
             let Some(part) = self.parts.get_mut(&partition) else { continue };
             match pulled {
                 Pulled::On(events, position) => {
-                    taken = taken.max(if position == part.position { Taken::Heard } else { Taken::Moved });
+                    effect = effect.max(if position == part.position { Effect::Unchanged } else { Effect::Moved });
                     part.position = position;
                     part.tried.clear();
-                    (part.compacted, part.unheard, part.again_since) = (None, false, None);
+                    (part.compacted, part.unresponsive, part.retrying_since) = (None, false, None);
                     self.events.extend(events);
                 }
                 Pulled::Compacted(floor) => {
@@ -325,11 +325,11 @@ impl Watcher {
                 }
                 Pulled::Unable => {
                     part.tried.insert(source);
-                    part.unheard = true;
+                    part.unresponsive = true;
                 }
             }
         }
-        taken
+        effect
     }
 }
 

@@ -1,31 +1,31 @@
-//! Answers: kept ones as rows, refusals when another replica leads.
+//! Encodes deduplication records, and builds the errors for commands that this replica cannot execute.
 
 use super::BoxedJob;
 use crate::error::{Code, Error, Result};
 use crate::raft::Leadership;
 use crate::types::ReplyBody;
 
-/// A kept answer: version (1), then MessagePack of `Result<ReplyBody, Error>`.
+/// A deduplication record: version (1), then MessagePack of `Result<ReplyBody, Error>`.
 const VERSION: u8 = 1;
 
 pub(super) fn encode(answer: &Result<ReplyBody>) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(64);
     out.push(VERSION);
     rmp_serde::encode::write(&mut out, answer)
-        .map_err(|error| Error::internal(format!("an answer cannot be encoded: {error}")))?;
+        .map_err(|error| Error::internal(format!("cannot encode a reply: {error}")))?;
     Ok(out)
 }
 
 pub(super) fn decode(row: &[u8]) -> Result<Result<ReplyBody>> {
     let body = row.strip_prefix(&[VERSION]).ok_or_else(|| {
-        Error::new(Code::UnknownFormat, format!("a kept answer has format version {:?}", row.first()))
+        Error::new(Code::UnknownFormat, format!("a deduplication record has format version {:?}", row.first()))
     })?;
     crate::types::msgpack::from_slice(body)
-        .map_err(|error| Error::new(Code::CorruptRow, format!("a kept answer cannot be read: {error}")))
+        .map_err(|error| Error::new(Code::CorruptRow, format!("cannot read a deduplication record: {error}")))
 }
 
-/// Why commands are not executed here, and who may.
-pub(super) fn led_elsewhere(now: &Leadership) -> Error {
+/// The error for a replica that does not lead, with the leader if known.
+pub(super) fn not_leader_error(now: &Leadership) -> Error {
     match now.leader {
         Some((_, node)) if !now.is_me => {
             Error::new(Code::NotLeader, "this peer does not lead the partition").leader(node.to_string())
@@ -34,8 +34,7 @@ pub(super) fn led_elsewhere(now: &Leadership) -> Error {
     }
 }
 
-/// Answers a command that is not executed here. Of a write that is on its way through the log nobody
-/// here can say any more whether it takes effect.
+/// Rejects a command. A write that was already proposed gets `OutcomeUnknown`, because it may still take effect.
 pub(super) fn refuse(job: BoxedJob, why: Error) {
     let error = match job.flown {
         true => Error { leader: why.leader, ..lost() },
@@ -44,9 +43,9 @@ pub(super) fn refuse(job: BoxedJob, why: Error) {
     job.reply.send(Err(error), job.request);
 }
 
-/// The answer to a write whose batch went to the log, and of which nothing was heard.
+/// The error for a proposed write whose outcome is unknown.
 pub(super) fn lost() -> Error {
-    Error::new(Code::OutcomeUnknown, "the leadership ended while the write was on its way")
+    Error::new(Code::OutcomeUnknown, "leadership was lost while the write was in flight")
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
-//! Maps that were dropped: the partition refuses to touch them, and deletes what is left of them
-//! piece by piece.
+//! Dropped maps: the partition refuses access to them and deletes their entries incrementally.
 //!
-//! A peer may not have heard of the drop, so that the local copy of the grid's facts cannot be what
-//! decides: the mark is a row of the partition, and every command after it sees it.
+//! A peer's cluster metadata may be stale, so it cannot decide. The tombstone is a row of the partition, which every
+//! later command sees.
 
 use super::super::entry::{RemovalCause, RowWrite};
 use super::super::rows;
@@ -32,8 +31,7 @@ impl Run {
         Ok(())
     }
 
-    /// Marks a map as dropped and deletes some of its entries. The answer says whether there may be
-    /// more.
+    /// Marks a map as dropped and deletes some of its entries. The reply indicates whether more may remain.
     pub(super) fn forget(&mut self, map: MapId, limit: u32) -> (Result<ReplyBody>, Vec<RowWrite>) {
         if map == MapId(0) {
             return (Err(Error::new(Code::InvalidRequest, "the grid's own map cannot be dropped")), Vec::new());

@@ -1,8 +1,8 @@
-//! What a run does about time: it deletes what has expired, at the start of a turn and when
-//! somebody looked for it, and wakes when the next entry's time comes although nobody asks.
+//! Expiry in the executor: deletes expired entries at the start of a turn and when a command encounters them, and wakes
+//! an idle partition for the next expiry.
 //!
-//! A deletion travels in a batch like any other, and each batch carries the time. So whoever was
-//! not shown an expired entry is answered only when the time that hid it is committed.
+//! Deletions go into ordinary batches, and each batch carries the time. A read from which an expired entry was hidden
+//! is answered only after that time is committed.
 
 use super::super::entry::{RemovalCause, RowWrite};
 use super::super::expiry::is_expired;
@@ -12,16 +12,15 @@ use super::turn::Turn;
 use bytes::Bytes;
 use std::time::Duration;
 
-/// Expired entries that a turn looks through, at most.
+/// The most expired entries that one turn examines.
 const DUE_ROWS: usize = 1_024;
 
-/// A run looks at the wall clock again after this time, however far the next expiry is: the
-/// clock may be set.
+/// The longest sleep before the wall clock is read again, in case it was stepped.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
 
 impl Run {
-    /// Deletes entries whose time has come, the oldest first. Rows of batches on their way are
-    /// not in the index yet, so the next time waits for those that this one touched.
+    /// Deletes expired entries, oldest first. The index does not reflect in-flight batches, so the next pass waits
+    /// until they are applied.
     pub(super) fn expire_due(&mut self, turn: &mut Turn) {
         if self.expiry_after > self.effective {
             return;
@@ -41,8 +40,8 @@ impl Run {
         }
     }
 
-    /// Deletes the expired entries that somebody looked for, and that nobody wrote meanwhile.
-    pub(super) fn bury(&mut self, turn: &mut Turn) {
+    /// Deletes the expired entries that were hidden from reads, unless they were rewritten since.
+    pub(super) fn delete_hidden_expired(&mut self, turn: &mut Turn) {
         for row in self.view.take_hidden() {
             self.expire(turn, row);
         }
@@ -62,7 +61,7 @@ impl Run {
     /// How long until an entry expires; `None` when there is nothing to wake for.
     pub(super) fn next_wake(&self) -> Option<Duration> {
         if self.expiry_after > self.effective {
-            // Verdicts are on their way; then there is more to know.
+            // Wait for the in-flight batches, which update the index.
             return None;
         }
         let now_ms = self.time.ms().max(self.clock.unix_ms());
@@ -71,7 +70,7 @@ impl Run {
     }
 }
 
-/// Sleeps; for ever when there is nothing to wake for.
+/// Sleeps for `wait`, or forever if it is `None`.
 pub(super) async fn sleep_until_due(wait: Option<Duration>) {
     match wait {
         Some(wait) if wait.is_zero() => {}

@@ -1,4 +1,4 @@
-//! Fuzz target: kept answers.
+//! Fuzz target for deduplication records.
 
 use super::answers::{decode, encode};
 use crate::error::{Code, Error};

@@ -1,9 +1,8 @@
-//! What a run does about maps with limits: it counts what is in them, refuses what does not fit,
-//! or makes room for it in the same batch. Every deletion is a row of the batch, so that followers
-//! need to know of neither limits nor use.
+//! Enforces map limits: tracks each map's size, and rejects a write that does not fit or evicts entries in the same
+//! batch. Evictions are ordinary deletions, so followers need neither limits nor access statistics.
 
 use super::super::entry::{RemovalCause, RowWrite};
-use super::super::eviction::{Share, USES, Uses};
+use super::super::eviction::{AccessStats, MAX_TRACKED_ENTRIES, Share};
 use super::super::indexes::MapSize;
 use super::super::rows;
 use super::count;
@@ -13,23 +12,23 @@ use crate::types::{Eviction, MapDescriptor, MapId, Op, Request};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Entries that one command's write pushes out at most.
+/// The most entries that one command evicts.
 const MAX_VICTIMS: usize = 4_096;
 
-/// What a run knows of a map with limits, from the first write to it on.
+/// A run's state for a map with limits, from the first access.
 pub(super) struct Limited {
     map: MapDescriptor,
     share: Share,
-    /// What is in it, with everything that was proposed: this run alone changes it.
+    /// The map's size, including all proposed writes. Only this run changes it.
     size: MapSize,
-    uses: Uses,
+    uses: AccessStats,
 }
 
-/// The maps with limits that a run has met.
+/// The maps with limits that a run has accessed.
 pub(super) type Limits = BTreeMap<MapId, Limited>;
 
 impl Run {
-    /// Begins to count a map that has limits; false for one that has none.
+    /// Starts tracking a map. Returns false if it has no limits.
     fn limited(&mut self, map: &MapDescriptor) -> bool {
         let known = || Share::of(&map.options, self.maps.partitions());
         let Some(share) = self.limits.get(&map.id).map(|limited| limited.share).or_else(known) else { return false };
@@ -37,7 +36,7 @@ impl Run {
             map: map.clone(),
             share,
             size: self.view.map_size(map.id),
-            uses: Uses::default(),
+            uses: AccessStats::default(),
         });
         true
     }
@@ -59,7 +58,7 @@ impl Run {
         }
     }
 
-    /// Notes that a command read entries of a map that evicts.
+    /// Records reads of a map with eviction.
     pub(super) fn note_reads(&mut self, limited: &[MapDescriptor], request: &Request) {
         let evicting = limited.iter().find(|map| map.options.eviction != Eviction::None);
         let Some(map) = evicting.filter(|map| self.limited(map)) else { return };
@@ -77,11 +76,11 @@ impl Run {
         }
     }
 
-    /// Finds out what has to go so that a command's writes fit into their maps; if `no_growth`, so
-    /// that those become no larger than they are.
+    /// Selects the entries to evict so that a command's writes fit into their maps. With `no_growth`, the maps must not
+    /// grow either.
     ///
     /// # Errors
-    /// `MapFull` when they do not fit, or nothing may go.
+    /// `MapFull` if the writes do not fit or nothing can be evicted.
     pub(super) fn make_room(
         &mut self,
         limited: &[MapDescriptor],
@@ -104,7 +103,7 @@ impl Run {
         no_growth: bool,
         victims: &mut Vec<Bytes>,
     ) -> Result<()> {
-        // A row that is written twice counts as it is in the end.
+        // Only the last write to a row counts.
         let last: BTreeMap<&Bytes, Option<usize>> = writes
             .iter()
             .filter(|write| rows::map_of(&write.row) == Some(map.id))
@@ -133,7 +132,7 @@ impl Run {
         Ok(())
     }
 
-    /// Draws one entry of a map that is to go.
+    /// Picks one entry of a map to evict.
     fn victim(&mut self, map: &MapDescriptor, spared: &BTreeSet<Bytes>, chosen: &[Bytes]) -> Option<Bytes> {
         let eviction = map.options.eviction;
         if eviction == Eviction::None {
@@ -144,9 +143,9 @@ impl Run {
         if let Some(row) = limited.uses.victim(eviction, now_ms, spared, &*self.random) {
             return Some(row);
         }
-        // Entries that nobody has used since this run began.
+        // Fall back to entries not accessed since this run began.
         let chosen: BTreeSet<&Bytes> = chosen.iter().collect();
-        for row in self.replica.some_rows(map.id, self.random.next_u64(), USES) {
+        for row in self.replica.some_rows(map.id, self.random.next_u64(), MAX_TRACKED_ENTRIES) {
             let is_there = self.view.row_len(&row).is_some() && !chosen.contains(&row);
             if is_there && !limited.uses.found(&row, &*self.random) {
                 break;
@@ -155,7 +154,7 @@ impl Run {
         limited.uses.victim(eviction, now_ms, spared, &*self.random)
     }
 
-    /// Deletes what makes room.
+    /// Deletes the victims.
     pub(super) fn evict(&mut self, turn: &mut super::turn::Turn, victims: Vec<Bytes>) {
         for row in victims {
             self.revision += 1;

@@ -1,10 +1,9 @@
-//! The executor: one actor per replica that, while the replica leads, drains its mailbox, runs
-//! the commands in order against state and turns everything they did into one batch per turn.
+//! The executor: one actor per replica. While the replica leads, it drains its mailbox, executes the commands in order
+//! and proposes their writes as one batch per turn.
 //!
-//! It lives in runs (DESIGN section 3). A run begins with a marker and executes nothing before
-//! that marker is applied; it ends with the first proposal that is refused, fails or has no
-//! effect, and with the leadership. Nothing leaves before apply's verdict on the very batch that
-//! it depends on; only answers of level `accepted` do.
+//! Its life is divided into runs. A run begins with a marker and executes nothing until the marker is applied. It ends
+//! when leadership is lost or a proposal is refused, fails or has no effect. A reply is sent only after the batch it
+//! depends on has taken effect, except at acknowledgement level `accepted`.
 
 mod answers;
 mod direct;
@@ -51,18 +50,18 @@ use tokio::sync::{Notify, mpsc, watch};
 /// Bounds of an executor.
 #[derive(Clone, Debug)]
 pub struct ExecutorConfig {
-    /// Commands that may wait in the mailbox; beyond it they are refused at once.
+    /// The mailbox capacity. Further commands are rejected immediately.
     pub mailbox: usize,
     /// Commands in one turn.
     pub max_turn: usize,
     /// Bytes of one batch.
     pub max_batch_bytes: usize,
-    /// Batches of writes on their way through the log; one more may delete what has expired.
+    /// The most write batches in flight; one more may delete expired entries.
     pub max_in_flight: usize,
-    /// Batches of all partitions of the node on their way at once, at most; while a batch waits
-    /// for its place among them, it gathers commands.
+    /// The most batches in flight across the node's partitions. A batch accumulates commands while it waits for a
+    /// permit.
     pub node_in_flight: usize,
-    /// How long a batch waits for its place, at most.
+    /// How long a batch waits for a permit, at most.
     pub pace_patience: Duration,
     /// How long a task's handler may run, at most.
     pub task_deadline: Duration,
@@ -99,7 +98,7 @@ impl ExecutorConfig {
     }
 }
 
-/// Counts of what an executor did, since the process began.
+/// Executor counters since the process started.
 #[derive(Debug, Default)]
 pub struct ExecutorStats {
     /// Commands answered.
@@ -114,7 +113,7 @@ pub struct ExecutorStats {
     pub fenced: AtomicU64,
     /// Tasks run.
     pub tasks: AtomicU64,
-    /// Entries deleted because their time was over.
+    /// Entries deleted because they expired.
     pub expired: AtomicU64,
     /// Entries deleted because their map was at a limit.
     pub evicted: AtomicU64,
@@ -132,27 +131,27 @@ pub struct Job {
     pub request: Request,
     /// The map that it names; `None` for a task.
     pub map: Option<MapDescriptor>,
-    /// Peers that it has passed.
+    /// The number of peers that forwarded it.
     pub hops: u32,
-    /// When nobody waits for it any more.
+    /// The request's deadline.
     pub expires: Instant,
-    /// It was in a batch that went to the log, of which no verdict came: until it is executed again,
-    /// nobody knows whether it took effect.
+    /// Whether it was proposed in a batch whose outcome is unknown. Only executing it again reveals whether it took
+    /// effect.
     pub flown: bool,
-    /// Where the answer goes.
+    /// Where to send the reply.
     pub reply: ReplyTo,
 }
 
 /// A job has several hundred bytes and passes through up to eight queues, so the queues hold pointers.
 type BoxedJob = Box<Job>;
 
-/// What an executor needs from around it.
+/// An executor's dependencies.
 pub struct ExecutorParts {
     /// The replica's group.
     pub group: Arc<Group>,
     /// Proves its leadership for reads.
     pub confirmer: Arc<Confirmer>,
-    /// Spreads the node's proposals.
+    /// Limits the node's in-flight proposals.
     pub pacer: Arc<Pacer>,
     /// The replica's state.
     pub replica: Arc<ReplicaState>,
@@ -160,19 +159,19 @@ pub struct ExecutorParts {
     pub maps: Arc<dyn MapDirectory>,
     /// Runs user code.
     pub tasks: Arc<dyn TaskRunner>,
-    /// Tasks that somebody has cancelled.
+    /// Cancelled tasks.
     pub cancelled: Arc<Cancelled>,
     /// The wall clock.
     pub clock: Arc<dyn WallClock>,
-    /// Draws run ids.
+    /// Generates run ids.
     pub random: Arc<dyn Random>,
-    /// The own node.
+    /// This node's id.
     pub node: NodeId,
     /// Bounds.
     pub config: ExecutorConfig,
     /// Counts.
     pub stats: Arc<ExecutorStats>,
-    /// What the partition is asked for.
+    /// The partition's load statistics.
     pub heat: Arc<Heat>,
 }
 
@@ -215,7 +214,7 @@ impl Executor {
         port.direct.get(map, request, || port.has_ended())
     }
 
-    /// Hands a command over.
+    /// Submits a command.
     ///
     /// # Errors
     /// `Overloaded` when the mailbox is full, `ShuttingDown`.
@@ -226,7 +225,7 @@ impl Executor {
         })
     }
 
-    /// As [`Executor::submit`]; a command that cannot be taken is answered with why.
+    /// Like [`Executor::submit`], but sends the error as the command's reply.
     pub fn submit_or_refuse(&self, job: Job) {
         let (job, error) = match self.mailbox.try_send(Box::new(job)) {
             Ok(()) => return,
@@ -236,7 +235,7 @@ impl Executor {
         job.reply.send(Err(error), job.request);
     }
 
-    /// What the partition was asked for lately.
+    /// The partition's recent load.
     pub fn heat(&self) -> HeatReading {
         self.heat.read(Instant::now())
     }
@@ -246,18 +245,18 @@ impl Executor {
         Error::new(Code::Overloaded, "the partition's mailbox is full")
     }
 
-    /// Whether a run is under way, and every change.
+    /// Subscribes to whether a run is active.
     pub fn leads(&self) -> watch::Receiver<bool> {
         self.leads.clone()
     }
 
-    /// Whether its replica leads and no run can begin, because the state cannot be read: another
-    /// replica is to lead.
+    /// Whether this replica leads but cannot start a run because its state is unreadable. Leadership should then be
+    /// transferred.
     pub fn is_unreadable(&self) -> bool {
         *self.unreadable.borrow()
     }
 
-    /// Ends it; commands that wait are refused, so that they are tried elsewhere.
+    /// Stops the executor. Queued commands are rejected so that they are retried elsewhere.
     pub fn stop(&self) {
         self.task.abort();
     }
@@ -276,9 +275,9 @@ struct Actor {
     /// The port of the latest run.
     ports: watch::Sender<Option<RunPort>>,
     began: Arc<Notify>,
-    /// The run under way.
+    /// The current run.
     run: Option<Run>,
-    /// Commands of an ended run that are to be executed again, before any new one.
+    /// Commands of an ended run, to be executed again before any new one.
     backlog: VecDeque<BoxedJob>,
 }
 
@@ -308,24 +307,24 @@ impl Actor {
         }
     }
 
-    /// What the run left unanswered comes before what is new.
+    /// Ends the run and queues its unanswered commands ahead of newer ones.
     fn end_run(&mut self) {
         let Some(run) = self.run.take() else { return };
         let later = std::mem::replace(&mut self.backlog, run.into_backlog().into());
         self.backlog.extend(later);
     }
 
-    /// Answers commands while another replica leads; false when nobody can send any more.
+    /// Rejects commands while this replica does not lead. Returns false once the channels are closed.
     async fn refuse_until_change(&mut self, now: &Leadership, leadership: &mut watch::Receiver<Leadership>) -> bool {
         for job in std::mem::take(&mut self.backlog) {
-            answers::refuse(job, answers::led_elsewhere(now));
+            answers::refuse(job, answers::not_leader_error(now));
         }
         tokio::select! {
             biased;
             changed = leadership.changed() => changed.is_ok(),
             job = self.jobs.recv() => match job {
                 Some(job) => {
-                    answers::refuse(job, answers::led_elsewhere(now));
+                    answers::refuse(job, answers::not_leader_error(now));
                     true
                 }
                 None => false,
@@ -333,7 +332,7 @@ impl Actor {
         }
     }
 
-    /// Proposes a marker and waits until it is applied; `None` when it was not to be.
+    /// Proposes a marker and waits until it is applied; `None` if the run cannot begin.
     async fn begin_run(&mut self, term: u64, leadership: &mut watch::Receiver<Leadership>) -> Option<Run> {
         let run = RunId(self.parts.random.next_u64());
         let marker = PartitionEntry::Marker(Marker { term, run }).encode();
@@ -351,8 +350,7 @@ impl Actor {
                 verdict = &mut verdict => match verdict {
                     Verdict::Applied(outcome) if outcome.took_effect => break,
                     _ => {
-                        // Refused although it leads: its write lease has run out (TECH 2a). A
-                        // round renews it.
+                        // The leader's write lease has expired. A confirmation round renews it.
                         count(&self.parts.stats.fenced);
                         let renewed = self.parts.group.confirm_leadership();
                         let renewed = matches!(clock::timeout(Duration::from_millis(500), renewed).await, Ok(Ok(_)));
@@ -375,9 +373,10 @@ impl Actor {
                 Some(run)
             }
             Err(error) => {
-                tracing::error!(%error, "a run cannot begin: its state cannot be read; another replica is to lead");
+                tracing::error!(%error, "cannot start a run: the replica's state is unreadable; another replica must lead");
                 self.broken.send_replace(true);
-                // Not with the damage's own code: of a write that came before it is no verdict.
+                // Do not pass on the corruption's code: clients would take it as the final outcome of an earlier
+                // attempt.
                 let why = Error::new(Code::NotReady, format!("this replica's state cannot be read: {}", error.brief()));
                 let waiting = std::iter::from_fn(|| self.jobs.try_recv().ok());
                 for job in std::mem::take(&mut self.backlog).into_iter().chain(waiting) {
@@ -390,7 +389,7 @@ impl Actor {
     }
 }
 
-/// However it ends: whoever waits is told to ask elsewhere.
+/// However the actor ends, pending commands get an error that allows a retry elsewhere.
 impl Drop for Actor {
     fn drop(&mut self) {
         self.end_run();

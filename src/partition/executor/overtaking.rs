@@ -1,22 +1,21 @@
-//! Reads that go ahead of writes. A write may have to wait before it is executed: for company, for a place among the
-//! node's batches, and behind them for a disk that stands still. Whoever reads another key need not wait with it.
+//! Read bypass: lets reads go ahead of queued writes, which can wait for batching, for a permit or for a stalled disk.
 //!
-//! In: the commands that wait. Out: the reads of single keys that no command before them may write. To overtake a
-//! write that is not answered yet is no change of order that anybody could see; those to its own key stay behind
-//! it all the same, since a client that sends both at once expects to read what it wrote.
+//! A single-key read bypasses the queue if no earlier command can write its key. Reordering it with an unacknowledged
+//! write is not observable. Reads of a queued write's key still wait, because a client that pipelines both expects to
+//! read its own write.
 
 use super::BoxedJob;
 use crate::types::Op;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// So many commands are looked at, from the oldest on: a longer line moves by itself, in large batches.
-const LOOKED_AT: usize = 64;
+/// How many of the oldest commands are examined. A longer queue drains quickly in large batches.
+const MAX_EXAMINED: usize = 64;
 
-/// Takes out of the line what may be executed now.
-pub(super) fn take(line: &mut VecDeque<BoxedJob>) -> VecDeque<BoxedJob> {
+/// Removes and returns the reads that can bypass the queue.
+pub(super) fn take(queue: &mut VecDeque<BoxedJob>) -> VecDeque<BoxedJob> {
     let (mut ahead, mut written): (Vec<usize>, Vec<&Bytes>) = (Vec::new(), Vec::new());
-    for (at, job) in line.iter().enumerate().take(LOOKED_AT) {
+    for (at, job) in queue.iter().enumerate().take(MAX_EXAMINED) {
         match &job.request.op {
             Op::Get { key, .. } if !written.contains(&key) => ahead.push(at),
             op if op.is_read() => {}
@@ -27,7 +26,7 @@ pub(super) fn take(line: &mut VecDeque<BoxedJob>) -> VecDeque<BoxedJob> {
             _ => break,
         }
     }
-    let mut taken: VecDeque<BoxedJob> = ahead.into_iter().rev().filter_map(|at| line.remove(at)).collect();
+    let mut taken: VecDeque<BoxedJob> = ahead.into_iter().rev().filter_map(|at| queue.remove(at)).collect();
     taken.make_contiguous().reverse();
     taken
 }
@@ -48,7 +47,7 @@ mod tests {
     }
 
     /// `g` reads a key, `i` adds to it, `s` asks for the size, `b` is of unknown effect; the digit is the key.
-    fn line(text: &str) -> VecDeque<BoxedJob> {
+    fn queue(text: &str) -> VecDeque<BoxedJob> {
         let op = |word: &str| {
             let (map, key) = ("m".to_owned(), Bytes::from(word[1..].to_owned()));
             match &word[..1] {
@@ -61,7 +60,7 @@ mod tests {
         text.split_whitespace().map(|word| job(op(word))).collect()
     }
 
-    fn text(line: &VecDeque<BoxedJob>) -> String {
+    fn text(queue: &VecDeque<BoxedJob>) -> String {
         let word = |job: &BoxedJob| {
             let key =
                 job.request.op.routing_key().map_or(String::new(), |key| String::from_utf8_lossy(key).into_owned());
@@ -73,7 +72,7 @@ mod tests {
             };
             format!("{kind}{key}")
         };
-        line.iter().map(word).collect::<Vec<_>>().join(" ")
+        queue.iter().map(word).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -85,9 +84,9 @@ mod tests {
             ("g1 s i1 g2", "g1 g2", "s i1"),
             ("i1 g2 b3 g4", "g2", "i1 b3 g4"),
         ] {
-            let mut line = line(before);
-            let taken = take(&mut line);
-            assert_eq!((text(&taken).as_str(), text(&line).as_str()), (ahead, left), "{before}");
+            let mut queue = queue(before);
+            let taken = take(&mut queue);
+            assert_eq!((text(&taken).as_str(), text(&queue).as_str()), (ahead, left), "{before}");
         }
     }
 }

@@ -1,6 +1,5 @@
-//! Before a turn: the values that its commands will read are brought into RAM on a thread that may
-//! wait, so that the executor's own thread need not. What is not foreseen here is loaded when it
-//! is read: right in any case, only slower.
+//! Loads the cold values that a turn will read on a blocking thread, so that the executor's thread does not block. A
+//! value missed here is loaded when it is read, which is correct but slower.
 
 use super::super::cold::Pinned;
 use super::super::{operations, rows};
@@ -12,8 +11,8 @@ use futures::StreamExt;
 use std::collections::VecDeque;
 
 impl Run {
-    /// Loads what the commands of a turn will read. Gives the pins that keep it in RAM, and the
-    /// commands at the end for which one load has no room.
+    /// Loads the values that a turn's commands will read. Returns their pins, and the trailing commands that exceed the
+    /// load budget.
     pub(super) async fn prefetch(
         &mut self,
         jobs: &mut VecDeque<BoxedJob>,
@@ -43,15 +42,15 @@ impl Run {
             return Err(Ended::ProposalFailed);
         }
         let pinned = loaded.unwrap_or_else(|error| {
-            // The command that reads the row meets the error again, and answers with it.
-            tracing::error!(%error, "a value that is not in RAM cannot be read");
+            // The command that reads the row hits the error again and returns it.
+            tracing::error!(%error, "cannot load a cold value");
             None
         });
         Ok((pinned, later))
     }
 
-    /// The cold rows that the first so many commands read, as many as one load may have; the first
-    /// command's in any case.
+    /// Returns the cold rows of as many leading commands as fit in one load, at least one, and the number of those
+    /// commands.
     fn cold_rows(&self, jobs: &VecDeque<BoxedJob>) -> (Vec<Bytes>, usize) {
         let (mut cold, mut bytes) = (Vec::new(), 0);
         for (number, job) in jobs.iter().enumerate() {

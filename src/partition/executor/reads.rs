@@ -1,5 +1,5 @@
-//! Linearizable reads that no batch proves: they wait for a round that was begun after they came
-//! (one for all that wait) and for the verdict on everything that they saw (models A-3).
+//! Linearizable reads that are not confirmed by a batch. Each waits for a shared leadership confirmation round that
+//! began after it arrived, and for every batch it saw to take effect.
 
 use super::run::Waiting;
 use crate::clock::Instant;
@@ -15,11 +15,11 @@ struct Read {
 /// The reads of a run.
 #[derive(Default)]
 pub(super) struct Reads {
-    /// Came after the present round began.
+    /// Arrived after the current round began.
     next: Vec<Read>,
-    /// Covered by the present round.
+    /// Covered by the current round.
     asked: Vec<Read>,
-    /// Confirmed; what they saw is still on its way.
+    /// Confirmed, but a batch they saw is still in flight.
     confirmed: Vec<Read>,
     round: Option<BoxFuture<'static, Result<u64>>>,
 }
@@ -34,12 +34,12 @@ impl Reads {
         self.next.len() + self.asked.len() + self.confirmed.len()
     }
 
-    /// Whether a round should begin: reads wait and none is under way.
+    /// Whether reads are waiting and no round is running.
     pub(super) fn wants_round(&self) -> bool {
         self.round.is_none() && !self.next.is_empty()
     }
 
-    /// Begins a round for all that wait.
+    /// Begins a round for all waiting reads.
     pub(super) fn begin_round(&mut self, round: BoxFuture<'static, Result<u64>>) {
         self.asked.append(&mut self.next);
         self.round = Some(round);
@@ -49,7 +49,7 @@ impl Reads {
         self.round.is_some()
     }
 
-    /// Waits for the present round; for ever if there is none.
+    /// Waits for the current round; forever if there is none.
     pub(super) async fn round(&mut self) -> Result<u64> {
         match &mut self.round {
             Some(round) => {
@@ -61,18 +61,17 @@ impl Reads {
         }
     }
 
-    /// The round confirmed leadership: gives the reads that may be answered.
+    /// Records that the round confirmed leadership, and returns the reads that can be answered.
     pub(super) fn confirm(&mut self, effective: u64) -> Vec<Waiting> {
-        // What they saw may be on its way for long; nobody has to wait for it.
+        // The batches they saw can stay in flight for long, so drop abandoned reads.
         let now = Instant::now();
         self.confirmed.retain(|read| !read.waiting.abandoned(now));
         self.confirmed.append(&mut self.asked);
         self.release(effective)
     }
 
-    /// The round failed: its reads wait for another. Those that nobody waits for go: without a
-    /// majority round after round may fail.
-    pub(super) fn ask_again(&mut self) {
+    /// Requeues a failed round's reads. Drops abandoned ones, because without a quorum rounds can fail indefinitely.
+    pub(super) fn requeue(&mut self) {
         let now = Instant::now();
         for queue in [&mut self.next, &mut self.asked, &mut self.confirmed] {
             queue.retain(|read| !read.waiting.abandoned(now));
@@ -82,14 +81,14 @@ impl Reads {
         self.next.extend(later);
     }
 
-    /// Batches up to `effective` took effect: gives the reads that may be answered.
+    /// Returns the reads that can be answered now that batches up to `effective` have taken effect.
     pub(super) fn release(&mut self, effective: u64) -> Vec<Waiting> {
         let mut ready = Vec::with_capacity(self.confirmed.len());
         ready.extend(self.confirmed.extract_if(.., |read| read.saw <= effective).map(|read| read.waiting));
         ready
     }
 
-    /// All reads, in the order in which they came.
+    /// All reads, in arrival order.
     pub(super) fn into_waiting(self) -> impl Iterator<Item = Waiting> {
         self.confirmed.into_iter().chain(self.asked).chain(self.next).map(|read| read.waiting)
     }

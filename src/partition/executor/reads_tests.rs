@@ -1,8 +1,9 @@
-//! What reads wait for, and what they do not.
+//! Tests of what reads wait for.
 
 use super::*;
 
-/// For a while nobody else can lead, and what is read is right; then it must ask, and nobody answers.
+/// During the lease no other replica can lead, so reads are correct. Afterwards they need a quorum, which is
+/// unreachable.
 #[tokio::test]
 async fn a_leader_that_is_cut_off_answers_reads_for_less_than_its_lease() {
     let three = Three::start(ExecutorConfig::default()).await;
@@ -12,7 +13,7 @@ async fn a_leader_that_is_cut_off_answers_reads_for_less_than_its_lease() {
         matches!(timeout(lease / 10, read).await, Ok(Ok(Ok(_))))
     };
     let mut number = 0;
-    // A machine that holds this test up for as long as the lease makes it try again.
+    // Retry if the machine stalls this test for the length of the lease.
     let cut_off = loop {
         number += 1;
         answer(three.ask(put(number), later()).expect("taken")).await.expect("written");
@@ -32,16 +33,16 @@ async fn a_leader_that_is_cut_off_answers_reads_for_less_than_its_lease() {
     }
 }
 
-/// However long the disks take for the others.
+/// This holds however long other writes take on disk.
 #[tokio::test]
 async fn a_read_waits_for_writes_to_its_own_key_alone() {
     let three = Three::start(ExecutorConfig::default()).await;
     let lease = three.group(1).lease();
     answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
-    // As above: a machine that takes too long makes it try again.
+    // Retry if the machine is too slow.
     for number in 2.. {
         three.cut(1, true);
-        let _flown = three.fly(number, later()).await;
+        let _in_flight = three.propose_write(number, later()).await;
         let mut own = three.ask(get_of(number), later()).expect("taken");
         let other = three.ask(get_of(1), later()).expect("taken");
         let read = timeout(lease / 10, other).await;
@@ -56,10 +57,10 @@ async fn a_read_waits_for_writes_to_its_own_key_alone() {
     }
 }
 
-/// Places are taken for as long as the disks stand still.
+/// Permits stay taken while the disks are stalled.
 #[tokio::test]
-async fn a_read_does_not_wait_with_a_write_to_another_key_for_its_place() {
-    let three = Three::start(ExecutorConfig { pace_patience: PATIENCE * 2, ..ExecutorConfig::default() }).await;
+async fn a_read_bypasses_a_write_to_another_key_that_waits_for_a_permit() {
+    let three = Three::start(ExecutorConfig { pace_patience: TIMEOUT * 2, ..ExecutorConfig::default() }).await;
     answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
     let places: Vec<_> = std::iter::from_fn(|| three.pacer.try_acquire()).collect();
     let mut write = three.ask(put(2), later()).expect("taken");
@@ -67,25 +68,25 @@ async fn a_read_does_not_wait_with_a_write_to_another_key_for_its_place() {
     let other = answer(three.ask(get_of(1), later()).expect("taken")).await.expect("read");
     assert!(matches!(other.body, ReplyBody::Entry(Some(_))), "{other:?}");
     let empty = Err(oneshot::error::TryRecvError::Empty);
-    assert_eq!((write.try_recv(), own.try_recv()), (empty.clone(), empty), "the write has no place");
+    assert_eq!((write.try_recv(), own.try_recv()), (empty.clone(), empty), "the write has no permit");
     drop(places);
     answer(write).await.expect("written");
     let own = answer(own).await.expect("read");
-    assert!(matches!(own.body, ReplyBody::Entry(Some(_))), "what was asked for after the write shows it: {own:?}");
+    assert!(matches!(own.body, ReplyBody::Entry(Some(_))), "a read sent after the write sees it: {own:?}");
 }
 
-/// Both are in the mailbox before the executor looks, and so in one turn.
+/// Both commands are queued before the executor runs, so they share a turn.
 #[tokio::test]
 async fn a_read_does_not_wait_for_the_batch_of_its_turn_unless_it_has_seen_it() {
     let three = Three::start(ExecutorConfig::default()).await;
     answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
-    // Without a lease it does wait: a machine that holds this test up for so long makes it try again.
+    // Without a lease the read does wait, so retry if the machine stalls this test that long.
     for number in 2..10 {
         let disks = three.wire.disks.lock().await;
         let [_write, mut own, other] =
             [put(number), get_of(number), get_of(1)].map(|asked| three.ask(asked, later()).expect("taken"));
         let read = timeout(three.group(1).lease(), other).await;
-        assert_eq!(own.try_recv(), Err(oneshot::error::TryRecvError::Empty), "it has seen what may never be");
+        assert_eq!(own.try_recv(), Err(oneshot::error::TryRecvError::Empty), "it has seen an uncommitted write");
         drop(disks);
         assert!(matches!(answer(own).await.expect("read").body, ReplyBody::Entry(Some(_))));
         if let Ok(Ok(Ok(Reply { body: ReplyBody::Entry(Some(_)), .. }))) = read {
@@ -96,11 +97,11 @@ async fn a_read_does_not_wait_for_the_batch_of_its_turn_unless_it_has_seen_it() 
 }
 
 #[tokio::test]
-async fn reads_go_on_while_no_more_batches_may_be_on_their_way() {
+async fn reads_continue_at_the_in_flight_limit() {
     let three = Three::start(ExecutorConfig { max_in_flight: 1, ..ExecutorConfig::default() }).await;
     answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
     let disks = three.wire.disks.lock().await;
-    let _flown = three.fly(2, later()).await;
+    let _in_flight = three.propose_write(2, later()).await;
     let [_write, mut flying, mut waiting, other] =
         [put(3), get_of(2), get_of(3), get_of(1)].map(|asked| three.ask(asked, later()).expect("taken"));
     assert!(matches!(answer(other).await.expect("read").body, ReplyBody::Entry(Some(_))));
@@ -117,7 +118,7 @@ async fn the_mailbox_bounds_reads_that_wait_for_the_log() {
     let config = ExecutorConfig { mailbox: 8, max_turn: 4, max_in_flight: 1, ..ExecutorConfig::default() };
     let three = Three::start(config).await;
     let _disks = three.wire.disks.lock().await;
-    let mut waiting = vec![three.fly(1, later()).await];
+    let mut waiting = vec![three.propose_write(1, later()).await];
     while let Ok(read) = three.ask(get_of(1), later()) {
         waiting.push(read);
         assert!(waiting.len() < 32, "they are all taken, though none is answered");
@@ -125,9 +126,9 @@ async fn the_mailbox_bounds_reads_that_wait_for_the_log() {
     }
 }
 
-/// That write may have been answered as accepted already.
+/// That write may already have been acknowledged at level `accepted`.
 #[tokio::test]
-async fn a_barrier_names_the_revision_of_a_write_that_was_on_its_way() {
+async fn a_barrier_returns_the_revision_of_an_in_flight_write() {
     let three = Three::start(ExecutorConfig::default()).await;
     let barrier = request(Op::Barrier { slot: crate::types::Slot(0) }, None);
     let [write, barrier] = [put(1), barrier].map(|asked| three.ask(asked, later()).expect("taken"));

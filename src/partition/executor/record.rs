@@ -1,5 +1,5 @@
-//! What a command leaves behind: its rows, its kept answer, and who waits for it. In: outcomes of
-//! commands, in order. Out: the turn that they make up. It refuses what no memory is left for.
+//! Adds each command's outcome to the turn: its rows, its deduplication record and its pending reply. Rejects writes
+//! when memory is exhausted.
 
 use super::super::entry::{self, RowWrite};
 use super::super::{lots, rows};
@@ -12,25 +12,25 @@ use crate::error::{Code, Error, Result};
 use crate::types::{GroupId, MapDescriptor, ReplyBody, Slot};
 use bytes::Bytes;
 
-/// What came of a command's writes.
+/// The result of recording a command's writes.
 pub(super) struct Recorded {
-    /// They are in the turn, or there were none and the answer is no refusal.
-    pub(super) took: bool,
-    /// Slots of entries that had to give way to them.
+    /// The writes are in the turn, or there were none and the command succeeded.
+    pub(super) accepted: bool,
+    /// The slots of the entries evicted for them.
     pub(super) evicted: Vec<Slot>,
 }
 
 impl Run {
-    /// Answers a command that was executed before, as soon as that is applied.
+    /// Replies to a duplicate command as soon as the original's batch is applied.
     pub(super) fn repeat_answer(&mut self, turn: &mut Turn, job: BoxedJob, row: &Bytes, number: u64) {
-        let kept = self.view.get(row).map(|kept| match rows::parse_lot_row(row) {
-            Some(_) => kept.and_then(|lot| lots::find(&lot, number)),
+        let kept = self.view.get(row).map(|kept| match rows::parse_packed_reply_row(row) {
+            Some(_) => kept.and_then(|packed| lots::find(&packed, number)),
             None => kept,
         });
-        let kept = kept.and_then(|kept| kept.ok_or_else(|| Error::internal("a kept answer has no row")));
-        // It was executed; that its answer cannot be read does not undo it.
+        let kept = kept.and_then(|kept| kept.ok_or_else(|| Error::internal("a deduplication record has no row")));
+        // The command was executed even though its reply is unreadable.
         let unreadable = |error: Error| {
-            let what = format!("the answer that was kept cannot be read: {}", error.brief());
+            let what = format!("cannot read the stored reply: {}", error.brief());
             Error::new(Code::OutcomeUnknown, what)
         };
         let body = kept.and_then(|row| answers::decode(&row)).map_err(unreadable).and_then(|answer| answer);
@@ -38,9 +38,9 @@ impl Run {
         match self.view.pending_number(row) {
             None => self.answer(waiting),
             Some(number) if number == self.next => turn.waiting.push(waiting),
-            Some(number) => match self.flights.iter_mut().find(|flight| flight.number == number) {
+            Some(number) => match self.in_flight_batches.iter_mut().find(|flight| flight.number == number) {
                 Some(flight) => {
-                    // Retries with short deadlines may ask for one batch again and again.
+                    // Retries with short deadlines can pile up on one batch.
                     if flight.waiting.len() >= 2 * self.config.max_turn {
                         let now = Instant::now();
                         flight.waiting.retain(|waiting| !waiting.abandoned(now));
@@ -52,12 +52,11 @@ impl Run {
         }
     }
 
-    /// Refuses what would let the state grow when no memory is left; deletions go on, and so does
-    /// what makes room for itself.
+    /// Rejects writes that only grow the state when memory is exhausted. Writes that also delete are allowed.
     fn check_memory(&self, writes: &[RowWrite]) -> Result<()> {
         let memory = self.replica.memory();
         let only_grows = !writes.is_empty() && writes.iter().all(|write| write.value().is_some());
-        // The grid's own facts are few, and everything hangs on them.
+        // Cluster metadata is small, and everything depends on it.
         if !only_grows || !memory.is_exhausted() || self.group.id() == GroupId::META {
             return Ok(());
         }
@@ -71,14 +70,14 @@ impl Run {
     pub(super) fn victims_for(&mut self, limited: &[MapDescriptor], writes: &[RowWrite]) -> Result<Vec<Bytes>> {
         match self.check_memory(writes) {
             Ok(()) => self.make_room(limited, writes, false),
-            // No memory is left: a map that evicts may exchange entries, and not grow.
+            // Memory is exhausted: a map with eviction may replace entries but not grow.
             Err(_) if all_evict(limited, writes) => self.make_room(limited, writes, true),
             Err(error) => Err(error),
         }
     }
 
-    /// Notes what a command did: its rows, and its answer for retries. What wrote nothing and
-    /// carries no session is a read. `limited` are the maps with limits that it writes to.
+    /// Records a command's rows and its reply for retries. A command with no writes and no session counts as a read.
+    /// `limited` lists the maps with limits that it writes to.
     pub(super) fn record(
         &mut self,
         turn: &mut Turn,
@@ -92,8 +91,7 @@ impl Run {
             writes.clear();
             Vec::new()
         });
-        // A refusal that may be repaired elsewhere or later is not the command's answer: a retry
-        // is to run it.
+        // Do not store a transient error for deduplication: a retry must execute the command.
         let repairable = |error: &Error| error.code.may_pass();
         let is_answer = !body.as_ref().is_err_and(repairable);
         let stamp = job.request.stamp.clone().filter(|_| is_answer && !job.request.op.is_read());
@@ -104,13 +102,15 @@ impl Run {
             writes.clear();
         }
         let is_read = stamp.is_none() && writes.is_empty();
-        let recorded =
-            Recorded { took: body.is_ok(), evicted: victims.iter().filter_map(|row| rows::slot_of_row(row)).collect() };
+        let recorded = Recorded {
+            accepted: body.is_ok(),
+            evicted: victims.iter().filter_map(|row| rows::slot_of_row(row)).collect(),
+        };
         for write in writes {
             self.put(turn, write);
         }
         self.evict(turn, victims);
-        self.bury(turn);
+        self.delete_hidden_expired(turn);
         if is_read {
             turn.reads.push(Waiting { job, body });
             return recorded;

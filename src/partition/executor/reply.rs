@@ -1,44 +1,43 @@
-//! Where an executor's answers go: to one caller that waits for this answer, or to a stream that
-//! has many requests under way and takes their answers from one channel. A stream's answer costs
-//! no allocation, no timer and no waking of its own. Every request is answered exactly once: who
-//! drops a stream's without an answer has answered that it was dropped.
+//! Reply routing: to a single waiting caller, or to a stream that has many requests in flight and receives their
+//! replies on one channel. A stream reply needs no allocation, timer or wake-up of its own. Every request gets exactly
+//! one reply: dropping a stream's handle sends `Dropped`.
 
 use crate::error::Result;
 use crate::types::{Reply, Request};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
-/// A stream's request, answered.
+/// The response to a stream's request.
 #[derive(Debug)]
 pub struct Answered {
-    /// As the stream numbered it.
+    /// The request's number in the stream.
     pub ticket: u64,
-    /// What came of it.
+    /// The outcome.
     pub answer: Answer,
 }
 
-/// What came of a stream's request.
+/// The outcome of a stream's request.
 #[derive(Debug)]
 pub enum Answer {
     /// The reply.
     Done(Reply),
-    /// It failed here; the request comes back, so that it can be tried elsewhere.
+    /// It failed here. The request is returned so that it can be retried elsewhere.
     Failed(crate::error::Error, Box<Request>),
     /// It was dropped: a write may have taken effect.
     Dropped,
 }
 
-/// The place of one request among a stream's answers.
+/// The reply handle of one request in a stream.
 #[derive(Debug)]
 pub struct StreamReply {
     ticket: u64,
-    /// Bounded by the requests that the stream lets run; `None` once it is answered.
+    /// Bounded by the stream's in-flight limit; `None` once answered.
     sender: Option<mpsc::UnboundedSender<Answered>>,
     token: Option<Arc<()>>,
 }
 
 impl StreamReply {
-    /// The answer to the request of this number goes there.
+    /// A handle that sends the reply for `ticket` to `sender`.
     pub fn new(ticket: u64, sender: mpsc::UnboundedSender<Answered>) -> Self {
         StreamReply { ticket, sender: Some(sender), token: None }
     }
@@ -48,14 +47,14 @@ impl StreamReply {
         self.token = Some(token.clone());
     }
 
-    /// The request was not taken: nothing is sent.
+    /// Discards the handle without a reply, because the request was not accepted.
     pub fn withdraw(mut self) {
         self.sender = None;
     }
 
     fn answer(&mut self, answer: Answer) {
         if let Some(sender) = self.sender.take() {
-            // The stream may have ended; then there is nobody to tell.
+            // The stream may have ended.
             let _ = sender.send(Answered { ticket: self.ticket, answer });
         }
     }
@@ -67,17 +66,17 @@ impl Drop for StreamReply {
     }
 }
 
-/// Where an answer goes.
+/// The destination of a reply.
 #[derive(Debug)]
 pub enum ReplyTo {
-    /// To one who waits.
+    /// To a single waiting caller.
     Caller(oneshot::Sender<Result<Reply>>),
     /// To a stream.
     Stream(StreamReply),
 }
 
 impl ReplyTo {
-    /// Answers a request. Nobody may be waiting any more; then there is nobody to tell.
+    /// Sends the reply, which is discarded if the receiver is gone.
     pub fn send(self, outcome: Result<Reply>, request: Request) {
         match self {
             ReplyTo::Caller(sender) => drop(sender.send(outcome)),
@@ -88,7 +87,7 @@ impl ReplyTo {
         }
     }
 
-    /// Whether nobody waits any more.
+    /// Whether the receiver is gone.
     pub fn is_closed(&self) -> bool {
         match self {
             ReplyTo::Caller(sender) => sender.is_closed(),

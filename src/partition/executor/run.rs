@@ -27,58 +27,58 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// A command that has been executed and whose answer may not leave yet.
+/// An executed command whose reply cannot be sent yet.
 pub(super) struct Waiting {
     pub(super) job: BoxedJob,
     pub(super) body: Result<ReplyBody>,
 }
 
 impl Waiting {
-    /// Whether nobody waits for it any more. A stream may live on when its request's time is over.
+    /// Whether the caller is gone or the deadline has passed. A stream can outlive its request's deadline.
     pub(super) fn abandoned(&self, now: Instant) -> bool {
         self.job.reply.is_closed() || self.job.expires <= now
     }
 }
 
-/// A batch on its way through the log.
-pub(super) struct Flight {
+/// A batch that is proposed but not applied yet.
+pub(super) struct InFlightBatch {
     pub(super) number: u64,
     pub(super) rows: Vec<Bytes>,
     pub(super) waiting: Vec<Waiting>,
-    /// How many of these write.
+    /// How many of the waiting commands are writes.
     writes: usize,
     pub(super) place: Option<Permit>,
     /// The pipeline whose commit it is.
     pub(super) committer: Option<Waiter>,
 }
 
-impl Flight {
+impl InFlightBatch {
     pub(super) fn new(number: u64, rows: Vec<Bytes>, waiting: Vec<Waiting>, place: Option<Permit>) -> Self {
         let writes = waiting.iter().filter(|waiting| !waiting.job.request.op.is_read()).count();
-        Flight { number, rows, waiting, writes, place, committer: None }
+        InFlightBatch { number, rows, waiting, writes, place, committer: None }
     }
 }
 
 /// Why a run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// The leadership has gone or changed its term.
+    /// Leadership was lost or the term changed.
     LeadershipLost,
     /// A proposal was refused, failed or had no effect.
     ProposalFailed,
-    /// Nobody can send commands any more.
+    /// The mailbox is closed.
     Closed,
 }
 
-/// A run under way.
+/// An active run.
 pub(super) struct Run {
     pub(super) group: Arc<Group>,
     pub(super) confirmer: Arc<Confirmer>,
     pacer: Arc<Pacer>,
     _led: LeaderGuard,
-    /// For the next batch.
+    /// The permit for the next batch.
     pub(super) place: Option<Permit>,
-    placing: Option<BoxFuture<'static, Permit>>,
+    pending_permit: Option<BoxFuture<'static, Permit>>,
     pub(super) replica: Arc<ReplicaState>,
     pub(super) tasks: Arc<dyn TaskRunner>,
     pub(super) cancelled: Arc<Cancelled>,
@@ -94,7 +94,7 @@ pub(super) struct Run {
     pub(super) next: u64,
     /// Number of the last batch that took effect.
     pub(super) effective: u64,
-    /// What is due is looked for again only when the batch of this number has taken effect.
+    /// The next expiry pass waits until this batch has taken effect.
     pub(super) expiry_after: u64,
     pub(super) limits: Limits,
     pub(super) random: Arc<dyn Random>,
@@ -105,13 +105,13 @@ pub(super) struct Run {
     /// Maps that were dropped.
     pub(super) dropped: BTreeSet<MapId>,
     pub(super) time: HybridTime,
-    pub(super) flights: VecDeque<Flight>,
+    pub(super) in_flight_batches: VecDeque<InFlightBatch>,
     pub(super) verdicts: FuturesOrdered<BoxFuture<'static, Verdict>>,
-    /// Reads have made a batch beyond those that may be on their way, and writes have had no turn since.
-    overdrawn: bool,
+    /// Reads have produced a batch beyond the in-flight limit, and writes have had no turn since.
+    over_in_flight_limit: bool,
     pub(super) reads: Reads,
     pub(super) direct: Arc<DirectReader>,
-    /// Commands of a turn that was given up; executed first in the next run.
+    /// Commands of an aborted turn; the next run executes them first.
     pub(super) unexecuted: VecDeque<BoxedJob>,
     /// What pipelines send through the run's port.
     pub(super) commits: mpsc::UnboundedReceiver<(Commit, Waiter)>,
@@ -141,7 +141,7 @@ impl Run {
             pacer: parts.pacer.clone(),
             _led: parts.pacer.led(),
             place: None,
-            placing: None,
+            pending_permit: None,
             tasks: parts.tasks.clone(),
             cancelled: parts.cancelled.clone(),
             clock: parts.clock.clone(),
@@ -163,9 +163,9 @@ impl Run {
             revision: number(PartitionRow::Revision)?,
             dropped: dropped::rebuild(&replica)?,
             time: HybridTime(number(PartitionRow::Time)?),
-            flights: VecDeque::new(),
+            in_flight_batches: VecDeque::new(),
             verdicts: FuturesOrdered::new(),
-            overdrawn: false,
+            over_in_flight_limit: false,
             reads: Reads::default(),
             direct: Arc::new(DirectReader::new(parts, term)),
             unexecuted: VecDeque::new(),
@@ -189,8 +189,8 @@ impl Run {
             }
             let full = backlog.len() >= self.config.max_turn;
             let free = self.verdicts.len() < self.config.max_in_flight.max(1);
-            let ready = free && (full || self.is_worth_a_turn(backlog)) && self.may_turn(backlog);
-            if self.may_overtake(free) && !ready {
+            let ready = free && (full || self.should_start_turn(backlog)) && self.may_turn(backlog);
+            if self.may_bypass(free) && !ready {
                 let ahead = overtaking::take(backlog);
                 if !ahead.is_empty() {
                     if let Err(ended) = self.turn(ahead, backlog).await {
@@ -220,8 +220,8 @@ impl Run {
                         return Ended::LeadershipLost;
                     }
                 }
-                place = placed(&mut self.placing), if self.placing.is_some() => {
-                    self.placing = None;
+                place = placed(&mut self.pending_permit), if self.pending_permit.is_some() => {
+                    self.pending_permit = None;
                     self.place = Some(place);
                 }
                 Some((commit, waiter)) = self.commits.recv(), if free && !(ready && committed_last) => {
@@ -237,7 +237,8 @@ impl Run {
                 }
                 () = std::future::ready(()), if ready => {
                     committed_last = false;
-                    // No more than a turn: the rest waits in the mailbox, whose bound callers see.
+                    // Take at most one turn's worth. The rest stays in the bounded mailbox, which gives callers
+                    // backpressure.
                     while backlog.len() < most
                         && let Ok(job) = jobs.try_recv()
                     {
@@ -258,7 +259,7 @@ impl Run {
         }
     }
 
-    /// Takes a turn; what had no room in it waits in front of the others.
+    /// Executes a turn and returns the commands that did not fit to the front of the backlog.
     async fn turn(
         &mut self,
         jobs: VecDeque<BoxedJob>,
@@ -270,35 +271,36 @@ impl Run {
         Ok(())
     }
 
-    /// Whether reads may go ahead of what waits; `free`: another batch may be on its way. Where none may they still
-    /// do, since they make one only to delete what has expired. But after one such the writes come first, and reads
-    /// that wait for batches must not gather without a bound.
-    fn may_overtake(&mut self, free: bool) -> bool {
-        self.overdrawn = !free && (self.overdrawn || self.verdicts.len() > self.config.max_in_flight.max(1));
-        free || (!self.overdrawn && self.reads.waiting() < self.config.max_turn)
+    /// Whether reads may bypass the backlog; `free` means that another batch may be proposed. Reads may bypass even at
+    /// the in-flight limit, since they produce a batch only to delete expired entries. After one such batch writes go
+    /// first, and the number of waiting reads stays bounded.
+    fn may_bypass(&mut self, free: bool) -> bool {
+        self.over_in_flight_limit =
+            !free && (self.over_in_flight_limit || self.verdicts.len() > self.config.max_in_flight.max(1));
+        free || (!self.over_in_flight_limit && self.reads.waiting() < self.config.max_turn)
     }
 
-    /// Whether the commands that wait are worth a turn.
+    /// Whether enough commands are queued to start a turn.
     ///
-    /// Writes are worth a batch when as many wait as are on their way, or none are. So batches grow
-    /// with the load to about half of what the clients have in flight, and whoever is alone waits for
-    /// nobody (Nagle's rule, RFC 896, with the group's round for the acknowledgement). Reads wait for
-    /// no company, and those on their way are none. Who has a place uses it: others wait for one.
-    fn is_worth_a_turn(&self, backlog: &VecDeque<BoxedJob>) -> bool {
-        let on_their_way: usize = self.flights.iter().map(|flight| flight.writes).sum();
-        let is_worth = || backlog.len() >= on_their_way || backlog.iter().all(|job| job.request.op.is_read());
+    /// Writes start a batch when at least as many are queued as are in flight. Batches thus grow with load to about
+    /// half of the clients' outstanding writes, and a lone write is not delayed (Nagle's algorithm, RFC 896, with the
+    /// commit as the acknowledgement). Reads are never delayed for batching and do not count as in flight. An executor
+    /// that holds a permit proposes immediately, because others are waiting for permits.
+    fn should_start_turn(&self, backlog: &VecDeque<BoxedJob>) -> bool {
+        let in_flight_writes: usize = self.in_flight_batches.iter().map(|flight| flight.writes).sum();
+        let is_worth = || backlog.len() >= in_flight_writes || backlog.iter().all(|job| job.request.op.is_read());
         !backlog.is_empty() && (self.place.is_some() || is_worth())
     }
 
-    /// Whether the commands that wait may be executed now: those that write need a place.
+    /// Whether the queued commands can be executed now. Writes need a permit.
     fn may_turn(&mut self, backlog: &VecDeque<BoxedJob>) -> bool {
         if self.place.is_some() || backlog.iter().all(|job| job.request.op.is_read()) {
             return true;
         }
-        if self.placing.is_none() {
+        if self.pending_permit.is_none() {
             self.place = self.pacer.try_acquire();
             if self.place.is_none() {
-                self.placing = Some(Box::pin(self.pacer.clone().acquire()));
+                self.pending_permit = Some(Box::pin(self.pacer.clone().acquire()));
             }
         }
         self.place.is_some()
@@ -312,13 +314,13 @@ impl Run {
                 return confirmer.confirm(&group).await;
             }
             crate::clock::sleep(pause).await;
-            // That renews the right to write. What proves a read are votes, here as well.
+            // This renews the write lease. The read is still confirmed by the voters' saved votes.
             group.confirm_leadership().await?;
             confirmer.confirm(&group).await
         }));
     }
 
-    /// False when the leadership is another one than this run's.
+    /// Returns false if the confirmed term is not this run's.
     fn read_round_ended(&mut self, confirmed: Result<u64>) -> bool {
         match confirmed {
             Ok(term) if term == self.term => {
@@ -329,7 +331,7 @@ impl Run {
             }
             Ok(_) => false,
             Err(_) => {
-                self.reads.ask_again();
+                self.reads.requeue();
                 if self.reads.wants_round() {
                     self.begin_read_round(Duration::from_millis(10));
                 }
@@ -338,14 +340,14 @@ impl Run {
         }
     }
 
-    /// Takes in the verdict on the oldest batch on its way; false when it took no effect.
+    /// Handles the outcome of the oldest in-flight batch. Returns false if it had no effect.
     pub(super) fn settle(&mut self, verdict: Verdict) -> bool {
         let took_effect = matches!(&verdict, Verdict::Applied(outcome) if outcome.took_effect);
         if !took_effect {
             count(&self.stats.fenced);
             return false;
         }
-        let Some(flight) = self.flights.pop_front() else { return false };
+        let Some(flight) = self.in_flight_batches.pop_front() else { return false };
         failpoint::reach("batch-before-answers");
         count(&self.stats.batches);
         self.effective = flight.number;
@@ -366,7 +368,7 @@ impl Run {
         true
     }
 
-    /// Takes in the verdicts that are there: what they say holds, whoever leads now.
+    /// Handles the outcomes that have already arrived; they hold regardless of the current leader.
     pub(super) fn settle_ready(&mut self) {
         while let Some(Some(verdict)) = self.verdicts.next().now_or_never() {
             if !self.settle(verdict) {
@@ -375,13 +377,13 @@ impl Run {
         }
     }
 
-    /// Lets an answer out.
+    /// Sends a reply.
     pub(super) fn answer(&self, waiting: Waiting) {
         count(&self.stats.commands);
         self.heat.answered(&waiting.job.request);
         let Waiting { job, mut body } = waiting;
         if let Ok(ReplyBody::Revision(revision)) = &mut body {
-            // By now the batches before the barrier are applied, with the writes that were answered as accepted.
+            // All batches before the barrier are applied by now, including writes acknowledged at level `accepted`.
             *revision = self.replica.read().revision();
         }
         let ack = if job.request.op.is_read() { AckLevel::default() } else { job.request.ack };
@@ -396,10 +398,10 @@ impl Run {
         job.reply.send(body.map(|body| Reply { body, served }), job.request);
     }
 
-    /// What is unanswered, to be executed again in the next run. A write without a session
-    /// cannot be: nothing would notice that it took effect after all.
+    /// Returns the unanswered commands for the next run. A proposed write without a session fails instead, because it
+    /// could not be deduplicated.
     pub(super) fn into_backlog(self) -> Vec<BoxedJob> {
-        let flown = self.flights.into_iter().flat_map(|flight| flight.waiting);
+        let flown = self.in_flight_batches.into_iter().flat_map(|flight| flight.waiting);
         let (mut again, mut lost) = (Vec::new(), Vec::new());
         for Waiting { mut job, .. } in flown.chain(self.reads.into_waiting()) {
             job.flown |= !job.request.op.is_read();
@@ -415,7 +417,7 @@ impl Run {
     }
 }
 
-/// Waits for commands and takes all that are there; false when nobody can send any more.
+/// Waits for commands and takes up to `most`. Returns false if the mailbox is closed.
 async fn take_jobs(jobs: &mut mpsc::Receiver<BoxedJob>, backlog: &mut VecDeque<BoxedJob>, most: usize) -> bool {
     let mut taken = Vec::new();
     let some = jobs.recv_many(&mut taken, most).await > 0;
@@ -423,9 +425,9 @@ async fn take_jobs(jobs: &mut mpsc::Receiver<BoxedJob>, backlog: &mut VecDeque<B
     some
 }
 
-async fn placed(placing: &mut Option<BoxFuture<'static, Permit>>) -> Permit {
-    match placing {
-        Some(placing) => placing.await,
+async fn placed(pending_permit: &mut Option<BoxFuture<'static, Permit>>) -> Permit {
+    match pending_permit {
+        Some(pending_permit) => pending_permit.await,
         None => std::future::pending().await,
     }
 }

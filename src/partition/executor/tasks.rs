@@ -1,7 +1,6 @@
-//! Tasks of a turn. In: consecutive commands that run user code. Out: what they did, recorded one
-//! after the other as if each had run alone. They run in one go, each over the writes of those
-//! before it; where one of these is undone afterwards (cancelled, refused), those that may have
-//! seen it run again.
+//! Executes the consecutive tasks of a turn as a group, each seeing the writes of those before it, and records them as
+//! if each had run alone. If a task is rolled back afterwards (cancelled or refused), the tasks that may have seen its
+//! writes run again.
 
 use super::super::entry::{RemovalCause, RowWrite};
 use super::super::expiry::expires_at;
@@ -19,11 +18,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 
-/// Tasks that run in one go at most: other commands wait for them, and so much may run again when
-/// one is undone.
+/// The most tasks in a group. It bounds the delay for other commands and the work repeated after a rollback.
 const MAX_GROUP: usize = 64;
 
-/// Consecutive tasks of a turn, run in one go.
+/// Consecutive tasks of a turn that run together.
 #[derive(Default)]
 pub(super) struct TaskGroup {
     pub(super) jobs: Vec<BoxedJob>,
@@ -61,13 +59,13 @@ fn slots_of(job: &Job) -> (Slot, Slot) {
     }
 }
 
-/// The answer to a task that somebody has cancelled. It is kept: a late copy does not run either.
+/// The error for a cancelled task. It is stored for deduplication, so a late duplicate does not run either.
 pub(super) fn cancelled(when: &str) -> Error {
     Error::new(Code::TaskCancelled, format!("the task was cancelled {when}"))
 }
 
 impl Run {
-    /// Runs the group's tasks on their own threads; verdicts on earlier batches come in meanwhile.
+    /// Runs the group's tasks on the task threads, handling the outcomes of earlier batches meanwhile.
     pub(super) async fn run_tasks(
         &mut self,
         turn: &mut Turn,
@@ -75,7 +73,7 @@ impl Run {
         rest: &mut VecDeque<BoxedJob>,
     ) -> std::result::Result<(), Ended> {
         let group = std::mem::take(group);
-        // User code may take long; nobody's batch shall wait for it.
+        // Release the permit: user code can be slow and must not delay other partitions' batches.
         self.place = None;
         let calls: Vec<TaskCall> = group.jobs.iter().filter_map(|job| self.task_call(job)).collect();
         let tasks = self.tasks.clone();
@@ -105,24 +103,28 @@ impl Run {
             self.settle_ready();
             return Err(Ended::LeadershipLost);
         };
-        let later = self.judge_tasks(turn, group.jobs.into_iter().zip(outcomes));
+        let later = self.record_task_outcomes(turn, group.jobs.into_iter().zip(outcomes));
         for job in later.into_iter().rev() {
             rest.push_front(job);
         }
         Ok(())
     }
 
-    /// Decides about what the tasks did, in their order. Gives back those that are to run again:
-    /// they ran over writes that are undone, or the turn is full.
-    fn judge_tasks(&mut self, turn: &mut Turn, ran: impl Iterator<Item = (BoxedJob, TaskOutcome)>) -> Vec<BoxedJob> {
+    /// Records the tasks' outcomes in order. Returns the tasks that must run again, because they may have seen
+    /// rolled-back writes or the turn is full.
+    fn record_task_outcomes(
+        &mut self,
+        turn: &mut Turn,
+        ran: impl Iterator<Item = (BoxedJob, TaskOutcome)>,
+    ) -> Vec<BoxedJob> {
         let mut later = Vec::new();
-        // Slots in which a task may have seen what is not to be.
+        // Slots in which a task may have seen rolled-back writes.
         let mut undone: BTreeSet<Slot> = BTreeSet::new();
         for (job, outcome) in ran {
             let wrote: Vec<Slot> = outcome.writes.iter().map(|write| write.slot).collect();
             let (first, last) = slots_of(&job);
             if turn.bytes >= self.config.max_batch_bytes || undone.range(first..=last).next().is_some() {
-                // The first of a group is always decided, so that each pass gets on.
+                // The first task of a group is always decided, so each pass makes progress.
                 undone.extend(wrote);
                 undone.insert(slot_of(&job));
                 later.push(job);
@@ -140,7 +142,7 @@ impl Run {
                 false => self.task_writes(outcome, &mut limited),
             };
             let recorded = self.record(turn, job, body, writes, &limited);
-            if !recorded.took {
+            if !recorded.accepted {
                 undone.extend(wrote);
             }
             undone.extend(recorded.evicted);
@@ -161,8 +163,8 @@ impl Run {
             affinity: job.request.affinity.clone(),
             key,
             payload: payload.clone(),
-            // The time that is left of this attempt decides only whether the task is begun: an
-            // overrun is the task's answer for good, and must not depend on how long it waited.
+            // The request's remaining time decides only whether the task starts. An overrun is a permanent result and
+            // must not depend on queueing time.
             deadline: self.config.task_deadline,
             now_ms: self.time.ms(),
         })

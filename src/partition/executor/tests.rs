@@ -6,7 +6,7 @@ use crate::net::peer::Lane;
 use crate::partition::user_code::{SlotView, TaskCall, TaskOutcome};
 use crate::partition::{Memory, ReplicaMachine};
 use crate::raft::network::{
-    GroupNetwork, RaftNetworkConfig, RaftTransport, ReceptionConfig, Receptions, dispatch, kind,
+    GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig, RaftTransport, dispatch, kind,
 };
 use crate::raft::{GroupConfig, LogStore, answer_questions};
 use crate::storage::backend::{MemoryBackend, ReplicaKey};
@@ -22,16 +22,16 @@ use std::sync::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 const GROUP: GroupId = GroupId(1);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The groups by node, and who is cut off.
+/// The groups by node, and the nodes that are cut off.
 #[derive(Default)]
 struct Wire {
     groups: Mutex<BTreeMap<NodeId, Arc<Group>>>,
     cut: Mutex<BTreeSet<NodeId>>,
-    /// Appends with entries, by who sent them, and to whom.
+    /// Appends with entries, counted by sender and receiver.
     appends: Mutex<BTreeMap<(NodeId, NodeId), usize>>,
-    /// Entries wait while this is locked, as for disks that stand still; heartbeats pass.
+    /// Locking this simulates stalled disks: entries wait, heartbeats pass.
     disks: tokio::sync::Mutex<()>,
 }
 
@@ -40,10 +40,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The network as one node sees it.
-struct Seen(NodeId, Arc<Wire>, Receptions);
+struct TestTransport(NodeId, Arc<Wire>, IncomingSnapshots);
 
 #[async_trait::async_trait]
-impl RaftTransport for Seen {
+impl RaftTransport for TestTransport {
     async fn call(&self, to: NodeId, _: Lane, group: GroupId, asked: u8, bytes: Bytes, _: Duration) -> Result<Bytes> {
         let cut = lock(&self.1.cut).iter().any(|node| *node == to || *node == self.0);
         let there = lock(&self.1.groups).get(&to).filter(|_| !cut).cloned();
@@ -107,7 +107,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
             clock::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("did not come: {what}"));
+    timeout(TIMEOUT, wait).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
 }
 
 impl Three {
@@ -127,7 +127,11 @@ impl Three {
             let key = ReplicaKey { group: GROUP, replica: id };
             let account = if id == 1 { memory.clone() } else { Memory::new(None) };
             let state = ReplicaState::load(key, backend, threads.clone(), account).expect("loads");
-            let seen = Arc::new(Seen(NodeId(id), wire.clone(), Receptions::new(ReceptionConfig::default())));
+            let seen = Arc::new(TestTransport(
+                NodeId(id),
+                wire.clone(),
+                IncomingSnapshots::new(IncomingSnapshotConfig::default()),
+            ));
             let network = GroupNetwork::new(GROUP, id, seen.clone(), threads, RaftNetworkConfig::default());
             let network = network.knowing(log.clone());
             let machine = Arc::new(ReplicaMachine(state.clone()));
@@ -155,7 +159,7 @@ impl Three {
             stats: stats.clone(),
         });
         let mut leads = executor.leads();
-        timeout(PATIENCE, leads.wait_for(|leads| *leads)).await.expect("a run").expect("an executor");
+        timeout(TIMEOUT, leads.wait_for(|leads| *leads)).await.expect("a run").expect("an executor");
         Three { wire, executor, memory, pacer, stats, _dirs: dirs }
     }
 
@@ -171,15 +175,15 @@ impl Three {
         };
     }
 
-    /// Submits a command to one who waits.
+    /// Submits a command and returns the receiver of its reply.
     fn ask(&self, request: Request, expires: Instant) -> Result<oneshot::Receiver<Result<Reply>>> {
         let (sender, answer) = oneshot::channel();
         self.executor.submit(job(request, expires, ReplyTo::Caller(sender)))?;
         Ok(answer)
     }
 
-    /// Submits a write that goes out while nobody acknowledges it.
-    async fn fly(&self, number: u64, expires: Instant) -> oneshot::Receiver<Result<Reply>> {
+    /// Submits a write and waits until it is in the leader's log, but not for its commit.
+    async fn propose_write(&self, number: u64, expires: Instant) -> oneshot::Receiver<Result<Reply>> {
         let before = self.group(1).status().last_log;
         let answer = self.ask(put(number), expires).expect("taken");
         until("the write in the log", || self.group(1).status().last_log > before).await;
@@ -216,7 +220,7 @@ async fn a_running_task_is_given_back_when_the_leadership_moves() {
     let three = Three::start(ExecutorConfig::default()).await;
     let payload = crate::types::TaskPayload { codec: ValueCodec::Json, data: "1".into() };
     let op = Op::Task { name: "endless".into(), key: "k".into(), payload, id: 0 };
-    let answer = three.ask(request(op, put(1).stamp), Instant::now() + PATIENCE).expect("taken");
+    let answer = three.ask(request(op, put(1).stamp), Instant::now() + TIMEOUT).expect("taken");
     tokio::task::yield_now().await;
     let moved = async {
         while three.group(1).leadership_now().is_me {
@@ -225,7 +229,7 @@ async fn a_running_task_is_given_back_when_the_leadership_moves() {
         }
         answer.await
     };
-    let error = timeout(PATIENCE, moved).await.expect("in time").expect("answered").expect_err("not run here");
+    let error = timeout(TIMEOUT, moved).await.expect("in time").expect("answered").expect_err("not run here");
     assert!(matches!(error.code, Code::NotLeader | Code::NoLeader), "{error}");
 }
 
@@ -242,40 +246,40 @@ fn later() -> Instant {
 }
 
 async fn answer(receiver: oneshot::Receiver<Result<Reply>>) -> Result<Reply> {
-    timeout(PATIENCE, receiver).await.expect("in time").expect("an answer")
+    timeout(TIMEOUT, receiver).await.expect("in time").expect("an answer")
 }
 
 #[tokio::test]
-async fn a_write_on_its_way_is_never_answered_as_one_that_was_not_executed() {
+async fn an_in_flight_write_is_never_reported_as_not_executed() {
     let three = Three::start(ExecutorConfig::default()).await;
     let first = answer(three.ask(put(1), later()).expect("taken")).await;
     assert!(matches!(first.expect("written").body, ReplyBody::Written { .. }));
     three.cut(1, true);
-    let flown = three.fly(2, later()).await;
+    let flown = three.propose_write(2, later()).await;
     until("another leader", || (2..=3).any(|node| three.group(node).leadership().borrow().is_me)).await;
     three.cut(1, false);
-    let error = answer(flown).await.expect_err("nobody knows");
+    let error = answer(flown).await.expect_err("the outcome is unknown");
     assert_eq!(error.code, Code::OutcomeUnknown, "{error}");
     let refused = answer(three.ask(put(3), later()).expect("taken")).await.expect_err("led elsewhere");
     assert!(matches!(refused.code, Code::NotLeader | Code::NoLeader), "{refused}");
 }
 
-/// A leader whose lease is over may not write until a majority has answered it again (TECH, 2a).
+/// A leader whose lease has expired cannot write until a quorum has responded again.
 #[tokio::test]
-async fn the_first_write_after_a_rest_is_not_refused_for_its_old_lease() {
+async fn the_first_write_after_parking_is_not_refused_for_an_expired_lease() {
     let three = Three::start(ExecutorConfig::default()).await;
     answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
     let refused = three.stats.fenced.load(Ordering::Relaxed);
     for node in [2, 3, 1] {
         let group = three.group(node);
-        assert!(group.park(group.acts()), "{node} rests");
+        assert!(group.park(group.acts()), "{node} is parked");
     }
     clock::sleep(three.group(1).lease() * 2).await;
     answer(three.ask(put(2), later()).expect("taken")).await.expect("written");
     assert_eq!(three.stats.fenced.load(Ordering::Relaxed), refused, "a proposal was refused");
 }
 
-/// openraft looks for the place where logs part by bisection: with 300 entries some ten appends.
+/// openraft finds the point where logs diverge by bisection: about ten appends for 300 entries.
 #[tokio::test]
 async fn a_new_leader_does_not_search_for_what_the_votes_have_said() {
     let three = Three::start(ExecutorConfig::default()).await;
@@ -287,18 +291,18 @@ async fn a_new_leader_does_not_search_for_what_the_votes_have_said() {
     until("all have all of it", || (2..=3).all(|node| three.group(node).status().last_log == last)).await;
     three.group(1).transfer_leadership(2).await.expect("asked");
     until("the next leads", || three.group(2).status().applied > last).await;
-    // The first vote made it leader. The other may come after the first append, and that follower is asked.
+    // The first vote elected the leader. The other vote can arrive after the first append, so that follower is probed.
     let appends = lock(&three.wire.appends);
     let to = |node| appends.get(&(NodeId(2), NodeId(node))).copied().unwrap_or(0);
     let fewest = to(1).min(to(3));
-    assert!(fewest <= 3, "{} and {} appends until a majority had one more entry", to(1), to(3));
+    assert!(fewest <= 3, "{} and {} appends until a quorum had one more entry", to(1), to(3));
 }
 
 #[tokio::test]
-async fn a_repeated_write_that_is_late_is_not_refused_for_memory_while_the_first_is_on_its_way() {
+async fn a_late_retry_is_not_refused_for_memory_while_the_original_is_in_flight() {
     let three = Three::start(ExecutorConfig::default()).await;
     three.cut(1, true);
-    let first = three.fly(1, later()).await;
+    let first = three.propose_write(1, later()).await;
     three.memory.account_dirty(0, 16 << 20);
     assert!(three.memory.is_stalled());
     let again = three.ask(put(1), Instant::now()).expect("taken");
@@ -307,7 +311,7 @@ async fn a_repeated_write_that_is_late_is_not_refused_for_memory_while_the_first
     assert_eq!(refused.code, Code::MemoryFull);
     three.memory.account_dirty(16 << 20, 0);
     three.cut(1, false);
-    // Whatever becomes of the leadership meanwhile.
+    // This holds even if leadership changes meanwhile.
     for said in [answer(first).await, answer(again).await] {
         assert!(said.as_ref().map_or_else(|error| error.code == Code::OutcomeUnknown, |_| true), "{said:?}");
     }
@@ -320,7 +324,7 @@ async fn a_replica_that_cannot_read_its_state_says_so_and_may_be_relieved() {
     let three = Three::start(ExecutorConfig::default()).await;
     let (group, run) = (three.group(1), RunId(77));
     let term = group.leadership().borrow().term;
-    // Another run's batch leaves a session that nobody can read.
+    // Another run's batch writes an unreadable session row.
     let writes = vec![RowWrite::put(rows::session_row(SessionId(5)), Bytes::from_static(b"\x09"))];
     for entry in
         [PartitionEntry::Marker(Marker { term, run }), PartitionEntry::Batch(Batch { term, run, number: 1, writes })]
@@ -328,7 +332,7 @@ async fn a_replica_that_cannot_read_its_state_says_so_and_may_be_relieved() {
         let verdict = group.propose(term, entry.encode()).await.expect("it leads").wait().await;
         assert!(matches!(&verdict, Verdict::Applied(outcome) if outcome.took_effect), "{verdict:?}");
     }
-    // The executor's own run finds itself fenced, and none can begin after it.
+    // The executor's run is fenced, and no new run can begin.
     let _waits = three.ask(put(1), later()).expect("taken");
     until("nothing can be read", || three.executor.is_unreadable()).await;
     let refused = answer(three.ask(put(2), later()).expect("taken")).await.expect_err("not here");
@@ -354,7 +358,7 @@ async fn the_mailbox_bounds_what_waits_for_the_log() {
 }
 
 #[tokio::test]
-async fn a_streams_read_whose_time_is_over_does_not_wait_for_a_majority() {
+async fn an_expired_stream_read_does_not_wait_for_a_quorum() {
     let three = Three::start(ExecutorConfig::default()).await;
     three.cut(1, true);
     clock::sleep(three.group(1).lease()).await;
@@ -362,13 +366,13 @@ async fn a_streams_read_whose_time_is_over_does_not_wait_for_a_majority() {
     let read = |ticket, expires| job(get(), expires, ReplyTo::Stream(StreamReply::new(ticket, sender.clone())));
     three.executor.submit(read(1, Instant::now() + Duration::from_millis(300))).expect("taken");
     three.executor.submit(read(2, later())).expect("taken");
-    let dropped = timeout(PATIENCE, answers.recv()).await.expect("it is let go").expect("a stream");
+    let dropped = timeout(TIMEOUT, answers.recv()).await.expect("it is let go").expect("a stream");
     assert!(matches!(dropped, Answered { ticket: 1, answer: Answer::Dropped }), "{dropped:?}");
     assert!(answers.try_recv().is_err(), "the other has time");
 }
 
 #[tokio::test]
-async fn who_waits_for_an_executor_that_stops_is_told_to_ask_elsewhere() {
+async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
     let three = Three::start(ExecutorConfig { max_in_flight: 1, ..ExecutorConfig::default() }).await;
     three.cut(1, true);
     let (sender, mut answers) = mpsc::unbounded_channel();
@@ -384,7 +388,7 @@ async fn who_waits_for_an_executor_that_stops_is_told_to_ask_elsewhere() {
     three.executor.stop();
     let mut codes = BTreeMap::new();
     for _ in 1..=3 {
-        let said = timeout(PATIENCE, answers.recv()).await.expect("in time").expect("a stream");
+        let said = timeout(TIMEOUT, answers.recv()).await.expect("in time").expect("a stream");
         let Answer::Failed(error, _) = said.answer else { panic!("not to be repeated: {said:?}") };
         codes.insert(said.ticket, error.code);
     }

@@ -7,7 +7,7 @@ use super::super::rows::{self, PartitionRow};
 use super::super::sessions::Admission;
 use super::answers;
 use super::port::Waiter;
-use super::run::{Ended, Flight, Run, Waiting};
+use super::run::{Ended, InFlightBatch, Run, Waiting};
 use super::stamps;
 use super::tasks::{TaskGroup, cancelled};
 use super::{BoxedJob, Job};
@@ -19,25 +19,25 @@ use bytes::Bytes;
 use keystead_stream::engine::rows::Writes;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Sessions that one turn ends at most.
+/// The most sessions that one turn expires.
 const EXPIRE_PER_TURN: usize = 64;
-/// Up to so many reads of a turn are looked at one by one. Where there are more the peer lacks processor time, and
-/// answers that leave together take less of it.
+/// The most reads in a turn that are examined individually. With more, the peer is short of CPU time, and sending the
+/// replies together is cheaper.
 const FEW_READS: usize = 16;
 
-/// What a turn has done so far.
+/// The results of a turn so far.
 #[derive(Default)]
 pub(super) struct Turn {
-    /// Changes of maps' entries, in order and all of them: a change feed shows each.
+    /// All changes to map entries, in order, because the change feed shows each one.
     entries: Vec<RowWrite>,
     /// Other rows, each with its last change.
     others: BTreeMap<Bytes, Change>,
     pub(super) bytes: usize,
-    /// Released by the verdict on the turn's batch.
+    /// Answered when the turn's batch takes effect.
     pub(super) waiting: Vec<Waiting>,
-    /// Reads; released by the batch's verdict or by a round.
+    /// Reads, answered when the batch takes effect or after a confirmation round.
     pub(super) reads: Vec<Waiting>,
-    /// A pipeline's own rows, which bypass the overlay, and who waits for them.
+    /// A pipeline's own rows, which bypass the overlay, and their waiter.
     pub(super) commit: Option<(Writes, Waiter)>,
 }
 
@@ -56,13 +56,12 @@ impl Turn {
 }
 
 impl Run {
-    /// Executes commands and proposes what they did. Gives back those for which the batch had no
-    /// room.
+    /// Executes commands and proposes their writes. Returns the commands that did not fit in the batch.
     pub(super) async fn take_turn(
         &mut self,
         mut jobs: VecDeque<BoxedJob>,
     ) -> std::result::Result<VecDeque<BoxedJob>, Ended> {
-        // What is pinned stays in RAM until the turn is over.
+        // Pinned rows stay in RAM until the turn ends.
         let (_pinned, later) = self.prefetch(&mut jobs).await?;
         match self.execute_turn(jobs).await {
             Ok(mut left) => {
@@ -91,21 +90,20 @@ impl Run {
                 continue;
             }
             if job.expires <= Instant::now() {
-                // What was executed before, in an earlier batch or run, has its answer: only what was
-                // not is refused.
+                // A command executed in an earlier batch or run gets its stored reply; only the others are rejected.
                 if self.replica.memory().is_stalled()
                     && !job.request.op.is_read()
                     && !group.repeats(&job)
                     && let Some(job) = self.admit(&mut turn, &group, job)
                 {
-                    let what = "rows that changed fill the memory limit; their checkpoint took too long";
+                    let what = "dirty rows have reached the memory limit, and their checkpoint took too long";
                     job.reply.send(Err(Error::new(Code::MemoryFull, what)), job.request);
                 }
                 continue;
             }
             let is_task = job.request.op.is_task();
             if !group.jobs.is_empty() && (!is_task || group.repeats(&job)) {
-                // The next command waits with the rest, should the run end meanwhile.
+                // Requeue the command, in case the run ends meanwhile.
                 jobs.push_front(job);
                 self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
                 continue;
@@ -151,13 +149,13 @@ impl Run {
         }
     }
 
-    /// Decides whether a command is to be executed; answers it if not.
+    /// Returns the command if it must be executed; otherwise replies to it.
     pub(super) fn admit(&mut self, turn: &mut Turn, group: &TaskGroup, job: BoxedJob) -> Option<BoxedJob> {
         let Some(stamp) = &job.request.stamp else { return Some(job) };
         if job.request.op.is_read() {
             return Some(job);
         }
-        // One that is on its way has passed already, and only what the session says of it is true.
+        // A write that was already proposed has passed this check; only its session can decide its outcome.
         if !job.flown && stamp.first_sent.too_far_ahead(self.clock.unix_ms()) {
             let what =
                 format!("the write is stamped {}, the clock here says {}", stamp.first_sent, self.clock.unix_ms());
@@ -167,7 +165,7 @@ impl Run {
         self.time = self.time.max(stamp.first_sent);
         let mut asked = stamp.clone();
         if asked.previous.is_some_and(|previous| group.holds(stamp.session, previous)) {
-            // It runs before this one, in the same go.
+            // The predecessor runs first, in the same group.
             asked.previous = None;
         }
         let error = match self.sessions.admit(&asked, slot_of(&job)) {
@@ -218,7 +216,7 @@ impl Run {
             return;
         }
         if matches!(job.request.op, Op::Barrier { .. }) {
-            // Which revision is known only when the answer leaves: see `Run::answer`.
+            // The revision is filled in when the reply is sent: see `Run::answer`.
             self.record(turn, job, Ok(ReplyBody::Revision(0)), Vec::new(), &[]);
             return;
         }
@@ -242,7 +240,7 @@ impl Run {
         self.record(turn, job, body, writes, &limited);
     }
 
-    /// Hands the turn's batch to the log; without one its reads wait for a round.
+    /// Proposes the turn's batch. If it has no writes, its reads wait for a confirmation round.
     pub(super) async fn propose(&mut self, mut turn: Turn) -> std::result::Result<(), Ended> {
         for write in self.sessions.take_lots() {
             self.put(&mut turn, write);
@@ -271,7 +269,7 @@ impl Run {
         let batch = Batch { term: self.term, run: self.run, number, writes }.encode_after(&encoded.unwrap_or_default());
         self.next += 1;
         let mut waiting = turn.waiting;
-        waiting.extend(self.part_reads(turn.reads, number));
+        waiting.extend(self.split_reads(turn.reads, number));
         let mut place = self.place.take_if(|_| committer.is_none());
         if let Some(place) = &mut place {
             place.begin();
@@ -287,21 +285,21 @@ impl Run {
                 for accepted in waiting.extract_if(.., early).collect::<Vec<_>>() {
                     self.answer(accepted);
                 }
-                let mut flight = Flight::new(number, rows, waiting, place);
+                let mut flight = InFlightBatch::new(number, rows, waiting, place);
                 flight.committer = committer;
-                self.flights.push_back(flight);
+                self.in_flight_batches.push_back(flight);
                 Ok(())
             }
             Err(_) => {
-                self.flights.push_back(Flight::new(number, rows, waiting, place));
+                self.in_flight_batches.push_back(InFlightBatch::new(number, rows, waiting, place));
                 Err(Ended::ProposalFailed)
             }
         }
     }
 
-    /// Gives those of a turn's reads that wait for its batch, which has this number. The others have seen nothing of
-    /// it and go by a round, where a lease makes that free; without one the batch is the cheaper proof.
-    fn part_reads(&mut self, reads: Vec<Waiting>, number: u64) -> Vec<Waiting> {
+    /// Returns the reads that must wait for this turn's batch, `number`. The others saw none of its writes and use a
+    /// confirmation round if a lease makes that free. Without a lease, the batch is the cheaper confirmation.
+    fn split_reads(&mut self, reads: Vec<Waiting>, number: u64) -> Vec<Waiting> {
         if !(1..=FEW_READS).contains(&reads.len()) || !self.confirmer.is_free(&self.group) {
             return reads;
         }
@@ -315,10 +313,10 @@ impl Run {
         with_batch
     }
 
-    /// The last batch that a read may have seen: one of a single key has seen that key's row alone, and waits for no
-    /// write to others, however long the disks take for them.
+    /// The last batch that a read may have seen. A single-key read sees only that key's row, so it does not wait for
+    /// writes to other keys, however slow the disks are.
     fn last_seen(&self, read: &Waiting) -> u64 {
-        // All that was proposed so far, and nothing of a batch of the next number.
+        // The last batch proposed so far.
         let all = self.next - 1;
         if all <= self.effective {
             return all;
@@ -326,7 +324,7 @@ impl Run {
         let Waiting { job, body: Ok(_) } = read else { return all };
         let (Op::Get { .. }, Some(map)) = (&job.request.op, &job.map) else { return all };
         let rows = operations::rows_read(&self.view, map, &job.request);
-        // Whether an entry has expired is a matter of the partition's time, which every batch moves on.
+        // Expiry depends on the partition's time, which every batch advances.
         if rows.iter().any(|row| self.view.expiry(row).is_some_and(|at| at != 0)) {
             return all;
         }

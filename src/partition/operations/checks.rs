@@ -1,9 +1,9 @@
-//! Whether keys and values are what their map holds. Pure.
+//! Validates keys and values against their map's codecs.
 
 use crate::error::{Code, Error, Result};
 use crate::types::{KeyCodec, MapDescriptor, Value, ValueCodec};
 
-/// Whether key and value are of the map's codecs.
+/// Checks a key and value against the map's codecs.
 ///
 /// # Errors
 /// `WrongCodec`.
@@ -25,7 +25,7 @@ pub fn check_entry(map: &MapDescriptor, key: &[u8], value: &Value) -> Result<()>
     }
 }
 
-/// Whether a key is of the map's key codec.
+/// Checks a key against the map's key codec.
 ///
 /// # Errors
 /// `WrongCodec`.

@@ -1,8 +1,8 @@
-//! What conditional writes demand of the present entry. Pure.
+//! Evaluates the conditions of conditional writes.
 
 use crate::types::{Condition, StoredValue};
 
-/// Whether the condition holds of the present entry.
+/// Whether the current entry satisfies the condition.
 pub(super) fn holds(condition: &Condition, present: Option<&StoredValue>) -> bool {
     match condition {
         Condition::Always => true,

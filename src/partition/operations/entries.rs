@@ -1,4 +1,4 @@
-//! Reads, writes and deletions of entries that are named by their keys. Pure.
+//! Reads, writes and deletes of entries by key.
 
 use super::conditions::holds;
 use super::{Done, Scope, check_entry, check_key};

@@ -1,5 +1,5 @@
-//! The operations on entries: a view and a request in, a reply and row writes out, one file per
-//! family. Pure: the executor decides when a reply may leave and what becomes of the writes.
+//! Operations on entries, one file per family. Each is a pure function from a view and a request to a reply and row
+//! writes; the executor commits the writes and decides when to send the reply.
 
 mod checks;
 mod conditions;
@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::types::{MapDescriptor, Op, ReplyBody, Request, Slot, StoredValue, Value, affinity_of, slot_of};
 use bytes::Bytes;
 
-/// The slot of a key in a request: of the affinity that the caller named, else of the key's own.
+/// The slot of a request's key: that of the request's affinity if set, otherwise that of the key.
 pub fn slot_in(request: &Request, key: &[u8]) -> Slot {
     match &request.affinity {
         Some(affinity) => slot_of(affinity),
@@ -26,7 +26,7 @@ pub fn slot_in(request: &Request, key: &[u8]) -> Slot {
     }
 }
 
-/// What an operation did.
+/// The result of an operation.
 #[derive(Debug)]
 pub(super) struct Done {
     /// The reply.
@@ -41,7 +41,7 @@ impl Done {
     }
 }
 
-/// What an operation sees and may raise while it is executed.
+/// The context in which an operation executes.
 struct Scope<'a> {
     view: &'a View,
     map: &'a MapDescriptor,
@@ -64,35 +64,34 @@ impl Scope<'_> {
         self.view.entry(self.slot(key), self.map.id, key)
     }
 
-    /// The revision of what is about to be written.
+    /// Allocates the revision for the next write.
     fn next_revision(&mut self) -> u64 {
         *self.revision += 1;
         *self.revision
     }
 
-    /// When an entry expires that is written now; without a time to live, by what its map says.
+    /// The expiry time of an entry written now. Without a TTL, the map's applies.
     fn expires_at(&self, ttl_ms: Option<u64>) -> u64 {
         expires_at(self.view.now_ms(), ttl_ms, &self.map.options)
     }
 
-    /// The row that puts a value under a key, at the present revision, for the map's time to live.
+    /// A put at the current revision, with the map's TTL.
     fn put(&self, key: &[u8], value: &Value) -> RowWrite {
         self.put_until(key, value, self.expires_at(None))
     }
 
-    /// The row that puts a value under a key, at the present revision, until a time (0: for good).
+    /// A put at the current revision, with an expiry time (0: never).
     fn put_until(&self, key: &[u8], value: &Value, expires_ms: u64) -> RowWrite {
         let stored = StoredValue { revision: *self.revision, value: value.clone(), expires_ms };
         RowWrite::put(self.row(key), stored.encode())
     }
 
-    /// What deletes a key's entry, at the present revision. Only for entries that are there: who
-    /// follows changes is told of it.
+    /// A delete of a key at the current revision. Use it only for existing entries, because watches are notified.
     fn delete(&self, key: &[u8]) -> RowWrite {
         self.remove(self.row(key))
     }
 
-    /// What deletes an entry's row, at the present revision.
+    /// A delete of an entry's row at the current revision.
     fn remove(&self, row: Bytes) -> RowWrite {
         RowWrite::remove(row, *self.revision, RemovalCause::Deleted)
     }
@@ -116,21 +115,21 @@ pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Request, revis
         Op::Delete { key, condition, previous, .. } => entries::delete(&mut scope, key, condition, *previous),
         Op::Increment { key, delta, .. } => numbers::increment(&mut scope, key, *delta),
         Op::Transact { checks, writes, .. } => transact::transact(&mut scope, checks, writes),
-        Op::Barrier { .. } => Err(Error::internal("a barrier came as an operation on a map")),
+        Op::Barrier { .. } => Err(Error::internal("a barrier was dispatched as a map operation")),
         Op::Scan { prefix, from, until, limit, max_bytes, .. } => {
             let bounds = walks::Bounds { limit: *limit, bytes: *max_bytes };
             walks::scan(&scope, prefix, from.as_ref(), *until, bounds)
         }
         Op::Size { .. } => walks::size(&scope),
         Op::Clear { from, until, limit, .. } => walks::clear(&mut scope, from.as_ref(), *until, *limit),
-        Op::Forget { .. } => Err(Error::internal("a map that was dropped came as one that there is")),
+        Op::Forget { .. } => Err(Error::internal("the cleanup of a dropped map was dispatched as a map operation")),
         Op::Task { .. } | Op::PartitionTask { .. } | Op::Job { .. } => {
-            Err(Error::internal("a task came where only operations are executed"))
+            Err(Error::internal("a task was dispatched as a map operation"))
         }
     }
 }
 
-/// The rows whose values a request will read, as far as its keys, and those that there are, tell.
+/// The rows whose values a request will read, as far as its keys and the existing keys determine them.
 pub fn rows_read(view: &View, map: &MapDescriptor, request: &Request) -> Vec<Bytes> {
     let scope = Scope { view, map, request, revision: &mut 0 };
     match &request.op {
@@ -138,23 +137,23 @@ pub fn rows_read(view: &View, map: &MapDescriptor, request: &Request) -> Vec<Byt
         Op::Transact { checks, .. } => checks.iter().map(|(key, _)| scope.row(key)).collect(),
         Op::Scan { prefix, from, until, limit, max_bytes, .. } => {
             let bounds = walks::Bounds { limit: *limit, bytes: *max_bytes };
-            // What is wrong with the request is said when it is executed.
+            // An invalid request is reported when it is executed.
             let page = walks::page(&scope, prefix, from.as_ref(), *until, bounds);
             page.map(|(rows, _)| rows.into_iter().map(|found| found.row).collect()).unwrap_or_default()
         }
-        // These ask at most whether an entry is there, and keys are always in RAM.
+        // These at most check for existence, and keys are always in RAM.
         Op::PutMany { .. } | Op::Task { .. } => Vec::new(),
         op => op.routing_key().map(|key| scope.row(key)).into_iter().collect(),
     }
 }
 
-/// Answers a request that only reads, from what a view shows.
+/// Executes a read-only request against a view.
 ///
 /// # Errors
 /// `InvalidRequest`, `CorruptRow`; `Internal` for a request that writes.
 pub fn read(view: &View, map: &MapDescriptor, request: &Request) -> Result<ReplyBody> {
     if !request.op.is_read() {
-        return Err(Error::internal("a write came where only reads are answered"));
+        return Err(Error::internal("a write was dispatched to the read-only path"));
     }
     execute(view, map, request, &mut 0).map(|done| done.body)
 }

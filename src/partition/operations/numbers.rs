@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 pub(super) fn increment(scope: &mut Scope<'_>, key: &Bytes, delta: i64) -> Result<Done> {
     let present = scope.present(key)?;
-    // A number keeps its time, as with Redis' INCR; one that begins takes the map's.
+    // An existing counter keeps its expiry time, as with Redis' INCR; a new one gets the map's TTL.
     let expires_ms = present.as_ref().map_or_else(|| scope.expires_at(None), |entry| entry.expires_ms);
     let (sum, value) = sum(scope.map, key, present, delta)?;
     let revision = scope.next_revision();

@@ -1,4 +1,4 @@
-//! The operations on a view of rows that are computed and not applied: replies and row writes.
+//! Tests of the operations' replies and row writes, on an overlay.
 
 use super::*;
 use crate::clock::{SystemThreads, Threads};
@@ -196,7 +196,7 @@ fn pages_follow_each_other_by_slot_and_key() {
 }
 
 #[test]
-fn clearing_goes_piece_by_piece_once_through() {
+fn clear_makes_one_pass_in_bounded_steps() {
     let mut table = Table::new();
     (0..100).for_each(|at| drop(table.put(&format!("k{at}"), Condition::Always, false)));
     let (mut all, mut from, mut pieces) = (0, None, 0);
@@ -238,7 +238,7 @@ impl Table {
         }
     }
 
-    /// When the key's entry expires; `None` if there is none to be seen.
+    /// The entry's expiry time; `None` if it is not visible.
     fn expires(&mut self, key: &str) -> Option<u64> {
         let (map, key) = ("m".to_owned(), Bytes::copy_from_slice(key.as_bytes()));
         match self.run(Op::Get { map, key }).expect("reads") {
@@ -283,9 +283,9 @@ fn what_has_expired_is_absent_for_every_operation() {
     assert_eq!((table.size(), table.page("", None, 9, 999).0), (1, vec!["c".to_owned()]));
     let hidden = table.view.take_hidden();
     let row = |key: &str| rows::map_row(slot_of(key.as_bytes()), MapId(3), key.as_bytes());
-    assert_eq!(hidden, [row("a"), row("b")].into_iter().collect(), "what was hidden is to be deleted");
+    assert_eq!(hidden, [row("a"), row("b")].into_iter().collect(), "hidden rows must be deleted");
     assert_eq!(table.expires("a"), None);
-    assert!(!table.touch("a", Some(99)), "it is gone for good");
+    assert!(!table.touch("a", Some(99)), "it has expired permanently");
     assert!(matches!(table.put("a", Condition::Present, false), ReplyBody::ConditionFailed(None)));
     assert!(matches!(table.delete("a", Condition::Always, true), ReplyBody::Deleted { existed: false, .. }));
     assert!(matches!(table.put("a", Condition::Absent, false), ReplyBody::Written { .. }));

@@ -1,4 +1,4 @@
-//! Several entries of one slot, all or nothing. Pure.
+//! Atomic transactions over several entries of one slot.
 
 use super::super::entry::RowWrite;
 use super::conditions::holds;
@@ -37,7 +37,7 @@ pub(super) fn transact(
             }
         }
     }
-    // What changes nothing takes no revision.
+    // A transaction that changes nothing uses no revision.
     let revision = if made.is_empty() { before } else { next };
     Ok(Done { body: ReplyBody::Written { revision, previous: None }, writes: made })
 }

@@ -1,5 +1,5 @@
-//! Operations on all entries of a map in one partition: pages, counts, deletion in bounded pieces.
-//! Pure. Entries come by slot and key; a cursor says where the next piece begins.
+//! Operations on all of a map's entries in one partition: scan, size and clear. They proceed in bounded steps, by slot
+//! and key, and resume from a cursor.
 
 use super::super::walk::Found;
 use super::{Done, Scope};
@@ -7,10 +7,10 @@ use crate::error::{Code, Error, Result};
 use crate::types::{Cursor, ReplyBody, Slot};
 use bytes::Bytes;
 
-/// Bytes of row keys at which a piece of a deletion is full: all of it becomes one log entry.
+/// The most bytes of row keys that one clear step deletes, because it becomes one log entry.
 const CLEAR_BYTES: usize = 256 << 10;
 
-/// What a page may hold.
+/// The limits of a page.
 pub(super) struct Bounds {
     /// Entries.
     pub(super) limit: u32,
@@ -18,7 +18,7 @@ pub(super) struct Bounds {
     pub(super) bytes: u32,
 }
 
-/// Where a walk begins: checked to be of this very map.
+/// The start of a walk. Rejects a cursor of another map.
 fn start<'a>(scope: &Scope<'_>, from: Option<&'a Cursor>) -> Result<(Slot, Option<&'a Bytes>)> {
     match from {
         None => Ok((Slot(0), None)),
@@ -26,12 +26,12 @@ fn start<'a>(scope: &Scope<'_>, from: Option<&'a Cursor>) -> Result<(Slot, Optio
         Some(_) => {
             let what = "the page token is of another map, or of one that was dropped";
             let error = Error::new(Code::InvalidRequest, what).at(format!("map {:?}", scope.map.name));
-            Err(error.remedy("begin the scan anew, without a token"))
+            Err(error.remedy("restart the scan without a token"))
         }
     }
 }
 
-/// Where the next piece begins: behind the last entry taken if there is more, else behind `until`.
+/// Where the next step starts: after the last entry if this step is full, otherwise after `until`.
 fn next(scope: &Scope<'_>, full: bool, last: Option<(Slot, Bytes)>, until: Slot) -> Option<Cursor> {
     match last {
         Some((slot, key)) if full => Some(Cursor { map: scope.map.id, slot, after: Some(key) }),
@@ -39,7 +39,7 @@ fn next(scope: &Scope<'_>, full: bool, last: Option<(Slot, Bytes)>, until: Slot)
     }
 }
 
-/// The rows of a page, by their lengths alone, and where the next page begins.
+/// Selects a page's rows from their lengths alone, and returns the next page's cursor.
 pub(super) fn page(
     scope: &Scope<'_>,
     prefix: &[u8],

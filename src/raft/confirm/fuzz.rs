@@ -1,4 +1,4 @@
-//! Fuzz target: questions about leadership, and their answers.
+//! Fuzz target for leadership confirmation requests and responses.
 
 use super::*;
 use crate::fuzzing::Fuzz;
@@ -15,7 +15,7 @@ fn leadership_questions() {
         }
         match decode_questions(Bytes::copy_from_slice(input)) {
             Ok(questions) => {
-                assert_eq!(encode_questions(questions.iter()), input, "one spelling");
+                assert_eq!(encode_questions(questions.iter()), input, "the encoding is canonical");
                 let answered = answer_questions(Bytes::copy_from_slice(input), |_, _| Some(vote)).expect("answers");
                 assert_eq!(decode_answers(&answered, questions.len()).expect("decodes").len(), questions.len());
                 format!("questions, answers {}", answers.is_ok())

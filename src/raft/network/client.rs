@@ -1,6 +1,6 @@
 //! The calling side: openraft's requests to one replica.
 
-use super::gather::gathered;
+use super::gather::piggybacked;
 use super::{RaftNetworkConfig, Shared, kind, known_ends, snapshot};
 use crate::error::{Code, Error, Result};
 use crate::net::peer::Lane;
@@ -27,24 +27,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The longest pause before a replica that cannot be reached is tried again, in milliseconds.
-const LONGEST_PAUSE_MS: u64 = 500;
+/// Maximum retry backoff for an unreachable replica, in milliseconds.
+const MAX_BACKOFF_MS: u64 = 500;
 
 /// openraft's client for one replica.
 pub struct ReplicaClient {
     pub(super) shared: Arc<Shared>,
     pub(super) target: ReplicaId,
     pub(super) node: NodeId,
-    /// The replica did not take the last entries that it was sent: it lacks some before them.
+    /// The replica rejected the last append because it lacks earlier entries.
     lacks_earlier: bool,
-    /// Somebody follows the changes there.
+    /// Whether the replica's changes are being watched.
     followed: Arc<AtomicBool>,
 }
 
 type Failed = RPCError<TypeConfig>;
 type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Failed>>;
 
-/// A call before its payload.
+/// Call parameters, without the payload.
 #[derive(Clone, Copy)]
 pub(super) struct Call {
     pub(super) lane: Lane,
@@ -63,7 +63,7 @@ impl ReplicaClient {
         transport.call(self.node, call.lane, *group, call.kind, payload, call.deadline).await
     }
 
-    /// What an error means for openraft: whether to wait (unreachable), or try again at once.
+    /// Maps an error for openraft, which either backs off (unreachable) or retries immediately.
     pub(super) fn rpc_error(&self, call: Call, error: &Error) -> RPCError<TypeConfig> {
         match error.code {
             Code::PeerUnreachable
@@ -83,9 +83,9 @@ impl ReplicaClient {
         }
     }
 
-    /// The answer to an append of a new leader that need not be sent: how the replica's log ends is known from
-    /// its vote.
-    async fn known_answer(
+    /// Synthesizes the response to a new leader's append, if the last log id in the replica's vote response determines
+    /// it.
+    async fn synthesized_response(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> Option<AppendEntriesResponse<TypeConfig>> {
@@ -98,16 +98,16 @@ impl ReplicaClient {
             && let Some(answer) = known_ends::answer(request.prev_log_id.as_ref(), &request.entries, &end)
             && log.has(&end).await
         {
-            self.shared.lease.supposes();
+            self.shared.lease.record_synthesized_response();
             return Some(answer);
         }
         ends.forget(self.target, &request.vote);
         None
     }
 
-    /// Whether this replica may ask for votes.
-    fn may_stand(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Failed> {
-        if request.leadership_transfer || !self.shared.lease.is_silent() {
+    /// Fails if this replica may not request votes yet.
+    fn check_may_campaign(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Failed> {
+        if request.leadership_transfer || !self.shared.lease.is_voting_blocked() {
             return Ok(());
         }
         Err(RPCError::Unreachable(Unreachable::new(&super::silent())))
@@ -132,9 +132,9 @@ impl ReplicaClient {
 impl RaftNetworkV2<TypeConfig> for ReplicaClient {
     type SnapshotData = SnapshotData;
 
-    /// The first pauses are short: a new replica is often asked for a moment before it runs.
+    /// The first delays are short, because a new replica is often contacted just before it starts.
     fn backoff(&self) -> Option<Backoff> {
-        let pauses = [20, 40, 80, 160].into_iter().chain(std::iter::repeat(LONGEST_PAUSE_MS));
+        let pauses = [20, 40, 80, 160].into_iter().chain(std::iter::repeat(MAX_BACKOFF_MS));
         Some(Backoff::new(pauses.map(Duration::from_millis)))
     }
 
@@ -143,7 +143,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        if let Some(answer) = self.known_answer(&request).await {
+        if let Some(answer) = self.synthesized_response(&request).await {
             return Ok(answer);
         }
         let config = &self.shared.config;
@@ -152,7 +152,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
             false => (Lane::Append, kind::APPEND, config.append_timeout),
         };
         let call = Call { lane, kind, deadline, action: RPCTypes::AppendEntries };
-        // While openraft looks for the place where the logs part, all entries but one are sent for nothing.
+        // While openraft searches for the point of divergence, sending more than one entry is wasteful.
         let most = if self.lacks_earlier { 0 } else { config.max_append_bytes };
         let count = codec::fitting(&request.entries, most);
         let answer = async {
@@ -166,7 +166,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
             self.lacks_earlier = matches!(answer, Ok(AppendEntriesResponse::Conflict));
         }
         match answer {
-            // openraft sends the rest next when it hears how far this one went.
+            // After a partial success, openraft sends the remaining entries next.
             Ok(AppendEntriesResponse::Success) if count < request.entries.len() => {
                 let last_sent = request.entries.get(count.wrapping_sub(1)).map(|entry| entry.log_id);
                 Ok(AppendEntriesResponse::PartialSuccess(last_sent))
@@ -182,12 +182,12 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
     {
         let RaftNetworkConfig { commit_patience, followed_patience, .. } = self.shared.config;
         let (meta, followed) = (self.shared.group == GroupId::META, self.followed.clone());
-        let patience = move || match () {
+        let linger = move || match () {
             () if meta => Duration::ZERO,
             () if followed.load(Relaxed) => followed_patience,
             () => commit_patience,
         };
-        stream_append_sequential(self, gathered(appends, patience), option)
+        stream_append_sequential(self, piggybacked(appends, linger), option)
     }
 
     async fn vote(
@@ -195,7 +195,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.may_stand(&request)?;
+        self.check_may_campaign(&request)?;
         let answer: VoteResponse<TypeConfig> = self.control(kind::VOTE, RPCTypes::Vote, &request).await?;
         if let Some(last) = answer.last_log_id.filter(|_| answer.vote_granted && answer.vote == request.vote) {
             self.shared.ends.voted(self.target, &request.vote, last);
@@ -208,7 +208,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.may_stand(&request)?;
+        self.check_may_campaign(&request)?;
         self.control(kind::PRE_VOTE, RPCTypes::Vote, &request).await
     }
 
@@ -219,7 +219,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        // It changes where the replica's log ends.
+        // A snapshot changes the end of the replica's log.
         self.shared.ends.forget(self.target, &vote);
         tokio::select! {
             biased;
@@ -233,7 +233,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.shared.lease.hands_over(request.from_leader().leader_id.term);
+        self.shared.lease.record_transfer(request.from_leader().leader_id.term);
         self.control(kind::TRANSFER, RPCTypes::TransferLeader, &request).await
     }
 }

@@ -1,7 +1,7 @@
-//! The answering side: one arrived frame for one group's `Raft`.
+//! The receiving side: dispatches an incoming frame to a group's `Raft`.
 
 use super::receptions::End;
-use super::{Receptions, kind};
+use super::{IncomingSnapshots, kind};
 use crate::clock;
 use crate::error::{Code, Error, Result};
 use crate::raft::rpc_codec as codec;
@@ -14,14 +14,14 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::storage::RaftStateMachine;
 
-/// Answers a frame of one of Raft's kinds.
+/// Handles a Raft frame and returns the response.
 ///
 /// # Errors
-/// `NotReady` when the frame is for another replica than this, or its snapshot must be sent again;
-/// `ShuttingDown` when the group has stopped; `ProtocolMismatch` when the frame is damaged.
+/// `NotReady` when the frame is for another replica or its snapshot must be resent; `ShuttingDown` when the group has
+/// stopped; `ProtocolMismatch` when the frame is malformed.
 pub async fn dispatch<SM>(
     raft: &Raft<TypeConfig, SM>,
-    receptions: &Receptions,
+    receptions: &IncomingSnapshots,
     group: GroupId,
     kind: u8,
     payload: Bytes,
@@ -50,11 +50,11 @@ where
         }
         kind::SNAPSHOT_CHUNK => snapshot_piece(raft, receptions, group, payload).await,
         kind::SNAPSHOT_END => snapshot_end(raft, receptions, group, payload).await,
-        other => Err(Error::new(Code::ProtocolMismatch, format!("{other} is no kind of Raft message"))),
+        other => Err(Error::new(Code::ProtocolMismatch, format!("unknown Raft message kind {other}"))),
     }
 }
 
-/// Whether a candidate that asked for a pre-vote was refused and lacks entries that are here.
+/// Whether a pre-vote was refused and the candidate's log is behind the local one.
 pub fn lacks_entries(asked: Bytes, answer: Bytes) -> bool {
     let request = codec::decode_request::<VoteRequest<TypeConfig>>(asked);
     let answer = codec::decode_answer::<VoteResponse<TypeConfig>>(answer);
@@ -64,27 +64,27 @@ pub fn lacks_entries(asked: Bytes, answer: Bytes) -> bool {
     }
 }
 
-/// Whether a candidate that asks for a vote was told by its leader to take over.
-pub fn is_handed_over(asked: Bytes) -> bool {
+/// Whether a vote request results from a leadership transfer.
+pub fn is_leadership_transfer(asked: Bytes) -> bool {
     codec::decode_request::<VoteRequest<TypeConfig>>(asked).is_ok_and(|(_, request)| request.leadership_transfer)
 }
 
-/// Where the log of a voter ends that has given its vote, as its answer says.
+/// The voter's last log id from a vote response, if the vote was granted.
 pub fn end_of_voter(answer: &Bytes) -> Option<LogId> {
     let answer = codec::decode_answer::<VoteResponse<TypeConfig>>(answer.clone()).ok()?;
     answer.last_log_id.filter(|_| answer.vote_granted)
 }
 
-/// The same answer to a candidate, without a word about where the log ends.
+/// Removes the last log id from a vote response.
 ///
 /// # Errors
-/// `ProtocolMismatch` when it is none.
+/// `ProtocolMismatch` when the bytes are not a vote response.
 pub fn without_end(answer: Bytes) -> Result<Bytes> {
     let answer = codec::decode_answer::<VoteResponse<TypeConfig>>(answer)?;
     codec::encode_answer(&VoteResponse { last_log_id: None, ..answer })
 }
 
-/// The same answer to an append, with the news that changes are followed here.
+/// Marks an append response as coming from a replica whose changes are being watched.
 pub fn followed(answer: Bytes) -> Bytes {
     codec::followed_answer(answer)
 }
@@ -105,7 +105,7 @@ fn meant_for<T>(here: &ReplicaId, (target, request): (ReplicaId, T)) -> Result<T
     if target == *here {
         return Ok(request);
     }
-    Err(Error::new(Code::NotReady, format!("replica {target} is not here, but replica {here}")))
+    Err(Error::new(Code::NotReady, format!("the message is for replica {target}, but this node has replica {here}")))
 }
 
 fn stopped(error: impl std::fmt::Display) -> Error {
@@ -114,7 +114,7 @@ fn stopped(error: impl std::fmt::Display) -> Error {
 
 async fn snapshot_piece<SM>(
     raft: &Raft<TypeConfig, SM>,
-    receptions: &Receptions,
+    receptions: &IncomingSnapshots,
     group: GroupId,
     payload: Bytes,
 ) -> Result<Bytes>
@@ -123,8 +123,8 @@ where
 {
     let part = meant_for(raft.node_id(), codec::decode_part(payload)?)?;
     let vote = raft.metrics().borrow_watched().vote;
-    // A leader that is none any more learns it here instead of sending all the rest.
-    // Votes of one term may be incomparable; openraft itself decides at the end.
+    // A deposed leader finds out here, before it sends the remaining chunks. Votes of one term may be incomparable;
+    // openraft makes the final decision.
     let superseded = vote > part.vote;
     if !superseded {
         receptions.piece(group, *raft.node_id(), part).await?;
@@ -134,7 +134,7 @@ where
 
 async fn snapshot_end<SM>(
     raft: &Raft<TypeConfig, SM>,
-    receptions: &Receptions,
+    receptions: &IncomingSnapshots,
     group: GroupId,
     payload: Bytes,
 ) -> Result<Bytes>
@@ -146,7 +146,7 @@ where
     let End { whole, mut answer } = receptions.end(group, *raft.node_id(), part)?;
     if let Some((snapshot, installing)) = whole {
         let raft = raft.clone();
-        // A task of its own: it may take longer than the call, which is then asked again.
+        // A separate task, because installation may outlast the call, which is then retried.
         clock::spawn(async move {
             match raft.install_full_snapshot(vote, *snapshot).await {
                 Ok(response) => installing.succeeded(response.vote),

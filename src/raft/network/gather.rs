@@ -1,10 +1,9 @@
-//! Lets news of a commit travel with entries. In: openraft's appends to one follower, in order.
-//! Out: the same, but while entries come often, an append without entries waits a while for one
-//! that has some and is then left out: the later one carries the newer commit. Nothing with
-//! entries is ever held back, and after a lone write nothing is.
+//! Piggybacks commit notifications on appends that carry entries. While entries are frequent, an empty append to a
+//! follower lingers and is dropped if one with entries follows, since that carries the newer commit index. Appends with
+//! entries are never delayed, and neither is the notification after an isolated write.
 //!
-//! The commit has been answered at the leader by then; only a follower's applied rows, which local
-//! reads see, come as much later. Where changes are followed at that replica, the patience is short.
+//! The leader has already responded to the client by then. Only the follower's applied state, which local reads see, is
+//! delayed. The linger time is short if that replica's changes are being watched.
 
 use crate::clock::{self, Instant};
 use crate::raft::types::TypeConfig;
@@ -14,17 +13,17 @@ use std::time::Duration;
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
-struct Gathering<S, P> {
+struct Piggyback<S, P> {
     appends: S,
     ended: bool,
-    patience: P,
+    linger: P,
     /// When entries were last sent.
     last: Option<Instant>,
     /// The time between the last two appends with entries.
     between: Duration,
 }
 
-impl<S: Stream<Item = Append> + Unpin, P: Fn() -> Duration> Gathering<S, P> {
+impl<S: Stream<Item = Append> + Unpin, P: Fn() -> Duration> Piggyback<S, P> {
     async fn take(&mut self) -> Option<Append> {
         if self.ended {
             return None;
@@ -36,9 +35,9 @@ impl<S: Stream<Item = Append> + Unpin, P: Fn() -> Duration> Gathering<S, P> {
 
     async fn next(mut self) -> Option<(Append, Self)> {
         let mut next = self.take().await?;
-        let patience = (self.patience)();
-        if next.entries.is_empty() && self.between < patience {
-            let until = Instant::now() + patience;
+        let linger = (self.linger)();
+        if next.entries.is_empty() && self.between < linger {
+            let until = Instant::now() + linger;
             while next.entries.is_empty()
                 && let Ok(Some(later)) = clock::timeout_at(until, self.take()).await
             {
@@ -54,14 +53,14 @@ impl<S: Stream<Item = Append> + Unpin, P: Fn() -> Duration> Gathering<S, P> {
     }
 }
 
-/// The appends with news of commits gathered for so long.
-pub(super) fn gathered<S, P>(appends: S, patience: P) -> impl Stream<Item = Append> + Unpin + Send
+/// Wraps the appends so that commit notifications linger for up to `linger`.
+pub(super) fn piggybacked<S, P>(appends: S, linger: P) -> impl Stream<Item = Append> + Unpin + Send
 where
     S: Stream<Item = Append> + Unpin + Send,
     P: Fn() -> Duration + Send,
 {
-    let gathering = Gathering { appends, ended: false, patience, last: None, between: Duration::MAX };
-    Box::pin(stream::unfold(gathering, Gathering::next))
+    let gathering = Piggyback { appends, ended: false, linger, last: None, between: Duration::MAX };
+    Box::pin(stream::unfold(gathering, Piggyback::next))
 }
 
 #[cfg(test)]
@@ -87,8 +86,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_commit_waits_for_entries_that_come_often_and_entries_wait_for_nothing() {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let patience = Duration::from_millis(40);
-        let mut gathered = gathered(UnboundedReceiverStream::new(receiver), move || patience);
+        let linger = Duration::from_millis(40);
+        let mut piggybacked = piggybacked(UnboundedReceiverStream::new(receiver), move || linger);
         let start = Instant::now();
         let send = |commit, entry| sender.send(append(commit, entry)).expect("listens");
         let told = |next: Option<Append>| {
@@ -98,19 +97,19 @@ mod tests {
         send(1, Some(2));
         send(2, None);
         send(2, Some(3));
-        assert_eq!(told(gathered.next().await), (1, 1));
-        assert_eq!(told(gathered.next().await), (2, 0), "after a lone write it is told at once");
-        assert_eq!(told(gathered.next().await), (2, 1));
+        assert_eq!(told(piggybacked.next().await), (1, 1));
+        assert_eq!(told(piggybacked.next().await), (2, 0), "sent immediately after an isolated write");
+        assert_eq!(told(piggybacked.next().await), (2, 1));
         for (commit, entry) in [(3, None), (4, None), (4, Some(5)), (5, None)] {
             send(commit, entry);
         }
-        assert_eq!(told(gathered.next().await), (4, 1), "the commits came along");
+        assert_eq!(told(piggybacked.next().await), (4, 1), "the commits were piggybacked");
         assert_eq!(start.elapsed(), Duration::ZERO);
-        assert_eq!((told(gathered.next().await), start.elapsed()), ((5, 0), patience), "it waits no longer");
+        assert_eq!((told(piggybacked.next().await), start.elapsed()), ((5, 0), linger), "it waits no longer");
         send(6, None);
         drop(sender);
-        assert_eq!(told(gathered.next().await), (6, 0), "the last commit is told although nothing follows");
-        assert_eq!(start.elapsed(), patience);
-        assert!(gathered.next().await.is_none());
+        assert_eq!(told(piggybacked.next().await), (6, 0), "the last commit is sent although nothing follows");
+        assert_eq!(start.elapsed(), linger);
+        assert!(piggybacked.next().await.is_none());
     }
 }

@@ -1,19 +1,18 @@
-//! Where the logs of voters end, as they said when they gave their votes. A new leader has to find the last
-//! entry that it shares with each follower; openraft does so by bisection, a round trip a step, and until it
-//! has found it with a majority the group serves nobody. In: votes as they arrive, and openraft's appends.
-//! Out: answers to those appends that are decided by what is known already; nothing is sent for them.
+//! Remembers each voter's last log id from its vote response. A new leader must find the last entry it shares with each
+//! follower. openraft bisects, one round trip per step, and the group is unavailable until a quorum is matched. This
+//! module synthesizes the responses that the known log ends already determine, so those appends are never sent.
 //!
-//! # Why these answers are true
-//! Who has given its vote for a term takes entries of that term's leader alone, and what it had before was
-//! durable when the vote was: one log holds both, in order. (A snapshot that is being installed is not in it; a voter
-//! whose log would end there says nothing.) So until this leader sends it entries, its log ends
-//! where it said. If that last entry is in this log too, both are the same up to there (log matching, Raft
-//! dissertation 3.5), and the voter has nothing behind it.
+//! # Why the responses are correct
+//! A voter that granted its vote for a term accepts entries only from that term's leader, and its earlier entries were
+//! durable when the vote was, because one log holds both in order. (A snapshot being installed is not in that log; a
+//! voter whose log would end there reports no log id.) So until this leader sends entries, the voter's log ends where
+//! it reported. If that entry is in the leader's log too, both logs match up to it (log matching, Raft dissertation
+//! 3.5), and the voter has nothing after it.
 //!
-//! # Why nothing is committed by them
-//! The entries that they acknowledge are older than the leader's term. Only entries of its own term are committed by
-//! counting. That the voter still follows is not proved by them either, though openraft takes them as a sign of
-//! it: whoever needs proof asks for saved votes (`raft::confirm`).
+//! # Why they commit nothing
+//! They acknowledge only entries older than the leader's term, and only entries of the current term are committed by
+//! counting replicas. Nor do they prove that the voter still follows this leader, although openraft treats them as
+//! contact: code that needs proof queries the saved votes (`raft::confirm`).
 
 use crate::raft::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::types::ReplicaId;
@@ -26,7 +25,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 enum End {
     /// It ends with this entry.
     At(LogId),
-    /// It may have been changed since: entries were sent, or what it ends with is not in this log.
+    /// Entries have been sent since, or the voter's last entry is not in this log.
     Unknown,
 }
 
@@ -39,8 +38,8 @@ impl KnownEnds {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A voter has given its vote to this candidate, and said how its log ends. News that comes late, when
-    /// entries were sent already, says nothing; nor does a vote for a term before.
+    /// Records the last log id from a granted vote. Ignored if entries were already sent, or if the vote is for an
+    /// earlier term.
     pub(super) fn voted(&self, voter: ReplicaId, candidate: &Vote, last: LogId) {
         let mut ends = self.ends();
         if ends.get(&voter).is_none_or(|(known, _)| known.term < candidate.leader_id.term) {
@@ -48,7 +47,7 @@ impl KnownEnds {
         }
     }
 
-    /// How the voter's log ends, if it has been sent nothing by this leader.
+    /// The voter's last log id, if this leader has sent it nothing yet.
     pub(super) fn of(&self, voter: ReplicaId, leader: &Vote) -> Option<LogId> {
         match self.ends().get(&voter) {
             Some((by, End::At(last))) if *by == leader.leader_id => Some(*last),
@@ -56,8 +55,8 @@ impl KnownEnds {
         }
     }
 
-    /// From now on this leader's appends are for the voter to answer. What a leader of a term before still has
-    /// under way changes nothing.
+    /// Stops synthesizing responses for this voter and leader. Requests still in flight from an earlier term have no
+    /// effect.
     pub(super) fn forget(&self, voter: ReplicaId, leader: &Vote) {
         let mut ends = self.ends();
         if ends.get(&voter).is_none_or(|(known, _)| known.term <= leader.leader_id.term) {
@@ -66,8 +65,8 @@ impl KnownEnds {
     }
 }
 
-/// What a follower answers to an append if its log is the leader's up to the entry `end` and has nothing
-/// behind it; `None` if it has to be asked, since it will take what it is sent.
+/// The response of a follower whose log matches the leader's and ends at `end`. `None` if the append must be sent,
+/// because the follower will store its entries.
 pub(super) fn answer(
     previous: Option<&LogId>,
     entries: &[Entry],
@@ -108,8 +107,8 @@ mod tests {
         assert_eq!(ends.of(3, &vote(7)), None);
     }
 
-    /// A candidate that stood twice: another voter made it leader, and it sent entries, before this one's
-    /// answers to both requests came.
+    /// A candidate campaigned twice. It won with another voter and sent entries before this voter's two responses
+    /// arrived.
     #[test]
     fn a_vote_for_an_earlier_term_that_comes_late_changes_nothing() {
         let ends = KnownEnds::default();
@@ -119,10 +118,10 @@ mod tests {
         assert_eq!(ends.of(2, &vote(3)), None, "it has been sent entries since");
         ends.forget(2, &vote(2));
         ends.voted(2, &vote(3), log_id(1, 3));
-        assert_eq!(ends.of(2, &vote(3)), None, "an append of the term before was still under way");
+        assert_eq!(ends.of(2, &vote(3)), None, "an append of the previous term was still in flight");
     }
 
-    /// A follower that takes appends as openraft's do, without what it would then write.
+    /// Models the response of an openraft follower, without writing anything.
     fn honest(previous: Option<u64>, last: u64, end: u64) -> Option<AppendEntriesResponse<TypeConfig>> {
         let has = |index: u64| index <= end;
         match previous {
@@ -145,7 +144,7 @@ mod tests {
                     let known = answer(previous_id.as_ref(), &entries, &log_id(1, end));
                     match honest(previous, first + count - 1, end) {
                         Some(told) => assert_eq!(known, Some(told), "{previous:?} {count} {end}"),
-                        // What it lacks it must be sent, from the first entry that it lacks on.
+                        // Missing entries must be sent, starting at the first missing one.
                         None if previous == Some(end) => assert_eq!(known, None),
                         None => {
                             assert_eq!(known, Some(AppendEntriesResponse::PartialSuccess(Some(log_id(1, end)))));

@@ -1,9 +1,9 @@
-//! openraft's network for one group. In: openraft's calls for a target replica. Out: frames on the
-//! peer transport, each with a deadline of its own; and on the other side, [`dispatch`] hands
-//! arrived frames to the group's `Raft`. Nothing here retries an append or a vote: openraft does.
+//! openraft's network for one group. Calls to a replica become frames on the peer transport, each with its own
+//! deadline. On the receiving side, [`dispatch`] passes frames to the group's `Raft`. Retrying appends and votes is
+//! left to openraft.
 //!
-//! A replication stream has one append outstanding at a time (openraft's sequential default), so
-//! appends of a group cannot overtake each other.
+//! A replication stream has one append in flight at a time (openraft's sequential default), so a group's appends cannot
+//! be reordered.
 
 mod client;
 mod dispatch;
@@ -14,8 +14,8 @@ mod snapshot;
 mod transfers;
 
 pub use client::ReplicaClient;
-pub use dispatch::{dispatch, end_of_voter, followed, is_handed_over, lacks_entries, without_end};
-pub use receptions::{ReceptionConfig, Receptions};
+pub use dispatch::{dispatch, end_of_voter, followed, is_leadership_transfer, lacks_entries, without_end};
+pub use receptions::{IncomingSnapshotConfig, IncomingSnapshots};
 pub use transfers::{TransferStatus, Transfers};
 
 use super::lease::Lease;
@@ -32,7 +32,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-/// The kinds of frames that Raft uses; 1 to 15 are kept for it.
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::{
+    IncomingSnapshotConfig as ReceptionConfig, IncomingSnapshots as Receptions,
+    is_leadership_transfer as is_handed_over,
+};
+
+/// Raft's frame kinds; 1 to 15 are reserved for it.
 pub mod kind {
     /// An append without entries.
     pub const HEARTBEAT: u8 = 1;
@@ -40,19 +47,19 @@ pub mod kind {
     pub const APPEND: u8 = 2;
     /// A candidate asks for a vote.
     pub const VOTE: u8 = 3;
-    /// Someone asks whether a vote would be given.
+    /// A pre-vote request.
     pub const PRE_VOTE: u8 = 4;
-    /// A leader hands over.
+    /// A leadership transfer.
     pub const TRANSFER: u8 = 5;
     /// Rows of a snapshot.
     pub const SNAPSHOT_CHUNK: u8 = 6;
-    /// A snapshot's trailer; its answer says that the snapshot is installed.
+    /// A snapshot's trailer; the response confirms installation.
     pub const SNAPSHOT_END: u8 = 7;
-    /// Which votes have these replicas saved? Concerns many groups.
+    /// Queries the saved votes of replicas of many groups.
     pub const CONFIRM: u8 = 8;
-    /// The same question about replicas that must also run: one that has stopped keeps its vote.
+    /// The same query, but the replicas must also be running: a stopped replica keeps its vote.
     pub const HEAR: u8 = 9;
-    /// The last kind that is kept for Raft.
+    /// The last kind reserved for Raft.
     pub const LAST: u8 = 15;
 }
 
@@ -73,11 +80,11 @@ pub trait RaftTransport: Send + Sync + 'static {
         deadline: Duration,
     ) -> Result<Bytes>;
 
-    /// Waits long for an answer, with signs of life; see [`PeerTransport::call_long`]. Without an
-    /// implementation of its own none is asked for, which suits a transport that loses no answers.
+    /// Makes a long call with liveness probes; see [`PeerTransport::call_long`]. The default implementation sends no
+    /// probes, which suits a transport that never loses responses.
     ///
     /// # Errors
-    /// As there.
+    /// See [`PeerTransport::call_long`].
     async fn call_long(&self, to: NodeId, lane: Lane, group: GroupId, call: LongCall) -> Result<Bytes> {
         self.call(to, lane, group, call.kind, call.payload, call.deadline).await
     }
@@ -102,36 +109,36 @@ impl RaftTransport for PeerTransport {
     }
 }
 
-/// Limits and timings of Raft's messages. openraft's own limit for appends is one heartbeat
-/// interval, which a large append cannot keep; these are used instead.
+/// Limits and timeouts for Raft messages. They replace openraft's append timeout of one heartbeat interval, which is
+/// too short for a large append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftNetworkConfig {
     /// For an append with entries. Default 2 s.
     pub append_timeout: Duration,
-    /// For an append without entries. Default 500 ms; openraft gives a heartbeat up after one
-    /// heartbeat interval, whatever stands here.
+    /// For an append without entries. Default 500 ms; openraft abandons a heartbeat after one heartbeat interval
+    /// regardless.
     pub heartbeat_timeout: Duration,
-    /// For votes and hand-overs. Default 500 ms.
+    /// For votes and leadership transfers. Default 500 ms.
     pub vote_timeout: Duration,
-    /// For one piece of a snapshot; then it is sent again. Default 5 s.
+    /// For one snapshot chunk, which is then resent. Default 5 s.
     pub chunk_timeout: Duration,
-    /// How long a transfer waits for a receiver that cannot be reached, or rests, before it is given up
-    /// and has to begin anew. Default 30 s.
+    /// How long a transfer may be paused or wait for an unreachable receiver before it is abandoned and must restart.
+    /// Default 30 s.
     pub transfer_patience: Duration,
     /// For the installation of a snapshot, once all of it is there. Default 60 s.
     pub install_timeout: Duration,
     /// The most bytes of entries in one append, unless a single entry is larger. Default 1 MiB.
     pub max_append_bytes: usize,
-    /// While entries come at least as often, news of a commit waits so long for some to travel
-    /// with, except in the meta group. A heartbeat tells it, too. Default 300 ms.
+    /// While entries arrive at least this often, a commit notification lingers this long to piggyback on them, except
+    /// in the meta group. Heartbeats carry the commit index too. Default 300 ms.
     pub commit_patience: Duration,
-    /// The same where somebody follows the changes at the replica that is told. Default 20 ms.
+    /// The same linger time for a follower whose changes are being watched. Default 20 ms.
     pub followed_patience: Duration,
-    /// The size of a snapshot's pieces. Default 256 KiB.
+    /// Size of a snapshot chunk. Default 256 KiB.
     pub snapshot_chunk_bytes: usize,
-    /// Pieces of one snapshot that are on their way at once. Default 8.
+    /// Chunks in flight per snapshot. Default 8.
     pub snapshot_in_flight: usize,
-    /// Up to so many while lost replicas are created anew, if they arrive quickly. Default 32.
+    /// Maximum chunks in flight while lost replicas are being re-created, if responses are fast. Default 32.
     pub snapshot_in_flight_urgent: usize,
 }
 
@@ -154,9 +161,9 @@ impl Default for RaftNetworkConfig {
     }
 }
 
-/// Why a replica has no part in elections for a moment after its start.
+/// The error for a replica that may not take part in elections just after a restart.
 pub(super) fn silent() -> Error {
-    Error::new(Code::NotReady, "the replica has just started, and may have promised its vote before")
+    Error::new(Code::NotReady, "the replica has just started and may still be bound by an earlier lease")
 }
 
 /// What all clients of a group share.
@@ -171,11 +178,11 @@ struct Shared {
     numbers: AtomicU64,
     /// The node's transfers.
     transfers: Arc<Transfers>,
-    /// This replica's own log, to compare others with; `None`: others are asked for all there is to know.
+    /// The local log, to compare voters' log ends with. With `None`, no responses are synthesized.
     log: Option<LogStore>,
-    /// How the logs of those end that have voted for this replica.
+    /// The last log ids of the replicas that voted for this one.
     ends: KnownEnds,
-    /// What this replica's messages mean for its lease, and for its vote.
+    /// Lease and voting state that this replica's messages affect.
     lease: Arc<Lease>,
 }
 
@@ -206,13 +213,13 @@ impl GroupNetwork {
         }))
     }
 
-    /// Counts what is sent among the node's transfers, and keeps to what they may take.
+    /// Accounts for sent snapshots in the node's transfers and applies their limits.
     #[must_use]
     pub fn counted(self, transfers: Arc<Transfers>) -> Self {
         self.with(|shared| shared.transfers = transfers)
     }
 
-    /// Knows the replica's own log: with it, a leader need not ask where the others' logs part from it.
+    /// Supplies the local log, so that a new leader need not probe for the point of divergence.
     #[must_use]
     pub fn knowing(self, log: LogStore) -> Self {
         self.with(|shared| shared.log = Some(log))
@@ -224,7 +231,7 @@ impl GroupNetwork {
 
     fn with(self, change: impl FnOnce(&mut Shared)) -> Self {
         let mut shared = self.0;
-        // Nobody has a client yet: a network is changed only while it is being made.
+        // No client exists yet: a network is modified only during construction.
         if let Some(shared) = Arc::get_mut(&mut shared) {
             change(shared);
         }

@@ -1,7 +1,6 @@
-//! Snapshots on their way in, at most one a group. In: pieces, in any order and perhaps repeated, each
-//! with its checksum. Out: the whole, once, when the last message has come and nothing is missing.
-//! Nothing of a snapshot is applied before it is complete. What does not fit into a little RAM waits in
-//! a file.
+//! Incoming snapshots, at most one per group. Checksummed chunks may arrive out of order or repeatedly. The snapshot is
+//! released for installation once, when the final message has arrived and no chunk is missing; nothing is applied
+//! earlier. Chunks beyond a small RAM budget are spooled to a file.
 
 use super::transfers::Transfers;
 use crate::clock::{Instant, Threads, run_on};
@@ -9,7 +8,7 @@ use crate::error::{Code, Error, Result};
 use crate::failpoint;
 use crate::raft::rpc_codec::SnapshotPart;
 use crate::raft::snapshot::SnapshotData;
-use crate::raft::spool::{Pieces, Spool, SpoolDir};
+use crate::raft::spool::{SnapshotChunks, Spool, SpoolDir};
 use crate::raft::types::{SnapshotMeta, TypeConfig, Vote};
 use crate::types::{GroupId, ReplicaId};
 use openraft::alias::SnapshotOf;
@@ -19,24 +18,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Limits of a node's receptions.
+/// Limits on a node's incoming snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReceptionConfig {
-    /// Snapshots received at once. Default 64.
+pub struct IncomingSnapshotConfig {
+    /// Maximum concurrent incoming snapshots. Default 64.
     pub max_receptions: usize,
-    /// Bytes of unfinished snapshots in RAM, over all groups; further pieces go into a file each.
-    /// Default 32 MiB.
+    /// Bytes of unfinished snapshots in RAM, across all groups; further chunks go to one file per snapshot. Default 32
+    /// MiB.
     pub max_held_bytes: usize,
     /// Bytes of unfinished snapshots, over all groups. Default 1 TiB; where there is no directory
     /// for files, `max_held_bytes` bounds them.
     pub max_snapshot_bytes: u64,
-    /// A reception without a new piece for so long is dropped when room is needed. Default 30 s.
+    /// A snapshot that receives no chunk for this long is evicted when its slot is needed. Default 30 s.
     pub idle_timeout: Duration,
 }
 
-impl Default for ReceptionConfig {
+impl Default for IncomingSnapshotConfig {
     fn default() -> Self {
-        ReceptionConfig {
+        IncomingSnapshotConfig {
             max_receptions: 64,
             max_held_bytes: 32 << 20,
             max_snapshot_bytes: 1 << 40,
@@ -45,10 +44,10 @@ impl Default for ReceptionConfig {
     }
 }
 
-/// A piece may come before others that were sent earlier, at most so many.
-const MOST_AHEAD: usize = 1024;
+/// How many chunks ahead of the first missing one a chunk may arrive.
+const MAX_CHUNKS_AHEAD: usize = 1024;
 
-/// Which transfer of whom to whom.
+/// Identifies a transfer by receiver, number and the sender's vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Id {
     replica: ReplicaId,
@@ -65,24 +64,24 @@ impl Id {
 struct Reception {
     id: Id,
     meta: SnapshotMeta,
-    pieces: Pieces,
+    pieces: SnapshotChunks,
     spool: Spool,
     touched: Instant,
 }
 
-/// What becomes of a complete snapshot: the vote, once it is installed; closed without one if it could not be.
+/// The result of an installation: the vote on success; closed without a value on failure.
 type Answer = watch::Receiver<Option<Vote>>;
 
-/// A group's last complete snapshot: whoever missed the answer asks again.
+/// A group's last complete snapshot, kept so that a retried final message gets the same response.
 struct Ended {
     id: Id,
     answer: Answer,
 }
 
-/// An installation under way; dropped without an answer when it fails.
+/// An installation in progress; dropped without a result on failure.
 pub(super) struct Installing {
     answer: watch::Sender<Option<Vote>>,
-    /// The snapshot's bytes in RAM, counted until then.
+    /// The snapshot's bytes in RAM, accounted for until the drop.
     held: (Arc<AtomicUsize>, usize),
 }
 
@@ -98,23 +97,23 @@ impl Drop for Installing {
     }
 }
 
-/// A snapshot's last message, understood.
+/// The result of handling a snapshot's final message.
 pub(super) struct End {
-    /// What is to be installed: given to whoever brings the message first.
+    /// The snapshot to install; returned only for the first delivery of the message.
     pub(super) whole: Option<(Box<SnapshotOf<TypeConfig, SnapshotData>>, Installing)>,
     pub(super) answer: Answer,
 }
 
 /// A node's unfinished snapshots.
-pub struct Receptions {
-    config: ReceptionConfig,
+pub struct IncomingSnapshots {
+    config: IncomingSnapshotConfig,
     groups: Mutex<BTreeMap<GroupId, Reception>>,
     ended: Mutex<BTreeMap<GroupId, Ended>>,
     /// Bytes in RAM of snapshots that are being installed.
     installing: Arc<AtomicUsize>,
-    /// Where pieces go that do not fit into RAM, and the threads that write them.
+    /// The spool directory for chunks that do not fit in RAM, and the threads that write them.
     spool: Option<(SpoolDir, Arc<dyn Threads>)>,
-    /// Counts what comes, and slows it down where this node's clients suffer.
+    /// Counts received bytes, and throttles them when client latency on this node rises.
     transfers: Arc<Transfers>,
 }
 
@@ -122,22 +121,22 @@ fn start_again(what: &str) -> Error {
     Error::new(Code::NotReady, format!("the snapshot must be sent again: {what}"))
 }
 
-impl Receptions {
-    /// No receptions yet; all of them in RAM.
-    pub fn new(config: ReceptionConfig) -> Self {
+impl IncomingSnapshots {
+    /// Creates an empty set that buffers in RAM only.
+    pub fn new(config: IncomingSnapshotConfig) -> Self {
         let transfers = Arc::default();
         let (groups, ended, installing) = Default::default();
-        Receptions { config, groups, ended, installing, spool: None, transfers }
+        IncomingSnapshots { config, groups, ended, installing, spool: None, transfers }
     }
 
-    /// Lets pieces that do not fit into RAM wait in files.
+    /// Spools chunks that do not fit in RAM to files.
     #[must_use]
     pub fn spooling(mut self, dir: SpoolDir, threads: Arc<dyn Threads>) -> Self {
         self.spool = Some((dir, threads));
         self
     }
 
-    /// Counts what comes among the node's transfers.
+    /// Accounts for received bytes in the node's transfers.
     #[must_use]
     pub fn counted(mut self, transfers: Arc<Transfers>) -> Self {
         self.transfers = transfers;
@@ -152,17 +151,17 @@ impl Receptions {
         self.ended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Drops what has come for a group: it no longer lives here.
+    /// Drops the received data of a group that is no longer hosted here.
     pub fn forget(&self, group: GroupId) {
         self.groups().remove(&group);
         self.ended().remove(&group);
     }
 
-    /// Takes a piece. One that is there already is taken as heard.
+    /// Accepts a chunk. Duplicates are acknowledged and ignored.
     pub(super) async fn piece(&self, group: GroupId, replica: ReplicaId, part: SnapshotPart) -> Result<()> {
         failpoint::reach("receive-before-piece");
         if crc32fast::hash(&part.body) != part.crc {
-            return Err(Error::new(Code::CorruptRow, "a piece of a snapshot was damaged on its way"));
+            return Err(Error::new(Code::CorruptRow, "a snapshot chunk was corrupted in transit"));
         }
         if let Some(spool) = self.place(group, replica, &part)? {
             self.write(group, replica, &part, spool).await?;
@@ -171,14 +170,14 @@ impl Receptions {
         Ok(())
     }
 
-    /// Writes a piece that does not fit into RAM.
+    /// Spools a chunk that does not fit in RAM.
     async fn write(&self, group: GroupId, replica: ReplicaId, part: &SnapshotPart, spool: Spool) -> Result<()> {
         let Some((dir, threads)) = self.spool.clone() else {
             self.groups().remove(&group);
             return Err(Error::new(Code::Overloaded, "unfinished snapshots fill max_held_bytes"));
         };
         let (piece, crc) = (part.body.clone(), part.crc);
-        // One that is being installed may still be read while the next one comes.
+        // The name is unique because a snapshot being installed may still be read while the next one arrives.
         let name = format!("{group}-{replica}-{}-{}", part.vote.leader_id.term, part.transfer);
         let write = move || {
             let stored = spool.write(&dir, &name, &piece, crc)?;
@@ -199,13 +198,13 @@ impl Receptions {
         Ok(())
     }
 
-    /// Takes a piece into RAM, or says where it is to be written.
+    /// Keeps a chunk in RAM, or returns the spool to write it to.
     fn place(&self, group: GroupId, replica: ReplicaId, part: &SnapshotPart) -> Result<Option<Spool>> {
         let mut groups = self.groups();
         let id = Id::of(replica, part);
         if groups.get(&group).is_none_or(|reception| reception.id != id) {
             if part.sequence != 0 {
-                return Err(start_again("its beginning is not here"));
+                return Err(start_again("its first chunk is missing"));
             }
             self.begin(&mut groups, group, id, part)?;
         }
@@ -218,8 +217,8 @@ impl Receptions {
         if reception.pieces.has(number) {
             return Ok(None);
         }
-        if number > reception.pieces.complete() + MOST_AHEAD {
-            return Err(start_again("a piece is missing"));
+        if number > reception.pieces.complete() + MAX_CHUNKS_AHEAD {
+            return Err(start_again("a chunk is missing"));
         }
         if (held + part.body.len()) as u64 + stored > self.config.max_snapshot_bytes {
             groups.remove(&group);
@@ -248,28 +247,28 @@ impl Receptions {
         if groups.len() >= self.config.max_receptions {
             return Err(Error::new(Code::Overloaded, "too many snapshots are being received"));
         }
-        let (pieces, spool, touched) = (Pieces::default(), Spool::default(), Instant::now());
+        let (pieces, spool, touched) = (SnapshotChunks::default(), Spool::default(), Instant::now());
         groups.insert(group, Reception { id, meta, pieces, spool, touched });
         Ok(())
     }
 
-    /// Takes the last message: gives the snapshot, complete, to whoever brings it first.
+    /// Handles the final message. Only its first delivery returns the complete snapshot.
     pub(super) fn end(&self, group: GroupId, replica: ReplicaId, part: SnapshotPart) -> Result<End> {
         let id = Id::of(replica, &part);
         let mut groups = self.groups();
         let Some(reception) = groups.get(&group).filter(|reception| reception.id == id) else {
             return match self.ended().get(&group).filter(|ended| ended.id == id) {
-                // Nobody will answer any more: it could not be installed.
+                // The sender was dropped without a result, so installation failed.
                 Some(ended) if ended.answer.borrow().is_none() && ended.answer.has_changed().is_err() => {
                     Err(start_again("it could not be installed"))
                 }
                 Some(ended) => Ok(End { whole: None, answer: ended.answer.clone() }),
-                None => Err(start_again("its beginning is not here")),
+                None => Err(start_again("its first chunk is missing")),
             };
         };
         let count = part.sequence as usize;
         if (reception.pieces.complete(), reception.pieces.len()) != (count, count) {
-            return Err(start_again("a piece is missing"));
+            return Err(start_again("a chunk is missing"));
         }
         let Some(Reception { meta, pieces, .. }) = groups.remove(&group) else {
             return Err(start_again("it was dropped"));
@@ -297,14 +296,15 @@ mod tests {
         SnapshotPart { transfer, vote, sequence, meta, crc: crc32fast::hash(body), body: Bytes::from_static(body) }
     }
 
-    fn receptions() -> Receptions {
+    fn receptions() -> IncomingSnapshots {
         let idle_timeout = Duration::from_secs(30);
-        let config = ReceptionConfig { max_receptions: 2, max_held_bytes: 10, max_snapshot_bytes: 20, idle_timeout };
-        Receptions::new(config)
+        let config =
+            IncomingSnapshotConfig { max_receptions: 2, max_held_bytes: 10, max_snapshot_bytes: 20, idle_timeout };
+        IncomingSnapshots::new(config)
     }
 
     fn chunks(end: End) -> Vec<Bytes> {
-        let (snapshot, _) = end.whole.expect("nobody has taken it away");
+        let (snapshot, _) = end.whole.expect("the first delivery");
         match snapshot.snapshot {
             SnapshotData::Received { pieces, .. } => pieces.in_order().collect::<Result<_>>().expect("readable"),
             SnapshotData::Source(_) => panic!("a received snapshot is never a source"),
@@ -319,7 +319,7 @@ mod tests {
         for (sequence, body) in [(0, b"aa".as_slice()), (2, b"cc"), (0, b"aa"), (1, b"bb"), (2, b"cc"), (1, b"bb")] {
             here.piece(G, 5, part(1, sequence, body)).await.expect("taken");
         }
-        let far = part(1, MOST_AHEAD as u32 + 4, b"dd");
+        let far = part(1, MAX_CHUNKS_AHEAD as u32 + 4, b"dd");
         assert_eq!(here.piece(G, 5, far).await.expect_err("too far ahead").code, Code::NotReady);
         assert_eq!(chunks(here.end(G, 5, part(1, 3, b"t")).expect("complete")), ["aa", "bb", "cc"]);
     }
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_missed_the_answer_to_the_end_is_given_the_same() {
+    async fn a_retried_final_message_gets_the_same_response() {
         let here = receptions();
         here.piece(G, 5, part(1, 0, b"aa")).await.expect("taken");
         let (_, installing) = here.end(G, 5, part(1, 1, b"t")).expect("complete").whole.expect("the first to ask");
@@ -388,7 +388,7 @@ mod tests {
         assert_eq!(here.piece(GroupId(2), 2, part(1, 1, b"bbb")).await.expect_err("11 bytes").code, Code::Overloaded);
         here.piece(GroupId(2), 2, part(2, 0, b"b")).await.expect("room again");
         crate::clock::sleep(Duration::from_secs(31)).await;
-        here.piece(GroupId(3), 3, part(1, 0, b"cccccccccc")).await.expect("idle ones gave way");
+        here.piece(GroupId(3), 3, part(1, 0, b"cccccccccc")).await.expect("idle ones were evicted");
     }
 
     #[tokio::test]
@@ -400,7 +400,7 @@ mod tests {
         let sent = [&b"aaaa"[..], b"bbbb", b"cccc", b"d", b"ee"];
         for (sequence, body) in sent.iter().enumerate() {
             here.piece(G, 5, part(1, sequence as u32, body)).await.expect("taken");
-            here.piece(G, 5, part(1, sequence as u32, body)).await.expect("heard before");
+            here.piece(G, 5, part(1, sequence as u32, body)).await.expect("a duplicate");
         }
         assert_eq!(std::fs::read(path.join("1-5-1-1")).expect("there"), b"ccccee", "what fits is held");
         let error = here.piece(GroupId(2), 6, part(1, 0, b"ffffff")).await.expect_err("21 bytes");

@@ -1,14 +1,13 @@
-//! The sending side of a snapshot: pieces, several on their way at once, then the trailer. In: a fuzzy
-//! scan, or a snapshot that was received. Out: the receiver's vote, once it has installed the whole.
+//! Sends a snapshot, from a fuzzy scan or a previously received snapshot: pipelined chunks, then the trailer. The
+//! result is the receiver's vote after installation.
 //!
-//! Each piece is answered by itself and kept until then. When a connection breaks, the pieces without
-//! an answer are sent again, of which the receiver knows those that it has, and the scan goes on where
-//! it was: a transfer begins anew only when its receiver has forgotten it, or was away for long, or when
-//! another replica leads. What decides about entries was taken when the snapshot was made, and is what
-//! the trailer brings, however long the scan takes.
+//! Each chunk is kept until it is acknowledged. When a connection breaks, unacknowledged chunks are resent, the
+//! receiver ignores duplicates, and the scan continues. A transfer restarts only if the receiver has dropped it or was
+//! unreachable for long, or if the leader changes. The state that determines entry verdicts is captured when the
+//! snapshot is created and sent in the trailer, however long the scan takes.
 
 use super::client::{Call, ReplicaClient};
-use super::transfers::{MOST_DELAY, Turn, UnderWay};
+use super::transfers::{ActiveTransfer, MAX_RESPONSE_DELAY, TransferPermit};
 use super::{RaftNetworkConfig, Shared, kind};
 use crate::clock::{self, Instant, run_on};
 use crate::error::{Code, Error, Result};
@@ -31,14 +30,14 @@ use std::time::Duration;
 
 type Failed = RPCError<TypeConfig>;
 
-/// Before a piece is sent again whose receiver could not be reached.
+/// Delay before resending a chunk to an unreachable receiver.
 const PAUSE: Duration = Duration::from_millis(100);
-/// A receiver that needs longer to install a snapshot is given up.
-const LONGEST_INSTALL: Duration = Duration::from_secs(3600);
-/// How often a piece may arrive damaged.
-const MOST_DAMAGED: u32 = 3;
+/// An installation that takes longer is abandoned.
+const MAX_INSTALL_TIME: Duration = Duration::from_secs(3600);
+/// Maximum retries of a chunk that arrives corrupt.
+const MAX_CORRUPT_RETRIES: u32 = 3;
 
-/// What a message brings, with its CRC-32: made where the bytes were, which is the cheapest place.
+/// A message body with its CRC-32, computed on the thread that read the bytes, where it is cheapest.
 struct Checked {
     body: Bytes,
     crc: u32,
@@ -50,15 +49,15 @@ impl Checked {
     }
 }
 
-/// Where the pieces come from.
+/// The source of the chunks.
 #[derive(Clone)]
 enum Origin {
     Scan(Arc<dyn SnapshotSource>),
-    Received { pieces: Arc<crate::raft::Pieces>, trailer: Bytes },
+    Received { pieces: Arc<crate::raft::SnapshotChunks>, trailer: Bytes },
 }
 
-/// The next place in an origin; `None` after the last piece.
-type Place = Option<(usize, Option<Bytes>)>;
+/// The next position in an origin; `None` after the last chunk.
+type ScanPosition = Option<(usize, Option<Bytes>)>;
 
 impl Origin {
     fn of(data: SnapshotData) -> Self {
@@ -75,8 +74,8 @@ impl Origin {
         }
     }
 
-    /// A piece, and where the next one begins. The first is there even of a snapshot without rows.
-    async fn piece(&self, shared: &Shared, number: usize, cursor: Option<Bytes>) -> Result<(Checked, Place)> {
+    /// Reads a chunk and returns it with the next position. Even an empty snapshot has a first chunk.
+    async fn piece(&self, shared: &Shared, number: usize, cursor: Option<Bytes>) -> Result<(Checked, ScanPosition)> {
         let (origin, bytes) = (self.clone(), shared.config.snapshot_chunk_bytes);
         let read = move || match origin {
             Origin::Received { pieces, .. } => {
@@ -107,30 +106,31 @@ struct Transfer<'a> {
     client: &'a ReplicaClient,
     number: u64,
     vote: Vote,
-    way: UnderWay,
+    active: ActiveTransfer,
 }
 
-/// Sends a snapshot; answers with the receiver's vote, which is higher than the sender's when the
-/// receiver knows a later leader.
+/// Sends a snapshot and returns the receiver's vote, which is higher than the sender's if the receiver knows a later
+/// leader.
 pub(super) async fn send(
     client: &ReplicaClient,
     vote: Vote,
     snapshot: SnapshotOf<TypeConfig, SnapshotData>,
 ) -> Result<Vote, Failed> {
     let shared = &*client.shared;
-    let patience = shared.config.transfer_patience;
-    if shared.transfers.is_resting(shared.group) {
-        // Nothing has been read yet, and by then the snapshot is an old one: openraft asks for another.
-        shared.transfers.awake(shared.group, patience).await;
-        return Err(client.resting());
+    let max_wait = shared.config.transfer_patience;
+    if shared.transfers.is_paused(shared.group) {
+        // Nothing has been read yet, and the snapshot will be stale after the pause, so fail: openraft requests a new
+        // one.
+        shared.transfers.resumed(shared.group, max_wait).await;
+        return Err(client.paused());
     }
     let origin = Origin::of(snapshot.snapshot);
     let number = shared.numbers.fetch_add(1, Relaxed) + 1;
-    let way = shared.transfers.begin(shared.group, (client.target, client.node), origin.bytes());
-    let transfer = Transfer { client, number, vote, way };
-    // The first piece goes alone: it brings the metadata, without which no other is taken.
+    let active = shared.transfers.begin(shared.group, (client.target, client.node), origin.bytes());
+    let transfer = Transfer { client, number, vote, active };
+    // The first chunk is sent alone, because the receiver accepts no other without its metadata.
     let (first, next) = origin.piece(shared, 0, None).await.map_err(local)?;
-    // From the first piece on the log is kept from the snapshot's start, however long this takes.
+    // Once the first chunk is read, the log is retained from the snapshot's start, however long this wait takes.
     let mut turn = shared.transfers.turn(client.node, origin.bytes()).await;
     let begun = Instant::now();
     let theirs = transfer.piece(0, Some(snapshot.meta), first).await?;
@@ -141,11 +141,11 @@ pub(super) async fn send(
     let mut rest = pin!(transfer.read(&origin, next));
     let (mut sent, mut count, mut ended) = (FuturesUnordered::new(), 1, false);
     while !(ended && sent.is_empty()) {
-        if ended || shared.transfers.is_resting(shared.group) {
-            // The next one's pieces may go: before this one is taken in, or movement goes on.
-            turn.iter_mut().for_each(Turn::has_sent);
+        if ended || shared.transfers.is_paused(shared.group) {
+            // Let the next transfer send while this one is being installed or is paused.
+            turn.iter_mut().for_each(TransferPermit::release_sending);
         }
-        // Those without a turn may be many, and the lane's queue is bounded.
+        // Transfers without a permit keep the small window: there may be many, and the lane's queue is bounded.
         let window = match turn.is_some() && shared.transfers.is_urgent() {
             true => urgent_window(&shared.config, count as usize - sent.len(), begun.elapsed(), last_took),
             false => shared.config.snapshot_in_flight,
@@ -168,10 +168,10 @@ pub(super) async fn send(
             }
         }
     }
-    turn.iter_mut().for_each(Turn::has_sent);
+    turn.iter_mut().for_each(TransferPermit::release_sending);
     let trailer = origin.trailer(shared).await.map_err(local)?;
     failpoint::reach("snapshot-before-end");
-    // `origin` lives until here: while the receiver installs, it keeps the log from the snapshot's start.
+    // `origin` must live until here: it retains the log from the snapshot's start while the receiver installs.
     transfer.end(count, trailer).await
 }
 
@@ -180,19 +180,19 @@ async fn timed<T>(work: impl Future<Output = T>) -> (T, Duration) {
     (work.await, begun.elapsed())
 }
 
-/// How many pieces of an urgent copy may be unanswered, when so many were answered in this time. Between busy peers an
-/// answer takes tens of milliseconds, and the usual window bounds the rate. This one holds what arrives in a second: more
-/// would time out on a slow link.
+/// The window of an urgent transfer, given that `answered` chunks were acknowledged in `time`. Between busy peers a
+/// response takes tens of milliseconds, so the normal window limits the rate. This window holds one second of chunks;
+/// more would time out on a slow link.
 fn urgent_window(config: &RaftNetworkConfig, answered: usize, time: Duration, last_took: Duration) -> usize {
-    if last_took > MOST_DELAY / 2 {
-        // The receiver holds its answers back to get less, or the link has become slow.
+    if last_took > MAX_RESPONSE_DELAY / 2 {
+        // The receiver is delaying responses as backpressure, or the link has become slow.
         return config.snapshot_in_flight;
     }
     let in_a_second = answered as f64 / time.as_secs_f64().max(1e-3);
     (in_a_second as usize).min(config.snapshot_in_flight_urgent).max(config.snapshot_in_flight)
 }
 
-/// Whether a call's answer did not come, so that it is asked for again.
+/// Whether the error means that no response arrived, so the call should be retried.
 fn is_silence(code: Code) -> bool {
     matches!(code, Code::DeadlineExceeded | Code::OutcomeUnknown | Code::PeerUnreachable)
 }
@@ -202,27 +202,27 @@ fn local(error: Error) -> Failed {
 }
 
 impl ReplicaClient {
-    fn resting(&self) -> Failed {
+    fn paused(&self) -> Failed {
         let error = Error::new(Code::NotReady, "movement is paused");
         RPCError::Unreachable(openraft::errors::Unreachable::new(&error))
     }
 }
 
 impl Transfer<'_> {
-    /// Reads the pieces behind the first, each when it may go.
-    fn read(&self, origin: &Origin, from: Place) -> impl Stream<Item = Result<Checked, Failed>> {
+    /// Reads the chunks after the first, subject to the rate limit and to pauses.
+    fn read(&self, origin: &Origin, from: ScanPosition) -> impl Stream<Item = Result<Checked, Failed>> {
         let shared = &self.client.shared;
         stream::try_unfold(from, move |place| async move {
             let Some((number, cursor)) = place else { return Ok(None) };
-            let (bytes, patience) = (shared.config.snapshot_chunk_bytes, shared.config.transfer_patience);
-            if !self.way.leave(bytes, patience).await {
-                return Err(self.client.resting());
+            let (bytes, max_wait) = (shared.config.snapshot_chunk_bytes, shared.config.transfer_patience);
+            if !self.active.wait_to_send(bytes, max_wait).await {
+                return Err(self.client.paused());
             }
             origin.piece(shared, number, cursor).await.map(Some).map_err(local)
         })
     }
 
-    /// Sends a piece until it is answered: the receiver knows a piece that it has.
+    /// Sends a chunk until it is acknowledged; the receiver ignores duplicates.
     async fn piece(&self, sequence: u32, meta: Option<SnapshotMeta>, rows: Checked) -> Result<Vote, Failed> {
         failpoint::reach("snapshot-before-piece");
         let config = &self.client.shared.config;
@@ -238,13 +238,13 @@ impl Transfer<'_> {
         loop {
             let error = match self.call(call, payload.clone()).await {
                 Ok(vote) => {
-                    self.way.arrived(bytes);
+                    self.active.arrived(bytes);
                     return Ok(vote);
                 }
                 Err(error) => error,
             };
             damaged += u32::from(error.code == Code::CorruptRow);
-            let again = is_silence(error.code) || (error.code == Code::CorruptRow && damaged <= MOST_DAMAGED);
+            let again = is_silence(error.code) || (error.code == Code::CorruptRow && damaged <= MAX_CORRUPT_RETRIES);
             if !again || begun.elapsed() >= config.transfer_patience {
                 return Err(self.client.rpc_error(call, &error));
             }
@@ -252,9 +252,8 @@ impl Transfer<'_> {
         }
     }
 
-    /// Sends the trailer, until it is answered. Installing may take long; while its answer does not
-    /// come, the receiver is asked for signs of life: an answer that was lost with its connection is
-    /// not waited for, but asked for again.
+    /// Sends the trailer until it is acknowledged. Installation may be slow, so the receiver is probed for liveness
+    /// meanwhile. If the response was lost with its connection, the trailer is resent.
     async fn end(&self, pieces: u32, trailer: Bytes) -> Result<Vote, Failed> {
         let Shared { transport, group, config, .. } = &*self.client.shared;
         let payload = self.encode(pieces, None, Checked::of(trailer)).map_err(local)?;
@@ -276,11 +275,11 @@ impl Transfer<'_> {
             let ended = transport.call_long(self.client.node, call.lane, *group, long).await;
             match ended.and_then(codec::decode_answer) {
                 Ok(vote) => return Ok(vote),
-                // Signs of life came all the time: it is still being installed.
-                Err(error) if error.code == Code::DeadlineExceeded && begun.elapsed() < LONGEST_INSTALL => {
+                // All liveness probes succeeded, so installation is still running.
+                Err(error) if error.code == Code::DeadlineExceeded && begun.elapsed() < MAX_INSTALL_TIME => {
                     silent_since = None;
                 }
-                // Only the silence counts: the receiver may have been at it for long before a connection broke.
+                // Measure only the silence: installation may have run for a long time before the connection broke.
                 Err(error)
                     if is_silence(error.code)
                         && silent_since.get_or_insert_with(Instant::now).elapsed() < config.transfer_patience =>

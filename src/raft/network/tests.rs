@@ -1,4 +1,4 @@
-//! A group of three replicas over the peer transport on a network in memory.
+//! Tests of a three-replica group over the peer transport on an in-memory network.
 
 mod group;
 mod store;
@@ -34,7 +34,7 @@ async fn more_than_an_append_may_hold_goes_in_several() {
 }
 
 #[tokio::test]
-async fn leadership_is_handed_over() {
+async fn leadership_is_transferred() {
     let group = Group::start(RaftNetworkConfig::default()).await;
     group.write(1, vec![1]).await;
     group.raft(1).trigger().transfer_leader(2).await.expect("asked");
@@ -79,11 +79,11 @@ fn a_candidate_that_lacks_entries_is_known_by_the_refusal() {
         let answer = encode_answer(&VoteResponse::<TypeConfig>::new(vote, ours, granted)).expect("encodes");
         assert_eq!(lacks_entries(asked, answer), lacks, "{theirs:?} {ours:?} {granted}");
     }
-    assert!(!lacks_entries(Bytes::new(), Bytes::new()), "damage says nothing");
+    assert!(!lacks_entries(Bytes::new(), Bytes::new()), "malformed input");
 }
 
 #[test]
-fn only_who_gives_its_vote_says_where_its_log_ends_and_it_can_be_left_out() {
+fn only_a_granted_vote_reports_a_log_end_and_it_can_be_removed() {
     use openraft::raft::VoteResponse;
     let end = crate::raft::rpc_codec::log_id(3, 8);
     let answer = |granted| {
@@ -100,7 +100,7 @@ fn only_who_gives_its_vote_says_where_its_log_ends_and_it_can_be_left_out() {
 #[tokio::test]
 async fn a_frame_for_another_replica_is_refused() {
     let group = Group::start(RaftNetworkConfig::default()).await;
-    let receptions = Receptions::new(ReceptionConfig::default());
+    let receptions = IncomingSnapshots::new(IncomingSnapshotConfig::default());
     let request = openraft::raft::VoteRequest::<TypeConfig>::new(VoteOf::<TypeConfig>::new(9, 2), None);
     let payload = crate::raft::rpc_codec::encode_request(77, &request).expect("encodes");
     let answer = dispatch(group.raft(1), &receptions, GroupId(1), kind::VOTE, payload).await;
@@ -112,7 +112,7 @@ async fn an_append_with_a_gap_is_refused() {
     use crate::raft::rpc_codec::{encode_append, log_id};
     use crate::raft::types::{Entry, EntryPayload};
     let group = Group::start(RaftNetworkConfig::default()).await;
-    let receptions = Receptions::new(ReceptionConfig::default());
+    let receptions = IncomingSnapshots::new(IncomingSnapshotConfig::default());
     for (previous, indexes) in [(None, vec![1]), (Some(0), vec![2, 3]), (Some(0), vec![1, 3])] {
         let entry = |index| Entry { log_id: log_id(9, index), payload: EntryPayload::Blank };
         let request = openraft::raft::AppendEntriesRequest::<TypeConfig> {

@@ -1,6 +1,5 @@
-//! The snapshots that a node sends at the moment, and what they may take. In: pieces that are to go or
-//! have come, a rate, groups whose copying is to rest. Out: the leave for each piece, and how far each
-//! transfer is. It never decides on a rate: see [`crate::node`]'s budget.
+//! Admission, rate limiting, pausing and progress of a node's snapshot transfers. The rate itself is chosen by the
+//! budget in [`crate::node`].
 
 use crate::clock::{self, Instant, ThreadKind};
 use crate::types::{GroupId, NodeId, ReplicaId};
@@ -11,31 +10,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-/// Whoever would wait no longer goes at once.
+/// Waits up to this long are skipped.
 const EARLY: Duration = Duration::from_millis(10);
-/// The answer to a piece that has come is held back no longer: its sender would give it up.
-pub(super) const MOST_DELAY: Duration = Duration::from_secs(1);
-/// So many snapshots are on their way to one node at once, each until it is taken in there: others would wait in its RAM.
-const AT_ONCE: usize = 4;
-/// The pieces of so many of them go at once. One after the other, the first is there soon, and the receiver always has one
-/// to take in while the next one comes; side by side, all would arrive late, and together.
+/// Maximum delay of the response to a received chunk; with more, the sender would time out.
+pub(super) const MAX_RESPONSE_DELAY: Duration = Duration::from_secs(1);
+/// Maximum concurrent snapshots to one node, counted until installed. More would only wait in its RAM.
+const MAX_TRANSFERS_PER_NODE: usize = 4;
+/// How many of those send chunks concurrently. Sent serially, the first arrives early and the receiver installs one
+/// while the next arrives; in parallel, all would arrive late and together.
 const SENDING: usize = 1;
-/// None waits for others of which nothing has come for so long: they may rest, or the receiver take its time.
-const STANDSTILL: Duration = Duration::from_secs(2);
-/// Whoever has fewer bytes waits for nobody. The grid's own facts have.
+/// A transfer stops waiting for others that make no progress for this long: they may be paused, or the receiver slow.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Smaller snapshots, such as the cluster metadata, need no permit.
 const SMALL: u64 = 1 << 20;
 
-/// When the next bytes may go, at a rate. Pure.
+/// A rate limiter. Reads no clock.
 #[derive(Debug)]
 struct Bucket {
-    /// Bytes a second; `None`: any number.
+    /// Bytes per second; `None` is unlimited.
     rate: Option<u64>,
-    /// What was taken so far is paid for at this time.
+    /// When the bytes reserved so far will have drained.
     paid: Instant,
 }
 
 impl Bucket {
-    /// Takes bytes and says from when on they may go.
+    /// Reserves bytes and returns the earliest time to send them.
     fn take(&mut self, now: Instant, bytes: usize) -> Instant {
         let Some(rate) = self.rate else { return now };
         let from = self.paid.max(now);
@@ -44,18 +43,18 @@ impl Bucket {
     }
 }
 
-/// How far a snapshot is on its way.
+/// Progress of a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransferStatus {
     /// The group.
     pub group: GroupId,
-    /// The replica that gets it.
+    /// The receiving replica.
     pub replica: ReplicaId,
-    /// The node that it is on.
+    /// The receiving node.
     pub node: NodeId,
     /// Bytes that have arrived.
     pub bytes: u64,
-    /// About how many there are in all.
+    /// Estimated total bytes.
     pub of: u64,
     /// How long it has taken so far.
     pub time: Duration,
@@ -67,7 +66,7 @@ impl TransferStatus {
         self.of.saturating_sub(self.bytes)
     }
 
-    /// How long they take at the rate so far, if that can be said.
+    /// Estimated seconds remaining at the average rate so far, if known.
     pub fn seconds_left(&self) -> Option<u64> {
         let rate = self.bytes as f64 / self.time.as_secs_f64().max(1e-3);
         (rate >= 1.0).then(|| (self.bytes_left() as f64 / rate).ceil() as u64)
@@ -86,46 +85,49 @@ struct Transfer {
 #[derive(Debug)]
 pub struct Transfers {
     bucket: Mutex<Bucket>,
-    /// Lost replicas are being created anew.
+    /// Whether lost replicas are being re-created.
     is_urgent: AtomicBool,
     sent: AtomicU64,
     received: AtomicU64,
-    under_way: Mutex<BTreeMap<(GroupId, ReplicaId), Arc<Transfer>>>,
-    resting: watch::Sender<BTreeSet<GroupId>>,
-    /// Of the nodes that snapshots are on their way to.
-    turns: Mutex<BTreeMap<NodeId, Turns>>,
+    active: Mutex<BTreeMap<(GroupId, ReplicaId), Arc<Transfer>>>,
+    paused: watch::Sender<BTreeSet<GroupId>>,
+    /// Permits by receiving node.
+    turns: Mutex<BTreeMap<NodeId, NodePermits>>,
 }
 
-/// Leave for the snapshots on their way to a node.
+/// Permits for transfers to one node.
 #[derive(Clone, Debug)]
-struct Turns {
-    /// To be on its way, until it is taken in there.
+struct NodePermits {
+    /// Held until the snapshot is installed.
     places: Arc<Semaphore>,
-    /// To send its pieces.
+    /// Held while sending chunks.
     sending: Arc<Semaphore>,
 }
 
-impl Turns {
+impl NodePermits {
     fn new() -> Self {
-        Turns { places: Arc::new(Semaphore::new(AT_ONCE)), sending: Arc::new(Semaphore::new(SENDING)) }
+        NodePermits {
+            places: Arc::new(Semaphore::new(MAX_TRANSFERS_PER_NODE)),
+            sending: Arc::new(Semaphore::new(SENDING)),
+        }
     }
 
-    /// Nobody closes them.
-    async fn next(self) -> Option<Turn> {
+    /// Acquires both permits. The semaphores are never closed.
+    async fn next(self) -> Option<TransferPermit> {
         let place = self.places.acquire_owned().await.ok()?;
-        Some(Turn { _place: place, sending: Some(self.sending.acquire_owned().await.ok()?) })
+        Some(TransferPermit { _place: place, sending: Some(self.sending.acquire_owned().await.ok()?) })
     }
 }
 
-/// A snapshot's turn.
-pub(super) struct Turn {
+/// The permits of one transfer.
+pub(super) struct TransferPermit {
     _place: OwnedSemaphorePermit,
     sending: Option<OwnedSemaphorePermit>,
 }
 
-impl Turn {
-    /// No more pieces go for now: the next one's may, while this one is taken in.
-    pub(super) fn has_sent(&mut self) {
+impl TransferPermit {
+    /// Releases the sending permit, so that the next transfer can send while this one is installed.
+    pub(super) fn release_sending(&mut self) {
         self.sending = None;
     }
 }
@@ -137,39 +139,40 @@ impl Default for Transfers {
             is_urgent: AtomicBool::new(false),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
-            under_way: Mutex::default(),
-            resting: watch::Sender::default(),
+            active: Mutex::default(),
+            paused: watch::Sender::default(),
             turns: Mutex::default(),
         }
     }
 }
 
-/// A transfer under way; dropped when it has ended.
-pub(super) struct UnderWay {
+/// A transfer in progress; dropped when it ends.
+pub(super) struct ActiveTransfer {
     transfers: Arc<Transfers>,
     key: (GroupId, ReplicaId),
     transfer: Arc<Transfer>,
 }
 
-impl Drop for UnderWay {
+impl Drop for ActiveTransfer {
     fn drop(&mut self) {
-        let mut under_way = self.transfers.under_way();
-        if under_way.get(&self.key).is_some_and(|present| Arc::ptr_eq(present, &self.transfer)) {
-            under_way.remove(&self.key);
+        let mut active = self.transfers.active();
+        if active.get(&self.key).is_some_and(|present| Arc::ptr_eq(present, &self.transfer)) {
+            active.remove(&self.key);
         }
     }
 }
 
-impl UnderWay {
-    /// A piece has arrived.
+impl ActiveTransfer {
+    /// Records an acknowledged chunk.
     pub(super) fn arrived(&self, bytes: usize) {
         self.transfer.bytes.fetch_add(bytes as u64, Relaxed);
         self.transfers.sent.fetch_add(bytes as u64, Relaxed);
     }
 
-    /// Waits until a piece may go; gives up when copying for the group rests for longer than `patience`.
-    pub(super) async fn leave(&self, bytes: usize, patience: Duration) -> bool {
-        if !self.transfers.awake(self.key.0, patience).await {
+    /// Waits until a chunk may be sent. Returns `false` if the group's transfers stay paused for longer than
+    /// `max_wait`.
+    pub(super) async fn wait_to_send(&self, bytes: usize, max_wait: Duration) -> bool {
+        if !self.transfers.resumed(self.key.0, max_wait).await {
             return false;
         }
         let from = self.transfers.take(bytes);
@@ -181,8 +184,8 @@ impl UnderWay {
 }
 
 impl Transfers {
-    fn under_way(&self) -> MutexGuard<'_, BTreeMap<(GroupId, ReplicaId), Arc<Transfer>>> {
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+    fn active(&self) -> MutexGuard<'_, BTreeMap<(GroupId, ReplicaId), Arc<Transfer>>> {
+        self.active.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn bucket(&self) -> MutexGuard<'_, Bucket> {
@@ -193,20 +196,19 @@ impl Transfers {
         self.bucket().take(Instant::now(), bytes)
     }
 
-    /// Waits until it is the turn of a snapshot of so many bytes, which lasts as long as what this gives; `None` when it
-    /// goes without one.
-    pub(super) async fn turn(&self, to: NodeId, bytes: u64) -> Option<Turn> {
+    /// Waits for the permits to send a snapshot of `bytes`. Returns `None` if it may proceed without them.
+    pub(super) async fn turn(&self, to: NodeId, bytes: u64) -> Option<TransferPermit> {
         if bytes < SMALL {
             return None;
         }
         let turns = {
             let mut all = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
             all.retain(|_, turns| Arc::strong_count(&turns.places) > 1);
-            all.entry(to).or_insert_with(Turns::new).clone()
+            all.entry(to).or_insert_with(NodePermits::new).clone()
         };
         let (mut turn, mut before) = (pin!(turns.next()), self.progress(to));
         loop {
-            if let Ok(turn) = clock::timeout(STANDSTILL, &mut turn).await {
+            if let Ok(turn) = clock::timeout(STALL_TIMEOUT, &mut turn).await {
                 return turn;
             }
             let now = self.progress(to);
@@ -217,71 +219,71 @@ impl Transfers {
         }
     }
 
-    /// How far each snapshot on its way to a node is.
+    /// Progress of each transfer to a node.
     fn progress(&self, to: NodeId) -> Vec<(GroupId, u64)> {
-        let under_way = self.under_way();
-        let there = under_way.iter().filter(|(_, transfer)| transfer.node == to);
+        let active = self.active();
+        let there = active.iter().filter(|(_, transfer)| transfer.node == to);
         there.map(|((group, _), transfer)| (*group, transfer.bytes.load(Relaxed))).collect()
     }
 
-    /// A transfer begins; `of` is about how many bytes it will have.
-    pub(super) fn begin(self: &Arc<Self>, group: GroupId, to: (ReplicaId, NodeId), of: u64) -> UnderWay {
+    /// Registers a transfer of about `of` bytes.
+    pub(super) fn begin(self: &Arc<Self>, group: GroupId, to: (ReplicaId, NodeId), of: u64) -> ActiveTransfer {
         let transfer = Transfer { node: to.1, bytes: AtomicU64::new(0), of, since: Instant::now() };
         let (key, transfer) = ((group, to.0), Arc::new(transfer));
-        self.under_way().insert(key, transfer.clone());
-        UnderWay { transfers: self.clone(), key, transfer }
+        self.active().insert(key, transfer.clone());
+        ActiveTransfer { transfers: self.clone(), key, transfer }
     }
 
-    /// Counts bytes that have come, and takes them from the budget: the sender waits for the answer.
+    /// Counts received bytes and charges them to the budget by delaying the response.
     pub(super) async fn received(&self, bytes: usize) {
         self.received.fetch_add(bytes as u64, Relaxed);
         let now = Instant::now();
         let until = {
             let mut bucket = self.bucket();
             let until = bucket.take(now, bytes);
-            // What cannot be held back is no debt: what this node sends itself would have to pay it.
-            bucket.paid = bucket.paid.min(now + MOST_DELAY);
-            until.min(now + MOST_DELAY)
+            // Cap the debt at the maximum delay; otherwise this node's outgoing transfers would pay for it.
+            bucket.paid = bucket.paid.min(now + MAX_RESPONSE_DELAY);
+            until.min(now + MAX_RESPONSE_DELAY)
         };
         if until > now {
             clock::sleep_until(until).await;
         }
     }
 
-    /// Whether copying for a group is to rest.
-    pub(super) fn is_resting(&self, group: GroupId) -> bool {
-        self.resting.borrow().contains(&group)
+    /// Whether a group's transfers are paused.
+    pub(super) fn is_paused(&self, group: GroupId) -> bool {
+        self.paused.borrow().contains(&group)
     }
 
-    /// Waits until copying for a group may go on; `false` when that takes longer than `patience`.
-    pub(super) async fn awake(&self, group: GroupId, patience: Duration) -> bool {
-        if !self.is_resting(group) {
+    /// Waits until a group's transfers are not paused. Returns `false` if that takes longer than `max_wait`.
+    pub(super) async fn resumed(&self, group: GroupId, max_wait: Duration) -> bool {
+        if !self.is_paused(group) {
             return true;
         }
-        let mut resting = self.resting.subscribe();
-        let awake = resting.wait_for(|resting| !resting.contains(&group));
-        clock::timeout(patience, awake).await.is_ok_and(|awake| awake.is_ok())
+        let mut paused = self.paused.subscribe();
+        let resumed = paused.wait_for(|paused| !paused.contains(&group));
+        clock::timeout(max_wait, resumed).await.is_ok_and(|resumed| resumed.is_ok())
     }
 
-    /// Names the groups whose copying is to rest; all others go on.
+    /// Pauses transfers for these groups and resumes all others.
     pub fn rest(&self, groups: BTreeSet<GroupId>) {
-        self.resting.send_if_modified(|resting| {
-            let changed = *resting != groups;
-            *resting = groups;
+        self.paused.send_if_modified(|paused| {
+            let changed = *paused != groups;
+            *paused = groups;
             changed
         });
     }
 
-    /// Sets how many bytes a second may be sent and received together; `None`: any number.
+    /// Sets the combined send and receive rate in bytes per second; `None` is unlimited.
     pub fn set_rate(&self, rate: Option<u64>) {
         let mut bucket = self.bucket();
         if bucket.rate != rate {
-            // A debt at the old rate is none at the new one.
+            // Debt accrued at the old rate is discarded.
             *bucket = Bucket { rate, paid: bucket.paid.min(Instant::now()) };
         }
     }
 
-    /// Says whether lost replicas are being created anew: copies then do not give way to other work.
+    /// Sets whether lost replicas are being re-created; transfers then do not yield to other work.
     pub fn set_urgent(&self, is_urgent: bool) {
         self.is_urgent.store(is_urgent, Relaxed);
     }
@@ -290,17 +292,17 @@ impl Transfers {
         self.is_urgent.load(Relaxed)
     }
 
-    /// The threads that read and write pieces at the moment.
+    /// The thread kind currently used to read and write chunks.
     pub(super) fn thread_kind(&self) -> ThreadKind {
         ThreadKind::bulk_unless(self.is_urgent())
     }
 
-    /// Whether large copies are on their way to a node while lost replicas are created anew.
+    /// Whether a large, urgent transfer to this node is in progress.
     pub fn hurries_to(&self, node: NodeId) -> bool {
-        self.is_urgent() && self.under_way().values().any(|transfer| transfer.node == node && transfer.of >= SMALL)
+        self.is_urgent() && self.active().values().any(|transfer| transfer.node == node && transfer.of >= SMALL)
     }
 
-    /// Bytes a second that may be sent and received together.
+    /// The combined send and receive rate limit in bytes per second.
     pub fn rate(&self) -> Option<u64> {
         self.bucket().rate
     }
@@ -310,7 +312,7 @@ impl Transfers {
         (self.sent.load(Relaxed), self.received.load(Relaxed))
     }
 
-    /// The transfers under way.
+    /// The transfers in progress.
     pub fn all(&self) -> Vec<TransferStatus> {
         let status = |((group, replica), transfer): (&(GroupId, ReplicaId), &Arc<Transfer>)| TransferStatus {
             group: *group,
@@ -320,7 +322,7 @@ impl Transfers {
             of: transfer.of,
             time: transfer.since.elapsed(),
         };
-        self.under_way().iter().map(status).collect()
+        self.active().iter().map(status).collect()
     }
 }
 

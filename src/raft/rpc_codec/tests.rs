@@ -1,4 +1,4 @@
-//! Golden bytes, round trips and damage.
+//! Tests of golden bytes, round trips and malformed input.
 
 use super::*;
 use openraft::Membership;

@@ -1,5 +1,5 @@
-//! What every [`StateBackend`] must do, as one suite that each implementation runs, the
-//! simulator's included. It panics at the first thing that is not so; nothing but tests calls it.
+//! The conformance suite for [`StateBackend`], run by every implementation including the simulator's. It panics at the
+//! first violation and is only called by tests.
 
 use super::{PackedRows, ReplicaKey, Rows, StateBackend, put_row};
 use crate::error::{Code, Error, Result};
@@ -7,12 +7,12 @@ use crate::types::GroupId;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 
-/// A checkpoint in memory, to compare with.
+/// An in-memory reference checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model {
     /// Every row.
     pub rows: BTreeMap<Bytes, Bytes>,
-    /// The meta.
+    /// The checkpoint metadata.
     pub meta: Bytes,
 }
 
@@ -41,12 +41,12 @@ impl Model {
             let mut rows = self.rows.iter().map(|(row, value)| Ok((row.clone(), value.clone())));
             return backend.checkpoint(key, Rows::All(&mut rows), &mut || meta.clone());
         }
-        // In key order and one change per row, as a partition draws them.
+        // In key order with one change per row, as a partition supplies them.
         let changes: BTreeMap<_, _> = changes.iter().cloned().collect();
         backend.checkpoint(key, Rows::Changed(&mut changes.into_iter().map(Ok)), &mut || meta.clone())
     }
 
-    /// Puts all of it in the place of what the backend has, as a state that was received, two rows to a piece.
+    /// Installs the model as a received snapshot, two rows per chunk.
     ///
     /// # Errors
     /// The backend's.
@@ -55,13 +55,13 @@ impl Model {
         let pack = |rows: &[(&Bytes, &Bytes)]| {
             let mut out = BytesMut::new();
             rows.iter().for_each(|(row, value)| put_row(&mut out, row, value));
-            PackedRows::read(out.freeze(), |_, _| {}).ok_or_else(|| Error::internal("rows are not whole"))
+            PackedRows::read(out.freeze(), |_, _| {}).ok_or_else(|| Error::internal("the packed rows are truncated"))
         };
         backend.install(key, &mut rows.chunks(2).map(pack), &mut || self.meta.clone())
     }
 }
 
-/// What a backend holds for a replica; checks on the way that rows come in key order, each once.
+/// Loads a replica's checkpoint and checks that keys are strictly ascending.
 ///
 /// # Errors
 /// The backend's.
@@ -80,8 +80,8 @@ pub fn loaded(backend: &dyn StateBackend, key: ReplicaKey) -> Result<Option<Mode
     Ok(meta.map(|meta| Model { rows, meta }))
 }
 
-/// Runs the suite. Each call of `make` opens the same storage, empty at first, after the backend
-/// that the call before gave was dropped.
+/// Runs the suite. Each call of `make` reopens the same, initially empty, storage after the previous backend was
+/// dropped.
 ///
 /// # Panics
 /// When the backend breaks the contract.
@@ -93,8 +93,8 @@ pub fn run(make: &dyn Fn() -> Box<dyn StateBackend>) {
     takes_a_received_state(make);
     asks_for_the_meta_after_the_rows(make().as_ref());
     serves_single_rows(make);
-    gives_up_when_a_row_cannot_be_had(make);
-    keeps_replicas_apart(make);
+    aborts_on_a_row_error(make);
+    isolates_replicas(make);
     forgets_removed_replicas(make);
 }
 
@@ -214,7 +214,7 @@ fn serves_single_rows(make: &dyn Fn() -> Box<dyn StateBackend>) {
         assert_eq!(backend.get_many(key, &wanted), Ok(found), "all: {all}");
     }
     assert_eq!(backend.get_many(key, &[]), Ok(vec![]));
-    // What a checkpoint under way has not written yet is there as before.
+    // Rows that a running checkpoint has not yet written keep their old values.
     let mut rows = std::iter::once_with(|| {
         assert_eq!(backend.get(key, &row("b")), Ok(Some(Bytes::new())));
         Ok((row("a"), Some(row("new"))))
@@ -227,7 +227,7 @@ fn serves_single_rows(make: &dyn Fn() -> Box<dyn StateBackend>) {
     assert_eq!(backend.get(key, &row("a")), Ok(None), "a row of a removed replica is served");
 }
 
-fn gives_up_when_a_row_cannot_be_had(make: &dyn Fn() -> Box<dyn StateBackend>) {
+fn aborts_on_a_row_error(make: &dyn Fn() -> Box<dyn StateBackend>) {
     let (mut model, key) = (Model::default(), key(4, 2));
     assert_eq!(model.checkpoint(make().as_ref(), key, &[put("a", "1")], &META, true), Ok(()));
     let error = Error::new(Code::CorruptRow, "the row cannot be had");
@@ -237,7 +237,7 @@ fn gives_up_when_a_row_cannot_be_had(make: &dyn Fn() -> Box<dyn StateBackend>) {
     assert_eq!(loaded(make().as_ref(), key), Ok(Some(model)), "half of a checkpoint counts");
 }
 
-fn keeps_replicas_apart(make: &dyn Fn() -> Box<dyn StateBackend>) {
+fn isolates_replicas(make: &dyn Fn() -> Box<dyn StateBackend>) {
     let keys = [key(5, 1), key(5, 2), key(50, 1)];
     let mut models = BTreeMap::new();
     let backend = make();

@@ -1,16 +1,16 @@
-//! Fuzz target: values as the backends that persist row by row keep them.
+//! Fuzz target: the value encoding of the row-oriented backends.
 
 use super::row_value::{decode_value, encode_value};
 use crate::error::Code;
 use crate::fuzzing::Fuzz;
 
-/// A value's bytes are sound only if its own key made them.
+/// A value decodes only under the key that it was encoded with.
 #[test]
 fn backend_value() {
     let seeds = [encode_value(b"key", b"data"), encode_value(b"key", b""), encode_value(b"other", b"data")];
     Fuzz::new("backend_value", seeds).run(|input| match decode_value("a tree", b"key", input) {
         Ok(data) => {
-            assert_eq!(encode_value(b"key", &data), input, "one spelling");
+            assert_eq!(encode_value(b"key", &data), input, "the encoding is canonical");
             "sound".to_owned()
         }
         Err(error) => {

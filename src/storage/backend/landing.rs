@@ -1,20 +1,20 @@
-//! Received snapshots, kept as files beside a database. A database takes a whole state row by row, at a
-//! fraction of what disk and network give; a file takes it as it comes. So a snapshot that arrives is
-//! durable as a file, and its replica serves; the rows go into the database with the next checkpoint,
-//! which carries all of them, and the file goes.
+//! Stages received snapshots as files beside a database.
 //!
-//! So does a first checkpoint, which carries everything as well. And a small state stays a file for good: to
-//! write it anew costs less than to write what changed into the database.
+//! A database ingests a full state row by row, far below disk and network speed. A received snapshot is therefore made
+//! durable as a file, and its replica starts serving. The next checkpoint writes all rows to the database and deletes
+//! the file.
 //!
-//! In: checkpoints and installed states. Out: the same backend. What a replica has is in the file or in
-//! the database, never partly in each. Single rows are served by the database alone: where values may
-//! leave RAM, nothing lands.
+//! A first checkpoint, which also contains all rows, is staged the same way. A small state remains a file permanently,
+//! because rewriting it is cheaper than writing its changes to the database.
 //!
-//! # Which of the two counts after a crash
-//! A file that lands replaces what the database has, which is removed after that. A checkpoint that moves
-//! the rows into the database replaces the file, which is removed after that. So for a moment there are
-//! both, and a note written before the second says which it was: with a note the database has the newer
-//! state, without one the file has. Opening clears that up before anything is read.
+//! A replica's state is entirely in the file or entirely in the database. Only the database serves single rows, so
+//! nothing is staged when values may be evicted from RAM.
+//!
+//! # Crash recovery
+//! A staged file replaces the database's state, which is removed afterwards. A checkpoint into the database replaces
+//! the file, which is removed afterwards. In both cases the two briefly coexist. A marker file, written before the
+//! second kind of transition, distinguishes them: with a marker the database is newer, otherwise the file is. Opening
+//! resolves this before any read.
 
 use super::{MemoryBackend, Received, ReplicaKey, Rows, StateBackend, io_error};
 use crate::error::{Code, Result};
@@ -26,59 +26,59 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The directory of the files, beside the database's own.
-pub const LANDED: &str = "landed";
+/// The directory of staged files, beside the database's own.
+pub const STAGING_DIR: &str = "landed";
 
-const NOTE: &str = "into-database-";
-/// Files that cannot be read, kept for people to look at.
+const MARKER: &str = "into-database-";
+/// Prefix of unreadable files, kept for inspection.
 const DAMAGED: &str = "damaged-";
 
-/// A database with files beside it, where received snapshots land.
-pub struct LandingBackend {
+/// Wraps a database and stages received snapshots as files beside it.
+pub struct StagingBackend {
     database: Arc<dyn StateBackend>,
     files: MemoryBackend,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// A file of no more bytes is written anew by the next checkpoint, rather than moved into the database.
+    /// The next checkpoint rewrites a file of up to this size instead of moving it into the database.
     stays: u64,
     /// The replicas whose state is in a file.
-    landed: Mutex<BTreeSet<ReplicaKey>>,
+    staged: Mutex<BTreeSet<ReplicaKey>>,
 }
 
-impl LandingBackend {
-    /// Opens the files in a directory, which is created if need be. Blocks.
+impl StagingBackend {
+    /// Opens the staging directory, creating it if needed. Blocks.
     ///
     /// # Errors
-    /// The disk's and the database's.
+    /// Disk and database errors.
     pub fn open(database: Arc<dyn StateBackend>, disk: Arc<dyn Disk>, dir: &Path) -> Result<Self> {
         let files = MemoryBackend::open(disk.clone(), dir)?;
-        let landed = Mutex::new(files.replicas()?.into_iter().collect());
-        let backend = LandingBackend { database, files, disk, dir: dir.to_owned(), stays: 0, landed };
-        backend.clear_up()?;
+        let staged = Mutex::new(files.replicas()?.into_iter().collect());
+        let backend = StagingBackend { database, files, disk, dir: dir.to_owned(), stays: 0, staged };
+        backend.resolve_duplicates()?;
         Ok(backend)
     }
 
-    /// States whose file has at most so many bytes stay files.
+    /// Keeps states of at most `stays` bytes as files.
     #[must_use]
     pub fn keeping(self, stays: u64) -> Self {
-        LandingBackend { stays, ..self }
+        StagingBackend { stays, ..self }
     }
 
-    /// Moves all that has landed into the database, and gives that: for a node whose values may leave
-    /// RAM. Blocks.
+    /// Moves all staged states into the database and returns it, for a node that may evict values from RAM. Blocks.
     ///
     /// # Errors
     /// As [`StateBackend::load`] and [`StateBackend::checkpoint`].
     pub fn into_database(self) -> Result<Arc<dyn StateBackend>> {
-        // None stays a file: nobody would read it any more.
-        let all = LandingBackend { stays: 0, ..self };
+        // Move small states too: the files will not be read again.
+        let all = StagingBackend { stays: 0, ..self };
         for key in all.files.replicas()? {
             let mut rows = Vec::new();
             let loaded = match all.files.load(key, &mut |row, value| rows.push(Ok((row, value)))) {
                 Err(error) if matches!(error.code, Code::CorruptLog | Code::CorruptRow) => {
-                    // The others are sound. Whether this one is elsewhere is found out when its replica starts.
-                    tracing::error!(%key, %error, "a state's file is damaged; it is put aside");
-                    all.put_aside(key)?;
+                    // The other files are intact. When this replica starts, it checks whether other peers have its
+                    // state.
+                    tracing::error!(%key, %error, "a state file is damaged; quarantining it");
+                    all.quarantine(key)?;
                     continue;
                 }
                 loaded => loaded?,
@@ -89,86 +89,86 @@ impl LandingBackend {
         Ok(all.database)
     }
 
-    fn put_aside(&self, key: ReplicaKey) -> Result<()> {
+    fn quarantine(&self, key: ReplicaKey) -> Result<()> {
         let to = self.dir.join(format!("{DAMAGED}{key}"));
         let moved = self.disk.rename(&self.files.path(key), &to).and_then(|()| self.disk.sync_dir(&self.dir));
         moved.map_err(|error| self.failed(&error))?;
-        self.landed().remove(&key);
+        self.staged().remove(&key);
         Ok(())
     }
 
-    fn landed(&self) -> MutexGuard<'_, BTreeSet<ReplicaKey>> {
-        self.landed.lock().unwrap_or_else(PoisonError::into_inner)
+    fn staged(&self) -> MutexGuard<'_, BTreeSet<ReplicaKey>> {
+        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn has_landed(&self, key: ReplicaKey) -> bool {
-        self.landed().contains(&key)
+    fn is_staged(&self, key: ReplicaKey) -> bool {
+        self.staged().contains(&key)
     }
 
-    /// Whether a replica's state is in a file that is small enough to stay one.
+    /// Whether a replica's state is in a file small enough to remain one.
     fn stays(&self, key: ReplicaKey) -> bool {
         let length = || self.disk.open(&self.files.path(key), OpenMode::Read)?.len();
         self.stays > 0 && length().is_ok_and(|length| length <= self.stays)
     }
 
-    fn note(&self, key: ReplicaKey) -> PathBuf {
-        self.dir.join(format!("{NOTE}{key}"))
+    fn marker_path(&self, key: ReplicaKey) -> PathBuf {
+        self.dir.join(format!("{MARKER}{key}"))
     }
 
     fn failed(&self, error: &io::Error) -> crate::error::Error {
-        io_error("the notes of received snapshots cannot be kept", &self.dir, error)
+        io_error("could not update the staged snapshot directory", &self.dir, error)
     }
 
-    fn write_note(&self, key: ReplicaKey) -> Result<()> {
-        let written = self.disk.open(&self.note(key), OpenMode::Truncate).and_then(|file| file.sync_data());
+    fn write_marker(&self, key: ReplicaKey) -> Result<()> {
+        let written = self.disk.open(&self.marker_path(key), OpenMode::Truncate).and_then(|file| file.sync_data());
         written.and_then(|()| self.disk.sync_dir(&self.dir)).map_err(|error| self.failed(&error))
     }
 
-    /// Removes the note, if there is one.
-    fn remove_note(&self, key: ReplicaKey) -> Result<()> {
-        match self.disk.remove(&self.note(key)) {
+    /// Removes the marker file, if any.
+    fn remove_marker(&self, key: ReplicaKey) -> Result<()> {
+        match self.disk.remove(&self.marker_path(key)) {
             Ok(()) => self.disk.sync_dir(&self.dir).map_err(|error| self.failed(&error)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(self.failed(&error)),
         }
     }
 
-    /// Removes the older of two states of a replica; see the module.
-    fn clear_up(&self) -> Result<()> {
+    /// Removes the older state of each replica that has two; see the module documentation.
+    fn resolve_duplicates(&self) -> Result<()> {
         let in_database: BTreeSet<ReplicaKey> = self.database.replicas()?.into_iter().collect();
         let notes: BTreeSet<String> =
             self.disk.list(&self.dir).map_err(|error| self.failed(&error))?.into_iter().collect();
-        let all: Vec<ReplicaKey> = self.landed().iter().copied().collect();
+        let all: Vec<ReplicaKey> = self.staged().iter().copied().collect();
         for key in all.into_iter().filter(|key| in_database.contains(key)) {
-            match notes.contains(&format!("{NOTE}{key}")) {
+            match notes.contains(&format!("{MARKER}{key}")) {
                 true => self.remove_file(key)?,
                 false => self.database.remove(key)?,
             }
         }
-        for name in notes.iter().filter(|name| name.starts_with(NOTE)) {
+        for name in notes.iter().filter(|name| name.starts_with(MARKER)) {
             self.disk.remove(&self.dir.join(name)).map_err(|error| self.failed(&error))?;
         }
         self.disk.sync_dir(&self.dir).map_err(|error| self.failed(&error))
     }
 
-    /// Puts the file that `write` writes in the place of whatever there is.
-    fn land(&self, key: ReplicaKey, write: impl FnOnce() -> Result<()>) -> Result<()> {
-        // That of an attempt that failed would turn the meaning of what comes now.
-        self.remove_note(key)?;
+    /// Replaces the replica's state with the file that `write` produces.
+    fn stage(&self, key: ReplicaKey, write: impl FnOnce() -> Result<()>) -> Result<()> {
+        // A marker left by a failed attempt would make the new file look like the older state.
+        self.remove_marker(key)?;
         write()?;
         failpoint::reach("landing-after-file");
-        self.landed().insert(key);
+        self.staged().insert(key);
         self.database.remove(key)
     }
 
     fn remove_file(&self, key: ReplicaKey) -> Result<()> {
         self.files.remove(key)?;
-        self.landed().remove(&key);
+        self.staged().remove(&key);
         Ok(())
     }
 }
 
-impl StateBackend for LandingBackend {
+impl StateBackend for StagingBackend {
     fn name(&self) -> &'static str {
         self.database.name()
     }
@@ -178,54 +178,54 @@ impl StateBackend for LandingBackend {
     }
 
     fn wants_all(&self, key: ReplicaKey) -> bool {
-        self.has_landed(key) || self.database.wants_all(key)
+        self.is_staged(key) || self.database.wants_all(key)
     }
 
     fn load(&self, key: ReplicaKey, visit: &mut dyn FnMut(Bytes, Bytes)) -> Result<Option<Bytes>> {
-        match self.has_landed(key) {
+        match self.is_staged(key) {
             true => self.files.load(key, visit),
             false => self.database.load(key, visit),
         }
     }
 
     fn ahead(&self, key: ReplicaKey) -> Result<Option<Bytes>> {
-        if self.has_landed(key) { Ok(None) } else { self.database.ahead(key) }
+        if self.is_staged(key) { Ok(None) } else { self.database.ahead(key) }
     }
 
     fn checkpoint(&self, key: ReplicaKey, rows: Rows<'_>, meta: &mut dyn FnMut() -> Bytes) -> Result<()> {
         let rows = match rows {
-            // A first checkpoint, mostly of what was just loaded: a file takes that much faster, too.
-            Rows::All(rows) if !self.has_landed(key) => {
-                return self.land(key, || self.files.checkpoint(key, Rows::All(rows), meta));
+            // A first checkpoint, usually of freshly loaded data, is also much faster as a file.
+            Rows::All(rows) if !self.is_staged(key) => {
+                return self.stage(key, || self.files.checkpoint(key, Rows::All(rows), meta));
             }
-            Rows::Changed(_) if !self.has_landed(key) => return self.database.checkpoint(key, rows, meta),
+            Rows::Changed(_) if !self.is_staged(key) => return self.database.checkpoint(key, rows, meta),
             Rows::All(rows) if self.stays(key) => return self.files.checkpoint(key, Rows::All(rows), meta),
             rows => rows,
         };
-        // What an older state left there would count as the newer one as soon as the note stands.
+        // Once the marker exists, leftovers of an older state would count as the newer one.
         self.database.remove(key)?;
-        self.write_note(key)?;
-        // An attempt that fails leaves the file in force: the database has nothing of the replica.
+        self.write_marker(key)?;
+        // If this fails, the file remains authoritative: the database has nothing for the replica.
         self.database.checkpoint(key, rows, meta)?;
         failpoint::reach("landed-after-rows");
         self.remove_file(key)?;
-        self.remove_note(key)
+        self.remove_marker(key)
     }
 
     fn install(&self, key: ReplicaKey, rows: Received<'_>, meta: &mut dyn FnMut() -> Bytes) -> Result<()> {
-        self.land(key, || self.files.install(key, rows, meta))
+        self.stage(key, || self.files.install(key, rows, meta))
     }
 
     fn remove(&self, key: ReplicaKey) -> Result<()> {
-        self.remove_note(key)?;
-        if self.has_landed(key) {
+        self.remove_marker(key)?;
+        if self.is_staged(key) {
             self.remove_file(key)?;
         }
         self.database.remove(key)
     }
 
     fn replicas(&self) -> Result<Vec<ReplicaKey>> {
-        let mut all = self.landed().clone();
+        let mut all = self.staged().clone();
         all.extend(self.database.replicas()?);
         Ok(all.into_iter().collect())
     }
@@ -242,9 +242,9 @@ mod tests {
     const KEY: ReplicaKey = ReplicaKey { group: GroupId(3), replica: 9 };
     const META: Bytes = Bytes::from_static(b"meta");
 
-    fn open(dir: &Path) -> LandingBackend {
+    fn open(dir: &Path) -> StagingBackend {
         let database = Arc::new(SledBackend::open(dir, SledConfig::default()).expect("opens"));
-        LandingBackend::open(database, Arc::new(StdDisk), &dir.join("landed")).expect("opens")
+        StagingBackend::open(database, Arc::new(StdDisk), &dir.join("landed")).expect("opens")
     }
 
     fn model(value: &'static str) -> Model {
@@ -252,7 +252,7 @@ mod tests {
         Model { rows: ["a", "b"].map(row).into(), meta: META }
     }
 
-    fn install(backend: &LandingBackend, model: &Model) {
+    fn install(backend: &StagingBackend, model: &Model) {
         model.install(backend, KEY).expect("installed");
     }
 
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lands_is_the_state_until_a_checkpoint_takes_all_of_it_into_the_database() {
+    fn a_staged_file_is_the_state_until_a_checkpoint_moves_it_into_the_database() {
         let dir = tempfile::tempdir().expect("a directory");
         let backend = open(dir.path());
         model("old").checkpoint(&*backend.database, KEY, &[], &META, true).expect("written");
@@ -285,17 +285,17 @@ mod tests {
         let backend = open(dir.path()).keeping(4096);
         install(&backend, &model("landed"));
         model("anew").checkpoint(&backend, KEY, &[], &META, true).expect("written");
-        assert!(backend.has_landed(KEY) && backend.database.replicas() == Ok(vec![]));
+        assert!(backend.is_staged(KEY) && backend.database.replicas() == Ok(vec![]));
         assert_eq!(loaded(&backend, KEY), Ok(Some(model("anew"))));
         let mut large = Model { rows: [(Bytes::from_static(b"a"), Bytes::from(vec![7; 5000]))].into(), meta: META };
         large.checkpoint(&backend, KEY, &[], &META, true).expect("written");
-        assert!(backend.has_landed(KEY), "the file was small before");
+        assert!(backend.is_staged(KEY), "the file was small before");
         large.checkpoint(&backend, KEY, &[], &META, true).expect("written");
-        assert!(!backend.has_landed(KEY) && backend.database.replicas() == Ok(vec![KEY]));
+        assert!(!backend.is_staged(KEY) && backend.database.replicas() == Ok(vec![KEY]));
         assert_eq!(loaded(&backend, KEY), Ok(Some(large)));
     }
 
-    /// Power fails when there are both: the file has just landed, or has just gone into the database.
+    /// Simulates a power loss while both exist: just after staging, or just after the move into the database.
     #[test]
     fn of_two_states_the_newer_counts() {
         for (with_note, newer) in [(false, "landed"), (true, "database")] {
@@ -304,7 +304,7 @@ mod tests {
             install(&backend, &model("landed"));
             model("database").checkpoint(&*backend.database, KEY, &[], &META, true).expect("written");
             if with_note {
-                backend.write_note(KEY).expect("written");
+                backend.write_marker(KEY).expect("written");
             }
             drop(backend);
             let backend = open(dir.path());

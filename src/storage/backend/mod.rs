@@ -1,13 +1,12 @@
-//! State backends: where a replica's checkpoints are kept, behind the Raft log.
+//! State backends: store a replica's checkpoints, which trail the Raft log.
 //!
-//! State itself lives in RAM, in the partition. From time to time the partition hands a backend
-//! its rows (all of them, or those that changed) and an opaque `meta`: the applied index and
-//! whatever decides about later entries. At a start it gets them back and replays the log from
-//! there. All calls block; they are made on threads of kind `Backend`, one at a time per replica.
+//! The state itself lives in RAM, in the partition. Periodically the partition gives a backend its rows (all, or only
+//! changed ones) and an opaque `meta`: the applied index and the data that decides whether later entries apply. At
+//! startup it loads them and replays the log from there. All calls block and run on `Backend` threads, one at a time
+//! per replica.
 //!
-//! A backend never interprets rows or meta, never reads the log, and never serves bytes whose
-//! checksum is wrong: damage is an error that names the file or tree, and never passes for "no
-//! checkpoint".
+//! A backend never interprets rows or meta, never reads the log, and never serves data with a wrong checksum.
+//! Corruption is an error that names the file or tree, and is never reported as "no checkpoint".
 
 pub mod conformance;
 mod durable;
@@ -25,7 +24,7 @@ mod sled_backend;
 pub use durable::DurableBackend;
 #[cfg(feature = "fjall")]
 pub use fjall_backend::{FjallBackend, FjallConfig};
-pub use landing::{LANDED, LandingBackend};
+pub use landing::{STAGING_DIR, StagingBackend};
 pub use memory::MemoryBackend;
 pub use packed::{PackedRows, ROW_HEAD, put_row};
 pub use reopening::ReopeningBackend;
@@ -39,6 +38,10 @@ use bytes::Bytes;
 use std::fmt;
 use std::io;
 use std::path::Path;
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::{STAGING_DIR as LANDED, StagingBackend as LandingBackend};
 
 /// Key of a replica's checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,12 +62,12 @@ impl fmt::Display for ReplicaKey {
 pub enum Rows<'a> {
     /// Every row, in key order (a fuzzy scan). Whatever an earlier checkpoint held is replaced.
     All(&'a mut dyn Iterator<Item = Result<(Bytes, Bytes)>>),
-    /// The rows that changed since the last successful checkpoint, in key order; `None` is a deleted
-    /// row. If the last one failed, what it was given must be given again.
+    /// The rows changed since the last successful checkpoint, in key order; `None` is a deleted row. After a failed
+    /// checkpoint, its changes must be supplied again.
     Changed(&'a mut dyn Iterator<Item = Result<(Bytes, Option<Bytes>)>>),
 }
 
-/// Every row of a received state, in key order, in the pieces in which they came. An error ends the attempt.
+/// Every row of a received snapshot, in key order, in the chunks received. An error aborts the attempt.
 pub type Received<'a> = &'a mut dyn Iterator<Item = Result<PackedRows>>;
 
 /// Keeps checkpoints of replicas' states.
@@ -72,7 +75,7 @@ pub trait StateBackend: Send + Sync + 'static {
     /// Its name in the configuration and in messages.
     fn name(&self) -> &'static str;
 
-    /// Whether a checkpoint may carry only what changed; else it must carry all rows.
+    /// Whether incremental checkpoints are supported; otherwise each must contain all rows.
     fn takes_changes(&self) -> bool;
 
     /// Whether single rows can be read back while the replica runs, so that their values need not
@@ -81,15 +84,15 @@ pub trait StateBackend: Send + Sync + 'static {
         false
     }
 
-    /// The values of rows, as the newest checkpoint has them that wrote them, one under way
-    /// included; `None` for a row that is not there. Each is verified. May be called while a
-    /// checkpoint is written.
+    /// The verified values of rows, each from the newest checkpoint that wrote it, including one in progress; `None`
+    /// for a missing row. May be called while a checkpoint is being written.
     ///
     /// # Errors
     /// As [`StateBackend::load`]; `Internal` from a backend that does not serve rows.
     fn get_many(&self, key: ReplicaKey, rows: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         let _ = rows;
-        Err(Error::internal(format!("the {} backend serves no single rows", self.name())).at(key.to_string()))
+        Err(Error::internal(format!("the {} backend does not support single-row reads", self.name()))
+            .at(key.to_string()))
     }
 
     /// The value of one row; see [`StateBackend::get_many`].
@@ -108,10 +111,9 @@ pub trait StateBackend: Send + Sync + 'static {
     /// `CorruptLog` for damage, `UnknownFormat`, `DiskFailed`.
     fn load(&self, key: ReplicaKey, visit: &mut dyn FnMut(Bytes, Bytes)) -> Result<Option<Bytes>>;
 
-    /// The meta with which a checkpoint of changes was under way when the process ended: some of
-    /// the rows that [`StateBackend::load`] gives are as new as that. They are right once the log
-    /// has been replayed past that meta's end of scan, and nothing may be served before. `None`
-    /// after a checkpoint that completed.
+    /// The meta of an incremental checkpoint that was interrupted by a crash; `None` after a complete checkpoint. Some
+    /// rows from [`StateBackend::load`] may be as new as this meta. They are consistent only once the log has been
+    /// replayed past its end of scan, and nothing may be served before that.
     ///
     /// # Errors
     /// As [`StateBackend::load`].
@@ -119,23 +121,22 @@ pub trait StateBackend: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Writes a checkpoint. Durable when it returns; after a crash or an error in between it is
-    /// the old checkpoint or the new one, save for what [`StateBackend::ahead`] says. `meta` is
-    /// asked after rows have been drawn, so that it can name the end of the scan: at least once
-    /// after the last row, and possibly in between, for the rows drawn so far.
+    /// Writes a checkpoint, durable on return. A crash or an error leaves the old or the new checkpoint, except as
+    /// described at [`StateBackend::ahead`]. `meta` is called after rows have been consumed, so that it can record the
+    /// end of the scan: at least once after the last row, and possibly earlier for the rows consumed so far.
     ///
     /// # Errors
-    /// `DiskFull` when nothing could be written for want of room; `DiskFailed`; `Internal` when
-    /// changes are given to a backend that takes only all rows.
+    /// `DiskFull` when there is no disk space; `DiskFailed`; `Internal` when changes are given to a backend that takes
+    /// only all rows.
     fn checkpoint(&self, key: ReplicaKey, rows: Rows<'_>, meta: &mut dyn FnMut() -> Bytes) -> Result<()>;
 
-    /// Whether a replica's next checkpoint must carry all rows, although changes are taken.
+    /// Whether a replica's next checkpoint must be a full one although the backend supports incremental ones.
     fn wants_all(&self, _key: ReplicaKey) -> bool {
         false
     }
 
-    /// Puts a state that was received in the place of what there is, as a checkpoint of all rows does;
-    /// a backend may have a quicker way for it.
+    /// Replaces the state with a received snapshot. Equivalent to a full checkpoint, but a backend may have a faster
+    /// path.
     ///
     /// # Errors
     /// As [`StateBackend::checkpoint`].
@@ -147,7 +148,7 @@ pub trait StateBackend: Send + Sync + 'static {
         self.checkpoint(key, Rows::All(&mut rows.flat_map(each)), meta)
     }
 
-    /// Forgets a replica's checkpoint, durably; no error if there is none.
+    /// Deletes a replica's checkpoint durably. Idempotent.
     ///
     /// # Errors
     /// `DiskFailed`.

@@ -1,18 +1,18 @@
-//! Rows behind each other in one piece of memory, as snapshots bring them and as their files keep them: what comes in
-//! can go to the disk as it is.
+//! Rows packed into one contiguous buffer. Snapshot transfers and snapshot files share this format, so received data is
+//! written to disk unchanged.
 //!
 //! ```text
 //! row = key length (4) | key | value length (4) | value       numbers are little-endian
 //! ```
 //!
-//! In: rows, or bytes from elsewhere. Out: the same, looked at to the last one. Checksums are up to whoever wraps them.
+//! Parsing validates every length. Checksums are the responsibility of the enclosing format.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// What a row takes besides its key and its value.
+/// Per-row overhead in bytes.
 pub const ROW_HEAD: usize = 8;
 
-/// Puts a row behind the others. Key and value are shorter than 4 GiB.
+/// Appends a row. Key and value must be shorter than 4 GiB.
 pub fn put_row(out: &mut BytesMut, key: &[u8], value: &[u8]) {
     for part in [key, value] {
         out.put_u32_le(part.len() as u32);
@@ -20,7 +20,7 @@ pub fn put_row(out: &mut BytesMut, key: &[u8], value: &[u8]) {
     }
 }
 
-/// The next key or value; `None` when the bytes end within it.
+/// The next key or value; `None` if it is truncated.
 fn part<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (length, behind) = rest.split_first_chunk()?;
     let (part, behind) = behind.split_at_checked(u32::from_le_bytes(*length) as usize)?;
@@ -28,7 +28,7 @@ fn part<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(part)
 }
 
-/// Rows that are all whole.
+/// A validated sequence of complete rows.
 #[derive(Clone, Debug)]
 pub struct PackedRows {
     bytes: Bytes,
@@ -36,8 +36,8 @@ pub struct PackedRows {
 }
 
 impl PackedRows {
-    /// Shows each row, key and value, to `visit`. `None` when the bytes are no rows: those that were shown count for
-    /// nothing then.
+    /// Passes each key and value to `visit`. Returns `None` if the bytes are malformed; the rows already visited must
+    /// then be discarded.
     pub fn read(bytes: Bytes, mut visit: impl FnMut(&[u8], &[u8])) -> Option<Self> {
         let (mut rest, mut count) = (&bytes[..], 0);
         while !rest.is_empty() {
@@ -53,12 +53,12 @@ impl PackedRows {
         self.count
     }
 
-    /// Whether there is none.
+    /// Whether there are no rows.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// All of them, behind each other.
+    /// The encoded rows.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -67,7 +67,7 @@ impl PackedRows {
 impl Iterator for PackedRows {
     type Item = (Bytes, Bytes);
 
-    /// The next row by itself; nothing is copied.
+    /// The next row, without copying.
     fn next(&mut self) -> Option<Self::Item> {
         let mut rest = &self.bytes[..];
         let row = (part(&mut rest)?, part(&mut rest)?);

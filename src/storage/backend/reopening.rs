@@ -1,9 +1,9 @@
-//! A backend that is opened again after it has failed. sled keeps the first error of its disk for
-//! ever: after a full disk it would refuse everything, room or no room, until the process ends.
+//! A wrapper that reopens a backend after a disk error.
 //!
-//! In: how to open the backend. Out: the same backend; after an error of the disk the next call
-//! opens it anew first. What it held is then what was durable, and the replica gives
-//! again what the failed checkpoint was given. Never hides an error, never repeats a write itself.
+//! sled remembers its first I/O error: after a full disk it would fail every call until the process exits, even once
+//! space is available. After a disk error, the next call therefore reopens the backend first. It then holds only
+//! durable data, and the replica resubmits the rows of the failed checkpoint. The wrapper never hides an error and
+//! never retries a write.
 
 use super::{ReplicaKey, Rows, StateBackend};
 use crate::error::{Code, Error, Result};
@@ -20,16 +20,16 @@ pub struct ReopeningBackend {
     name: &'static str,
     takes_changes: bool,
     serves_rows: bool,
-    /// `None` after it could not be opened again.
+    /// `None` if reopening failed.
     inner: RwLock<Option<Box<dyn StateBackend>>>,
     failed: AtomicBool,
 }
 
 impl ReopeningBackend {
-    /// Opens it for the first time.
+    /// Opens the backend for the first time.
     ///
     /// # Errors
-    /// What opening it says.
+    /// Those of `open`.
     pub fn open(open: impl Fn() -> Result<Box<dyn StateBackend>> + Send + Sync + 'static) -> Result<Self> {
         let inner = open()?;
         let (name, takes_changes, serves_rows) = (inner.name(), inner.takes_changes(), inner.serves_rows());
@@ -41,18 +41,18 @@ impl ReopeningBackend {
         self.inner.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks the backend, and notes if its disk has failed.
-    fn ask<T>(&self, question: impl FnOnce(&dyn StateBackend) -> Result<T>) -> Result<T> {
+    /// Calls the backend and records whether its disk failed.
+    fn with_inner<T>(&self, operation: impl FnOnce(&dyn StateBackend) -> Result<T>) -> Result<T> {
         let inner = self.read();
         let closed = || Error::new(Code::DiskFailed, format!("the {} database could not be opened again", self.name));
-        let answer = question(inner.as_deref().ok_or_else(closed)?);
-        if answer.as_ref().is_err_and(|error| matches!(error.code, Code::DiskFull | Code::DiskFailed)) {
+        let result = operation(inner.as_deref().ok_or_else(closed)?);
+        if result.as_ref().is_err_and(|error| matches!(error.code, Code::DiskFull | Code::DiskFailed)) {
             self.failed.store(true, Ordering::SeqCst);
         }
-        answer
+        result
     }
 
-    /// Opens it again if it has failed.
+    /// Reopens the backend if it has failed.
     fn recover(&self) -> Result<()> {
         if !self.failed.load(Ordering::SeqCst) {
             return Ok(());
@@ -61,7 +61,7 @@ impl ReopeningBackend {
         if !self.failed.load(Ordering::SeqCst) {
             return Ok(());
         }
-        // Its lock is given back only when the last handle is gone.
+        // The database releases its lock only when the last handle is dropped.
         *inner = None;
         *inner = Some((self.open)()?);
         self.failed.store(false, Ordering::SeqCst);
@@ -85,29 +85,29 @@ impl StateBackend for ReopeningBackend {
 
     fn get_many(&self, key: ReplicaKey, rows: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         self.recover()?;
-        self.ask(|inner| inner.get_many(key, rows))
+        self.with_inner(|inner| inner.get_many(key, rows))
     }
 
     fn load(&self, key: ReplicaKey, visit: &mut dyn FnMut(Bytes, Bytes)) -> Result<Option<Bytes>> {
         self.recover()?;
-        self.ask(|inner| inner.load(key, visit))
+        self.with_inner(|inner| inner.load(key, visit))
     }
 
     fn ahead(&self, key: ReplicaKey) -> Result<Option<Bytes>> {
-        self.ask(|inner| inner.ahead(key))
+        self.with_inner(|inner| inner.ahead(key))
     }
 
     fn checkpoint(&self, key: ReplicaKey, rows: Rows<'_>, meta: &mut dyn FnMut() -> Bytes) -> Result<()> {
         self.recover()?;
-        self.ask(|inner| inner.checkpoint(key, rows, meta))
+        self.with_inner(|inner| inner.checkpoint(key, rows, meta))
     }
 
     fn remove(&self, key: ReplicaKey) -> Result<()> {
         self.recover()?;
-        self.ask(|inner| inner.remove(key))
+        self.with_inner(|inner| inner.remove(key))
     }
 
     fn replicas(&self) -> Result<Vec<ReplicaKey>> {
-        self.ask(|inner| inner.replicas())
+        self.with_inner(|inner| inner.replicas())
     }
 }

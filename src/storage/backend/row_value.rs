@@ -1,6 +1,5 @@
-//! A value as the backends that persist row by row keep it: version (1) = 1 | crc32 of version, key
-//! and data (4, little-endian) | data. The checksum covers the key, so that a value served under
-//! another's key is found too.
+//! The value encoding of the row-oriented backends: version (1) = 1 | crc32 of version, key and data (4, little-endian)
+//! | data. The checksum covers the key, which also detects a value stored under the wrong key.
 
 use crate::error::{Code, Error, Result};
 use bytes::Bytes;
@@ -24,7 +23,7 @@ pub(super) fn encode_value(key: &[u8], data: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Reads what [`encode_value`] made; `place` says where it was, for people.
+/// Decodes the output of [`encode_value`]; `place` is its location for error messages.
 pub(super) fn decode_value(place: &str, key: &[u8], value: &[u8]) -> Result<Bytes> {
     let corrupt = |what: &str| Error::new(Code::CorruptLog, format!("a row of a checkpoint {what}")).at(place);
     let Some((header, data)) = value.split_first_chunk::<HEADER>() else {

@@ -1,5 +1,4 @@
-//! A disk for tests: in memory, fails from its n-th change on, and forgets at a crash whatever
-//! was not synced.
+//! An in-memory test disk that fails from its n-th change on and loses unsynced data in a crash.
 
 use crate::storage::disk::{DirLock, Disk, DiskFile, OpenMode};
 use std::collections::BTreeMap;
@@ -9,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 type Content = Arc<Mutex<Vec<u8>>>;
 
-/// A file: what is written, and what is durable of it.
+/// A file's current and durable contents.
 #[derive(Clone, Default)]
 struct Inode {
     current: Content,
@@ -49,7 +48,7 @@ impl TestDisk {
         self.state().changes
     }
 
-    /// Loses what was not synced, and works again.
+    /// Discards unsynced data and clears the injected failure.
     pub(super) fn crash(&self) {
         let mut state = self.state();
         state.left = None;

@@ -36,7 +36,7 @@ impl Cache {
         Cache { limit, bytes: 0, order: VecDeque::new() }
     }
 
-    /// Notes entries that are now on disk too.
+    /// Records entries that are now also on disk and can be evicted.
     pub(super) fn written(&mut self, cell: Arc<GroupCell>, entries: Range<u64>, bytes: u64, at: Instant) {
         self.bytes += bytes;
         self.order.push_back(Written { cell, entries, bytes, at });

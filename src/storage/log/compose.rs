@@ -1,5 +1,5 @@
-//! Putting a batch together: each request becomes records, and its replica's image becomes what it
-//! will be once they are durable. The images of before are kept until the batch is written.
+//! Builds a batch: encodes each request as records and updates its replica's image to the state after the sync. The
+//! previous images are kept for rollback until the batch is written.
 
 use super::ReplicaKey;
 use super::core::LogCore;
@@ -10,15 +10,15 @@ use super::queue::Op;
 use crate::error::{Code, Error};
 use bytes::Bytes;
 
-/// What became of a request while its batch was put together.
+/// The outcome of adding a request to a batch.
 pub(super) enum Verdict {
-    /// Its first record begins here in the batch.
+    /// Added; its first record begins at this offset in the batch.
     Put(usize),
     Refused(Error),
 }
 
 impl LogCore {
-    /// The replica's image, which may now be changed; kept as it was for the case of a full disk.
+    /// The replica's image for modification. Saves a copy for rollback in case the disk is full.
     fn image(&mut self, key: ReplicaKey) -> Option<&mut Image> {
         if !self.before.contains_key(&key) {
             self.before.insert(key, self.images.get(&key).cloned());
@@ -31,7 +31,7 @@ impl LogCore {
         match op {
             Op::Append { cell, entries, .. } => self.put_entries(cell.key, entries),
             Op::Vote { cell, vote, .. } => match self.image(cell.key) {
-                None => gone(cell.key),
+                None => retired(cell.key),
                 Some(image) => {
                     image.vote = Some(vote.clone());
                     Verdict::Put(self.writer.record(Kind::Vote, cell.key, 0, vote))
@@ -47,7 +47,7 @@ impl LogCore {
                 if !self.tombstones.insert(*key) {
                     return Verdict::Put(0);
                 }
-                self.buried.push(*key);
+                self.newly_retired.push(*key);
                 Verdict::Put(self.writer.record(Kind::Tombstone, *key, 0, &[]))
             }
         }
@@ -56,11 +56,13 @@ impl LogCore {
     fn put_entries(&mut self, key: ReplicaKey, entries: &[(u64, Bytes)]) -> Verdict {
         let segment = self.segments.current();
         let start = self.writer.len();
-        let Some(image) = self.image(key) else { return gone(key) };
-        // The handle saw no hole; if there is one now, the entries in between met a full disk.
+        let Some(image) = self.image(key) else { return retired(key) };
+        // The handle checked for gaps, so a gap here means that earlier entries failed on a full disk.
         let first = entries.first().map(|(index, _)| *index);
         if image.last().is_some_and(|last| first != Some(last + 1)) {
-            return Verdict::Refused(Error::new(Code::DiskFull, "an earlier entry met a full disk").at(place(key)));
+            return Verdict::Refused(
+                Error::new(Code::DiskFull, "an earlier entry failed because the disk was full").at(place(key)),
+            );
         }
         for (index, bytes) in entries {
             image.append(segment, *index, (bytes.len() + RECORD_HEAD) as u64);
@@ -72,7 +74,7 @@ impl LogCore {
     }
 
     fn put_truncate(&mut self, key: ReplicaKey, after: Option<u64>) -> Verdict {
-        let Some(image) = self.image(key) else { return gone(key) };
+        let Some(image) = self.image(key) else { return retired(key) };
         image.truncate_after(after);
         self.clean_up = true;
         Verdict::Put(match after {
@@ -82,7 +84,7 @@ impl LogCore {
     }
 
     fn put_purge(&mut self, key: ReplicaKey, index: u64, id: Bytes) -> Verdict {
-        let Some(image) = self.image(key) else { return gone(key) };
+        let Some(image) = self.image(key) else { return retired(key) };
         image.purge(index, id.clone());
         self.clean_up = true;
         Verdict::Put(self.writer.record(Kind::Purge, key, index, &id))
@@ -90,7 +92,7 @@ impl LogCore {
 
     fn put_register(&mut self, key: ReplicaKey) -> Verdict {
         if self.tombstones.contains(&key) {
-            let error = Error::new(Code::InvalidRequest, "the replica's id was given up").at(place(key));
+            let error = Error::new(Code::InvalidRequest, "the replica id is retired").at(place(key));
             return Verdict::Refused(error.remedy("register the replica under a new id"));
         }
         if self.image(key).is_some() {
@@ -107,22 +109,22 @@ impl LogCore {
         }
     }
 
-    pub(super) fn put_owed(&mut self) {
-        for (key, owed) in std::mem::take(&mut self.owed) {
-            if let Some(after) = owed.truncate {
+    pub(super) fn put_deferred(&mut self) {
+        for (key, deferred) in std::mem::take(&mut self.deferred) {
+            if let Some(after) = deferred.truncate {
                 self.put_truncate(key, after);
             }
-            if let Some((index, id)) = owed.purge.clone() {
+            if let Some((index, id)) = deferred.purge.clone() {
                 self.put_purge(key, index, id);
             }
-            self.owed.insert(key, owed);
+            self.deferred.insert(key, deferred);
         }
-        for (key, mark) in self.owed_committed.clone() {
+        for (key, mark) in self.deferred_committed.clone() {
             self.put_committed(key, mark);
         }
     }
 }
 
-fn gone(key: ReplicaKey) -> Verdict {
-    Verdict::Refused(Error::new(Code::InvalidRequest, "the replica was given up").at(place(key)))
+fn retired(key: ReplicaKey) -> Verdict {
+    Verdict::Refused(Error::new(Code::InvalidRequest, "the replica is retired").at(place(key)))
 }

@@ -1,4 +1,4 @@
-//! The log's settings, each with its default and the bound that it sets.
+//! The log's settings and their defaults.
 
 use crate::error::{Code, Error, Result};
 use std::time::Duration;
@@ -6,32 +6,32 @@ use std::time::Duration;
 /// Settings of the shared log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// A segment this large is closed and the next one begun; later, if the checkpoint at its start
-    /// would be more than a quarter of it. Default 64 MiB.
+    /// Size at which a new segment starts; larger if the segment's initial checkpoint would exceed a quarter of it.
+    /// Default 64 MiB.
     pub segment_bytes: u64,
-    /// Bytes that may wait to be written; writers wait beyond it. Also the largest write. Default 32 MiB.
+    /// Maximum queued bytes, beyond which writers wait. Also the largest write. Default 32 MiB.
     pub queue_bytes: u32,
-    /// Requests that may wait to be written; writers wait beyond it. Default 16 384.
+    /// Maximum queued requests, beyond which writers wait. Default 16 384.
     pub queue_requests: u32,
     /// At most this many bytes of the latest entries are kept in RAM for reads. Beyond the first 4 MiB, an entry
     /// stays for half a second. Default 64 MiB.
     pub cache_bytes: u64,
-    /// So many zeros are written behind a batch that reaches the file's end, at most a segment's bytes;
-    /// 0 for none. None are written while batches are large. Default 1 MiB.
+    /// Zeros preallocated after a batch that reaches the end of the file, at most one segment; 0 disables this. Skipped
+    /// while batches are large. Default 1 MiB.
     pub prepare_bytes: u32,
-    /// While several requests share each sync, syncs begin at least so far apart. Default 100 µs.
+    /// Minimum interval between the starts of syncs while several requests share each sync. Default 100 µs.
     pub sync_spacing: Duration,
-    /// After so long without a write the tail is sealed. Default 100 ms.
+    /// Idle time after which the tail is sealed. Default 100 ms.
     pub seal_after: Duration,
-    /// The files may hold twice the live bytes and this much more; at least four segments. From 64 MiB
-    /// on, replicas with entries further back than this are also asked to purge them, which keeps the files under
-    /// twice this. Default 1 GiB.
+    /// The files may hold twice the live bytes plus this slack; at least four segments. From 64 MiB on, replicas with
+    /// entries further back than this are also asked to purge them, which keeps the files under twice this. Default 1
+    /// GiB.
     pub slack_bytes: u64,
-    /// How many bytes of live entries one clean-up step moves, between two writes. Default 4 MiB.
+    /// Bytes of live entries that one compaction step moves between two writes. Default 4 MiB.
     pub move_bytes: u64,
-    /// While the disk is full, how often it is probed for room. Default 1 s.
+    /// Interval between probes for free space while the disk is full. Default 1 s.
     pub probe_every: Duration,
-    /// The disk counts as full until so many bytes can be written to it. Default 1 MiB.
+    /// The disk counts as full until a write of this size succeeds. Default 1 MiB.
     pub probe_bytes: u32,
 }
 
@@ -66,12 +66,12 @@ impl LogConfig {
         self.slack_bytes.max(64 << 20)
     }
 
-    /// Zeros to write ahead.
+    /// Bytes to preallocate.
     pub(super) fn ahead(&self) -> u64 {
         u64::from(self.prepare_bytes).min(self.segment_bytes)
     }
 
-    /// Refuses settings with which the log could not work: offsets within a segment are 32 bits.
+    /// Rejects unusable settings. Offsets within a segment are 32 bits.
     pub(super) fn check(&self) -> Result<()> {
         let wrong = |what: &str, place: &str| Err(Error::new(Code::InvalidConfig, what).at(place));
         if !(1024..=(1 << 30)).contains(&self.segment_bytes) {
@@ -81,10 +81,10 @@ impl LogConfig {
             return wrong("the queue must have 1 KiB to 1 GiB", "queue_bytes");
         }
         if self.queue_requests == 0 || self.queue_requests > self.queue_bytes {
-            return wrong("the queue must take at least one request, and at most one a byte", "queue_requests");
+            return wrong("the queue must hold at least one request, and at most one per byte", "queue_requests");
         }
         if self.slack_bytes / 4 < self.segment_bytes {
-            return wrong("the slack must have room for four segments", "slack_bytes");
+            return wrong("the slack must be at least four segments", "slack_bytes");
         }
         if self.move_bytes == 0 || self.seal_after.is_zero() || self.probe_every.is_zero() {
             return wrong("move_bytes, seal_after and probe_every must not be zero", "log");

@@ -1,6 +1,6 @@
-//! The log thread's work, one synchronous step at a time: [`LogCore::commit`] writes a batch of
-//! requests with one sync and tells everybody; [`LogCore::idle`] seals the tail and looks whether a
-//! full disk has room again. Drivers call it; it never waits for anything but the disk.
+//! The log thread's logic, as synchronous steps called by the drivers. [`LogCore::commit`] writes a batch of requests
+//! with one sync and runs their callbacks; [`LogCore::idle`] seals the tail and probes a full disk for free space. It
+//! blocks only on the disk.
 
 use super::cache::Cache;
 use super::compose::Verdict;
@@ -20,9 +20,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Cuts that are still to be written because the disk was full.
+/// Truncations and purges that are still to be written because the disk was full.
 #[derive(Default)]
-pub(super) struct Owed {
+pub(super) struct DeferredCuts {
     pub(super) truncate: Option<Option<u64>>,
     pub(super) purge: Option<(u64, Bytes)>,
 }
@@ -32,31 +32,31 @@ pub(super) struct LogCore {
     pub(super) config: LogConfig,
     pub(super) shared: Arc<Shared>,
     pub(super) segments: Segments,
-    /// Each registered replica as the files have it.
+    /// The on-disk state of each registered replica.
     pub(super) images: BTreeMap<ReplicaKey, Image>,
     pub(super) tombstones: BTreeSet<ReplicaKey>,
     pub(super) writer: BatchWriter,
-    /// Images as they were before the batch in hand, should it not be written.
+    /// The images before the current batch, for rollback.
     pub(super) before: BTreeMap<ReplicaKey, Option<Image>>,
-    /// Ids given up by the batch in hand.
-    pub(super) buried: Vec<ReplicaKey>,
-    pub(super) owed: BTreeMap<ReplicaKey, Owed>,
-    pub(super) owed_committed: BTreeMap<ReplicaKey, Bytes>,
+    /// Replica ids retired by the current batch.
+    pub(super) newly_retired: Vec<ReplicaKey>,
+    pub(super) deferred: BTreeMap<ReplicaKey, DeferredCuts>,
+    pub(super) deferred_committed: BTreeMap<ReplicaKey, Bytes>,
     pub(super) cache: Cache,
     pub(super) sealed: bool,
     /// Length of the current segment's checkpoint, as far as known.
     start_bytes: u64,
     full: bool,
     failed: bool,
-    /// It ended because it was to end.
+    /// The log shut down cleanly.
     finished: bool,
-    /// Something died or a segment began: see whether a segment can go.
+    /// Entries were dropped or a segment was started, so a segment may be removable.
     pub(super) clean_up: bool,
-    /// There are more entries to be moved.
+    /// Compaction has more entries to move.
     pub(super) moving: bool,
 }
 
-/// The first bytes of a segment: its header, and all small state.
+/// The first bytes of a segment: its header and a checkpoint of all replica metadata.
 pub(super) fn segment_start(
     writer: &mut BatchWriter,
     sequence: u64,
@@ -94,9 +94,9 @@ impl LogCore {
             tombstones,
             writer: BatchWriter::default(),
             before: BTreeMap::new(),
-            buried: Vec::new(),
-            owed: BTreeMap::new(),
-            owed_committed: BTreeMap::new(),
+            newly_retired: Vec::new(),
+            deferred: BTreeMap::new(),
+            deferred_committed: BTreeMap::new(),
             sealed: false,
             start_bytes: 0,
             finished: false,
@@ -108,7 +108,7 @@ impl LogCore {
     }
 
     /// How long the driver may wait for requests before it calls [`LogCore::idle`].
-    pub(super) fn patience(&self) -> Option<Duration> {
+    pub(super) fn idle_timeout(&self) -> Option<Duration> {
         match self {
             _ if self.failed => None,
             _ if self.moving && !self.full => Some(Duration::ZERO),
@@ -118,70 +118,70 @@ impl LogCore {
         }
     }
 
-    /// Writes all that was taken with one sync, and runs the callbacks.
+    /// Writes the dequeued requests with one sync and runs their callbacks.
     pub(super) fn commit(&mut self, taken: Taken) {
         if self.failed {
             return self.refuse(taken.ops, &self.shared.end_error());
         }
         self.before.clear();
-        self.buried.clear();
+        self.newly_retired.clear();
         if let Err(error) = self.begin_segment() {
-            return self.unwritten(taken, error);
+            return self.abort_batch(taken, error);
         }
         self.writer.begin();
-        self.put_owed();
+        self.put_deferred();
         let verdicts: Vec<Verdict> = taken.ops.iter().map(|op| self.put(op)).collect();
         for (key, mark) in &taken.committed {
             self.put_committed(*key, mark.clone());
         }
         if !self.writer.is_empty() {
             if let Err(error) = self.write(0) {
-                return self.unwritten(taken, error);
+                return self.abort_batch(taken, error);
             }
             self.shared.stats().batches += 1;
             // Before the callbacks: whoever hears of these writes must hear of this position too.
             self.shared.acknowledged.store(self.segments.end().as_number(), Ordering::Release);
         }
-        self.owed.clear();
-        self.owed_committed.clear();
+        self.deferred.clear();
+        self.deferred_committed.clear();
         self.settle(taken.ops, verdicts);
         self.cache.evict(Instant::now());
-        self.look_for_room();
+        self.probe_free_space();
     }
 
-    /// Nothing was asked for a while: seals the tail; probes a full disk.
+    /// Called when the queue has been idle: seals the tail, or probes a full disk.
     pub(super) fn idle(&mut self) {
         if self.failed || self.moving && !self.full {
             return;
         }
         if self.full {
-            return self.look_for_room();
+            return self.probe_free_space();
         }
         self.seal();
     }
 
-    /// A full disk counts as full until there is room for more than a small write: else every
-    /// small one would call leaderships back that the next large one drives away.
-    fn look_for_room(&mut self) {
+    /// Clears the disk-full state only when a large write succeeds. Otherwise each small write would bring leaderships
+    /// back, and the next large one would transfer them away again.
+    fn probe_free_space(&mut self) {
         if self.full && self.segments.probe(self.config.probe_bytes as usize).is_ok() {
             self.set_full(false);
         }
     }
 
-    /// The last step.
+    /// Seals the log at shutdown.
     pub(super) fn finish(&mut self) {
         self.seal();
         self.finished = true;
     }
 
-    /// Says that all up to here is durable, so that damage to it will be told from a torn write.
+    /// Records that all earlier data is durable, so that recovery can distinguish corruption from a torn write.
     pub(super) fn seal(&mut self) {
         if self.sealed || self.failed {
             return;
         }
         self.before.clear();
         self.writer.begin();
-        // Since a sync is made anyway, the marks that wait for one come along.
+        // Pending committed marks piggyback on this sync.
         let marks = self.shared.queue.take_committed();
         for (key, mark) in &marks {
             self.put_committed(*key, mark.clone());
@@ -193,13 +193,13 @@ impl LogCore {
                 self.sealed = true;
             }
             Err(error) => {
-                self.owed_committed.extend(marks);
-                self.troubled(error);
+                self.deferred_committed.extend(marks);
+                self.on_write_error(error);
             }
         }
     }
 
-    /// Writes and syncs the batch in hand.
+    /// Writes and syncs the current batch.
     pub(super) fn write(&mut self, flags: u32) -> Result<(), WriteError> {
         let end = self.segments.end();
         let batch = self.writer.finish(flags, end, end);
@@ -215,7 +215,7 @@ impl LogCore {
 
     /// Begins a new segment if the current one is full.
     pub(super) fn begin_segment(&mut self) -> Result<(), WriteError> {
-        // Many replicas make a large checkpoint: it must not become most of what is written.
+        // Many replicas make a large checkpoint, which must not dominate the bytes written.
         let enough = self.config.segment_bytes.max(self.start_bytes.saturating_mul(4));
         if self.segments.end().offset < enough { Ok(()) } else { self.roll() }
     }
@@ -232,9 +232,9 @@ impl LogCore {
         Ok(())
     }
 
-    /// A batch could not be written: nothing of it has happened, and its owners are told.
-    fn unwritten(&mut self, taken: Taken, error: WriteError) {
-        for key in self.buried.drain(..) {
+    /// Rolls back a batch that could not be written and fails its requests.
+    fn abort_batch(&mut self, taken: Taken, error: WriteError) {
+        for key in self.newly_retired.drain(..) {
             self.tombstones.remove(&key);
         }
         for (key, image) in std::mem::take(&mut self.before) {
@@ -243,31 +243,31 @@ impl LogCore {
                 None => drop(self.images.remove(&key)),
             }
         }
-        let error = self.troubled(error);
+        let error = self.on_write_error(error);
         for op in &taken.ops {
-            self.owe(op);
+            self.defer(op);
         }
-        self.owed_committed.extend(taken.committed);
+        self.deferred_committed.extend(taken.committed);
         self.refuse(taken.ops, &error);
     }
 
-    /// Keeps a cut for the next batch: it has already happened in RAM.
-    fn owe(&mut self, op: &Op) {
+    /// Keeps a truncation or purge for the next batch, since it has already taken effect in RAM.
+    fn defer(&mut self, op: &Op) {
         match op {
             Op::Truncate { key, after } => {
-                let owed = self.owed.entry(*key).or_default();
-                owed.truncate = Some(owed.truncate.map_or(*after, |before| before.min(*after)));
+                let deferred = self.deferred.entry(*key).or_default();
+                deferred.truncate = Some(deferred.truncate.map_or(*after, |before| before.min(*after)));
             }
             Op::Purge { key, index, id } => {
-                self.owed.entry(*key).or_default().purge = Some((*index, id.clone()));
+                self.deferred.entry(*key).or_default().purge = Some((*index, id.clone()));
             }
             _ => {}
         }
     }
 
-    /// Tells the owners of requests that nothing came of them.
+    /// Fails the requests with `error`.
     fn refuse(&self, ops: Vec<Op>, error: &Error) {
-        ops.iter().for_each(take_back);
+        ops.iter().for_each(roll_back);
         for op in ops {
             if let Op::Append { done, .. }
             | Op::Vote { done, .. }
@@ -279,8 +279,8 @@ impl LogCore {
         }
     }
 
-    /// Notes trouble with the disk; answers what to tell.
-    pub(super) fn troubled(&mut self, error: WriteError) -> Error {
+    /// Updates the log's health after a write error and returns the error for callers.
+    pub(super) fn on_write_error(&mut self, error: WriteError) -> Error {
         match error {
             WriteError::Full(error) => {
                 self.set_full(true);
@@ -288,7 +288,7 @@ impl LogCore {
             }
             WriteError::Failed(error) => {
                 let mut error = disk_error("the log could not be written", self.segments.dir(), &error);
-                // Whatever the disk said: a write or sync that half happened is never repeated.
+                // Fatal whatever the cause: a partly completed write or sync is never retried.
                 error.code = Code::DiskFailed;
                 self.fail(error.clone());
                 error
@@ -297,7 +297,7 @@ impl LogCore {
     }
 
     fn fail(&mut self, error: Error) {
-        tracing::error!(%error, "the log has failed for good");
+        tracing::error!(%error, "the log has failed permanently");
         self.failed = true;
         self.shared.health.send_replace(LogHealth::Failed(error));
         self.shared.queue.close();
@@ -314,7 +314,7 @@ impl LogCore {
 
 impl Drop for LogCore {
     fn drop(&mut self) {
-        // However the log thread ends, nobody may wait for it.
+        // However the log thread exits, no request may be left waiting.
         self.shared.queue.close();
         if !self.finished && !self.failed {
             self.fail(Error::internal("the log thread has ended"));
@@ -326,11 +326,11 @@ impl Drop for LogCore {
     }
 }
 
-/// Takes an append that was not written out of its group again.
-pub(super) fn take_back(op: &Op) {
+/// Removes an unwritten append from its group.
+pub(super) fn roll_back(op: &Op) {
     if let Op::Append { cell, epoch, entries, .. } = op
         && let Some((first, _)) = entries.first()
     {
-        cell.lock().take_back(*first, *epoch);
+        cell.lock().roll_back(*first, *epoch);
     }
 }

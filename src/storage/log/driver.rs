@@ -1,5 +1,4 @@
-//! What makes the log's core run: a thread of its own, or, where threads run inline, a task. Both
-//! do the same steps.
+//! Drives the log core on a dedicated thread or, where threads run inline, in a task. Both run the same steps.
 
 use super::core::LogCore;
 use super::queue::Taken;
@@ -15,8 +14,8 @@ pub(super) fn start(core: LogCore, threads: &dyn Threads) {
     }
 }
 
-/// Keeps syncs apart while several requests share each: a sync costs the same for one as for
-/// many. Whoever is alone never waits.
+/// Spaces out syncs while several requests share each, since a sync costs the same for one request as for many. A
+/// single writer is never delayed.
 struct Spacing {
     spacing: Duration,
     not_before: Option<Instant>,
@@ -27,7 +26,7 @@ impl Spacing {
         Spacing { spacing: core.config.sync_spacing, not_before: None }
     }
 
-    /// A write of all this begins.
+    /// Records the start of a batch write.
     fn begins(&mut self, taken: &Taken) {
         self.not_before = (taken.ops.len() > 1).then(|| Instant::now() + self.spacing);
     }
@@ -53,7 +52,7 @@ fn run_thread(mut core: LogCore) {
     let shared = core.shared.clone();
     let mut spacing = Spacing::of(&core);
     loop {
-        let taken = shared.queue.take_blocking(core.patience(), spacing.not_before);
+        let taken = shared.queue.take_blocking(core.idle_timeout(), spacing.not_before);
         spacing.begins(&taken);
         if !step(&mut core, taken) {
             return;
@@ -65,11 +64,11 @@ async fn run_task(mut core: LogCore) {
     let shared = core.shared.clone();
     let mut spacing = Spacing::of(&core);
     loop {
-        match core.patience() {
+        match core.idle_timeout() {
             None => shared.queue.filled().await,
             Some(Duration::ZERO) => {}
-            // Whether it filled or time passed is seen by what is taken.
-            Some(patience) => drop(clock::timeout(patience, shared.queue.filled()).await),
+            // The dequeued batch shows whether requests arrived or the timeout expired.
+            Some(idle_timeout) => drop(clock::timeout(idle_timeout, shared.queue.filled()).await),
         }
         if let Some(at) = spacing.not_before {
             clock::sleep_until(at).await;
@@ -78,7 +77,7 @@ async fn run_task(mut core: LogCore) {
         if !lag.is_zero() {
             clock::sleep(lag).await;
         }
-        // Let every task that is ready put its request in: they share the sync.
+        // Let every runnable task enqueue its request, so that they share the sync.
         tokio::task::yield_now().await;
         let taken = shared.queue.take();
         spacing.begins(&taken);

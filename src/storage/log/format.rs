@@ -1,17 +1,15 @@
-//! The bytes of a segment: a header, then batches. Encoders append to a buffer; decoders take a
-//! whole segment and a position and answer `None` for whatever is not exactly right. No I/O here.
+//! The segment format: a header, then batches. Encoders append to a buffer; decoders take a whole segment and a
+//! position and return `None` for any invalid input. No I/O.
 //!
 //! All numbers are little-endian, all checksums CRC-32 of the bytes before them.
 //! - Segment header: magic (8), version u16, zero u16, sequence u64, zero u64, crc.
-//! - Batch: a header (magic u32, flags u32, own segment u64, own offset u64, durable segment u64,
-//!   durable offset u64, length of the records u32, replicas touched u32, crc), the records, and
-//!   the trailer: the replicas touched (group u32, replica u64, each) and a crc.
-//! - Record: body length u32, kind u8, group u32, replica u64, index u64, crc of the body, crc of
-//!   this head, body.
+//! - Batch: a header (magic u32, flags u32, own segment u64, own offset u64, durable segment u64, durable offset u64,
+//!   length of the records u32, replicas touched u32, crc), the records, and the trailer: the replicas touched (group
+//!   u32, replica u64, each) and a crc.
+//! - Record: body length u32, kind u8, group u32, replica u64, index u64, crc of the body, crc of this head, body.
 //!
-//! A batch names its own position, so that one found while looking past damage is certainly a
-//! batch of this segment and not a part of somebody's value. It names the position known durable
-//! before it was written: damage below that is no torn write.
+//! A batch stores its own position, so that a scan past corruption cannot mistake part of a user value for a batch. It
+//! also stores the position known to be durable before it was written: damage below that is not a torn write.
 
 use super::ReplicaKey;
 use crate::planted::{Bug, planted};
@@ -28,31 +26,31 @@ const BATCH_MAGIC: [u8; 4] = *b"KSB\x01";
 const TOUCHED: usize = 12;
 const CRC: usize = 4;
 
-/// The batch is the state of all replicas, in full; what was before matters no more, but for the
-/// entries that it names.
+/// The batch holds the full metadata of all replicas. It supersedes all earlier data except the entries that it
+/// references.
 pub(super) const CHECKPOINT: u32 = 1;
-/// The batch only says that all before it is durable.
+/// The batch only records that all earlier data is durable.
 pub(super) const SEAL: u32 = 2;
 
-/// What a record says. Numbers are persisted.
+/// The type of a record. The numbers are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
-    /// An entry; what stood at its index and behind is gone.
+    /// An entry; replaces existing entries at and after its index.
     Entry = 1,
-    /// An entry written again, further on, so that an old segment can go.
+    /// An entry rewritten by compaction, so that an old segment can be removed.
     Moved = 2,
     Vote = 3,
     Committed = 4,
-    /// Entries behind the index are gone.
+    /// Removes the entries after the index.
     TruncateAfter = 5,
-    /// Entries up to the index are gone; the body is the owner's name for that entry.
+    /// Removes the entries up to the index; the body is the caller's log id for that entry.
     Purge = 6,
     Register = 7,
     Tombstone = 8,
-    /// In a checkpoint: all small state of one replica.
+    /// In a checkpoint: the metadata of one replica.
     Replica = 9,
-    /// All entries are gone.
+    /// Removes all entries.
     TruncateAll = 10,
 }
 
@@ -114,16 +112,16 @@ pub(super) fn segment_header(sequence: u64) -> [u8; SEGMENT_HEADER] {
     header
 }
 
-/// What the first bytes of a segment are.
+/// The result of validating a segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HeaderVerdict {
     Sound,
-    /// A sound header of another version of the format.
+    /// A valid header of another format version.
     Unknown(u16),
     Damaged,
 }
 
-/// Judges the header of the segment with this sequence.
+/// Validates the header of the segment with this sequence number.
 pub(super) fn read_segment_header(bytes: &[u8], sequence: u64) -> HeaderVerdict {
     if !bytes.starts_with(SEGMENT_MAGIC) || !sound(bytes, 0..28) {
         return HeaderVerdict::Damaged;
@@ -136,11 +134,11 @@ pub(super) fn read_segment_header(bytes: &[u8], sequence: u64) -> HeaderVerdict 
     }
 }
 
-/// Builds one batch in a buffer that is used again.
+/// Builds one batch in a reused buffer.
 #[derive(Default)]
 pub(super) struct BatchWriter {
     buffer: Vec<u8>,
-    /// In the order of writing, with repetitions until the end.
+    /// In write order; deduplicated when the batch is finished.
     touched: Vec<ReplicaKey>,
 }
 
@@ -152,7 +150,7 @@ impl BatchWriter {
         self.touched.clear();
     }
 
-    /// Adds a record; answers where in the batch it begins.
+    /// Adds a record and returns its offset in the batch.
     pub(super) fn record(&mut self, kind: Kind, key: ReplicaKey, index: u64, body: &[u8]) -> usize {
         let at = self.buffer.len();
         let mut head = [0; RECORD_HEAD];
@@ -182,7 +180,7 @@ impl BatchWriter {
         self.buffer.len()
     }
 
-    /// Ends the batch that will stand at `at`.
+    /// Finishes the batch, which will be written at `at`.
     pub(super) fn finish(&mut self, flags: u32, at: Position, durable: Position) -> &[u8] {
         let records = self.buffer.len() - BATCH_HEADER;
         self.touched.sort_unstable();
@@ -209,7 +207,7 @@ impl BatchWriter {
     }
 }
 
-/// A batch whose header is sound.
+/// A validated batch header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct BatchHeader {
     pub(super) offset: usize,
@@ -220,7 +218,7 @@ pub(super) struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Where its records lie in the segment.
+    /// The byte range of its records in the segment.
     pub(super) fn records(&self) -> Range<usize> {
         let start = self.offset + BATCH_HEADER;
         start..start + self.records
@@ -242,7 +240,7 @@ impl BatchHeader {
     }
 }
 
-/// The batch at this offset of a segment; `None` unless its header is sound and all of it is there.
+/// The batch at this offset of a segment; `None` if its header is invalid or the batch is truncated.
 pub(super) fn batch_at(bytes: &[u8], segment: u64, offset: usize) -> Option<BatchHeader> {
     let head = bytes.get(offset..offset + BATCH_HEADER)?;
     if head[..4] != BATCH_MAGIC || !sound(head, 0..48) {
@@ -261,27 +259,27 @@ pub(super) fn batch_at(bytes: &[u8], segment: u64, offset: usize) -> Option<Batc
     (header.end() <= bytes.len()).then_some(header)
 }
 
-/// The first whole batch at or behind an offset, for going on behind damage.
+/// The first complete batch at or after an offset, for resuming after corruption.
 pub(super) fn find_batch(bytes: &[u8], segment: u64, from: usize) -> Option<BatchHeader> {
     let places = bytes.get(from..)?.windows(BATCH_MAGIC.len()).enumerate();
     places.filter(|(_, window)| *window == BATCH_MAGIC).find_map(|(at, _)| batch_at(bytes, segment, from + at))
 }
 
-/// A record, or what is left of it.
+/// A record whose body may be damaged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) kind: Kind,
     pub(super) key: ReplicaKey,
     pub(super) index: u64,
-    /// Where it begins in the bytes that it was read from.
+    /// Its offset in the buffer that it was read from.
     pub(super) offset: usize,
-    /// Where its body lies.
+    /// The byte range of its body.
     pub(super) body: Range<usize>,
-    /// Whether the body is what was written.
+    /// Whether the body's checksum is valid.
     pub(super) sound: bool,
 }
 
-/// The record at this offset, if its head is sound and it ends before `end`.
+/// The record at this offset, if its head is valid and it ends before `end`.
 pub(super) fn record_at(bytes: &[u8], offset: usize, end: usize) -> Option<Record> {
     let head = bytes.get(offset..offset + RECORD_HEAD)?;
     if !sound(head, 0..29) {

@@ -1,11 +1,11 @@
-//! One replica's log as its owner sees it: entries by index, readable as soon as they are
-//! appended; vote, committed mark and purge mark. Requests are put into the queue under the
-//! replica's lock, so that they are written in the order in which they took effect here.
+//! One replica's view of the log: entries by index, readable as soon as they are appended, plus its vote, committed
+//! mark and purge mark. Requests are enqueued under the replica's lock, so they are written in the order in which they
+//! took effect in memory.
 
 use super::ReplicaKey;
 use super::queue::Op;
-use super::read::{self, Wanted};
-use super::rebuild::Place;
+use super::read::{self, PlannedRead};
+use super::rebuild::Location;
 use super::shared::{Handle, Shared};
 use crate::error::{Code, Error, Result};
 use bytes::Bytes;
@@ -19,8 +19,8 @@ use tokio::sync::oneshot;
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
     pub(super) bytes: Option<Bytes>,
-    pub(super) place: Option<Place>,
-    /// The group's epoch when it was appended: tells it from another at the same index.
+    pub(super) place: Option<Location>,
+    /// The group's epoch at the append; distinguishes entries with the same index.
     pub(super) epoch: u32,
 }
 
@@ -38,18 +38,18 @@ pub(super) struct GroupState {
     pub(super) purged: Option<(u64, Bytes)>,
     pub(super) vote: Option<Bytes>,
     pub(super) committed: Option<Bytes>,
-    /// Grows with each cut.
+    /// Incremented by each truncation.
     pub(super) epoch: u32,
-    /// Given up.
-    pub(super) gone: bool,
+    /// The replica id is retired.
+    pub(super) retired: bool,
     /// An append was not written.
     pub(super) refused: bool,
 }
 
-/// What a group's log holds.
+/// The extent of a group's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogExtent {
-    /// The last purged index, with its owner's name for it.
+    /// The last purged index and the caller's log id for it.
     pub purged: Option<(u64, Bytes)>,
     /// The indexes of the entries that are present.
     pub entries: Range<u64>,
@@ -66,7 +66,7 @@ impl LogExtent {
 }
 
 impl GroupState {
-    /// The index behind the last slot.
+    /// The index after the last slot.
     pub(super) fn end(&self) -> u64 {
         self.first + self.slots.len() as u64
     }
@@ -110,8 +110,8 @@ impl GroupState {
         true
     }
 
-    /// Takes back an append that was not written, and all that was put on top of it.
-    pub(super) fn take_back(&mut self, from: u64, epoch: u32) {
+    /// Rolls back an unwritten append and all later ones.
+    pub(super) fn roll_back(&mut self, from: u64, epoch: u32) {
         self.refused = true;
         let from = from.max(self.first);
         if self.slot(from).is_some_and(|slot| slot.epoch == epoch && slot.place.is_none()) {
@@ -136,8 +136,8 @@ impl GroupCell {
     }
 }
 
-/// The log of one replica. A cheap handle. Writes of one replica must come one after another, as
-/// Raft makes them; reads may come at any time.
+/// A cheap handle to the log of one replica. Writes of one replica must be sequential, as Raft issues them; reads may
+/// be concurrent.
 #[derive(Clone)]
 pub struct GroupLog {
     cell: Arc<GroupCell>,
@@ -155,20 +155,19 @@ impl GroupLog {
 
     fn lock(&self) -> Result<std::sync::MutexGuard<'_, GroupState>> {
         let state = self.cell.lock();
-        match state.gone {
-            true => Err(Error::new(Code::CorruptLog, "the replica was given up").at(place(self.cell.key))),
+        match state.retired {
+            true => Err(Error::new(Code::CorruptLog, "the replica is retired").at(place(self.cell.key))),
             false => Ok(state),
         }
     }
 
-    /// Appends entries behind the last one. They are readable when this returns; `on_durable` runs
-    /// on the log thread after the sync that covers them, or with the error that kept them out:
-    /// [`is_disk_full`](super::is_disk_full) tells whether a later try may succeed. In that case
-    /// the entries, and any put behind them meanwhile, are gone again. Waits while the queue is full.
+    /// Appends entries after the last one; waits while the queue is full. The entries are readable on return.
+    /// `on_durable` runs on the log thread after the sync that covers them, or with the write error. After an error,
+    /// these and all later entries are rolled back, and [`is_disk_full`](super::is_disk_full) indicates whether a retry
+    /// may succeed.
     ///
     /// # Errors
-    /// A hole between the last entry and the first of these, a log that has ended. `on_durable`
-    /// is dropped without being run.
+    /// A gap after the last entry, or a closed log. `on_durable` is then dropped without being run.
     pub async fn append(
         &self,
         entries: Vec<(u64, Bytes)>,
@@ -186,51 +185,51 @@ impl GroupLog {
         let room = self.shared().reserve(bytes).await?;
         let mut state = match self.lock() {
             Ok(state) => state,
-            Err(error) => return self.give_back(room, error),
+            Err(error) => return self.release_and_fail(room, error),
         };
         let consecutive = entries.iter().zip(first..).all(|((index, _), expected)| *index == expected);
         if !consecutive || !state.expects(first) {
             let what = format!("an append at index {first} leaves a hole or overlaps");
             drop(state);
-            return self.give_back(room, Error::internal(what).at(place(self.cell.key)));
+            return self.release_and_fail(room, Error::internal(what).at(place(self.cell.key)));
         }
         state.append(&entries);
         let epoch = state.epoch;
         let op = Op::Append { cell: self.cell.clone(), epoch, entries, done: Box::new(on_durable) };
-        self.shared().push(op, room).inspect_err(|_| state.take_back(first, epoch))
+        self.shared().push(op, room).inspect_err(|_| state.roll_back(first, epoch))
     }
 
-    fn give_back<T>(&self, room: super::queue::Room, error: Error) -> Result<T> {
+    fn release_and_fail<T>(&self, room: super::queue::Reservation, error: Error) -> Result<T> {
         self.shared().queue.release(room);
         Err(error)
     }
 
-    /// Saves a vote. It is durable, and [`GroupLog::vote`] answers it, when this returns.
+    /// Saves a vote. On return it is durable and visible through [`GroupLog::vote`].
     ///
     /// # Errors
-    /// `DiskFull`: the old vote stands. Else the log has ended, and either may be on disk.
+    /// `DiskFull`: the old vote remains. Otherwise the log is closed, and either vote may be on disk.
     pub async fn save_vote(&self, vote: Bytes) -> Result<()> {
         let room = self.shared().reserve(vote.len()).await?;
         let (sender, receiver) = oneshot::channel();
         let done = Box::new(move |result| drop(sender.send(result)));
         if let Err(error) = self.lock().map(drop) {
-            return self.give_back(room, error);
+            return self.release_and_fail(room, error);
         }
         let op = Op::Vote { cell: self.cell.clone(), vote, done };
         self.shared().push(op, room)?;
         self.shared().settled(receiver).await
     }
 
-    /// Notes the committed mark; it is written along with the next write of any group.
+    /// Records the committed mark; it piggybacks on the next write of any group.
     pub fn save_committed(&self, committed: Bytes) {
         self.cell.lock().committed = Some(committed.clone());
         self.shared().queue.committed(self.cell.key, committed);
     }
 
-    /// Drops the entries behind an index, or all. Durable before any later append is.
+    /// Drops the entries after an index, or all. Durable before any later append is.
     ///
     /// # Errors
-    /// The log has ended.
+    /// The log is closed.
     pub async fn truncate_after(&self, after: Option<u64>) -> Result<()> {
         let room = self.shared().reserve(0).await?;
         let mut state = self.cell.lock();
@@ -239,11 +238,11 @@ impl GroupLog {
         self.shared().push(op, room)
     }
 
-    /// Drops the entries up to an index, which may lie behind the last; `id` is the owner's name
-    /// for the entry there. Durable before any later append is.
+    /// Drops the entries up to an index, which may be past the last entry; `id` is the caller's log id for that index.
+    /// Durable before any later append is.
     ///
     /// # Errors
-    /// The log has ended.
+    /// The log is closed.
     pub async fn purge(&self, index: u64, id: Bytes) -> Result<()> {
         let room = self.shared().reserve(id.len()).await?;
         let mut state = self.cell.lock();
@@ -273,14 +272,15 @@ impl GroupLog {
                 if total > max_bytes && !wanted.is_empty() {
                     break;
                 }
-                wanted.push(Wanted::of(index, slot, &self.shared().files));
+                wanted.push(PlannedRead::of(index, slot, &self.shared().files));
             }
             wanted
         };
         read::fetch(self.cell.key, wanted, &self.shared().threads).await
     }
 
-    /// Up to which index entries can go if the last ones are to stay: so many, and of no more bytes.
+    /// The highest index that can be purged while retaining the newest entries, up to `entries` in number and `bytes`
+    /// in size.
     pub fn before_last(&self, entries: u64, bytes: usize) -> u64 {
         let state = self.cell.lock();
         let most = usize::try_from(entries).unwrap_or(usize::MAX);
@@ -293,7 +293,7 @@ impl GroupLog {
         (state.end() - stay as u64).saturating_sub(1)
     }
 
-    /// What is there.
+    /// The purge mark and the range of present entries.
     pub fn extent(&self) -> LogExtent {
         let state = self.cell.lock();
         LogExtent { purged: state.purged.clone(), entries: state.first..state.end() }
@@ -309,22 +309,22 @@ impl GroupLog {
         self.cell.lock().committed.clone()
     }
 
-    /// Whether an append was not written since the replica was last registered: what its owner
-    /// holds for appended may not be here.
+    /// Whether an append has failed since the replica was last registered. If so, entries that the caller considers
+    /// appended may be missing.
     pub fn refused(&self) -> bool {
         self.cell.lock().refused
     }
 
-    /// Whose log it is.
+    /// The replica that owns this log.
     pub fn key(&self) -> ReplicaKey {
         self.cell.key
     }
 }
 
-/// One append's bytes: a batch must stay below 4 GiB and a segment's offsets within 32 bits.
+/// Maximum bytes per append: a batch must stay below 4 GiB and segment offsets within 32 bits.
 const MAX_APPEND: usize = 1 << 30;
 
-/// How messages name a replica.
+/// Formats a replica for error messages.
 pub(super) fn place(key: ReplicaKey) -> String {
     format!("group {}, replica {}", key.0, key.1)
 }

@@ -1,6 +1,5 @@
-//! One replica as the log's files have it: small state, and in which segments its entries lie.
-//! The log thread keeps one of these per replica, and each segment begins with all of them.
-//! Pure data: nothing here reads or writes.
+//! A replica's on-disk state: its metadata and the segments that hold its entries. The log thread keeps one image per
+//! replica, and each segment begins with all of them. No I/O.
 
 use bytes::Bytes;
 
@@ -10,7 +9,7 @@ pub(super) struct Run {
     pub(super) segment: u64,
     pub(super) first: u64,
     pub(super) last: u64,
-    /// Their records' bytes; after a cut, an estimate by number.
+    /// Size of their records; after a truncation or purge, estimated from the entry count.
     pub(super) bytes: u64,
 }
 
@@ -19,7 +18,7 @@ impl Run {
         (self.last - self.first).saturating_add(1)
     }
 
-    /// Keeps the entries between these two.
+    /// Keeps only the entries in `first..=last`.
     fn narrow(&mut self, first: u64, last: u64) {
         let before = self.count();
         self.first = self.first.max(first);
@@ -32,11 +31,11 @@ impl Run {
 /// A replica's durable state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Image {
-    /// Damaged: it may only be given up.
+    /// The replica is damaged and can only be retired.
     pub(super) damaged: bool,
     pub(super) vote: Option<Bytes>,
     pub(super) committed: Option<Bytes>,
-    /// Last purged index, with its owner's name for it.
+    /// The last purged index and the caller's log id for it.
     pub(super) purged: Option<(u64, Bytes)>,
     /// In the order of indexes, without gaps.
     pub(super) runs: Vec<Run>,
@@ -53,7 +52,7 @@ impl Image {
         self.runs.iter().fold(0, |sum, run| run.bytes.saturating_add(sum))
     }
 
-    /// Takes in an entry behind the last one.
+    /// Records an entry appended after the last one.
     pub(super) fn append(&mut self, segment: u64, index: u64, bytes: u64) {
         match self.runs.last_mut() {
             Some(run) if run.segment == segment && run.last.checked_add(1) == Some(index) => {
@@ -64,7 +63,7 @@ impl Image {
         }
     }
 
-    /// Drops the entries behind an index, or all.
+    /// Drops the entries after an index, or all.
     pub(super) fn truncate_after(&mut self, after: Option<u64>) {
         let Some(after) = after else { return self.runs.clear() };
         while self.runs.last().is_some_and(|run| run.first > after) {
@@ -91,7 +90,7 @@ impl Image {
         }
     }
 
-    /// The entries `first..=last`, the beginning of one run, now lie in `segment`.
+    /// Records that the entries `first..=last`, a prefix of one run, moved to `segment`.
     pub(super) fn moved(&mut self, first: u64, last: u64, segment: u64, bytes: u64) {
         let Some(at) = self.runs.iter().position(|run| run.first == first && run.last >= last) else { return };
         let moved = Run { segment, first, last, bytes };
@@ -105,7 +104,7 @@ impl Image {
         self.join(at);
     }
 
-    /// Joins the run at `at` to the one before, if they are one.
+    /// Merges the run at `at` into its predecessor if they are contiguous in one segment.
     fn join(&mut self, at: usize) {
         let Some(before) = at.checked_sub(1) else { return };
         if self.runs[before].segment == self.runs[at].segment
@@ -133,7 +132,7 @@ impl Image {
         out
     }
 
-    /// Reads such a body; `None` for anything else.
+    /// Decodes the output of [`Image::encode`]; `None` if it is malformed.
     pub(super) fn decode(body: &[u8]) -> Option<Image> {
         let mut rest = body;
         let damaged = match take(&mut rest, 1)? {

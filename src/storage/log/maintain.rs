@@ -1,13 +1,12 @@
-//! Keeping the files small, between two batches: segments in which nothing lives are removed, and
-//! when the files exceed their bound, the live entries of the oldest segment are written again at
-//! the end, a step at a time.
+//! Log compaction, run between batches. Removes segments without live entries and, when the files exceed their bound,
+//! incrementally rewrites the oldest segment's live entries at the end of the log.
 
 use super::core::LogCore;
 use super::format::{Kind, RECORD_HEAD};
 use super::group::GroupCell;
 use super::image::Run;
-use super::read::{self, Wanted};
-use super::rebuild::Place;
+use super::read::{self, PlannedRead};
+use super::rebuild::Location;
 use super::segment::segment_name;
 use super::{LogStats, ReplicaKey};
 use crate::failpoint;
@@ -16,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl LogCore {
-    /// One step of cleaning up; `moving` says whether another is due at once.
+    /// Runs one compaction step; `moving` indicates whether another is due immediately.
     pub(super) fn maintain(&mut self) {
         if !self.clean_up && !self.moving {
             return;
@@ -25,7 +24,7 @@ impl LogCore {
         let live: u64 = self.images.values().map(|image| image.live_bytes()).sum();
         let total = self.segments.total_bytes();
         let garbage = total.saturating_sub(live.saturating_mul(2));
-        // The owners are told at half the slack, so that they can purge before the log must move.
+        // Report pinning replicas at half the slack, so that they can purge before entries must be moved.
         let past_oldest = if garbage > self.config.slack_bytes / 2 { self.segments.oldest() + 1 } else { 0 };
         let reach = self.config.reach();
         let pinning = self.with_entries_before(past_oldest.max(self.segments.first_within(reach)));
@@ -34,9 +33,9 @@ impl LogCore {
         // If all replicas keep their share, less than half of such a log is live, so moves can shorten it.
         let share = reach / 2 / self.images.len().max(1) as u64;
         {
-            let mut roster = self.shared.roster();
-            (roster.pinning, roster.in_closed_segments) = (pinning, in_closed_segments);
-            roster.share_near_limit = is_near_limit.then_some(share);
+            let mut registry = self.shared.registry();
+            (registry.pinning, registry.in_closed_segments) = (pinning, in_closed_segments);
+            registry.share_near_limit = is_near_limit.then_some(share);
         }
         self.moving = (garbage > self.config.slack_bytes || is_near_limit && garbage > 0) && self.move_oldest();
         self.clean_up = false;
@@ -50,7 +49,7 @@ impl LogCore {
         *stats = LogStats { disk_bytes, live_bytes: live, segments, current_segment: current, ..stats.clone() };
     }
 
-    /// The segments with live entries; the oldest one with any, and all behind it, are kept.
+    /// Removes the segments before the oldest one with live entries.
     fn remove_dead_segments(&mut self) {
         let runs = self.images.values().flat_map(|image| &image.runs);
         let live: BTreeSet<u64> = runs.map(|run| run.segment).collect();
@@ -58,7 +57,7 @@ impl LogCore {
             if sequence == self.segments.current() || live.contains(&sequence) {
                 return;
             }
-            // If it stays, it is found dead again at the next turn or the next start.
+            // On failure, the next step or the next start retries.
             if let Err(error) = self.segments.remove(sequence) {
                 tracing::warn!(%error, segment = segment_name(sequence), "a dead log segment could not be removed");
                 return;
@@ -81,7 +80,7 @@ impl LogCore {
         let pinned = self.with_entries_before(oldest + 1);
         for key in pinned {
             let run = self.images[&key].runs.iter().find(|run| run.segment == oldest).cloned();
-            let cell = self.shared.roster().cells.get(&key).cloned();
+            let cell = self.shared.registry().cells.get(&key).cloned();
             if let (Some(run), Some(cell)) = (run, cell)
                 && let Some(entries) = self.entries_of(&cell, &run)
             {
@@ -91,19 +90,19 @@ impl LogCore {
         false
     }
 
-    /// Even the segment that is written to is mostly dead: begin another, so that it can go.
+    /// Starts a new segment so that the current one, which is mostly garbage, can be removed.
     fn roll_away(&mut self) -> bool {
         match self.roll() {
             Ok(()) => true,
             Err(error) => {
-                self.troubled(error);
+                self.on_write_error(error);
                 false
             }
         }
     }
 
-    /// The first entries of a run, as many as one step moves. `None` while requests that cut them
-    /// wait in the queue, or if they cannot be read.
+    /// The first entries of a run, as many as one step moves. `None` while a truncation or purge of them is queued, or
+    /// if they cannot be read.
     fn entries_of(&self, cell: &GroupCell, run: &Run) -> Option<Vec<(u64, Bytes)>> {
         let mut wanted = Vec::new();
         {
@@ -116,7 +115,7 @@ impl LogCore {
                 let slot = state.slot(index)?;
                 let place = slot.place.filter(|place| place.segment == run.segment)?;
                 bytes += u64::from(place.length) + RECORD_HEAD as u64;
-                wanted.push(Wanted::of(index, slot, &self.shared.files));
+                wanted.push(PlannedRead::of(index, slot, &self.shared.files));
             }
         }
         match read::fetch_now(cell.key, wanted) {
@@ -132,7 +131,7 @@ impl LogCore {
         let (Some((first, _)), Some((last, _))) = (entries.first(), entries.last()) else { return false };
         let (first, last) = (*first, *last);
         if let Err(error) = self.begin_segment() {
-            self.troubled(error);
+            self.on_write_error(error);
             return false;
         }
         self.writer.begin();
@@ -141,7 +140,7 @@ impl LogCore {
         let end = self.segments.end();
         failpoint::reach("move-before-write");
         if let Err(error) = self.write(0) {
-            self.troubled(error);
+            self.on_write_error(error);
             return false;
         }
         failpoint::reach("move-after-write");
@@ -151,9 +150,12 @@ impl LogCore {
         }
         let mut state = cell.lock();
         for ((index, bytes), start) in entries.iter().zip(starts) {
-            let moved =
-                Place { segment: end.segment, offset: (end.offset + start as u64) as u32, length: bytes.len() as u32 };
-            // Another entry may stand there by now; it lies, or will lie, somewhere else.
+            let moved = Location {
+                segment: end.segment,
+                offset: (end.offset + start as u64) as u32,
+                length: bytes.len() as u32,
+            };
+            // The entry may have been replaced meanwhile; its replacement has a different location.
             if let Some(slot) = state.slot(*index)
                 && slot.place.is_some_and(|place| place.segment == from)
             {

@@ -1,15 +1,13 @@
-//! One durable log per node, shared by all Raft groups, so that one sync serves every group that
-//! waits. In: entries (an index and bytes), votes, committed and purge marks of replicas, all of
-//! them opaque. Out: the same, after a restart, or word of what is damaged.
+//! One durable log per node, shared by all Raft groups, so that one sync serves every waiting group. It stores the
+//! replicas' entries (an index and bytes), votes, and committed and purge marks as opaque data. After a restart it
+//! returns them or reports what is damaged.
 //!
-//! [`SharedLog`] and [`GroupLog`] are handles; they put requests into a bounded queue. One thread
-//! (in the simulator: a task) takes everything that waits, writes it as one batch, syncs once, and
-//! runs the callbacks. Files are segments (`format`); each begins with a checkpoint of all small
-//! state, so that an old segment without live entries can simply be removed.
+//! [`SharedLog`] and [`GroupLog`] are handles that put requests into a bounded queue. One thread (a task in the
+//! simulator) drains the queue, writes one batch, syncs once and runs the callbacks. Files are segments (`format`).
+//! Each begins with a checkpoint of all replica metadata, so an old segment without live entries can simply be removed.
 //!
-//! It never acknowledges what is not synced, never serves bytes whose checksum is wrong, never
-//! takes damage in what had been durable for a torn write, never goes on after a failed write or
-//! sync, and knows nothing of Raft's types.
+//! The log never acknowledges unsynced data, never serves data with a wrong checksum, never mistakes corruption of
+//! durable data for a torn write, and never continues after a failed write or sync. It does not depend on Raft's types.
 
 mod cache;
 mod compose;
@@ -41,33 +39,33 @@ use crate::types::{GroupId, ReplicaId};
 /// A replica of a group.
 pub type ReplicaKey = (GroupId, ReplicaId);
 
-/// How the log is.
+/// The health of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogHealth {
-    /// It writes.
+    /// Writes succeed.
     Ok,
-    /// The disk is full: writes fail, nothing is lost; it recovers when there is room.
+    /// The disk is full: writes fail but nothing is lost. The log recovers when space is available.
     DiskFull,
-    /// A write or sync failed: nothing may be assumed of the disk, and the process must end.
+    /// A write or sync failed: the state of the disk is unknown, and the process must exit.
     Failed(Error),
 }
 
-/// What was found at start.
+/// The result of recovery at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
-    /// Replicas that are sound.
+    /// Intact replicas.
     pub replicas: Vec<ReplicaKey>,
-    /// Ids that were given up.
+    /// Retired replica ids.
     pub tombstoned: Vec<ReplicaKey>,
-    /// Replicas that may have lost entries or votes: they must be given up and replaced.
+    /// Replicas that may have lost entries or votes; they must be retired and replaced.
     pub damaged: Vec<ReplicaKey>,
-    /// Damage that cannot be charged to replicas: any of them may have voted without a trace.
+    /// Some damage cannot be attributed to specific replicas, so any of them may have lost a vote.
     pub votes_lost: bool,
-    /// There was no log: it has been created. A node that had one before must not go on.
+    /// No log existed, so one was created. A node that previously had a log must not continue.
     pub fresh: bool,
-    /// Bytes of a torn write at the end, cut off.
+    /// Bytes of a torn write truncated from the end.
     pub torn_tail_bytes: u64,
-    /// Places with damage in what had been durable, whether or not it still mattered.
+    /// Number of corrupt regions in previously durable data, whether or not the data was still live.
     pub damaged_places: usize,
 }
 
@@ -76,7 +74,7 @@ pub struct Recovery {
 pub struct LogStats {
     /// Bytes of all segments.
     pub disk_bytes: u64,
-    /// Bytes of entries that are still needed; an estimate by number after cuts within a run.
+    /// Bytes of entries that are still needed; estimated from entry counts for partly dropped runs.
     pub live_bytes: u64,
     /// Syncs of segment files.
     pub syncs: u64,
@@ -86,7 +84,7 @@ pub struct LogStats {
     pub entries: u64,
     /// Bytes of entries appended.
     pub entry_bytes: u64,
-    /// Bytes of live entries written again so that an old segment could go.
+    /// Bytes of live entries rewritten by compaction.
     pub moved_bytes: u64,
     /// Segments on disk.
     pub segments: u64,
@@ -94,7 +92,7 @@ pub struct LogStats {
     pub current_segment: u64,
 }
 
-/// Whether an error of the log says that the disk is full, so that a later try may succeed.
+/// Whether a log error means that the disk is full, so that a retry may succeed.
 pub fn is_disk_full(error: &std::io::Error) -> bool {
     segment::is_full(error)
 }

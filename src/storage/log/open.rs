@@ -1,4 +1,4 @@
-//! Opening the log: read what is there, cut what is torn, and start the log thread.
+//! Opens the log: recovers the segments, truncates a torn tail and starts the log thread.
 
 use super::config::LogConfig;
 use super::core::{LogCore, segment_start};
@@ -10,7 +10,7 @@ use super::queue::Queue;
 use super::rebuild::{Rebuild, Rebuilt};
 use super::recovery::{self, Found};
 use super::segment::{Segments, WriteError, disk_error, segment_name};
-use super::shared::{Roster, Shared};
+use super::shared::{Registry, Shared};
 use super::{LogHealth, Recovery, ReplicaKey};
 use crate::clock::Threads;
 use crate::error::{Code, Error, Result};
@@ -30,13 +30,13 @@ pub(super) fn open(
     config: LogConfig,
 ) -> Result<(Arc<Shared>, Recovery)> {
     config.check()?;
-    let trouble = |error: io::Error| disk_error("the log could not be opened", dir, &error);
-    disk.create_dir_all(dir).map_err(trouble)?;
+    let open_error = |error: io::Error| disk_error("the log could not be opened", dir, &error);
+    disk.create_dir_all(dir).map_err(open_error)?;
     let mut found = recovery::recover(&*disk, dir)?;
     if planted(Bug::OldReplicaId) {
         found.rebuild.replicas.retain(|_, rebuilt| !rebuilt.damaged());
     }
-    // Where nothing was ever acknowledged there is nothing to lose.
+    // If nothing was ever acknowledged, nothing can be lost.
     let fresh = found.segments.is_empty() && found.damaged_places == 0;
     let recovery = report(&found, fresh, !fresh && found.rebuild.votes_lost());
     let queue = Queue::new(config.queue_bytes, config.queue_requests, threads.inline());
@@ -44,19 +44,19 @@ pub(super) fn open(
         return Ok((refusing(queue, threads), recovery));
     }
     if let Some(sequence) = found.torn_segment {
-        disk.remove(&dir.join(segment_name(sequence))).map_err(trouble)?;
-        disk.sync_dir(dir).map_err(trouble)?;
+        disk.remove(&dir.join(segment_name(sequence))).map_err(open_error)?;
+        disk.sync_dir(dir).map_err(open_error)?;
     }
-    rewrite_headers(&*disk, dir, &found).map_err(trouble)?;
+    rewrite_headers(&*disk, dir, &found).map_err(open_error)?;
     let images = found.rebuild.replicas.iter().map(|(key, rebuilt)| (*key, rebuilt.image())).collect();
     let segments = match fresh {
         true => create(disk, dir, &config)?,
         false => {
             let lengths = std::mem::take(&mut found.segments);
-            Segments::open(disk, dir, lengths, found.known_durable, config.ahead()).map_err(trouble)?
+            Segments::open(disk, dir, lengths, found.known_durable, config.ahead()).map_err(open_error)?
         }
     };
-    let shared = Arc::new(Shared::new(queue, segments.files(), threads.clone(), roster(&found.rebuild)));
+    let shared = Arc::new(Shared::new(queue, segments.files(), threads.clone(), registry(&found.rebuild)));
     shared.opened_at.store(segments.end().as_number(), Ordering::Relaxed);
     let mut core = LogCore::new(config, shared.clone(), segments, images, found.rebuild.tombstones);
     core.sealed = found.sealed;
@@ -65,11 +65,11 @@ pub(super) fn open(
     Ok((shared, recovery))
 }
 
-/// Makes durable what was found. After damage a new segment is begun, whose checkpoint says who is
-/// damaged, so that the damage is judged once and not again at each start.
+/// Makes the recovered state durable. After corruption, starts a new segment whose checkpoint marks the damaged
+/// replicas, so that later starts do not reassess the damage.
 fn settle(core: &mut LogCore, damaged: bool) -> Result<()> {
     if damaged {
-        core.roll().map_err(|error| core.troubled(error))?;
+        core.roll().map_err(|error| core.on_write_error(error))?;
     }
     core.seal();
     match &*core.shared.health.borrow() {
@@ -82,13 +82,13 @@ fn create(disk: Arc<dyn Disk>, dir: &Path, config: &LogConfig) -> Result<Segment
     let start = segment_start(&mut BatchWriter::default(), 1, Position::default(), &BTreeMap::new(), &<_>::default());
     let created = Segments::create(disk, dir, 1, &start, config.ahead());
     created.map_err(|error| match error {
-        WriteError::Full(error) | WriteError::Failed(error) => disk_error("the log could not be begun", dir, &error),
+        WriteError::Full(error) | WriteError::Failed(error) => disk_error("the log could not be created", dir, &error),
     })
 }
 
-/// A log that takes nothing and leaves the files as they are.
+/// A log that rejects all requests and leaves the files untouched.
 fn refusing(queue: Queue, threads: Arc<dyn Threads>) -> Arc<Shared> {
-    let shared = Shared::new(queue, Arc::default(), threads, Roster::default());
+    let shared = Shared::new(queue, Arc::default(), threads, Registry::default());
     let error = Error::new(Code::CorruptLog, "the log is damaged, and votes may be lost")
         .remedy("start the peer with an empty data directory: it joins again under a new identity");
     shared.health.send_replace(LogHealth::Failed(error));
@@ -120,19 +120,19 @@ fn report(found: &Found, fresh: bool, votes_lost: bool) -> Recovery {
     }
 }
 
-fn roster(rebuild: &Rebuild) -> Roster {
-    let mut roster = Roster { tombstones: rebuild.tombstones.clone(), ..Roster::default() };
+fn registry(rebuild: &Rebuild) -> Registry {
+    let mut registry = Registry { tombstones: rebuild.tombstones.clone(), ..Registry::default() };
     for (key, rebuilt) in &rebuild.replicas {
         if rebuilt.damaged() {
-            roster.damaged.insert(*key);
+            registry.damaged.insert(*key);
         } else {
-            roster.cells.insert(*key, Arc::new(GroupCell::new(*key, state(rebuilt))));
+            registry.cells.insert(*key, Arc::new(GroupCell::new(*key, state(rebuilt))));
         }
     }
-    roster
+    registry
 }
 
-/// The index of a replica that is sound; all entries are on disk.
+/// The in-memory index of an intact replica; all entries are on disk.
 fn state(rebuilt: &Rebuilt) -> GroupState {
     let Image { vote, committed, purged, .. } = rebuilt.image();
     let after_purge = purged.as_ref().map_or(0, |(index, _)| index.saturating_add(1));

@@ -1,18 +1,18 @@
-//! After the sync: shows what is durable to the handles, then runs the callbacks.
+//! After a sync: publishes the durable state to the handles, then runs the callbacks.
 
 use super::compose::Verdict;
-use super::core::{LogCore, take_back};
+use super::core::{LogCore, roll_back};
 use super::format::RECORD_HEAD;
 use super::group::{GroupCell, GroupState};
 use super::queue::Op;
-use super::rebuild::Place;
+use super::rebuild::Location;
 use super::shared::to_io;
 use crate::clock::Instant;
 use bytes::Bytes;
 use std::sync::Arc;
 
 impl LogCore {
-    /// Tells everybody about a batch that is durable.
+    /// Publishes a durable batch and runs its callbacks.
     pub(super) fn settle(&mut self, ops: Vec<Op>, verdicts: Vec<Verdict>) {
         let base = self.segments.end().offset - self.last_batch_bytes();
         let mut callbacks = Vec::with_capacity(ops.len());
@@ -20,7 +20,7 @@ impl LogCore {
         for (op, verdict) in ops.into_iter().zip(verdicts) {
             let result = match verdict {
                 Verdict::Refused(error) => {
-                    take_back(&op);
+                    roll_back(&op);
                     Err(to_io(&error))
                 }
                 Verdict::Put(at) => {
@@ -52,7 +52,7 @@ impl LogCore {
         if self.writer.is_empty() { 0 } else { self.writer.len() as u64 }
     }
 
-    /// Shows a durable request to the handles; answers how many entries and bytes of them it had.
+    /// Publishes one durable request; returns its number of entries and their bytes.
     fn publish(&mut self, op: &Op, at: u64) -> (u64, u64) {
         match op {
             Op::Append { cell, epoch, entries, .. } => return self.publish_entries(cell, *epoch, entries, at),
@@ -60,17 +60,17 @@ impl LogCore {
             Op::Truncate { .. } | Op::Purge { .. } => {}
             Op::Register { key, .. } => {
                 let new = || Arc::new(GroupCell::new(*key, GroupState::default()));
-                let mut roster = self.shared.roster();
-                if !roster.damaged.contains(key) {
-                    roster.cells.entry(*key).or_insert_with(new).lock().refused = false;
+                let mut registry = self.shared.registry();
+                if !registry.damaged.contains(key) {
+                    registry.cells.entry(*key).or_insert_with(new).lock().refused = false;
                 }
             }
             Op::Tombstone { key, .. } => {
-                let mut roster = self.shared.roster();
-                roster.damaged.remove(key);
-                roster.tombstones.insert(*key);
-                if let Some(cell) = roster.cells.remove(key) {
-                    *cell.lock() = GroupState { gone: true, ..GroupState::default() };
+                let mut registry = self.shared.registry();
+                registry.damaged.remove(key);
+                registry.tombstones.insert(*key);
+                if let Some(cell) = registry.cells.remove(key) {
+                    *cell.lock() = GroupState { retired: true, ..GroupState::default() };
                 }
             }
         }
@@ -84,7 +84,7 @@ impl LogCore {
         for (index, bytes) in entries {
             let length = bytes.len() as u32;
             if let Some(slot) = state.slot(*index).filter(|slot| slot.epoch == epoch) {
-                slot.place = Some(Place { segment, offset, length });
+                slot.place = Some(Location { segment, offset, length });
             }
             offset += RECORD_HEAD as u32 + length;
             total += u64::from(length);

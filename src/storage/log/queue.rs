@@ -1,6 +1,6 @@
-//! The queue before the log thread: bounded in bytes and requests by one semaphore, in which a
-//! request costs its bytes and a share for being one. Room is taken before a group is locked, so
-//! that pushing itself never waits and keeps the group's order.
+//! The log thread's request queue. One semaphore bounds both bytes and requests: a request costs its size plus a fixed
+//! overhead. Capacity is reserved before a group is locked, so that pushing never waits and preserves the group's
+//! order.
 
 use super::ReplicaKey;
 use super::group::GroupCell;
@@ -14,7 +14,7 @@ use tokio::sync::{Notify, Semaphore};
 /// Runs when the request is durable, or has failed.
 pub(super) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// What the log thread is asked to write.
+/// A write request for the log thread.
 pub(super) enum Op {
     Append { cell: Arc<GroupCell>, epoch: u32, entries: Vec<(u64, Bytes)>, done: Done },
     Vote { cell: Arc<GroupCell>, vote: Bytes, done: Done },
@@ -24,11 +24,11 @@ pub(super) enum Op {
     Tombstone { key: ReplicaKey, done: Done },
 }
 
-/// All that waited.
+/// The drained contents of the queue.
 #[derive(Default)]
 pub(super) struct Taken {
     pub(super) ops: Vec<Op>,
-    /// Marks that ride along with whatever is written; the latest of each replica.
+    /// The latest committed mark of each replica, piggybacked on this write.
     pub(super) committed: Vec<(ReplicaKey, Bytes)>,
     pub(super) closed: bool,
 }
@@ -48,7 +48,7 @@ pub(super) struct Queue {
     state: Mutex<State>,
     filled: Condvar,
     filled_async: Notify,
-    room: Semaphore,
+    permits: Semaphore,
     capacity: u32,
     per_request: u32,
     inline: bool,
@@ -61,7 +61,7 @@ impl Queue {
             state: Mutex::default(),
             filled: Condvar::new(),
             filled_async: Notify::new(),
-            room: Semaphore::new(bytes as usize),
+            permits: Semaphore::new(bytes as usize),
             capacity: bytes,
             per_request: (bytes / requests).max(1),
             inline,
@@ -72,36 +72,36 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for room for a request of so many bytes; `None` once the queue is closed. It is to be
-    /// pushed or released.
-    pub(super) async fn reserve(&self, bytes: usize) -> Option<Room> {
+    /// Waits for capacity for a request of `bytes`; `None` once the queue is closed. The reservation must be pushed or
+    /// released.
+    pub(super) async fn reserve(&self, bytes: usize) -> Option<Reservation> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let cost = bytes.saturating_add(self.per_request).min(self.capacity);
-        self.room.acquire_many(cost).await.ok()?.forget();
-        Some(Room(cost as usize))
+        self.permits.acquire_many(cost).await.ok()?.forget();
+        Some(Reservation(cost as usize))
     }
 
-    /// Gives room back that was not used.
-    pub(super) fn release(&self, room: Room) {
-        self.room.add_permits(room.0);
+    /// Releases an unused reservation.
+    pub(super) fn release(&self, permits: Reservation) {
+        self.permits.add_permits(permits.0);
     }
 
-    /// Puts a request in; `false` once the queue is closed.
-    pub(super) fn push(&self, op: Op, room: Room) -> bool {
+    /// Enqueues a request; `false` once the queue is closed.
+    pub(super) fn push(&self, op: Op, permits: Reservation) -> bool {
         let wake = {
             let mut state = self.state();
             if state.closed {
                 return false;
             }
             state.ops.push(op);
-            state.cost += room.0;
+            state.cost += permits.0;
             std::mem::take(&mut state.waiting)
         };
         self.wake(wake);
         true
     }
 
-    /// Leaves a mark that is written with the next request.
+    /// Stores a committed mark to be written with the next request.
     pub(super) fn committed(&self, key: ReplicaKey, mark: Bytes) {
         self.state().committed.insert(key, mark);
     }
@@ -114,36 +114,36 @@ impl Queue {
         }
     }
 
-    /// Ends the queue: nothing goes in any more; what is in is still taken.
+    /// Closes the queue. Requests already queued can still be drained.
     pub(super) fn close(&self) {
         self.state().closed = true;
-        self.room.close();
+        self.permits.close();
         self.wake(true);
     }
 
-    /// Takes all that waits, without waiting.
+    /// Drains the queue without waiting.
     pub(super) fn take(&self) -> Taken {
         let (taken, cost) = self.state().take();
-        self.room.add_permits(cost);
+        self.permits.add_permits(cost);
         taken
     }
 
-    /// Takes the marks that wait for a write.
+    /// Drains the pending committed marks.
     pub(super) fn take_committed(&self) -> Vec<(ReplicaKey, Bytes)> {
         std::mem::take(&mut self.state().committed).into_iter().collect()
     }
 
-    /// Takes all that waits, or waits for it this long; what is there waits for more until
-    /// `not_before`. For the log thread.
-    pub(super) fn take_blocking(&self, patience: Option<Duration>, not_before: Option<Instant>) -> Taken {
+    /// Drains the queue, waiting up to `idle_timeout` for a first request and then lingering until `not_before`. For the
+    /// log thread.
+    pub(super) fn take_blocking(&self, idle_timeout: Option<Duration>, not_before: Option<Instant>) -> Taken {
         let mut state = self.state();
         if state.ops.is_empty() && !state.closed {
             state.waiting = true;
             let unready = |state: &mut State| state.ops.is_empty() && !state.closed;
-            state = match patience {
+            state = match idle_timeout {
                 None => self.filled.wait_while(state, unready).unwrap_or_else(PoisonError::into_inner),
-                Some(patience) => {
-                    let waited = self.filled.wait_timeout_while(state, patience, unready);
+                Some(idle_timeout) => {
+                    let waited = self.filled.wait_timeout_while(state, idle_timeout, unready);
                     waited.unwrap_or_else(PoisonError::into_inner).0
                 }
             };
@@ -154,16 +154,16 @@ impl Queue {
             && !state.ops.is_empty()
             && !state.closed
         {
-            // Only the queue's end wakes it earlier.
+            // Only closing the queue ends this wait early.
             state = self.filled.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
         }
         let (taken, cost) = state.take();
         drop(state);
-        self.room.add_permits(cost);
+        self.permits.add_permits(cost);
         taken
     }
 
-    /// Waits until something is in or the queue is closed. For the log task.
+    /// Waits until the queue is non-empty or closed. For the log task.
     pub(super) async fn filled(&self) {
         loop {
             {
@@ -179,7 +179,7 @@ impl Queue {
 
 impl State {
     fn take(&mut self) -> (Taken, usize) {
-        // Marks wait for a request: they are worth no write of their own, except the last.
+        // Marks only piggyback on requests; they get a write of their own only at shutdown.
         let committed = if self.ops.is_empty() && !self.closed {
             Vec::new()
         } else {
@@ -190,6 +190,6 @@ impl State {
     }
 }
 
-/// Room in the queue, taken by [`Queue::reserve`].
+/// Queue capacity reserved by [`Queue::reserve`].
 #[must_use]
-pub(super) struct Room(usize);
+pub(super) struct Reservation(usize);

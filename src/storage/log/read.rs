@@ -1,10 +1,10 @@
-//! Reading entries: from RAM, or from segments, checked. A read is planned under the group's lock
-//! and done outside it.
+//! Reads entries from RAM or, verifying checksums, from segments. A read is planned under the group's lock and executed
+//! outside it.
 
 use super::ReplicaKey;
 use super::format::{self, Kind, RECORD_HEAD};
 use super::group::{Slot, place};
-use super::rebuild::Place;
+use super::rebuild::Location;
 use super::segment::{Files, segment_name};
 use crate::clock::{ThreadKind, Threads, run_on};
 use crate::error::{Code, Error, Result};
@@ -14,40 +14,40 @@ use std::sync::Arc;
 
 /// Neighbours in a segment are read together up to this many bytes.
 const WINDOW: u64 = 64 << 10;
-/// Reads of more entries from disk than this leave the asynchronous threads...
+/// Disk reads of more entries than this run on a blocking thread.
 const MANY: usize = 64;
-/// ... and so do those of more bytes.
+/// Disk reads of more bytes than this run on a blocking thread.
 const LONG: u64 = 64 << 10;
 
 /// An entry to be read.
-pub(super) struct Wanted {
+pub(super) struct PlannedRead {
     index: u64,
     source: Source,
 }
 
 enum Source {
     Ram(Bytes),
-    Disk(Place, Option<Arc<dyn DiskFile>>),
+    Disk(Location, Option<Arc<dyn DiskFile>>),
     /// Neither in RAM nor on disk.
     Nowhere,
 }
 
-impl Wanted {
+impl PlannedRead {
     /// Plans the read of a slot.
-    pub(super) fn of(index: u64, slot: &Slot, files: &Files) -> Wanted {
+    pub(super) fn of(index: u64, slot: &Slot, files: &Files) -> PlannedRead {
         let source = match (&slot.bytes, slot.place) {
             (Some(bytes), _) => Source::Ram(bytes.clone()),
             (None, Some(place)) => Source::Disk(place, files.get(place.segment)),
             (None, None) => Source::Nowhere,
         };
-        Wanted { index, source }
+        PlannedRead { index, source }
     }
 }
 
-/// Does the reads.
+/// Executes the reads.
 pub(super) async fn fetch(
     key: ReplicaKey,
-    wanted: Vec<Wanted>,
+    wanted: Vec<PlannedRead>,
     threads: &Arc<dyn Threads>,
 ) -> Result<Vec<(u64, Bytes)>> {
     let cold = wanted.iter().filter_map(|wanted| match wanted.source {
@@ -61,15 +61,17 @@ pub(super) async fn fetch(
     run_on(threads, ThreadKind::Backend, move || fetch_now(key, wanted)).await?
 }
 
-/// Does the reads on this thread.
-pub(super) fn fetch_now(key: ReplicaKey, wanted: Vec<Wanted>) -> Result<Vec<(u64, Bytes)>> {
+/// Executes the reads on this thread.
+pub(super) fn fetch_now(key: ReplicaKey, wanted: Vec<PlannedRead>) -> Result<Vec<(u64, Bytes)>> {
     let mut window = Window::default();
     let mut entries = Vec::with_capacity(wanted.len());
     for nth in 0..wanted.len() {
-        let Wanted { index, source } = &wanted[nth];
+        let PlannedRead { index, source } = &wanted[nth];
         let bytes = match source {
             Source::Ram(bytes) => bytes.clone(),
-            Source::Nowhere => return Err(Error::internal(format!("entry {index} is nowhere")).at(place(key))),
+            Source::Nowhere => {
+                return Err(Error::internal(format!("entry {index} is neither in RAM nor on disk")).at(place(key)));
+            }
             Source::Disk(at, None) => return Err(damaged(key, *index, *at, "its segment is gone")),
             Source::Disk(at, Some(file)) => {
                 let end = run_end(&wanted[nth..]);
@@ -82,12 +84,12 @@ pub(super) fn fetch_now(key: ReplicaKey, wanted: Vec<Wanted>) -> Result<Vec<(u64
     Ok(entries)
 }
 
-fn record_end(place: Place) -> u64 {
+fn record_end(place: Location) -> u64 {
     u64::from(place.offset) + RECORD_HEAD as u64 + u64::from(place.length)
 }
 
-/// How far the first of these and its neighbours can be read in one go.
-fn run_end(wanted: &[Wanted]) -> u64 {
+/// The end offset of one read that covers the first entry and its neighbours.
+fn run_end(wanted: &[PlannedRead]) -> u64 {
     let mut places = wanted.iter().map_while(|wanted| match wanted.source {
         Source::Disk(place, _) => Some(place),
         _ => None,
@@ -109,7 +111,7 @@ struct Window {
 }
 
 impl Window {
-    fn load(&mut self, file: &dyn DiskFile, at: Place, end: u64) -> std::io::Result<()> {
+    fn load(&mut self, file: &dyn DiskFile, at: Location, end: u64) -> std::io::Result<()> {
         let start = u64::from(at.offset);
         let held = self.start..self.start + self.bytes.len() as u64;
         if self.segment == at.segment && held.contains(&start) && record_end(at) <= held.end {
@@ -121,15 +123,15 @@ impl Window {
         file.read_exact_at(&mut self.bytes, start)
     }
 
-    /// The entry there, if it is the one that is looked for and sound.
-    fn entry(&self, key: ReplicaKey, index: u64, at: Place) -> Option<Bytes> {
+    /// The entry at this location, if it is the expected one and its checksum is valid.
+    fn entry(&self, key: ReplicaKey, index: u64, at: Location) -> Option<Bytes> {
         let record = format::record_at(&self.bytes, (u64::from(at.offset) - self.start) as usize, self.bytes.len())?;
         let right = matches!(record.kind, Kind::Entry | Kind::Moved) && record.key == key && record.index == index;
         (right && record.sound).then(|| Bytes::copy_from_slice(&self.bytes[record.body]))
     }
 }
 
-fn damaged(key: ReplicaKey, index: u64, at: Place, why: &str) -> Error {
+fn damaged(key: ReplicaKey, index: u64, at: Location, why: &str) -> Error {
     let what = format!("entry {index} of {} is damaged: {why}", place(key));
     Error::new(Code::CorruptLog, what).at(format!("segment {}, offset {}", segment_name(at.segment), at.offset))
 }

@@ -1,6 +1,5 @@
-//! The replicas as the records tell them, one after another, at start. Records go in, in the order
-//! of the log, with news of damage between them; what comes out says of each replica what it holds
-//! and whether anything of it may be missing. Pure: no I/O.
+//! Rebuilds the replicas at startup by replaying records and corruption reports in log order. The result is each
+//! replica's contents and whether any of them may be missing. No I/O.
 
 use super::ReplicaKey;
 use super::format::{Kind, RECORD_HEAD, Record};
@@ -8,21 +7,21 @@ use super::image::{Image, Run};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where an entry's record lies.
+/// The location of an entry's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) segment: u64,
     pub(super) offset: u32,
     /// Length of the body.
     pub(super) length: u32,
 }
 
-/// What the log has said of one replica so far.
+/// One replica's state replayed so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rebuilt {
     image: Image,
-    /// `None` where an entry is known to have been, but is damaged or gone.
-    pub(super) entries: BTreeMap<u64, Option<Place>>,
+    /// `None` for an entry that is known to have existed but is damaged or missing.
+    pub(super) entries: BTreeMap<u64, Option<Location>>,
     vote_lost: bool,
     committed_lost: bool,
     purge_lost: bool,
@@ -64,8 +63,8 @@ impl Rebuilt {
         }
     }
 
-    /// The entries of a checkpoint: those that were found where it says, and gaps for the others.
-    fn found(&self, runs: &[Run], bad_segments: &BTreeSet<u64>) -> BTreeMap<u64, Option<Place>> {
+    /// The entries listed by a checkpoint: locations for those found in the expected segment, gaps for the others.
+    fn found(&self, runs: &[Run], bad_segments: &BTreeSet<u64>) -> BTreeMap<u64, Option<Location>> {
         let mut entries = BTreeMap::new();
         for run in runs {
             let doubtful = bad_segments.contains(&run.segment) || self.suspect.contains(&run.segment);
@@ -83,20 +82,20 @@ impl Rebuilt {
 pub(super) struct Rebuild {
     pub(super) replicas: BTreeMap<ReplicaKey, Rebuilt>,
     pub(super) tombstones: BTreeSet<ReplicaKey>,
-    /// A checkpoint was read, so that nothing from before it is missing.
+    /// A checkpoint was read, so no earlier metadata is missing.
     anchored: bool,
-    /// Records were lost since the last checkpoint, and nobody knows whose.
+    /// Records of unknown replicas were lost since the last checkpoint.
     unattributed: bool,
     bad_segments: BTreeSet<u64>,
 }
 
 impl Rebuild {
-    /// Whether some replica may have voted, or may exist, without a trace.
+    /// Whether a replica's vote, or a whole replica, may have been lost undetectably.
     pub(super) fn votes_lost(&self) -> bool {
         !self.anchored || self.unattributed
     }
 
-    /// Records of this segment are lost, and nobody knows whose.
+    /// Records of unknown replicas in this segment are lost.
     pub(super) fn lost(&mut self, segment: u64) {
         self.unattributed = true;
         self.bad_segments.insert(segment);
@@ -109,7 +108,7 @@ impl Rebuild {
         }
     }
 
-    /// Begins anew from a checkpoint, all of whose records are sound. `false` if one makes no sense.
+    /// Resets the state from a checkpoint whose records all have valid checksums; `false` if one is malformed.
     pub(super) fn checkpoint(&mut self, bytes: &[u8], records: &[Record]) -> bool {
         let mut images = Vec::new();
         let mut tombstones = BTreeSet::new();
@@ -133,8 +132,7 @@ impl Rebuild {
         true
     }
 
-    /// Takes in a record of an ordinary batch. One with a damaged body leaves a gap that later
-    /// records may close.
+    /// Applies a record of an ordinary batch. A damaged body leaves a gap that later records may close.
     pub(super) fn record(&mut self, segment: u64, bytes: &[u8], record: &Record) {
         match record.kind {
             Kind::Tombstone => {
@@ -152,7 +150,7 @@ impl Rebuild {
 
 impl Rebuilt {
     fn take(&mut self, segment: u64, record: &Record, body: impl Fn() -> Option<Bytes>) {
-        let place = || Place { segment, offset: record.offset as u32, length: record.body.len() as u32 };
+        let place = || Location { segment, offset: record.offset as u32, length: record.body.len() as u32 };
         match record.kind {
             Kind::Entry => {
                 if self.entries.last_key_value().is_some_and(|(last, _)| *last >= record.index) {

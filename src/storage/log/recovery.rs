@@ -1,7 +1,7 @@
-//! What the files hold after a crash, or after worse. All segments are read; each piece is either
-//! applied, or judged: damage below the position that some later batch names durable is
-//! corruption and is charged to the replicas concerned, damage above it is a torn tail, to be cut.
-//! Reads only; the caller cuts.
+//! Recovers the log after a crash or corruption by reading all segments.
+//!
+//! Damage below a position that a later batch records as durable is corruption and is attributed to the affected
+//! replicas. Damage above it is a torn tail. This module only reads; the caller truncates.
 
 use super::format::{
     self, BATCH_HEADER, BatchHeader, CHECKPOINT, HeaderVerdict, Position, Record, SEAL, SEGMENT_HEADER,
@@ -14,11 +14,11 @@ use crate::storage::disk::{Disk, OpenMode};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// What is to be done with the newest segments before the log goes on.
+/// The recovered state and the repairs needed before the log can continue.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) rebuild: Rebuild,
-    /// Segments that go on existing, with their sound length.
+    /// The segments to keep, with their valid length.
     pub(super) segments: BTreeMap<u64, u64>,
     /// Up to here the last segment was known to be durable when its last batch was written.
     pub(super) known_durable: u64,
@@ -28,18 +28,18 @@ pub(super) struct Found {
     pub(super) torn_tail_bytes: u64,
     /// The newest segment ends in a seal.
     pub(super) sealed: bool,
-    /// Segments whose header alone is damaged, to be written again.
+    /// Segments in which only the header is damaged and must be rewritten.
     pub(super) headers_lost: Vec<u64>,
-    /// Damaged places in bytes that had been durable.
+    /// Number of corrupt regions in previously durable data.
     pub(super) damaged_places: usize,
 }
 
 /// A piece of a segment.
 enum Piece {
     Batch(BatchHeader),
-    /// Bytes up to the next batch that are none.
+    /// Invalid bytes before the next batch.
     Hole,
-    /// From here on there is no batch.
+    /// No batch follows this offset.
     Tail(usize),
 }
 
@@ -79,7 +79,7 @@ fn sequences(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>> {
     Ok(found)
 }
 
-/// The furthest position that the batches of a segment name durable.
+/// The highest position that a segment's batches record as durable.
 fn durable_named(pieces: &[Piece]) -> Option<Position> {
     let batches = pieces.iter().filter_map(|piece| match piece {
         Piece::Batch(batch) => Some(batch.durable),
@@ -94,7 +94,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Found> {
     let mut found = Found::default();
     let Some((&newest, older)) = sequences.split_last() else { return Ok(found) };
     let mut expected = None;
-    // Each segment is judged by what the next one says of it, so one is always read ahead.
+    // A segment's durable end is recorded in its successor, so read one segment ahead.
     let mut ahead = older.first().map(|first| read_segment(disk, &dir.join(segment_name(*first)))).transpose()?;
     for (nth, &sequence) in older.iter().enumerate() {
         let next = older.get(nth + 1).copied().unwrap_or(newest);
@@ -114,8 +114,8 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Found> {
     Ok(found)
 }
 
-/// How far a segment is known durable, by what its successor says. A successor with any batch was
-/// only begun when all of the segment was durable; one without may itself be torn.
+/// A segment's durable end according to its successor. A successor that contains a batch was started only after the
+/// whole segment was durable; one without may itself be torn.
 fn durable_end(next_bytes: &[u8], next: u64, sequence: u64, newest: bool) -> Option<u64> {
     match durable_named(&pieces(next_bytes, next)) {
         Some(position) if position.segment == sequence => Some(position.offset),
@@ -130,8 +130,8 @@ fn durable_end(next_bytes: &[u8], next: u64, sequence: u64, newest: bool) -> Opt
 }
 
 impl Found {
-    /// Notes that segments are missing between two. Removals reach the disk in any order, so that
-    /// this alone is no damage: the next checkpoint says whether anybody needed them.
+    /// Records missing segments. Removals reach the disk in any order, so a gap alone is not damage: the next
+    /// checkpoint shows whether any replica needed them.
     fn gap(&mut self, expected: Option<u64>, sequence: u64) {
         if let Some(expected) = expected.filter(|expected| *expected != sequence) {
             self.rebuild.lost(expected);
@@ -145,7 +145,7 @@ impl Found {
                 let what = format!("a log segment has format version {version}");
                 return Err(Error::new(Code::UnknownFormat, what).at(segment_name(sequence)));
             }
-            // Nothing of any replica is in the header; each batch names its segment by itself.
+            // The header holds no replica data, and each batch records its own segment.
             HeaderVerdict::Damaged => {
                 self.headers_lost.push(sequence);
                 self.damaged_places += 1;
@@ -154,7 +154,7 @@ impl Found {
         Ok(())
     }
 
-    /// A segment that has a successor.
+    /// Recovers a segment that has a successor.
     fn segment(&mut self, bytes: &[u8], sequence: u64, durable: Option<u64>) -> Result<()> {
         self.header(bytes, sequence)?;
         let mut end = SEGMENT_HEADER.min(bytes.len());
@@ -163,7 +163,7 @@ impl Found {
                 Piece::Batch(batch) => {
                     end = batch.end();
                     if !self.batch(bytes, sequence, &batch) {
-                        self.charge(bytes, sequence, &batch);
+                        self.attribute_damage(bytes, sequence, &batch);
                     }
                 }
                 Piece::Hole => self.hole(sequence),
@@ -179,7 +179,7 @@ impl Found {
         Ok(())
     }
 
-    /// The segment that was last written to. Its last batch may be torn; all before it was durable.
+    /// Recovers the newest segment. Its last batch may be torn; all earlier ones were durable.
     fn newest(&mut self, bytes: &[u8], sequence: u64) -> Result<()> {
         let pieces = pieces(bytes, sequence);
         if !pieces.iter().any(|piece| matches!(piece, Piece::Batch(_))) {
@@ -188,7 +188,7 @@ impl Found {
             }
             self.torn_segment = Some(sequence);
             self.torn_tail_bytes = bytes.len() as u64;
-            // The one before it was whole when this one was begun.
+            // The previous segment was complete when this one was started.
             self.known_durable = u64::MAX;
             return Ok(());
         }
@@ -206,7 +206,7 @@ impl Found {
                 Piece::Batch(batch) if batch.end() as u64 > known => break,
                 Piece::Batch(batch) => {
                     end = batch.end();
-                    self.charge(bytes, sequence, &batch);
+                    self.attribute_damage(bytes, sequence, &batch);
                 }
                 Piece::Hole => self.hole(sequence),
                 Piece::Tail(_) => {}
@@ -218,7 +218,7 @@ impl Found {
         } else {
             self.segments.insert(sequence, end as u64);
         }
-        // Zeros that were written ahead are nothing that tore.
+        // Preallocated zeros are not a torn write.
         let written_ahead = bytes[end..].iter().all(|byte| *byte == 0);
         self.torn_tail_bytes = if written_ahead { 0 } else { (bytes.len() - end) as u64 };
         Ok(())
@@ -229,7 +229,7 @@ impl Found {
         self.damaged_places += 1;
     }
 
-    /// Applies a batch if all of it is sound.
+    /// Applies a batch if it is fully intact.
     fn batch(&mut self, bytes: &[u8], sequence: u64, batch: &BatchHeader) -> bool {
         let (records, complete) = records(bytes, batch);
         if !complete || records.iter().any(|record| !record.sound) || batch.touched(bytes).is_none() {
@@ -244,11 +244,11 @@ impl Found {
         true
     }
 
-    /// Applies what is left of a damaged batch that had been durable, and charges the rest.
-    fn charge(&mut self, bytes: &[u8], sequence: u64, batch: &BatchHeader) {
+    /// Applies the readable records of a damaged, previously durable batch and attributes the rest to replicas.
+    fn attribute_damage(&mut self, bytes: &[u8], sequence: u64, batch: &BatchHeader) {
         self.damaged_places += 1;
         if batch.flags & CHECKPOINT != 0 {
-            // What it repeats is known, if all before it could be read; else the next one must serve.
+            // A checkpoint is redundant if all earlier data was readable; otherwise the next checkpoint is needed.
             return;
         }
         let (records, complete) = records(bytes, batch);
@@ -265,7 +265,7 @@ impl Found {
     }
 }
 
-/// The records of a batch up to one whose head is damaged, and whether there was none such.
+/// The records of a batch up to the first damaged head, and whether all heads were intact.
 fn records(bytes: &[u8], batch: &BatchHeader) -> (Vec<Record>, bool) {
     let range = batch.records();
     debug_assert_eq!(range.start, batch.offset + BATCH_HEADER);

@@ -1,5 +1,5 @@
-//! The log's files: names, open handles, lengths. Writes, syncs, creates and removes segments when
-//! the log thread says so; decides nothing and knows no records.
+//! The log's segment files: names, handles and lengths. Writes, syncs, creates and removes segments for the log thread;
+//! contains no policy and does not parse records.
 
 use super::format::{Position, SEGMENT_HEADER};
 use crate::error::{Code, Error};
@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const SUFFIX: &str = ".log";
-/// From this average size of batches on, zeros ahead cost more than they save: they double the bytes written.
+/// From this average batch size on, preallocation costs more than it saves, since it doubles the bytes written.
 const LARGE_BATCH: u64 = 32 << 10;
 /// Zeros are written in pieces of this size. Linux sizes a page-cache folio by the write that creates it, and ext4
 /// walks all blocks of a folio at every later write and sync.
@@ -30,13 +30,13 @@ pub(super) fn segment_sequence(name: &str) -> Option<u64> {
     (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok()).flatten()
 }
 
-/// An error of the disk, in the project's terms.
+/// Converts an I/O error into an [`Error`].
 pub(super) fn disk_error(what: &str, path: &Path, error: &io::Error) -> Error {
     let code = if is_full(error) { Code::DiskFull } else { Code::DiskFailed };
     Error::new(code, format!("{what}: {error}")).at(path.display().to_string())
 }
 
-/// Whether the disk, or the owner's share of it, is full.
+/// Whether the disk is full or a quota is exceeded.
 pub(super) fn is_full(error: &io::Error) -> bool {
     crate::storage::disk::is_full(error)
 }
@@ -44,13 +44,13 @@ pub(super) fn is_full(error: &io::Error) -> bool {
 /// Why a write did not happen.
 #[derive(Debug)]
 pub(super) enum WriteError {
-    /// No room; the files are as before.
+    /// The disk is full; the files are unchanged.
     Full(io::Error),
-    /// Nothing may be assumed of the disk any more.
+    /// The state of the disk is unknown.
     Failed(io::Error),
 }
 
-/// Open segments, for whoever reads.
+/// Open segment handles for readers.
 #[derive(Default)]
 pub(super) struct Files(Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>);
 
@@ -74,24 +74,24 @@ pub(super) struct Segments {
     lengths: BTreeMap<u64, u64>,
     current: u64,
     file: Arc<dyn DiskFile>,
-    /// So many zeros are written ahead of the batches...
+    /// Bytes of zeros to preallocate after the batches.
     prepare: u64,
-    /// ... and the current file has bytes up to here.
+    /// Length of the current file, including preallocated zeros.
     prepared: u64,
-    /// The disk had no room for zeros; asked again with the next segment.
-    no_room: bool,
+    /// Preallocation failed on a full disk; it is retried with the next segment.
+    preallocation_failed: bool,
     /// Moving average of the batches' bytes.
     batch_bytes: u64,
 }
 
 impl Segments {
-    /// How long a simulated disk wants the next write to be put off.
+    /// The delay that a simulated disk requests before the next write.
     pub(super) fn lag(&self) -> Duration {
         self.disk.lag()
     }
 
-    /// Opens segments that exist, the last one for writing, and cuts that one to its length; up to
-    /// `known` it is known to be durable.
+    /// Opens existing segments, the last one for writing, and truncates that one to its valid length. It is known to be
+    /// durable up to `known`.
     pub(super) fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -112,8 +112,8 @@ impl Segments {
         if file.len()? > length {
             file.set_len(length)?;
         }
-        // What was read may never have been synced: a process can die without the machine. After a
-        // sync that failed the system even takes such bytes for written, so they are written again.
+        // After a process crash, the recovered tail may never have been synced. After a failed sync, the kernel even
+        // treats those pages as clean, so rewrite them.
         if known < length {
             let mut tail = vec![0; (length - known) as usize];
             file.read_exact_at(&mut tail, known)?;
@@ -130,7 +130,7 @@ impl Segments {
             file,
             prepare,
             prepared: length,
-            no_room: false,
+            preallocation_failed: false,
             batch_bytes: 0,
         })
     }
@@ -157,7 +157,7 @@ impl Segments {
             file,
             prepare,
             prepared,
-            no_room: false,
+            preallocation_failed: false,
             batch_bytes: 0,
         })
     }
@@ -192,7 +192,7 @@ impl Segments {
         self.lengths.values().sum()
     }
 
-    /// The oldest segment that begins within so many bytes of the log's end; the current one at the latest.
+    /// The oldest segment that begins within `bytes` of the log's end, or else the current one.
     pub(super) fn first_within(&self, bytes: u64) -> u64 {
         let mut behind = 0;
         let within = self.lengths.iter().rev().take_while(|(_, length)| {
@@ -215,7 +215,7 @@ impl Segments {
         self.batch_bytes = (self.batch_bytes * 7 + batch.len() as u64) / 8;
         self.prepare(end + batch.len() as u64)?;
         failpoint::reach("log-before-sync");
-        // After a failed sync the kernel may have dropped the pages: no second try can help.
+        // After a failed sync the kernel may have dropped the pages, so a retry cannot help.
         if !planted(Bug::SkipFsync) {
             self.file.sync_data().map_err(WriteError::Failed)?;
         }
@@ -236,12 +236,11 @@ impl Segments {
         self.file.write_all_at(batch, at)
     }
 
-    /// Sees to it that there are zeros behind a batch that is written and not yet synced. A sync of
-    /// bytes that take the place of others need not commit a new length to the file system's journal:
-    /// that halves its cost (`docs/PERFORMANCE.md`). The zeros become durable with the batch. Where
-    /// there is no room for them the batch goes without.
+    /// Preallocates zeros after a batch that is written but not yet synced. Syncing overwritten bytes need not commit a
+    /// new file length to the file system's journal, which halves the cost (`docs/design/storage.md`). The zeros become
+    /// durable with the batch, and are skipped if the disk is full.
     fn prepare(&mut self, upto: u64) -> Result<(), WriteError> {
-        if upto <= self.prepared || self.prepare == 0 || self.no_room || self.batch_bytes >= LARGE_BATCH {
+        if upto <= self.prepared || self.prepare == 0 || self.preallocation_failed || self.batch_bytes >= LARGE_BATCH {
             self.prepared = self.prepared.max(upto);
             return Ok(());
         }
@@ -254,7 +253,7 @@ impl Segments {
         match written {
             Ok(()) => self.prepared += self.prepare,
             Err(error) if is_full(&error) => {
-                self.no_room = true;
+                self.preallocation_failed = true;
                 self.file.set_len(upto).map_err(WriteError::Failed)?;
             }
             Err(error) => return Err(WriteError::Failed(error)),
@@ -262,7 +261,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Takes away what is behind the last batch of the current segment.
+    /// Truncates the current segment after its last batch.
     fn cut(&mut self) -> io::Result<()> {
         let end = self.end().offset;
         self.file.set_len(end)?;
@@ -273,8 +272,7 @@ impl Segments {
     /// Begins the next segment, with its first batch.
     pub(super) fn roll(&mut self, start: &[u8]) -> Result<(), WriteError> {
         if self.prepared > self.end().offset {
-            // The room is given back; and of a segment with a successor, bytes behind the last batch may
-            // be taken for damage.
+            // Frees the preallocated space. Recovery could also mistake trailing bytes in a closed segment for damage.
             self.cut().and_then(|()| self.file.sync_data()).map_err(WriteError::Failed)?;
         }
         let next = self.current + 1;
@@ -285,11 +283,11 @@ impl Segments {
         self.current = next;
         self.file = file;
         self.prepared = start.len() as u64;
-        self.no_room = false;
+        self.preallocation_failed = false;
         Ok(())
     }
 
-    /// Removes a segment; who is reading it keeps it.
+    /// Removes a segment; open readers keep access to it.
     pub(super) fn remove(&mut self, sequence: u64) -> io::Result<()> {
         failpoint::reach("segment-before-remove");
         self.disk.remove(&self.dir.join(segment_name(sequence)))?;
@@ -299,7 +297,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Writes so many bytes beside the log to see whether there is room again.
+    /// Writes a temporary file of `bytes` to test whether disk space is available again.
     pub(super) fn probe(&self, bytes: usize) -> io::Result<()> {
         let path = self.dir.join("probe.tmp");
         let probe = || {

@@ -1,8 +1,8 @@
-//! What handles and the log thread share, and [`SharedLog`], the handle of the whole log.
+//! State shared by the handles and the log thread, and [`SharedLog`], the handle of the whole log.
 
 use super::config::LogConfig;
 use super::group::{GroupCell, GroupLog, place};
-use super::queue::{Op, Queue, Room};
+use super::queue::{Op, Queue, Reservation};
 use super::segment::Files;
 use super::{LogHealth, LogStats, Recovery, ReplicaKey, open};
 use crate::clock::{Instant, Threads};
@@ -16,9 +16,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{oneshot, watch};
 
-/// Which replicas there are.
+/// The known replicas.
 #[derive(Default)]
-pub(super) struct Roster {
+pub(super) struct Registry {
     pub(super) cells: BTreeMap<ReplicaKey, Arc<GroupCell>>,
     pub(super) damaged: BTreeSet<ReplicaKey>,
     pub(super) tombstones: BTreeSet<ReplicaKey>,
@@ -38,30 +38,30 @@ pub(super) struct Shared {
     /// See the methods of [`SharedLog`] with these names.
     pub(super) opened_at: AtomicU64,
     pub(super) acknowledged: Arc<AtomicU64>,
-    roster: Mutex<Roster>,
+    registry: Mutex<Registry>,
     stats: Mutex<LogStats>,
-    /// How long writes with their syncs took, and since when that is counted.
+    /// The start of measurement, and recent latencies of writes including their sync.
     took: Mutex<(Instant, Lately)>,
 }
 
 impl Shared {
-    pub(super) fn new(queue: Queue, files: Arc<Files>, threads: Arc<dyn Threads>, roster: Roster) -> Shared {
+    pub(super) fn new(queue: Queue, files: Arc<Files>, threads: Arc<dyn Threads>, registry: Registry) -> Shared {
         let (health, stopped) = (watch::Sender::new(LogHealth::Ok), watch::Sender::new(false));
-        let (roster, stats) = (Mutex::new(roster), Mutex::default());
+        let (registry, stats) = (Mutex::new(registry), Mutex::default());
         let took = Mutex::new((Instant::now(), Lately::default()));
         let (opened_at, acknowledged) = Default::default();
-        Shared { queue, files, threads, health, stopped, opened_at, acknowledged, roster, stats, took }
+        Shared { queue, files, threads, health, stopped, opened_at, acknowledged, registry, stats, took }
     }
 
-    pub(super) fn roster(&self) -> MutexGuard<'_, Roster> {
-        self.roster.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn registry(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn stats(&self) -> MutexGuard<'_, LogStats> {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A write with its sync has ended that began then.
+    /// Records the latency of a write and sync that started at `began`.
     pub(super) fn synced(&self, began: Instant) {
         let now = Instant::now();
         let mut took = self.took.lock().unwrap_or_else(PoisonError::into_inner);
@@ -69,14 +69,14 @@ impl Shared {
         lately.took(now - *start, now - began);
     }
 
-    /// How long writes with their syncs took lately.
+    /// Recent latency of writes including their sync.
     pub(super) fn took(&self) -> Took {
         let mut took = self.took.lock().unwrap_or_else(PoisonError::into_inner);
         let (start, lately) = &mut *took;
         lately.summary(start.elapsed())
     }
 
-    /// Why the log takes nothing any more.
+    /// The reason why the log no longer accepts requests.
     pub(super) fn end_error(&self) -> Error {
         match &*self.health.borrow() {
             LogHealth::Failed(error) => error.clone(),
@@ -84,11 +84,11 @@ impl Shared {
         }
     }
 
-    pub(super) async fn reserve(&self, bytes: usize) -> Result<Room> {
+    pub(super) async fn reserve(&self, bytes: usize) -> Result<Reservation> {
         self.queue.reserve(bytes).await.ok_or_else(|| self.end_error())
     }
 
-    pub(super) fn push(&self, op: Op, room: Room) -> Result<()> {
+    pub(super) fn push(&self, op: Op, room: Reservation) -> Result<()> {
         if self.queue.push(op, room) { Ok(()) } else { Err(self.end_error()) }
     }
 
@@ -107,7 +107,7 @@ pub(super) fn from_io(error: &io::Error) -> Error {
     inner.cloned().unwrap_or_else(|| Error::new(Code::DiskFailed, error.to_string()))
 }
 
-/// An error as an I/O error, from which [`from_io`] gets it back.
+/// Wraps an error as an I/O error; [`from_io`] unwraps it.
 pub(super) fn to_io(error: &Error) -> io::Error {
     let kind = if error.code == Code::DiskFull { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
     io::Error::new(kind, error.clone())
@@ -128,17 +128,17 @@ impl Drop for Handle {
     }
 }
 
-/// The node's log, shared by all groups. A cheap handle; when the last handle of any kind is
-/// dropped, the log writes what waits and ends.
+/// A cheap handle to the node's log, shared by all groups. When the last handle of any kind is dropped, the log writes
+/// the queued requests and stops.
 #[derive(Clone)]
 pub struct SharedLog(Arc<Handle>);
 
 impl SharedLog {
-    /// Opens the log in a directory that this process holds locked; creates it if there is none.
-    /// Blocks while it reads. With inline threads it must be called within the node's runtime.
+    /// Opens or creates the log in a directory that this process has locked. Blocks during recovery. With inline
+    /// threads it must be called within the node's runtime.
     ///
-    /// If [`Recovery::votes_lost`] is set, nothing was changed on disk, the log takes nothing, and
-    /// the node must not start.
+    /// If [`Recovery::votes_lost`] is set, the files are untouched, the log rejects all requests, and the node must not
+    /// start.
     ///
     /// # Errors
     /// `UnknownFormat`, `DiskFull`, `DiskFailed`, `InvalidConfig`.
@@ -156,47 +156,47 @@ impl SharedLog {
         self.0.shared()
     }
 
-    async fn ask(&self, op: impl FnOnce(super::queue::Done) -> Op) -> Result<()> {
+    async fn submit(&self, op: impl FnOnce(super::queue::Done) -> Op) -> Result<()> {
         let room = self.shared().reserve(0).await?;
         let (sender, receiver) = oneshot::channel();
         self.shared().push(op(Box::new(move |result| drop(sender.send(result)))), room)?;
         self.shared().settled(receiver).await
     }
 
-    /// Makes a replica known, durably, before it does anything. Once more does no harm.
+    /// Registers a replica durably, before its first use. Idempotent.
     ///
     /// # Errors
-    /// `InvalidRequest` for an id that was given up; the disk's errors.
+    /// `InvalidRequest` for a retired id; disk errors.
     pub async fn register(&self, group: GroupId, replica: ReplicaId) -> Result<GroupLog> {
-        // Nothing is to be written: a peer whose disk is full starts, too. One that an append was refused has to pass
-        // the log thread: behind all that was refused with it.
-        let is_known = self.shared().roster().cells.get(&(group, replica)).is_some_and(|cell| !cell.lock().refused);
+        // A known replica needs no write, so a peer with a full disk can still start. A replica with a failed append
+        // must go through the log thread, to be ordered after all requests that failed with it.
+        let is_known = self.shared().registry().cells.get(&(group, replica)).is_some_and(|cell| !cell.lock().refused);
         if is_known {
             return self.group(group, replica);
         }
-        self.ask(|done| Op::Register { key: (group, replica), done }).await?;
+        self.submit(|done| Op::Register { key: (group, replica), done }).await?;
         self.group(group, replica)
     }
 
-    /// Gives a replica's id up for ever, durably, and drops what it holds. Once more does no harm.
+    /// Retires a replica id permanently and durably, and drops its data. Idempotent.
     ///
     /// # Errors
-    /// The disk's errors.
+    /// Disk errors.
     pub async fn tombstone(&self, group: GroupId, replica: ReplicaId) -> Result<()> {
-        self.ask(|done| Op::Tombstone { key: (group, replica), done }).await
+        self.submit(|done| Op::Tombstone { key: (group, replica), done }).await
     }
 
-    /// The log of a replica that is registered.
+    /// The log of a registered replica.
     ///
     /// # Errors
-    /// `CorruptLog` for a damaged replica; `InvalidRequest` for one that was given up or never known.
+    /// `CorruptLog` for a damaged replica; `InvalidRequest` for a retired or unknown one.
     pub fn group(&self, group: GroupId, replica: ReplicaId) -> Result<GroupLog> {
         let key = (group, replica);
-        let roster = self.shared().roster();
-        if roster.damaged.contains(&key) {
+        let registry = self.shared().registry();
+        if registry.damaged.contains(&key) {
             return Err(Error::new(Code::CorruptLog, "the replica's log is damaged").at(place(key)));
         }
-        let cell = roster.cells.get(&key).cloned();
+        let cell = registry.cells.get(&key).cloned();
         let cell = cell.ok_or_else(|| {
             Error::new(Code::InvalidRequest, "the log has no such replica")
                 .at(place(key))
@@ -205,9 +205,9 @@ impl SharedLog {
         Ok(GroupLog::new(cell, self.0.clone()))
     }
 
-    /// The replicas that are registered and sound.
+    /// The registered, intact replicas.
     pub fn replicas(&self) -> Vec<(GroupId, ReplicaId)> {
-        self.shared().roster().cells.keys().copied().collect()
+        self.shared().registry().cells.keys().copied().collect()
     }
 
     /// The position at which the log ended when it was opened.
@@ -220,33 +220,33 @@ impl SharedLog {
         self.shared().acknowledged.clone()
     }
 
-    /// The ids that were given up.
+    /// The retired replica ids.
     pub fn tombstones(&self) -> Vec<(GroupId, ReplicaId)> {
-        self.shared().roster().tombstones.iter().copied().collect()
+        self.shared().registry().tombstones.iter().copied().collect()
     }
 
-    /// The replicas whose entries keep old segments while the files are near their bound:
-    /// to be checkpointed and purged, before the log moves their entries itself.
+    /// The replicas whose entries pin old segments while the files are near their bound. They should checkpoint and
+    /// purge before the log has to move their entries.
     pub fn pinning(&self) -> Vec<(GroupId, ReplicaId)> {
-        self.shared().roster().pinning.clone()
+        self.shared().registry().pinning.clone()
     }
 
-    /// The replicas whose entries keep any segment but the one that is written to.
+    /// The replicas whose entries pin a segment other than the current one.
     pub(crate) fn in_closed_segments(&self) -> Vec<ReplicaKey> {
-        self.shared().roster().in_closed_segments.clone()
+        self.shared().registry().in_closed_segments.clone()
     }
 
     /// While purges fall behind and the files near their limit: the bytes that each replica may keep.
     pub(crate) fn share_near_limit(&self) -> Option<u64> {
-        self.shared().roster().share_near_limit
+        self.shared().registry().share_near_limit
     }
 
-    /// How the log is. After `Failed` the process must end.
+    /// The log's health. After `Failed` the process must exit.
     pub fn health(&self) -> watch::Receiver<LogHealth> {
         self.shared().health.subscribe()
     }
 
-    /// Whether nothing more can be written for want of room.
+    /// Whether the disk is full.
     pub fn is_full(&self) -> bool {
         *self.shared().health.borrow() == LogHealth::DiskFull
     }
@@ -256,12 +256,12 @@ impl SharedLog {
         self.shared().stats().clone()
     }
 
-    /// How long writes with their syncs took lately.
+    /// Recent latency of writes including their sync.
     pub fn took(&self) -> Took {
         self.shared().took()
     }
 
-    /// Writes what waits, seals, and ends. Later requests fail with `ShuttingDown`.
+    /// Writes the queued requests, seals the log and stops it. Later requests fail with `ShuttingDown`.
     pub async fn shutdown(&self) {
         self.shared().queue.close();
         let mut stopped = self.shared().stopped.subscribe();

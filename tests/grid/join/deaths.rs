@@ -1,10 +1,10 @@
-//! Peers that die while others join, as processes: who plans, who comes, and whose place is taken.
+//! Peer processes die while others join: the planner, the joining peer, or the peer being replaced.
 
 use super::*;
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
 
-/// A peer's process; killed with the test.
+/// A peer process, killed on drop.
 struct Process(Child);
 
 impl Process {
@@ -16,13 +16,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may be dead already: that is what is wanted.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Five places for processes: addresses for clients and for HTTP.
+/// Client and HTTP addresses for five peer processes.
 struct Places {
     dir: tempfile::TempDir,
     listen: Vec<String>,
@@ -52,9 +52,9 @@ impl Places {
         Process(command.spawn().expect("a peer starts"))
     }
 
-    /// A client of all that are there.
+    /// Connects a client to the running peers.
     async fn client(&self) -> Client {
-        let give_up = clock::Instant::now() + PATIENCE;
+        let give_up = clock::Instant::now() + TIMEOUT;
         loop {
             match Client::connect(self.listen.clone(), ClientConfig::default()).await {
                 Ok(client) => return client,
@@ -64,7 +64,7 @@ impl Places {
         }
     }
 
-    /// Moves that a peer's plans began: only the meta group's leader has any.
+    /// The number of moves that a peer has started. Only the meta group's leader starts any.
     fn moves_begun(&self, at: usize) -> u64 {
         let Ok(mut stream) = std::net::TcpStream::connect(&self.http[at]) else { return 0 };
         let request = "GET /metrics HTTP/1.1\r\nHost: peer\r\nConnection: close\r\n\r\n";
@@ -77,9 +77,9 @@ impl Places {
     }
 }
 
-/// Waits until the grid is as wanted, asking whoever answers.
+/// Polls any reachable peer until the partitions satisfy `holds`.
 async fn until_client(client: &Client, what: &str, holds: impl Fn(&[PartitionInfo]) -> bool) {
-    let give_up = clock::Instant::now() + PATIENCE;
+    let give_up = clock::Instant::now() + TIMEOUT;
     loop {
         let partitions = client.partitions().await.unwrap_or_default();
         if partitions.len() == PARTITIONS as usize && holds(&partitions) {
@@ -90,11 +90,11 @@ async fn until_client(client: &Client, what: &str, holds: impl Fn(&[PartitionInf
     }
 }
 
-/// Waits until the newcomer holds every partition; says why each move was made that was seen on the way.
+/// Waits until the joining peer holds every partition. Returns the reasons of the moves observed meanwhile.
 async fn why_all_come_to(client: &Client, newcomer: &str) -> Vec<MoveReason> {
-    let (give_up, mut reasons) = (clock::Instant::now() + PATIENCE, Vec::new());
+    let (give_up, mut reasons) = (clock::Instant::now() + TIMEOUT, Vec::new());
     loop {
-        // While the planner is being replaced nobody tells.
+        // The request fails during a planner failover.
         let moves = client.rebalance().await.map(|rebalance| rebalance.moves).unwrap_or_default();
         reasons.extend(moves.into_iter().map(|one| one.why));
         let partitions = client.partitions().await.unwrap_or_default();
@@ -108,18 +108,18 @@ async fn why_all_come_to(client: &Client, newcomer: &str) -> Vec<MoveReason> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_joins_right_after_a_death_takes_all_the_dead_ones_places_and_no_copies_of_the_living() {
-    // Nothing waits until the dead peer is given up.
-    let places = Places::new(10 * PATIENCE.as_millis() as u32);
+async fn a_peer_joining_after_a_death_takes_only_the_dead_peers_replicas() {
+    // The moves must not wait until the peer is declared dead.
+    let places = Places::new(10 * TIMEOUT.as_millis() as u32);
     let mut peers: Vec<Option<Process>> = (0..3).map(|at| Some(places.start(at))).collect();
     let client = places.client().await;
-    until_client(&client, "three copies", |partitions| have_copies(partitions, 3)).await;
+    until_client(&client, "three replicas", |partitions| have_replicas(partitions, 3)).await;
     peers[0].take().expect("runs").kill();
     peers.push(Some(places.start(3)));
     let reasons = why_all_come_to(&client, "n4").await;
     assert!(!reasons.is_empty() && reasons.iter().all(|why| *why == MoveReason::Away), "{reasons:?}");
 
-    // Whoever leads the meta group after the planner's death has never heard of it.
+    // After the planner dies, the next meta leader has never received a message from it.
     let planner = (1..4).max_by_key(|at| places.moves_begun(*at)).expect("three");
     peers[planner].take().expect("runs").kill();
     let _fifth = places.start(4);
@@ -132,34 +132,34 @@ async fn moves_go_on_when_the_joiner_or_the_planner_dies_in_the_middle_and_a_dea
     let places = Places::new(2_000);
     let mut peers: Vec<Option<Process>> = (0..3).map(|at| Some(places.start(at))).collect();
     let client = places.client().await;
-    until_client(&client, "three copies", |partitions| have_copies(partitions, 3)).await;
+    until_client(&client, "three replicas", |partitions| have_replicas(partitions, 3)).await;
     let writers = Writers::start(client.clone()).await;
 
-    // The joiner dies while partitions come to it: its moves are given up.
+    // The joining peer dies while it receives partitions, so its moves are abandoned.
     let joiner = places.start(3);
     until_client(&client, "a partition moves", is_moving).await;
     joiner.kill();
-    until_client(&client, "the moves are given up", |partitions| !is_moving(partitions)).await;
+    until_client(&client, "the moves are abandoned", |partitions| !is_moving(partitions)).await;
     writers.more().await;
 
-    // It comes back; the peer that plans dies in the middle. Another goes on.
+    // It restarts. The planner then dies during a move, and another peer takes over.
     let _joiner = places.start(3);
     until_client(&client, "the joiner holds something", |partitions| shares(partitions).0.contains_key("n4")).await;
     let planner = (0..3).max_by_key(|at| places.moves_begun(*at)).expect("three");
-    assert!(places.moves_begun(planner) > 0, "somebody planned");
-    // Where it has its share by now nothing would move: another is emptied for the time.
+    assert!(places.moves_begun(planner) > 0, "a peer has started moves");
+    // The joining peer may have its share already, so drain another peer temporarily to force a move.
     let emptied = format!("n{}", (planner + 1) % 3 + 1);
-    client.drain_member(&emptied, false).await.expect("is taken");
+    client.drain_member(&emptied, false).await.expect("is accepted");
     until_client(&client, "a partition moves again", is_moving).await;
     peers[planner].take().expect("runs").kill();
-    client.drain_member(&emptied, true).await.expect("is taken");
+    client.drain_member(&emptied, true).await.expect("is accepted");
     let dead = format!("n{}", planner + 1);
-    until_client(&client, "what the dead peer held is elsewhere", |partitions| {
-        !is_moving(partitions) && have_copies(partitions, 3) && !shares(partitions).0.contains_key(&dead)
+    until_client(&client, "the dead peer's replicas are re-created", |partitions| {
+        !is_moving(partitions) && have_replicas(partitions, 3) && !shares(partitions).0.contains_key(&dead)
     })
     .await;
 
-    // The dead peer is removed by its name, with the command.
+    // Remove the dead peer by name from the command line.
     let removed = Command::new(env!("CARGO_BIN_EXE_keystead"))
         .args(["remove", &dead, "--json", "--endpoint", &places.listen[3]])
         .output()
@@ -172,7 +172,7 @@ async fn moves_go_on_when_the_joiner_or_the_planner_dies_in_the_middle_and_a_dea
         command.args(["remove", name, "--endpoint", &places.listen[3]]).output().expect("runs")
     };
     let again = remove(&dead);
-    assert!(again.status.success(), "whoever did not hear the answer asks again: {again:?}");
+    assert!(again.status.success(), "a retried removal succeeds: {again:?}");
     let unknown = remove("nobody");
     assert_eq!(unknown.status.code(), Some(3), "{unknown:?}");
     writers.more().await;

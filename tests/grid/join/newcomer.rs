@@ -1,9 +1,10 @@
-//! Who asks a newcomer for what it is still being sent is passed on, and need not wait for the copy.
+//! A joining peer forwards requests for partitions it is still receiving, so clients do not wait for the snapshot
+//! transfer.
 
 use super::*;
 use keystead::types::{AckLevel, ReadLevel, ReplyBody, Request};
 
-/// Bytes a second that copies may take, so that one is under way for as long as it is looked at.
+/// Transfer rate in bytes per second, low enough that a transfer stays in flight throughout the test.
 const RATE: u64 = 128 << 10;
 /// Entries of 8 KiB: a megabyte for each partition.
 const ENTRIES: usize = 128 * PARTITIONS as usize;
@@ -17,7 +18,7 @@ async fn slow(name: &str, listen: &str, seeds: &[String], dir: &Path) -> Grid {
 }
 
 #[tokio::test]
-async fn whoever_asks_a_newcomer_does_not_wait_until_it_has_the_state() {
+async fn a_joining_peer_forwards_requests_during_its_snapshot_transfers() {
     let dir = tempfile::tempdir().expect("a directory");
     let seeds = addresses(&free_ports(3));
     let mut peers = Vec::new();
@@ -25,7 +26,7 @@ async fn whoever_asks_a_newcomer_does_not_wait_until_it_has_the_state() {
         peers.push(slow(&format!("n{}", at + 1), listen, &seeds, dir.path()).await);
     }
     for peer in &peers {
-        peer.wait_ready(PATIENCE).await.expect("serves");
+        peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     let client = peers[0].client().await.expect("connects");
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
@@ -37,16 +38,16 @@ async fn whoever_asks_a_newcomer_does_not_wait_until_it_has_the_state() {
     let comes = |partition: &PartitionInfo| {
         partition.replicas.iter().any(|replica| replica.name == "n4" && replica.state == ReplicaState::Coming)
     };
-    until(&peers[0], "the newcomer is being sent partitions", |partitions| partitions.iter().any(comes)).await;
-    // What is on its way rests, too: nothing arrives while the newcomer is asked.
+    until(&peers[0], "the joining peer is receiving partitions", |partitions| partitions.iter().any(comes)).await;
+    // Also pause the transfers in flight, so that none completes during the reads.
     client.pause_rebalance("a-test", true).await.expect("pauses");
     let coming = client.partitions().await.expect("partitions").iter().filter(|partition| comes(partition)).count();
-    assert!(coming > 0, "all came before the pause");
+    assert!(coming > 0, "all transfers completed before the pause");
     for key in keys.iter().step_by(16) {
         let op = Op::Get { map: "m".into(), key: key.clone().into() };
         let (read, ack, deadline_ms) = (ReadLevel::Linearizable, AckLevel::default(), 10_000);
         let request = Request { affinity: None, op, read, ack, stamp: None, deadline_ms };
-        let reply = newcomer.node().execute(request, 0).await.expect("is passed on");
+        let reply = newcomer.node().execute(request, 0).await.expect("is forwarded");
         assert!(matches!(reply.body, ReplyBody::Entry(Some(_))), "{key}: {:?}", reply.body);
     }
     newcomer.shutdown().await;

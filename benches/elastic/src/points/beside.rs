@@ -1,7 +1,7 @@
-//! Two builds under the same load at the same time: the processor time that each takes, and its latencies.
+//! Runs two builds concurrently under the same load and compares their CPU time and latency.
 //!
-//! Where other work disturbs a machine, one build's runs differ more from each other than most changes make. Both
-//! builds are disturbed alike when they run at once, and the ratio of a few seconds differs by some hundredths.
+//! On a noisy machine, runs of one build vary by more than the effect of most changes. Concurrent runs see the same
+//! noise, and their ratio over a few seconds varies by only a few percent.
 
 use super::progress;
 use crate::answers;
@@ -17,11 +17,11 @@ use keystead::clock::{self, Instant};
 use std::path::Path;
 use std::time::Duration;
 
-/// Until a new grid has spread its leaders.
+/// Time for a new grid to balance its leaders.
 const SETTLE: Duration = Duration::from_secs(5);
 const KEYS: u32 = 10_000;
 
-/// One of the two.
+/// One of the two builds.
 struct Side {
     stage: Stage,
     processes: Vec<u32>,
@@ -42,10 +42,10 @@ impl Side {
     }
 }
 
-/// Measures it.
+/// Runs the scenario.
 ///
 /// # Errors
-/// What kept it from being measured.
+/// If the measurement could not be completed.
 pub async fn run(options: &Options, args: &BesideArgs) -> Result<Report> {
     let what = format!(
         "two grids of {} peers at once, each with {} operations/s, half of them reads; {} rounds of {} s",
@@ -62,14 +62,14 @@ pub async fn run(options: &Options, args: &BesideArgs) -> Result<Report> {
         clock::sleep(Duration::from_secs(args.seconds.into())).await;
         let seconds = begun.elapsed().as_secs_f64();
         let used = [sides[0].used()? - before[0], sides[1].used()? - before[1]];
-        progress(format!("{:.3} and {:.3} s of processor time a second", used[0] / seconds, used[1] / seconds));
+        progress(format!("{:.3} and {:.3} s of CPU time per second", used[0] / seconds, used[1] / seconds));
         ratios.push(used[1] / used[0].max(0.01));
         shares = [0, 1].map(|side| shares[side] + used[side] / seconds / f64::from(args.rounds));
     }
     ratios.sort_by(f64::total_cmp);
     let at = |place: usize| ratios.get(place).copied().context("no round was measured");
     for ((side, name), share) in sides.iter_mut().zip(["this build", "the other"]).zip(shares) {
-        side.stage.fleet.look()?;
+        side.stage.fleet.check_running()?;
         report.tell(format!("{name}: processor time of the peers in a second"), share, "s");
     }
     for ((side, name), since) in sides.iter().zip(["this build", "the other"]).zip(since) {

@@ -1,7 +1,6 @@
-//! Two peers join a loaded grid at once, then one of the old ones is drained.
+//! Two peers join a filled grid simultaneously under load, then one of the original peers is drained.
 //!
-//! In: a grid full of entries. Out: what its clients notice, and how many bytes the moves cost against those
-//! that the newcomers must hold.
+//! Measures the impact on clients, and the bytes transferred relative to the bytes that the new replicas hold.
 
 use super::progress;
 use crate::answers::{self, Answer, Kind, longest_gaps, quantile};
@@ -25,14 +24,14 @@ const PEERS: usize = 3;
 /// The peer that is drained in the end. A simple client is connected to it, and one to another.
 const DRAINED: usize = 1;
 const SIMPLE: &[usize] = &[0, DRAINED];
-/// Until a filled grid has spread its leaders again.
+/// Time for a filled grid to rebalance its leaders.
 const FILLED: Duration = Duration::from_secs(20);
-/// What is shown behind the end of the last phase.
+/// How long the run continues after the last phase.
 const SETTLE: Duration = Duration::from_secs(5);
-/// As many partitions are looked at closely while nothing moves as there mostly are later.
+/// Focus partitions during the baseline: about as many as there are during moves.
 const CLOSE: u16 = 12;
 const COLUMNS: usize = 100;
-/// What carries a partition's state to a newcomer: pieces of snapshots and their ends.
+/// The message kinds of a snapshot transfer: chunks and end markers.
 const SNAPSHOTS: &[&str] = &["kind=\"6\"", "kind=\"7\""];
 
 /// A phase of the run, and what it cost.
@@ -41,14 +40,14 @@ struct Phase {
     moves: Vec<Move>,
     /// Bytes of snapshots that were sent.
     sent: f64,
-    /// Bytes that had to go elsewhere.
+    /// Bytes that had to move.
     due: f64,
 }
 
-/// Measures it.
+/// Runs the scenario.
 ///
 /// # Errors
-/// What kept it from being measured.
+/// If the measurement could not be completed.
 pub async fn run(options: &Options, args: &ElasticArgs) -> Result<Report> {
     let what = format!(
         "{} entries of {} bytes on {PEERS} peers, {} operations/s, half of them reads; two peers join, then n{} is \
@@ -66,9 +65,9 @@ pub async fn run(options: &Options, args: &ElasticArgs) -> Result<Report> {
     clock::sleep(FILLED).await;
     stage.until_written().await?;
     let watch = Watch::begin(stage.load.now());
-    stage.load.look_closely_at((0..CLOSE.min(stage.load.partitions() as u16)).collect());
-    let (calm, calm_p99) = calmest(&stage, Duration::from_secs(args.calm_seconds.into())).await;
-    progress(format!("calm: p99 {:.1} ms; two peers join", ms(calm_p99)));
+    stage.load.focus_on((0..CLOSE.min(stage.load.partitions() as u16)).collect());
+    let (calm, baseline_p99) = measure_baseline(&stage, Duration::from_secs(args.calm_seconds.into())).await;
+    progress(format!("baseline: p99 {:.1} ms; two peers join", ms(baseline_p99)));
     let within = Duration::from_secs(args.within.into());
     let join = join(&mut stage, within).await?;
     progress(format!("joined after {:.1} s; n{} is drained", seconds(&join.span), DRAINED + 1));
@@ -84,18 +83,18 @@ pub async fn run(options: &Options, args: &ElasticArgs) -> Result<Report> {
         answers::keep(&finished.answers, begun_at, &logs.join("answers.csv"))?;
         moves::keep(join.moves.iter().chain(&drain.moves), begun_at, &logs.join("moves.csv"))?;
     }
-    stage.fleet.look()?;
+    stage.fleet.check_running()?;
     processors(&mut report, &host, [("while nothing moves", &calm), ("join", &join.span), ("drain", &drain.span)]);
-    figures(&mut report, &finished, calm_p99, [("join", &join), ("drain", &drain)], (partitions, &host));
+    figures(&mut report, &finished, baseline_p99, [("join", &join), ("drain", &drain)], (partitions, &host));
     picture(&mut report, &finished.answers, [&join, &drain], end);
     Ok(report)
 }
 
-/// A span of this length in which nothing moves, and its p99: the calmer of two. What is left to do after the filling
-/// may reach into the first, and against a p99 that is too high any move would look good.
-async fn calmest(stage: &Stage, length: Duration) -> (Range<Duration>, Duration) {
+/// Measures two spans without moves and returns the one with the lower p99. Background work from the fill may affect
+/// the first, and an inflated baseline would make any move look good.
+async fn measure_baseline(stage: &Stage, length: Duration) -> (Range<Duration>, Duration) {
     let begin = stage.load.now();
-    // The slowest answers come after their span.
+    // The slowest responses arrive after their span.
     clock::sleep(length * 2 + SETTLE).await;
     let answers = stage.load.answers_since(begin);
     let [first, second] = [begin, begin + length].map(|from| {
@@ -116,8 +115,8 @@ async fn join(stage: &mut Stage, within: Duration) -> Result<Phase> {
     let start = stage.load.now();
     let places = [stage.fleet.join()?, stage.fleet.join()?];
     let names = places.map(|at| stage.fleet.peers()[at].name.clone());
-    // Each takes its share: three replicas of every partition on five peers. The others keep up to a tenth more
-    // than theirs, rather than that replicas move for nothing.
+    // Each new peer's share is three replicas per partition divided by five peers. The old peers keep up to 10 % more
+    // than their share, to avoid needless moves.
     let share = stage.load.partitions() * 3 / 5;
     let (moves, end) =
         follow(stage, within, |partitions| names.iter().all(|name| held_by(partitions, name) * 5 >= share * 4)).await?;
@@ -140,13 +139,13 @@ async fn drain(stage: &mut Stage, within: Duration) -> Result<Phase> {
     Ok(Phase { span: start..end, moves, sent, due })
 }
 
-/// The longest gaps during each move, of reads or writes, whichever comes first again.
+/// The longest gap during each move. Either a read or a write ends a gap.
 struct Pauses {
-    /// In its partition.
+    /// In the moving partition.
     moving: Vec<Duration>,
-    /// The same without those in which the host let a processor stand still.
+    /// The same, excluding gaps in which the host stalled a CPU.
     undisturbed: Vec<Duration>,
-    /// In a partition that rested at that time: what the machine and the load do to all of them.
+    /// In the control partition, which shows the effect of the machine and the load alone.
     resting: Vec<Duration>,
 }
 
@@ -173,7 +172,7 @@ fn pauses(answers: &[Answer], moves: &[Move], (partitions, host): (usize, &Host)
     pauses
 }
 
-/// What the machine had left: where its processors are full, everything waits, and its host may stop them.
+/// Reports idle and stolen CPU time, because saturated or stalled CPUs delay everything.
 fn processors(report: &mut Report, host: &Host, spans: [(&str, &Range<Duration>); 3]) {
     for (name, span) in spans {
         let Some(shares) = host.shares(span) else { continue };
@@ -186,16 +185,16 @@ fn processors(report: &mut Report, host: &Host, spans: [(&str, &Range<Duration>)
 fn figures(
     report: &mut Report,
     finished: &Finished,
-    calm_p99: Duration,
+    baseline_p99: Duration,
     phases: [(&str, &Phase); 2],
     among: (usize, &Host),
 ) {
     let failed = finished.answers.iter().filter(|answer| !answer.good).count();
     report.judge("failed requests", failed as f64, "", Bound::AtMost(0.0));
-    report.tell("p99 while nothing moves", ms(calm_p99), "ms");
+    report.tell("p99 while nothing moves", ms(baseline_p99), "ms");
     for (name, phase) in phases {
         let p99 = answers::latency(&finished.answers, &phase.span, 0.99);
-        let times = ms(p99) / ms(calm_p99).max(0.001);
+        let times = ms(p99) / ms(baseline_p99).max(0.001);
         report.judge(format!("{name}: p99 against that"), times, "times", Bound::Under(3.0));
         let Pauses { moving, undisturbed, resting } = pauses(&finished.answers, &phase.moves, among);
         report.tell(format!("{name}: moves seen"), phase.moves.len() as f64, "");

@@ -1,8 +1,7 @@
-//! Peers die under load, one after the other, and come back.
+//! Kills and restarts peers one after another under load.
 //!
-//! A round: a peer is killed (or stopped), is away for a while, comes back, and leads again what it led.
-//! The gaps of a round reach from the fault to the end of the round, so that they include what its return
-//! costs.
+//! In each round a peer is killed or stopped, stays down for a while, returns, and regains its leaderships. Gaps are
+//! measured from the fault to the end of the round, so they include the cost of the return.
 
 use super::progress;
 use crate::answers::{self, Answer, Gap, longest_gaps, quantile};
@@ -22,19 +21,19 @@ const PEERS: usize = 3;
 /// Counters of the load.
 const KEYS: u32 = 20_000;
 /// How long the load runs before the first fault.
-const CALM: Duration = Duration::from_secs(3);
-/// How long a peer may take until it leads again what it led.
+const WARM_UP: Duration = Duration::from_secs(3);
+/// Timeout for a peer to regain its leaderships.
 const BACK_WITHIN: Duration = Duration::from_secs(30);
-/// What follows the return, to see that it is over.
+/// How long a round continues after the peer's return, to confirm the recovery.
 const SETTLE: Duration = Duration::from_millis(500);
-/// Between two looks at who leads.
+/// Interval for polling the leaders.
 const POLL: Duration = Duration::from_millis(100);
-/// The picture: from so long before the fault until so long after it.
+/// The chart's range before and after the fault.
 const BEFORE: Duration = Duration::from_millis(500);
 const AFTER: Duration = Duration::from_millis(3500);
 const COLUMN: Duration = Duration::from_millis(50);
 
-/// What one fault did.
+/// The effects of one fault.
 struct Round {
     /// Partitions that the peer led.
     led: Vec<u16>,
@@ -42,9 +41,9 @@ struct Round {
     gaps: Vec<Gap>,
     /// The same, from the peer's return on.
     return_gaps: Vec<Gap>,
-    /// From its return until it led again; `None`: it did not in time.
+    /// Time from the peer's return until it led again; `None` on timeout.
     back: Option<Duration>,
-    /// Answers over time, of the partitions that it led and of the others.
+    /// Responses over time, for the partitions that the peer led and for the others.
     shape: [Vec<f64>; 2],
 }
 
@@ -58,10 +57,10 @@ impl Round {
     }
 }
 
-/// Measures it.
+/// Runs the scenario.
 ///
 /// # Errors
-/// What kept it from being measured.
+/// If the measurement could not be completed.
 pub async fn run(options: &Options, args: &FailoverArgs) -> Result<Report> {
     let away = Duration::from_secs(u64::from(args.away.unwrap_or(if args.stop { 5 } else { 2 })));
     let done = if args.stop { "stopped" } else { "killed" };
@@ -76,8 +75,8 @@ pub async fn run(options: &Options, args: &FailoverArgs) -> Result<Report> {
     let settings = Settings { partitions: Some(args.partitions), ..Settings::default() };
     let demand = Demand { rate: args.rate, keys: KEYS, writes: Writes::Increments, simple: &[] };
     let mut stage = Stage::begin(PEERS, options, settings, demand).await?;
-    clock::sleep(CALM).await;
-    let calm = CALM / 2..CALM;
+    clock::sleep(WARM_UP).await;
+    let calm = WARM_UP / 2..WARM_UP;
     let answers = stage.load.answers_since(calm.start);
     let [median, slow] = [0.5, 0.99].map(|at| ms(answers::latency(&answers, &calm, at)));
     progress(format!("before the first fault: p50 {median:.1} ms, p99 {slow:.1} ms"));
@@ -88,7 +87,7 @@ pub async fn run(options: &Options, args: &FailoverArgs) -> Result<Report> {
         rounds.push(round);
     }
     let finished = stage.load.finish().await?;
-    stage.fleet.look()?;
+    stage.fleet.check_running()?;
     figures(&mut report, args, &rounds, &finished, &calm);
     Ok(report)
 }
@@ -111,7 +110,7 @@ async fn round(stage: &mut Stage, at: usize, stop: bool, away: Duration) -> Resu
     let mut back = None;
     while back.is_none() && load.now() < returned + BACK_WITHIN {
         clock::sleep(POLL).await;
-        // Others may have taken one or two for good: the planner decides.
+        // The planner may leave one or two leaderships with other peers permanently.
         let leads = led_by(observer, &address).await?.len();
         back = (leads * 10 >= led.len() * 9).then(|| load.now() - returned);
     }
@@ -129,7 +128,7 @@ async fn round(stage: &mut Stage, at: usize, stop: bool, away: Duration) -> Resu
     Ok(Round { led, gaps, return_gaps, back, shape })
 }
 
-/// The partitions that a peer leads, as the grid knows.
+/// The partitions that a peer leads, according to the placement.
 async fn led_by(observer: &Client, address: &str) -> Result<Vec<u16>> {
     let table = observer.placement().await?;
     let led = (0u16..).zip(&table.partitions).filter(|(_, (_, leader, _))| leader == address);
@@ -187,7 +186,7 @@ fn figures(
     report.remarks.extend(finished.failures());
 }
 
-/// The mean of all rounds: a failover's shape.
+/// Charts the response rate around the fault, averaged over all rounds.
 fn picture(report: &mut Report, rounds: &[Round]) {
     let columns = rounds.first().map_or(0, |round| round.shape[0].len());
     let fault = (BEFORE.as_millis() / COLUMN.as_millis()) as usize;

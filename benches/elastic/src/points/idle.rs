@@ -1,6 +1,6 @@
-//! Peers that nobody asks anything: what they cost.
+//! Measures the CPU and memory use of idle peers.
 //!
-//! Every partition is written to first, so that its group has lived; then there is silence.
+//! Every partition is written to first, so that its group has been active before it goes idle.
 
 use super::progress;
 use crate::caller;
@@ -16,17 +16,17 @@ use keystead::types::{Value, ValueCodec};
 use std::time::Duration;
 
 const PEERS: usize = 3;
-/// Entries per partition, on average, that are written before the silence.
+/// Average entries per partition written before the idle period.
 const ENTRIES: u32 = 16;
 const MIB: f64 = 1_048_576.0;
 
-/// Partitions, with the most percent of a core and the most MiB that a peer may take then.
+/// Partition counts, each with a peer's bounds for CPU (percent of a core) and memory (MiB).
 const BOUNDS: [(u32, f64, Option<f64>); 2] = [(64, 1.0, Some(64.0)), (1024, 2.0, None)];
 
-/// Measures it.
+/// Runs the scenario.
 ///
 /// # Errors
-/// What kept it from being measured.
+/// If the measurement could not be completed.
 pub async fn run(options: &Options, args: &IdleArgs) -> Result<Report> {
     let what = format!(
         "{PEERS} peers, every partition written to, then {} s of silence and {} s measured",
@@ -60,9 +60,9 @@ async fn grid(options: &Options, args: &IdleArgs, partitions: u32) -> Result<(Ve
     caller::create_map(&client, ValueCodec::Bytes).await?;
     let entries = (0..partitions * ENTRIES).map(|key| (keys::name(key), Value::bytes(vec![7; 100])));
     client.put_many(caller::MAP, entries).await?;
-    // An idle client asks now and then; none is there.
+    // Even an idle client sends occasional requests.
     drop(client);
-    progress(format!("{partitions} partitions serve; silence"));
+    progress(format!("{partitions} partitions are ready; idling"));
     clock::sleep(Duration::from_secs(args.rest_seconds.into())).await;
     let processes: Vec<u32> = fleet.peers().iter().filter_map(|peer| peer.process()).collect();
     let used = || processes.iter().map(|process| cpu_seconds(*process)).collect::<Result<Vec<_>>>();
@@ -72,7 +72,7 @@ async fn grid(options: &Options, args: &IdleArgs, partitions: u32) -> Result<(Ve
     let cpu: Vec<f64> = before.iter().zip(&after).map(|(before, after)| (after - before) / seconds * 100.0).collect();
     let memory = processes.iter().map(|process| Ok(resident_bytes(*process)? as f64 / MIB)).collect::<Result<Vec<_>>>();
     let memory = memory.context("a peer's memory is not known")?;
-    fleet.look()?;
+    fleet.check_running()?;
     let shown = |numbers: &[f64]| numbers.iter().map(|number| format!("{number:.2}")).collect::<Vec<_>>().join(", ");
     progress(format!("{partitions} partitions: {} % of a core; {} MiB", shown(&cpu), shown(&memory)));
     Ok((cpu, memory))

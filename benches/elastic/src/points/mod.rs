@@ -1,4 +1,4 @@
-//! What is measured, a file per point.
+//! The scenarios, one per file.
 
 mod beside;
 mod elastic;
@@ -12,13 +12,13 @@ use crate::report::Report;
 use anyhow::Result;
 use clap::Parser;
 
-/// What `all` stands for.
+/// The scenarios that `all` runs.
 const ALL: [&[&str]; 6] = [&["failover"], &["failover", "--stop"], &["elastic"], &["idle"], &["recreate"], &["power"]];
 
-/// Measures and prints; whether every bound holds.
+/// Runs the selected scenarios and prints their reports. Returns whether every bound holds.
 ///
 /// # Errors
-/// What kept it from being measured.
+/// If a measurement could not be completed.
 pub async fn run(options: &Options) -> Result<bool> {
     let points = match &options.point {
         Point::All => {
@@ -49,11 +49,11 @@ async fn measure(options: &Options, point: &Point) -> Result<Report> {
         Point::Recreate(args) => recreate::run(options, args).await,
         Point::Power(args) => power::run(options, args).await,
         Point::Beside(args) => beside::run(options, args).await,
-        Point::All => anyhow::bail!("all is no point of its own"),
+        Point::All => anyhow::bail!("`all` is not a single scenario"),
     }
 }
 
-/// A line of progress, for people.
+/// Prints a progress line to standard error.
 pub fn progress(line: impl std::fmt::Display) {
     eprintln!("{line}");
 }

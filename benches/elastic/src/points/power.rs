@@ -1,7 +1,7 @@
-//! All peers are killed at once and started again, under load, several times.
+//! Repeatedly kills all peers simultaneously under load and restarts them.
 //!
-//! A kill is not a power cut: what was written and not synced survives it. That a power cut loses nothing
-//! either is what `chaos-tests` shows with a disk that forgets.
+//! A kill is not a power loss, because unsynced writes survive it. `chaos-tests` covers power loss with a simulated
+//! disk that discards unsynced data.
 
 use super::progress;
 use crate::answers::{Kind, quantile};
@@ -17,19 +17,19 @@ use keystead::clock;
 use std::time::Duration;
 
 const PEERS: usize = 3;
-/// How long everything is off.
+/// How long all peers stay down.
 const OFF: Duration = Duration::from_secs(1);
 /// How long the load runs between the end of one cut and the next.
-const CALM: Duration = Duration::from_secs(2);
-/// How long the grid may take before this gives up.
+const WARM_UP: Duration = Duration::from_secs(2);
+/// Timeout for the grid to serve again.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 const COLUMNS: usize = 100;
 
-/// Measures it.
+/// Runs the scenario.
 ///
 /// # Errors
-/// What kept it from being measured; a grid that does not come back at all.
+/// If the measurement could not be completed, or the grid does not recover.
 pub async fn run(options: &Options, args: &PowerArgs) -> Result<Report> {
     let what = format!(
         "{PEERS} peers, {} entries of {} bytes, {} operations/s, half of them reads; {} times all peers are killed at \
@@ -42,7 +42,7 @@ pub async fn run(options: &Options, args: &PowerArgs) -> Result<Report> {
     let mut stage = Stage::begin(PEERS, options, Settings::default(), demand).await?;
     let (mut times, mut marks) = (Vec::new(), Vec::new());
     for cut in 1..=args.cuts {
-        clock::sleep(CALM).await;
+        clock::sleep(WARM_UP).await;
         marks.push(stage.load.now());
         stage.fleet.kill_all().await?;
         clock::sleep(OFF).await;
@@ -59,10 +59,10 @@ pub async fn run(options: &Options, args: &PowerArgs) -> Result<Report> {
         ));
         times.push(last);
     }
-    clock::sleep(CALM).await;
+    clock::sleep(WARM_UP).await;
     let end = stage.load.now();
     let finished = stage.load.finish().await?;
-    stage.fleet.look()?;
+    stage.fleet.check_running()?;
     let slowest = quantile(times.clone(), 1.0);
     report.tell("from the last start until every partition answers a write, median", ms(quantile(times, 0.5)), "ms");
     report.judge("the same, longest", ms(slowest), "ms", Bound::Under(5000.0));
@@ -82,7 +82,7 @@ pub async fn run(options: &Options, args: &PowerArgs) -> Result<Report> {
     Ok(report)
 }
 
-/// When the first and when the last partition answered a write, counted from `started`.
+/// The time from `started` until the first and the last partition acknowledged a write.
 async fn serves(stage: &mut Stage, started: Duration) -> Result<(Duration, Duration)> {
     let partitions = stage.load.partitions();
     loop {
@@ -97,7 +97,7 @@ async fn serves(stage: &mut Stage, started: Duration) -> Result<(Duration, Durat
             let after = |time: Option<&Duration>| time.map_or(Duration::ZERO, |time| *time - started);
             return Ok((after(all.iter().min()), after(all.iter().max())));
         }
-        stage.fleet.look()?;
+        stage.fleet.check_running()?;
         let lacking = first.iter().filter(|answered| answered.is_none()).count();
         anyhow::ensure!(
             stage.load.now() < started + SERVES_WITHIN,

@@ -5,12 +5,12 @@ use crate::dice::Dice;
 use crate::processes::clients::FIRST_PLACE;
 use crate::processes::fleet::Fleet;
 use crate::processes::namespace;
-use crate::processes::proxy::{Links, Place, Weather};
+use crate::processes::proxy::{Conditions, Links, Place};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// What is done.
+/// The kinds of link faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Isolate,
@@ -78,7 +78,7 @@ impl Kind {
     }
 }
 
-/// Directions of links: from whom, to whom.
+/// Link directions, as (from, to).
 type Directions = Vec<(Place, Place)>;
 
 /// Both directions of every link between two groups.
@@ -103,7 +103,7 @@ fn across(ring: &[Place]) -> Directions {
     cut
 }
 
-/// Breaks some links and mends them again; counted where anything met it.
+/// Injects a link fault and heals it; it counts only if it affected traffic.
 pub(super) async fn break_some(kind: Kind, fleet: &Arc<Mutex<Fleet>>, dice: &mut Dice, until: Until) {
     let (peers, proxy, timeline) = {
         let fleet = fleet.lock().await;
@@ -112,38 +112,38 @@ pub(super) async fn break_some(kind: Kind, fleet: &Arc<Mutex<Fleet>>, dice: &mut
     timeline.begins(kind.name(), format_args!("{peers:?}"));
     let before = proxy.links().met();
     let shaped = break_these(kind, &peers, proxy.links(), dice, until).await;
-    // The kernel's own weather is met by everything, if it is there at all.
+    // A netem fault affects all traffic, if it could be applied.
     let struck = shaped.unwrap_or_else(|| proxy.links().met() > before);
     timeline.came_of(kind.name(), struck, format_args!("over, {peers:?}"));
 }
 
-/// Breaks some of the links between these peers, and theirs to the clients, and mends them again. For the
-/// kernel's faults: whether it allowed them.
+/// Disrupts some links among these peers and to the clients, then heals them. For netem faults, returns whether they
+/// could be applied.
 async fn break_these(kind: Kind, peers: &[Place], links: &Links, dice: &mut Dice, until: Until) -> Option<bool> {
     let (one, others) = peers.split_first()?;
     let one = std::slice::from_ref(one);
     let clients: Vec<Place> = (FIRST_PLACE..=Place::MAX).collect();
     let lasts = dice.between(800, 7000);
-    let cut = |directions: Directions, weather: Weather| {
-        directions.into_iter().for_each(|(from, to)| links.set(from, to, weather));
+    let cut = |directions: Directions, conditions: Conditions| {
+        directions.into_iter().for_each(|(from, to)| links.set(from, to, conditions));
     };
     match kind {
-        Kind::Isolate => cut(between(one, others), Weather::CUT),
+        Kind::Isolate => cut(between(one, others), Conditions::CUT),
         Kind::IsolateWithClients => {
-            // Some clients are on its side, and see nobody else.
+            // Some clients are on its side of the cut and reach no other peer.
             let (near, far): (Vec<Place>, Vec<Place>) = clients.iter().partition(|client| *client % 3 == 0);
-            cut([between(one, others), between(one, &far), between(others, &near)].concat(), Weather::CUT);
+            cut([between(one, others), between(one, &far), between(others, &near)].concat(), Conditions::CUT);
         }
         Kind::Halves => {
             let (left, right) = peers.split_at(peers.len() / 2);
-            cut(between(left, right), Weather::CUT);
+            cut(between(left, right), Conditions::CUT);
         }
-        Kind::Ring => cut(across(peers), Weather::CUT),
-        Kind::OneWay => cut(from_to(one, &some(others, 1, dice)), Weather::CUT),
-        Kind::Unheard => cut(from_to(one, others), Weather::CUT),
-        Kind::Deaf => cut(from_to(others, one), Weather::CUT),
-        Kind::StreamsOnly => cut(between(one, others), Weather { cut_datagrams: true, ..Weather::CLEAR }),
-        Kind::DatagramsOnly => cut(between(one, others), Weather { cut_streams: true, ..Weather::CLEAR }),
+        Kind::Ring => cut(across(peers), Conditions::CUT),
+        Kind::OneWay => cut(from_to(one, &some(others, 1, dice)), Conditions::CUT),
+        Kind::Unheard => cut(from_to(one, others), Conditions::CUT),
+        Kind::Deaf => cut(from_to(others, one), Conditions::CUT),
+        Kind::StreamsOnly => cut(between(one, others), Conditions { cut_datagrams: true, ..Conditions::CLEAR }),
+        Kind::DatagramsOnly => cut(between(one, others), Conditions { cut_streams: true, ..Conditions::CLEAR }),
         Kind::Flap => {
             flap(links, &between(one, others), dice, until).await;
             return None;
@@ -155,16 +155,16 @@ async fn break_these(kind: Kind, peers: &[Place], links: &Links, dice: &mut Dice
         Kind::Delay => cut(between(peers, peers), late(dice.between(2, 60))),
         Kind::SlowPeer => cut(between(one, &[others, clients.as_slice()].concat()), late(dice.between(60, 400))),
         Kind::Loss => {
-            let weather = Weather { loss: dice.between(20, 300) as u32, ..late(2) };
-            cut([between(peers, peers), between(peers, &clients)].concat(), weather);
+            let conditions = Conditions { loss: dice.between(20, 300) as u32, ..late(2) };
+            cut([between(peers, peers), between(peers, &clients)].concat(), conditions);
         }
         Kind::Resets => {
             let all = [from_to(peers, peers), from_to(&clients, peers)].concat();
             reset(links, &all, dice, until).await;
             return None;
         }
-        Kind::ClientsCut => cut(between(one, &clients), Weather::CUT),
-        Kind::AnswersLost => cut(from_to(one, &clients), Weather::CUT),
+        Kind::ClientsCut => cut(between(one, &clients), Conditions::CUT),
+        Kind::AnswersLost => cut(from_to(one, &clients), Conditions::CUT),
         Kind::Netem => {
             let shaped = namespace::shape(Some((dice.between(1, 20), dice.between(1, 10)))).await;
             until.wait(lasts).await;
@@ -173,21 +173,21 @@ async fn break_these(kind: Kind, peers: &[Place], links: &Links, dice: &mut Dice
         }
     }
     until.wait(lasts).await;
-    links.mend();
+    links.heal();
     None
 }
 
-fn late(milliseconds: u64) -> Weather {
+fn late(milliseconds: u64) -> Conditions {
     let delay = Duration::from_millis(milliseconds);
-    Weather { delay, jitter: delay / 2, ..Weather::CLEAR }
+    Conditions { delay, jitter: delay / 2, ..Conditions::CLEAR }
 }
 
-/// A peer comes and goes.
+/// Repeatedly cuts and heals a peer's links.
 async fn flap(links: &Links, directions: &Directions, dice: &mut Dice, until: Until) {
     for _ in 0..dice.between(4, 12) {
-        directions.iter().for_each(|(from, to)| links.set(*from, *to, Weather::CUT));
+        directions.iter().for_each(|(from, to)| links.set(*from, *to, Conditions::CUT));
         until.wait(dice.between(100, 900)).await;
-        links.mend();
+        links.heal();
         until.wait(dice.between(50, 700)).await;
     }
 }
@@ -197,17 +197,17 @@ async fn swizzle(links: &Links, peers: &[Place], dice: &mut Dice, until: Until) 
     let mut cut = peers.to_vec();
     cut.truncate(peers.len().div_ceil(2) + 1);
     for one in &cut {
-        between(&[*one], peers).iter().for_each(|(from, to)| links.set(*from, *to, Weather::CUT));
+        between(&[*one], peers).iter().for_each(|(from, to)| links.set(*from, *to, Conditions::CUT));
         until.wait(dice.between(100, 800)).await;
     }
     for one in some(&cut, usize::MAX, dice) {
-        between(&[one], peers).iter().for_each(|(from, to)| links.set(*from, *to, Weather::CLEAR));
+        between(&[one], peers).iter().for_each(|(from, to)| links.set(*from, *to, Conditions::CLEAR));
         until.wait(dice.between(100, 800)).await;
     }
-    links.mend();
+    links.heal();
 }
 
-/// Connections end again and again.
+/// Repeatedly resets connections.
 async fn reset(links: &Links, directions: &Directions, dice: &mut Dice, until: Until) {
     for _ in 0..dice.between(2, 10) {
         let share = *dice.pick(&[200, 1000]);

@@ -1,5 +1,4 @@
-//! Changes of the members in the middle of everything else: one a round. In: a kind. Out: what was begun,
-//! and is to be finished when all is mended.
+//! Membership changes during the other faults, one per round. A change is completed after all faults are healed.
 
 use super::{Until, pick, some};
 use crate::dice::Dice;
@@ -14,14 +13,14 @@ use tokio::sync::Mutex;
 
 /// Fewer members would hold fewer than three copies.
 const FEWEST: usize = 3;
-/// More processes would only take each other's time.
+/// More processes would only compete for CPU time.
 const MOST: usize = 5;
-/// With so many peers two more may join, one be drained and one die at once.
+/// The number of peers at which two can join, one be drained and one die concurrently.
 const ALL_AT: usize = 4;
-/// What happens at once begins within so many milliseconds.
+/// Concurrent changes start within this many milliseconds.
 const AT_ONCE_MS: u64 = 1500;
 
-/// What is done.
+/// The kinds of membership changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Join,
@@ -32,7 +31,7 @@ pub(super) enum Kind {
     ComeBackEmpty,
     /// One joins and one is removed.
     Exchange,
-    /// Two join while a third is drained and a fourth dies for good.
+    /// Two join while a third is drained and a fourth dies permanently.
     All,
     Nothing,
 }
@@ -49,18 +48,18 @@ pub(super) const KINDS: &[Kind] = &[
     Kind::Nothing,
 ];
 
-/// What was begun.
+/// A change in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// Members that are to go.
+    /// Members to remove.
     pub removed: Vec<String>,
-    /// A member that is to be emptied, and then to go.
+    /// A member to drain and then remove.
     pub drained: Option<String>,
-    /// Whom a peer that came back empty was before: the member with this id is to go.
+    /// The old node id of a peer that came back empty; that member must be removed.
     pub before: Option<NodeId>,
 }
 
-/// Changes the members once, some time before the end; of these kinds where there are enough of them.
+/// Makes one membership change before the fault phase ends, if there are enough members for its kind.
 pub(super) async fn change(
     kind: Kind,
     fleet: &Arc<Mutex<Fleet>>,
@@ -68,7 +67,7 @@ pub(super) async fn change(
     client: &Client,
     until: Until,
 ) -> anyhow::Result<Change> {
-    // Who comes back empty needs all others to be there: nothing else has begun yet.
+    // Coming back empty needs all other peers up, so it starts before any other fault.
     if kind != Kind::ComeBackEmpty {
         until.wait(dice.between(0, 9000)).await;
     }
@@ -103,15 +102,15 @@ pub(super) async fn change(
     Ok(change)
 }
 
-/// A peer dies with its disk, and nobody starts it again.
+/// Kills a peer permanently, with its disk.
 async fn die(fleet: &Mutex<Fleet>, victim: &str) {
     let mut fleet = fleet.lock().await;
     fleet.timeline.fault("disk lost", victim);
     fleet.forget(victim).await;
 }
 
-/// Two join while a third is drained and a fourth dies for good, within moments and in any order. Nobody asks
-/// for the removal of the dead one before all is mended: the grid replaces it by itself.
+/// Two peers join while a third is drained and a fourth dies permanently, almost simultaneously and in any order. The
+/// dead peer is not removed until the faults are healed, so the grid must replace it automatically.
 async fn all_at_once(
     fleet: &Arc<Mutex<Fleet>>,
     client: &Client,
@@ -145,7 +144,7 @@ async fn all_at_once(
     Ok(Change { removed: vec![dies], drained: Some(drained), before: None })
 }
 
-/// Asks that a member gives away what it holds; whatever the answer, that is asked for again once all is mended.
+/// Requests a drain. The request is repeated after healing, whatever the response.
 async fn drain(fleet: &Mutex<Fleet>, client: &Client, name: &str) {
     if let Some(peer) = fleet.lock().await.peer(name) {
         peer.drained = true;
@@ -154,9 +153,9 @@ async fn drain(fleet: &Mutex<Fleet>, client: &Client, name: &str) {
     fleet.lock().await.timeline.fault("drain", format_args!("{name}: {told:?}"));
 }
 
-/// Drains one member after the other and takes it back, so that partitions move while everything else breaks.
-/// What is still drained at the end is taken back once all is mended.
-pub(super) async fn stir(fleet: &Mutex<Fleet>, client: &Client, mut dice: Dice, until: Until) {
+/// Drains and undrains one member after another, to keep partitions moving during the faults. Remaining drains are
+/// undone after healing.
+pub(super) async fn churn(fleet: &Mutex<Fleet>, client: &Client, mut dice: Dice, until: Until) {
     while !until.is_over() {
         let names = {
             let mut fleet = fleet.lock().await;
@@ -173,10 +172,10 @@ pub(super) async fn stir(fleet: &Mutex<Fleet>, client: &Client, mut dice: Dice, 
     }
 }
 
-/// Nobody is drained but those that are to be: asks until it is so.
+/// Retries until only the intended members are drained.
 ///
 /// # Errors
-/// Who still is, and why.
+/// The member that is still drained, and why.
 pub async fn finish_drains(fleet: &Mutex<Fleet>, client: &Client) -> Option<String> {
     let members = match client.members().await {
         Ok(members) => members,
@@ -203,8 +202,8 @@ async fn join(fleet: &Mutex<Fleet>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lets a peer die and come back without its data, if every copy is where it should be and all others are
-/// there: the only one that loses anything. Gives whom it was before, whose removal is asked for.
+/// Restarts a peer without its data, provided that the placement has converged and all other peers are up. Returns its
+/// old node id, whose removal is requested.
 async fn come_back_empty(
     fleet: &Mutex<Fleet>,
     client: &Client,
@@ -225,7 +224,7 @@ async fn come_back_empty(
         fleet.come_back_empty(victim).await?;
         fleet.timeline.begins(KIND, victim);
     }
-    // Nothing moves when it strikes; its copies are missed until they are elsewhere.
+    // No move is in progress at this point; its replicas are missing until they are rebuilt.
     until.wait(dice.between(0, 4000)).await;
     fleet.lock().await.timeline.fault(KIND, victim);
     if let Some(id) = before {
@@ -235,7 +234,7 @@ async fn come_back_empty(
     Ok(before)
 }
 
-/// Asks for the removal; whatever the answer, it is asked for again once all is mended.
+/// Requests a removal. The request is repeated after healing, whatever the response.
 async fn remove(fleet: &Mutex<Fleet>, client: &Client, name: String) -> String {
     {
         let mut fleet = fleet.lock().await;
@@ -249,10 +248,10 @@ async fn remove(fleet: &Mutex<Fleet>, client: &Client, name: String) -> String {
     name
 }
 
-/// Asks for a removal until the member has gone, or is going.
+/// Retries a removal until the member is gone or leaving.
 ///
 /// # Errors
-/// What stands against it.
+/// The reason why it cannot be removed.
 pub async fn finish_removal(client: &Client, name: &str) -> Option<String> {
     match client.remove_member(name).await {
         Ok(_) => None,

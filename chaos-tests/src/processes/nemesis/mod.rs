@@ -1,8 +1,7 @@
-//! What breaks processes, links and the set of members, three lanes beside each other.
+//! Injects process, link and membership faults, in three concurrent lanes.
 //!
-//! In: a seed, a round, a time. Out: faults, one after the other in each lane, each begun and undone
-//! again, and noted in the timeline. Kinds are drawn as cards from a shuffled deck, so that even a short
-//! run sees many of them; what a kind does to whom, and for how long, is drawn too.
+//! Each lane injects and undoes one fault at a time and records it in the timeline. Kinds are drawn from a shuffled
+//! deck, so that even a short run covers many; targets and durations are random too.
 
 mod links;
 mod members;
@@ -20,8 +19,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Between two looks at what moves, in milliseconds.
-const LOOK_MS: u64 = 50;
+/// Poll interval for moves, in milliseconds.
+const POLL_INTERVAL_MS: u64 = 50;
 
 /// Kinds in random order; each comes once before any comes again.
 struct Deck<T> {
@@ -85,11 +84,11 @@ impl Nemesis {
         }
     }
 
-    /// Breaks things for so long. What membership changes were begun is to be finished afterwards.
+    /// Injects faults for the given time. The caller must then complete the returned membership changes.
     ///
     /// # Errors
-    /// When a process cannot be started.
-    pub async fn rage(
+    /// If a process cannot be started.
+    pub async fn inject_faults(
         &mut self,
         round: u32,
         fleet: &Arc<Mutex<Fleet>>,
@@ -117,7 +116,7 @@ impl Nemesis {
         let on_members = members::change(self.members.draw(), fleet, of_members, client, until);
         let stirs = async {
             if self.moving {
-                members::stir(fleet, client, dice("moves"), until).await;
+                members::churn(fleet, client, dice("moves"), until).await;
             }
         };
         let timeline = fleet.lock().await.timeline.clone();
@@ -128,13 +127,13 @@ impl Nemesis {
     }
 }
 
-/// Looks all the time whether anything moves, for the faults that strike meanwhile.
+/// Polls whether a move is in progress, so that faults can be attributed to moves.
 async fn look(client: &Client, timeline: &Timeline, until: Until) {
     let moves = |partition: &PartitionInfo| partition.replicas.iter().any(|at| at.state != ReplicaState::Holding);
     while !until.is_over() {
         let partitions = client.partitions().await.ok();
         timeline.moves(partitions.map(|partitions| partitions.iter().any(moves)));
-        until.wait(LOOK_MS).await;
+        until.wait(POLL_INTERVAL_MS).await;
     }
 }
 

@@ -1,5 +1,5 @@
-//! Faults of processes: killed, standing still, started again and again, without room on their disks.
-//! In: a kind. Out: the fault, undone again, and whether it struck all whom it was meant for.
+//! Process faults: kills, pauses, repeated restarts and full disks. Each is undone afterwards and reports whether it
+//! hit all of its targets.
 
 use super::{Until, pick, some};
 use crate::dice::Dice;
@@ -7,7 +7,7 @@ use crate::processes::fleet::Fleet;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// What is done.
+/// The kinds of process faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Kill,
@@ -38,10 +38,10 @@ pub(super) const KINDS: &[Kind] = &[
     Kind::StopAll,
 ];
 
-/// Those of a program that has failpoints.
+/// The kinds that need failpoints.
 pub(super) const BY_FAILPOINTS: &[Kind] = &[Kind::FullDisk];
 
-/// What a peer says when its log has no room.
+/// The line that a peer logs when its log disk is full.
 const FULL: &str = "the log's disk full=true";
 
 impl Kind {
@@ -61,7 +61,7 @@ impl Kind {
         }
     }
 
-    /// How many it concerns.
+    /// The number of affected peers.
     fn victims(self, peers: usize) -> usize {
         match self {
             Kind::KillMajority | Kind::StopMajority => peers / 2 + 1,
@@ -71,7 +71,7 @@ impl Kind {
     }
 }
 
-/// Breaks something and mends it again.
+/// Injects one fault and undoes it.
 pub(super) async fn break_one(
     kind: Kind,
     fleet: &Arc<Mutex<Fleet>>,
@@ -109,7 +109,7 @@ pub(super) async fn break_one(
             }
             struck
         }
-        Kind::EndInOrder => end_in_order(fleet, &pick(&victims, dice), dice, until).await?,
+        Kind::EndInOrder => shut_down(fleet, &pick(&victims, dice), dice, until).await?,
         Kind::FullDisk => fill(fleet, &pick(&victims, dice), dice, until).await?,
         Kind::Stop | Kind::StopLong | Kind::StopMajority | Kind::StopAll => {
             let longest = if kind == Kind::Stop { 700 } else { 6000 };
@@ -155,8 +155,8 @@ async fn stop(fleet: &Mutex<Fleet>, victims: &[String], lasts: u64, dice: &mut D
     stopped == victims.len()
 }
 
-/// A peer's disk has no room for some time: from its start on, or after so many steps. Failpoints are armed
-/// at a start only, so it is started for it and started again. Whether it came to want room.
+/// Makes a peer's disk full for a while, from startup or after some steps. Failpoints can only be armed at startup, so
+/// the peer is restarted before and after. Returns whether it hit the full disk.
 async fn fill(fleet: &Mutex<Fleet>, victim: &str, dice: &mut Dice, until: Until) -> anyhow::Result<bool> {
     let passes = dice.pick(&["", "20*off->", "300*off->"]);
     let armed = format!("log-room={passes}return(full);state-room=return(full)");
@@ -169,15 +169,15 @@ async fn fill(fleet: &Mutex<Fleet>, victim: &str, dice: &mut Dice, until: Until)
         said
     };
     until.wait(dice.between(2000, 7000)).await;
-    let struck = fleet.lock().await.peer(victim).is_some_and(|peer| peer.has_said(FULL, said));
+    let struck = fleet.lock().await.peer(victim).is_some_and(|peer| peer.has_logged(FULL, said));
     kill(fleet, &victims).await;
     start(fleet, &victims, dice, until).await?;
     Ok(struck)
 }
 
-/// Tells a peer to end, gives it some time to do so, and starts it again; whether it was told.
-async fn end_in_order(fleet: &Mutex<Fleet>, victim: &str, dice: &mut Dice, until: Until) -> anyhow::Result<bool> {
-    let struck = fleet.lock().await.end_in_order(victim).await;
+/// Shuts a peer down gracefully, waits and restarts it; returns whether it was signalled.
+async fn shut_down(fleet: &Mutex<Fleet>, victim: &str, dice: &mut Dice, until: Until) -> anyhow::Result<bool> {
+    let struck = fleet.lock().await.shut_down(victim).await;
     for _ in 0..dice.between(5, 60) {
         if fleet.lock().await.peer(victim).is_none_or(|peer| !peer.runs() || peer.ended().is_some()) {
             break;

@@ -1,4 +1,4 @@
-//! What is wrong with each link, for each direction by itself.
+//! The fault state of each link, per direction.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,42 +6,42 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Who stands at an end of a link: the last byte of a loopback address.
+/// Identifies an endpoint: the last byte of its loopback address.
 pub type Place = u8;
 
-/// What happens to what goes one way over a link.
+/// The conditions in one direction of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weather {
-    /// Nothing of a connection gets through, and none is made.
+pub struct Conditions {
+    /// Connections stall, and no new ones are made.
     pub cut_streams: bool,
     /// No datagram gets through.
     pub cut_datagrams: bool,
-    /// Everything takes so long.
+    /// Fixed delay.
     pub delay: Duration,
-    /// And up to so much longer; datagrams overtake each other by it.
+    /// Maximum additional random delay, which reorders datagrams.
     pub jitter: Duration,
-    /// So many of 1000 datagrams are lost; so many pieces of a connection wait for their repetition.
+    /// Loss per 1000: datagrams are dropped, and stream chunks wait for retransmission.
     pub loss: u32,
 }
 
-impl Weather {
+impl Conditions {
     /// Nothing gets through.
-    pub const CUT: Weather = Weather { cut_streams: true, cut_datagrams: true, ..Weather::CLEAR };
+    pub const CUT: Conditions = Conditions { cut_streams: true, cut_datagrams: true, ..Conditions::CLEAR };
 
-    /// Everything gets through at once.
-    pub const CLEAR: Weather =
-        Weather { cut_streams: false, cut_datagrams: false, delay: Duration::ZERO, jitter: Duration::ZERO, loss: 0 };
+    /// No faults.
+    pub const CLEAR: Conditions =
+        Conditions { cut_streams: false, cut_datagrams: false, delay: Duration::ZERO, jitter: Duration::ZERO, loss: 0 };
 }
 
-/// What is watched of a direction.
+/// The observable state of a direction.
 #[derive(Clone, Copy, Debug, Default)]
 struct State {
-    weather: Weather,
+    conditions: Conditions,
     /// Connections end when this changes, with a reset.
     resets: u64,
 }
 
-/// All links, each with two directions. A link is clear until something is said about it.
+/// All links, each with two directions. Links are fault-free by default.
 #[derive(Debug, Default)]
 pub struct Links {
     directions: Mutex<BTreeMap<(Place, Place), watch::Sender<State>>>,
@@ -54,19 +54,19 @@ impl Links {
         look(directions.entry((from, to)).or_default())
     }
 
-    /// Something that was on its way met bad weather or a reset.
+    /// Records that traffic was affected by a fault or a reset.
     pub(super) fn meets(&self) {
         self.met.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How often that was so: as long as it stays the same, nothing has come of what was set.
+    /// How often traffic was affected. If this does not change, a fault had no effect.
     pub fn met(&self) -> u64 {
         self.met.load(Ordering::Relaxed)
     }
 
-    /// Says what happens from now on to what goes this way.
-    pub fn set(&self, from: Place, to: Place, weather: Weather) {
-        self.direction(from, to, |direction| direction.send_modify(|state| state.weather = weather));
+    /// Sets the conditions in one direction.
+    pub fn set(&self, from: Place, to: Place, conditions: Conditions) {
+        self.direction(from, to, |direction| direction.send_modify(|state| state.conditions = conditions));
     }
 
     /// Ends the connections made this way, with a reset at both ends.
@@ -74,11 +74,11 @@ impl Links {
         self.direction(from, to, |direction| direction.send_modify(|state| state.resets += 1));
     }
 
-    /// Mends everything.
-    pub fn mend(&self) {
+    /// Heals all links.
+    pub fn heal(&self) {
         let directions = self.directions.lock().unwrap_or_else(PoisonError::into_inner);
         for direction in directions.values() {
-            direction.send_modify(|state| state.weather = Weather::CLEAR);
+            direction.send_modify(|state| state.conditions = Conditions::CLEAR);
         }
     }
 
@@ -87,12 +87,12 @@ impl Links {
         self.directions.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// What happens at present to what goes this way.
-    pub fn weather(&self, from: Place, to: Place) -> Weather {
-        self.direction(from, to, |direction| direction.borrow().weather)
+    /// The current conditions in one direction.
+    pub fn conditions(&self, from: Place, to: Place) -> Conditions {
+        self.direction(from, to, |direction| direction.borrow().conditions)
     }
 
-    /// The same, with what comes after.
+    /// Subscribes to the conditions in one direction.
     pub(super) fn follow(&self, from: Place, to: Place) -> Direction {
         self.direction(from, to, |direction| {
             let state = direction.subscribe();
@@ -111,22 +111,22 @@ pub(super) struct Direction {
 }
 
 impl Direction {
-    pub(super) fn weather(&self) -> Weather {
-        self.state.borrow().weather
+    pub(super) fn conditions(&self) -> Conditions {
+        self.state.borrow().conditions
     }
 
     /// Waits until connections get through.
     pub(super) async fn open(&mut self) {
-        if self.weather().cut_streams {
+        if self.conditions().cut_streams {
             self.met.fetch_add(1, Ordering::Relaxed);
         }
-        // Without a sender the proxy has ended, and `reset` says so.
-        if self.state.wait_for(|state| !state.weather.cut_streams).await.is_err() {
+        // A dropped sender means that the proxy has stopped, which `reset` reports.
+        if self.state.wait_for(|state| !state.conditions.cut_streams).await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
-    /// Waits until connections made so far are to end.
+    /// Waits for the next reset of existing connections.
     pub(super) async fn reset(&mut self) {
         let resets = self.resets;
         // An error says that the proxy has ended.

@@ -1,22 +1,19 @@
-//! What stands between the processes: a user-space proxy for every link and direction, TCP and UDP.
+//! A user-space TCP and UDP proxy that injects faults per link and direction.
 //!
-//! Every peer advertises its *front* here, one port for both protocols. A peer has a loopback address of
-//! its own (`127.x.y.N`), listens there, and its connections and datagrams come from there (`keystead
-//! start --connect-from`; gossip sends from the socket on which it listens). So a front knows by the
-//! source address who speaks, and with that the link: [`Links`] say what is wrong with it, for each
-//! direction by itself. A datagram that comes to B's front from A leaves by A's front, so that B's answer
-//! to it takes the link from B to A.
+//! Every peer advertises its *front*, a proxy port for both protocols. Each peer has its own loopback address
+//! (`127.x.y.N`), on which it listens and from which it sends (`keystead start --connect-from`; gossip sends from its
+//! listening socket). The source address therefore identifies the link, whose faults [`Links`] holds. A datagram from A
+//! to B's front is forwarded from A's front, so that B's reply takes the link from B to A.
 //!
-//! In: faults per link. Out: what arrives at the peers, late, in part or not at all. Bytes of a
-//! connection are never lost or put out of order, which TCP would not do either: a loss is a stall there,
-//! a cut holds them back until it is mended, and only a reset takes them away.
+//! As with TCP, stream bytes are never lost or reordered: loss causes a stall, a cut holds bytes back until it is
+//! healed, and only a reset discards them.
 
 mod links;
 mod streams;
 #[cfg(test)]
 mod tests;
 
-pub use links::{Links, Place, Weather};
+pub use links::{Conditions, Links, Place};
 
 use crate::dice::Dice;
 use keystead::clock::{self, JoinHandle};
@@ -28,7 +25,7 @@ use tokio::net::{TcpListener, UdpSocket};
 
 /// The largest datagram.
 const DATAGRAM: usize = 64 << 10;
-/// Datagrams on their way at once; further ones are lost, as in any router.
+/// Maximum datagrams in flight; further ones are dropped, as in a router.
 const DATAGRAMS: usize = 4096;
 /// Attempts to find a port that is free for both protocols.
 const PORT_ATTEMPTS: usize = 64;
@@ -60,7 +57,7 @@ impl Shared {
         self.front(place, |front| front.peer).flatten()
     }
 
-    /// Who has this address.
+    /// The endpoint with this address.
     fn place(&self, address: IpAddr) -> Option<Place> {
         match address {
             IpAddr::V4(address) if address.octets()[..3] == self.net => Some(address.octets()[3]),
@@ -69,10 +66,10 @@ impl Shared {
     }
 
     /// The delay of one piece, and whether it gets lost.
-    fn draw(&self, weather: Weather) -> (Duration, bool) {
+    fn draw(&self, conditions: Conditions) -> (Duration, bool) {
         let mut dice = self.dice.lock().unwrap_or_else(PoisonError::into_inner);
-        let jitter = dice.below(weather.jitter.as_micros() as u64 + 1);
-        let (delay, lost) = (weather.delay + Duration::from_micros(jitter), dice.per_mille(weather.loss));
+        let jitter = dice.below(conditions.jitter.as_micros() as u64 + 1);
+        let (delay, lost) = (conditions.delay + Duration::from_micros(jitter), dice.per_mille(conditions.loss));
         if !delay.is_zero() || lost {
             self.links.meets();
         }
@@ -98,7 +95,7 @@ impl Proxy {
     /// A proxy without fronts. The seed decides which pieces are lost, and two bytes of the addresses.
     pub fn new(seed: u64) -> Proxy {
         let mut dice = Dice::new(seed ^ u64::from(std::process::id()), "addresses");
-        // Not 127.0: other programs' addresses. Runs beside each other seldom meet, and their ports never do.
+        // Avoid 127.0, which other programs use. Concurrent runs rarely share addresses and never share ports.
         let net = [127, dice.between(1, 254) as u8, dice.between(1, 254) as u8];
         let shared = Shared {
             net,
@@ -110,7 +107,7 @@ impl Proxy {
         Proxy { shared: Arc::new(shared) }
     }
 
-    /// The address of whoever has this place.
+    /// The loopback address of an endpoint.
     pub fn address(&self, place: Place) -> Ipv4Addr {
         let [a, b, c] = self.shared.net;
         Ipv4Addr::new(a, b, c, place)
@@ -121,10 +118,10 @@ impl Proxy {
         &self.shared.links
     }
 
-    /// Opens a peer's front; what others are told as its address.
+    /// Opens a peer's front and returns the address to advertise.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn open(&self, place: Place) -> std::io::Result<SocketAddr> {
         let (listener, datagrams) = bind(Ipv4Addr::LOCALHOST).await?;
         let (address, datagrams) = (listener.local_addr()?, Arc::new(datagrams));
@@ -138,16 +135,16 @@ impl Proxy {
         Ok(address)
     }
 
-    /// A port on the peer's own address that is free for both protocols, and that nobody will have taken
-    /// a moment later, as a rule.
+    /// A port on the peer's own address that is free for both protocols and will most likely stay free until the peer
+    /// binds it.
     ///
     /// # Errors
-    /// What the system says.
+    /// On I/O errors.
     pub async fn free_port(&self, place: Place) -> std::io::Result<SocketAddr> {
         bind(self.address(place)).await?.0.local_addr()
     }
 
-    /// What comes to the front goes there from now on.
+    /// Forwards the front's traffic to this address from now on.
     pub fn direct(&self, place: Place, peer: SocketAddr) {
         self.shared.front(place, |front| front.peer = Some(peer));
     }
@@ -183,12 +180,12 @@ async fn accept(shared: Arc<Shared>, to: Place, listener: TcpListener) {
 async fn relay(shared: Arc<Shared>, to: Place, socket: Arc<UdpSocket>) {
     let mut buffer = vec![0; DATAGRAM];
     loop {
-        // An error tells of an earlier datagram that nobody took.
+        // An error here refers to an earlier, undeliverable datagram.
         let Ok((length, caller)) = socket.recv_from(&mut buffer).await else { continue };
         let Some(from) = shared.place(caller.ip()) else { continue };
-        let weather = shared.links.weather(from, to);
-        let (delay, lost) = shared.draw(weather);
-        if weather.cut_datagrams {
+        let conditions = shared.links.conditions(from, to);
+        let (delay, lost) = shared.draw(conditions);
+        if conditions.cut_datagrams {
             shared.links.meets();
             continue;
         }

@@ -1,4 +1,4 @@
-//! Connections through the proxy: each direction late, held back or ended, never out of order.
+//! Proxied TCP connections: each direction can be delayed, stalled or reset, but never reordered.
 
 use super::links::Direction;
 use super::{Place, Shared};
@@ -10,14 +10,14 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 
-/// The largest piece that goes at once.
+/// Maximum chunk size.
 const PIECE: usize = 16 << 10;
-/// Pieces on their way in one direction; then the sender's window is full.
+/// Chunks in flight per direction before the sender's window is full.
 const PIECES: usize = 64;
-/// How long a lost piece waits for its repetition.
+/// Retransmission delay of a lost chunk.
 const REPEATED_AFTER: Duration = Duration::from_millis(220);
 
-/// One end of a connection. Dropped before its time, it tells its owner by a reset.
+/// One end of a connection. Dropping it early sends a reset.
 struct End {
     stream: TcpStream,
     in_order: bool,
@@ -25,7 +25,7 @@ struct End {
 
 impl End {
     fn new(stream: TcpStream) -> End {
-        // Where an option cannot be had, the connection works all the same.
+        // The connection also works without this option.
         let _ = stream.set_nodelay(true);
         End { stream, in_order: false }
     }
@@ -39,7 +39,7 @@ impl Drop for End {
     }
 }
 
-/// What goes in one direction.
+/// A unit of data in one direction.
 enum Piece {
     Bytes(Vec<u8>),
     /// The sender will send no more.
@@ -48,16 +48,16 @@ enum Piece {
     Reset,
 }
 
-/// Carries a connection that was made to a front, for as long as it lives.
+/// Proxies a connection to a front until it ends.
 pub(super) async fn carry(shared: std::sync::Arc<Shared>, (from, to): (Place, Place), near: TcpStream) {
     let near = End::new(near);
     let (mut there, mut back) = (shared.links.follow(from, to), shared.links.follow(to, from));
     let (mut ends_there, mut ends_back) = (there.clone(), back.clone());
     let carried = async {
-        // The first packets need both ways.
+        // The handshake needs both directions.
         there.open().await;
         back.open().await;
-        clock::sleep(there.weather().delay + back.weather().delay).await;
+        clock::sleep(there.conditions().delay + back.conditions().delay).await;
         if let Ok(far) = reach(&shared, from, to).await {
             both(&shared, near, End::new(far), there, back).await;
         }
@@ -96,12 +96,12 @@ async fn direction(
     shared: &Shared,
     reads: ReadHalf<'_>,
     writes: WriteHalf<'_>,
-    weather: Direction,
+    conditions: Direction,
     back: Direction,
 ) -> io::Result<()> {
     let (sender, receiver) = mpsc::channel(PIECES);
-    let taken = take(shared, reads, sender, weather.clone());
-    let given = give(receiver, writes, weather, back);
+    let taken = take(shared, reads, sender, conditions.clone());
+    let given = give(receiver, writes, conditions, back);
     tokio::pin!(given);
     tokio::select! {
         given = &mut given => given,
@@ -109,8 +109,8 @@ async fn direction(
     }
 }
 
-/// Takes what the sender sends, and says when it is to arrive.
-async fn take(shared: &Shared, mut reads: ReadHalf<'_>, sender: mpsc::Sender<(Instant, Piece)>, weather: Direction) {
+/// Reads from the sender and schedules each chunk's delivery.
+async fn take(shared: &Shared, mut reads: ReadHalf<'_>, sender: mpsc::Sender<(Instant, Piece)>, conditions: Direction) {
     let mut buffer = vec![0; PIECE];
     let mut last = Instant::now();
     loop {
@@ -119,7 +119,7 @@ async fn take(shared: &Shared, mut reads: ReadHalf<'_>, sender: mpsc::Sender<(In
             Ok(length) => Piece::Bytes(buffer[..length].to_vec()),
             Err(_) => Piece::Reset,
         };
-        let (delay, lost) = shared.draw(weather.weather());
+        let (delay, lost) = shared.draw(conditions.conditions());
         let late = if lost { REPEATED_AFTER } else { Duration::ZERO };
         last = last.max(Instant::now() + delay + late);
         let is_last = !matches!(piece, Piece::Bytes(_));
@@ -129,23 +129,23 @@ async fn take(shared: &Shared, mut reads: ReadHalf<'_>, sender: mpsc::Sender<(In
     }
 }
 
-/// Gives the receiver what is due, unless the direction is cut.
+/// Delivers due chunks, unless the direction is cut.
 async fn give(
     mut receiver: mpsc::Receiver<(Instant, Piece)>,
     mut writes: WriteHalf<'_>,
-    mut weather: Direction,
+    mut conditions: Direction,
     mut back: Direction,
 ) -> io::Result<()> {
     while let Some((due, piece)) = receiver.recv().await {
         clock::sleep_until(due).await;
-        weather.open().await;
+        conditions.open().await;
         let given = match piece {
             Piece::Bytes(bytes) => writes.write_all(&bytes).await,
             Piece::End => return writes.shutdown().await,
             Piece::Reset => return Err(io::ErrorKind::ConnectionReset.into()),
         };
         if given.is_err() {
-            // The receiver is gone, which the sender hears when something may come back to it.
+            // The receiver is gone; the sender learns that once the reverse direction is open.
             back.open().await;
             return given;
         }

@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Long enough for what is to come.
+/// Timeout for expected traffic.
 const SOON: Duration = Duration::from_secs(20);
-/// Long enough to believe that nothing comes.
+/// How long to wait before concluding that nothing arrives.
 const A_WHILE: Duration = Duration::from_millis(150);
 
 const A: Place = 1;
@@ -43,7 +43,7 @@ impl Two {
         from.connect(&self.fronts[1].to_string()).await.expect("the front accepts")
     }
 
-    /// What B or A hears next, and from which front.
+    /// The next datagram that A or B receives, and the front that it came from.
     async fn hears(&self, who: usize, at_most: Duration) -> Option<(u8, SocketAddr)> {
         let mut buffer = [0; 8];
         let heard = clock::timeout(at_most, self.datagrams[who].recv_from(&mut buffer)).await.ok()?;
@@ -77,7 +77,7 @@ async fn an_answer_to_a_datagram_takes_the_way_back() {
 async fn a_one_way_cut_cuts_one_way() {
     let two = Two::new().await;
     let (mut near, mut far) = two.connected().await;
-    two.proxy.links().set(A, B, Weather::CUT);
+    two.proxy.links().set(A, B, Conditions::CUT);
     two.says(0, 1).await;
     near.write_u8(1).await.expect("writes");
     far.write_u8(2).await.expect("writes");
@@ -87,7 +87,7 @@ async fn a_one_way_cut_cuts_one_way() {
     assert!(reads(&mut far, A_WHILE).await.is_none());
     assert_eq!(two.hears(1, A_WHILE).await, None);
 
-    two.proxy.links().mend();
+    two.proxy.links().heal();
     assert_eq!(gets(&mut far).await, 1, "held back, not lost");
     two.says(0, 3).await;
     assert_eq!(two.hears(1, SOON).await.map(|heard| heard.0), Some(3), "the datagram before is lost");
@@ -97,12 +97,12 @@ async fn a_one_way_cut_cuts_one_way() {
 async fn streams_and_datagrams_are_cut_apart() {
     let two = Two::new().await;
     let (mut near, mut far) = two.connected().await;
-    two.proxy.links().set(A, B, Weather { cut_datagrams: true, ..Weather::CLEAR });
+    two.proxy.links().set(A, B, Conditions { cut_datagrams: true, ..Conditions::CLEAR });
     two.says(0, 1).await;
     near.write_u8(1).await.expect("writes");
     assert_eq!(gets(&mut far).await, 1);
     assert_eq!(two.hears(1, A_WHILE).await, None);
-    two.proxy.links().set(A, B, Weather { cut_streams: true, ..Weather::CLEAR });
+    two.proxy.links().set(A, B, Conditions { cut_streams: true, ..Conditions::CLEAR });
     two.says(0, 2).await;
     near.write_u8(2).await.expect("writes");
     assert_eq!(two.hears(1, SOON).await.map(|heard| heard.0), Some(2));
@@ -113,11 +113,11 @@ async fn streams_and_datagrams_are_cut_apart() {
 async fn no_connection_is_made_over_a_cut_link() {
     let two = Two::new().await;
     // Already the answer to the first packet is lost.
-    two.proxy.links().set(B, A, Weather::CUT);
+    two.proxy.links().set(B, A, Conditions::CUT);
     let mut near = two.connect().await;
     near.write_u8(5).await.expect("writes");
     assert!(clock::timeout(A_WHILE, two.listener.accept()).await.is_err(), "nobody hears of it");
-    two.proxy.links().mend();
+    two.proxy.links().heal();
     let (mut far, caller) = clock::timeout(SOON, two.listener.accept()).await.expect("in time").expect("accepts");
     assert_eq!((gets(&mut far).await, caller.ip()), (5, two.proxy.address(A).into()));
 }
@@ -127,7 +127,7 @@ async fn a_delay_delays_and_keeps_the_order_of_a_stream() {
     let two = Two::new().await;
     let (mut near, mut far) = two.connected().await;
     let delay = Duration::from_millis(120);
-    two.proxy.links().set(A, B, Weather { delay, jitter: delay, ..Weather::CLEAR });
+    two.proxy.links().set(A, B, Conditions { delay, jitter: delay, ..Conditions::CLEAR });
     let begun = clock::Instant::now();
     two.says(0, 9).await;
     for what in 0..20 {
@@ -150,7 +150,7 @@ async fn a_delay_delays_and_keeps_the_order_of_a_stream() {
 async fn a_loss_is_one_of_datagrams_and_a_stall_of_streams() {
     let two = Two::new().await;
     let (mut near, mut far) = two.connected().await;
-    two.proxy.links().set(A, B, Weather { loss: 1000, ..Weather::CLEAR });
+    two.proxy.links().set(A, B, Conditions { loss: 1000, ..Conditions::CLEAR });
     let begun = clock::Instant::now();
     two.says(0, 1).await;
     near.write_u8(1).await.expect("writes");
@@ -181,7 +181,7 @@ async fn the_end_of_a_connection_arrives_behind_what_was_sent() {
     let two = Two::new().await;
     let (mut near, mut far) = two.connected().await;
     let delay = Duration::from_millis(30);
-    two.proxy.links().set(A, B, Weather { delay, ..Weather::CLEAR });
+    two.proxy.links().set(A, B, Conditions { delay, ..Conditions::CLEAR });
     let sent = vec![3; 300_000];
     let write = async {
         near.write_all(&sent).await.expect("writes");

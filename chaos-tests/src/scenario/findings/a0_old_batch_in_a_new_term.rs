@@ -1,11 +1,12 @@
 //! A, confirmed: the fence is necessary (`a-no-fence`).
 //!
-//! Schedule: leader 1 computes a batch that reaches nobody, is deposed, and leads again in a later
-//! term; only then does that batch, taken from 1's log byte by byte, come to the Raft core, when a
-//! batch of its very number is the next. Must hold: under its own term the core refuses it; under the
-//! new one it commits, and changes nothing on any replica, also when they replay it.
+//! Schedule: leader 1 computes a batch that reaches no follower, is deposed, and leads again in a later term. The same
+//! bytes then reach the Raft core just when that batch number is next.
+//!
+//! Must hold: the core rejects the batch under its old term. Under the new term it commits but changes nothing on any
+//! replica, including on replay.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{increment, put, stamp};
 use super::trio::{ALL, Death, Trio, direct};
 use crate::checks::Violation;
@@ -14,7 +15,7 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     direct(seed, script)
 }
 
-async fn script(mut trio: Trio) -> Said {
+async fn script(mut trio: Trio) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     trio.hand_over(2).await?;
     trio.hand_over(1).await?;
@@ -24,7 +25,7 @@ async fn script(mut trio: Trio) -> Said {
     let (_, number) = trio.at(1)?.last_batch().await?;
     let leader = trio.leader_of(&[2, 3]).await?;
     trio.ask(leader, put("k", 7, stamp(3)))?.done().await?;
-    trio.mend();
+    trio.heal();
     trio.until("1 knows that it is deposed", |trio| trio.at(1).is_ok_and(|at| !at.leads())).await?;
     trio.hand_over(1).await?;
     let (now, (_, next)) = (trio.at(1)?.term(), trio.at(1)?.last_batch().await?);

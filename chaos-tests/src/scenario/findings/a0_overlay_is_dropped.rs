@@ -4,7 +4,7 @@
 //! writes 7; 1 comes back, its entry is overwritten, and it leads again in a third term. Must hold:
 //! it reads and counts on from 7, and the put of 5 is not reported as done.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{get, increment, is_unknown, put, stamp};
 use super::trio::{Trio, direct};
 use crate::checks::Violation;
@@ -13,13 +13,13 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     direct(seed, script)
 }
 
-async fn script(mut trio: Trio) -> Said {
+async fn script(mut trio: Trio) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     let (lost, index) = super::put_alone(&trio, 1, put("k", 5, stamp(2))).await?;
     let first_term = trio.at(1)?.term();
     let leader = trio.leader_of(&[2, 3]).await?;
     trio.ask(leader, put("k", 7, stamp(3)))?.done().await?;
-    trio.mend();
+    trio.heal();
     let error = lost.refused("its entry was overwritten").await?;
     if !is_unknown(&error) {
         return Err(format!("of a write that was in the log, 1 says {error}"));

@@ -1,11 +1,11 @@
-//! A, confirmed: a run begins only when its own term's first entry is applied (`a-bug-start-early`).
+//! A, confirmed: a run begins only when the first entry of its term is applied (`a-bug-start-early`).
 //!
-//! Schedule: an increment is acknowledged by leader 1 and stored by 2, which does not hear that it
-//! has committed; 1 loses power; 2 is elected, and 3 gets no entry of the new term. 2 leads and has
-//! not applied the increment when it is asked for another. Must hold: it computes nothing before its
-//! marker is applied, so that the second increment counts on from the first.
+//! Schedule: leader 1 acknowledges an increment that 2 has stored without learning of the commit. 1 loses power, 2 is
+//! elected, and 3 receives no entry of the new term. 2 gets another increment before it has applied the first.
+//!
+//! Must hold: 2 executes nothing before its marker is applied, so the second increment builds on the first.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{increment, stamp};
 use super::trio::{Death, Trio, direct};
 use super::wire::{Fate, Half, LOG};
@@ -18,7 +18,7 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     direct(seed, script)
 }
 
-async fn script(mut trio: Trio) -> Said {
+async fn script(mut trio: Trio) -> ScriptResult {
     let first = trio.ask(1, increment("k", stamp(1)))?.number().await?;
     trio.until("2 has applied the first", |trio| trio.at(2).is_ok_and(|at| at.applied_number("k") == first)).await?;
     trio.wire.cut(1, 3);

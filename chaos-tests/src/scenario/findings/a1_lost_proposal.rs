@@ -5,7 +5,7 @@
 //! second comes to the Raft core. Must hold: it commits and changes nothing on any replica, and n + 1
 //! is still the next that takes effect, also when all replicas replay their logs after a power loss.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{increment, stamp};
 use super::replica::batch;
 use super::trio::{ALL, Death, Trio, direct};
@@ -15,7 +15,7 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     direct(seed, script)
 }
 
-async fn script(mut trio: Trio) -> Said {
+async fn script(mut trio: Trio) -> ScriptResult {
     let before = trio.dice.between(1, 4);
     for number in 1..=before {
         trio.ask(1, increment("k", stamp(number)))?.done().await?;

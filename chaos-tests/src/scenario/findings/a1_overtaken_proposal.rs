@@ -1,11 +1,12 @@
 //! a proposal is overtaken between the executor and the Raft core (`a-term-reorder`).
 //!
-//! Schedule: another batch with the number of the executor's next one comes to the log before it, as
-//! if it had overtaken it; the executor computes its own on a state without that one. Both commit.
-//! Must hold: the executor's batch changes nothing, its run ends, and the increment is computed anew
-//! on the state that the other has left.
+//! Schedule: another batch with the executor's next number reaches the log first, and the executor computes its own
+//! batch without it. Both commit.
+//!
+//! Must hold: the executor's batch changes nothing, its run ends, and the increment is recomputed on the state that the
+//! other batch left.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{increment, stamp};
 use super::trio::{Trio, direct};
 use crate::checks::Violation;
@@ -14,7 +15,7 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     direct(seed, script)
 }
 
-async fn script(mut trio: Trio) -> Said {
+async fn script(mut trio: Trio) -> ScriptResult {
     trio.ask(1, increment("k", stamp(1)))?.done().await?;
     let fenced = trio.at(1)?.fenced();
     let (second, index) = super::overtaken(&trio, "k", 100, increment("k", stamp(2))).await?;

@@ -1,10 +1,11 @@
 //! a fenced entry commits too (`a-bug-answer-on-commit`).
 //!
-//! Schedule: the batch of a put is made void by another that took its number; both commit and are
-//! applied; before the executor can write the put again its leader is cut off for good. Must hold:
-//! the put is not reported as done, for it is not there.
+//! Schedule: a put's batch is fenced by another that took its number, and both are committed and applied. The leader is
+//! cut off permanently before the executor can retry the put.
+//!
+//! Must hold: the put is not acknowledged, because it took no effect.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{get, put, stamp};
 use super::trio::{Death, Trio, direct};
 use super::wire::{Fate, Half};
@@ -17,11 +18,11 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     direct(seed, script)
 }
 
-async fn script(mut trio: Trio) -> Said {
+async fn script(mut trio: Trio) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     let fenced = trio.at(1)?.fenced();
     let (mut second, index) = super::overtaken(&trio, "other", 100, put("k", 2, stamp(2))).await?;
-    // The two entries go out, each in an append of its own; nothing that is proposed later does.
+    // Let the two entries through, one per append, but no later proposal.
     for follower in [2, 3] {
         trio.wire.set(1, follower, &[kind::HEARTBEAT], Half::Question, Fate::Held);
         trio.wire.set(1, follower, &[kind::APPEND], Half::Question, Fate::Few(2));

@@ -5,7 +5,7 @@
 //! put is answered with an unknown outcome, never as done; sent again under its number it takes
 //! effect once.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{increment, is_unknown, put, stamp};
 use super::trio::{Trio, direct};
 use super::wire::Half;
@@ -20,7 +20,7 @@ pub(super) fn by_a_snapshot(seed: u64) -> Vec<Violation> {
     direct(seed, |trio| script(trio, true))
 }
 
-async fn script(mut trio: Trio, snapshot: bool) -> Said {
+async fn script(mut trio: Trio, snapshot: bool) -> ScriptResult {
     trio.ask(1, increment("k", stamp(1)))?.done().await?;
     let (lost, index) = super::put_alone(&trio, 1, increment("k", stamp(2))).await?;
     let leader = trio.leader_of(&[2, 3]).await?;
@@ -35,7 +35,7 @@ async fn script(mut trio: Trio, snapshot: bool) -> Said {
         trio.checkpoint(leader).await?;
         trio.checkpoint(follower).await?;
     }
-    trio.mend();
+    trio.heal();
     trio.until("1 has what took its entry's place", |trio| trio.at(1).is_ok_and(|at| at.applied() >= index)).await?;
     let sent = trio.wire.passed(leader, 1, kind::SNAPSHOT_END, Half::Question);
     if snapshot && sent == 0 {

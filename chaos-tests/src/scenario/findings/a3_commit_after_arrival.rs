@@ -1,11 +1,12 @@
-//! A-3, word for word (`a-read-any-commit`, 15 steps).
+//! A-3, exactly as in the model (`a-read-any-commit`, 15 steps).
 //!
-//! Schedule: leader 1 of term 1 sends entry e to 2; 2 stores it, its acknowledgement is under way. 2
-//! is elected by 3, commits a second write and answers its client. A read comes to 1, then the old
-//! acknowledgement of e: 1 commits e, in its own term, after the read arrived. Must hold: the commit
-//! answers the writer of e, and does not confirm the read.
+//! Schedule: leader 1 of term 1 sends entry e to 2, which stores it; the acknowledgement is delayed. 2 is elected by 3,
+//! commits a second write and acknowledges it. A read reaches 1, followed by the old acknowledgement, so 1 commits e in
+//! its own term after the read arrived.
+//!
+//! Must hold: the commit acknowledges e but does not confirm the read.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{get, put, stamp};
 use super::trio::{Trio, direct};
 use super::wire::{Fate, Half};
@@ -18,7 +19,7 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     direct(seed, script)
 }
 
-async fn script(mut trio: Trio) -> Said {
+async fn script(mut trio: Trio) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     trio.all_have_it(1).await?;
     trio.wire.cut(1, 3);
@@ -26,7 +27,7 @@ async fn script(mut trio: Trio) -> Said {
     let mut e = trio.ask(1, put("k", 2, stamp(2)))?;
     trio.until("2 has stored e", |trio| trio.wire.waiting(1, 2, kind::APPEND, Half::Answer) == 1).await?;
     let index = trio.at(1)?.last();
-    // The acknowledgement stays on its way: no message moves between these two lines.
+    // The acknowledgement stays in flight: no message is delivered between these two lines.
     trio.wire.cut(1, 2);
     trio.wire.set(1, 2, &[kind::APPEND], Half::Answer, Fate::Held);
     trio.leads(2).await?;
@@ -43,7 +44,7 @@ async fn script(mut trio: Trio) -> Said {
     e.done().await?;
     sleep(Duration::from_millis(trio.dice.between(5, 300))).await;
     read.must_wait("a commit after its arrival confirms nothing")?;
-    trio.mend();
+    trio.heal();
     super::fresh(read, 3).await?;
     super::ends_with(&mut trio, "k", Some(3)).await
 }

@@ -1,11 +1,12 @@
-//! a deposed leader answers no read, nor what is a read in disguise (`a-bug-read-unconfirmed`).
+//! a deposed leader serves no read, explicit or implicit (`a-bug-read-unconfirmed`).
 //!
-//! Schedules: leader 1 is cut off, or stands still with its clock; another is elected and a write is
-//! acknowledged; a read comes to 1, which still takes itself for the leader. And the same with a
-//! conditional write without a session whose condition fails: it writes nothing, so it is a read.
-//! Must hold: 1 answers none of them with the old value, neither then nor when it comes back.
+//! Schedules: leader 1 is cut off, or paused with its clock. A new leader acknowledges a write, and a read then reaches
+//! 1, which still believes that it leads. A variant uses a failing conditional write without a session, which writes
+//! nothing and is therefore a read.
+//!
+//! Must hold: 1 never responds with the old value, either then or when it returns.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{get, put, put_if_absent, stamp};
 use super::trio::{Trio, direct};
 use crate::checks::Violation;
@@ -25,7 +26,7 @@ pub(super) fn refused_condition(seed: u64) -> Vec<Violation> {
     direct(seed, |trio| script(trio, put_if_absent("k", 9), false))
 }
 
-async fn script(mut trio: Trio, read: Request, pause: bool) -> Said {
+async fn script(mut trio: Trio, read: Request, pause: bool) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     if pause {
         trio.at(1)?.gate.shut(true);
@@ -44,7 +45,7 @@ async fn script(mut trio: Trio, read: Request, pause: bool) -> Said {
     } else {
         sleep(Duration::from_millis(trio.dice.between(50, 800))).await;
         stale.must_wait("its leader is cut off")?;
-        trio.mend();
+        trio.heal();
     }
     super::fresh(stale, 7).await?;
     super::ends_with(&mut trio, "k", Some(7)).await

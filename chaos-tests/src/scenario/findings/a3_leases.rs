@@ -1,10 +1,13 @@
-//! A-3, rule: what a lease takes to hold. A leader that a majority has just answered reads without a question.
+//! the conditions for a safe read lease, under which a leader that a quorum has just acknowledged reads without
+//! confirmation.
 //!
-//! Schedules: leader 1 has lost 3, and has just been answered by 2. In one, 2 starts again, and knows nothing of that
-//! answer any more; in the other, 1 hands over to 2 and hears no more. 2 and 3 would elect one of them at once. Must
-//! hold: whatever they write from then on, 1 answers no read with less, though it still takes itself for the leader.
+//! Schedules: leader 1 has lost contact with 3 and has just been acknowledged by 2. Then either 2 restarts and forgets
+//! that acknowledgement, or 1 transfers leadership to 2 and receives nothing more. 2 and 3 could elect a leader
+//! immediately.
+//!
+//! Must hold: 1 serves no read that misses their later writes, although it still believes that it leads.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{get, put, stamp};
 use super::trio::{Death, Trio, direct};
 use super::wire::Half;
@@ -22,11 +25,11 @@ pub(super) fn handed_over(seed: u64) -> Vec<Violation> {
     direct(seed, |trio| script(trio, true))
 }
 
-async fn script(mut trio: Trio, hand_over: bool) -> Said {
+async fn script(mut trio: Trio, hand_over: bool) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     trio.all_have_it(1).await?;
     trio.wire.cut(1, 3);
-    // 3 holds for 1 no longer; 2 does.
+    // 3's lease for 1 has expired; 2's has not.
     let lease = trio.at(3)?.group.lease();
     sleep(lease * 2).await;
     trio.ask(1, put("k", 2, stamp(2)))?.done().await?;
@@ -58,7 +61,7 @@ async fn script(mut trio: Trio, hand_over: bool) -> Said {
     }
     let read = trio.ask(1, get("k"))?;
     sleep(Duration::from_millis(trio.dice.between(2, 300))).await;
-    trio.mend();
+    trio.heal();
     super::fresh(read, 7).await?;
     super::ends_with(&mut trio, "k", Some(7)).await
 }

@@ -4,7 +4,7 @@
 //! through; a read comes, sees the put in the overlay, and its round succeeds, or needs none, since a lease holds.
 //! Then 1 loses power and another leads without the put. Must hold: the read was not answered.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{get, put, stamp};
 use super::trio::{Death, Trio, direct, direct_asking};
 use super::wire::{Fate, Half};
@@ -19,7 +19,7 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     found
 }
 
-async fn script(mut trio: Trio, asks: bool) -> Said {
+async fn script(mut trio: Trio, asks: bool) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     [2, 3].into_iter().for_each(|other| trio.wire.set(1, other, &[kind::APPEND], Half::Question, Fate::Held));
     let last = trio.at(1)?.last();

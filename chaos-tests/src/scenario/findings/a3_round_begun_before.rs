@@ -1,11 +1,11 @@
-//! a read is confirmed only by what was asked after it arrived (`a-read-any-commit`, for rounds
-//! of questions).
+//! only a confirmation round that starts after a read arrives may confirm it (`a-read-any-commit`, for rounds).
 //!
-//! Schedule: leader 1 asks the others for one read's sake; they confirm, and their answers are held
-//! back; another is elected and writes; a second read comes to 1; then the old answers arrive. Must
-//! hold: they confirm the first read, and not the second.
+//! Schedule: leader 1 starts a round for one read, and the confirmations are delayed. A new leader is elected and
+//! writes. A second read reaches 1, and then the old confirmations arrive.
+//!
+//! Must hold: they confirm the first read but not the second.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{get, put, stamp};
 use super::trio::{Trio, direct_asking};
 use super::wire::{ALL as ALL_KINDS, Fate, Half, LOG};
@@ -18,7 +18,7 @@ pub(super) fn scenario(seed: u64) -> Vec<Violation> {
     direct_asking(seed, script)
 }
 
-async fn script(mut trio: Trio) -> Said {
+async fn script(mut trio: Trio) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     trio.all_have_it(1).await?;
     for other in [2, 3] {
@@ -37,7 +37,7 @@ async fn script(mut trio: Trio) -> Said {
             trio.wire.set(other, 1, &ALL_KINDS, half, Fate::Lost);
         }
     }
-    // Two candidates could keep each other from it until the round has given up.
+    // Two candidates could split the vote until the round times out.
     trio.wire.set(3, 2, &[kind::PRE_VOTE, kind::VOTE], Half::Question, Fate::Lost);
     trio.leads(2).await?;
     trio.ask(2, put("k", 7, stamp(2)))?.done().await?;
@@ -54,7 +54,7 @@ async fn script(mut trio: Trio) -> Said {
     }
     sleep(Duration::from_millis(trio.dice.between(5, 300))).await;
     second.must_wait("nothing that was asked after it came confirms it")?;
-    trio.mend();
+    trio.heal();
     super::fresh(second, 7).await?;
     super::ends_with(&mut trio, "k", Some(7)).await
 }

@@ -1,13 +1,14 @@
-//! A: what may be answered when (`a-bug-answer-before-commit`, `a-bug-no-request-ids`), and the text
-//! behind A-3: a retry that finds its answer in the overlay waits for that entry's verdict; answers
-//! are forgotten only together with a low-water mark.
+//! A: when a response may be sent (`a-bug-answer-before-commit`, `a-bug-no-request-ids`). A retry that finds its
+//! deduplication record in the overlay waits for that entry's verdict, and records are only discarded together with a
+//! low-water mark.
 //!
-//! Schedules: acknowledgements of an entry are held back while its caller, or a retry of it, waits;
-//! the leader dies with an entry that the others have stored, and the retry goes to its successor; a
-//! copy of a write comes when its answer was forgotten, to its leader and to the next. Must hold:
-//! nobody is answered before the commit, and each request runs once or is refused for good.
+//! Schedules: an entry's acknowledgements are delayed while its caller or a retry waits; the leader dies with an entry
+//! that the followers have stored, and the retry goes to its successor; a duplicate write arrives after its record was
+//! discarded, at the same leader and at the next.
+//!
+//! Must hold: no response precedes the commit, and each request runs once or is permanently rejected.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{get, increment, put, stamp};
 use super::trio::{Death, Trio, direct};
 use super::wire::{Fate, Half};
@@ -32,15 +33,15 @@ pub(super) fn retry_in_the_overlay(seed: u64) -> Vec<Violation> {
 }
 
 pub(super) fn late_copy(seed: u64) -> Vec<Violation> {
-    direct(seed, refused_for_good)
+    direct(seed, refused_permanently)
 }
 
-async fn lost_with_its_leader(mut trio: Trio) -> Said {
+async fn lost_with_its_leader(mut trio: Trio) -> ScriptResult {
     trio.ask(1, put("k", 1, stamp(1)))?.done().await?;
     let (mut lost, index) = super::put_alone(&trio, 1, put("k", 5, stamp(2))).await?;
     let mut accepted = put("k", 6, stamp(3));
     accepted.ack = AckLevel::Accepted;
-    // That level asks for no more than this.
+    // This acknowledgement level does not wait for the commit.
     trio.ask(1, accepted)?.done().await?;
     sleep(Duration::from_millis(trio.dice.between(10, 300))).await;
     if trio.at(1)?.applied() >= index {
@@ -56,7 +57,7 @@ async fn lost_with_its_leader(mut trio: Trio) -> Said {
     lost.must_wait("its leader is gone")
 }
 
-async fn runs_once(mut trio: Trio) -> Said {
+async fn runs_once(mut trio: Trio) -> ScriptResult {
     trio.ask(1, increment("k", stamp(1)))?.done().await?;
     hold_acknowledgements(&trio);
     let mut first = trio.ask(1, increment("k", stamp(2)))?;
@@ -74,7 +75,7 @@ async fn runs_once(mut trio: Trio) -> Said {
     }
     let again = trio.ask(leader, increment("k", stamp(2)))?.number().await?;
     // And once more, after the next failover.
-    trio.mend();
+    trio.heal();
     trio.start(1).await?;
     trio.crash(leader, death);
     let next = trio.leader_of(&[1, 5 - leader]).await?;
@@ -86,14 +87,14 @@ async fn runs_once(mut trio: Trio) -> Said {
     super::ends_with(&mut trio, "k", Some(2)).await
 }
 
-async fn waits_for_the_first(mut trio: Trio) -> Said {
+async fn waits_for_the_first(mut trio: Trio) -> ScriptResult {
     trio.ask(1, increment("k", stamp(1)))?.done().await?;
     hold_acknowledgements(&trio);
     let last = trio.at(1)?.last();
     let mut first = trio.ask(1, increment("k", stamp(2)))?;
     trio.until("it is in the log", |trio| trio.at(1).is_ok_and(|at| at.last() > last)).await?;
     let mut retry = trio.ask(1, increment("k", stamp(2)))?;
-    // Another write tells that the executor has come past the retry.
+    // A later write shows that the executor has processed the retry.
     let _later = trio.ask(1, put("other", 1, stamp(3)))?;
     sleep(Duration::from_millis(trio.dice.between(20, 90))).await;
     if trio.at(1)?.applied() > last {
@@ -101,7 +102,7 @@ async fn waits_for_the_first(mut trio: Trio) -> Said {
     }
     first.must_wait("no acknowledgement has come")?;
     retry.must_wait("the first has not committed")?;
-    trio.mend();
+    trio.heal();
     let both = (first.number().await?, retry.number().await?);
     if both != (Some(2), Some(2)) {
         return Err(format!("an increment and its retry were answered with {both:?}"));
@@ -109,10 +110,10 @@ async fn waits_for_the_first(mut trio: Trio) -> Said {
     super::ends_with(&mut trio, "k", Some(2)).await
 }
 
-async fn refused_for_good(mut trio: Trio) -> Said {
+async fn refused_permanently(mut trio: Trio) -> ScriptResult {
     let first = stamp(1);
     trio.ask(1, increment("k", first.clone()))?.done().await?;
-    let kept = rows::lot_row(first.session, 1);
+    let kept = rows::packed_reply_row(first.session, 1);
     let is_kept = |trio: &Trio, id| trio.at(id).is_ok_and(|at| at.state.get(&kept).is_ok_and(|row| row.is_some()));
     if !is_kept(&trio, 1) {
         return Err("the first answer was to be kept".to_owned());

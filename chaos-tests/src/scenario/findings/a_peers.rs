@@ -1,14 +1,14 @@
-//! A, on whole peers: a leader's power goes at each change of its disk in turn while a client counts
-//! (`a-bug-no-request-ids`, `a-bug-answer-before-commit`, A-2), and a leader that is cut off from the
-//! other peers, but not from clients, is read from.
+//! A, on complete peers: power loss at each of a leader's disk changes during increments (`a-bug-no-request-ids`,
+//! `a-bug-answer-before-commit`, A-2), and reads from a leader that is cut off from peers but not from clients.
 //!
-//! Schedules: the power of the leader's machine goes at the change that the seed names, in the middle
-//! of an increment; the client goes on with the next leader under its session. And: the leader is cut
-//! off, another client writes through the new one, then the old one is asked. Must hold: each increment
-//! counts once and the answers rise one by one; the read gives what was written last, or an error.
+//! Schedules: the leader loses power during an increment, at the disk change that the seed selects, and the client
+//! continues its session with the next leader. Or the leader is cut off, another client writes through the new leader,
+//! and the old one is then read from.
+//!
+//! Must hold: each increment counts once and the results rise by one; the read returns the last write or an error.
 
-use super::peers::{MAP, MENDED_AT, Peers, direct};
-use super::steps::Said;
+use super::peers::{HEALED_AT, MAP, Peers, direct};
+use super::steps::ScriptResult;
 use crate::checks::Violation;
 use crate::trace;
 use keystead::client::Client;
@@ -17,7 +17,7 @@ use keystead::error::{Class, Error};
 use keystead::types::Value;
 use std::time::Duration;
 
-/// Changes of the disk among which the power goes.
+/// Power fails at one of this many disk changes.
 const CHANGES: u64 = 24;
 
 pub(super) fn power_loss(seed: u64) -> Vec<Violation> {
@@ -32,7 +32,7 @@ fn is_unknown(error: &Error) -> bool {
     error.code.facts().0 == Class::OutcomeUnknown
 }
 
-/// What a client that counts has been told.
+/// The responses that an incrementing client has received.
 #[derive(Default)]
 struct Told {
     answered: i64,
@@ -41,7 +41,7 @@ struct Told {
 }
 
 impl Told {
-    async fn increment(&mut self, client: &Client) -> Said {
+    async fn increment(&mut self, client: &Client) -> ScriptResult {
         match client.increment(MAP, "k", 1).await {
             Ok(number) => {
                 self.answered += 1;
@@ -59,7 +59,7 @@ impl Told {
     }
 }
 
-async fn count(peers: Peers, change: u64) -> Said {
+async fn count(peers: Peers, change: u64) -> ScriptResult {
     let client = peers.connect(&[0, 1, 2]).await;
     let leader = peers.leader(&client).await?;
     let mut told = Told::default();
@@ -82,7 +82,7 @@ async fn count(peers: Peers, change: u64) -> Said {
     if went.is_none() {
         return Err("the scenario's moment did not come: the leader's power".to_owned());
     }
-    while trace::now() < MENDED_AT + Duration::from_secs(1) {
+    while trace::now() < HEALED_AT + Duration::from_secs(1) {
         sleep(Duration::from_millis(50)).await;
     }
     let end = read(&client).await?;
@@ -103,7 +103,7 @@ async fn read(client: &Client) -> Result<i64, String> {
     Err("k is never read".to_owned())
 }
 
-async fn read_at_the_old_leader(peers: Peers) -> Said {
+async fn read_at_the_old_leader(peers: Peers) -> ScriptResult {
     let client = peers.connect(&[0, 1, 2]).await;
     let old = peers.leader(&client).await?;
     let others: Vec<usize> = (0..peers.machines.len()).filter(|at| *at != old).collect();

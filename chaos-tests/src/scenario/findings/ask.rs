@@ -1,8 +1,6 @@
-//! What scenarios ask of an executor, and what they wait for.
-//!
-//! In: keys, numbers, stamps. Out: requests, and answers that have or have not come.
+//! Builds the scenarios' executor requests and tracks their pending responses.
 
-use super::Said;
+use super::ScriptResult;
 use crate::ports::SimClock;
 use bytes::Bytes;
 use keystead::clock::{WallClock, timeout};
@@ -18,8 +16,8 @@ use tokio::sync::oneshot;
 pub(super) const MAP: &str = "m";
 /// The session of the scenarios' writes.
 pub(super) const SESSION: SessionId = SessionId(9);
-/// How long anything may take that must come.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// Timeout for any expected event.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn request(op: Op, stamp: Option<SessionStamp>) -> Request {
     Request { affinity: None, op, read: ReadLevel::Linearizable, ack: AckLevel::default(), stamp, deadline_ms: 30_000 }
@@ -69,7 +67,7 @@ pub(super) fn number(entry: &StoredValue) -> Option<i64> {
     entry.value.data.as_ref().try_into().ok().map(i64::from_le_bytes)
 }
 
-/// Something that was asked, and is answered or not.
+/// A request whose response may be pending.
 pub(super) struct Asked {
     what: String,
     answer: oneshot::Receiver<Result<Reply>>,
@@ -77,12 +75,12 @@ pub(super) struct Asked {
 }
 
 impl Asked {
-    /// Waits for what comes here.
+    /// Wraps the receiver of a response.
     pub(super) fn new(what: String, answer: oneshot::Receiver<Result<Reply>>) -> Self {
         Asked { what, answer, came: None }
     }
 
-    /// What has come so far.
+    /// The response, if it has arrived.
     pub(super) fn so_far(&mut self) -> Option<&Result<Reply>> {
         if self.came.is_none()
             && let Ok(answer) = self.answer.try_recv()
@@ -93,8 +91,8 @@ impl Asked {
         self.came.as_ref()
     }
 
-    /// Nothing may have come.
-    pub(super) fn must_wait(&mut self, why: &str) -> Said {
+    /// Fails if a response has arrived.
+    pub(super) fn must_wait(&mut self, why: &str) -> ScriptResult {
         let what = self.what.clone();
         match self.so_far() {
             None => Ok(()),
@@ -102,10 +100,10 @@ impl Asked {
         }
     }
 
-    /// What comes, sooner or later.
+    /// Waits for the response.
     pub(super) async fn answer(mut self) -> std::result::Result<Result<Reply>, String> {
         if self.so_far().is_none() {
-            let came = timeout(PATIENCE, &mut self.answer).await;
+            let came = timeout(TIMEOUT, &mut self.answer).await;
             let came = came.map_err(|_| format!("{} was never answered", self.what))?;
             let came = came.map_err(|_| format!("{} was dropped without an answer", self.what))?;
             crate::event!("ask", "{} -> {}", self.what, told(&came));
@@ -114,7 +112,7 @@ impl Asked {
         self.came.ok_or_else(|| "unreachable: an answer has just come".to_owned())
     }
 
-    /// The number that comes, of an entry read or of an increment; `None` for no entry.
+    /// Waits for the result of a read or an increment; `None` if there is no entry.
     pub(super) async fn number(self) -> std::result::Result<Option<i64>, String> {
         let what = self.what.clone();
         match self.answer().await?.map(|reply| reply.body) {
@@ -125,12 +123,12 @@ impl Asked {
     }
 
     /// The write succeeds.
-    pub(super) async fn done(self) -> Said {
+    pub(super) async fn done(self) -> ScriptResult {
         let what = self.what.clone();
         self.answer().await?.map(drop).map_err(|error| format!("{what} failed: {error}"))
     }
 
-    /// The error that comes; an answer that says "done" is wrong.
+    /// Waits for an error; fails if the request succeeds.
     pub(super) async fn refused(self, why: &str) -> std::result::Result<Error, String> {
         let what = self.what.clone();
         match self.answer().await? {

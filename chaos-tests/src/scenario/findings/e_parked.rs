@@ -1,12 +1,13 @@
-//! E, on whole peers: a partition that rests has no heartbeats, so that something else must tell when
-//! its leader is gone, or when a replica lacks something.
+//! E, on complete peers: a parked partition sends no heartbeats, so it must detect a dead leader or a lagging replica
+//! in another way.
 //!
-//! Schedules: the partition is written to and left alone until all its replicas are parked; then a peer
-//! is struck, and no client knocks, except where the finding is about one. Must hold: the group gets a
-//! leader again, and every replica comes to have everything, by itself and before long.
+//! Schedules: the partition is written to and left idle until all replicas are parked. A fault then hits one peer. No
+//! client sends requests, unless the scenario is about one.
+//!
+//! Must hold: the group elects a leader and every replica catches up, automatically and promptly.
 
 use super::peers::{MAP, Peers, direct};
-use super::steps::Said;
+use super::steps::ScriptResult;
 use crate::checks::Violation;
 use crate::nemesis::{Death, Fault};
 use keystead::clock::{Instant, sleep};
@@ -14,14 +15,14 @@ use keystead::types::{GroupId, Value};
 use std::time::Duration;
 
 const GROUP: GroupId = GroupId(1);
-/// How long it may take until the group has a leader again, or a replica has everything.
+/// Timeout for an election or for a replica to catch up.
 const SOON: Duration = Duration::from_secs(4);
-/// Shorter than the time after which gossip misses a peer.
+/// Shorter than gossip's failure detection time.
 const BLINK: Duration = Duration::from_millis(150);
 /// Longer than that.
 const AWAY: Duration = Duration::from_millis(2500);
 
-/// Gossip that reports only deaths: the leader's process starts again before anybody misses it.
+/// Gossip that reports only deaths: the leader restarts before it is suspected.
 pub(super) fn incarnation_ignored(seed: u64) -> Vec<Violation> {
     direct(seed, |peers| async move {
         let leader = peers.rest(1).await?;
@@ -31,7 +32,7 @@ pub(super) fn incarnation_ignored(seed: u64) -> Vec<Violation> {
     })
 }
 
-/// Replicas that come up parked: after a power loss of all nobody would ever stand for election.
+/// Replicas that start parked: after all lose power, none would ever campaign.
 pub(super) fn parked_after_restart(seed: u64) -> Vec<Violation> {
     direct(seed, |peers| async move {
         peers.rest(1).await?;
@@ -46,7 +47,7 @@ pub(super) fn return_ignored(seed: u64) -> Vec<Violation> {
     direct(seed, |peers| async move {
         let leader = peers.rest(1).await?;
         let away = (leader + 1) % 3;
-        // Long enough for gossip to miss it, and for the others to take a write and rest again.
+        // Long enough for gossip to suspect it, and for the others to accept a write and park again.
         peers.strike(Fault::Crash(away, Death::Kill), 2 * AWAY);
         peers.until("gossip misses a peer", AWAY, |peers| !peers.all_alive(leader)).await?;
         let before = peers.applied(away);
@@ -63,7 +64,7 @@ pub(super) fn parks_too_early(seed: u64) -> Vec<Violation> {
     direct(seed, |peers| async move {
         let leader = peers.rest(1).await?;
         let behind = (leader + 1) % 3;
-        // Its gossip lives, and nothing else comes through.
+        // Only its gossip gets through.
         peers.strike(Fault::LeaderCut(behind as u64), AWAY);
         sleep(BLINK).await;
         peers.put(&[leader], 2).await?;
@@ -83,7 +84,7 @@ pub(super) fn parks_too_early(seed: u64) -> Vec<Violation> {
     })
 }
 
-/// A forward to a parked leader fails while gossip calls its node alive: nobody else would ever notice.
+/// Forwarding to a parked leader fails while gossip reports it alive, so nothing else would detect the fault.
 pub(super) fn forward_fails(seed: u64) -> Vec<Violation> {
     direct(seed, |peers| async move {
         let leader = peers.rest(1).await?;
@@ -103,7 +104,7 @@ pub(super) fn forward_fails(seed: u64) -> Vec<Violation> {
 }
 
 impl Peers {
-    /// Writes to the partition, and leaves it alone until it rests everywhere; gives its leader.
+    /// Writes to the partition and waits until all replicas are parked; returns the leader.
     async fn rest(&self, value: i64) -> Result<usize, String> {
         let client = self.connect(&[0, 1, 2]).await;
         self.leader(&client).await?;
@@ -114,7 +115,7 @@ impl Peers {
         (0..3).find(|at| self.leads(*at)).ok_or_else(|| "a group that rests has no leader".to_owned())
     }
 
-    async fn put(&self, at: &[usize], value: i64) -> Said {
+    async fn put(&self, at: &[usize], value: i64) -> ScriptResult {
         let client = self.connect(at).await;
         let start = Instant::now();
         while let Err(error) = client.put(MAP, "k", Value::i64(value)).await {
@@ -126,7 +127,7 @@ impl Peers {
         Ok(())
     }
 
-    async fn until(&self, what: &str, within: Duration, holds: impl Fn(&Peers) -> bool) -> Said {
+    async fn until(&self, what: &str, within: Duration, holds: impl Fn(&Peers) -> bool) -> ScriptResult {
         let start = Instant::now();
         while !holds(self) {
             if start.elapsed() > within {
@@ -146,7 +147,7 @@ impl Peers {
         self.node(at).is_some_and(|node| node.leads(GROUP).is_some())
     }
 
-    /// The highest term in which anybody leads.
+    /// The highest term with a leader.
     fn terms(&self) -> u64 {
         (0..3).filter_map(|at| self.node(at)?.leads(GROUP)).max().unwrap_or(0)
     }

@@ -1,10 +1,8 @@
-//! The counterexamples of the protocol's models, as schedules that the real code is driven through.
+//! Counterexamples from the protocol models, replayed against the real code.
 //!
-//! A model of the fence, of overlays and reads (section A), of fuzzy snapshots (section S) and of parked
-//! groups (section E) was searched for wrong rules; each rule that a schedule of some steps refuted has a scenario here, by
-//! the finding's number. In: a seed, which decides how long things take, how machines die and which
-//! backend keeps the state; the schedule itself is forced. Out: violations. A scenario whose dangerous
-//! moment does not come fails, whatever else holds.
+//! Models of the fence, overlays and reads (section A), fuzzy snapshots (section S) and parked groups (section E) were
+//! searched for incorrect rules. Each refuted rule has a scenario here, named after the finding. The schedule is fixed;
+//! the seed chooses timing, crash modes and the backend. A scenario fails if it never reaches its critical state.
 
 mod a0_old_batch_in_a_new_term;
 mod a0_overlay_is_dropped;
@@ -31,7 +29,7 @@ mod trio;
 mod wire;
 
 use crate::runner::Scenario;
-use steps::{Said, ends_with, fresh, let_commit, overtaken, put_alone};
+use steps::{ScriptResult, ends_with, fresh, let_commit, overtaken, put_alone};
 
 /// A finding with its scenario.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +42,7 @@ pub struct Finding {
     pub run: Scenario,
 }
 
-/// What has no scenario, and why.
+/// Findings without a scenario, and why.
 pub const NOT_BUILT: [(&str, &str); 1] = [(
     "S-1 (s-part-fuzzy, s-holds-part-before-images, s-holds-part-scan-entries)",
     "there are no savepoints, so there is no part of one that a fuzzy scan could be taken for",

@@ -1,11 +1,10 @@
-//! Three whole peers with one partition, and a director with real clients that decides when the
-//! peers' network fails and their power goes.
+//! Three complete peers with one partition, and a script that runs real clients and controls network faults and power
+//! loss.
 //!
-//! In: a script. Out: what the script found wrong, and peers that gave up without cause. Where
-//! [`super::trio`] stops between two steps of a replica, this one has everything that a peer is made
-//! of: gossip, founding, gRPC, router, sessions of the real client.
+//! Unexpected peer exits are violations too. Unlike [`super::trio`], which can stop between two steps of a replica,
+//! this harness includes gossip, bootstrap, gRPC, the router and client sessions.
 
-use super::steps::Said;
+use super::steps::ScriptResult;
 use crate::checks::{LeaderLog, Violation};
 use crate::machine::{Life, Machine};
 use crate::nemesis::{Fault, Insight, Plan};
@@ -32,13 +31,13 @@ use std::time::Duration;
 pub(super) const MAP: &str = "m";
 const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 const PORT: u16 = 7401;
-/// From here on everybody runs again.
-pub(super) const MENDED_AT: Duration = Duration::from_secs(12);
+/// All peers run again from this time on.
+pub(super) const HEALED_AT: Duration = Duration::from_secs(12);
 const AT_MOST: Duration = Duration::from_secs(60);
 /// After so long without a write a partition is parked.
 pub(super) const QUIET: Duration = Duration::from_millis(300);
 
-/// What the director commands.
+/// The script's handle on the peers.
 pub(super) struct Peers {
     pub(super) life: Life,
     pub(super) endpoints: Vec<String>,
@@ -47,7 +46,7 @@ pub(super) struct Peers {
     director: Rc<Director>,
 }
 
-/// What the director has the nemesis do, and the running peers.
+/// The faults that the script has requested, and the running peers.
 #[derive(Default)]
 struct Director {
     orders: RefCell<Vec<(Fault, Duration)>>,
@@ -55,7 +54,7 @@ struct Director {
 }
 
 impl Insight for Director {
-    /// The number is a peer's: whoever asks knows whom it means.
+    /// The number selects a peer here, not a group.
     fn leader(&self, number: u64) -> Option<String> {
         NAMES.get(number as usize).map(|name| (*name).to_owned())
     }
@@ -72,7 +71,7 @@ impl Insight for Director {
 }
 
 impl Peers {
-    /// Has a fault begin now.
+    /// Starts a fault now.
     pub(super) fn strike(&self, fault: Fault, lasts: Duration) {
         self.director.orders.borrow_mut().push((fault, lasts));
     }
@@ -137,7 +136,7 @@ impl Peers {
 pub(super) fn direct<F, Fut>(seed: u64, script: F) -> Vec<Violation>
 where
     F: FnOnce(Peers) -> Fut + 'static,
-    Fut: Future<Output = Said> + 'static,
+    Fut: Future<Output = ScriptResult> + 'static,
 {
     let said: Rc<RefCell<Vec<String>>> = Rc::default();
     let finished: Rc<RefCell<bool>> = Rc::default();
@@ -159,7 +158,7 @@ where
         }
         *done.borrow_mut() = true;
     });
-    let ended = simulation.run_with(Plan::calm(MENDED_AT), director);
+    let ended = simulation.run_with(Plan::calm(HEALED_AT), director);
     let mut wrong = std::mem::take(&mut *said.borrow_mut());
     if !*finished.borrow() {
         wrong.push(ended.err().unwrap_or_else(|| "the director said nothing".to_owned()));
@@ -208,13 +207,13 @@ async fn peer(
         Ok(grid) => {
             director.nodes.borrow_mut().insert(at, Arc::downgrade(grid.node()));
             match grid.ended().await {
-                Ended::Stopped => "it stopped, and nobody asked".to_owned(),
+                Ended::Stopped => "it stopped unexpectedly".to_owned(),
                 Ended::Failed(error) => error.to_string(),
             }
         }
         Err(error) => error.to_string(),
     };
     if !life.lost_power() {
-        said.borrow_mut().push(format!("{} gave up: {failed}", life.name));
+        said.borrow_mut().push(format!("{} failed: {failed}", life.name));
     }
 }

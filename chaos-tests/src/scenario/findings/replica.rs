@@ -1,7 +1,4 @@
-//! One replica that runs, with all its parts in reach.
-//!
-//! In: a disk, a network, a seed. Out: the replica's log, state, Raft and executor, and what scripts
-//! look at in them. It is put together as a peer puts its own together.
+//! One running replica, assembled as in a peer, with its log, state, Raft group and executor exposed to scripts.
 
 use super::ask;
 use super::wire::{End, Wire};
@@ -16,7 +13,7 @@ use keystead::partition::executor::{Executor, ExecutorConfig, ExecutorParts, Exe
 use keystead::partition::{
     MapDirectory, Memory, ReplicaMachine, ReplicaState, SlotView, TaskCall, TaskOutcome, TaskRunner, rows,
 };
-use keystead::raft::network::{GroupNetwork, RaftNetworkConfig, ReceptionConfig, Receptions};
+use keystead::raft::network::{GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig};
 use keystead::raft::{Confirmer, EntryPayload, Group, GroupConfig, LogStore, Verdict, decode_entry};
 use keystead::storage::backend::{MemoryBackend, ReplicaKey, StateBackend};
 use keystead::storage::disk::Disk;
@@ -56,7 +53,7 @@ impl Replica {
         self.log.extent().last().unwrap_or(0)
     }
 
-    /// Whether it takes itself for the leader.
+    /// Whether it believes that it leads.
     pub(super) fn leads(&self) -> bool {
         self.group.leadership().borrow().is_me
     }
@@ -133,7 +130,7 @@ pub(super) fn batch(term: u64, run: RunId, number: u64, key: &str, value: i64) -
 }
 
 fn group_config(read_lease: Duration) -> GroupConfig {
-    // Quick elections: what waits meanwhile stays within its deadline.
+    // Fast elections, so that waiting requests stay within their deadlines.
     let (heartbeat, election) = (Duration::from_millis(30), (Duration::from_millis(100), Duration::from_millis(150)));
     GroupConfig { heartbeat, election, read_lease, ..GroupConfig::default() }
 }
@@ -148,7 +145,7 @@ fn log_config() -> LogConfig {
     }
 }
 
-/// What a life of a replica is put together from.
+/// The components of one incarnation of a replica.
 pub(super) struct Parts {
     pub(super) id: u64,
     pub(super) seed: u64,
@@ -174,7 +171,7 @@ impl Parts {
         };
         let key = ReplicaKey { group: GROUP, replica: id };
         let state = ReplicaState::load(key, backend, threads.clone(), Memory::new(None))?;
-        // A scan that is not ahead of its pieces: a scenario says between which of them rows are written.
+        // The scan does not read ahead of its chunks, so a scenario controls between which chunks rows are written.
         let network = RaftNetworkConfig {
             snapshot_chunk_bytes: self.chunk_bytes,
             snapshot_in_flight: 1,
@@ -185,7 +182,7 @@ impl Parts {
         let network = GroupNetwork::new(GROUP, id, transport.clone(), threads, network).knowing(store.clone());
         let machine = Arc::new(ReplicaMachine(state.clone()));
         let group = Group::start(GROUP, id, &group_config(self.read_lease), store, network, machine).await?;
-        let receptions = Arc::new(Receptions::new(ReceptionConfig::default()));
+        let receptions = Arc::new(IncomingSnapshots::new(IncomingSnapshotConfig::default()));
         self.wire.plug(id, End { group: group.clone(), receptions, gate: gate.clone() });
         let (config, stats) = (ExecutorConfig::default(), Arc::<ExecutorStats>::default());
         let executor = Executor::start(ExecutorParts {

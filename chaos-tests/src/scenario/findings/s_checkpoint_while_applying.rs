@@ -1,13 +1,14 @@
 //! S: a replica's own checkpoint is a fuzzy scan too (`s-holds-replica`, `s-bug-serves-at-once`).
 //!
-//! Schedule: while the backend draws the rows of a checkpoint, entries are applied that change rows
-//! before and behind the scan; every other seed the power goes in the middle, at a change of the disk
-//! that the seed decides. The replica is loaded again and its log replayed. Must hold: at each index at
-//! which it says that it may serve, its rows are those of that index, and from the scan's end on it
-//! serves. The real state and checkpoint are driven directly, since a simulated thread would make a
-//! checkpoint in no time.
+//! Schedule: while the backend reads a checkpoint's rows, entries change rows on both sides of the scan position. With
+//! every second seed, power fails at a random disk change during the checkpoint. The replica is then reloaded and its
+//! log replayed.
+//!
+//! Must hold: whenever it reports that it can serve, its rows match its applied index, and it serves from the scan's
+//! end index on. The state and checkpoint code are driven directly, because a simulated thread would complete the
+//! checkpoint instantly.
 
-use super::steps::{Said, stage};
+use super::steps::{ScriptResult, stage};
 use crate::backend::SimBackend;
 use crate::checks::Violation;
 use crate::dice::Dice;
@@ -53,7 +54,7 @@ impl Truth {
                 let write = if dice.per_mille(200) { remove(key, index) } else { put(key, index) };
                 writes.insert(key, write);
             }
-            // Some entries are fenced: of them nothing may be seen.
+            // Some entries are fenced and must have no visible effect.
             let fenced = dice.per_mille(150);
             truth.push(if fenced { number + 1 } else { number }, writes.into_values().collect(), !fenced);
             number += u64::from(!fenced);
@@ -101,7 +102,7 @@ fn remove(key: u64, revision: u64) -> RowWrite {
     RowWrite::remove(row(key), revision, RemovalCause::Deleted)
 }
 
-async fn script(seed: u64) -> Said {
+async fn script(seed: u64) -> ScriptResult {
     let mut dice = Dice::new(seed, "checkpoint");
     let truth = Arc::new(Truth::draw(&mut dice));
     let (disk, changes) = (SimDisk::new(Dice::new(seed, "disk")), dice.per_mille(500));
@@ -140,7 +141,7 @@ async fn script(seed: u64) -> Said {
     replay(&truth, open(disk.mount(), changes)?, (first, second, end), cut_short)
 }
 
-fn replay(truth: &Truth, backend: Arc<dyn StateBackend>, at: (u64, u64, u64), cut_short: bool) -> Said {
+fn replay(truth: &Truth, backend: Arc<dyn StateBackend>, at: (u64, u64, u64), cut_short: bool) -> ScriptResult {
     let (first, second, end) = at;
     let state = load(backend)?;
     let from = state.applied_now();
@@ -183,7 +184,7 @@ fn load(backend: Arc<dyn StateBackend>) -> std::result::Result<Arc<ReplicaState>
 
 type Between = Box<dyn FnMut() + Send>;
 
-/// A backend between whose draws of rows something else happens.
+/// A backend that applies entries while it reads a checkpoint's rows.
 struct Drawn {
     backend: Arc<dyn StateBackend>,
     between: Mutex<Option<Between>>,
@@ -196,7 +197,7 @@ impl Drawn {
         let between: Between = Box::new(move || {
             drawn += 1;
             if drawn.is_multiple_of(every) && state.applied_now() + 4 < ENTRIES {
-                // What cannot be applied here is missing in the end.
+                // An entry that fails here is detected as missing at the end.
                 let _ = truth.apply_next(&state);
             }
         });

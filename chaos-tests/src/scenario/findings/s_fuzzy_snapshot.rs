@@ -1,14 +1,13 @@
-//! S: a snapshot is a scan that runs while entries are applied (`s-bug-serves-at-once`,
-//! `s-fence-row-scanned`, and the text of S-2).
+//! S: a snapshot is a scan that runs while entries are applied (`s-bug-serves-at-once`, `s-fence-row-scanned`, S-2).
 //!
-//! Schedule: replica 3 is away while its log is forgotten, and comes back; of the snapshot that is sent
-//! to it some pieces have come when leader 1 commits entries that overwrite, add and delete rows, both
-//! scanned and not, one of which is fenced; then the rest of the scan comes, and no entry. Now 3 holds
-//! a state that never was. Must hold: it serves nothing, also when it loses power there and starts
-//! again; and what travels with the index, the fence, is of the scan's beginning, so that the log's
-//! entries all take effect and 3 becomes equal to the others.
+//! Schedule: replica 3 is unreachable while the log is purged, then returns. Partway through its snapshot, leader 1
+//! commits entries, one of them fenced, that overwrite, add and delete both scanned and unscanned rows. The rest of the
+//! snapshot arrives but no entries, so 3 holds a state that never existed.
+//!
+//! Must hold: 3 serves nothing, even after a power loss and restart. The fence sent with the snapshot's index dates
+//! from the start of the scan, so the log entries take effect and 3 converges with the others.
 
-use super::Said;
+use super::ScriptResult;
 use super::ask::{delete, put, stamp};
 use super::replica::{Rows, batch};
 use super::trio::{Death, Trio, direct};
@@ -31,7 +30,7 @@ pub(super) fn fence_is_no_row(seed: u64) -> Vec<Violation> {
     direct(seed, fence)
 }
 
-async fn script(mut trio: Trio, restart: bool) -> Said {
+async fn script(mut trio: Trio, restart: bool) -> ScriptResult {
     let states = install_while_writing(&mut trio).await?;
     must_not_serve(&trio, &states)?;
     if restart {
@@ -49,7 +48,7 @@ async fn script(mut trio: Trio, restart: bool) -> Said {
     super::ends_with(&mut trio, "k0", Some(2)).await
 }
 
-async fn fence(mut trio: Trio) -> Said {
+async fn fence(mut trio: Trio) -> ScriptResult {
     let states = install_while_writing(&mut trio).await?;
     let applied = trio.at(3)?.applied();
     if states.range(applied + 1..).count() < 3 {
@@ -59,8 +58,8 @@ async fn fence(mut trio: Trio) -> Said {
     super::ends_with(&mut trio, "k0", Some(2)).await
 }
 
-/// 3 holds a mixture, knows it, and serves nothing.
-fn must_not_serve(trio: &Trio, states: &BTreeMap<u64, Rows>) -> Said {
+/// 3 knows that its state is inconsistent and serves nothing.
+fn must_not_serve(trio: &Trio, states: &BTreeMap<u64, Rows>) -> ScriptResult {
     let at = trio.at(3)?;
     let (applied, rows) = (at.applied(), at.rows()?);
     let Some(truth) = states.get(&applied) else {

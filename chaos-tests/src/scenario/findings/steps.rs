@@ -1,6 +1,4 @@
-//! Steps that several scenarios share.
-//!
-//! In: the three replicas. Out: the moment that a scenario needs, or what is wrong.
+//! Steps shared by several scenarios, which drive the three replicas to a required state.
 
 use super::ask::{Asked, number};
 use super::replica::batch;
@@ -18,12 +16,12 @@ use std::time::Duration;
 
 const AT_MOST: Duration = Duration::from_secs(90);
 
-/// What a script says in the end: what is wrong, if anything is.
-pub(super) type Said = Result<(), String>;
+/// A script's result; the error describes the violation.
+pub(super) type ScriptResult = Result<(), String>;
 
 /// Runs a script in a simulation of its own.
-pub(super) fn stage(seed: u64, script: impl Future<Output = Said> + 'static) -> Vec<Violation> {
-    let said: Rc<RefCell<Option<Said>>> = Rc::default();
+pub(super) fn stage(seed: u64, script: impl Future<Output = ScriptResult> + 'static) -> Vec<Violation> {
+    let said: Rc<RefCell<Option<ScriptResult>>> = Rc::default();
     let tell = said.clone();
     let mut simulation = Simulation::new(seed, AT_MOST);
     simulation.client("director", move |_| async move {
@@ -48,16 +46,15 @@ pub(super) async fn put_alone(trio: &Trio, leader: u64, request: Request) -> Res
     Ok((asked, last + 1))
 }
 
-/// Another batch comes to leader 1's log under the number of the executor's next one, which is then
-/// computed for a request without knowing of it. Gives the index of the executor's batch; neither
-/// has left 1.
+/// Appends another batch to leader 1's log under the executor's next number, then has the executor compute its own.
+/// Returns the index of the executor's batch. Neither has been replicated.
 pub(super) async fn overtaken(trio: &Trio, key: &str, value: i64, request: Request) -> Result<(Asked, u64), String> {
     [2, 3].into_iter().for_each(|id| trio.wire.set(1, id, &[kind::APPEND], Half::Question, Fate::Held));
     let leader = trio.at(1)?;
     let (term, (run, last)) = (leader.term(), leader.last_batch().await?);
     let index = leader.last() + 2;
     let first = batch(term, run, last + 1, key, value);
-    // Its verdict is the executor's to hear of, by its own batch's.
+    // The executor learns of this batch through the verdict on its own.
     drop(leader.group.propose(term, first).await.map_err(|error| error.to_string())?);
     let asked = trio.ask(1, request)?;
     trio.until("both batches are in the log", |trio| trio.at(1).is_ok_and(|at| at.last() >= index)).await?;
@@ -73,9 +70,8 @@ pub(super) fn let_commit(trio: &Trio) {
     [2, 3].into_iter().for_each(|id| trio.wire.let_go(1, id, &[kind::APPEND], Half::Question));
 }
 
-/// A read that came after the last write of a key: whoever answers it gives that write's value. That
-/// it is sent elsewhere is right as well.
-pub(super) async fn fresh(read: Asked, expected: i64) -> Said {
+/// Checks a read issued after a key's last write: it must return that value or be redirected.
+pub(super) async fn fresh(read: Asked, expected: i64) -> ScriptResult {
     let Ok(reply) = read.answer().await? else { return Ok(()) };
     let shown = match &reply.body {
         ReplyBody::Entry(entry) | ReplyBody::ConditionFailed(entry) => entry.as_ref().and_then(number),
@@ -87,8 +83,8 @@ pub(super) async fn fresh(read: Asked, expected: i64) -> Said {
     Err(format!("{expected} was written, and a read that came later was answered with {:?}", reply.body))
 }
 
-/// Everything is mended: the replicas become equal, and a read of the key gives this.
-pub(super) async fn ends_with(trio: &mut Trio, key: &str, expected: Option<i64>) -> Said {
+/// Heals all faults, then checks that the replicas converge and the key has this value.
+pub(super) async fn ends_with(trio: &mut Trio, key: &str, expected: Option<i64>) -> ScriptResult {
     let end = trio.converge(key).await?;
     if end == expected {
         return Ok(());

@@ -1,13 +1,12 @@
-//! Three real replicas of one group, each with its log, its state, Raft and executor on a simulated
-//! disk, and one director that decides when their messages arrive, when they stop and when they die.
+//! Three real replicas of one group on simulated disks, and a script that controls message delivery, pauses and
+//! crashes.
 //!
-//! In: a script. Out: what the script found wrong. Nothing of a replica is a model: they are put
-//! together as a peer puts its own together, from the same parts, without gossip, gRPC and router,
-//! so that a script can stop between any two of a replica's steps.
+//! The replicas use the same log, state, Raft and executor code as a peer, but without gossip, gRPC or the router, so a
+//! script can stop between any two steps.
 
-use super::ask::{self, Asked, PATIENCE};
+use super::ask::{self, Asked, TIMEOUT};
 use super::replica::{Parts, Replica, map};
-use super::steps::{Said, stage};
+use super::steps::{ScriptResult, stage};
 use super::wire::Wire;
 use crate::checks::Violation;
 use crate::dice::Dice;
@@ -26,7 +25,7 @@ use tokio::sync::oneshot;
 /// The replicas, and the nodes that they are on.
 pub(super) const ALL: [u64; 3] = [1, 2, 3];
 
-/// What outlives a replica's process.
+/// The state that survives a replica's process.
 struct Machine {
     disk: SimDisk,
     clock: Arc<SimClock>,
@@ -42,7 +41,7 @@ pub(super) struct Trio {
     chunk_bytes: usize,
     read_lease: Duration,
     machines: BTreeMap<u64, Machine>,
-    /// Processes that died: no task of theirs runs any more, and nothing of them says goodbye.
+    /// Crashed processes. Their tasks never run again, and they are kept so that no destructor runs.
     dead: Vec<Replica>,
 }
 
@@ -51,7 +50,7 @@ pub(super) struct Trio {
 pub(super) enum Death {
     /// The process alone.
     Kill,
-    /// Of what was not synced some may be left.
+    /// Some unsynced data may survive.
     Power,
     /// Nothing that was not synced is left.
     PowerHard,
@@ -61,16 +60,16 @@ pub(super) enum Death {
 pub(super) fn direct<F, Fut>(seed: u64, script: F) -> Vec<Violation>
 where
     F: FnOnce(Trio) -> Fut + 'static,
-    Fut: Future<Output = Said> + 'static,
+    Fut: Future<Output = ScriptResult> + 'static,
 {
     direct_with(seed, GroupConfig::default().read_lease, script)
 }
 
-/// As [`direct`]; leaders ask for each read whether they still lead.
+/// Like [`direct`], but leaders confirm their leadership for each read.
 pub(super) fn direct_asking<F, Fut>(seed: u64, script: F) -> Vec<Violation>
 where
     F: FnOnce(Trio) -> Fut + 'static,
-    Fut: Future<Output = Said> + 'static,
+    Fut: Future<Output = ScriptResult> + 'static,
 {
     direct_with(seed, Duration::ZERO, script)
 }
@@ -78,10 +77,11 @@ where
 fn direct_with<F, Fut>(seed: u64, read_lease: Duration, script: F) -> Vec<Violation>
 where
     F: FnOnce(Trio) -> Fut + 'static,
-    Fut: Future<Output = Said> + 'static,
+    Fut: Future<Output = ScriptResult> + 'static,
 {
     stage(seed, async move {
-        let trio = Trio::found(seed, read_lease).await.map_err(|what| format!("the group was not founded: {what}"))?;
+        let trio =
+            Trio::found(seed, read_lease).await.map_err(|what| format!("the group did not bootstrap: {what}"))?;
         script(trio).await
     })
 }
@@ -109,7 +109,7 @@ impl Trio {
     }
 
     /// Starts a replica on what its disk holds.
-    pub(super) async fn start(&mut self, id: u64) -> Said {
+    pub(super) async fn start(&mut self, id: u64) -> ScriptResult {
         let machine = self.machines.get_mut(&id).ok_or("no such machine")?;
         machine.lives += 1;
         crate::event!("trio", "{id} starts");
@@ -129,7 +129,7 @@ impl Trio {
         Ok(())
     }
 
-    /// Ends a replica without a farewell: nothing of it runs from here on.
+    /// Crashes a replica without a graceful shutdown.
     pub(super) fn crash(&mut self, id: u64, death: Death) {
         let Some(machine) = self.machines.get_mut(&id) else { return };
         crate::event!("trio", "{id} dies ({death:?})");
@@ -150,10 +150,10 @@ impl Trio {
         ALL.into_iter().filter(|other| *other != id).for_each(|other| self.wire.cut(id, other));
     }
 
-    /// Everything passes between all.
-    pub(super) fn mend(&self) {
+    /// Heals all links.
+    pub(super) fn heal(&self) {
         for (one, other) in [(1, 2), (1, 3), (2, 3)] {
-            self.wire.mend(one, other);
+            self.wire.heal(one, other);
         }
     }
 
@@ -169,10 +169,10 @@ impl Trio {
     }
 
     /// Waits until a condition holds.
-    pub(super) async fn until(&self, what: &str, holds: impl Fn(&Trio) -> bool) -> Said {
+    pub(super) async fn until(&self, what: &str, holds: impl Fn(&Trio) -> bool) -> ScriptResult {
         let start = Instant::now();
         while !holds(self) {
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > TIMEOUT {
                 return Err(format!("the scenario's moment did not come: {what}"));
             }
             sleep(Duration::from_millis(1)).await;
@@ -182,13 +182,13 @@ impl Trio {
     }
 
     /// Waits until a replica leads, and its executor's run has begun.
-    pub(super) async fn leads(&self, id: u64) -> Said {
+    pub(super) async fn leads(&self, id: u64) -> ScriptResult {
         let leads = self.at(id)?.executor.leads();
         self.until(&format!("{id} leads"), |_| *leads.borrow()).await
     }
 
-    /// Waits until the others have acknowledged all that this leader has: a write is done when one of them has.
-    pub(super) async fn all_have_it(&self, leader: u64) -> Said {
+    /// Waits until both followers have acknowledged the leader's whole log; a write only waits for one.
+    pub(super) async fn all_have_it(&self, leader: u64) -> ScriptResult {
         let group = self.at(leader)?.group.clone();
         self.until("all have all of it", |_| {
             let status = group.status();
@@ -208,11 +208,11 @@ impl Trio {
         found(self).ok_or_else(|| "the new leader is gone".to_owned())
     }
 
-    /// Hands the leadership to a replica.
-    pub(super) async fn hand_over(&self, to: u64) -> Said {
+    /// Transfers leadership to a replica.
+    pub(super) async fn hand_over(&self, to: u64) -> ScriptResult {
         let start = Instant::now();
         while !self.at(to)?.leads() {
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > TIMEOUT {
                 return Err(format!("{to} never leads"));
             }
             let from = ALL.into_iter().find(|id| self.at(*id).is_ok_and(|at| at.leads() && *id != to));
@@ -224,8 +224,8 @@ impl Trio {
         self.leads(to).await
     }
 
-    /// Makes a checkpoint of a replica, and lets its log forget what that covers.
-    pub(super) async fn checkpoint(&self, id: u64) -> Said {
+    /// Checkpoints a replica and purges the log entries that the checkpoint covers.
+    pub(super) async fn checkpoint(&self, id: u64) -> ScriptResult {
         let replica = self.at(id)?;
         let applied = replica.applied();
         replica.group.checkpoint().await.map_err(|error| error.to_string())?;
@@ -234,9 +234,9 @@ impl Trio {
         })
         .await?;
         let start = Instant::now();
-        // What is on its way to another replica is kept for so long.
+        // Entries in flight to another replica are not purged until they are sent.
         while replica.group.status().purged < applied {
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > TIMEOUT {
                 return Err(format!("{id} never forgets its log"));
             }
             replica.group.purge(applied).await.map_err(|error| error.to_string())?;
@@ -245,10 +245,9 @@ impl Trio {
         Ok(())
     }
 
-    /// Mends everything, starts whoever is down, and waits until all replicas are equal and a read
-    /// is answered; gives what the read says of a key.
+    /// Heals all links, restarts crashed replicas, waits until all are equal, and reads the key.
     pub(super) async fn converge(&mut self, key: &str) -> Result<Option<i64>, String> {
-        self.mend();
+        self.heal();
         for id in ALL {
             if self.at(id).is_err() {
                 self.start(id).await?;
@@ -260,7 +259,7 @@ impl Trio {
             let leader = self.leader_of(&ALL).await?;
             match self.ask(leader, ask::get(key))?.number().await {
                 Ok(read) => break read,
-                Err(what) if start.elapsed() > PATIENCE => return Err(what),
+                Err(what) if start.elapsed() > TIMEOUT => return Err(what),
                 Err(_) => sleep(Duration::from_millis(20)).await,
             }
         };

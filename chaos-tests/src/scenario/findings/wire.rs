@@ -1,17 +1,14 @@
-//! The network between the replicas of a [`super::trio::Trio`]: each message passes, waits or is
-//! lost as the scenario says.
+//! The scripted network between the replicas of a [`super::trio::Trio`]: each message is delivered, held or dropped.
 //!
-//! In: the calls of Raft's transport. Out: the same calls on the replicas, behind the gate of the
-//! one that is called; and counts, so that a scenario can wait for a message and prove that it
-//! came. A message that waits is delivered when it is let go, however late that is and whether or
-//! not its caller still waits.
+//! Calls run behind the callee's gate and are counted, so a scenario can wait for a message and verify its arrival. A
+//! held message is delivered on release, however late, even if its caller no longer waits.
 
 use crate::dice::Dice;
 use bytes::Bytes;
 use keystead::clock::{Gate, Instant, sleep, sleep_until, spawn, timeout_at};
 use keystead::error::{Code, Error, Result};
 use keystead::net::peer::Lane;
-use keystead::raft::network::{RaftTransport, Receptions, kind};
+use keystead::raft::network::{IncomingSnapshots, RaftTransport, kind};
 use keystead::raft::{Group, answer_questions};
 use keystead::types::{GroupId, NodeId};
 use std::collections::BTreeMap;
@@ -31,37 +28,37 @@ pub(super) const ALL: [u8; 8] = [
     kind::CONFIRM,
 ];
 
-/// What tells a follower of entries and of commits.
+/// The messages that carry entries and the commit index.
 pub(super) const LOG: [u8; 2] = [kind::HEARTBEAT, kind::APPEND];
 
 /// One half of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Half {
-    /// On its way to the one that is called.
+    /// The request.
     Question,
-    /// On its way back.
+    /// The response.
     Answer,
 }
 
-/// What becomes of a message.
+/// How a message is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     /// It waits.
     Held,
     /// It is lost.
     Lost,
-    /// So many pass, then they wait.
+    /// This many pass; later ones are held.
     Few(u32),
 }
 
-/// Who calls whom, with what, and which half of the call.
+/// Caller, callee, message kind and half of the call.
 type Way = (u64, u64, u8, Half);
 
 /// The called side of a replica that runs.
 #[derive(Clone)]
 pub(super) struct End {
     pub(super) group: Arc<Group>,
-    pub(super) receptions: Arc<Receptions>,
+    pub(super) receptions: Arc<IncomingSnapshots>,
     pub(super) gate: Arc<Gate>,
 }
 
@@ -77,7 +74,7 @@ struct State {
 pub(super) struct Wire {
     state: Mutex<State>,
     changed: watch::Sender<u64>,
-    /// Messages belong to no replica: a paused sender's go on.
+    /// A separate gate, so that a paused sender's messages are still delivered.
     ether: Arc<Gate>,
     dice: Mutex<Dice>,
 }
@@ -107,7 +104,7 @@ impl Wire {
         lock(&self.state).ends.insert(id, end);
     }
 
-    /// A replica is gone: who calls it hears nothing.
+    /// Removes a replica; calls to it get no response.
     pub(super) fn unplug(&self, id: u64) {
         lock(&self.state).ends.remove(&id);
     }
@@ -120,7 +117,7 @@ impl Wire {
         self.changed.send_modify(|changes| *changes += 1);
     }
 
-    /// Lets these pass again, those that wait first.
+    /// Releases these messages, held ones first.
     pub(super) fn let_go(&self, caller: u64, called: u64, kinds: &[u8], half: Half) {
         lock(&self.state)
             .fates
@@ -129,7 +126,7 @@ impl Wire {
         self.changed.send_modify(|changes| *changes += 1);
     }
 
-    /// Nothing goes between the two, in either direction; what waits is lost.
+    /// Cuts both directions and drops held messages.
     pub(super) fn cut(&self, one: u64, other: u64) {
         for (caller, called) in [(one, other), (other, one)] {
             for half in [Half::Question, Half::Answer] {
@@ -139,7 +136,7 @@ impl Wire {
     }
 
     /// Everything passes between the two.
-    pub(super) fn mend(&self, one: u64, other: u64) {
+    pub(super) fn heal(&self, one: u64, other: u64) {
         for (caller, called) in [(one, other), (other, one)] {
             for half in [Half::Question, Half::Answer] {
                 self.let_go(caller, called, &ALL, half);
@@ -157,7 +154,7 @@ impl Wire {
         lock(&self.state).waiting.get(&(caller, called, kind, half)).copied().unwrap_or(0)
     }
 
-    /// What is to become of a message now; `None` while it waits.
+    /// Whether a message is delivered or lost; `None` while it is held.
     fn fate(&self, way: Way) -> Option<bool> {
         let mut state = lock(&self.state);
         let goes = match state.fates.get_mut(&way) {
@@ -213,7 +210,7 @@ impl Wire {
             }
         };
         if self.pass((caller, called, asked, Half::Answer)).await {
-            // Whoever asked may not wait any more.
+            // The caller may have stopped waiting.
             let _ = to.send(answer);
         }
     }
@@ -243,7 +240,7 @@ impl RaftTransport for Seen {
         if let Ok(Ok(answer)) = timeout_at(until, answer).await {
             return answer;
         }
-        // A network that loses a message does not say so.
+        // The caller of a lost message only sees a timeout.
         sleep_until(until).await;
         Err(Error::new(Code::DeadlineExceeded, "no answer came"))
     }

@@ -1,9 +1,9 @@
-//! A fault in one partition holds up no other: five peers, some partitions with a replica on three of them
-//! each, a client per partition that writes all the time, and one fault that strikes one peer or two.
+//! Fault isolation between partitions: five peers, partitions with three replicas each, a continuous writer per
+//! partition, and one fault that hits one or two peers.
 //!
-//! In: a seed, which draws the fault. Out: the longest gap of each partition, judged by what the fault
-//! left of it; and whether all that was read and written has one order: who reads is never cut off, so
-//! that it asks a leader which has been deposed and does not know it.
+//! Each partition's longest gap is checked against a bound that depends on which replicas the fault hit. The history
+//! must also be linearizable; readers are never cut off, so they reach deposed leaders that still believe that they
+//! lead.
 
 use super::clients::{check_error, connect, is_unknown};
 use super::harsher::Kind;
@@ -29,28 +29,26 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const TIMES: Times =
-    Times { struck: Duration::from_secs(12), mended: Duration::from_secs(16), until: Duration::from_secs(20) };
+    Times { struck: Duration::from_secs(12), healed: Duration::from_secs(16), until: Duration::from_secs(20) };
 
-/// A write needs four messages one after the other, of 6 ms at most: to the leader, to a follower and both
-/// answers. Its client rests for 30 ms before it. A batch waits for its place among those of its peer for no
-/// longer than 20 ms, also where others have no majority and keep theirs. That is 74 ms; the rest is for what
-/// stands in line. Whoever waited for an election would wait for 300 ms.
+/// A write takes four sequential messages of at most 6 ms (to the leader, to a follower, and both responses), after a
+/// client pause of 30 ms. A batch waits at most 20 ms for a permit, even if groups without a quorum hold theirs. That
+/// totals 74 ms; the rest allows for queueing. Waiting for an election would take 300 ms.
 ///
-/// One that has lost its leader serves again while the fault lasts, which is 4 s. A leader that is cut off from its
-/// voters and not from the client lets a write wait for 0.9 s, and a peer that sends it on to such a one for 0.7 s: two
-/// peers are struck at most, so that the call's 2 s may be over, and the next one has another such peer before it.
-/// How long a failover takes at best is not asked here.
+/// A partition that lost its leader must serve again before the 4 s fault ends. A leader cut off from its voters but
+/// not from the client stalls a write for 0.9 s, and a peer that forwards to it for 0.7 s. With two faulty peers a call
+/// can use up its 2 s, and the next call can hit another such peer. Best-case failover time is not tested here.
 const BOUNDS: Bounds = Bounds { whole: Duration::from_millis(120), elected: Duration::from_millis(3600) };
 
-/// The clients begin so long before the fault.
+/// The clients start this long before the fault.
 const BEFORE: Duration = Duration::from_secs(1);
 /// When everything must be over.
 const AT_MOST: Duration = Duration::from_secs(40);
-/// A writer rests so long.
+/// A writer's pause between writes.
 const REST: Duration = Duration::from_millis(30);
 /// Between two reads.
 const READS_EVERY: Duration = Duration::from_millis(60);
-/// Fewer answers before the fault, and the partition was not asked steadily.
+/// Minimum number of responses before the fault, to show that the load was steady.
 const FEWEST: usize = 10;
 
 /// What is known of the partitions when the fault strikes: leader and replicas, once nothing moves.
@@ -63,7 +61,7 @@ struct Apart {
     answers: Rc<RefCell<BTreeMap<u32, Vec<Duration>>>>,
 }
 
-/// The fault: who is struck, and how.
+/// Draws the fault and its targets.
 fn draw_faults(seed: u64, peers: usize) -> (BTreeSet<String>, Vec<Fault>) {
     let mut dice = Dice::new(seed, "apart");
     let one = dice.index(peers);
@@ -86,8 +84,8 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
     let shape = Kind::Apart.shape(seed);
     let (struck, faults) = draw_faults(seed, shape.peers);
     crate::event!("apart", "{shape:?} {struck:?} {faults:?}");
-    let planned = |fault| Planned { from: TIMES.struck, until: TIMES.mended, fault };
-    let plan = Plan { faults: faults.into_iter().map(planned).collect(), quiet_from: TIMES.mended };
+    let planned = |fault| Planned { from: TIMES.struck, until: TIMES.healed, fault };
+    let plan = Plan { faults: faults.into_iter().map(planned).collect(), quiet_from: TIMES.healed };
     let mut simulation = Simulation::new(seed, AT_MOST);
     let apart = Apart {
         records: Records { kind: Kind::Apart, witnessed: Witnessed::new(COPIES), ..Records::default() },
@@ -166,7 +164,7 @@ async fn ask(client: &Client, number: u32, key: &str, action: Action, records: &
     false
 }
 
-/// Notes who leads and holds each partition, until the fault strikes.
+/// Tracks each partition's leader and replicas until the fault starts.
 async fn survey(life: Life, endpoints: Vec<String>, partitions: usize, apart: Apart) {
     let client = connect(&life, &endpoints).await;
     while trace::now() + Duration::from_millis(100) < TIMES.struck {
@@ -182,7 +180,7 @@ async fn survey(life: Life, endpoints: Vec<String>, partitions: usize, apart: Ap
     crate::event!("surveyor", "{:?}", apart.placed.borrow());
 }
 
-/// Whether all copies are there, and the one leads that is to.
+/// Whether all replicas are in place and the preferred leader leads.
 fn is_settled(partition: &PartitionInfo) -> bool {
     let first = partition.replicas.first().map(|replica| &replica.name);
     partition.replicas.len() == COPIES

@@ -1,6 +1,5 @@
-//! A client that writes entries at the size limit and beside it. It alone writes its keys, one step after
-//! the other: what it reads is what it wrote last, or a write of unknown outcome behind that; and what is
-//! too large is refused.
+//! A client that writes entries at and around the size limit. It is the only, sequential writer of its keys, so a read
+//! must return its last acknowledged write or a later one with unknown outcome. Oversized entries must be rejected.
 
 use super::clients::{check_error, connect, count_answer, is_unknown};
 use super::{QUIET_FROM, Records};
@@ -25,7 +24,7 @@ type Content = Option<(u8, usize)>;
 struct Big {
     records: Records,
     limit: usize,
-    /// What each key may hold: the last acknowledged write, and those of unknown outcome behind it.
+    /// Each key's allowed values: the last acknowledged write, and later ones with unknown outcome.
     possible: [Vec<Content>; KEYS.len()],
 }
 
@@ -52,7 +51,7 @@ impl Big {
             Ok(_) if length <= self.limit => self.possible[at] = vec![Some((fill, length))],
             Err(error) if error.code == Code::TooLarge && length > self.limit => {}
             Err(error) if is_unknown(&error) => {
-                // What is too large is refused, whether or not the refusal arrives.
+                // An oversized write never takes effect, even if the rejection is lost.
                 if length <= self.limit {
                     self.possible[at].push(Some((fill, length)));
                 }
@@ -90,7 +89,7 @@ impl Big {
     }
 }
 
-/// Writes and reads until everything is mended; then reads once more.
+/// Writes and reads until the faults are healed, then reads once more.
 pub(super) async fn write(life: Life, seed: u64, endpoints: Vec<String>, limit: usize, records: Records) {
     let start = Instant::now();
     let client = connect(&life, &endpoints).await;

@@ -1,6 +1,5 @@
-//! Tasks that are cancelled, refused or answered, several at once on the same keys, so that they meet
-//! in one turn: what a caller was told did not happen is never there, not even as part of what a later
-//! task made of it; what was acknowledged is there once.
+//! Concurrent tasks on the same keys that are cancelled, rejected or completed within one turn. A task reported as not
+//! run must leave no trace, even through a later task's result, and an acknowledged one must take effect once.
 
 use super::clients::{check_error, connect, create_maps, decode_list, is_unknown, until_answered};
 use super::peer::{KEEP, LISTS, REFUSE};
@@ -16,10 +15,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const KEYS: [&str; 2] = ["{u}0", "{u}1"];
-/// Tasks that are sent at once, at most.
+/// Maximum number of concurrent tasks.
 const AT_ONCE: u64 = 5;
 
-/// What became of the marks of a key.
+/// The outcomes of a key's marks.
 #[derive(Default)]
 struct Marks {
     acknowledged: Vec<u64>,
@@ -73,7 +72,7 @@ fn note(marks: &mut BTreeMap<&'static str, Marks>, sent: Sent, answer: Result<()
     }
 }
 
-/// Sends and cancels until everything is mended, and looks at what is there.
+/// Submits and cancels tasks until the faults are healed, then checks the result.
 pub(super) async fn cancel(life: Life, seed: u64, endpoints: Vec<String>, records: Records) {
     let start = Instant::now();
     let client = connect(&life, &endpoints).await;

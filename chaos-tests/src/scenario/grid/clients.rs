@@ -1,4 +1,4 @@
-//! Clients at work, through the real client and its network.
+//! The workload clients, which use the real client over the simulated network.
 
 use super::peer::{KEEP, LISTS};
 use super::shape::Shape;
@@ -24,7 +24,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 /// Time for one attempt.
 const ATTEMPT: Duration = Duration::from_millis(700);
 
-/// Where clients rest, a burst begins so often, and takes so long.
+/// The period and length of bursts, when clients pause between them.
 const CYCLE_MS: u64 = 1500;
 const BURST_MS: u64 = 300;
 
@@ -57,7 +57,7 @@ pub(super) async fn create_maps(client: &Client) {
     }
 }
 
-/// One client's work, until everything is mended.
+/// Runs one client until the faults are healed.
 pub(super) async fn work(
     life: Life,
     seed: u64,
@@ -91,8 +91,7 @@ pub(super) async fn work(
     *records.working.borrow_mut() -= 1;
 }
 
-/// Whether the error leaves open what happened; of every other error the client says that
-/// nothing did.
+/// Whether the error leaves the outcome unknown; all other errors guarantee no effect.
 pub(super) fn is_unknown(error: &Error) -> bool {
     error.code.facts().0 == Class::OutcomeUnknown
 }
@@ -122,7 +121,7 @@ async fn operate(
     }
 }
 
-/// Errors that no fault of this simulation excuses.
+/// Reports errors that no simulated fault explains.
 pub(super) fn check_error(error: &Error, records: &Records) {
     let excused = matches!(error.code.facts().0, Class::Unavailable | Class::DeadlineExceeded | Class::Exhausted);
     let clocks = records.far_jump && error.code == Code::ClockAhead;
@@ -147,7 +146,7 @@ async fn submit(client: &Client, key: &'static str, mark: u64, how: u8, records:
     }
 }
 
-/// Counts how a request ended that no history keeps.
+/// Counts the outcome of a request that is not in the history.
 pub(super) fn count_answer<T>(answer: &Result<T>) {
     let outcome = match answer {
         Ok(_) => "answered",

@@ -1,6 +1,5 @@
-//! A replicated map: one client writes it, and reads what each peer's copy holds. A copy names its
-//! revision: what it holds is what was written up to there; it never goes back at one peer; and a read
-//! that demands a revision is of that one or a later.
+//! A replicated map: one client writes it and reads each peer's replica. A replica's content must match the revision
+//! that it reports, must never go back on one peer, and must satisfy a read's minimum revision.
 
 use super::clients::{check_error, connect, is_unknown, number};
 use super::{QUIET_FROM, Records};
@@ -30,7 +29,7 @@ struct Written {
     known: BTreeMap<(usize, u64), Option<i64>>,
     /// Writes of unknown outcome.
     open: BTreeSet<(usize, Option<i64>)>,
-    /// The newest revision that each peer's copy was seen at in one of its lives.
+    /// The newest revision seen on each peer, per incarnation.
     seen: BTreeMap<(String, u64), u64>,
     wrong: Vec<String>,
 }
@@ -54,7 +53,7 @@ impl Written {
         self.known.keys().map(|(_, revision)| *revision).max().unwrap_or(0)
     }
 
-    /// A peer answered from its copy, asked for one of `at_least` this revision.
+    /// Checks a peer's response to a local read with minimum revision `at_least`.
     fn read(&mut self, peer: (String, u64), at_least: u64, local: &Local) {
         let Local { key, entry, revision } = *local;
         let mut wrong = Vec::new();
@@ -72,7 +71,7 @@ impl Written {
         let right = match entry {
             Some((at, _)) if at > revision || at < last_at => false,
             Some((at, value)) if at == last_at => last_value == Some(value),
-            // Later than what is known: one of those whose outcome nobody told.
+            // Newer than any acknowledged write, so it must be one with unknown outcome.
             Some((at, value)) => {
                 let possible = self.open.remove(&(key, Some(value)));
                 if possible {
@@ -145,7 +144,7 @@ impl Writer {
     }
 
     async fn read(&mut self, (name, address): &(String, String), key: usize, at_least: u64) {
-        // Whoever is running now is who answers: one that is started meanwhile is another copy.
+        // Attribute the response to the current incarnation; a restarted peer has a new replica.
         let life = self.records.lives.borrow().get(name).copied().unwrap_or(0);
         let answer = self.ask(address, key, at_least).await;
         if self.records.lives.borrow().get(name).copied().unwrap_or(0) != life {
@@ -167,7 +166,7 @@ impl Writer {
     }
 }
 
-/// Writes and reads until everything is mended.
+/// Writes and reads until the faults are healed.
 pub(super) async fn follow(life: Life, seed: u64, peers: Vec<(String, String)>, records: Records) {
     let start = Instant::now();
     let endpoints: Vec<String> = peers.iter().map(|(_, address)| address.clone()).collect();

@@ -1,6 +1,5 @@
-//! Everything that changes the set of peers at once: two join while a third is emptied and a fourth dies for
-//! good, within moments and in any order, under the clients' load. In: a seed. Out: the grid's shape, the
-//! faults, and what must have happened, so that no run passes in which the changes came one after the other.
+//! Concurrent membership changes under load: two peers join while a third is drained and a fourth dies permanently,
+//! almost simultaneously and in any order. A run in which the changes do not overlap fails.
 
 use super::Records;
 use super::shape::{Dies, Shape};
@@ -14,19 +13,19 @@ use std::time::Duration;
 const JOIN: usize = 2;
 /// All changes: those that join, the one that is drained, and the one that dies.
 pub(super) const CHANGES: usize = JOIN + 2;
-/// The changes begin within so long where one partition moves at a time. With several at once they are over
-/// sooner, and must begin closer together.
+/// The changes start within this time if one partition moves at a time. Concurrent moves finish sooner, so the changes
+/// must then start closer together.
 const WITHIN_MS: u64 = 300;
-/// So long the peer that dies waits for a move at most.
+/// Maximum time that the death waits for a move.
 const WAITS: Duration = Duration::from_secs(2);
 /// Replicas that become voters of groups that others have formed: those that join get their share.
 const NEWCOMERS: u64 = 4;
 
-/// Draws who is there, and what becomes of whom.
+/// Draws the peers and the change that affects each.
 pub(super) fn shape(mut shape: Shape, dice: &mut Dice) -> Shape {
     shape.make_plain();
     let there = dice.between(4, 5) as usize;
-    // With few at once the moves last longer.
+    // Fewer concurrent moves take longer.
     shape.moves_at_once = dice.between(1, 6) as usize;
     let (from, within) = (dice.between(4000, 6000), WITHIN_MS / shape.moves_at_once as u64);
     let mut soon = || from + dice.below(within);
@@ -48,7 +47,7 @@ pub(super) fn plan(shape: &Shape, dice: &mut Dice, quiet_from: Duration) -> Plan
     let Some(Dies { peer, at_ms, .. }) = shape.dies else { return Plan::calm(quiet_from) };
     let at = Duration::from_millis(at_ms);
     let death = *dice.pick(&[Death::Kill, Death::Power, Death::PowerHard]);
-    // Mostly it dies while all the others' changes are under way: whom they need, and who leads them, may be gone.
+    // Usually it dies while the other changes are in progress, so they may lose a source replica or their leader.
     let gone = Fault::Gone { node: peer, death, amid: dice.per_mille(700) };
     let mut faults = vec![Planned { from: at, until: at + WAITS, fault: gone }];
     let weather = match dice.below(4) {
@@ -62,12 +61,12 @@ pub(super) fn plan(shape: &Shape, dice: &mut Dice, quiet_from: Duration) -> Plan
     Plan { faults, quiet_from }
 }
 
-/// What a run must have seen, or it has not tested what it is for.
+/// Fails a run that did not exercise the intended situation.
 pub(super) fn too_little(records: &Records) -> Option<Violation> {
     let changes = records.changes.borrow();
     let nothing = |what: String| Some(Violation { check: "scenario", what });
     let Some(overlap) = changes.overlap(CHANGES) else {
-        return nothing(format!("the changes were not under way at once: {changes:?}"));
+        return nothing(format!("the changes did not overlap: {changes:?}"));
     };
     tally::longest("time in which two joined, one was drained and one had died", overlap);
     let newcomers = records.witnessed.newcomers();

@@ -1,7 +1,6 @@
-//! A client whose entries expire. It alone writes its keys, one step after the other, all in one
-//! slot; so each answer can be judged by the partition's time at once: no entry is hidden before
-//! its time, none is shown after a time that is known to be committed, and what was hidden is
-//! never shown again.
+//! A client whose entries expire. It is the only, sequential writer of its keys, all in one slot, so each response can
+//! be checked against the partition's time: no entry is hidden early, none is visible after its expiry time is known to
+//! be committed, and a hidden entry never reappears.
 
 use super::clients::{check_error, connect, is_unknown};
 use super::{QUIET_FROM, Records};
@@ -21,9 +20,9 @@ const KEYS: u64 = 4;
 /// What a key holds: the client's last write to it, which was acknowledged.
 struct Held {
     value: i64,
-    /// 0: for good.
+    /// 0 means no expiry.
     ttl_ms: u64,
-    /// When it expires: at this time or later, and at this one or before.
+    /// Inclusive bounds of its expiry time.
     expires_ms: (u64, u64),
     gone: bool,
 }
@@ -50,7 +49,7 @@ impl Fleeting {
             check_error(error, &self.records);
             return;
         }
-        // It may still take effect: this key says nothing any more.
+        // The write may still take effect, so stop checking this key.
         self.held.remove(&key);
         let fresh = self.next_key;
         self.next_key += 1;
@@ -138,7 +137,7 @@ impl Fleeting {
     }
 }
 
-/// Writes, touches and reads until everything is mended.
+/// Writes, touches and reads until the faults are healed.
 pub(super) async fn expire(life: Life, seed: u64, endpoints: Vec<String>, records: Records) {
     let start = Instant::now();
     let client = connect(&life, &endpoints).await;

@@ -1,5 +1,5 @@
-//! Which clients a seed runs besides those that every seed runs: a few of them each time, drawn by dice of
-//! their own, so that a run stays short.
+//! Chooses the optional clients of a seed. Each run has only a few, to stay short, and they are drawn from a separate
+//! random stream.
 
 use super::shape::Shape;
 use super::{Records, cancels, copies, jobs, pipelined, scarce, transfers, walks};
@@ -49,7 +49,7 @@ pub(super) fn start(simulation: &mut Simulation, seed: u64, shape: &Shape, endpo
         let (seeds, records) = given();
         simulation.client("u0", move |life| cancels::cancel(life, seed, seeds, records));
     }
-    // Drawn by dice of its own: the seeds that it does not run in stay as they were.
+    // A separate random stream, so that seeds without this client are unchanged.
     let pipelines = Dice::new(seed, "pipelines").per_mille(SHARE);
     crate::event!("grid", "pipelines: {pipelines}");
     if pipelines {

@@ -1,4 +1,4 @@
-//! Grids that are harder on one promise than the general one: for what that meets too seldom.
+//! Variants of the grid scenario that each stress a situation that the general one rarely reaches.
 
 use super::shape::Shape;
 use super::{QUIET_FROM, Records, elastic, pipelines, stirring};
@@ -13,20 +13,19 @@ pub(super) enum Kind {
     /// A bit of everything, with the plain faults.
     #[default]
     General,
-    /// All kinds of faults in swarms, founding under faults, hot keys, large values, two that go.
+    /// Swarms of all kinds of faults, bootstrap under faults, hot keys, large values, and two departing peers.
     Harsh,
     /// Disks acknowledge syncs without doing them.
     LyingDisks,
-    /// Some proposals are lost or late between an executor and Raft, with many on their way. Needs the
-    /// feature `faults`.
+    /// Some of many in-flight proposals are lost or delayed between an executor and Raft. Needs the feature `faults`.
     LateProposals,
-    /// Replicas get snapshots all the time, and are read while they pass their ends.
+    /// Replicas constantly receive snapshots, and are read while they catch up to a snapshot's end.
     LocalReads,
-    /// Five peers of which nobody goes: one fault strikes some partitions and not the others.
+    /// Five fixed peers; one fault hits only some partitions.
     Apart,
     /// Peers join and go; messages are slow, and nothing else breaks.
     Moves,
-    /// Two peers join while a third is drained and a fourth dies for good.
+    /// Two peers join while a third is drained and a fourth dies permanently.
     Elastic,
     /// As `Harsh`, with partitions that move all the time.
     HarshMoving,
@@ -36,11 +35,11 @@ pub(super) enum Kind {
     Pipelines,
 }
 
-/// One of so many proposals is lost.
+/// One in this many proposals is lost.
 #[cfg(feature = "faults")]
 const LOSE_EVERY: u64 = 20;
 
-/// The fewest in a run of its kind.
+/// Minimum counts for a run of the matching kind.
 const LOCAL_READS: u64 = 1000;
 const NEWCOMERS: u64 = 1;
 const PARKED: u64 = 5;
@@ -68,7 +67,7 @@ impl Kind {
             Kind::Apart => {
                 (shape.peers, shape.founders, shape.starts_ms) = (5, 3, vec![0; 5]);
                 (shape.partitions, shape.removals, shape.plain) = (dice.between(6, 8) as u32, Vec::new(), None);
-                // Nobody takes the place of who is away: what moves, moves its leader, too.
+                // Do not replace unreachable peers: a move would also move the leadership.
                 shape.replace_after_ms = 60_000;
             }
             Kind::Moves => {
@@ -78,11 +77,11 @@ impl Kind {
                     (0..shape.peers).map(|at| if at < 3 { 0 } else { dice.between(5000, 8000) }).collect();
                 shape.removals = vec![(dice.index(3), dice.between(5000, 10_000))];
                 shape.checkpoint_bytes = 2 << 10;
-                // Few and long logs: a newcomer has much to catch up with.
+                // Few, long logs, so that a new replica has a lot to catch up on.
                 (shape.partitions, shape.clients) = (dice.between(1, 2) as u32, 4);
             }
             Kind::Elastic => shape = elastic::shape(shape, &mut dice),
-            Kind::HarshMoving => shape = stirring::shape(shape, &mut dice),
+            Kind::HarshMoving => shape = churn::shape(shape, &mut dice),
             Kind::Pipelines => shape = pipelines::shape(shape, &mut dice),
             Kind::Idle => {
                 shape.partitions = dice.between(6, 10) as u32;
@@ -97,7 +96,7 @@ impl Kind {
         matches!(self, Kind::Harsh | Kind::HarshMoving)
     }
 
-    /// What this kind of run is made for has hardly happened.
+    /// Fails a run that hardly exercised the situation that its kind targets.
     pub(super) fn too_little(self, records: &Records) -> Option<Violation> {
         let (what, happened, fewest) = match self {
             Kind::LocalReads => ("local reads", records.local.borrow().len() as u64, LOCAL_READS),
@@ -115,7 +114,7 @@ impl Kind {
     /// The faults, given those of a general run.
     pub(super) fn plan(self, seed: u64, shape: &Shape, mut plan: Plan) -> Plan {
         if self == Kind::Moves {
-            // Nothing that could keep a group from electing: then no copy lags for long.
+            // No fault that could block an election, so no replica lags for long.
             for planned in &mut plan.faults {
                 planned.fault = Fault::Delay(Duration::from_millis(60));
             }

@@ -1,6 +1,6 @@
-//! Job tasks: each leaves a mark for every step of every attempt. An ended job stays as it ended, and
-//! ends as its last attempt did; attempts only rise, and none writes over a later one's progress; within
-//! an attempt each step happens once, in order; one that was cancelled before it began never begins.
+//! Job tasks that leave a mark for each step of each attempt. A finished job keeps the result of its last attempt;
+//! attempt numbers only increase; no attempt overwrites a later one's progress; each step of an attempt runs once, in
+//! order; and a job cancelled before it starts never runs.
 
 use super::clients::{check_error, connect, create_maps, decode_list, is_unknown, until_answered};
 use super::peer::{KEEP, LISTS};
@@ -20,8 +20,8 @@ use std::time::Duration;
 pub(super) const NAME: &str = "steps";
 /// Time for a job in all.
 const TIME: Duration = Duration::from_secs(20);
-/// What a job is looked at for, at most.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Maximum time to poll a job.
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn mark(attempt: u32, step: u64) -> u64 {
     u64::from(attempt) << 32 | step
@@ -38,9 +38,9 @@ pub(super) async fn steps(context: JobContext, (steps, pause_ms): (u64, u64)) ->
     Ok(attempt)
 }
 
-/// A job as it was seen once.
+/// One observation of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Look {
+struct Observation {
     state: JobState,
     attempt: u32,
     permille: u16,
@@ -48,11 +48,11 @@ struct Look {
     said: (u32, u64),
     /// What it answered.
     answer: Option<u32>,
-    /// It waits for a leader that carries it, and says so instead of its progress.
+    /// It is waiting for a leader that has the job registered, and reports that instead of progress.
     waits: bool,
 }
 
-impl Look {
+impl Observation {
     fn of(job: &JobInfo) -> Self {
         let mut words = job.text.split(' ');
         let said = (
@@ -62,23 +62,22 @@ impl Look {
         let answer = job.outcome.as_ref().and_then(|outcome| outcome.as_ref().ok());
         let answer = answer.map(|answer| rmp_serde::from_slice(&answer.data).unwrap_or(u32::MAX));
         let waits = job.text.starts_with("waits: ");
-        Look { state: job.state, attempt: job.attempt, permille: job.permille, said, answer, waits }
+        Observation { state: job.state, attempt: job.attempt, permille: job.permille, said, answer, waits }
     }
 }
 
-/// What is wrong with what was seen of a job, one look after the other.
-fn looks(seen: &[Look]) -> Vec<String> {
+/// Checks consecutive observations of a job.
+fn looks(seen: &[Observation]) -> Vec<String> {
     let mut wrong = Vec::new();
     for pair in seen.windows(2) {
         let (before, after) = (&pair[0], &pair[1]);
-        // One that waits says so in the place of its progress: between two such looks, another attempt
-        // may have begun, said how far it was, and ended.
+        // A waiting job reports no progress. Between two such observations another attempt may have started, reported
+        // progress and ended.
         let says_same = after.said.0 == before.said.0 && !(before.waits && after.waits);
-        // What it waited for between the looks was said in the place of its progress; an attempt that begins
-        // then has said nothing yet.
-        let begun_anew = after.attempt > before.attempt && after.said == (0, 0);
+        // A wait between the observations replaced the progress, and the next attempt has not reported any yet.
+        let restarted = after.attempt > before.attempt && after.said == (0, 0);
         let fell = after.attempt < before.attempt
-            || (after.said < before.said && !after.waits && !begun_anew)
+            || (after.said < before.said && !after.waits && !restarted)
             || (says_same && after.permille < before.permille && !before.state.ended())
             || (before.state == JobState::Running && after.state == JobState::Queued && !after.waits);
         if fell || (before.state.ended() && before != after) {
@@ -95,7 +94,7 @@ fn looks(seen: &[Look]) -> Vec<String> {
 }
 
 /// What is wrong with a job's marks, given how it ended.
-fn marks(last: &Look, steps: u64, found: &[u64]) -> Vec<String> {
+fn marks(last: &Observation, steps: u64, found: &[u64]) -> Vec<String> {
     let mut wrong = Vec::new();
     let split: Vec<(u32, u64)> = found.iter().map(|mark| ((mark >> 32) as u32, mark & u64::from(u32::MAX))).collect();
     let attempts: BTreeSet<u32> = split.iter().map(|(attempt, _)| *attempt).collect();
@@ -124,7 +123,7 @@ struct Started {
     id: JobId,
     key: String,
     steps: u64,
-    seen: Vec<Look>,
+    seen: Vec<Observation>,
 }
 
 impl Jobs {
@@ -139,7 +138,7 @@ impl Jobs {
         }
     }
 
-    /// A job that failed says why: the grid may have lost its peers, or its time may be over.
+    /// A failed job must have a valid reason: lost peers or its time limit.
     fn explained(&self, key: &str, info: &JobInfo) {
         if let (JobState::Failed, Some(Err(error))) = (info.state, &info.outcome) {
             let lost = matches!(error.code, Code::JobGaveUp | Code::TaskOverrun) || is_unknown(error);
@@ -153,8 +152,8 @@ impl Jobs {
     async fn look(&self, job: &mut Started) -> Option<JobInfo> {
         match self.client.job(job.id).await {
             Ok(info) => {
-                crate::event!("j0", "{}: {:?}", job.key, Look::of(&info));
-                job.seen.push(Look::of(&info));
+                crate::event!("j0", "{}: {:?}", job.key, Observation::of(&info));
+                job.seen.push(Observation::of(&info));
                 self.explained(&job.key, &info);
                 Some(info)
             }
@@ -165,7 +164,7 @@ impl Jobs {
         }
     }
 
-    /// Starts a job, looks at it until it has ended, and cancels it then, perhaps.
+    /// Starts a job, polls it until it ends, and may cancel it.
     async fn run(&self, key: String, dice: &mut Dice) -> Option<Started> {
         let (steps, pause_ms) = (dice.between(1, 6), dice.between(10, 400));
         let cancel_after = dice.per_mille(250).then(|| dice.below(8));
@@ -179,14 +178,14 @@ impl Jobs {
             }
         };
         crate::event!("j0", "{key} is {} with {steps} steps", started.id);
-        let until = Instant::now() + PATIENCE;
-        let mut job = Started { id: started.id, key, steps, seen: vec![Look::of(&started)] };
+        let until = Instant::now() + POLL_TIMEOUT;
+        let mut job = Started { id: started.id, key, steps, seen: vec![Observation::of(&started)] };
         for turn in 0.. {
             if cancel_after == Some(turn) {
                 match self.client.cancel_job(job.id).await {
                     Ok(told) => {
-                        crate::event!("j0", "{} is cancelled: {:?}", job.key, Look::of(&told));
-                        job.seen.push(Look::of(&told));
+                        crate::event!("j0", "{} is cancelled: {:?}", job.key, Observation::of(&told));
+                        job.seen.push(Observation::of(&told));
                         if !told.cancelling && !told.state.ended() {
                             self.wrong(&job.key, vec!["it was cancelled, and goes on".to_owned()]);
                         }
@@ -198,7 +197,7 @@ impl Jobs {
                 break;
             }
             if Instant::now() >= until {
-                self.wrong(&job.key, vec![format!("it has not ended in {PATIENCE:?}: {:?}", job.seen.last())]);
+                self.wrong(&job.key, vec![format!("it has not ended in {POLL_TIMEOUT:?}: {:?}", job.seen.last())]);
                 break;
             }
             sleep(Duration::from_millis(dice.between(20, 300))).await;
@@ -207,7 +206,7 @@ impl Jobs {
     }
 }
 
-/// Runs jobs until everything is mended; each must end, and is looked at once more.
+/// Runs jobs until the faults are healed; each must end and is then checked once more.
 pub(super) async fn work(life: Life, seed: u64, endpoints: Vec<String>, records: Records) {
     let start = Instant::now();
     let client = connect(&life, &endpoints).await;
@@ -239,8 +238,15 @@ pub(super) async fn work(life: Life, seed: u64, endpoints: Vec<String>, records:
 mod tests {
     use super::*;
 
-    fn look(state: JobState, attempt: u32, permille: u16, said: (u32, u64)) -> Look {
-        Look { state, attempt, permille, said, answer: (state == JobState::Done).then_some(attempt), waits: false }
+    fn look(state: JobState, attempt: u32, permille: u16, said: (u32, u64)) -> Observation {
+        Observation {
+            state,
+            attempt,
+            permille,
+            said,
+            answer: (state == JobState::Done).then_some(attempt),
+            waits: false,
+        }
     }
 
     const LIFE: [(JobState, u32, u16, (u32, u64)); 5] = [
@@ -251,7 +257,7 @@ mod tests {
         (JobState::Done, 2, 1000, (2, 1)),
     ];
 
-    fn life() -> Vec<Look> {
+    fn life() -> Vec<Observation> {
         LIFE.map(|(state, attempt, permille, said)| look(state, attempt, permille, said)).to_vec()
     }
 
@@ -267,9 +273,9 @@ mod tests {
     #[test]
     fn a_job_that_waits_for_one_who_carries_it_passes() {
         let mut seen = life();
-        seen.insert(2, Look { waits: true, ..look(JobState::Queued, 1, 400, (0, 0)) });
+        seen.insert(2, Observation { waits: true, ..look(JobState::Queued, 1, 400, (0, 0)) });
         assert_eq!(looks(&seen), Vec::<String>::new());
-        seen.insert(3, Look { waits: true, ..look(JobState::Queued, 2, 200, (0, 0)) });
+        seen.insert(3, Observation { waits: true, ..look(JobState::Queued, 2, 200, (0, 0)) });
         assert_eq!(looks(&seen), Vec::<String>::new(), "another attempt between the looks");
         seen[2].waits = false;
         assert!(looks(&seen).join("; ").contains("became"), "queued again for nothing");
@@ -286,7 +292,7 @@ mod tests {
 
     #[test]
     fn each_wrong_look_is_named() {
-        let wrong = |at: usize, changed: Look| {
+        let wrong = |at: usize, changed: Observation| {
             let mut seen = life();
             seen[at] = changed;
             looks(&seen).join("; ")
@@ -297,7 +303,7 @@ mod tests {
         assert!(wrong(4, look(JobState::Running, 2, 1000, (1, 9))).contains("became"), "an older attempt's report");
         assert!(wrong(3, look(JobState::Running, 2, 200, (3, 1))).contains("cannot be"), "a later attempt's report");
         assert!(wrong(3, look(JobState::Done, 2, 1000, (1, 2))).contains("became"), "an end that is none");
-        let answer = Look { answer: Some(1), ..look(JobState::Done, 2, 1000, (2, 1)) };
+        let answer = Observation { answer: Some(1), ..look(JobState::Done, 2, 1000, (2, 1)) };
         assert!(wrong(4, answer).contains("cannot be"), "the answer of an older attempt");
     }
 

@@ -1,5 +1,4 @@
-//! Local reads at each peer, a few milliseconds apart, as whoever lives in its process would make
-//! them: what they show at an index is compared over all peers.
+//! In-process local reads on each peer, a few milliseconds apart. Results at the same index are compared across peers.
 
 use super::Records;
 use super::workload::{self, MAP};
@@ -10,9 +9,9 @@ use keystead::node::{Ended, GridService};
 use keystead::types::{AckLevel, Op, ReadLevel, ReplyBody, Request};
 use std::time::Duration;
 
-/// Between two looks.
+/// Poll interval.
 const EVERY: Duration = Duration::from_millis(4);
-/// Time for one read: one that no replica here answers is of no use.
+/// Deadline of one read; only responses from a local replica are useful.
 const DEADLINE_MS: u32 = 20;
 
 /// Reads until the peer's end.

@@ -1,6 +1,5 @@
-//! Peers that are removed or drained, and what must hold of the placement when everything is mended: every
-//! partition has its copies on members that stay, nothing moves any more, and all replicas of a
-//! partition, and of the meta group, hold the same rows.
+//! Removes and drains peers, and checks the placement after healing: every partition's replicas are on remaining
+//! members, no move is in progress, and all replicas of each partition and of the meta group hold the same rows.
 
 use super::clients::{connect, until_answered};
 use super::shape::{COPIES, Shape};
@@ -16,16 +15,16 @@ use std::time::Duration;
 
 /// How long the placement may take once everything works.
 const SETTLES_WITHIN: Duration = Duration::from_secs(25);
-/// For so long nothing may move once it is in its place: longer than a plan takes to be made.
+/// How long a converged placement must stay unchanged: longer than planning takes.
 const STAYS_FOR: Duration = Duration::from_secs(3);
 /// Voters of the meta group that may be replaced after that.
 const STEPS_OF_META: usize = 4;
 
-/// Removes or drains a peer, while everything else goes on. Where this leaves those that join later without
-/// a seed, they come first: without a living seed nobody joins a grid.
+/// Removes or drains a peer under load. If later peers would be left without a seed, they join first, because joining
+/// needs a live seed.
 pub(super) async fn remove(life: Life, endpoints: Vec<String>, at: usize, shape: Shape, records: Records) {
     let (name, drains, leaving) = (shape.leaving()[at].clone(), shape.drains, shape.leaving());
-    // Whom it asks first may be dead by then: the time until it asks another is not to pass before the removal.
+    // The first peer that the client tries may be dead by then; failing over to another must not delay the removal.
     let from = Instant::now() + Duration::from_millis(shape.removals[at].1);
     let client = connect(&life, &endpoints).await;
     sleep_until(from).await;
@@ -49,14 +48,14 @@ pub(super) async fn remove(life: Life, endpoints: Vec<String>, at: usize, shape:
                 records.granted.borrow_mut().insert(name);
                 return;
             }
-            // It has not joined yet, or nobody can tell. One that has gone already is answered for.
+            // It has not joined yet, or the grid is unavailable. Removing an already removed peer succeeds.
             Err(error) => crate::event!("operator", "{name} cannot go yet: {error}"),
         }
         sleep(Duration::from_millis(200)).await;
     }
 }
 
-/// Asks for the removal of the peer that has died for good.
+/// Requests the removal of the permanently dead peer.
 pub(super) async fn bury(life: Life, endpoints: Vec<String>, at_ms: u64, shape: Shape, records: Records) {
     sleep(Duration::from_millis(at_ms)).await;
     let client = connect(&life, &endpoints).await;
@@ -76,9 +75,8 @@ fn have_joined(names: &[String], records: &Records) -> bool {
     names.iter().all(|name| records.granted.borrow().contains(name) || running(name).is_some_and(knows))
 }
 
-/// Members that are there before a removal is asked for can take the copies of the one that goes: whoever
-/// plans it later knows of them, and of those that were asked to go before. Where peers are struck, one that
-/// came late may be away for so long that it is not waited for.
+/// Members present before a removal is requested can take over its replicas, because the planner knows them and all
+/// earlier removals. Under faults, a late joiner may be unreachable for too long to be waited for.
 async fn count_who_stays(client: &Client, name: &str, shape: &Shape, records: &Records) {
     records.asked.borrow_mut().insert(name.to_owned());
     let members = until_answered(|| client.members()).await;
@@ -92,7 +90,7 @@ async fn count_who_stays(client: &Client, name: &str, shape: &Shape, records: &R
     records.witnessed.promise(COPIES.min(stay.len()).min(sure));
 }
 
-/// Removes members whose disks were lost, once they are back as others.
+/// Removes members that lost their disks, once they have rejoined under new ids.
 pub(super) async fn remove_lost(life: Life, endpoints: Vec<String>, records: Records) {
     let mut client = None;
     while !*records.settled.borrow() {
@@ -117,7 +115,7 @@ pub(super) async fn remove_lost(life: Life, endpoints: Vec<String>, records: Rec
     }
 }
 
-/// Waits until the placement is what it should be; else says what is wrong with it.
+/// Waits until the placement converges; otherwise reports the difference.
 pub(super) async fn converge(client: &Client, shape: &Shape, records: &Records) {
     let until = Instant::now() + SETTLES_WITHIN;
     loop {
@@ -140,9 +138,8 @@ pub(super) async fn converge(client: &Client, shape: &Shape, records: &Records) 
     }
 }
 
-/// What is in its place stays there: a plan that never ends would move data for ever. The meta group's voters may
-/// still be replaced one after the other; and a peer that was struck may be heard of again only now, and get
-/// its share.
+/// Checks that the placement is stable: a planner that never settles would move data forever. The meta group's voters
+/// may still be replaced one by one, and a faulty peer may only now be seen again and get its share.
 async fn stays(records: &Records) {
     if !matches!(records.kind, Kind::Moves | Kind::Elastic | Kind::HarshMoving) {
         return;
@@ -166,7 +163,7 @@ async fn stays(records: &Records) {
 }
 
 fn wrong_members(members: &[MemberInfo], shape: &Shape) -> Option<String> {
-    // One that lost its disk is there twice until the old one is removed.
+    // A peer that lost its disk is listed twice until its old id is removed.
     let mut known: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
     known.sort();
     let (removed, mut wanted) = (shape.removed(), shape.names());
@@ -189,7 +186,7 @@ fn wrong_placement(
     let leaving = shape.drained();
     let (drained, staying): (Vec<&MemberInfo>, Vec<&MemberInfo>) =
         living.into_iter().partition(|member| leaving.contains(&member.name));
-    // A copy on a drained peer is kept as long as no other can take its place, and not made anew.
+    // A replica on a drained peer is kept while no other peer can take it, but is not re-created.
     let fewest = copies.min(staying.len());
     for partition in partitions {
         let whole = (fewest..=copies).contains(&partition.replicas.len())
@@ -217,7 +214,7 @@ fn wrong_placement(
 /// Whether a member holds or leads more than its share, or much less. Shares by weight are the planner's matter.
 fn uneven(staying: &[&MemberInfo], shape: &Shape, copies: usize) -> Option<String> {
     let (partitions, members) = (shape.partitions as usize, staying.len().max(1));
-    if shape.stirred {
+    if shape.continuous_moves {
         return None;
     }
     // One tenth more than the mean, rounded up.
@@ -252,8 +249,7 @@ fn differing(partition: &PartitionInfo, records: &Records) -> Option<String> {
     checks::equal(&format!("partition {}", partition.id), &copies).map(|violation| violation.to_string())
 }
 
-/// The voters of a partition as a peer's replica knows them, where they are others than the placement's: what is
-/// wanted is one thing, what the group has committed another.
+/// A partition's committed voters on one peer, if they differ from the placement, which only states intent.
 fn other_voters(partition: &PartitionInfo, name: &str, records: &Records) -> Option<BTreeSet<ReplicaId>> {
     let node = records.nodes.borrow().get(name).and_then(std::sync::Weak::upgrade)?;
     let voters: BTreeSet<ReplicaId> = node.votes_in(partition.id.group()).into_iter().collect();
@@ -261,10 +257,9 @@ fn other_voters(partition: &PartitionInfo, name: &str, records: &Records) -> Opt
     (voters != wanted).then_some(voters)
 }
 
-/// Whether members hold different rows of the meta group, or none. Nothing of it may differ: each member
-/// has a replica, whether that votes or only listens, drained or not; all apply the same log, and what a
-/// peer knows by gossip alone is no row. Who is no member any more is not asked: its replica stopped
-/// where it stood when it was removed.
+/// Whether a member's meta group rows are missing or differ. Every member has a replica (voter or learner, drained or
+/// not), all apply the same log, and gossip state is not stored in rows. Removed members are skipped, because their
+/// replicas stopped at removal.
 fn differing_meta(members: &[MemberInfo], shape: &Shape, records: &Records) -> Option<String> {
     let mut copies = Vec::new();
     for member in members.iter().filter(|member| Some(&member.name) != shape.dead().as_ref()) {
@@ -279,7 +274,7 @@ fn differing_meta(members: &[MemberInfo], shape: &Shape, records: &Records) -> O
     checks::equal("the meta group", &copies).map(|violation| violation.to_string())
 }
 
-/// What the peer of this name holds of a group, as whom, and by which replica.
+/// The named peer's node id, replica id and state for a group.
 fn copy_at(name: &str, group: GroupId, records: &Records) -> Option<(NodeId, ReplicaId, Copied)> {
     let node = records.nodes.borrow().get(name).and_then(std::sync::Weak::upgrade)?;
     let (replica, applied, rows) = node.replica_rows(group)?;

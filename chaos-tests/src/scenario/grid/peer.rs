@@ -1,4 +1,4 @@
-//! One life of a peer.
+//! One incarnation of a simulated peer.
 
 use super::shape::Shape;
 use super::workload::{MAP, partition_key};
@@ -15,7 +15,7 @@ use keystead::error::{Code, Error};
 use keystead::membership::{ChitchatMembership, ChitchatOptions};
 use keystead::node::{Ended, NodeSettings, OpenBackend, Ports};
 use keystead::raft::{LeaderObserver, Witness};
-use keystead::storage::backend::{DurableBackend, LandingBackend, MemoryBackend};
+use keystead::storage::backend::{DurableBackend, MemoryBackend, StagingBackend};
 use keystead::storage::disk::Disk;
 use keystead::storage::log::LogConfig;
 use keystead::types::Value;
@@ -32,7 +32,7 @@ pub(super) const KEEP: u8 = 0;
 pub(super) const PANIC: u8 = 1;
 /// The handler fails after it has written.
 pub(super) const FAIL: u8 = 2;
-/// The handler writes, too, what its map does not take: all that it wrote is refused.
+/// The handler also writes a value that its map rejects, so all of its writes are rejected.
 pub(super) const REFUSE: u8 = 3;
 
 /// Runs a peer until its end.
@@ -54,8 +54,8 @@ pub(super) async fn run_with(
     if life.number == 1 {
         sleep(Duration::from_millis(shape.starts_ms[at])).await;
     }
-    // Without another peer it is a grid of one, which has no seeds. A founder whose disk is new must
-    // not found another grid: it is told of all.
+    // A single peer has no seeds. A bootstrap peer with a new disk gets all seeds, so that it does not bootstrap a
+    // second grid.
     let seeds = match shape.peers {
         1 => Vec::new(),
         _ if life.disk.is_new() => addresses,
@@ -63,8 +63,8 @@ pub(super) async fn run_with(
     };
     let removed = shape.removed();
     let limits = Limits { max_value_bytes: shape.value_bytes, ..Limits::default() };
-    // Whoever starts again may be given another share.
-    let weight = if shape.stirred { 1 + (life.random.next_u64() % 3) as u32 } else { 1 };
+    // A restarted peer may get a different weight.
+    let weight = if shape.continuous_moves { 1 + (life.random.next_u64() % 3) as u32 } else { 1 };
     let config = NodeConfig {
         weight,
         name: life.name.clone(),
@@ -93,7 +93,7 @@ pub(super) async fn run_with(
                 _ => grid.ended().await,
             };
             match ended {
-                Ended::Stopped => Error::internal("it stopped, and nobody asked"),
+                Ended::Stopped => Error::internal("it stopped unexpectedly"),
                 Ended::Failed(error) => error,
             }
         }
@@ -102,12 +102,12 @@ pub(super) async fn run_with(
     crate::event!(&life.name, "the peer has ended: {failed}");
     let was_removed = failed.code == Code::MemberRemoved && removed.contains(&life.name);
     if !life.lost_power() && !was_removed && !disk_excuses(&life, &failed) {
-        let what = format!("{} gave up: {failed}", life.name);
+        let what = format!("{} failed: {failed}", life.name);
         records.violations.borrow_mut().push(Violation { check: "a peer goes on", what });
     }
 }
 
-/// Whether the peer ended as it should on such a disk.
+/// Whether the disk's faults explain the peer's exit.
 fn disk_excuses(life: &Life, failed: &Error) -> bool {
     let failing = life.disk.has_failed() && failed.code == Code::DiskFailed;
     let full = life.disk.has_limit() && failed.code == Code::DiskFull;
@@ -138,7 +138,7 @@ fn ports(life: &Life, shape: &Shape) -> Ports {
             } else {
                 runs
             });
-            let landing = LandingBackend::open(database, on.clone(), &dir.join("landed"))?.keeping(small);
+            let landing = StagingBackend::open(database, on.clone(), &dir.join("landed"))?.keeping(small);
             if limited { landing.into_database() } else { Ok(Arc::new(landing)) }
         }),
         false => Arc::new(move |dir| Ok(Arc::new(MemoryBackend::open(on.clone(), dir)?))),

@@ -1,8 +1,8 @@
-//! A client that has several writes to few keys on their way at once, some with short deadlines and some
-//! with long ones. What it gives up it writes again at once, while older writes are waited for; then it is
-//! quiet for a while, so that what is late can come. Each write is numbered in the order of the calls:
-//! whatever takes effect does so in that order. Tasks leave their numbers in lists; of numbers that are
-//! put, reads find what is newer than anything known, or that.
+//! A client with several writes in flight to a few keys, with both short and long deadlines. It retries abandoned
+//! writes immediately while older ones are pending, then idles so that late writes can arrive.
+//!
+//! Writes are numbered in call order and must take effect in that order. Tasks append their numbers to lists; for puts,
+//! a read must never return less than the newest known number.
 
 use super::clients::{
     check_error, connect, count_answer, create_maps, decode_list, is_unknown, number, until_answered,
@@ -27,7 +27,7 @@ const MAP: &str = "ordered";
 const KEYS: u64 = 3;
 /// Longer than the longest fault and an election.
 const LONG: Duration = Duration::from_millis(4500);
-/// How long what was given up may be on its way after everything is mended.
+/// How long an abandoned write may stay in flight after healing.
 const LATE: Duration = Duration::from_secs(3);
 
 /// A write to come.
@@ -77,8 +77,8 @@ impl Writer {
             && error.code == Code::SessionEnded
             && !self.records.far_jump
         {
-            // No session is idle for so long here that the grid forgets it.
-            let what = format!("a write that was waited for was refused as given up: {error}");
+            // No session is idle long enough here to expire.
+            let what = format!("a pending write was rejected as abandoned: {error}");
             self.records.violations.borrow_mut().push(Violation { check: "session order", what });
         }
         let mut marks = self.records.marks.borrow_mut();
@@ -96,7 +96,8 @@ impl Writer {
         true
     }
 
-    /// Writes, and what comes of it unknown, again with time enough. Whether all was answered at first.
+    /// Writes, and retries with a long deadline if the outcome is unknown. Returns whether the first attempt got a
+    /// response.
     async fn insist(&self, planned: Planned) -> bool {
         if self.write(&planned).await {
             return true;
@@ -105,7 +106,7 @@ impl Writer {
         false
     }
 
-    /// What a number's key holds is not older than what was known when this began.
+    /// Checks that a key's value is at least the newest one known when the read began.
     async fn look(&self, key: &str) {
         let before = self.known.borrow().get(key).copied().unwrap_or_default();
         let found = until_answered(|| async { number(self.client.get(MAP, key).await?) }).await;
@@ -119,7 +120,7 @@ impl Writer {
     }
 }
 
-/// The writes of one go, in their order.
+/// The writes of one burst, in order.
 fn draw(dice: &mut Dice, writer: &Writer) -> Vec<Planned> {
     let count = dice.between(2, 6);
     let write = |_| Planned {
@@ -130,7 +131,7 @@ fn draw(dice: &mut Dice, writer: &Writer) -> Vec<Planned> {
     (0..count).map(write).collect()
 }
 
-/// Writes until everything is mended; then waits for what is late, and reads all.
+/// Writes until the faults are healed, waits for late writes, and reads all keys.
 pub(super) async fn pipeline(life: Life, seed: u64, id: u64, endpoints: Vec<String>, records: Records) {
     let start = Instant::now();
     let mut dice = Dice::new(seed, &format!("pipelined {}", life.name));

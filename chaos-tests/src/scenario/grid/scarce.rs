@@ -1,6 +1,6 @@
-//! A map with limits, which is cleared, dropped, and made again with others. One client alone writes it,
-//! one step after the other. It never holds more than its limits allow; what was acknowledged is there
-//! with its value, or made room where the map evicts; what was cleared or dropped does not come back.
+//! A map with limits that is cleared, dropped and re-created with other limits by one sequential writer. It must never
+//! exceed its limits; acknowledged entries must be present unless evicted; cleared or dropped entries must not
+//! reappear.
 
 use super::clients::{check_error, connect, is_unknown, number};
 use super::{QUIET_FROM, Records};
@@ -26,9 +26,9 @@ struct Scarce {
     last: i64,
     keys: Vec<u64>,
     next_key: u64,
-    /// The map's name: another one where an earlier drop may still come.
+    /// The map's name; changed if an earlier drop may still take effect.
     name: String,
-    /// Parts of an earlier clearing may still come.
+    /// Parts of an earlier clear may still take effect.
     clearing: bool,
     made: u32,
 }
@@ -55,12 +55,12 @@ impl Scarce {
         self.records.violations.borrow_mut().push(Violation { check: "limits", what });
     }
 
-    /// Whether entries may go without their writer.
+    /// Whether entries may disappear without being deleted.
     fn may_lose(&self) -> bool {
         self.clearing || (self.options.is_limited() && self.options.eviction != Eviction::None)
     }
 
-    /// Its only writer was told so.
+    /// Checks the result of a read.
     fn found(&mut self, key: u64, found: Option<i64>) {
         let held = self.held.get(&key).copied();
         let lost = found.is_none() && self.may_lose();
@@ -68,7 +68,7 @@ impl Scarce {
             self.wrong(format!("key {key} holds {found:?}, and was acknowledged with {held:?}; {}", self.options));
         }
         if lost {
-            // What has gone does not come back.
+            // A missing entry must not reappear.
             self.held.remove(&key);
         }
     }
@@ -94,7 +94,7 @@ impl Scarce {
         }
     }
 
-    /// A write to this key failed; one that may still happen leaves it to nobody.
+    /// Records a failed write. If it may still take effect, the key is no longer checked.
     fn not_written(&mut self, key: u64, error: &Error) {
         self.failed(error);
         if is_unknown(error) {
@@ -148,7 +148,7 @@ impl Scarce {
             Ok(_) => self.held.clear(),
             Err(error) => {
                 self.failed(&error);
-                // Any part of it may have been emptied, or may be in a moment, with what is written now.
+                // Any partition may have been cleared, or may be cleared later, including new writes.
                 self.clearing = true;
             }
         }
@@ -199,7 +199,7 @@ fn draw(dice: &mut Dice) -> MapOptions {
     }
 }
 
-/// Writes, reads, clears and drops until everything is mended; then once more each.
+/// Writes, reads, clears and drops until the faults are healed, then does each once more.
 pub(super) async fn fill(life: Life, seed: u64, endpoints: Vec<String>, partitions: u32, records: Records) {
     let start = Instant::now();
     let client = connect(&life, &endpoints).await;

@@ -1,4 +1,4 @@
-//! What kind of grid a seed makes.
+//! The grid configuration that a seed generates.
 
 use crate::dice::Dice;
 use crate::simulation::Simulation;
@@ -15,7 +15,7 @@ pub(super) struct Dies {
     pub(super) peer: usize,
     /// When, in milliseconds.
     pub(super) at_ms: u64,
-    /// When somebody asks for its removal; `None`: it stays a member that is away.
+    /// When its removal is requested; with `None` it stays an unreachable member.
     pub(super) removed_ms: Option<u64>,
 }
 
@@ -33,50 +33,50 @@ pub(super) struct Shape {
     /// The RAM that a peer's state may take; where there is a limit, values leave RAM as soon as
     /// they may.
     pub(super) memory: MemoryLimit,
-    /// States of so many bytes stay files beside the database, and such peers start with and without a limit of RAM by
-    /// turns.
+    /// States up to this size stay in files beside the database. Such peers alternate between starting with and without
+    /// a memory limit.
     pub(super) small_state: u64,
     /// Bytes of a snapshot that is received in RAM: beyond them it waits in a file.
     pub(super) held_snapshot_bytes: usize,
     /// Bytes of log after which a group is checkpointed: few, so that it happens.
     pub(super) checkpoint_bytes: u64,
-    /// Entries behind which a replica gets a snapshot.
+    /// The lag, in entries, beyond which a replica gets a snapshot.
     pub(super) max_lag_entries: u64,
     /// Bytes of a log segment.
     pub(super) segment_bytes: u64,
-    /// Bytes of history of changes per partition: often few, so that watches find it passed.
+    /// Size of each partition's change feed; often small, so that watches hit compaction.
     pub(super) feed_bytes: usize,
-    /// Peers that found the grid; the others join it.
+    /// The number of bootstrap peers; the others join.
     pub(super) founders: usize,
-    /// When each peer starts for the first time, in milliseconds; 0 for founders.
+    /// Each peer's first start time, in milliseconds; 0 for bootstrap peers.
     pub(super) starts_ms: Vec<u64>,
     /// Peers that are removed, and when.
     pub(super) removals: Vec<(usize, u64)>,
-    /// The copies of a peer that is away for so long are made anew elsewhere.
+    /// The replicas of a peer that is unreachable for this long are re-created elsewhere.
     pub(super) replace_after_ms: u64,
-    /// They are drained instead: they stay, and are to hold nothing.
+    /// Whether those peers are drained instead of removed.
     pub(super) drains: bool,
-    /// Who dies for good.
+    /// The peer that dies permanently.
     pub(super) dies: Option<Dies>,
-    /// Partitions that may move at once.
+    /// Maximum number of concurrent moves.
     pub(super) moves_at_once: usize,
-    /// Partitions are kept moving until all is mended.
-    pub(super) stirred: bool,
-    /// A peer that carries none of the workload's tasks and jobs, only its scatter.
+    /// Partitions are kept moving until the faults are healed.
+    pub(super) continuous_moves: bool,
+    /// A peer that registers only the workload's scatter, not its tasks and jobs.
     pub(super) plain: Option<usize>,
-    /// Nothing breaks before this time, in milliseconds: some grids are founded under faults.
+    /// No faults before this time, in milliseconds; some grids bootstrap under faults.
     pub(super) calm_ms: u64,
-    /// So many of 1000 operations on registers are on one key.
+    /// This many of 1000 register operations go to one key.
     pub(super) hot_per_mille: u32,
-    /// Watchers wait at most so long between two messages.
+    /// A watcher's maximum pause between two messages.
     pub(super) slow_ms: u64,
-    /// The largest value that the peers take; of some grids it is written.
+    /// The peers' value size limit, which some runs reach.
     pub(super) value_bytes: usize,
     /// Whether entries at the limit are written.
     pub(super) big: bool,
-    /// A partition is parked when nothing was written to it for so long, in milliseconds.
+    /// A partition is parked after this many milliseconds without a write.
     pub(super) park_after_ms: u64,
-    /// Whether clients rest between bursts, all at the same time, so that partitions are parked.
+    /// Whether all clients pause together between bursts, so that partitions park.
     pub(super) naps: bool,
 }
 
@@ -114,7 +114,7 @@ impl Shape {
             drains: false,
             dies: None,
             moves_at_once: 32,
-            stirred: false,
+            continuous_moves: false,
             plain: None,
             calm_ms: 2500,
             hot_per_mille: 0,
@@ -130,7 +130,7 @@ impl Shape {
         shape
     }
 
-    /// Who joins later, and who is removed.
+    /// Draws the peers that join later and those that are removed.
     fn draw_movement(&mut self, seed: u64) {
         let mut dice = Dice::new(seed, "movement");
         if dice.per_mille(250) {
@@ -147,24 +147,24 @@ impl Shape {
         }
     }
 
-    /// Which parts peers play: with one of them plain, others that stay carry the tasks.
+    /// Draws the peers' roles. If one is plain, other remaining peers register the tasks.
     fn draw_parts(&mut self, seed: u64) {
         let mut dice = Dice::new(seed, "parts");
         self.drains = dice.per_mille(350);
         if self.drains {
-            // Two that are drained may leave too few for the copies, and are then not emptied.
+            // Draining two peers may leave too few for the replicas, so the drains would never finish.
             self.removals.truncate(1);
         }
         if self.peers >= 3 && dice.per_mille(200) {
             self.plain = Some(dice.index(self.peers));
         }
         if self.founders == 1 && self.plain == Some(0) {
-            // Until others join, a task that nobody carries is rightly refused for good.
+            // Until others join, a task that no peer has registered is correctly rejected.
             self.plain = None;
         }
     }
 
-    /// What clients do to the grid, and when the faults begin.
+    /// Draws the workload and the start of the faults.
     fn draw_load(&mut self, seed: u64) {
         let mut dice = Dice::new(seed, "load");
         if dice.per_mille(250) {
@@ -180,7 +180,7 @@ impl Shape {
         self.value_bytes = if dice.per_mille(300) { 512 << 10 } else { 16 << 10 };
     }
 
-    /// Takes back what only harsh runs have.
+    /// Disables the settings that only harsh runs use.
     pub(super) fn make_plain(&mut self) {
         self.removals.truncate(1);
         (self.calm_ms, self.hot_per_mille, self.slow_ms) = (2500, 0, 0);
@@ -204,16 +204,16 @@ impl Shape {
         removed
     }
 
-    /// The peer that dies for good.
+    /// The peer that dies permanently.
     pub(super) fn dead(&self) -> Option<String> {
         self.dies.map(|dies| format!("n{}", dies.peer + 1))
     }
 
-    /// Peers that surely take copies when others are removed: founders, or all where nobody comes later; less
-    /// the one that may just be drained where partitions are kept moving.
+    /// The number of peers certain to take replicas when others are removed: the bootstrap peers, or all if none joins
+    /// later, minus one that may be drained to keep partitions moving.
     pub(super) fn sure_to_stay(&self) -> usize {
         let there = if self.starts_ms.iter().all(|start_ms| *start_ms == 0) { self.peers } else { self.founders };
-        there.saturating_sub(self.removed().len() + usize::from(self.stirred))
+        there.saturating_sub(self.removed().len() + usize::from(self.continuous_moves))
     }
 
     /// The peers' host names.

@@ -1,8 +1,5 @@
-//! What moves between the peers, as the running ones know it: read from their copies of the grid's facts, so
-//! that looking changes nothing in a run.
-//!
-//! In: the running peers, and whom a run adds, empties or kills. Out: whether anything moves at the moment,
-//! and for how long all of these changes were under way at once.
+//! Observes moves and membership changes, and measures how long the changes overlap. It reads the running peers'
+//! cluster metadata directly, so it does not affect the run.
 
 use super::Records;
 use super::shape::Shape;
@@ -15,10 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks.
+/// Poll interval.
 const EVERY: Duration = Duration::from_millis(5);
 
-/// The newest copy of the grid's facts that a running peer has.
+/// The newest cluster metadata on any running peer.
 pub(super) fn facts(records: &Records) -> Option<Arc<MetaView>> {
     let nodes = records.nodes.borrow();
     let views = nodes.values().filter_map(std::sync::Weak::upgrade).map(|node| node.watch_facts().borrow().clone());
@@ -34,7 +31,7 @@ pub(super) fn moving(records: &Records) -> usize {
     facts(records).map_or(0, |view| partitions(&view).filter(|row| row.is_moving()).count())
 }
 
-/// What becomes of a peer.
+/// The membership change that affects a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     Joins,
@@ -42,7 +39,7 @@ enum Change {
     Dies,
 }
 
-/// When a change began, and when it was last seen not to be over.
+/// When a change began, and when it was last seen in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Span {
     from: Duration,
@@ -53,7 +50,7 @@ struct Span {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changes {
     spans: BTreeMap<String, Span>,
-    /// The most partitions that moved at once.
+    /// The maximum number of concurrent moves.
     pub(super) at_once: usize,
 }
 
@@ -62,7 +59,7 @@ impl Changes {
         self.spans.entry(name.to_owned()).or_insert(Span { from: now, until: now }).until = now;
     }
 
-    /// For how long all of them were under way; nothing where one never began, or was over before another began.
+    /// How long all changes were in progress together; `None` if one never began or ended before another began.
     pub(super) fn overlap(&self, wanted: usize) -> Option<Duration> {
         let from = self.spans.values().map(|span| span.from).max()?;
         let until = self.spans.values().map(|span| span.until).min()?;
@@ -70,7 +67,7 @@ impl Changes {
     }
 }
 
-/// Whether a change that has begun is under way, given what the grid knows of the peer.
+/// Whether a started change is still in progress, according to the metadata.
 fn is_open(view: &MetaView, node: NodeId, change: Change) -> bool {
     let coming = || partitions(view).any(|row| row.learners.iter().any(|(_, at)| *at == node));
     let holds = || partitions(view).any(|row| row.all().any(|(_, at)| at == node));
@@ -82,7 +79,7 @@ fn is_open(view: &MetaView, node: NodeId, change: Change) -> bool {
     }
 }
 
-/// Watches the changes of a run until everything is in its place.
+/// Tracks the changes until the placement has converged.
 pub(super) async fn watch(_life: Life, shape: Shape, records: Records) {
     let names = shape.names();
     let joins = names.iter().zip(&shape.starts_ms).filter(|(_, start_ms)| **start_ms > 0);
@@ -116,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_overlap_while_all_of_them_are_under_way() {
+    fn changes_overlap_while_all_are_in_progress() {
         let mut changes = Changes::default();
         assert_eq!(changes.overlap(0), None);
         for (name, from, until) in [("n6", 10, 50), ("n7", 20, 40), ("n1", 5, 60)] {

@@ -1,6 +1,6 @@
-//! Clients that move amounts between accounts: two entries of one slot, checked and written by one
-//! transaction. Whoever reads all accounts at one moment finds the same sum; no two transfers replace
-//! the same entry; and what was acknowledged is seen by everyone who asks later.
+//! Clients that transfer amounts between accounts, using a transaction on two entries of one slot. Every atomic read of
+//! all accounts must find the same sum, no two transfers may replace the same revision, and later reads must see every
+//! acknowledged transfer.
 
 use super::clients::{check_error, connect, is_unknown, number};
 use super::{QUIET_FROM, Records};
@@ -28,14 +28,14 @@ fn key(account: usize) -> String {
     format!("{{b}}{account}")
 }
 
-/// What is known of the accounts; all that is said to it comes in real-time order.
+/// The known state of the accounts; updates arrive in real-time order.
 #[derive(Default)]
 pub(super) struct Ledger {
     /// The newest revision of each account that an answer named.
     newest: BTreeMap<usize, u64>,
     /// All revisions of an account that answers named.
     revisions: BTreeSet<(usize, u64)>,
-    /// Of each account, what transfers replaced: the revision before, and the one that they wrote.
+    /// For each account and transfer, the replaced revision and the new one.
     replaced: Vec<(usize, u64, u64)>,
     wrong: Vec<String>,
 }
@@ -125,7 +125,7 @@ impl Teller {
         let all: Vec<Found> = if by_scan {
             let page = self.client.scan_page(MAP, "{b}", None, 100, ReadLevel::Linearizable).await?;
             if page.next.is_some() {
-                // Not all of it is of one moment.
+                // The result is not an atomic read.
                 return Ok(None);
             }
             let mut entries: BTreeMap<Vec<u8>, StoredValue> =
@@ -187,7 +187,7 @@ impl Teller {
     }
 }
 
-/// Transfers and reads until everything is mended, and reads once more.
+/// Transfers and reads until the faults are healed, then reads once more.
 pub(super) async fn transfer(
     life: Life,
     seed: u64,

@@ -1,5 +1,5 @@
-//! A map that is read as a whole, page by page, and counted, while its entries come and go: what is
-//! there throughout a walk is found, once, with its value; nothing is found that cannot be there.
+//! Scans and counts a map page by page while its entries change. An entry that is present throughout a scan must be
+//! returned once with its value, and no impossible entry may be returned.
 
 use super::clients::{check_error, connect, is_unknown};
 use super::{QUIET_FROM, Records};
@@ -18,21 +18,21 @@ use std::time::Duration;
 const MAP: &str = "walked";
 const KEYS: u64 = 16;
 const PREFIXES: [&str; 3] = ["", "a", "b"];
-/// Failures in a row after which a walk is given up.
-const PATIENCE: u32 = 20;
+/// Consecutive failures after which a scan is abandoned.
+const MAX_FAILURES: u32 = 20;
 
 /// What the map holds, as its only writer knows.
 #[derive(Default)]
 pub(super) struct Content {
     held: BTreeMap<String, i64>,
-    /// Keys of whose last write nobody knows whether it happened, or will.
+    /// Keys whose last write has an unknown outcome.
     open: BTreeSet<String>,
-    /// Keys that were written since the walk began, or are being written.
+    /// Keys written since the scan began, or with a write in flight.
     touched: BTreeSet<String>,
-    /// All values that each key was ever asked to hold.
+    /// All values ever submitted for each key.
     asked: BTreeMap<String, BTreeSet<i64>>,
     busy: Option<String>,
-    /// Nobody writes any more.
+    /// The writer has stopped.
     ended: bool,
 }
 
@@ -62,7 +62,7 @@ impl Content {
         self.busy = None;
     }
 
-    /// A walk begins.
+    /// Records the start of a scan.
     fn walk(&mut self) {
         self.touched = self.busy.iter().cloned().collect();
     }
@@ -71,7 +71,7 @@ impl Content {
         self.touched.contains(key) || self.open.contains(key)
     }
 
-    /// What is wrong with what a walk over the keys of a prefix found.
+    /// Checks the result of a prefix scan.
     fn walked(&self, prefix: &str, found: &[(String, i64)]) -> Vec<String> {
         let mut wrong = Vec::new();
         let place = |key: &String| (slot_of(affinity_of(key.as_bytes())), key.clone());
@@ -96,7 +96,7 @@ impl Content {
         wrong
     }
 
-    /// What is wrong with a number of entries.
+    /// Checks an entry count.
     fn sized(&self, entries: u64) -> Option<String> {
         let still = self.held.keys().filter(|key| !self.moves(key)).count() as u64;
         let most = still + self.touched.union(&self.open).count() as u64;
@@ -109,7 +109,7 @@ fn tell(records: &Records, what: impl IntoIterator<Item = String>) {
     records.violations.borrow_mut().extend(violations);
 }
 
-/// Puts and deletes until everything is mended.
+/// Puts and deletes until the faults are healed.
 pub(super) async fn write(
     life: Life,
     seed: u64,
@@ -161,7 +161,7 @@ fn failed(error: &Error, records: &Records) {
     }
 }
 
-/// Walks the map by pages of this size; `None` when it was given up.
+/// Scans the map with this page size; `None` if the scan was abandoned.
 async fn pages(client: &Client, prefix: &str, limit: u32, records: &Records) -> Option<Vec<(String, i64)>> {
     let (mut found, mut from, mut failures) = (Vec::new(), None, 0);
     loop {
@@ -179,7 +179,7 @@ async fn pages(client: &Client, prefix: &str, limit: u32, records: &Records) -> 
             Err(error) => {
                 failed(&error, records);
                 failures += 1;
-                if failures >= PATIENCE {
+                if failures >= MAX_FAILURES {
                     return None;
                 }
                 sleep(Duration::from_millis(50)).await;
@@ -188,7 +188,7 @@ async fn pages(client: &Client, prefix: &str, limit: u32, records: &Records) -> 
     }
 }
 
-/// Walks and counts, and once more when nobody writes.
+/// Scans and counts, and once more after the writer has stopped.
 pub(super) async fn walk(
     life: Life,
     seed: u64,

@@ -1,5 +1,5 @@
-//! Watchers: clients that follow the map of numbers through all faults, dropping their connection
-//! now and then and going on from their token through another peer.
+//! Clients that watch the map of numbers through all faults, and occasionally disconnect and resume from their token
+//! through another peer.
 
 use super::clients::{connect, read_numbers};
 use super::workload::MAP;
@@ -14,16 +14,14 @@ use keystead::types::{PartitionId, Value, WatchKind, WatchMessage, WatchToken};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What the keys of the marks begin with that end a run; no client touches them.
+/// Prefix of the end-of-run marker keys, which other clients never touch.
 const MARK: &str = "z";
-/// How often what is there is read again because it went on changing. No client waits for its
-/// write for so long.
+/// Maximum number of final reads while the data keeps changing; this outlasts any client's write deadline.
 const ROUNDS: u32 = 20;
 /// The number of the clients that watch, as readers.
 const WATCHER: u32 = 98;
 
-/// Follows changes from some moment on; begins again, as another watch, where the history has
-/// passed.
+/// Watches changes from some point on, and starts a new watch if the feed was compacted.
 pub(super) async fn follow(life: Life, seed: u64, endpoints: Vec<String>, slow_ms: u64, records: Records) {
     let mut watcher = Watcher::new(&life, seed, endpoints, (false, slow_ms)).await;
     let mut watched = Watched { name: life.name.clone(), ..Watched::default() };
@@ -58,14 +56,14 @@ pub(super) async fn follow(life: Life, seed: u64, endpoints: Vec<String>, slow_m
                 let ended = Watched { name: life.name.clone(), ..Watched::default() };
                 records.watched.borrow_mut().push(std::mem::replace(&mut watched, ended));
                 begun = false;
-                watcher.begin_anew();
+                watcher.restart();
             }
             Err(error) => check_error(&error, &records, &life).await,
         }
     }
 }
 
-/// Keeps a copy by snapshots and changes: in the end it is what is there.
+/// Maintains a copy from snapshots and changes, which must match the map at the end.
 pub(super) async fn copy(life: Life, seed: u64, endpoints: Vec<String>, slow_ms: u64, records: Records) {
     let mut watcher = Watcher::new(&life, seed, endpoints, (true, slow_ms)).await;
     let mut entries: BTreeMap<String, (PartitionId, u64, Option<i64>)> = BTreeMap::new();
@@ -121,7 +119,7 @@ fn violate(records: &Records, life: &Life, what: &str) {
     records.violations.borrow_mut().push(Violation { check: "watch without gap or repeat", what });
 }
 
-/// Errors that no fault excuses are violations; others are waited out.
+/// Errors that no fault explains are violations; others are retried after a pause.
 async fn check_error(error: &Error, records: &Records, life: &Life) {
     crate::event!(&life.name, "{error}");
     let excused = matches!(error.code.facts().0, Class::Unavailable | Class::DeadlineExceeded | Class::Exhausted);
@@ -137,14 +135,14 @@ struct Watcher {
     client: Client,
     watch: Watch,
     snapshot: bool,
-    /// While there are faults it waits at most so long before it asks for more.
+    /// Maximum pause between messages during the faults.
     slow_ms: u64,
     started: Instant,
     dice: Dice,
     partitions: usize,
-    /// What was there when the run was over, and before the marks from `first` on were written.
+    /// The values read after the run ended and before the markers from `first` on were written.
     read: Option<Finals>,
-    /// Partitions of which such a mark has come.
+    /// Partitions that have delivered such a marker.
     marked: BTreeSet<PartitionId>,
     first: u32,
     marks: u32,
@@ -178,8 +176,8 @@ impl Watcher {
         self.watch = watch(&self.client, token, self.snapshot);
     }
 
-    /// Begins another watch: what has come counts no more.
-    fn begin_anew(&mut self) {
+    /// Starts a new watch and discards earlier progress.
+    fn restart(&mut self) {
         self.begin(None);
         self.marked.clear();
     }
@@ -208,15 +206,14 @@ impl Watcher {
         }
     }
 
-    /// What the marks of this watcher begin with.
+    /// Prefix of this watcher's markers.
     fn mark(&self) -> String {
         format!("{MARK}{}-", self.life.name)
     }
 
-    /// What is there in the end, once the run is over and this watcher has seen all of it: a mark of
-    /// every partition, written after it was read. A write that a client gave up may still take
-    /// effect in between, and then it is read once more: `last` is what the watcher saw last of a
-    /// key, if anything.
+    /// The final values, once the run is over and each partition has delivered a marker written after the values were
+    /// read. An abandoned write may take effect in between; the values are then read again. `last` gives the watcher's
+    /// last event for a key.
     async fn ends(&mut self, records: &Records, last: impl Fn(&str) -> Option<Option<i64>>) -> Option<Finals> {
         if !*records.judged.borrow() || self.partitions == 0 {
             return None;
@@ -235,7 +232,7 @@ impl Watcher {
             self.first = self.marks + 1;
         }
         self.marks += 1;
-        // Whether it is acknowledged does not matter: others follow until each partition has one.
+        // The outcome does not matter: markers are written until each partition has delivered one.
         let _ = self.client.put(MAP, format!("{}{}", self.mark(), self.marks), Value::i64(0)).await;
         None
     }

@@ -1,4 +1,4 @@
-//! What clients do: keys of several kinds, and the marks that tasks leave.
+//! The workload: keys of several kinds, and the marks that tasks leave.
 
 use super::peer::{FAIL, KEEP, PANIC};
 use crate::checks::{self, Violation};
@@ -35,7 +35,7 @@ pub(super) fn lists() -> impl Iterator<Item = &'static str> {
     LISTS.into_iter()
 }
 
-/// What the keys of partitions' lists start with.
+/// Prefix of the keys of partitions' lists.
 const PARTITION_KEY: &str = "p{";
 
 /// The key of a partition's list: the smallest number that lives there.
@@ -67,7 +67,7 @@ pub(super) enum Step {
 pub(super) struct Steps {
     dice: Dice,
     client: u32,
-    /// So many of 1000 operations on registers are on the first one.
+    /// This many of 1000 register operations go to the first register.
     hot_per_mille: u32,
     last: u64,
     /// What this client saw last of each key, to compare with.
@@ -168,7 +168,7 @@ impl Marks {
         lists.map(|(_, marks)| marks.len() as u64).sum()
     }
 
-    /// What is there in the end.
+    /// Records a key's final marks.
     pub(super) fn found(&mut self, key: &str, marks: Vec<u64>) {
         self.found.insert(key.to_owned(), marks);
     }

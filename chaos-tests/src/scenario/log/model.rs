@@ -1,10 +1,10 @@
-//! What one group's log may hold after a crash.
+//! A model of the allowed contents of one group's log after a crash.
 
 use crate::dice::Dice;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// What may be at an index.
+/// The allowed contents of an index.
 #[derive(Debug, Default)]
 struct Place {
     /// Contents that were written there and may be found.
@@ -17,7 +17,7 @@ struct Place {
 #[derive(Debug)]
 pub(super) struct Model {
     places: BTreeMap<u64, Place>,
-    /// The index behind the last entry, as the writer sees it.
+    /// The next index, as the writer sees it.
     next: u64,
     /// Highest purge that was asked for: entries up to there may be gone.
     purged: u64,
@@ -64,7 +64,7 @@ impl Model {
         self.attempts
     }
 
-    /// An append is durable, and with it every cut before it.
+    /// An append is durable, and so is every earlier truncation.
     pub(super) fn appended(&mut self, attempt: u64) {
         let Some(entries) = self.pending.remove(&attempt) else { return };
         self.acknowledged += 1;
@@ -77,7 +77,7 @@ impl Model {
             place.durable = place.possible.len() == 1 && *index < self.next;
         }
         if self.pending.is_empty() {
-            // Nothing is under way: what was cut off behind this append is gone for good.
+            // Nothing is in flight, so truncated entries after this append cannot reappear.
             self.places.retain(|index, _| *index < self.next);
         }
     }
@@ -93,7 +93,7 @@ impl Model {
         self.votes.0 = self.votes.0.max(vote);
     }
 
-    /// Cuts off some of the last entries; answers the last index that stays.
+    /// Truncates some entries; returns the last remaining index.
     pub(super) fn truncating(&mut self, dice: &mut Dice) -> Option<u64> {
         let last = self.next - 1;
         let lowest = self.purged.max(last.saturating_sub(5)).max(1);
@@ -118,7 +118,7 @@ impl Model {
         Some(index)
     }
 
-    /// Compares with what was found after a start, and begins anew from there.
+    /// Compares the recovered log with the model, and resets the model to it.
     pub(super) fn adopt(
         &mut self,
         purged: Option<u64>,
@@ -146,11 +146,11 @@ impl Model {
         if let Some((index, _)) = found.iter().find(|(index, _)| *index > floor && !self.places.contains_key(index)) {
             return Err(format!("entry {index} was never written, or had been cut off durably"));
         }
-        self.begin_anew(floor, found, vote);
+        self.restart(floor, found, vote);
         Ok(())
     }
 
-    fn begin_anew(&mut self, purged: u64, found: Vec<(u64, Bytes)>, vote: u64) {
+    fn restart(&mut self, purged: u64, found: Vec<(u64, Bytes)>, vote: u64) {
         self.next = found.last().map_or(purged + 1, |(index, _)| index + 1);
         let place = |bytes| Place { possible: vec![bytes], durable: true };
         self.places = found.into_iter().map(|(index, bytes)| (index, place(bytes))).collect();

@@ -1,6 +1,5 @@
-//! Rot in the log: between two lives of the process a bit flips in the body of an entry that the
-//! log itself names durable. Such damage is never a torn write: the entry's replica must be given up,
-//! with the news of it, and everything of the others must be there.
+//! Bit rot in the log: between two incarnations, a bit flips in an entry that the log itself marks as durable. This
+//! cannot be a torn write, so recovery must report and retire the entry's replica and keep all other replicas' data.
 
 use crate::dice::Dice;
 use keystead::storage::disk::{Disk, OpenMode};

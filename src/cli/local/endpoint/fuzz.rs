@@ -1,4 +1,4 @@
-//! Fuzz target: what a peer's HTTP endpoint answers.
+//! Fuzz target: responses from a peer's HTTP endpoint.
 
 use super::*;
 use crate::fuzzing::Fuzz;
@@ -12,8 +12,8 @@ fn http_answer() {
     ];
     Fuzz::new("http_answer", seeds).words(&["\r\n", "a{", "} ", "a ", "HTTP/1.", "NaN"]).run(|input| {
         let text = String::from_utf8_lossy(input);
-        let answer = parse(&text);
+        let response = parse(&text);
         let count = counter(&text, "a");
-        format!("{} {}", answer.is_some(), count.is_some())
+        format!("{} {}", response.is_some(), count.is_some())
     });
 }

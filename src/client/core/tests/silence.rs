@@ -1,5 +1,4 @@
-//! A leader that stands still is left, one that is only slow is not; and whoever stood in a long line gets
-//! more time for the next.
+//! Tests that the client leaves a silent leader but not a slow one, and that timeouts grow after an attempt times out.
 
 use super::*;
 
@@ -7,7 +6,7 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// Ticks until then whenever the core wants to; gives the effects.
+/// Runs every tick that is due up to `until` and returns the effects.
 fn run(core: &mut Core, until: Instant) -> Vec<Effect> {
     let mut effects = core.take_effects();
     while let Some(at) = core.next_wakeup().filter(|at| *at <= until) {
@@ -37,7 +36,7 @@ async fn a_silent_leader_is_left_for_that_of_a_later_term_with_the_same_numbers(
     assert_eq!(sends(&mut core).len(), 2);
     assert_eq!(refreshed(&run(&mut core, now + ms(299))), [] as [&str; 0]);
     assert_eq!(refreshed(&run(&mut core, now + ms(300))), ["b"], "another peer is asked");
-    // Nobody else leads yet: it stays with the one that is known, and asks again.
+    // There is no new leader yet, so the client stays with the known one and refreshes again.
     core.on_placement(Some(table("a", 1)), now + ms(301));
     let effects = run(&mut core, now + ms(500));
     assert!(!effects.iter().any(|effect| matches!(effect, Effect::Send { .. } | Effect::Close { .. })), "{effects:?}");
@@ -53,21 +52,21 @@ async fn a_leader_that_is_only_slow_keeps_its_requests() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
     let deadline = now + Duration::from_secs(10);
-    let mut on_way = Vec::new();
+    let mut in_flight = Vec::new();
     for step in 0..20 {
         let at = now + ms(200 * step);
         let effects = run(&mut core, at);
         assert_eq!(refreshed(&effects), [] as [&str; 0], "something comes all the time");
         core.submit(step + 1, call(put("k", step), deadline), at);
-        on_way.extend(sends(&mut core));
-        // Four stand in line.
-        if on_way.len() > 4 {
-            let (lane, wire_id, _) = on_way.remove(0);
+        in_flight.extend(sends(&mut core));
+        // Keep four requests queued.
+        if in_flight.len() > 4 {
+            let (lane, wire_id, _) = in_flight.remove(0);
             core.on_reply(&lane, wire_id, Ok(written()), at);
         } else if step > 0 {
-            core.on_reply(&on_way[0].0, 0, Ok(written()), at);
+            core.on_reply(&in_flight[0].0, 0, Ok(written()), at);
         }
-        // Another peer says that it leads; the old one answers, so it will say so itself.
+        // A placement names another leader, but the old one still replies and would redirect.
         core.on_placement(Some(table("b", 2)), at);
         core.on_placement(Some(table("a", 3 + step)), at);
         assert!(sends(&mut core).is_empty());
@@ -125,13 +124,13 @@ async fn a_stream_that_is_silent_for_a_moment_at_an_attempts_end_is_not_closed()
 }
 
 #[tokio::test]
-async fn what_one_request_learns_of_a_long_line_others_need_not_learn_anew() {
+async fn one_timeout_extends_the_timeout_of_later_requests() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
     let deadline = now + Duration::from_secs(60);
     core.submit(1, call(put("k", 1), deadline), now);
     let (lane, wire_id, _) = sends(&mut core).remove(0);
-    // A write that may have reached a log is answered so; its time was over all the same.
+    // A write that may have reached a log fails with `OutcomeUnknown`, which still counts as a timeout.
     core.on_reply(&lane, wire_id, Err(Error::new(Code::OutcomeUnknown, "a long line")), now + ms(1_000));
     let times = |core: &mut Core, id: u64, key: &str, at: Instant| -> Vec<u32> {
         core.submit(id, call(put(key, 1), deadline), at);

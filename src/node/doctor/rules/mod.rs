@@ -1,4 +1,4 @@
-//! The rules of `doctor`: facts in, findings out. Pure; a table test for each rule.
+//! The rules of `doctor`: pure functions from observations to findings, each with a table test.
 
 mod disks;
 mod load;
@@ -12,20 +12,20 @@ mod tests;
 
 pub use partitions::leaderless;
 
-use super::facts::GridFacts;
+use super::facts::GridObservations;
 use super::finding::Finding;
 
 /// A rule.
-type Rule = fn(&GridFacts) -> Vec<Finding>;
+type Rule = fn(&GridObservations) -> Vec<Finding>;
 
 const RULES: &[Rule] = &[
     peers::not_serving,
     disks::restored,
     movement::meta_group,
     partitions::without_leader,
-    peers::away,
+    peers::unreachable,
     peers::silent,
-    peers::unheard,
+    peers::unseen_by_gossip,
     disks::full,
     disks::slow,
     peers::wrong_clock,
@@ -43,14 +43,14 @@ const RULES: &[Rule] = &[
     sizing::outgrown,
 ];
 
-/// All findings, the worst first; among equals the cause before what follows from it.
-pub fn examine(facts: &GridFacts) -> Vec<Finding> {
-    let mut findings: Vec<Finding> = RULES.iter().flat_map(|rule| rule(facts)).collect();
+/// All findings, most severe first. Within a severity, causes precede their consequences.
+pub fn examine(observations: &GridObservations) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = RULES.iter().flat_map(|rule| rule(observations)).collect();
     findings.sort_by_key(|finding| finding.severity);
     findings
 }
 
-/// Names that are listed before the rest is only counted.
+/// Maximum length of a list of names; a longer list is truncated and the remainder counted.
 const LISTED: usize = 6;
 
 /// `a, b and 3 more`.
@@ -67,8 +67,8 @@ fn counted(count: usize, what: &str) -> String {
     if count == 1 { format!("1 {what}") } else { format!("{count} {what}s") }
 }
 
-/// A while, for people: `9 s`, `3 min`, `5 h`.
-fn lasting(ms: u64) -> String {
+/// Formats a duration: `9 s`, `3 min`, `5 h`.
+fn duration(ms: u64) -> String {
     match ms / 1000 {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),
@@ -76,7 +76,7 @@ fn lasting(ms: u64) -> String {
     }
 }
 
-/// Bytes, for people.
+/// Formats a size in bytes.
 fn bytes(count: u64) -> String {
     match count {
         small if small < 10 << 20 => format!("{} KiB", small >> 10),

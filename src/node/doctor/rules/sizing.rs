@@ -1,6 +1,6 @@
 //! Whether the grid has outgrown its partition count. These are notes: the count cannot be changed in place.
 
-use super::super::facts::GridFacts;
+use super::super::facts::GridObservations;
 use super::super::finding::{Finding, Severity};
 use super::{bytes, counted};
 use crate::config::MAX_PARTITIONS;
@@ -14,13 +14,13 @@ const TARGET: u64 = 512 << 20;
 const PER_PEER: usize = 4;
 
 /// Too few partitions to spread over the peers, or partitions that have grown too large.
-pub fn outgrown(facts: &GridFacts) -> Vec<Finding> {
-    let partitions = facts.partitions.len();
-    let peers = facts.peers.iter().filter(|peer| peer.intent == MemberIntent::Active).count();
+pub fn outgrown(observations: &GridObservations) -> Vec<Finding> {
+    let partitions = observations.partitions.len();
+    let peers = observations.peers.iter().filter(|peer| peer.intent == MemberIntent::Active).count();
     if partitions == 0 || peers == 0 {
         return Vec::new();
     }
-    let largest = facts.reports().filter_map(|(_, report)| report.largest_partition).max().unwrap_or(0);
+    let largest = observations.reports().filter_map(|(_, report)| report.largest_partition).max().unwrap_or(0);
     let for_data = (largest.div_ceil(TARGET) as usize).saturating_mul(partitions);
     let suggested = for_data.max(PER_PEER * peers).min(MAX_PARTITIONS as usize);
     let remedy = format!(
@@ -31,7 +31,7 @@ pub fn outgrown(facts: &GridFacts) -> Vec<Finding> {
     let mut findings = Vec::new();
     let most_led = partitions.div_ceil(peers);
     // While every peer holds every partition, a low count is a choice for speed.
-    if peers > facts.replicas && (peers > partitions || 2 * most_led * peers > 3 * partitions) {
+    if peers > observations.replicas && (peers > partitions || 2 * most_led * peers > 3 * partitions) {
         let what = format!("{} cannot be balanced over {peers} peers", counted(partitions, "partition"));
         let evidence = format!("at best, some peers lead {most_led} and others {}", partitions / peers);
         findings.push(Finding::new(Severity::Note, "too_few_partitions", what, &remedy).shown_by(evidence));

@@ -1,43 +1,43 @@
-//! A table for each rule: the facts of a grid that is well, changed, and what is found then.
+//! Table tests for the rules: each case modifies the observations of a healthy grid and checks the findings.
 
-use super::super::facts::{Busy, GridFacts, Lag, Lasting, PartitionFacts, PeerFacts, PeerReport};
+use super::super::facts::{Busy, GridObservations, Lag, Ongoing, PartitionObservations, PeerObservations, PeerReport};
 use super::super::finding::{Finding, Severity};
 use super::examine;
 use crate::meta::MemberIntent;
 use crate::partition::HotKey;
-use crate::storage::disk::DiskRoom;
+use crate::storage::disk::DiskSpace;
 use crate::types::{GroupId, NodeId, PartitionId, Took};
 use Severity::{Critical, Note, Warning};
 
 const PARTITIONS: u32 = 8;
 
-/// Four peers that are well, eight partitions with three replicas each; `n1` leads the meta group.
-fn well() -> GridFacts {
+/// Four healthy peers and eight partitions with three replicas each; `n1` leads the meta group.
+fn healthy() -> GridObservations {
     let nodes = |id: u32| (0..3).map(|at| NodeId(u64::from((id + at) % 4 + 1))).collect::<Vec<_>>();
     let peer = |number: u64| {
         let led = (0..PARTITIONS).filter(|id| nodes(*id)[0] == NodeId(number)).map(|id| PartitionId(id).group());
         let meta = (number == 1).then_some(GroupId::META);
         let report = PeerReport {
             syncs: Took { count: 1_000, p50_us: 800, p99_us: 3_000, max_us: 9_000 },
-            disk: Some(DiskRoom { free: 500 << 30, total: 1_000 << 30 }),
+            disk: Some(DiskSpace { free: 500 << 30, total: 1_000 << 30 }),
             memory_used: 40 << 20,
             memory_limit: 100 << 20,
             led: meta.into_iter().chain(led).collect(),
             commands_per_second: 500,
             ..PeerReport::default()
         };
-        PeerFacts {
+        PeerObservations {
             node: NodeId(number),
             name: format!("n{number}"),
             address: format!("a:{number}"),
             alive: true,
             replicas: 6,
             report: Some(report),
-            ..PeerFacts::default()
+            ..PeerObservations::default()
         }
     };
-    let partition = |id| PartitionFacts { id: PartitionId(id), nodes: nodes(id), moving: false };
-    GridFacts {
+    let partition = |id| PartitionObservations { id: PartitionId(id), nodes: nodes(id), moving: false };
+    GridObservations {
         not_ready: None,
         stalled: Vec::new(),
         peers: (1..=4).map(peer).collect(),
@@ -49,28 +49,28 @@ fn well() -> GridFacts {
     }
 }
 
-fn report(facts: &mut GridFacts, number: usize) -> &mut PeerReport {
-    facts.peers[number - 1].report.as_mut().expect("a report")
+fn report(observations: &mut GridObservations, number: usize) -> &mut PeerReport {
+    observations.peers[number - 1].report.as_mut().expect("a report")
 }
 
-/// A peer that has died: gossip has noticed, and those that are left say for how long.
-fn dies(facts: &mut GridFacts, number: usize, for_ms: u64) {
-    let peer = &mut facts.peers[number - 1];
+/// Simulates a failed peer: gossip has noticed, and a surviving peer reports the duration.
+fn dies(observations: &mut GridObservations, number: usize, for_ms: u64) {
+    let peer = &mut observations.peers[number - 1];
     (peer.alive, peer.report) = (false, None);
     let node = peer.node;
-    if let Some(leader) = facts.peers.iter_mut().find_map(|peer| peer.report.as_mut()) {
-        leader.away.push(Lasting { what: node, for_ms });
+    if let Some(leader) = observations.peers.iter_mut().find_map(|peer| peer.report.as_mut()) {
+        leader.away.push(Ongoing { what: node, for_ms });
     }
 }
 
-/// What is expected: severity, kind, and words that stand in the finding.
+/// An expected finding: its severity, its kind, and phrases that it must contain.
 type Expected<'a> = (Severity, &'a str, &'a [&'a str]);
 
-/// A grid that is well, changed: exactly these findings.
-fn check(name: &str, change: impl FnOnce(&mut GridFacts), expected: &[Expected<'_>]) {
-    let mut facts = well();
-    change(&mut facts);
-    let found = examine(&facts);
+/// Applies a change to a healthy grid and asserts exactly the expected findings.
+fn check(name: &str, change: impl FnOnce(&mut GridObservations), expected: &[Expected<'_>]) {
+    let mut observations = healthy();
+    change(&mut observations);
+    let found = examine(&observations);
     let kinds: Vec<(Severity, &str)> = found.iter().map(|finding| (finding.severity, finding.kind.as_str())).collect();
     let wanted: Vec<(Severity, &str)> = expected.iter().map(|(severity, kind, _)| (*severity, *kind)).collect();
     assert_eq!(kinds, wanted, "{name}: {found:#?}");
@@ -83,91 +83,109 @@ fn check(name: &str, change: impl FnOnce(&mut GridFacts), expected: &[Expected<'
 }
 
 #[test]
-fn a_grid_that_is_well_has_no_findings() {
+fn a_healthy_grid_has_no_findings() {
     check("well", |_| {}, &[]);
 }
 
 #[test]
 fn a_grid_that_has_outgrown_its_partition_count() {
     let words = ["3 partitions cannot be balanced over 4 peers", "--partitions 16"];
-    check("few", |facts| facts.partitions.truncate(3), &[(Note, "too_few_partitions", &words)]);
-    check("uneven", |facts| facts.partitions.truncate(5), &[(Note, "too_few_partitions", &["lead 2 and others 1"])]);
-    check("even enough", |facts| facts.partitions.truncate(6), &[]);
-    check("at the limit", |facts| report(facts, 2).largest_partition = Some(2 << 30), &[]);
+    check("few", |observations| observations.partitions.truncate(3), &[(Note, "too_few_partitions", &words)]);
+    check(
+        "uneven",
+        |observations| observations.partitions.truncate(5),
+        &[(Note, "too_few_partitions", &["lead 2 and others 1"])],
+    );
+    check("even enough", |observations| observations.partitions.truncate(6), &[]);
+    check("at the limit", |observations| report(observations, 2).largest_partition = Some(2 << 30), &[]);
     let words = ["3072 MiB", "--partitions 48"];
-    check("large", |facts| report(facts, 2).largest_partition = Some(3 << 30), &[(Note, "large_partitions", &words)]);
+    check(
+        "large",
+        |observations| report(observations, 2).largest_partition = Some(3 << 30),
+        &[(Note, "large_partitions", &words)],
+    );
 }
 
 #[test]
-fn a_peer_that_does_not_serve() {
-    let why = || Some("no grid has been founded or joined yet".to_owned());
-    check("not yet", |facts| facts.not_ready = why(), &[(Warning, "not_ready", &["no grid"])]);
-    let founding = |facts: &mut GridFacts| *facts = GridFacts { not_ready: why(), ..GridFacts::default() };
-    check("no grid", founding, &[(Critical, "not_ready", &["no grid", "founders"])]);
+fn a_peer_that_is_not_ready() {
+    let why = || Some("no grid has been bootstrapped or joined yet".to_owned());
+    check("not yet", |observations| observations.not_ready = why(), &[(Warning, "not_ready", &["no grid"])]);
+    let bootstrap = |observations: &mut GridObservations| {
+        *observations = GridObservations { not_ready: why(), ..GridObservations::default() }
+    };
+    check("no grid", bootstrap, &[(Critical, "not_ready", &["no grid", "bootstrap peers"])]);
 }
 
 #[test]
 fn partitions_without_a_leader() {
-    let loses = |facts: &mut GridFacts, for_ms| {
-        report(facts, 3).led.retain(|group| *group != GroupId(3));
-        report(facts, 4).leaderless.push(Lasting { what: GroupId(3), for_ms });
+    let loses = |observations: &mut GridObservations, for_ms| {
+        report(observations, 3).led.retain(|group| *group != GroupId(3));
+        report(observations, 4).leaderless.push(Ongoing { what: GroupId(3), for_ms });
     };
-    check("an election", |facts| loses(facts, 900), &[]);
-    let words: &[&str] = &["1 partition has no leader, for 12 s", "partitions 2", "reach each other"];
-    check("no agreement", |facts| loses(facts, 12_000), &[(Critical, "no_leader", words)]);
-    // Who is silent may lead what nobody else says to lead.
-    let silent = |facts: &mut GridFacts| facts.peers[2].report = None;
-    check("silent leader", silent, &[(Warning, "silent", &["n3 (a:3) is there and does not answer"])]);
+    check("an election", |observations| loses(observations, 900), &[]);
+    let words: &[&str] = &["1 partition has no leader (for 12 s)", "partitions 2", "reach each other"];
+    check("no agreement", |observations| loses(observations, 12_000), &[(Critical, "no_leader", words)]);
+    // An unresponsive peer may lead the partitions that no other peer claims.
+    let silent = |observations: &mut GridObservations| observations.peers[2].report = None;
+    check(
+        "silent leader",
+        silent,
+        &[(Warning, "silent", &["n3 (a:3) is alive according to gossip but does not respond"])],
+    );
 }
 
 #[test]
-fn peers_away_and_what_becomes_of_their_replicas() {
-    let words: &[&str] =
-        &["n4 (a:4) is away, for 20 s", "6 partition replicas are created elsewhere in 40 s", "keystead remove n4"];
+fn unreachable_peers_and_their_replicas() {
+    let words: &[&str] = &[
+        "n4 (a:4) is unreachable (for 20 s)",
+        "6 partition replicas will be re-created elsewhere in 40 s",
+        "keystead remove n4",
+    ];
     // Its partitions have new leaders by now.
-    let goes = |facts: &mut GridFacts, for_ms| {
-        let led = std::mem::take(&mut report(facts, 4).led);
-        report(facts, 1).led.extend(led);
-        dies(facts, 4, for_ms);
+    let goes = |observations: &mut GridObservations, for_ms| {
+        let led = std::mem::take(&mut report(observations, 4).led);
+        report(observations, 1).led.extend(led);
+        dies(observations, 4, for_ms);
     };
-    check("away", |facts| goes(facts, 20_000), &[(Warning, "away", words)]);
-    let words: &[&str] = &["for 3 min", "are being created elsewhere"];
-    check("gone", |facts| goes(facts, 200_000), &[(Warning, "away", words)]);
-    let small = |facts: &mut GridFacts| {
-        goes(facts, 200_000);
-        facts.peers.remove(2);
-        facts.partitions.iter_mut().for_each(|partition| partition.nodes = [1, 2, 4].map(NodeId).to_vec());
-        facts.meta_voters = vec![NodeId(1), NodeId(2)];
+    check("away", |observations| goes(observations, 20_000), &[(Warning, "away", words)]);
+    let words: &[&str] = &["for 3 min", "are being re-created elsewhere"];
+    check("gone", |observations| goes(observations, 200_000), &[(Warning, "away", words)]);
+    let small = |observations: &mut GridObservations| {
+        goes(observations, 200_000);
+        observations.peers.remove(2);
+        observations.partitions.iter_mut().for_each(|partition| partition.nodes = [1, 2, 4].map(NodeId).to_vec());
+        observations.meta_voters = vec![NodeId(1), NodeId(2)];
     };
-    check("nobody takes them", small, &[(Warning, "away", &["too few peers are left"])]);
-    let removing = |facts: &mut GridFacts| {
-        goes(facts, 9_000);
-        facts.peers[3].intent = MemberIntent::Removing;
+    check("no peer can take them", small, &[(Warning, "away", &["too few peers are left"])]);
+    let removing = |observations: &mut GridObservations| {
+        goes(observations, 9_000);
+        observations.peers[3].intent = MemberIntent::Removing;
     };
-    let words: &[&str] = &["n4 is away and is being removed", "6 partition replicas are being created elsewhere"];
+    let words: &[&str] =
+        &["n4 is unreachable and is being removed", "6 partition replicas are being re-created elsewhere"];
     check("removed", removing, &[(Warning, "leaving", words)]);
     let drained = |replicas| {
-        move |facts: &mut GridFacts| {
-            goes(facts, 9_000);
-            (facts.peers[3].intent, facts.peers[3].replicas) = (MemberIntent::Draining, replicas);
+        move |observations: &mut GridObservations| {
+            goes(observations, 9_000);
+            (observations.peers[3].intent, observations.peers[3].replicas) = (MemberIntent::Draining, replicas);
         }
     };
-    check("drained, and off", drained(0), &[(Note, "leaving", &["n4 is drained", "may be switched off"])]);
-    let words: &[&str] = &["its 2 partition replicas are being created elsewhere"];
+    check("drained and shut down", drained(0), &[(Note, "leaving", &["n4 is drained", "can be shut down"])]);
+    let words: &[&str] = &["its 2 partition replicas are being re-created elsewhere"];
     let expected: &[Expected<'_>] = &[(Warning, "away", words), (Note, "leaving", &["n4 is being drained"])];
     check("died while it was drained", drained(2), expected);
 }
 
 #[test]
-fn a_lost_majority_comes_first() {
-    let words: &[&str] = &["1 of 3 voters", "away: n2, n3", "start the voters"];
-    let lost = |facts: &mut GridFacts| {
-        dies(facts, 2, 5_000);
-        dies(facts, 3, 5_000);
-        report(facts, 1).leaderless = (1..=8).map(|id| Lasting { what: GroupId(id), for_ms: 5_000 }).collect();
+fn a_lost_quorum_comes_first() {
+    let words: &[&str] = &["1 of 3 voters", "unreachable: n2, n3", "restart the unreachable voters"];
+    let lost = |observations: &mut GridObservations| {
+        dies(observations, 2, 5_000);
+        dies(observations, 3, 5_000);
+        report(observations, 1).leaderless = (1..=8).map(|id| Ongoing { what: GroupId(id), for_ms: 5_000 }).collect();
     };
-    let leaderless: &[&str] = &["partitions have no majority, for 5 s", "away: n2, n3", "keystead recover"];
-    let needed: &[&str] = &["is away, for 5 s", "4 of its 6 partition replicas", "those partitions need it"];
+    let leaderless: &[&str] = &["partitions have no quorum (for 5 s)", "unreachable: n2, n3", "keystead recover"];
+    let needed: &[&str] = &["is unreachable (for 5 s)", "4 of its 6 partition replicas", "those partitions need it"];
     let expected = [
         (Critical, "meta_group", words),
         (Critical, "no_leader", leaderless),
@@ -175,43 +193,43 @@ fn a_lost_majority_comes_first() {
         (Warning, "away", needed),
     ];
     check("two of three", lost, &expected);
-    // That somebody takes itself for the leader helps nobody; and nobody has missed one yet.
-    let claimed = |facts: &mut GridFacts| {
-        lost(facts);
-        report(facts, 1).leaderless.clear();
-        report(facts, 1).led = (0..=8).map(GroupId).collect();
+    // The findings are the same if a replica still claims leadership and no replica has noticed a missing leader.
+    let claimed = |observations: &mut GridObservations| {
+        lost(observations);
+        report(observations, 1).leaderless.clear();
+        report(observations, 1).led = (0..=8).map(GroupId).collect();
     };
-    check("leaders of nobody", claimed, &expected);
-    let removed = |facts: &mut GridFacts| {
-        lost(facts);
-        facts.peers[2].intent = MemberIntent::Removing;
+    check("leaders without a quorum", claimed, &expected);
+    let removed = |observations: &mut GridObservations| {
+        lost(observations);
+        observations.peers[2].intent = MemberIntent::Removing;
     };
-    let words: &[&str] = &["4 of its 6 partition replicas cannot be created elsewhere", "start it again"];
+    let words: &[&str] = &["4 of its 6 partition replicas cannot be re-created elsewhere", "restart it"];
     let expected = [expected[0], expected[1], expected[2], (Warning, "leaving", words)];
-    check("and one is to be removed", removed, &expected);
-    let quarrel = |facts: &mut GridFacts| {
-        report(facts, 1).led.remove(0);
-        report(facts, 2).leaderless = vec![Lasting { what: GroupId::META, for_ms: 3_000 }];
+    check("and one is being removed", removed, &expected);
+    let no_leader = |observations: &mut GridObservations| {
+        report(observations, 1).led.remove(0);
+        report(observations, 2).leaderless = vec![Ongoing { what: GroupId::META, for_ms: 3_000 }];
     };
-    check("no agreement", quarrel, &[(Critical, "meta_group", &["no leader, for 3 s", "voters: n1, n2, n3"])]);
-    let words: &[&str] = &["no further loss: 2 of 3 voters", "voters away: n3"];
-    let one = |facts: &mut GridFacts| {
-        let led = std::mem::take(&mut report(facts, 3).led);
-        report(facts, 1).led.extend(led);
-        dies(facts, 3, 1_000);
+    check("no agreement", no_leader, &[(Critical, "meta_group", &["no leader for 3 s", "voters: n1, n2, n3"])]);
+    let words: &[&str] = &["cannot tolerate another failure: 2 of 3 voters", "voters unreachable: n3"];
+    let one = |observations: &mut GridObservations| {
+        let led = std::mem::take(&mut report(observations, 3).led);
+        report(observations, 1).led.extend(led);
+        dies(observations, 3, 1_000);
     };
     check("one of three", one, &[(Warning, "meta_group", words), (Warning, "away", &["n3"])]);
 }
 
 #[test]
-fn gossip_that_is_not_heard() {
-    let deaf = |facts: &mut GridFacts| facts.peers[3].alive = false;
-    check("no UDP", deaf, &[(Warning, "unheard", &["n4 answers", "UDP pass to a:4"])]);
+fn a_peer_that_gossip_does_not_see() {
+    let deaf = |observations: &mut GridObservations| observations.peers[3].alive = false;
+    check("no UDP", deaf, &[(Warning, "unheard", &["n4 responds", "UDP traffic to a:4"])]);
 }
 
 #[test]
 fn clocks() {
-    let offset = |ms| move |facts: &mut GridFacts| report(facts, 2).clock_offset_ms = ms;
+    let offset = |ms| move |observations: &mut GridObservations| report(observations, 2).clock_offset_ms = ms;
     check("a little", offset(-499), &[]);
     check("reported", offset(-1_500), &[(Warning, "clock", &["n2's clock is 1.5 s behind", "NTP"])]);
     check("unfit", offset(10_000), &[(Critical, "clock", &["10.0 s ahead of"])]);
@@ -220,23 +238,31 @@ fn clocks() {
 #[test]
 fn disks() {
     let slow = |p99_us, count| {
-        move |facts: &mut GridFacts| report(facts, 2).syncs = Took { count, p50_us: 9_000, p99_us, max_us: p99_us }
+        move |observations: &mut GridObservations| {
+            report(observations, 2).syncs = Took { count, p50_us: 9_000, p99_us, max_us: p99_us }
+        }
     };
     check("few syncs", slow(900_000, 19), &[]);
     check("fast enough", slow(49_000, 100), &[]);
-    let words: &[&str] = &["n2's disk is slow", "80.0 ms", "half of them take 9.0 ms", "n1 3.0 ms, n3 3.0 ms"];
+    let words: &[&str] = &["n2's disk is slow", "80.0 ms", "the median is 9.0 ms", "n1 3.0 ms, n3 3.0 ms"];
     check("slow", slow(80_000, 100), &[(Warning, "slow_disk", words)]);
     check("too slow", slow(400_000, 100), &[(Critical, "slow_disk", &["400.0 ms"])]);
 
     let free = |free: u64, total: u64| {
-        move |facts: &mut GridFacts| report(facts, 3).disk = Some(DiskRoom { free: free << 20, total: total << 20 })
+        move |observations: &mut GridObservations| {
+            report(observations, 3).disk = Some(DiskSpace { free: free << 20, total: total << 20 })
+        }
     };
     check("a small disk, half empty", free(1_000, 2_000), &[]);
     check("a large disk, almost full", free(20_000, 9_000_000), &[]);
-    check("fills up", free(4_000, 100_000), &[(Warning, "full_disk", &["n3's disk fills up", "4000 MiB of 97 GiB"])]);
-    check("almost full", free(100, 100_000), &[(Critical, "full_disk", &["almost full", "make room"])]);
-    let full = |facts: &mut GridFacts| {
-        let report = report(facts, 3);
+    check(
+        "fills up",
+        free(4_000, 100_000),
+        &[(Warning, "full_disk", &["n3's disk is filling up", "4000 MiB of 97 GiB"])],
+    );
+    check("almost full", free(100, 100_000), &[(Critical, "full_disk", &["almost full", "free disk space"])]);
+    let full = |observations: &mut GridObservations| {
+        let report = report(observations, 3);
         (report.disk_full, report.trouble) = (true, Some("KS1: the disk is full".to_owned()));
     };
     check("full", full, &[(Critical, "full_disk", &["n3's disk is full"])]);
@@ -245,124 +271,130 @@ fn disks() {
 #[test]
 fn memory_and_user_code() {
     let used = |mib: u64, exhausted| {
-        move |facts: &mut GridFacts| {
-            let report = report(facts, 1);
+        move |observations: &mut GridObservations| {
+            let report = report(observations, 1);
             (report.memory_used, report.memory_exhausted) = (mib << 20, exhausted);
         }
     };
     check("much", used(89, false), &[]);
     check("near", used(95, false), &[(Warning, "memory", &["n1 is near", "95 MiB of 100 MiB"])]);
-    check("at the limit", used(99, true), &[(Critical, "memory", &["n1 refuses writes"])]);
-    let unlimited = |facts: &mut GridFacts| report(facts, 1).memory_limit = 0;
+    check("at the limit", used(99, true), &[(Critical, "memory", &["n1 rejects writes"])]);
+    let unlimited = |observations: &mut GridObservations| report(observations, 1).memory_limit = 0;
     check("no limit", unlimited, &[]);
 
-    let stuck = |facts: &mut GridFacts| report(facts, 2).stuck_threads = 1;
+    let stuck = |observations: &mut GridObservations| report(observations, 2).stuck_threads = 1;
     check("stuck", stuck, &[(Warning, "stuck_code", &["1 thread of n2", "restart"])]);
-    let unfit = |facts: &mut GridFacts| report(facts, 2).trouble = Some("too many threads are stuck".to_owned());
+    let unfit = |observations: &mut GridObservations| {
+        report(observations, 2).trouble = Some("too many threads are stuck".to_owned())
+    };
     check("unfit", unfit, &[(Critical, "unfit", &["n2 gives up its leaderships", "too many threads"])]);
 }
 
 #[test]
 fn replicas_that_lag_or_are_missing() {
     let lags = |for_ms| {
-        move |facts: &mut GridFacts| {
+        move |observations: &mut GridObservations| {
             let lag = |group, entries| Lag { group: GroupId(group), node: NodeId(2), entries, for_ms };
-            report(facts, 1).lagging = vec![lag(1, 70), lag(5, 9_000)];
+            report(observations, 1).lagging = vec![lag(1, 70), lag(5, 9_000)];
         }
     };
-    check("at work", lags(9_000), &[]);
-    let words: &[&str] = &["n2 lags behind in 2 partitions, for 30 s", "partition 4 lacks 9000 entries; partition 0"];
+    check("replicating normally", lags(9_000), &[]);
+    let words: &[&str] =
+        &["n2 has been lagging in 2 partitions for 30 s", "partition 4 lacks 9000 entries; partition 0"];
     check("lags", lags(30_000), &[(Warning, "lagging", words)]);
-    let newcomer = |facts: &mut GridFacts| {
-        lags(30_000)(facts);
-        facts.partitions.iter_mut().for_each(|partition| partition.moving = true);
+    let new_replica = |observations: &mut GridObservations| {
+        lags(30_000)(observations);
+        observations.partitions.iter_mut().for_each(|partition| partition.moving = true);
     };
-    check("a newcomer", newcomer, &[]);
+    check("a new replica", new_replica, &[]);
 
-    let short = |facts: &mut GridFacts| facts.partitions[0].nodes.truncate(2);
-    let words: &[&str] = &["1 of 8 partitions have 2 of 3 replicas", "by itself"];
-    check("one is to come", short, &[(Warning, "too_few_replicas", words)]);
-    let alone = |facts: &mut GridFacts| {
-        facts.peers.truncate(1);
-        facts.meta_voters.truncate(1);
-        facts.partitions.iter_mut().for_each(|partition| partition.nodes = vec![NodeId(1)]);
-        report(facts, 1).led = (0..=PARTITIONS).map(GroupId).collect();
+    let short = |observations: &mut GridObservations| observations.partitions[0].nodes.truncate(2);
+    let words: &[&str] = &["1 of 8 partitions have 2 of 3 replicas", "automatically"];
+    check("one replica is missing", short, &[(Warning, "too_few_replicas", words)]);
+    let alone = |observations: &mut GridObservations| {
+        observations.peers.truncate(1);
+        observations.meta_voters.truncate(1);
+        observations.partitions.iter_mut().for_each(|partition| partition.nodes = vec![NodeId(1)]);
+        report(observations, 1).led = (0..=PARTITIONS).map(GroupId).collect();
     };
     check("a grid of one", alone, &[(Note, "too_few_replicas", &["1 of 3 replicas", "start 2 more peers"])]);
 }
 
 #[test]
-fn two_of_three_replicas_bear_no_loss() {
-    let two = |facts: &mut GridFacts| {
-        facts.peers.truncate(2);
-        facts.meta_voters.truncate(2);
-        facts.partitions.iter_mut().for_each(|partition| partition.nodes = vec![NodeId(1), NodeId(2)]);
+fn two_of_three_replicas_tolerate_no_failure() {
+    let two = |observations: &mut GridObservations| {
+        observations.peers.truncate(2);
+        observations.meta_voters.truncate(2);
+        observations.partitions.iter_mut().for_each(|partition| partition.nodes = vec![NodeId(1), NodeId(2)]);
     };
     check("a grid of two", two, &[(Warning, "too_few_replicas", &["start 1 more peer", "the loss of either"])]);
 }
 
 #[test]
 fn movement() {
-    let stuck =
-        |for_ms| move |facts: &mut GridFacts| report(facts, 1).stuck_moves = vec![Lasting { what: GroupId(4), for_ms }];
-    check("its turn comes", stuck(29_000), &[]);
+    let stuck = |for_ms| {
+        move |observations: &mut GridObservations| {
+            report(observations, 1).stuck_moves = vec![Ongoing { what: GroupId(4), for_ms }]
+        }
+    };
+    check("still queued", stuck(29_000), &[]);
     let words: &[&str] = &["1 partition should move", "for 50 s", "partitions 3", "keystead rebalance status"];
     check("stuck", stuck(50_000), &[(Warning, "stuck_move", words)]);
 
-    let paused = |facts: &mut GridFacts| facts.paused_by = Some("ops".to_owned());
-    check("paused", paused, &[(Note, "paused", &["ops has paused movement", "keystead rebalance resume"])]);
+    let paused = |observations: &mut GridObservations| observations.paused_by = Some("ops".to_owned());
+    check("paused", paused, &[(Note, "paused", &["ops has paused rebalancing", "keystead rebalance resume"])]);
 
     let misplaced = |for_ms| {
-        move |facts: &mut GridFacts| {
-            report(facts, 1).misplaced = vec![Lasting { what: (GroupId(4), NodeId(3)), for_ms }];
+        move |observations: &mut GridObservations| {
+            report(observations, 1).misplaced = vec![Ongoing { what: (GroupId(4), NodeId(3)), for_ms }];
         }
     };
     check("soon", misplaced(10_000), &[]);
-    let words: &[&str] = &["n3 should lead 1 more partition, for 3 min", "n1 3, n2 2, n3 2, n4 2"];
+    let words: &[&str] = &["n3 should lead 1 more partition (for 3 min)", "n1 3, n2 2, n3 2, n4 2"];
     check("uneven", misplaced(180_000), &[(Warning, "uneven_leaders", words)]);
 
     let drained = |replicas| {
-        move |facts: &mut GridFacts| {
-            (facts.peers[3].intent, facts.peers[3].replicas) = (MemberIntent::Draining, replicas)
+        move |observations: &mut GridObservations| {
+            (observations.peers[3].intent, observations.peers[3].replicas) = (MemberIntent::Draining, replicas)
         }
     };
     check("draining", drained(2), &[(Note, "leaving", &["n4 is being drained", "2 partition replicas"])]);
-    check("drained", drained(0), &[(Note, "leaving", &["n4 is drained", "may be switched off"])]);
-    let both = |facts: &mut GridFacts| {
-        drained(6)(facts);
-        facts.peers[2].intent = MemberIntent::Draining;
+    check("drained", drained(0), &[(Note, "leaving", &["n4 is drained", "can be shut down"])]);
+    let both = |observations: &mut GridObservations| {
+        drained(6)(observations);
+        observations.peers[2].intent = MemberIntent::Draining;
     };
     let words: &[&str] = &["no peer is left to take its 6 partition replicas", "--undo"];
-    check("nobody takes them", both, &[(Warning, "leaving", words), (Warning, "leaving", words)]);
+    check("no peer can take them", both, &[(Warning, "leaving", words), (Warning, "leaving", words)]);
 }
 
 #[test]
 fn hot_partitions_and_keys() {
     let key = |percent| HotKey { map: "m".to_owned(), key: "k".to_owned(), percent };
     let hot = |per_second, refused, percent| {
-        move |facts: &mut GridFacts| {
-            let report = report(facts, 1);
+        move |observations: &mut GridObservations| {
+            let report = report(observations, 1);
             report.commands_per_second = per_second;
             report.busiest = vec![Busy { group: GroupId(5), per_second, refused, keys: vec![key(percent)] }];
         }
     };
-    // The others get 1,500 a second together.
+    // The other peers receive 1,500 commands per second in total.
     check("even", hot(900, 0, 90), &[]);
     let words: &[&str] = &["partition 4 on n1 gets 76 %", "the mean is 812", "60 % are for k of m", "--read local"];
     check("a hot key", hot(5_000, 0, 60), &[(Note, "hot_partition", words)]);
     check("many keys", hot(5_000, 0, 3), &[(Note, "hot_partition", &["{tag}"])]);
-    check("too much", hot(700, 3, 3), &[(Warning, "hot_partition", &["refuses commands"])]);
+    check("too much", hot(700, 3, 3), &[(Warning, "hot_partition", &["rejects commands"])]);
 }
 
 #[test]
 fn replicas_that_do_not_catch_up() {
-    let stall = |facts: &mut GridFacts| {
-        facts.stalled.push(Lag { group: PartitionId(1).group(), node: NodeId(3), entries: 1, for_ms: 2_000 });
+    let stall = |observations: &mut GridObservations| {
+        observations.stalled.push(Lag { group: PartitionId(1).group(), node: NodeId(3), entries: 1, for_ms: 2_000 });
     };
     check("one entry behind", stall, &[(Warning, "stalled", &["n3 is not catching up", "partition 1 lacks"])]);
-    let restore = |facts: &mut GridFacts| {
-        stall(facts);
-        report(facts, 3).rebuilding = true;
+    let restore = |observations: &mut GridObservations| {
+        stall(observations);
+        report(observations, 3).rebuilding = true;
     };
     check("the cause is known", restore, &[(Warning, "restored", &["n3", "older copy", "keystead recover"])]);
 }

@@ -1,7 +1,7 @@
 //! Which founders peers choose from their seed lists, and when an acknowledged record may be dropped.
 
 use super::*;
-use crate::meta::Founder;
+use crate::meta::BootstrapPeer;
 use crate::node::wire::BootstrapState;
 use crate::types::GridId;
 use std::collections::BTreeMap;
@@ -17,11 +17,11 @@ pub(crate) fn hello(node: u64, seeds: &[u64]) -> Hello {
     Hello { node: NodeId(node), name, address, zone: None, weight: 1, grid: None, bootstrap: Some(state) }
 }
 
-pub(in crate::node::founding) fn seed(hello: Hello) -> Seed {
+pub(in crate::node::bootstrap) fn seed(hello: Hello) -> Seed {
     Seed { address: hello.address.clone(), hello: Ok(hello) }
 }
 
-pub(in crate::node::founding) fn silent(node: u64) -> Seed {
+pub(in crate::node::bootstrap) fn silent(node: u64) -> Seed {
     Seed { address: format!("h{node}:1"), hello: Err(Error::new(Code::PeerUnreachable, "refused")) }
 }
 
@@ -111,11 +111,11 @@ fn peers_of_the_release_are_founders_only_as_listed_and_count_as_possible_rivals
 fn an_acknowledged_record_is_dropped_only_if_its_grid_cannot_have_served() {
     let founder = |node: u64| {
         let Hello { node, name, address, zone, weight, .. } = hello(node, &[]);
-        Founder { node, name, address, zone, weight }
+        BootstrapPeer { node, name, address, zone, weight }
     };
     let founders = (1..=3).map(founder).collect();
     let record =
-        FoundingRecord { grid: GridId(7), founders, founder_list: vec![], partitions: 1, replicas: 3, created_ms: 0 };
+        BootstrapRecord { grid: GridId(7), founders, founder_list: vec![], partitions: 1, replicas: 3, created_ms: 0 };
     let idle = |node| Some(hello(node, &[]));
     let member = Some(Hello { grid: Some(record.clone()), ..hello(3, &[]) });
     let pending = Some(BootstrapState { pending: Some(record.grid.to_string()), ..BootstrapState::default() });

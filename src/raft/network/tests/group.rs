@@ -65,7 +65,7 @@ impl RaftTransport for Tapped {
 
 struct Handler {
     raft: OnceLock<TestRaft>,
-    receptions: Receptions,
+    receptions: IncomingSnapshots,
 }
 
 #[async_trait::async_trait]
@@ -87,7 +87,7 @@ pub(super) struct Group {
     wire: Arc<Wire>,
 }
 
-/// Polls until it holds; fails after a while.
+/// Polls until the condition holds, or panics after 10 s.
 pub(super) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     for _ in 0..1000 {
         if holds() {
@@ -118,7 +118,7 @@ impl Group {
             };
             let me = Arc::new(move || me.clone());
             let transport = PeerTransport::new(me, network.clone(), book, PeerConfig::default());
-            let receptions = Receptions::new(ReceptionConfig::default());
+            let receptions = IncomingSnapshots::new(IncomingSnapshotConfig::default());
             let handler = Arc::new(Handler { raft: OnceLock::new(), receptions });
             let raw = transport.service(handler.clone());
             let services = grpc::Services { routes: grpc::Routes::default(), raw: Some(raw) };
@@ -162,7 +162,7 @@ impl Group {
         };
     }
 
-    /// Writes one entry. A fresh leader refuses writes until a majority has answered it.
+    /// Writes one entry, with retries: a new leader rejects writes until a quorum has acknowledged it.
     pub(super) async fn write(&self, leader: usize, payload: Vec<u8>) {
         let payload = LogPayload(payload.into());
         for _ in 0..1000 {

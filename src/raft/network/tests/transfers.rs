@@ -1,4 +1,4 @@
-//! Snapshot transfers against a transport that loses answers, or never answers.
+//! Tests of snapshot transfers over transports that lose responses or never respond.
 
 use super::*;
 use crate::clock::{self, Inline, SystemThreads};
@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 const VOTE: Vote = Vote { leader_id: LeaderId { term: 3, voted_for: 1 }, committed: true };
 
-/// Hands frames to receptions; the first answer to each piece is lost.
+/// Passes frames to `IncomingSnapshots` and loses the first response to each chunk.
 struct Lossy {
-    receptions: Receptions,
+    receptions: IncomingSnapshots,
     heard: Mutex<Vec<(u8, Bytes)>>,
     received: Mutex<Option<SnapshotOf<TypeConfig, SnapshotData>>>,
     answer: Vote,
@@ -26,7 +26,7 @@ struct Lossy {
 
 impl Lossy {
     fn new(answer: Vote) -> Arc<Self> {
-        let receptions = Receptions::new(ReceptionConfig::default());
+        let receptions = IncomingSnapshots::new(IncomingSnapshotConfig::default());
         Arc::new(Lossy { receptions, heard: Mutex::default(), received: Mutex::default(), answer })
     }
 }
@@ -101,7 +101,7 @@ async fn lost_answers_are_asked_for_again_and_nothing_comes_twice() {
         assert_eq!(received.meta.last_log_id, Some(codec::log_id(2, 9)));
         let SnapshotData::Received { pieces, trailer } = received.snapshot else { panic!("not received") };
         let came: Vec<Bytes> = pieces.in_order().collect::<crate::error::Result<_>>().expect("readable");
-        // A snapshot without rows still has one piece, for its metadata.
+        // An empty snapshot still has one chunk, for its metadata.
         let expected: Vec<&[u8]> = if chunks.is_empty() { vec![b""] } else { chunks };
         assert_eq!(
             (came, trailer.as_ref()),
@@ -120,7 +120,7 @@ async fn a_receiver_with_a_higher_vote_ends_the_transfer() {
     assert!(lossy.heard.lock().expect("lock").len() <= 2, "it went on sending");
 }
 
-/// Takes all pieces, and keeps what the trailer was sent as.
+/// Accepts all chunks and records the calls that carry the trailer.
 #[derive(Default)]
 struct Ended(Mutex<Vec<LongCall>>);
 
@@ -150,7 +150,7 @@ async fn an_installation_is_waited_for_with_signs_of_life_and_asked_for_again() 
     assert_eq!((call.sign.0, call.every), (kind::CONFIRM, config.chunk_timeout));
 }
 
-/// Rows 0 to 99, one a piece; counts the reads.
+/// Rows 0 to 99, one per chunk; counts the reads.
 #[derive(Default)]
 struct Counted(AtomicUsize);
 
@@ -171,8 +171,8 @@ impl SnapshotSource for Counted {
     }
 }
 
-/// A connection that breaks at every tenth call: half of what was under way had arrived, and nobody can be
-/// reached for a while.
+/// A connection that breaks once every ten calls: some in-flight chunks had arrived, and the peer is then briefly
+/// unreachable.
 struct Breaking {
     inner: Arc<Lossy>,
     calls: AtomicUsize,
@@ -225,7 +225,7 @@ async fn a_transfer_goes_on_where_its_connection_broke() {
 }
 
 #[tokio::test]
-async fn a_cancelled_transfer_ends_at_once() {
+async fn a_cancelled_transfer_ends_immediately() {
     let (cancel, cancelled) = tokio::sync::oneshot::channel::<()>();
     let mut client = client(Arc::new(Silent)).await;
     let cancelled = async move {
@@ -237,11 +237,11 @@ async fn a_cancelled_transfer_ends_at_once() {
     assert!(matches!(sending.await, Err(StreamingError::Closed(_))));
 }
 
-/// Takes all pieces, but never the state; remembers whose pieces came.
+/// Accepts all chunks, counted by group, but never completes an installation.
 #[derive(Default)]
 struct Full {
     transfers: Arc<Transfers>,
-    /// The group that rests when its tenth piece has come.
+    /// The group that is paused after its tenth chunk.
     rests: Option<GroupId>,
     came: Mutex<BTreeMap<GroupId, usize>>,
 }
@@ -264,20 +264,20 @@ impl RaftTransport for Full {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_is_sent_while_the_one_before_is_taken_in_or_rests() {
+async fn a_snapshot_is_sent_while_the_previous_one_is_installed_or_paused() {
     for rests in [None, Some(GroupId(1))] {
         let full = Arc::new(Full { rests, ..Full::default() });
         full.transfers.set_rate(None);
         let send = |group| send_large(GroupId(group), full.clone(), full.transfers.clone());
-        // Within half of the time after which nobody would wait any more.
+        // Half the stall timeout, after which a transfer would stop waiting anyway.
         let both = clock::timeout(Duration::from_secs(1), futures::future::join(send(1), send(2))).await;
-        assert!(both.is_err(), "neither is taken in");
+        assert!(both.is_err(), "neither is installed");
         let came = full.came.lock().expect("lock").clone();
         assert_eq!(came.get(&GroupId(2)), Some(&100), "{rests:?}: {came:?}");
     }
 }
 
-/// Sends a hundred pieces, as one of a node's transfers.
+/// Sends a hundred chunks as one of a node's transfers.
 async fn send_large(group: GroupId, transport: Arc<dyn RaftTransport>, transfers: Arc<Transfers>) {
     let network = GroupNetwork::new(group, 1, transport, Arc::new(Inline), RaftNetworkConfig::default());
     let mut network = network.counted(transfers);
@@ -287,7 +287,7 @@ async fn send_large(group: GroupId, transport: Arc<dyn RaftTransport>, transfers
     client.full_snapshot(VOTE, snapshot, std::future::pending(), option()).await.expect("sent");
 }
 
-/// Answers each call after a while; remembers at each how many waited.
+/// Responds after a delay and records the number of calls in flight at each call.
 #[derive(Default)]
 struct Late {
     /// Milliseconds for the first call, and for the others.
@@ -311,7 +311,7 @@ impl RaftTransport for Late {
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_pieces_of_an_urgent_copy_go_at_once_while_they_are_answered_soon() {
+async fn an_urgent_transfer_widens_its_window_while_responses_are_fast() {
     for (is_urgent, by, at_first, later) in
         [(false, [10, 50], 8, 8), (true, [10, 50], 32, 32), (true, [10, 1000], 32, 8), (true, [400, 1000], 8, 8)]
     {

@@ -76,11 +76,11 @@ impl RunWriter<'_> {
 }
 
 impl RunFiles {
-    /// Opens the directory, creating it if need be, and removes what interrupted calls left there.
+    /// Opens the directory, creating it if needed, and removes leftovers of interrupted calls.
     pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self> {
         let files = RunFiles { disk, dir: dir.to_owned() };
         files.disk.create_dir_all(dir).map_err(|error| files.failed(&error))?;
-        // A killed process may have renamed a run without syncing; the log is about to be purged on its strength.
+        // A killed process may have renamed a run without syncing, and log purges are about to rely on that run.
         files.sync()?;
         for name in files.names()? {
             if name.strip_suffix(TEMPORARY).and_then(run::parse_name).is_some() {
@@ -113,7 +113,7 @@ impl RunFiles {
         Ok(keys)
     }
 
-    /// A replica's runs, oldest first: those that count, and those that are superseded.
+    /// A replica's live runs and its superseded runs, each oldest first.
     fn spans(&self, key: ReplicaKey) -> Result<(Vec<Span>, Vec<Span>)> {
         let (names, prefix) = (self.names()?, format!("{key}."));
         let own = names.iter().filter(|name| name.starts_with(&prefix));
@@ -164,11 +164,11 @@ impl RunFiles {
                 deletes: 0,
             })
         };
-        // A full disk must get its room back; if this fails too, the next open removes the file.
+        // Free the space in case the disk is full. If this fails too, the next open removes the file.
         write().inspect_err(|_| drop(self.disk.remove(&temporary)))
     }
 
-    /// Lets `read` draw the merged rows of consecutive runs.
+    /// Passes the merged rows of consecutive runs to `read`.
     pub(super) fn read<T>(
         &self,
         key: ReplicaKey,

@@ -30,7 +30,7 @@ pub struct DurableBackend {
     files: RunFiles,
     cache: Option<Box<dyn StateBackend>>,
     known: Mutex<BTreeMap<ReplicaKey, Known>>,
-    /// Held while the cache is filled for a replica that nobody has loaded.
+    /// Held while filling the cache for a replica that has not been loaded.
     filling: Mutex<()>,
 }
 
@@ -46,8 +46,8 @@ struct Known {
 }
 
 impl DurableBackend {
-    /// Opens the files in a directory, which is created if need be. `name` is the backend's name in the
-    /// configuration. Blocks.
+    /// Opens the files in a directory, creating it if needed. `name` is the backend's name in the configuration.
+    /// Blocks.
     ///
     /// # Errors
     /// `DiskFull`, `DiskFailed`.
@@ -132,7 +132,11 @@ impl DurableBackend {
             Some(cache) if all => cache.checkpoint(key, Rows::All(&mut puts(written)), &mut Bytes::new)?,
             Some(cache) => cache.checkpoint(key, Rows::Changed(&mut written), &mut Bytes::new)?,
         }
-        if committed { Ok(()) } else { Err(Error::internal("the row cache did not draw all rows").at(key.to_string())) }
+        if committed {
+            Ok(())
+        } else {
+            Err(Error::internal("the row cache did not consume all rows").at(key.to_string()))
+        }
     }
 }
 
@@ -159,7 +163,8 @@ impl StateBackend for DurableBackend {
     }
 
     fn get_many(&self, key: ReplicaKey, rows: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
-        let uncached = || Error::internal("a backend without a row cache serves no single rows").at(key.to_string());
+        let uncached =
+            || Error::internal("a backend without a row cache does not support single-row reads").at(key.to_string());
         let cache = self.cache.as_ref().ok_or_else(uncached)?;
         self.fill_cache(key)?;
         cache.get_many(key, rows)
@@ -220,7 +225,7 @@ impl StateBackend for DurableBackend {
         })?;
         self.note_in_step(key);
         match self.files.compact(key) {
-            // No error: that would stop the replica, whose rows in RAM are the only sound copy here.
+            // Returning an error would stop the replica, whose rows in RAM are the only intact local copy.
             Err(error) if error.code == Code::CorruptLog => {
                 self.note(key, |known| known.wants_all = true);
                 tracing::error!(%key, %error, "a checkpoint file is damaged; the next checkpoint writes all rows");

@@ -23,7 +23,7 @@ pub(super) const PUT: u8 = 1;
 pub(super) const DELETE: u8 = 0;
 pub(super) const FOOTER: usize = 4 * 8 + 4 + 2 + 4;
 const VERSION: u16 = 1;
-/// Most runs of one replica after a checkpoint. Reading takes one block of RAM for each.
+/// Maximum number of runs per replica after a checkpoint. Reading takes one block of RAM for each.
 pub(super) const MAX_RUNS: usize = 16;
 
 /// The checkpoints that a run covers, both ends included.
@@ -109,7 +109,7 @@ impl Footer {
 }
 
 impl Metas {
-    /// Reads what [`Footer::encode`] made.
+    /// Decodes the output of [`Footer::encode`].
     pub(super) fn decode(bytes: &Bytes, span: Span) -> Result<Metas> {
         let footer = Footer::decode(bytes, span)?;
         let end = bytes.len() - FOOTER;

@@ -1,4 +1,4 @@
-//! How fjall is opened, and what its errors mean here.
+//! fjall's settings and error mapping.
 
 use crate::error::{Code, Error, Result};
 use fjall::{Database, KeyspaceCreateOptions};
@@ -10,9 +10,9 @@ use std::path::Path;
 pub struct FjallConfig {
     /// Bytes of fjall's block cache. Default: 64 MiB.
     pub cache_bytes: u64,
-    /// Bytes of rows that fjall gathers in RAM before it writes a table. Default: 16 MiB.
+    /// Bytes of rows that fjall buffers in RAM before it writes a table. Default: 16 MiB.
     pub memtable_bytes: u64,
-    /// Most rows in one batch. Default: 1000.
+    /// Maximum rows per batch. Default: 1000.
     pub max_batch_rows: usize,
     /// A batch is closed when it holds this many bytes. Default: 1 MiB.
     pub max_batch_bytes: usize,
@@ -25,7 +25,7 @@ impl Default for FjallConfig {
 }
 
 impl FjallConfig {
-    /// The settings beside a limit for the state's RAM.
+    /// The settings for a given memory limit.
     pub fn within(memory_limit: Option<u64>) -> Self {
         let default = FjallConfig::default();
         let share = |parts: u64, most: u64| memory_limit.map_or(most, |limit| (limit / parts).clamp(1 << 20, most));
@@ -48,7 +48,7 @@ pub(super) fn open(dir: &Path, config: &FjallConfig) -> Result<Database> {
     }
     let opened = Database::builder(dir)
         .cache_size(config.cache_bytes)
-        // The smallest that fjall takes.
+        // The minimum that fjall accepts.
         .max_journaling_size(64 << 20)
         .worker_threads(1)
         .manual_journal_persist(true)
@@ -76,7 +76,7 @@ pub(super) fn fjall_error(what: &str, error: &fjall::Error) -> Error {
         E::Storage(fjall::LsmError::Io(error)) => io_code(error),
         E::Poisoned => Code::DiskFailed,
         E::KeyspaceDeleted | E::Locked => Code::Internal,
-        // Everything else says that bytes are not what was written.
+        // All other errors indicate corruption.
         _ => Code::CorruptLog,
     };
     Error::new(code, format!("the fjall database {what}: {error}")).at("fjall")

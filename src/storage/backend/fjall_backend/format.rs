@@ -1,14 +1,14 @@
-//! The bytes of fjall's keys. Numbers are big-endian, so that they sort.
+//! fjall's key encoding. Numbers are big-endian, so that they sort.
 //!
 //! ```text
 //! keyspace "replicas": group (4) | replica (8) -> value of generation (8, little-endian)
 //! keyspace "rows": group (4) | replica (8) | generation (8) |
-//!     'a'              -> value of the meta of a checkpoint under way (see `ahead`)
+//!     'a'              -> value of the meta of a checkpoint in progress (see `ahead`)
 //!     'm'              -> value of the checkpoint's meta
 //!     'r' | row key    -> value of the row
 //! ```
 //!
-//! A value is as in `row_value`.
+//! Values are encoded as in `row_value`.
 
 use super::super::ReplicaKey;
 use crate::types::GroupId;
@@ -34,7 +34,7 @@ pub(super) fn parse_catalogue_key(bytes: &[u8]) -> Option<ReplicaKey> {
     Some(ReplicaKey { group: GroupId(u32::from_be_bytes(*group)), replica: u64::from_be_bytes(replica) })
 }
 
-/// What everything of one generation of a replica starts with.
+/// The key prefix of one generation of a replica.
 pub(super) fn prefix(key: ReplicaKey, generation: u64) -> [u8; PREFIX] {
     let mut out = [0; PREFIX];
     out[..NAME].copy_from_slice(&catalogue_key(key));
@@ -62,7 +62,7 @@ pub(super) fn meta_key(prefix: &[u8; PREFIX]) -> Vec<u8> {
     with_kind(prefix, META, b"")
 }
 
-/// The row's own key in what [`row_key`] made.
+/// Extracts the row's key from the output of [`row_key`].
 pub(super) fn own_key(key: &[u8]) -> &[u8] {
     key.get(PREFIX + 1..).unwrap_or_default()
 }

@@ -1,15 +1,13 @@
-//! The backend for states larger than RAM: fjall, a log-structured merge tree, one database per
-//! node. Opt-in: cargo feature `fjall`.
+//! The backend for states larger than RAM: fjall, a log-structured merge tree, one database per node. Enabled by the
+//! cargo feature `fjall`.
 //!
-//! In: the rows that changed since the last checkpoint (or all), and the meta. Out: the rows of the
-//! last checkpoint, all or single ones. It never runs in the simulator (fjall does its own I/O) and
-//! never holds more than one chunk of rows in memory besides fjall's own bounded buffers.
+//! It stores incremental or full checkpoints and serves all or single rows. It does not run in the simulator (fjall
+//! does its own I/O) and holds at most one chunk of rows in memory besides fjall's own bounded buffers.
 //!
-//! Checkpoints are made as in the sled backend, whose head says why one may be cut short by a
-//! crash: changes go in in chunks, each one atomic batch that carries the meta as of that chunk as
-//! `ahead`; the journal is synced; the last chunk holds the meta and takes `ahead` away; the journal
-//! is synced again. A checkpoint of all rows fills a new generation, which the catalogue then names
-//! in one synced put. Generations that no catalogue row names are deleted at the next open.
+//! Checkpoints work as in the sled backend, whose documentation explains why an interrupted one is safe. Changes are
+//! written in chunks, each an atomic batch that stores the current meta as `ahead`. The journal is synced, the last
+//! chunk writes the meta and deletes `ahead`, and the journal is synced again. A full checkpoint fills a new generation
+//! and publishes it in the catalogue with one synced put. Unreferenced generations are deleted at the next open.
 
 mod config;
 mod format;
@@ -28,12 +26,12 @@ use std::time::Duration;
 
 type Prefix = [u8; PREFIX];
 
-/// The memtable that is being filled may hold so many times its size before writes wait.
+/// Writes wait when the active memtable exceeds this multiple of its configured size.
 const MEMTABLE_SLACK: u64 = 2;
-/// Between two looks whether there is room.
-const ROOM_PAUSE: Duration = Duration::from_millis(2);
-/// Looks before it goes on all the same: 10 s.
-const ROOM_PAUSES: usize = 5000;
+/// Poll interval while the memtable is full.
+const MEMTABLE_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Polls before the write proceeds anyway: 10 s.
+const MAX_MEMTABLE_POLLS: usize = 5000;
 
 /// Checkpoints in a fjall database.
 pub struct FjallBackend {
@@ -55,7 +53,7 @@ fn place(key: ReplicaKey) -> String {
 }
 
 impl FjallBackend {
-    /// Opens the database in a directory, which is created if need be.
+    /// Opens the database in a directory, creating it if needed.
     ///
     /// # Errors
     /// `DataDirBusy` when another process has it open; `CorruptLog`, `DiskFull`, `DiskFailed`.
@@ -67,13 +65,13 @@ impl FjallBackend {
         let catalogue = keyspace(format::CATALOGUE, KeyspaceCreateOptions::default())?;
         let rows = keyspace(format::ROWS, config.rows())?;
         let backend = FjallBackend { db, catalogue, rows, config };
-        // A killed process may have left its last checkpoint unsynced; the log is about to be purged on its strength.
+        // A killed process may have left its last checkpoint unsynced, and log purges are about to rely on it.
         backend.sync()?;
         backend.drop_left_overs()?;
         Ok(backend)
     }
 
-    /// Deletes generations that no catalogue row names.
+    /// Deletes generations that the catalogue does not reference.
     fn drop_left_overs(&self) -> Result<()> {
         let mut from = Vec::new();
         while let Some(first) = self.rows.range(from.clone()..).next() {
@@ -110,20 +108,20 @@ impl FjallBackend {
     }
 
     fn commit(&self, chunk: Chunk) -> Result<()> {
-        self.wait_for_room();
+        self.wait_for_memtable();
         chunk.batch.commit().map_err(|error| fjall_error("cannot write rows", &error))
     }
 
-    /// fjall begins a new memtable on the thread that also merges tables: for as long as that takes, the
-    /// one that is being filled would grow without a bound.
-    fn wait_for_room(&self) {
+    /// Applies backpressure. fjall rotates memtables on its compaction thread, so the active memtable would otherwise
+    /// grow without bound during a compaction.
+    fn wait_for_memtable(&self) {
         let full = || self.rows.tree.active_memtable().size() > MEMTABLE_SLACK * self.config.memtable_bytes;
-        // Bounded: where fjall has stopped for good, the commit says so.
-        for _ in 0..ROOM_PAUSES {
+        // The wait is bounded: if fjall has failed permanently, the commit reports it.
+        for _ in 0..MAX_MEMTABLE_POLLS {
             if !full() {
                 return;
             }
-            std::thread::sleep(ROOM_PAUSE);
+            std::thread::sleep(MEMTABLE_POLL_INTERVAL);
         }
     }
 
@@ -151,8 +149,8 @@ impl FjallBackend {
         found.map(|value| decode_value(&place(key), row, &value)).transpose()
     }
 
-    /// Writes rows in chunks, then the meta with the last one. In a new generation nobody can see
-    /// the chunks before the catalogue names it, so `mark_ahead` is for existing ones only.
+    /// Writes rows in chunks, and the meta with the last one. A new generation is invisible until the catalogue
+    /// references it, so `mark_ahead` is only for existing ones.
     fn fill(
         &self,
         prefix: &Prefix,

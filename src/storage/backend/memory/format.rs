@@ -62,7 +62,7 @@ impl<'a> SnapshotWriter<'a> {
         Ok(SnapshotWriter { file, block: BytesMut::new(), rows: 0, crcs: Hasher::new() })
     }
 
-    /// Writes a frame's head; what it says of the payload.
+    /// Writes a frame header and returns the frame's checksum.
     fn head(&mut self, kind: u8, payload: &[u8]) -> io::Result<u32> {
         let length = u32::try_from(payload.len()).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
         let crc = frame_crc(kind, payload);
@@ -93,7 +93,7 @@ impl<'a> SnapshotWriter<'a> {
         if self.block.len() >= BLOCK { self.end_block() } else { Ok(()) }
     }
 
-    /// Rows that are behind each other already are a block as they are.
+    /// Writes already packed rows unchanged as one block.
     pub(in super::super) fn packed(&mut self, rows: &PackedRows) -> io::Result<()> {
         self.end_block()?;
         self.rows += rows.len() as u64;
@@ -106,7 +106,7 @@ impl<'a> SnapshotWriter<'a> {
         }
         let mut block = std::mem::take(&mut self.block);
         self.frame(ROWS, &block)?;
-        // New room would be new pages from the kernel for each block.
+        // Reuse the buffer: a new one would fault in fresh pages for each block.
         block.clear();
         self.block = block;
         Ok(())
@@ -167,7 +167,7 @@ impl<'a> SnapshotReader<'a> {
             .at(self.path.display().to_string())
     }
 
-    /// The next bytes; a length is checked against the file before room is made for it.
+    /// Reads the next bytes. The length is checked against the file size before allocating.
     fn take(&mut self, length: usize) -> Result<Bytes> {
         if length as u64 > self.length.saturating_sub(self.at) {
             return Err(self.corrupt("ends too early"));
@@ -203,7 +203,7 @@ impl<'a> SnapshotReader<'a> {
         }
     }
 
-    /// Checks the trailer against what was read; gives the meta.
+    /// Verifies the trailer against the blocks read and returns the meta.
     pub(in super::super) fn finish(mut self) -> Result<Bytes> {
         if self.trailer.len() < 12 {
             return Err(self.corrupt("has a malformed trailer"));

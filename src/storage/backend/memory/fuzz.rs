@@ -32,7 +32,7 @@ fn load(bytes: &[u8]) -> Result<(Vec<(Bytes, Bytes)>, Bytes)> {
     Ok((rows, meta.expect("there is a file")))
 }
 
-/// Puts right the checksums of the header, of each block, and of all of them in the trailer.
+/// Recomputes the checksums of the header, of each block and in the trailer.
 fn reseal(file: &mut [u8]) {
     let mut all = crc32fast::Hasher::new();
     if let Some((header, crc)) = file.get_mut(..24).map(|header| header.split_at_mut(20)) {
@@ -91,7 +91,7 @@ fn snapshot_name() {
     Fuzz::new("snapshot_name", ["snap-3-9", "snap-4294967295-18446744073709551615", "snap-03-9.tmp"]).run(|input| {
         let name = String::from_utf8_lossy(input);
         let key = parse_name(&name);
-        assert!(key.is_none_or(|key| format!("snap-{key}") == name), "one spelling");
+        assert!(key.is_none_or(|key| format!("snap-{key}") == name), "the name is canonical");
         format!("{}", key.is_some())
     });
 }

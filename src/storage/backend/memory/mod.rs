@@ -1,10 +1,9 @@
 //! The backend for grids that hold everything in RAM: each checkpoint is a snapshot file.
 //!
-//! In: all rows of a replica, in key order, and the meta. Out: `snap-<group>-<replica>` in the
-//! backend's directory, written to a temporary file, synced, renamed, the directory synced; so
-//! after a crash it is the old file or the new one, whole. It never updates a file in place and
-//! never skips a damaged block. Memory used is one block and what the disk gathers
-//! of a large file, whatever the state's size.
+//! All rows of a replica, in key order, and the meta are written to a temporary file, which is synced and renamed to
+//! `snap-<group>-<replica>`; then the directory is synced. A crash therefore leaves the complete old or new file. The
+//! backend never updates a file in place and never skips a damaged block. Memory use is one block plus the disk's write
+//! buffer, independent of the state's size.
 
 pub(super) mod format;
 
@@ -37,8 +36,7 @@ fn parse_name(name: &str) -> Option<ReplicaKey> {
 }
 
 impl MemoryBackend {
-    /// Opens the backend in a directory, which is created if need be; what an interrupted
-    /// checkpoint left there is removed.
+    /// Opens the backend in a directory, creating it if needed, and removes leftovers of interrupted checkpoints.
     ///
     /// # Errors
     /// `DiskFull`, `DiskFailed`.
@@ -51,7 +49,7 @@ impl MemoryBackend {
                 backend.disk.remove(&backend.dir.join(name)).map_err(fail)?;
             }
         }
-        // A killed process may have renamed a file without syncing; the log is about to be purged on its strength.
+        // A killed process may have renamed a file without syncing, and log purges are about to rely on that file.
         backend.disk.sync_dir(&backend.dir).map_err(fail)?;
         Ok(backend)
     }
@@ -65,7 +63,7 @@ impl MemoryBackend {
         io_error("a snapshot file cannot be written", &self.path(key), error)
     }
 
-    /// Puts a new file in the place of a replica's old one; `fill` writes its rows.
+    /// Replaces a replica's file; `fill` writes the rows.
     fn replace(
         &self,
         key: ReplicaKey,
@@ -83,7 +81,7 @@ impl MemoryBackend {
             writer.finish(&meta()).map_err(fail)
         };
         if let Err(error) = write(file.as_mut()).and_then(|()| file.finish().map_err(fail)) {
-            // A full disk must get its room back; if this fails too, the next open removes it.
+            // Free the space in case the disk is full. If this fails too, the next open removes the file.
             drop(file);
             drop(self.disk.remove(&temporary));
             return Err(error);

@@ -59,7 +59,7 @@ fn changes_alone_are_refused() {
     assert_eq!(error.code, Code::Internal);
 }
 
-/// Every byte of a snapshot file counts: whichever is changed, cut off or added, load refuses.
+/// Loading fails if any byte of a snapshot file is changed, removed or added.
 #[test]
 fn no_damage_is_served_or_ignored() {
     let disk = TestDisk::default();
@@ -131,7 +131,7 @@ fn a_crash_at_any_change_leaves_the_old_checkpoint_or_the_new_one() {
     });
 }
 
-/// `write` writes what the model then has.
+/// `write` must update both the backend and the model.
 fn fails_at_any_change(write: impl Fn(&mut Model, &MemoryBackend) -> crate::error::Result<()>) {
     let mut kept_old = 0;
     for fail_after in 0.. {

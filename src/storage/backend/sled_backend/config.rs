@@ -1,4 +1,4 @@
-//! How sled is opened, and what its errors mean here.
+//! sled's settings and error mapping.
 
 use crate::error::{Code, Error, Result};
 use crate::storage::disk::is_full;
@@ -6,7 +6,7 @@ use sled::{Db, Mode};
 use std::path::Path;
 use std::time::Duration;
 
-/// Between two attempts to get sled's lock.
+/// Delay between attempts to acquire sled's lock.
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// Limits for sled.
@@ -15,12 +15,12 @@ pub struct SledConfig {
     /// Bytes of sled's page cache, which sled exceeds at times. Default: 64 MiB; rows are served
     /// from RAM, so it matters only for writing and loading.
     pub cache_bytes: u64,
-    /// Most rows in one batch. Default: 1000.
+    /// Maximum rows per batch. Default: 1000.
     pub max_batch_rows: usize,
     /// A batch is closed when it holds this many bytes. Default: 1 MiB.
     pub max_batch_bytes: usize,
-    /// How long to wait at the start for sled's lock: sled gives it back on threads of its own, a
-    /// little after the last handle in this process was dropped. Default: 2 s.
+    /// How long to wait for sled's lock when opening. sled releases it on background threads, shortly after the last
+    /// handle in this process is dropped. Default: 2 s.
     pub lock_wait: Duration,
 }
 
@@ -36,8 +36,8 @@ impl Default for SledConfig {
 }
 
 impl SledConfig {
-    /// The settings beside a limit for the state's RAM: sled exceeds its cache bound several times
-    /// over, so that it gets little.
+    /// The settings for a given memory limit. The cache is kept small because sled exceeds its bound several times
+    /// over.
     pub fn within(memory_limit: Option<u64>) -> Self {
         let default = SledConfig::default();
         let cache_bytes = memory_limit.map_or(default.cache_bytes, |limit| (limit / 32).min(default.cache_bytes));
@@ -67,11 +67,11 @@ fn open_once(dir: &Path, config: &SledConfig) -> Result<Db> {
         .cache_capacity(config.cache_bytes)
         .mode(Mode::LowSpace)
         .use_compression(false)
-        // Durability is asked for at the end of each checkpoint; a timer would only add writes.
+        // Each checkpoint ends with an explicit flush; a timer would only add writes.
         .flush_every_ms(None)
         .open();
     opened.map_err(|error| match &error {
-        // sled has no kind of its own for a database that another process has open.
+        // sled has no distinct error kind for a database that another process has open.
         sled::Error::Io(cause) if cause.to_string().contains("could not acquire lock") => {
             Error::new(Code::DataDirBusy, "the sled database is open in another process").at(dir.display().to_string())
         }

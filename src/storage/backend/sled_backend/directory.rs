@@ -60,10 +60,10 @@ fn import(dir: &Path, backend: &DurableBackend) -> Result<()> {
     let database = SledBackend::open(&copy, SledConfig { cache_bytes: 4 << 20, ..SledConfig::default() })?;
     let (replicas, mut damaged) = (database.replicas()?, false);
     for key in &replicas {
-        // sled panics over some damage, and reports other damage as a bug of its own.
+        // sled panics on some corruption, and reports other corruption as an internal bug.
         let imported = catch_unwind(AssertUnwindSafe(|| backend.import(*key, &database)));
         match imported.unwrap_or_else(|_| Err(Error::new(Code::CorruptLog, "sled cannot read the checkpoint"))) {
-            // The others are sound. Whether other peers have this one is found out when its replica starts.
+            // The other replicas are intact. When this one starts, it checks whether other peers have its state.
             Err(error) if matches!(error.code, Code::CorruptLog | Code::CorruptRow | Code::Internal) => {
                 tracing::error!(%key, %error, "a checkpoint is damaged; the sled database is kept in {DAMAGED}");
                 damaged = true;
@@ -77,7 +77,7 @@ fn import(dir: &Path, backend: &DurableBackend) -> Result<()> {
         remove_all(&kept).and_then(|()| copy_database(dir, &kept)).map_err(failed)?;
     }
     fs::remove_file(dir.join(MAIN_FILE)).map_err(failed)?;
-    // sled's threads may still be writing there; whatever stays goes at the next start.
+    // sled's threads may still be writing there; the next start removes any leftovers.
     drop(remove_all(&copy));
     tracing::info!(replicas = replicas.len(), "the sled database was converted to the current layout");
     Ok(())
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn the_old_layout_is_imported_once_with_how_far_its_rows_are_ahead() {
         let dir = tempfile::tempdir().expect("a directory");
-        // What an interrupted import of the same replica left.
+        // Leftovers of an interrupted import of the same replica.
         written(&open_durable_sled(dir.path(), None).expect("opens"), KEY, 9);
         let old = SledBackend::open(dir.path(), SledConfig { max_batch_rows: 2, ..SledConfig::default() });
         let old = old.expect("opens");

@@ -1,14 +1,14 @@
-//! The bytes of sled's keys and values. Numbers are little-endian unless they must sort.
+//! sled's key and value encoding. Numbers are little-endian unless they must sort.
 //!
 //! ```text
 //! tree "replicas"                : group (4, big-endian) | replica (8, big-endian) -> value of generation (8)
 //! tree "rows-<group>-<replica>-<generation>":
-//!     'a'                        -> value of the meta of a checkpoint under way (see `ahead`)
+//!     'a'                        -> value of the meta of a checkpoint in progress (see `ahead`)
 //!     'm'                        -> value of the checkpoint's meta
 //!     'r' | row key              -> value of the row
 //! ```
 //!
-//! A value is as in `row_value`.
+//! Values are encoded as in `row_value`.
 
 use super::super::ReplicaKey;
 use crate::types::GroupId;

@@ -1,38 +1,32 @@
 //! Rows in sled, one database per node.
 //!
-//! What sled has flushed survives the end of the process, but not a power loss. A node therefore
-//! uses it only as the row cache of a [`DurableBackend`](super::DurableBackend), and to read
-//! directories in which it was the only copy (see `directory`).
+//! Data flushed by sled survives a process crash, but not a power loss. A node therefore uses sled only as the row
+//! cache of a [`DurableBackend`](super::DurableBackend), and to read directories in which it was the only copy (see
+//! `directory`).
 //!
-//! In: the rows that changed since the last checkpoint (or all), and the meta. Out: the rows of
-//! the last checkpoint. It never flushes by itself between checkpoints, never runs in the
-//! simulator (sled does its own I/O), and never holds more than one chunk of rows in memory.
+//! The backend stores incremental or full checkpoints. It never flushes between checkpoints, does not run in the
+//! simulator (sled does its own I/O), and holds at most one chunk of rows in memory.
 //!
-//! # Why a checkpoint of changes may be cut short by a crash
-//! Changes go into the replica's tree in chunks, each one atomic sled batch; the last chunk holds
-//! the new meta too, and everything before it was flushed. So after a crash sled has the old meta
-//! and the rows of some chunks, or the new meta and all rows. The second is the new checkpoint.
-//! The first is a fuzzy state: some rows are newer than the old meta's index `i`, none older.
-//! That is repaired by the log, which is kept from `i` on until this call has returned: entries
-//! hold absolute puts and deletes and nothing that applies them reads a row, so replaying
-//! everything after `i` gives each touched row its last value, whatever it held; a deletion that
-//! arrived early is either repeated by the entry that made it, or undone by a later put. What
-//! decides whether an entry applies is in the meta, exactly as of `i`, never among the rows.
+//! # Why an interrupted incremental checkpoint is safe
+//! Changes go into the replica's tree in chunks, each an atomic sled batch. The last chunk also holds the new meta and
+//! is written after all earlier ones are flushed. After a crash, sled thus has either the new meta and all rows, or the
+//! old meta and the rows of some chunks. The latter is a fuzzy state: some rows are newer than the old meta's index
+//! `i`, none older. The log, which is retained from `i` until the call returns, repairs it. Entries hold absolute puts
+//! and deletes, and applying them reads no row, so replaying everything after `i` gives each touched row its final
+//! value. A deletion written early is either repeated by its entry or undone by a later put. The data that decides
+//! whether an entry applies is in the meta, exactly as of `i`, never in the rows.
 //!
-//! One thing must be known: how far to replay before the rows agree with each other. Hence each
-//! chunk but the last carries, in the same batch, the meta as of that chunk; [`SledBackend`]
-//! gives it back as `ahead`, and the last chunk deletes it. Log entries up to there are committed,
-//! but a power loss may have taken them from this replica's own log, so the replica must wait
-//! until its leader has sent them again.
+//! Recovery must know how far to replay before the rows are consistent. Each chunk but the last therefore stores the
+//! current meta in the same batch; [`SledBackend`] returns it as `ahead`, and the last chunk deletes it. Log entries up
+//! to that point are committed, but a power loss may have removed them from this replica's log, so the replica must
+//! wait until its leader has resent them.
 //!
-//! A checkpoint of all rows fills a new tree, which the catalogue names in one put once it is
-//! flushed: old or new, with nothing between. The old tree is dropped then; one that a crash left
-//! behind is dropped at the next open.
+//! A full checkpoint fills a new tree, flushes it and publishes it atomically with one put in the catalogue. The old
+//! tree is dropped afterwards or, after a crash, at the next open.
 //!
-//! # What sled 0.34 costs
-//! It keeps several times the data on disk and exceeds its cache bound in memory. Held down by a
-//! small cache, by batches of bounded size, by its `LowSpace` mode, and by writing each changed
-//! row once per checkpoint, however often it changed.
+//! # Overhead of sled 0.34
+//! sled stores several times the data size on disk and exceeds its cache bound in memory. This is mitigated by a small
+//! cache, bounded batches, the `LowSpace` mode, and writing each changed row only once per checkpoint.
 
 mod config;
 mod directory;
@@ -58,7 +52,7 @@ pub struct SledBackend {
     db: Db,
     catalogue: Tree,
     config: SledConfig,
-    /// The trees that rows are read from, by replica: opening one costs several look-ups.
+    /// Open trees by replica, cached because opening one takes several lookups.
     open: Mutex<BTreeMap<ReplicaKey, (u64, Tree)>>,
 }
 
@@ -73,7 +67,7 @@ fn place(tree: &str) -> String {
     format!("sled tree {tree}")
 }
 
-/// Rows on their way into one sled batch.
+/// Rows collected for one sled batch.
 #[derive(Default)]
 struct Chunk {
     batch: Batch,
@@ -101,7 +95,7 @@ impl Chunk {
 }
 
 impl SledBackend {
-    /// Opens the database in a directory, which is created if need be.
+    /// Opens the database in a directory, creating it if needed.
     ///
     /// # Errors
     /// `DataDirBusy` when another process has it open; `CorruptLog`, `DiskFull`, `DiskFailed`.
@@ -113,7 +107,7 @@ impl SledBackend {
         Ok(backend)
     }
 
-    /// Drops trees that no catalogue row names.
+    /// Drops trees that the catalogue does not reference.
     fn drop_left_overs(&self) -> Result<()> {
         let mut named = BTreeSet::new();
         for key in self.replicas()? {
@@ -171,8 +165,8 @@ impl SledBackend {
         self.db.flush().map(|_| ()).map_err(|error| sled_error("cannot be flushed", &error))
     }
 
-    /// Writes rows in chunks, then the meta with the last one. In a new tree nobody can see the
-    /// chunks before the catalogue names it, so `mark_ahead` is for existing ones only.
+    /// Writes rows in chunks, and the meta with the last one. A new tree is invisible until the catalogue references
+    /// it, so `mark_ahead` is only for existing ones.
     fn fill(
         &self,
         tree: &Tree,

@@ -1,4 +1,4 @@
-//! One kind of damage a test: what it costs, and what it must not cost.
+//! One kind of corruption per test: which replicas it invalidates, and which must survive.
 
 use super::memory::{Files, MemoryDisk, batches, open_memory, simulate};
 use super::*;
@@ -25,7 +25,7 @@ fn one_segment() -> LogConfig {
     LogConfig { segment_bytes: 1 << 20, ..small() }
 }
 
-/// Where the record of this kind and group begins, the nth one.
+/// The offset of the nth record of this kind and group.
 fn record(file: &[u8], sequence: u64, kind: Kind, group: u32, nth: usize) -> usize {
     let records = batches(file, sequence).into_iter().flat_map(|batch| {
         let mut at = batch.records().start;
@@ -52,7 +52,7 @@ fn keys(groups: &[u32]) -> Vec<(GroupId, u64)> {
     groups.iter().map(|group| (GroupId(*group), 1)).collect()
 }
 
-/// Opens damaged files; the damaged replicas stay damaged until they are given up.
+/// Opens damaged files and checks that replicas stay marked as damaged until they are retired.
 async fn check_damaged(files: &Files, damaged: &[u32], sound: &[u32]) {
     let disk = MemoryDisk::of(files);
     for _ in 0..2 {
@@ -99,7 +99,7 @@ fn a_torn_tail_is_cut_wherever_it_tears_and_never_comes_back() {
 }
 
 #[test]
-fn zeros_behind_the_last_batch_are_cut_and_are_nothing_that_tore() {
+fn trailing_zeros_are_truncated_and_are_not_a_torn_write() {
     simulate(async {
         let mut files = three(one_segment()).await;
         files.get_mut(FIRST).expect("is there").extend([0; 5000]);
@@ -180,7 +180,7 @@ fn a_damaged_vote_costs_its_replica_unless_a_later_one_is_there() {
 }
 
 #[test]
-fn damage_that_nobody_can_be_charged_with_stops_the_node_and_changes_nothing() {
+fn unattributable_damage_stops_the_node_and_changes_nothing() {
     simulate(async {
         let mut files = three(one_segment()).await;
         let file = files.get_mut(FIRST).expect("is there");
@@ -216,7 +216,7 @@ fn the_last_batch_is_torn_before_the_seal_and_damaged_after_it() {
     });
 }
 
-/// Damage in an older segment is charged by the checkpoint behind it, to those who need it.
+/// The next checkpoint attributes damage in an older segment to the replicas that still need it.
 #[test]
 fn damage_in_an_older_segment_costs_those_who_have_entries_there() {
     simulate(async {
@@ -255,7 +255,7 @@ fn damage_in_an_older_segment_costs_those_who_have_entries_there() {
 }
 
 #[test]
-fn damage_among_the_dead_costs_nobody() {
+fn damage_in_dead_entries_affects_no_replica() {
     simulate(async {
         let disk = MemoryDisk::of(&Files::new());
         let (log, _) = open_memory(&disk, one_segment());
@@ -301,7 +301,7 @@ fn a_damaged_segment_header_is_written_again_and_another_version_refused() {
     });
 }
 
-/// Where a replica's later entries are lost, the earlier ones at the same indexes do not pass for them.
+/// When a replica's newer entries are lost, replaced entries at the same indexes must not reappear.
 #[test]
 fn entries_that_were_replaced_do_not_come_back_when_the_new_ones_are_lost() {
     simulate(async {
@@ -321,7 +321,10 @@ fn entries_that_were_replaced_do_not_come_back_when_the_new_ones_are_lost() {
         assert_eq!(files.len(), 4);
         for (lost, tag) in [("0000000000000002.log", &b"x-40-"[..]), ("0000000000000003.log", b"new-5-")] {
             let bytes = files.remove(lost).expect("is there");
-            assert!(bytes.windows(tag.len()).any(|window| window == tag), "the test has lost its sense");
+            assert!(
+                bytes.windows(tag.len()).any(|window| window == tag),
+                "the test setup no longer puts the entry in this segment"
+            );
         }
         let (_, recovery) = open_memory(&MemoryDisk::of(&files), config);
         assert_eq!((recovery.damaged, recovery.votes_lost), (keys(&[1, 2]), false));

@@ -1,4 +1,4 @@
-//! A disk that fails on demand, and what the log does then.
+//! Tests of the log on a disk with injected faults.
 
 use super::*;
 use crate::error::Code;
@@ -19,7 +19,7 @@ struct Faults {
     released: Condvar,
 }
 
-/// The machine's disk with faults.
+/// The real disk with injected faults.
 pub(super) struct FaultyDisk {
     faults: Arc<Faults>,
     reached: watch::Sender<u64>,
@@ -31,7 +31,7 @@ struct FaultyFile {
     reached: watch::Sender<u64>,
 }
 
-/// While it lives, syncs wait, and so does the news that the disk is full.
+/// Blocks syncs and disk-full errors until dropped.
 pub(super) struct Hold {
     faults: Arc<Faults>,
     reached: watch::Receiver<u64>,
@@ -158,7 +158,7 @@ impl Disk for FaultyDisk {
 }
 
 #[tokio::test]
-async fn a_failed_sync_ends_the_log_for_good() {
+async fn a_failed_sync_stops_the_log_permanently() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
     let (log, _) = open_on(disk.clone(), dir.path(), LogConfig::default());
@@ -176,7 +176,7 @@ async fn a_failed_sync_ends_the_log_for_good() {
 }
 
 #[tokio::test]
-async fn a_failed_write_ends_the_log_for_good() {
+async fn a_failed_write_stops_the_log_permanently() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
     let (log, _) = open_on(disk.clone(), dir.path(), LogConfig::default());
@@ -200,7 +200,7 @@ async fn a_full_disk_loses_nothing_and_recovers() {
     let mut health = log.health();
 
     disk.room(Some(100));
-    let failed = append(&one, entries(20..25, "b")).await.expect_err("there was no room");
+    let failed = append(&one, entries(20..25, "b")).await.expect_err("the disk is full");
     assert!(is_disk_full(&failed), "{failed}");
     assert_eq!(*health.borrow_and_update(), LogHealth::DiskFull);
     assert_eq!(all(&one).await, entries(1..20, "a"), "what was not written is still there");
@@ -208,10 +208,10 @@ async fn a_full_disk_loses_nothing_and_recovers() {
     one.purge(3, bytes("three")).await.expect("is taken");
     assert_eq!(one.save_vote(bytes("new")).await.map_err(|error| error.code), Err(Code::DiskFull));
     assert_eq!(one.vote(), Some(bytes("old")));
-    let second = append(&one, entries(16..18, "c")).await.expect_err("there was no room");
+    let second = append(&one, entries(16..18, "c")).await.expect_err("the disk is full");
     assert!(is_disk_full(&second), "{second}");
     assert!(log.register(GroupId(2), 1).await.is_err() && log.group(GroupId(2), 1).is_err());
-    log.tombstone(GroupId(3), 1).await.expect_err("there was no room");
+    log.tombstone(GroupId(3), 1).await.expect_err("the disk is full");
 
     disk.room(None);
     health.wait_for(|health| *health == LogHealth::Ok).await.expect("recovers");
@@ -227,7 +227,7 @@ async fn a_full_disk_loses_nothing_and_recovers() {
     assert_eq!((one.vote(), one.extent().purged), (Some(bytes("old")), Some((3, bytes("three")))));
 }
 
-/// Entries that were put on top of others, which then met the full disk, go with them.
+/// Entries appended after ones that fail on a full disk are rolled back with them.
 #[tokio::test]
 async fn entries_on_top_of_unwritten_ones_fail_with_them() {
     let dir = tempfile::tempdir().expect("directory");
@@ -243,14 +243,14 @@ async fn entries_on_top_of_unwritten_ones_fail_with_them() {
     drop(hold);
     first.await.expect("answered").expect("durable");
     for receiver in [second, third] {
-        assert!(is_disk_full(&receiver.await.expect("answered").expect_err("no room")));
+        assert!(is_disk_full(&receiver.await.expect("answered").expect_err("the disk is full")));
     }
     assert_eq!(all(&one).await, entries(1..2, "a"));
     disk.room(None);
     append(&one, entries(2..3, "d")).await.expect("durable");
     log.health().wait_for(|health| *health == LogHealth::Ok).await.expect("recovers");
 
-    // The same when there is room again for the entry on top, which alone would leave a hole.
+    // The same holds if space is available again for the later entry, which alone would leave a gap.
     disk.room(Some(60));
     let hold = disk.hold();
     let below = begin(&one, entries(3..4, "e")).await;
@@ -266,7 +266,7 @@ async fn entries_on_top_of_unwritten_ones_fail_with_them() {
 }
 
 #[tokio::test]
-async fn a_new_segment_without_room_is_a_full_disk_too() {
+async fn no_space_for_a_new_segment_is_a_full_disk_too() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
     let (log, _) = open_on(disk.clone(), dir.path(), small());
@@ -274,7 +274,7 @@ async fn a_new_segment_without_room_is_a_full_disk_too() {
     append(&one, vec![(1, bytes([7; 4000]))]).await.expect("durable");
     disk.room(Some(20));
     log.register(GroupId(1), 1).await.expect("it is known: nothing is to be written");
-    assert!(is_disk_full(&append(&one, entries(2..3, "b")).await.expect_err("no room")));
+    assert!(is_disk_full(&append(&one, entries(2..3, "b")).await.expect_err("the disk is full")));
     disk.room(None);
     append(&one, entries(2..3, "c")).await.expect("durable");
     assert_eq!(log.stats().current_segment.max(2), 2);

@@ -1,4 +1,4 @@
-//! Fuzz targets: a segment, an image, and whole directories of segments as a start finds them.
+//! Fuzz targets: a segment, an image, and recovery of a whole directory of segments.
 
 use super::memory::{Files, MemoryDisk, simulate};
 use super::*;
@@ -40,7 +40,7 @@ fn segment() -> Vec<u8> {
     file
 }
 
-/// Puts right the checksums of what stands where batches and records stand.
+/// Recomputes the checksums of all batches and records.
 fn reseal(file: &mut [u8]) {
     fn seal(bytes: &mut [u8], from: usize, to: usize) {
         if to + 4 <= bytes.len() {
@@ -125,7 +125,7 @@ fn log_segment_flipped_bits() {
     });
 }
 
-/// What a reader takes for true in a segment.
+/// Everything that a reader accepts as valid in a segment.
 fn describe(bytes: &[u8]) -> BTreeSet<String> {
     let mut seen = BTreeSet::new();
     let mut from = format::SEGMENT_HEADER;
@@ -152,7 +152,7 @@ fn describe(bytes: &[u8]) -> BTreeSet<String> {
 fn log_image() {
     Fuzz::new("log_image", [image().encode(), Image::default().encode()]).run(|input| match Image::decode(input) {
         Some(mut image) => {
-            assert_eq!(image.encode(), input, "one spelling");
+            assert_eq!(image.encode(), input, "the encoding is canonical");
             image.last();
             image.live_bytes();
             let (mut cut, mut purged) = (image.clone(), image.clone());
@@ -167,7 +167,7 @@ fn log_image() {
     });
 }
 
-/// A log's files after some life: three replicas, a purge, a truncation, several segments.
+/// The files of a used log: three replicas, a purge, a truncation, several segments.
 fn directory() -> Files {
     simulate(async {
         let disk = MemoryDisk::of(&Files::new());
@@ -223,7 +223,7 @@ fn reseal_files(input: &mut Vec<u8>) {
     *input = packed(&files);
 }
 
-/// Entries that the checkpoints of sealed files announce: those with more than a log can hold are left out.
+/// The number of entries that the checkpoints declare. Inputs with more than a log can hold are skipped.
 fn announced(files: &Files) -> u64 {
     let mut sum: u64 = 0;
     for (name, bytes) in files {
@@ -276,7 +276,7 @@ fn log_directory() {
                 let _ = one.read(0..u64::MAX, usize::MAX).await;
             }
             log.shutdown().await;
-            // What was found is settled: the next start finds the same.
+            // Recovery is stable: the next start finds the same state.
             let (again, second) = SharedLog::open(disk, Arc::new(Inline), Path::new("log"), config).expect("opens");
             assert_eq!((second.replicas, second.damaged), (recovery.replicas.clone(), recovery.damaged.clone()));
             assert!(!second.votes_lost);

@@ -1,4 +1,4 @@
-//! A disk in RAM whose files can be copied, cut and damaged, and a world to run the log in.
+//! An in-memory disk whose files can be copied, truncated and corrupted, and a runtime for the log.
 
 use super::*;
 use crate::clock::Inline;
@@ -12,12 +12,12 @@ use std::sync::Mutex;
 /// Names and bytes of all files.
 pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
-/// The disk at the moment of a sync: what a crash in it may leave.
+/// The disk at the start of a sync, from which crash states are derived.
 #[derive(Clone)]
 pub(super) struct Point {
     /// All files as written, synced or not.
     pub(super) files: Files,
-    /// The file that is being synced, and what it was when it was synced last.
+    /// The file being synced, and its contents at its previous sync.
     pub(super) file: String,
     pub(super) synced: Vec<u8>,
     /// Files whose removal is not durable.
@@ -177,7 +177,7 @@ pub(super) fn open_memory(disk: &Arc<MemoryDisk>, config: LogConfig) -> (SharedL
     SharedLog::open(disk.clone(), Arc::new(Inline), &PathBuf::from("log"), config).expect("opens")
 }
 
-/// Lets the log do whatever it has to do.
+/// Yields until the log has finished its pending work.
 pub(super) async fn settled() {
     for _ in 0..200 {
         tokio::task::yield_now().await;

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Small segments, no cache, and no seal by itself.
+/// Small segments, no cache, and no automatic seal.
 pub(super) fn small() -> LogConfig {
     LogConfig {
         segment_bytes: 2048,
@@ -43,12 +43,12 @@ pub(super) fn bytes(text: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(text.as_ref())
 }
 
-/// Entries whose bytes say which they are.
+/// Entries whose contents identify them.
 pub(super) fn entries(indexes: std::ops::Range<u64>, tag: &str) -> Vec<(u64, Bytes)> {
     indexes.map(|index| (index, bytes(format!("{tag}-{index}-{}", "x".repeat(index as usize % 50))))).collect()
 }
 
-/// Begins an append; the receiver tells its result.
+/// Starts an append; the receiver yields its result.
 pub(super) async fn begin(log: &GroupLog, entries: Vec<(u64, Bytes)>) -> oneshot::Receiver<io::Result<()>> {
     let (sender, receiver) = oneshot::channel();
     log.append(entries, move |result| drop(sender.send(result))).await.expect("is taken");

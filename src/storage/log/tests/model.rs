@@ -1,5 +1,5 @@
-//! Random operations against a model, then a crash or a flipped bit: the log must hold exactly what
-//! the model held, or say which replicas it no longer vouches for.
+//! Random operations against a model, then a crash or a flipped bit: the log must match the model exactly or report the
+//! affected replicas as damaged.
 
 use super::memory::{Files, MemoryDisk, Point, batches, open_memory, sequence, settled, simulate};
 use super::*;
@@ -45,7 +45,7 @@ struct Model {
     tombstones: BTreeSet<(GroupId, u64)>,
 }
 
-/// After a step: what the log holds and what the files are.
+/// The expected state and the files after a step.
 #[derive(Clone)]
 struct Moment {
     model: Model,
@@ -69,7 +69,7 @@ fn config() -> LogConfig {
     LogConfig { slack_bytes: 6000, move_bytes: 500, cache_bytes: 1000, segment_bytes: 1024, ..small() }
 }
 
-/// The same, with so many zeros written ahead.
+/// The same configuration with preallocation.
 fn ahead(prepare_bytes: u32) -> LogConfig {
     LogConfig { prepare_bytes, ..config() }
 }
@@ -156,7 +156,7 @@ impl World {
         self.note().await;
     }
 
-    /// A vote, with which a committed mark rides along.
+    /// Saves a vote with a piggybacked committed mark.
     async fn vote(&mut self, group: u32) {
         let (vote, mark) = (self.mark(), self.mark());
         let (log, replica) = self.handle(group);
@@ -190,7 +190,7 @@ impl World {
         self.durable(key).await;
     }
 
-    /// Registering once more writes nothing, but waits for what is before it.
+    /// Registering again writes nothing, but waits for earlier requests.
     async fn durable(&mut self, key: (GroupId, u64)) {
         self.log.register(key.0, key.1).await.expect("durable");
         self.note().await;
@@ -237,9 +237,8 @@ fn zeros_are_ahead_in_the_last_segment_only() {
     });
 }
 
-/// The files after a crash in a sync: up to some byte the file is what was written, and from there on
-/// what was synced before, or it ends there, or there are zeros; names and removals may or may not
-/// have reached the disk.
+/// The files after a crash during a sync. The file holds the new data up to some byte, followed by the previously
+/// synced data, zeros or nothing. Creations and removals may or may not be durable.
 fn crash(point: &Point, cut: prop::sample::Index, zeros: usize, names: bool) -> Files {
     let mut files = point.files.clone();
     if let Some(bytes) = files.get_mut(&point.file) {
@@ -279,7 +278,7 @@ fn flip(files: &mut Files, which: prop::sample::Index, place: prop::sample::Inde
     *name == newest && at >= last
 }
 
-/// Damaged files must give, for each replica that is called sound, what the model has.
+/// Checks that each replica reported as intact matches the model.
 async fn check_damaged(files: &Files, allowed: &[&Model], torn: bool) -> Result<(), TestCaseError> {
     let disk = MemoryDisk::of(files);
     let (log, recovery) = open_memory(&disk, config());
@@ -296,7 +295,7 @@ async fn check_damaged(files: &Files, allowed: &[&Model], torn: bool) -> Result<
         sound == vouched.replicas && model.tombstones.iter().all(|key| !vouched.replicas.contains_key(key))
     });
     prop_assert!(fits, "{:?}: {:?} is none of {:?}", recovery, vouched, allowed);
-    // The verdict stands at the next start, and giving the replicas up ends it.
+    // The damage report persists across a restart, and retiring the replicas clears it.
     log.shutdown().await;
     let (log, again) = open_memory(&disk, config());
     prop_assert_eq!(&again.damaged, &recovery.damaged);
@@ -339,7 +338,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_is_found_and_charged(
+    fn a_flipped_bit_is_detected_and_attributed(
         steps in steps(),
         at: prop::sample::Index,
         which: prop::sample::Index,

@@ -1,4 +1,4 @@
-//! What the handles promise while all goes well: group commit, order, restarts, clean-up.
+//! The handles' guarantees without faults: group commit, ordering, restarts, compaction.
 
 use super::faults::FaultyDisk;
 use super::*;
@@ -168,7 +168,7 @@ async fn dead_segments_go_and_small_state_stays() {
     assert_eq!(all(&log.group(GroupId(1), 1).expect("is there")).await.len(), 10);
 }
 
-/// The bound: twice the live bytes and the slack, and a segment under way.
+/// The bound is twice the live bytes, plus the slack and the segment being written.
 #[tokio::test]
 async fn a_group_that_pins_the_oldest_segment_is_moved() {
     let dir = tempfile::tempdir().expect("directory");
@@ -184,7 +184,7 @@ async fn a_group_that_pins_the_oldest_segment_is_moved() {
     }
     append(&pin, entries(30..31, "pin")).await.expect("durable");
     let stats = log.stats();
-    assert!(pinned, "nobody was told");
+    assert!(pinned, "the pinning replica was not reported");
     assert!(stats.moved_bytes > 0);
     let bound = 2 * stats.live_bytes + config.slack_bytes + 2 * config.segment_bytes + 2048;
     assert!(stats.disk_bytes <= bound, "{stats:?} is over {bound}");
@@ -284,7 +284,7 @@ fn the_log_task_gathers_requests_and_is_deterministic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn syncs_that_several_share_keep_apart_and_whoever_is_alone_waits_for_none() {
+async fn shared_syncs_are_spaced_and_a_single_writer_is_not_delayed() {
     let spacing = Duration::from_millis(10);
     let disk = super::memory::MemoryDisk::of(&Default::default());
     let config = LogConfig { sync_spacing: spacing, ..small() };
@@ -298,7 +298,7 @@ async fn syncs_that_several_share_keep_apart_and_whoever_is_alone_waits_for_none
     for receiver in [first, second] {
         receiver.await.expect("answered").expect("durable");
     }
-    assert_eq!(start.elapsed(), Duration::ZERO, "nobody shared a sync before");
+    assert_eq!(start.elapsed(), Duration::ZERO, "no sync was shared before");
     append(&two, entries(2..3, "b")).await.expect("durable");
     assert_eq!(start.elapsed(), spacing, "the sync before was shared");
     append(&two, entries(3..4, "b")).await.expect("durable");
@@ -307,7 +307,7 @@ async fn syncs_that_several_share_keep_apart_and_whoever_is_alone_waits_for_none
 }
 
 #[tokio::test]
-async fn it_says_what_can_go_if_the_last_entries_are_to_stay() {
+async fn before_last_returns_the_highest_purgeable_index() {
     let dir = tempfile::tempdir().expect("directory");
     let (log, _) = open(dir.path(), small());
     let one = group(&log, 1).await;

@@ -103,13 +103,13 @@ pub(super) async fn subscribe(life: &Life, run: &Run) {
     let mut dice = Dice::new(run.workload.seed, "subscriber");
     let (mut stored_token, mut stored_outputs) = (SubscriptionToken::default().to_string(), 0);
     // Outboxes are small under a memory limit, so a reader that acknowledges rarely would set the pipeline's pace.
-    let patience = if run.shape.memory.bytes.is_some() { RETRY } else { SILENCE };
+    let idle_timeout = if run.shape.memory.bytes.is_some() { RETRY } else { SILENCE };
     loop {
         run.seen.borrow_mut().subscribed.truncate(stored_outputs);
         let Some(token) = run.answer(life, "token", stored_token.parse()) else { return };
         let mut subscriber = pipeline.subscribe::<Posting>(SUBSCRIPTION).resume_from(token);
         loop {
-            let next = match timeout(patience, subscriber.next()).await {
+            let next = match timeout(idle_timeout, subscriber.next()).await {
                 Ok(next) => next,
                 Err(_) => {
                     // The pipeline may be waiting for this acknowledgement.

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// From the end of the faults. The rate-limited input alone may take 5 s, and a call to a dead connection as long.
 const CATCHES_UP_WITHIN: Duration = Duration::from_secs(20);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn judge(life: &Life, run: &Run) {
     sleep(QUIET_FROM).await;
@@ -74,7 +74,7 @@ async fn catch_up(life: &Life, run: &Run, client: &Client, pipeline: &RunningPip
             }
             _ => {}
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

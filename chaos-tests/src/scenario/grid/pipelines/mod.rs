@@ -12,7 +12,7 @@ mod workload;
 
 use super::harsher::Kind;
 use super::shape::{self, COPIES, Shape};
-use super::{FAR_MS, Hunter, Records, movement, peer};
+use super::{FAR_MS, GridInsight, Records, movement, peer};
 use crate::checks::{Violation, Witnessed};
 use crate::dice::Dice;
 use crate::machine::Life;
@@ -29,7 +29,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use workload::{Expected, Posting, Sum, Workload};
 
-/// The grid is founded and the pipeline launched before the first fault.
+/// The grid bootstraps and the pipeline is launched before the first fault.
 const CALM_UNTIL: Duration = Duration::from_millis(1_500);
 /// All faults end.
 const QUIET_FROM: Duration = Duration::from_millis(6_500);
@@ -213,7 +213,7 @@ fn verdict(run: &Run) -> Vec<Violation> {
 
 /// Crashes peers that have just published a batch, and counts the faults that meet the running pipeline.
 struct Saboteur {
-    hunter: Hunter,
+    hunter: GridInsight,
     run: Rc<Run>,
     /// From each of these times on, the next peer that publishes crashes for the given time. Latest first.
     crashes: RefCell<Vec<(Duration, Death, Duration)>>,
@@ -232,7 +232,7 @@ impl Saboteur {
             (from, death, Duration::from_millis(dice.between(50, 900)))
         };
         let crashes = RefCell::new((0..count).rev().map(crash).collect());
-        let hunter = Hunter { records: run.records.clone(), spared: run.shape.leaving() };
+        let hunter = GridInsight { records: run.records.clone(), spared: run.shape.leaving() };
         Saboteur { hunter, run, crashes, met: Cell::new(0), leaderships: Cell::new(None) }
     }
 

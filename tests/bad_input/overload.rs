@@ -1,5 +1,5 @@
-//! Clients that take more than their share: thousands of streams and of connections, replies that
-//! nobody reads. The peer refuses beyond its limits, keeps its memory, and serves the others.
+//! Clients that overload a peer with thousands of streams or connections, or never read their responses. The peer must
+//! enforce its limits, keep its memory bounded and serve other clients.
 
 use crate::common::{addresses, free_ports};
 use crate::process::{Peer, Start, at, wait_until};
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-/// What the peer may grow by in these tests: far more than it should, far less than all would take.
+/// Allowed growth of the peer's memory: far above the expected growth, far below the cost of accepting everything.
 const GROWTH_MAX: u64 = 300 << 20;
 
 fn start(dir: &Path, limits: &str) -> Peer {
@@ -45,7 +45,7 @@ async fn ten_thousand_streams_are_refused_beyond_the_limit() {
         let client = kv(&peer.address).await;
         let asked = (0..500).map(|_| {
             let mut client = client.clone();
-            // What is to be asked ends with its sender.
+            // The request stream ends when its sender is dropped.
             let (sender, requests) = tokio::sync::mpsc::channel(1);
             asking.push(sender);
             async move { client.exchange(tokio_stream::wrappers::ReceiverStream::new(requests)).await }
@@ -68,8 +68,8 @@ async fn ten_thousand_streams_are_refused_beyond_the_limit() {
     let unary = kv(&peer.address).await.get(get("k")).await.expect("others are served");
     assert!(unary.into_inner().entry.is_some());
     drop((open, asking));
-    // Their places are free again.
-    wait_until("a place", || at(&peer.address, &["put", "m", "k", "w"]).status == Some(0));
+    // Closing the streams frees capacity.
+    wait_until("a free stream", || at(&peer.address, &["put", "m", "k", "w"]).status == Some(0));
     assert!(!peer.log().contains("panicked"), "{}", peer.log());
 }
 
@@ -81,7 +81,7 @@ fn get(key: &str) -> v1::GetRequest {
 async fn ten_thousand_connections_are_refused_beyond_the_limit() {
     let dir = tempfile::tempdir().expect("a directory");
     let peer = start(dir.path(), "max_connections = 2");
-    // Both places are taken by clients that have asked something.
+    // Two active clients use up the connection limit.
     let mut old = [kv(&peer.address).await, kv(&peer.address).await];
     for client in &mut old {
         client.get(get("k")).await.expect("gets");
@@ -90,22 +90,22 @@ async fn ten_thousand_connections_are_refused_beyond_the_limit() {
     let most = keystead::net::open_files_limit().unwrap_or(1024).saturating_sub(300).min(10_000);
     let mut crowd: Vec<TcpStream> = Vec::with_capacity(most);
     for _ in 0..most {
-        // The system may refuse for itself when its own queue is full.
+        // The kernel may refuse the connection when its backlog is full.
         crowd.extend(TcpStream::connect(&peer.address).ok());
     }
     let growth = peer.resident_bytes().saturating_sub(before);
     println!("{} connections: the peer grew by {} KiB", crowd.len(), growth >> 10);
     assert!(growth < GROWTH_MAX, "grew by {growth} bytes");
     for client in &mut old {
-        client.get(get("k")).await.expect("who was there is served");
+        client.get(get("k")).await.expect("existing clients are served");
     }
-    // None of them asks anything: all are closed.
-    wait_until("the crowd's end", || crowd.iter().all(is_closed));
-    // Full as it is, it tells a newcomer why.
+    // These connections send no request, so the peer closes them all.
+    wait_until("the idle connections to close", || crowd.iter().all(is_closed));
+    // Even at its limit, the peer reports the reason to a new client.
     let words = wait_for_refusal(&peer).await;
     assert!(words.contains("2 connections, its limit") && words.contains("max_connections"), "{words}");
     drop(old);
-    wait_until("a place", || at(&peer.address, &["get", "m", "k"]).out == "v\n");
+    wait_until("a free connection", || at(&peer.address, &["get", "m", "k"]).out == "v\n");
     assert!(!peer.log().contains("panicked"), "{}", peer.log());
 }
 
@@ -121,9 +121,9 @@ fn is_closed(mut stream: &TcpStream) -> bool {
     }
 }
 
-/// Asks until the peer says on a connection of its reserve that it is full.
+/// Retries until the peer reports, on one of its reserve connections, that it is at its limit.
 async fn wait_for_refusal(peer: &Peer) -> String {
-    let until = keystead::clock::Instant::now() + crate::common::PATIENCE;
+    let until = keystead::clock::Instant::now() + crate::common::TIMEOUT;
     loop {
         let endpoint = Endpoint::from_shared(format!("http://{}", peer.address)).expect("an address");
         if let Ok(channel) = endpoint.connect().await
@@ -138,13 +138,13 @@ async fn wait_for_refusal(peer: &Peer) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_reads_nothing_loses_its_stream_and_nobody_else_suffers() {
+async fn a_slow_reader_loses_its_stream_without_affecting_others() {
     let dir = tempfile::tempdir().expect("a directory");
     let peer = start(dir.path(), "slow_client_ms = 1000");
     let value = "x".repeat(100_000);
     at(&peer.address, &["put", "m", "large", &value]).says(0, &[]);
     let before = peer.resident_bytes();
-    // Each of these would have 200 MB to read.
+    // Each of these clients would have 200 MB to read.
     let requests: Vec<v1::KvRequest> =
         (0..2_000).map(|id| v1::KvRequest { id, op: Some(v1::kv_request::Op::Get(get("large"))) }).collect();
     let mut slow = Vec::new();
@@ -153,12 +153,12 @@ async fn a_client_that_reads_nothing_loses_its_stream_and_nobody_else_suffers() 
         let asked = futures::StreamExt::chain(batch, futures::stream::pending());
         slow.push(kv(&peer.address).await.exchange(asked).await.expect("opens").into_inner());
     }
-    wait_until("the end of the slow streams", || peer.log().matches("has taken no reply for 1000 ms").count() == 10);
+    wait_until("the end of the slow streams", || peer.log().matches("has not read a reply for 1000 ms").count() == 10);
     let growth = peer.resident_bytes().saturating_sub(before);
     println!("10 clients that read nothing: the peer grew by {} KiB", growth >> 10);
     assert!(growth < GROWTH_MAX, "grew by {growth} bytes");
     assert_eq!(at(&peer.address, &["get", "m", "k"]).out, "v\n");
-    // Whoever reads on after all learns why nothing more comes.
+    // A client that resumes reading gets the reason why its stream ended.
     let mut replies = slow.remove(0);
     let status = loop {
         match replies.message().await {

@@ -1,6 +1,5 @@
-//! Keeps partitions moving while everything breaks: one peer after the other is drained and taken back, peers
-//! join all the time, and who starts again has another weight. In: a seed, the running grid. Out: a grid whose
-//! placement is never at rest before the mending; after it whoever may still be drained is taken back.
+//! Keeps partitions moving during the faults: peers are drained and undrained in turn, new peers keep joining, and
+//! restarted peers change weight. After healing, remaining drains are undone.
 
 use super::clients::connect;
 use super::shape::Shape;
@@ -12,16 +11,16 @@ use keystead::clock::{Instant, sleep};
 use keystead::node::MemberState;
 use std::time::Duration;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(20);
-/// A peer that is drained, or taken back, and gets nothing to move within this time, has had its turn.
+/// Poll interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum wait for a drain or undrain to cause a move.
 const TURN: Duration = Duration::from_millis(1500);
 
-/// More peers and partitions than harsh grids have, of which few move at once.
+/// More peers and partitions than in harsh runs, with few concurrent moves.
 pub(super) fn shape(mut shape: Shape, dice: &mut Dice) -> Shape {
-    (shape.peers, shape.founders, shape.stirred) = (dice.between(5, 6) as usize, 3, true);
+    (shape.peers, shape.founders, shape.continuous_moves) = (dice.between(5, 6) as usize, 3, true);
     shape.starts_ms = (0..shape.peers).map(|at| if at < 3 { 0 } else { dice.between(0, 9000) }).collect();
-    // One at most goes for good: with the one that is drained at the moment, three are left.
+    // At most one peer leaves permanently, so three remain even while another is drained.
     shape.removals.truncate(1);
     if let Some((peer, _)) = shape.removals.first_mut() {
         *peer = dice.index(shape.peers);
@@ -30,8 +29,8 @@ pub(super) fn shape(mut shape: Shape, dice: &mut Dice) -> Shape {
     shape
 }
 
-/// Drains one peer after the other and takes it back, until all is mended.
-pub(super) async fn stir(life: Life, seed: u64, endpoints: Vec<String>, shape: Shape, records: Records) {
+/// Drains and undrains one peer after another until the faults are healed.
+pub(super) async fn churn(life: Life, seed: u64, endpoints: Vec<String>, shape: Shape, records: Records) {
     let start = Instant::now();
     let client = connect(&life, &endpoints).await;
     let mut dice = Dice::new(seed, "stirring");
@@ -48,17 +47,16 @@ pub(super) async fn stir(life: Life, seed: u64, endpoints: Vec<String>, shape: S
     take_back(&client, &shape, &records).await;
 }
 
-/// Waits until something moves, and a little longer: what comes next then meets a move.
+/// Waits until a move starts, and a little longer, so that the next change overlaps it.
 async fn turn(start: Instant, dice: &mut Dice, records: &Records) {
     let since = Instant::now();
     while survey::moving(records) == 0 && since.elapsed() < TURN && start.elapsed() < QUIET_FROM {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     sleep(Duration::from_millis(dice.between(0, 300))).await;
 }
 
-/// Nobody stays drained but those who are to be. A request that was given up may still take effect, so that
-/// this goes on until the run is over.
+/// Undoes all unplanned drains. An abandoned request may still take effect, so this repeats until the run ends.
 async fn take_back(client: &Client, shape: &Shape, records: &Records) {
     let drained = shape.drained();
     while !*records.settled.borrow() {

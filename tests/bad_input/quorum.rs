@@ -1,11 +1,11 @@
-//! Without a majority: the true cause within a sensible time, and reads of level `local`.
+//! Without a quorum, commands report the real cause promptly and `local` reads still work.
 
 use crate::process::{at, three, wait_until};
 use std::time::{Duration, Instant};
 
 #[test]
 #[allow(clippy::disallowed_methods)]
-fn without_a_majority_the_command_line_names_who_is_missing() {
+fn without_a_quorum_the_command_line_names_the_unreachable_peers() {
     let dir = tempfile::tempdir().expect("a directory");
     let (seeds, mut peers) = three(dir.path(), &[]);
     at(&seeds[0], &["put", "m", "k", "v", "--timeout", "30"]).says(0, &[]);
@@ -15,7 +15,7 @@ fn without_a_majority_the_command_line_names_who_is_missing() {
     peers[1].kill();
     peers[2].kill();
 
-    // Gossip needs a moment to miss them; the time of one command is what counts.
+    // Gossip needs time to detect the failures, so only the duration of each command is bounded.
     let words = ["2 of 3 peers of partition ", " cannot be reached: ", &seeds[1], &seeds[2]];
     let missing = || {
         let begun = Instant::now();
@@ -32,7 +32,7 @@ fn without_a_majority_the_command_line_names_who_is_missing() {
     let created = at(&seeds[0], &["put", "another", "k", "w"]);
     created.says(1, &["KS3013", "2 of 3 peers of the meta group cannot be reached"]);
 
-    // What it has itself, it still gives, and it says how the others are.
+    // The peer still serves local reads and reports the state of the other peers.
     assert_eq!(at(&seeds[0], &["get", "m", "k", "--read", "local"]).out, "v\n");
     let members = at(&seeds[0], &["members"]).out;
     assert_eq!(members.matches("unreachable").count(), 2, "{members}");

@@ -9,7 +9,7 @@
 
 use super::Edge;
 use super::guard::{overloaded, transport_error};
-use super::under_way::InFlight;
+use super::in_flight::InFlight;
 use super::wire;
 use crate::clock;
 use crate::config::Limits;

@@ -11,16 +11,14 @@ mod exchange;
 mod guard;
 mod health;
 pub mod http;
+mod in_flight;
 mod in_process;
 mod kv;
 mod pipelines;
 mod tasks;
-mod under_way;
 mod watch;
 pub mod wire;
 
-#[cfg(test)]
-mod compute_tests;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! Tests the services over real loopback connections, against an in-memory grid.
 
+#[cfg(test)]
+mod compute;
+
 use super::testing::{FakePeer, Fault, World};
 use super::wire::{CODE_METADATA, error_from_status};
 use crate::clock;

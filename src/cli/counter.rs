@@ -1,7 +1,7 @@
 //! `incr --ttl`: a counter gets its time to live when it is created, and keeps its expiry afterwards.
 
 use super::args::IncrArgs;
-use super::entries::{key_bytes, value_of};
+use super::commands::entries::{key_bytes, value_of};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::types::{Condition, MapDescriptor, Op, Reply, ReplyBody, ValueCodec, check_ttl, whole_ms};

@@ -15,22 +15,24 @@ fn typed_entry() {
     Fuzz::new("typed_entry", seeds).words(words).bytes_per_byte(1024).run(|input| {
         let text = String::from_utf8_lossy(input);
         let keys = [KeyCodec::Bytes, KeyCodec::Utf8, KeyCodec::I64].map(|codec| {
-            let key = entries::key_bytes(&text, Some(&map(codec, ValueCodec::Bytes)));
+            let key = super::commands::entries::key_bytes(&text, Some(&map(codec, ValueCodec::Bytes)));
             key.map_err(|error| assert_eq!(error.code, Code::WrongCodec)).is_ok()
         });
         let codecs = [ValueCodec::Bytes, ValueCodec::Utf8, ValueCodec::Json, ValueCodec::Msgpack, ValueCodec::I64];
-        let values = codecs.map(|codec| match entries::value_of(&text, Some(&map(KeyCodec::Utf8, codec))) {
-            Ok(value) => {
-                output::raw(&value);
-                output::value_json(&value).to_string();
-                true
-            }
-            Err(error) => {
-                assert_eq!(error.code, Code::WrongCodec);
-                false
-            }
-        });
-        let payload = task::payload(&text).map_err(|error| assert_eq!(error.code, Code::InvalidConfig));
+        let values =
+            codecs.map(|codec| match super::commands::entries::value_of(&text, Some(&map(KeyCodec::Utf8, codec))) {
+                Ok(value) => {
+                    super::render::output::raw(&value);
+                    super::render::output::value_json(&value).to_string();
+                    true
+                }
+                Err(error) => {
+                    assert_eq!(error.code, Code::WrongCodec);
+                    false
+                }
+            });
+        let payload =
+            super::commands::task::payload(&text).map_err(|error| assert_eq!(error.code, Code::InvalidConfig));
         format!("{keys:?} {values:?} {}", payload.is_ok())
     });
 }
@@ -49,8 +51,8 @@ fn shown_value() {
         let Some((codec, data)) = input.split_first() else { return String::new() };
         let Some(codec) = ValueCodec::from_number(codec % 5) else { return String::new() };
         let value = Value { codec, schema: 0, data: data.to_vec().into() };
-        output::raw(&value);
-        let shown = output::value_json(&value);
+        super::render::output::raw(&value);
+        let shown = super::render::output::value_json(&value);
         format!("{codec} {}", shown.is_object() || shown.is_array())
     });
 }
@@ -59,8 +61,8 @@ fn shown_value() {
 fn typed_pair() {
     Fuzz::new("typed_pair", ["k=3", "{7}:a=b=absent", "=", "k"]).words(&["=", "absent", "-1", "+"]).run(|input| {
         let text = String::from_utf8_lossy(input);
-        let check = walk_args::check(&text);
-        let pair = walk_args::pair(&text);
+        let check = super::commands::scan_args::check(&text);
+        let pair = super::commands::scan_args::pair(&text);
         assert!(pair.as_ref().is_ok_and(|(key, value)| format!("{key}={value}") == text) || !text.contains('='));
         check.map_or_else(|_| "none".to_owned(), |(_, revision)| format!("{}", revision.is_some()))
     });

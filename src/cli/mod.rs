@@ -5,39 +5,16 @@
 //! [`crate::client`], except that `start` runs a node.
 
 pub mod args;
-mod bench;
-mod compute;
+mod commands;
 mod counter;
 mod demo;
 mod dev;
-mod doctor;
-mod entries;
-mod escape;
 #[cfg(test)]
 mod fuzz;
-mod grid;
-mod jobs;
 mod local;
-mod maps;
-mod movement;
-mod output;
-mod paint;
 mod parse;
-mod pipe;
-mod pipeline;
-mod plan;
-mod rebalance;
-mod recover;
-mod ring;
+mod render;
 mod signals;
-mod start;
-mod stored;
-mod task;
-mod transfer;
-mod waiting;
-mod walk_args;
-mod walks;
-mod watch;
 
 #[cfg(test)]
 mod tests;
@@ -95,14 +72,22 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
     let out = &mut std::io::stdout();
     let status = match invocation {
         Invocation::Command(command) => runtime.block_on(execute(*command, out)),
-        Invocation::StartWithLogLimit(args, limit) => runtime.block_on(start::run(*args, Some(limit))).map(|()| 0),
-        Invocation::Export(args) => runtime.block_on(transfer::export(&args, out)).map(|()| 0),
-        Invocation::Import(args) => runtime.block_on(transfer::import(&args, out)).map(|()| 0),
-        Invocation::PutFile(args, path) => runtime.block_on(transfer::put_file(&args, &path, out)).map(|()| 0),
+        Invocation::StartWithLogLimit(args, limit) => {
+            runtime.block_on(commands::start::run(*args, Some(limit))).map(|()| 0)
+        }
+        Invocation::Export(args) => runtime.block_on(commands::transfer::export(&args, out)).map(|()| 0),
+        Invocation::Import(args) => runtime.block_on(commands::transfer::import(&args, out)).map(|()| 0),
+        Invocation::PutFile(args, path) => {
+            runtime.block_on(commands::transfer::put_file(&args, &path, out)).map(|()| 0)
+        }
         Invocation::IncrWithTtl(args, ttl) => runtime.block_on(incr(&args, Some(ttl), out)).map(|()| 0),
-        Invocation::Pipeline(command) => runtime.block_on(pipeline::pipeline(&command, out)).map(|()| 0),
-        Invocation::BenchPipeline(args, load) => runtime.block_on(pipeline::bench(&args, &load, out)).map(|()| 0),
-        Invocation::BenchTasks(args, buckets) => runtime.block_on(bench::tasks(&args, buckets, out)).map(|()| 0),
+        Invocation::Pipeline(command) => runtime.block_on(commands::pipeline::pipeline(&command, out)).map(|()| 0),
+        Invocation::BenchPipeline(args, load) => {
+            runtime.block_on(commands::pipeline::bench(&args, &load, out)).map(|()| 0)
+        }
+        Invocation::BenchTasks(args, buckets) => {
+            runtime.block_on(commands::bench::tasks(&args, buckets, out)).map(|()| 0)
+        }
         Invocation::DemoTasks(args) => runtime.block_on(demo::demo(&args, demo::Mode::Tasks, out)).map(|()| 0),
     };
     status.unwrap_or_else(|error| failed(&error, json))
@@ -128,8 +113,8 @@ fn usage(message: &str) -> String {
 /// Prints the error on standard error as one line of text or JSON. Returns the exit status for its code.
 fn failed(error: &Error, json: bool) -> u8 {
     let line = match json {
-        true => escape::json(&output::error(error).to_string()),
-        false => format!("keystead: {}", escape::text(&error.to_string().replace(['\n', '\r'], " "))),
+        true => render::escape::json(&render::output::error(error).to_string()),
+        false => format!("keystead: {}", render::escape::text(&error.to_string().replace(['\n', '\r'], " "))),
     };
     drop(writeln!(std::io::stderr(), "{line}"));
     error.code.exit_status()
@@ -163,7 +148,7 @@ async fn connect_with(connection: &Connection, config: ClientConfig) -> Result<C
 }
 
 async fn incr(args: &args::IncrArgs, ttl: Option<Duration>, out: &mut (dyn Write + Send)) -> Result<()> {
-    entries::incr(&connect_at(&args.connection, Fresh::default(), args.ack).await?, args, ttl, out).await
+    commands::entries::incr(&connect_at(&args.connection, Fresh::default(), args.ack).await?, args, ttl, out).await
 }
 
 /// Executes a command and writes its output to `out`. Returns the exit status: 0, or 1 if a health check found
@@ -174,52 +159,65 @@ async fn incr(args: &args::IncrArgs, ttl: Option<Duration>, out: &mut (dyn Write
 pub async fn execute(command: Command, out: &mut (dyn Write + Send)) -> Result<u8> {
     let done = match command {
         Command::Doctor(only) => {
-            return doctor::doctor(&connect(&only.connection).await?, only.connection.json, out).await;
+            return commands::doctor::doctor(&connect(&only.connection).await?, only.connection.json, out).await;
         }
         Command::Put(put) => {
-            entries::put(&connect_at(&put.connection, Fresh::default(), put.ack).await?, &put, out).await
+            commands::entries::put(&connect_at(&put.connection, Fresh::default(), put.ack).await?, &put, out).await
         }
-        Command::Touch(touch) => entries::touch(&connect(&touch.connection).await?, &touch, out).await,
+        Command::Touch(touch) => commands::entries::touch(&connect(&touch.connection).await?, &touch, out).await,
         Command::Get(get) => {
-            entries::get(&connect_at(&get.connection, get.read, Ack::default()).await?, &get, out).await
+            commands::entries::get(&connect_at(&get.connection, get.read, Ack::default()).await?, &get, out).await
         }
         Command::Delete(delete) => {
-            entries::delete(&connect_at(&delete.connection, Fresh::default(), delete.ack).await?, &delete, out).await
+            commands::entries::delete(
+                &connect_at(&delete.connection, Fresh::default(), delete.ack).await?,
+                &delete,
+                out,
+            )
+            .await
         }
         Command::Incr(args) => incr(&args, None, out).await,
-        Command::CreateMap(create) => maps::create(&connect(&create.connection).await?, &create, out).await,
-        Command::Watch(args) => watch::watch(&connect(&args.connection).await?, &args, out).await,
-        Command::Transact(transact) => walks::transact(&connect(&transact.connection).await?, &transact, out).await,
-        Command::Scan(scan) => walks::scan(&connect(&scan.connection).await?, &scan, out).await,
-        Command::Size(size) => walks::size(&connect(&size.connection).await?, &size, out).await,
-        Command::Clear(clear) => walks::clear(&connect(&clear.connection).await?, &clear, out).await,
-        Command::Maps(maps) => walks::maps(&connect(&maps.connection).await?, &maps, out).await,
-        Command::Drop(drop) => walks::drop(&connect(&drop.connection).await?, &drop, out).await,
+        Command::CreateMap(create) => commands::maps::create(&connect(&create.connection).await?, &create, out).await,
+        Command::Watch(args) => commands::watch::watch(&connect(&args.connection).await?, &args, out).await,
+        Command::Transact(transact) => {
+            commands::scan::transact(&connect(&transact.connection).await?, &transact, out).await
+        }
+        Command::Scan(scan) => commands::scan::scan(&connect(&scan.connection).await?, &scan, out).await,
+        Command::Size(size) => commands::scan::size(&connect(&size.connection).await?, &size, out).await,
+        Command::Clear(clear) => commands::scan::clear(&connect(&clear.connection).await?, &clear, out).await,
+        Command::Maps(maps) => commands::scan::maps(&connect(&maps.connection).await?, &maps, out).await,
+        Command::Drop(drop) => commands::scan::drop(&connect(&drop.connection).await?, &drop, out).await,
         Command::Members(args) => {
             let client = connect(&args.connection).await?;
             if let Some(seconds) = args.wait {
-                waiting::until_whole(&client, Duration::from_secs(seconds.into())).await?;
+                render::waiting::until_whole(&client, Duration::from_secs(seconds.into())).await?;
             }
-            grid::members(&client, args.connection.json, out).await
+            commands::grid::members(&client, args.connection.json, out).await
         }
         Command::Partitions(only) => {
-            grid::partitions(&connect(&only.connection).await?, only.connection.json, out).await
+            commands::grid::partitions(&connect(&only.connection).await?, only.connection.json, out).await
         }
-        Command::Remove(remove) => movement::remove(&connect(&remove.connection).await?, &remove, out).await,
-        Command::Drain(drain) => movement::drain(&connect(&drain.connection).await?, &drain, out).await,
-        Command::Rebalance(command) => rebalance::rebalance(&command, out).await,
-        Command::Recover(args) => recover::recover(&connect(&args.connection).await?, &args, out).await,
-        Command::Explain(explain) => grid::explain(&connect(&explain.connection).await?, &explain, out).await,
-        Command::Task(task) => task::task(&connect(&task.connection).await?, &task, out).await,
-        Command::Broadcast(args) => compute::broadcast(&connect(&args.connection).await?, &args, out).await,
-        Command::Scatter(args) => compute::scatter(&connect(&args.options.connection).await?, &args, out).await,
-        Command::WordCount(args) => compute::word_count(&connect(&args.options.connection).await?, &args, out).await,
-        Command::TopK(args) => compute::top_k(&connect(&args.options.connection).await?, &args, out).await,
-        Command::Job(command) => jobs::job(&connect(jobs::connection(&command)).await?, &command, out).await,
-        Command::Jobs(only) => jobs::jobs(&connect(&only.connection).await?, only.connection.json, out).await,
-        Command::Cancel(args) => compute::cancel(&connect(&args.connection).await?, &args, out).await,
-        Command::Bench(bench) => bench::bench(&connect(&bench.connection).await?, &bench, out).await,
-        Command::Start(start) => start::run(*start, None).await,
+        Command::Remove(remove) => commands::movement::remove(&connect(&remove.connection).await?, &remove, out).await,
+        Command::Drain(drain) => commands::movement::drain(&connect(&drain.connection).await?, &drain, out).await,
+        Command::Rebalance(command) => commands::rebalance::rebalance(&command, out).await,
+        Command::Recover(args) => commands::recover::recover(&connect(&args.connection).await?, &args, out).await,
+        Command::Explain(explain) => commands::grid::explain(&connect(&explain.connection).await?, &explain, out).await,
+        Command::Task(task) => commands::task::task(&connect(&task.connection).await?, &task, out).await,
+        Command::Broadcast(args) => commands::compute::broadcast(&connect(&args.connection).await?, &args, out).await,
+        Command::Scatter(args) => {
+            commands::compute::scatter(&connect(&args.options.connection).await?, &args, out).await
+        }
+        Command::WordCount(args) => {
+            commands::compute::word_count(&connect(&args.options.connection).await?, &args, out).await
+        }
+        Command::TopK(args) => commands::compute::top_k(&connect(&args.options.connection).await?, &args, out).await,
+        Command::Job(command) => {
+            commands::jobs::job(&connect(commands::jobs::connection(&command)).await?, &command, out).await
+        }
+        Command::Jobs(only) => commands::jobs::jobs(&connect(&only.connection).await?, only.connection.json, out).await,
+        Command::Cancel(args) => commands::compute::cancel(&connect(&args.connection).await?, &args, out).await,
+        Command::Bench(bench) => commands::bench::bench(&connect(&bench.connection).await?, &bench, out).await,
+        Command::Start(start) => commands::start::run(*start, None).await,
         Command::Demo(demo) => demo::demo(&demo, demo::Mode::Pipeline, out).await,
         Command::Dev(dev) => dev::dev(&dev, out).await,
     };

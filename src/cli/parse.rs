@@ -2,8 +2,8 @@
 //! options are added to their definition here.
 
 use super::args::{BenchArgs, Cli, Command, DemoArgs, IncrArgs, PutArgs, StartArgs};
-use super::pipeline::{LoadArgs, PipelineCommand};
-use super::transfer::{ExportArgs, ImportArgs};
+use super::commands::pipeline::{LoadArgs, PipelineCommand};
+use super::commands::transfer::{ExportArgs, ImportArgs};
 use clap::builder::ArgPredicate;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;

@@ -24,9 +24,9 @@ mod peers;
 mod pipelines;
 mod recovery;
 mod results;
+mod scans;
 mod transaction;
 mod typed;
-mod walks;
 mod watch;
 
 #[cfg(test)]

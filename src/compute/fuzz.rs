@@ -42,7 +42,11 @@ fn payload_json() {
     let words: &[&str] = &["\"map\":", "\"k\":", "null", "1e999", "{", "[", "`", ", expected ", "\\u0000"];
     Fuzz::new("payload_json", seeds).words(words).bytes_per_byte(1024).run(|input| {
         let codec = ValueCodec::Json;
-        [decoded::<top_k::Input>(codec, input), decoded::<rolling_total::Input>(codec, input)].join("; ")
+        [
+            decoded::<super::builtin::top_k::Input>(codec, input),
+            decoded::<super::builtin::rolling_total::Input>(codec, input),
+        ]
+        .join("; ")
     });
 }
 
@@ -50,7 +54,11 @@ fn payload_json() {
 fn payload_msgpack() {
     Fuzz::new("payload_msgpack", PAYLOADS.map(msgpack)).bytes_per_byte(1024).run(|input| {
         let codec = ValueCodec::Msgpack;
-        [decoded::<top_k::Input>(codec, input), decoded::<word_count::Input>(codec, input)].join("; ")
+        [
+            decoded::<super::builtin::top_k::Input>(codec, input),
+            decoded::<super::builtin::word_count::Input>(codec, input),
+        ]
+        .join("; ")
     });
 }
 
@@ -74,11 +82,12 @@ fn task_value() {
             let Some((codec, data)) = input.split_first() else { return String::new() };
             let Some(codec) = ValueCodec::from_number(codec % 5) else { return String::new() };
             let value = Value { codec, schema: 1, data: Bytes::copy_from_slice(data) };
-            let number = top_k::number(&value, None).or_else(|| top_k::number(&value, Some("total.sum")));
+            let number = super::builtin::top_k::number(&value, None)
+                .or_else(|| super::builtin::top_k::number(&value, Some("total.sum")));
             assert!(number.is_none_or(|number| number.compare(number).is_eq()), "{number:?}");
             let mut counts = std::collections::BTreeMap::new();
-            word_count::count_value(&value, &mut counts);
-            let entry = rolling_total::decode_entry(&value);
+            super::builtin::word_count::count_value(&value, &mut counts);
+            let entry = super::builtin::rolling_total::decode_entry(&value);
             let typed = read_value::<Vec<Option<i64>>>(Schema::default(), &value).is_ok();
             format!("{codec} {} {} {} {typed}", number.is_some(), counts.len().min(2), entry.is_some())
         });

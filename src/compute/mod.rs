@@ -6,8 +6,8 @@
 //! only its results are replicated. This module does not write state, commit, or depend on Raft, and user code never
 //! runs on the Raft, network or log threads.
 
+pub(crate) mod builtin;
 mod context;
-pub mod count_entries;
 mod error;
 mod execute;
 #[cfg(test)]
@@ -20,12 +20,13 @@ mod payload;
 mod pool;
 mod registry;
 mod replicated;
-pub mod rolling_total;
 mod runner;
 mod scatter;
-pub mod top_k;
-pub mod word_count;
 
+pub use builtin::count_entries;
+pub use builtin::rolling_total;
+pub use builtin::top_k;
+pub use builtin::word_count;
 pub use context::{Entries, TaskContext};
 pub use error::TaskError;
 pub use inside::{inside_task, refuse_inside_task};

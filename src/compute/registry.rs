@@ -1,12 +1,11 @@
 //! The registered tasks: names and handlers, with the codecs between them and their callers.
 
+use super::builtin::{count_entries, rolling_total, top_k, word_count};
 use super::context::Handled;
 use super::execute::panicked;
 use super::inside::InsideTaskGuard;
 use super::scatter::{AnyScatter, PartitionScan, Reduced, Scatter};
-use super::{
-    JobContext, PartitionContext, TaskContext, TaskError, count_entries, payload, rolling_total, top_k, word_count,
-};
+use super::{JobContext, PartitionContext, TaskContext, TaskError, payload};
 use crate::error::{Code, Error, Result};
 use crate::types::TaskPayload;
 use bytes::Bytes;

@@ -341,5 +341,4 @@ impl Socket for GatedSocket {
 #[cfg(test)]
 mod fuzz;
 #[cfg(test)]
-#[path = "chitchat_tests.rs"]
 mod tests;

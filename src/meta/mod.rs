@@ -8,9 +8,10 @@
 //! external inputs such as a bootstrap record, a lost replica or a committed membership. It is pure: it writes no rows,
 //! contacts no peers and reads no clock.
 
+mod bootstrap;
 mod codec;
+mod desired;
 mod drops;
-mod founding;
 #[cfg(test)]
 mod fuzz;
 mod keys;
@@ -26,11 +27,10 @@ mod rows;
 mod testing;
 mod view;
 mod voters;
-mod wishes;
 
+pub use bootstrap::{BootstrapPeer, BootstrapRecord, MAX_BOOTSTRAP_PEERS, founder_list};
 pub use codec::Row;
 pub use drops::{DroppedMap, drop_map, forgotten, to_drop};
-pub use founding::{BootstrapPeer, BootstrapRecord, MAX_BOOTSTRAP_PEERS, founder_list};
 pub use keys::MetaKey;
 pub use members::{find_member, intend, removed};
 pub(crate) use moves::{Avoided, abandon_move, plan_moves_avoiding};

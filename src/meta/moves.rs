@@ -6,12 +6,12 @@
 //! abandoned, because that would destroy a replica that may already vote. Another write completes the move once the
 //! committed voters match the target. The row is the only record of a move, so any meta group leader can continue it.
 
+use super::desired::{DesiredPlacement, desired};
 use super::keys::MetaKey;
 use super::pause::MoveReason;
 use super::planner::{RowChange, issue, missing};
 use super::rows::{MemberIntent, MemberRow, PlacementRow};
 use super::view::{MetaView, Versioned};
-use super::wishes::{DesiredPlacement, desired};
 use crate::error::Result;
 use crate::ring::{self, RingNode};
 use crate::types::{GroupId, NodeId, PartitionId, ReplicaId};
@@ -372,5 +372,4 @@ pub fn moved(view: &MetaView, group: GroupId, voters: &BTreeSet<ReplicaId>) -> R
 }
 
 #[cfg(test)]
-#[path = "moves_tests.rs"]
 mod tests;

@@ -1,7 +1,7 @@
 //! Computes the row changes for bootstrap, members, replica replacement and new maps. Pure.
 
+use super::bootstrap::{BootstrapPeer, BootstrapRecord};
 use super::codec::{Extra, Row};
-use super::founding::{BootstrapPeer, BootstrapRecord};
 use super::keys::MetaKey;
 use super::rows::{
     GridBootstrapPeer, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, ReplicaIdsRow,
@@ -295,5 +295,4 @@ pub fn new_map(view: &MetaView, wanted: &MapSpec) -> Result<NewMap> {
 }
 
 #[cfg(test)]
-#[path = "planner_tests.rs"]
 mod tests;

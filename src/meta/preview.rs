@@ -252,5 +252,4 @@ fn counts(view: &MetaView, standing: &Liveness) -> (BTreeMap<NodeId, usize>, BTr
 }
 
 #[cfg(test)]
-#[path = "preview_tests.rs"]
 mod tests;

@@ -169,5 +169,4 @@ pub fn force_recovered_partitions(
 }
 
 #[cfg(test)]
-#[path = "recovery_tests.rs"]
 mod tests;

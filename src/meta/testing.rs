@@ -1,6 +1,6 @@
 //! A fake meta map for the planners' tests.
 
-use super::founding::{BootstrapPeer, BootstrapRecord};
+use super::bootstrap::{BootstrapPeer, BootstrapRecord};
 use super::planner::{RowChange, bootstrap_rows};
 use super::rows::{MemberIntent, MemberRow};
 use super::view::MetaView;

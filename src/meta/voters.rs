@@ -162,5 +162,4 @@ impl Electorate<'_> {
 }
 
 #[cfg(test)]
-#[path = "voters_tests.rs"]
 mod tests;

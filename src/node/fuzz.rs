@@ -1,8 +1,9 @@
 //! Fuzz targets for the identity file and the non-Raft messages between nodes.
 
-use super::identity::{Identity, decode as decode_identity};
-use super::watching::{Pull, Pulled};
-use super::wire::{self, Forward, GroupReport, Hello, Join, StatusReport, TransferReport, Welcome};
+use super::cluster::identity::{Identity, decode as decode_identity};
+use super::cluster::wire;
+use super::cluster::wire::{Forward, GroupReport, Hello, Join, StatusReport, TransferReport, Welcome};
+use super::watch::{Pull, Pulled};
 use super::{MapCall, MapReply};
 use crate::error::Code;
 use crate::fuzzing::{Fuzz, reseal_json};

@@ -3,7 +3,7 @@
 //! The work never pauses when threads run inline, memory is short, the replica is stopping, or the kernel does not
 //! report run-queue delay.
 
-use super::replica::ReplicaState;
+use super::state::replica::ReplicaState;
 use crate::clock::Instant;
 use crate::flow::RunQueueProbe;
 use crate::types::GroupId;

@@ -1,11 +1,11 @@
 //! Fuzz targets for a partition's formats: log entries, rows and row keys, deduplication records, session rows and
 //! stamps, checkpoint metadata and snapshot chunks.
 
-use super::checkpoint::{Position, decode_meta, encode_meta, index_of};
 use super::entry::{Batch, Marker, PartitionEntry, RowWrite};
 use super::rows::{self, PartitionRow};
 use super::sessions::KeptAnswer;
-use super::snapshot::{encode_chunk, read_chunk};
+use super::state::checkpoint::{Position, decode_meta, encode_meta, index_of};
+use super::state::snapshot::{encode_chunk, read_chunk};
 use super::state::{State, StateBuilder};
 use super::*;
 use crate::error::{Code, Error};
@@ -86,7 +86,7 @@ fn apply(entry: PartitionEntry) -> String {
     let kept: BTreeSet<&Bytes> = writes.iter().map(|write| &write.row).collect();
     let last = |row| writes.iter().rev().find(|write| write.row == row).and_then(RowWrite::value);
     for row in kept {
-        let found = state.rows.get(row).and_then(super::cells::Cell::value);
+        let found = state.rows.get(row).and_then(super::state::cells::Cell::value);
         assert_eq!(found.as_deref(), last(row).map(|value| &value[..]), "the last write of a row stays");
     }
     format!("a batch, head {} read {}", head > 0, read.is_ok())
@@ -160,19 +160,19 @@ fn number_and_fence() {
 }
 
 fn packed() -> Bytes {
-    let mut packed = lots::PackedRowBuilder::new(7);
+    let mut packed = super::sessions::packed_replies::PackedRowBuilder::new(7);
     packed.add(7, b"done");
     packed.add(9, b"");
-    packed.add(8, &[3; lots::MAX_PACKED_REPLY_BYTES]);
+    packed.add(8, &[3; super::sessions::packed_replies::MAX_PACKED_REPLY_BYTES]);
     packed.finish(6).2
 }
 
 #[test]
 fn kept_lot() {
     Fuzz::new("kept_lot", [packed(), Bytes::from_static(b"\x01")]).run(|input| {
-        let numbers: Vec<u64> = lots::numbers(input).collect();
-        assert!(numbers.iter().all(|number| lots::find(input, *number).is_some()));
-        match lots::check(input) {
+        let numbers: Vec<u64> = super::sessions::packed_replies::numbers(input).collect();
+        assert!(numbers.iter().all(|number| super::sessions::packed_replies::find(input, *number).is_some()));
+        match super::sessions::packed_replies::check(input) {
             Ok(()) => format!("{} answers", numbers.len().min(3)),
             Err(error) => refused(&error, &[Code::UnknownFormat, Code::CorruptRow]),
         }
@@ -203,11 +203,11 @@ fn job() -> JobInfo {
 #[test]
 fn job_row() {
     let failed = JobInfo { outcome: Some(Err(Error::new(Code::TooLarge, "much"))), state: JobState::Failed, ..job() };
-    let seeds = [job(), failed].map(|job| jobs::encode(&job).expect("encodes"));
-    Fuzz::new("job_row", seeds).run(|input| match jobs::decode(input) {
+    let seeds = [job(), failed].map(|job| super::operations::jobs::encode(&job).expect("encodes"));
+    Fuzz::new("job_row", seeds).run(|input| match super::operations::jobs::decode(input) {
         Ok(job) => {
-            let again = jobs::encode(&job).expect("encodes");
-            assert_eq!(jobs::decode(&again).as_ref(), Ok(&job));
+            let again = super::operations::jobs::encode(&job).expect("encodes");
+            assert_eq!(super::operations::jobs::decode(&again).as_ref(), Ok(&job));
             format!("a job, {}", job.state.name())
         }
         Err(error) => refused(&error, &[Code::UnknownFormat, Code::CorruptRow]),

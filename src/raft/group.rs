@@ -6,8 +6,8 @@ use super::lease::Lease;
 use super::log_store::LogStore;
 use super::machine::{Machine, MachineAdapter, term_of};
 use super::network::GroupNetwork;
-use super::pulse::HeartbeatSchedule;
-use super::rest::ParkState;
+use super::parking::ParkState;
+use super::ticker::HeartbeatSchedule;
 use super::types::{LogId, LogPayload, Outcome, ReplicaNode, TypeConfig, Vote};
 use super::witness::{Watched, Witness};
 use crate::clock;
@@ -547,5 +547,4 @@ impl Group {
 }
 
 #[cfg(test)]
-#[path = "group_tests.rs"]
 mod tests;

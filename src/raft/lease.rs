@@ -104,5 +104,4 @@ impl Group {
 }
 
 #[cfg(test)]
-#[path = "lease_tests.rs"]
 mod tests;

@@ -229,5 +229,4 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 }
 
 #[cfg(test)]
-#[path = "log_store_tests.rs"]
 mod tests;

@@ -3,6 +3,7 @@
 
 mod campaign;
 mod confirm;
+mod force_recovery;
 #[cfg(test)]
 mod fuzz;
 mod group;
@@ -11,28 +12,27 @@ mod log_codec;
 mod log_store;
 mod machine;
 pub mod network;
-mod pulse;
-mod refound;
-mod rest;
+mod parking;
 mod rpc_codec;
 mod runtime;
 mod snapshot;
 mod spool;
+mod ticker;
 mod types;
 mod witness;
 
 pub use campaign::{ELECTION, ElectionStats, LeaderContact, Reason};
 pub use confirm::{Confirmer, answer_questions};
+pub use force_recovery::only_voter;
 pub use group::{Group, GroupConfig, GroupStatus, LeaderObserver, Leadership, RaftHandle, Verdict, VerdictReceiver};
 pub use log_codec::{
     decode_entry, decode_entry_id, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote,
 };
 pub use log_store::LogStore;
 pub use machine::{Committed, Machine, MachineAdapter, term_of};
-pub use pulse::TICK_INTERVAL;
-pub use refound::only_voter;
 pub use snapshot::{Chunk, SnapshotData, SnapshotSource};
 pub use spool::{SnapshotChunks, SpoolDir};
+pub use ticker::TICK_INTERVAL;
 pub use types::{
     Entry, EntryPayload, LeaderId, LogId, LogPayload, Outcome, ReplicaNode, SnapshotMeta, StoredMembership, TypeConfig,
     Vote,

@@ -1,7 +1,7 @@
 //! Brings loads within bounds with the fewest moves, along shortest chains of moves from a node that is overloaded (or
 //! has load to spare) to one that is underloaded (or has capacity).
 
-use super::scale::NodeLoads;
+use super::loads::NodeLoads;
 use std::collections::VecDeque;
 
 /// An assignment of movable pieces to nodes.

@@ -2,8 +2,8 @@
 
 use super::balance::{Moves, Wanted, balance};
 use super::bounds::{Bounds, fair_shares};
-use super::field::PlacementInputs;
-use super::scale::NodeLoads;
+use super::inputs::PlacementInputs;
+use super::loads::NodeLoads;
 use crate::types::NodeId;
 
 /// The leader assignment being computed.

@@ -10,12 +10,12 @@
 mod balance;
 mod bounds;
 mod circle;
-mod field;
+mod inputs;
 mod leaders;
+mod loads;
 #[cfg(test)]
 mod optimum;
 mod place;
-mod scale;
 mod slots;
 #[cfg(test)]
 mod tests;

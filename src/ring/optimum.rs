@@ -4,7 +4,7 @@
 //! Flow runs from each partition through the zones to the nodes. An existing replica costs nothing, a new one costs 1,
 //! and a node below its lower bound costs more than all moves together.
 
-use super::field::PlacementInputs;
+use super::inputs::PlacementInputs;
 use super::place::RingNode;
 use crate::types::NodeId;
 

@@ -2,9 +2,9 @@
 //! Existing replicas stay where the bounds allow.
 
 use super::balance::{Moves, Wanted, balance};
-use super::field::PlacementInputs;
+use super::inputs::PlacementInputs;
 use super::leaders::leaders;
-use super::scale::NodeLoads;
+use super::loads::NodeLoads;
 use crate::types::NodeId;
 
 /// A node that may hold data.

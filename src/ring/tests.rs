@@ -1,6 +1,6 @@
 //! Property tests of the placement, and one golden placement.
 
-use super::field::PlacementInputs;
+use super::inputs::PlacementInputs;
 use super::optimum::optimum;
 use super::*;
 use crate::types::{NodeId, PartitionId};

@@ -1,6 +1,6 @@
 //! Human-readable explanations of a partition's placement.
 
-use super::field::PlacementInputs;
+use super::inputs::PlacementInputs;
 use super::place::RingNode;
 use crate::types::{NodeId, PartitionId};
 

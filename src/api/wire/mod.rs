@@ -18,8 +18,8 @@ mod preview;
 mod recovery;
 mod replies;
 mod requests;
+mod scans;
 mod values;
-mod walks;
 mod watch;
 
 pub use cluster::{
@@ -44,11 +44,11 @@ pub(crate) use replies::{
     delete_reply, get_many_reply, get_reply, increment_reply, put_many_reply, put_reply, submit_reply, touch_reply,
 };
 pub use requests::{kv_request_from_wire, kv_request_to_wire, task_request_from_wire, task_request_to_wire};
+pub(crate) use scans::{clear_reply, scan_reply, size_reply, transact_reply};
 pub use values::{
     ack_level_name, check_key, check_name, key_codec_from_wire, key_codec_to_wire, value_codec_from_wire,
     value_codec_to_wire,
 };
-pub(crate) use walks::{clear_reply, scan_reply, size_reply, transact_reply};
 pub use watch::{
     local_entry_from_wire, local_entry_to_wire, watch_message_from_wire, watch_message_to_wire,
     watch_request_from_wire, watch_request_to_wire,

@@ -2,7 +2,7 @@
 
 use super::options::{served_from_wire, served_to_wire};
 use super::values::{bad, payload_from_wire, payload_to_wire, stored_from_wire, stored_to_wire};
-use super::{error_from_wire, error_to_wire, walks};
+use super::{error_from_wire, error_to_wire, scans};
 use crate::error::{Error, Result};
 use crate::types::{Reply, ReplyBody, StoredValue};
 use grid_proto::keystead::v1;
@@ -152,10 +152,10 @@ pub fn kv_reply_to_wire(kind: Kind, outcome: Result<Reply>) -> WireResult {
             Kind::Increment => WireResult::Increment(increment_reply(reply)?),
             Kind::GetMany => WireResult::GetMany(get_many_reply(reply)?),
             Kind::PutMany => WireResult::PutMany(put_many_reply(reply)?),
-            Kind::Transact => WireResult::Transact(walks::transact_reply(reply)?),
-            Kind::Scan => WireResult::Scan(walks::scan_reply(reply)?),
-            Kind::Size => WireResult::Size(walks::size_reply(reply)?),
-            Kind::Clear => WireResult::Clear(walks::clear_reply(reply)?),
+            Kind::Transact => WireResult::Transact(scans::transact_reply(reply)?),
+            Kind::Scan => WireResult::Scan(scans::scan_reply(reply)?),
+            Kind::Size => WireResult::Size(scans::size_reply(reply)?),
+            Kind::Clear => WireResult::Clear(scans::clear_reply(reply)?),
         })
     });
     result.unwrap_or_else(|error| WireResult::Error(error_to_wire(&error)))
@@ -208,7 +208,7 @@ pub fn kv_reply_from_wire(result: Option<WireResult>) -> Result<Reply> {
             reply(many.served, ReplyBody::Entries(entries?))
         }
         WireResult::PutMany(many) => reply(many.served, ReplyBody::Written { revision: many.revision, previous: None }),
-        other => walks::reply_from_wire(other).unwrap_or_else(|| Err(bad("a reply of an unknown kind"))),
+        other => scans::reply_from_wire(other).unwrap_or_else(|| Err(bad("a reply of an unknown kind"))),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::values::{bad, check_key, check_name, check_size, new_value, payload_from_wire, payload_to_wire};
 use super::values::{value_from_wire, value_to_wire};
-use super::{Kind, options, walks};
+use super::{Kind, options, scans};
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::types::{Condition, Op, Request, check_ttl};
@@ -77,10 +77,10 @@ pub fn kv_request_from_wire(op: Option<WireOp>, limits: &Limits) -> Result<(Kind
         Some(WireOp::GetMany(many)) => (Kind::GetMany, get_many_from_wire(many, limits)?),
         Some(WireOp::PutMany(many)) => (Kind::PutMany, put_many_from_wire(many, limits)?),
         Some(WireOp::Touch(touch)) => (Kind::Touch, touch_from_wire(touch, limits)?),
-        Some(WireOp::Transact(transact)) => (Kind::Transact, walks::transact_from_wire(transact, limits)?),
-        Some(WireOp::Scan(scan)) => (Kind::Scan, walks::scan_from_wire(scan, limits)?),
-        Some(WireOp::Size(size)) => (Kind::Size, walks::size_from_wire(size, limits)?),
-        Some(WireOp::Clear(clear)) => (Kind::Clear, walks::clear_from_wire(clear, limits)?),
+        Some(WireOp::Transact(transact)) => (Kind::Transact, scans::transact_from_wire(transact, limits)?),
+        Some(WireOp::Scan(scan)) => (Kind::Scan, scans::scan_from_wire(scan, limits)?),
+        Some(WireOp::Size(size)) => (Kind::Size, scans::size_from_wire(size, limits)?),
+        Some(WireOp::Clear(clear)) => (Kind::Clear, scans::clear_from_wire(clear, limits)?),
     })
 }
 
@@ -187,7 +187,7 @@ pub fn kv_request_to_wire(request: Request) -> Option<WireOp> {
         Op::Task { .. } | Op::PartitionTask { .. } | Op::Barrier { .. } | Op::Job { .. } | Op::Forget { .. } => {
             return None;
         }
-        other => return walks::to_wire(options, other),
+        other => return scans::to_wire(options, other),
     })
 }
 

@@ -1,7 +1,7 @@
 //! Options of the commands on single entries, and the levels of reads and writes.
 
 use super::Connection;
-use crate::cli::walk_args::Conditions;
+use crate::cli::commands::scan_args::Conditions;
 use crate::client::CallOptions;
 use crate::types::{AckLevel, ReadLevel};
 use bytes::Bytes;

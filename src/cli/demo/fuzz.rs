@@ -1,7 +1,7 @@
 //! Fuzz targets: the invoice lines of a CSV file, their numbers and times.
 
 use super::Mode;
-use super::retail_tests::{event_of, read};
+use super::retail::tests::{event_of, read};
 use crate::error::Code;
 use crate::fuzzing::Fuzz;
 

@@ -21,14 +21,9 @@ mod scenes;
 mod tasks;
 mod verify;
 
-#[cfg(test)]
-mod reference_tests;
-#[cfg(test)]
-mod retail_tests;
-
 use super::args::DemoArgs;
 use super::local::{BOOTSTRAP_PEERS, Peers};
-use super::output::{json, print};
+use super::render::output::{json, print};
 use super::signals::Signals;
 use crate::client::{Client, ClientConfig};
 use crate::clock::{self, Instant};

@@ -6,7 +6,7 @@
 use super::drive::{Drive, Outcome, PAUSE_PERCENT, Pause, Run, RunResult};
 use super::event::Event;
 use super::progress::Progress;
-use crate::cli::escape;
+use crate::cli::render::escape;
 use crate::client::{RunningPipeline, SubscriptionToken, failure_of};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};

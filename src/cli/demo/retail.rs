@@ -1,6 +1,9 @@
 //! Reads the demo's input with the file source before any peer starts, to report malformed rows early and to feed the
 //! independent computation.
 
+#[cfg(test)]
+pub(crate) mod tests;
+
 use super::Mode;
 use super::event::{BUCKETS, Event};
 use crate::error::{Code, Error, Result};

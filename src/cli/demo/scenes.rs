@@ -3,8 +3,9 @@
 
 use super::drive::Kill;
 use crate::cli::local::Peers;
-use crate::cli::paint::Paint;
-use crate::cli::ring::{self, Track};
+use crate::cli::render::paint::Paint;
+use crate::cli::render::ring;
+use crate::cli::render::ring::Track;
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::node::{PartitionInfo, ReplicaState};

@@ -9,7 +9,7 @@ use super::event::{BUCKET_SECONDS, BUCKETS, Event};
 use super::progress::Progress;
 use crate::client::Client;
 use crate::clock::{self, Instant};
-use crate::compute::rolling_total;
+use crate::compute::builtin::rolling_total;
 use crate::error::{Error, Result};
 use crate::types::{KeyCodec, NodeId, TaskPayload, ValueCodec};
 use futures::{StreamExt, stream};

@@ -8,21 +8,21 @@ mod command;
 #[cfg(test)]
 mod fuzz;
 mod load;
-mod look;
+mod sample;
 mod view;
 
 use super::args::DevArgs;
 use super::local::Peers;
-use super::output::{json, line, print};
-use super::paint::{Paint, height_of_stdout};
-use super::pipe::Pipe;
+use super::render::output::{json, line, print};
+use super::render::paint::{Paint, height_of_stdout};
+use super::render::pipe::Pipe;
 use super::signals::Signals;
 use crate::client::{Client, ClientConfig};
 use crate::clock::{self, SystemThreads, ThreadKind, Threads};
 use crate::error::{Error, Result};
 use command::DevCommand;
 use load::Load;
-use look::{Sample, Sampler};
+use sample::{Sample, Sampler};
 use std::collections::VecDeque;
 use std::io::{BufRead, IsTerminal, Write};
 use std::time::Duration;

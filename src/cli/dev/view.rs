@@ -1,10 +1,11 @@
 //! Renders a sample of the grid for the terminal. No I/O.
 
 use super::command::HELP;
-use super::look::Sample;
-use crate::cli::output::folded;
-use crate::cli::paint::Paint;
-use crate::cli::ring::{self, Track};
+use super::sample::Sample;
+use crate::cli::render::output::folded;
+use crate::cli::render::paint::Paint;
+use crate::cli::render::ring;
+use crate::cli::render::ring::Track;
 
 /// Clears the screen; the cursor goes to its first line.
 pub(super) const CLEAR: &str = "\x1b[2J\x1b[H";
@@ -112,7 +113,7 @@ fn picture(sample: &Sample, events: &[&str], paint: Paint, room: usize) -> Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::dev::look::PeerSample;
+    use crate::cli::dev::sample::PeerSample;
 
     fn sample() -> Sample {
         let peer = |name: &str, leaders| PeerSample {

@@ -10,13 +10,13 @@
 //! 3. Predecessor chains cover only one slot. A multi-slot write is therefore sent only when no earlier write is
 //!    outstanding in its other slots, and it holds back later writes there.
 
-mod patience;
 mod replies;
 mod routes;
 mod send;
 mod session;
 mod silence;
 mod time;
+mod timeouts;
 
 #[cfg(test)]
 mod tests;
@@ -28,12 +28,12 @@ use crate::clock::{Instant, Random};
 use crate::error::{Code, Error, Result};
 use crate::flow::Backoff;
 use crate::types::{AckLevel, HybridTime, Op, Reply, Request, SessionId, Slot, SlotSet};
-use patience::AdaptiveTimeout;
 use session::Sessions;
 use silence::Silences;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use timeouts::AdaptiveTimeout;
 
 /// A peer's address.
 pub(super) type Peer = Arc<str>;

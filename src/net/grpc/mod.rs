@@ -5,14 +5,14 @@
 //! tasks are spawned by [`crate::clock::spawn`], and all connection I/O passes through a [`GatedIo`], so that a node
 //! paused in the simulator neither responds nor sends.
 
+mod admission;
 mod channel;
-mod door;
 mod gated;
 mod raw;
 mod server;
 
+pub use admission::CODE_METADATA;
 pub use channel::channel;
-pub use door::CODE_METADATA;
 pub use gated::GatedIo;
 pub use raw::RawService;
 pub use server::{Services, serve};

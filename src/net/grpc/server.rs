@@ -1,7 +1,7 @@
 //! The accept loop. It is written here rather than taken from tonic because tonic spawns each
 //! connection with `tokio::spawn`, outside the node's gate.
 
-use super::door::Admission;
+use super::admission::Admission;
 use super::raw::{RawService, recognized};
 use super::{GatedIo, GrpcConfig, NodeExecutor};
 use crate::clock;

@@ -5,11 +5,11 @@
 //! answer equal to the executor's. A write in flight may already be acknowledged (level `accepted`) or visible on a
 //! follower, and the executor would show it. Any other read goes to the executor.
 
-use super::super::expiry::is_expired;
-use super::super::heat::Heat;
 use super::super::{ReplicaState, rows, slot_in};
+use super::heat::Heat;
 use super::{ExecutorParts, ExecutorStats, count};
 use crate::clock::WallClock;
+use crate::partition::state::expiry::is_expired;
 use crate::raft::{Confirmer, Group};
 use crate::types::{
     AckLevel, Eviction, HybridTime, MapDescriptor, NodeId, Op, Reply, ReplyBody, Request, Served, Slot, StoredValue,

@@ -5,10 +5,10 @@
 //! is answered only after that time is committed.
 
 use super::super::entry::{RemovalCause, RowWrite};
-use super::super::expiry::is_expired;
 use super::count;
 use super::run::Run;
 use super::turn::Turn;
+use crate::partition::state::expiry::is_expired;
 use bytes::Bytes;
 use std::time::Duration;
 

@@ -2,12 +2,12 @@
 //! batch. Evictions are ordinary deletions, so followers need neither limits nor access statistics.
 
 use super::super::entry::{RemovalCause, RowWrite};
-use super::super::eviction::{AccessStats, MAX_TRACKED_ENTRIES, Share};
-use super::super::indexes::MapSize;
 use super::super::rows;
 use super::count;
 use super::run::Run;
 use crate::error::{Code, Error, Result};
+use crate::partition::operations::eviction::{AccessStats, MAX_TRACKED_ENTRIES, Share};
+use crate::partition::state::indexes::MapSize;
 use crate::types::{Eviction, MapDescriptor, MapId, Op, Request};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

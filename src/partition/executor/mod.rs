@@ -6,15 +6,17 @@
 //! depends on has taken effect, except at acknowledgement level `accepted`.
 
 mod answers;
+pub(crate) mod cancelled;
 mod direct;
 mod dropped;
 mod expiry;
 #[cfg(test)]
 mod fuzz;
+pub(crate) mod heat;
 mod limits;
-mod overtaking;
 mod port;
 mod prefetch;
+mod read_bypass;
 mod reads;
 mod record;
 mod reply;
@@ -23,13 +25,11 @@ mod stamps;
 mod tasks;
 mod turn;
 
-use super::cancelled::Cancelled;
 use super::entry::{Marker, PartitionEntry};
-use super::heat::{Heat, HeatReading};
-use super::overlay::MapDirectory;
-use super::replica::ReplicaState;
+use super::operations::overlay::MapDirectory;
+use super::operations::user_code::TaskRunner;
 use super::sessions::SessionLimits;
-use super::user_code::TaskRunner;
+use super::state::replica::ReplicaState;
 use crate::clock::{self, Instant, Random, WallClock};
 use crate::error::{Code, Error, Result};
 use crate::flow::FlowControl;
@@ -38,6 +38,8 @@ pub use crate::flow::Pacer;
 pub use crate::flow::{CommitSummary as Lately, CommitTimes as Times};
 use crate::raft::{Confirmer, Group, Leadership, Verdict};
 use crate::types::{MapDescriptor, NodeId, Reply, Request, RunId};
+use cancelled::Cancelled;
+use heat::{Heat, HeatReading};
 pub(crate) use port::{Commit, MapWrite, RunPort};
 pub use reply::{Answer, Answered, ReplyTo, StreamReply};
 use run::{Ended, Run};

@@ -5,12 +5,12 @@
 //! in one run cannot enter the next.
 
 use super::super::entry::{RemovalCause, RowWrite};
-use super::super::expiry::expires_at;
 use super::super::{ReplicaState, check_entry, rows};
 use super::direct::DirectReader;
 use super::run::{Ended, Run};
 use super::turn::Turn;
 use crate::error::{Code, Error, Result};
+use crate::partition::state::expiry::expires_at;
 use crate::raft::{Confirmer, Group};
 use crate::types::{Eviction, MapDescriptor, RunId, Slot, StoredValue, Value};
 use bytes::Bytes;

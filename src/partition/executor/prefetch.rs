@@ -1,10 +1,10 @@
 //! Loads the cold values that a turn will read on a blocking thread, so that the executor's thread does not block. A
 //! value missed here is loaded when it is read, which is correct but slower.
 
-use super::super::cold::Pinned;
 use super::super::{operations, rows};
 use super::BoxedJob;
 use super::run::{Ended, Run};
+use crate::partition::state::cold::Pinned;
 use crate::types::Op;
 use bytes::Bytes;
 use futures::StreamExt;

@@ -2,13 +2,14 @@
 //! when memory is exhausted.
 
 use super::super::entry::{self, RowWrite};
-use super::super::{lots, rows};
+use super::super::rows;
 use super::limits::all_evict;
 use super::run::{Run, Waiting};
 use super::turn::{Turn, slot_of};
 use super::{BoxedJob, answers, count};
 use crate::clock::Instant;
 use crate::error::{Code, Error, Result};
+use crate::partition::sessions::packed_replies;
 use crate::types::{GroupId, MapDescriptor, ReplyBody, Slot};
 use bytes::Bytes;
 
@@ -24,7 +25,7 @@ impl Run {
     /// Replies to a duplicate command as soon as the original's batch is applied.
     pub(super) fn repeat_answer(&mut self, turn: &mut Turn, job: BoxedJob, row: &Bytes, number: u64) {
         let kept = self.view.get(row).map(|kept| match rows::parse_packed_reply_row(row) {
-            Some(_) => kept.and_then(|packed| lots::find(&packed, number)),
+            Some(_) => kept.and_then(|packed| packed_replies::find(&packed, number)),
             None => kept,
         });
         let kept = kept.and_then(|kept| kept.ok_or_else(|| Error::internal("a deduplication record has no row")));

@@ -1,19 +1,19 @@
 //! One run: from its marker to the first proposal that fails, or the end of the leadership.
 
-use super::super::heat::Heat;
-use super::super::overlay::View;
 use super::super::rows::{self, PartitionRow};
 use super::super::sessions::Sessions;
 use super::direct::DirectReader;
 use super::expiry::sleep_until_due;
+use super::heat::Heat;
 use super::limits::Limits;
 use super::port::{Commit, Waiter};
 use super::reads::Reads;
-use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, overtaking};
+use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, read_bypass};
 use crate::clock::{Instant, Random, WallClock};
 use crate::error::Result;
 use crate::failpoint;
 use crate::flow::{LeaderGuard, Pacer, Permit};
+use crate::partition::operations::overlay::View;
 use crate::partition::{Cancelled, ReplicaState, TaskRunner};
 use crate::planted::{Bug, planted};
 use crate::raft::{Confirmer, Group, Leadership, Verdict};
@@ -191,7 +191,7 @@ impl Run {
             let free = self.verdicts.len() < self.config.max_in_flight.max(1);
             let ready = free && (full || self.should_start_turn(backlog)) && self.may_turn(backlog);
             if self.may_bypass(free) && !ready {
-                let ahead = overtaking::take(backlog);
+                let ahead = read_bypass::take(backlog);
                 if !ahead.is_empty() {
                     if let Err(ended) = self.turn(ahead, backlog).await {
                         return ended;

@@ -3,14 +3,14 @@
 //! writes run again.
 
 use super::super::entry::{RemovalCause, RowWrite};
-use super::super::expiry::expires_at;
 use super::super::operations;
 use super::super::rows;
-use super::super::user_code::{TaskCall, TaskOutcome};
 use super::run::{Ended, Run};
 use super::turn::{Turn, slot_of};
 use super::{BoxedJob, Job, count};
 use crate::error::{Code, Error, Result};
+use crate::partition::operations::user_code::{TaskCall, TaskOutcome};
+use crate::partition::state::expiry::expires_at;
 use crate::types::{MapDescriptor, Op, ReplyBody, SessionId, Slot, StoredValue};
 use bytes::Bytes;
 use futures::StreamExt;

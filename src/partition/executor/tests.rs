@@ -3,7 +3,7 @@
 use super::*;
 use crate::clock::{SystemClock, SystemRandom, SystemThreads, timeout};
 use crate::net::peer::Lane;
-use crate::partition::user_code::{SlotView, TaskCall, TaskOutcome};
+use crate::partition::operations::user_code::{SlotView, TaskCall, TaskOutcome};
 use crate::partition::{Memory, ReplicaMachine};
 use crate::raft::network::{
     GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig, RaftTransport, dispatch, kind,
@@ -397,5 +397,4 @@ async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
 }
 
 #[cfg(test)]
-#[path = "reads_tests.rs"]
 mod reading;

@@ -1,7 +1,6 @@
 //! One turn: commands in, one batch out.
 
 use super::super::entry::{self, Batch, Change, RowWrite};
-use super::super::jobs;
 use super::super::operations;
 use super::super::rows::{self, PartitionRow};
 use super::super::sessions::Admission;
@@ -14,6 +13,7 @@ use super::{BoxedJob, Job};
 use crate::clock::Instant;
 use crate::error::{Code, Error};
 use crate::failpoint;
+use crate::partition::operations::jobs;
 use crate::types::{AckLevel, MapDescriptor, Op, ReplyBody, Slot};
 use bytes::Bytes;
 use keystead_stream::engine::rows::Writes;

@@ -1,22 +1,27 @@
 //! Operations on entries, one file per family. Each is a pure function from a view and a request to a reply and row
 //! writes; the executor commits the writes and decides when to send the reply.
 
+mod bulk;
 mod checks;
 mod conditions;
 mod entries;
+pub(crate) mod eviction;
+pub mod jobs;
 mod numbers;
+pub(crate) mod overlay;
+pub(crate) mod scan;
 mod transact;
-mod walks;
+pub(crate) mod user_code;
 
 pub use checks::{check_entry, check_key};
 
 use super::entry::{RemovalCause, RowWrite};
-use super::expiry::expires_at;
-use super::overlay::View;
 use super::rows;
+use super::state::expiry::expires_at;
 use crate::error::{Error, Result};
 use crate::types::{MapDescriptor, Op, ReplyBody, Request, Slot, StoredValue, Value, affinity_of, slot_of};
 use bytes::Bytes;
+use overlay::View;
 
 /// The slot of a request's key: that of the request's affinity if set, otherwise that of the key.
 pub fn slot_in(request: &Request, key: &[u8]) -> Slot {
@@ -117,11 +122,11 @@ pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Request, revis
         Op::Transact { checks, writes, .. } => transact::transact(&mut scope, checks, writes),
         Op::Barrier { .. } => Err(Error::internal("a barrier was dispatched as a map operation")),
         Op::Scan { prefix, from, until, limit, max_bytes, .. } => {
-            let bounds = walks::Bounds { limit: *limit, bytes: *max_bytes };
-            walks::scan(&scope, prefix, from.as_ref(), *until, bounds)
+            let bounds = bulk::Bounds { limit: *limit, bytes: *max_bytes };
+            bulk::scan(&scope, prefix, from.as_ref(), *until, bounds)
         }
-        Op::Size { .. } => walks::size(&scope),
-        Op::Clear { from, until, limit, .. } => walks::clear(&mut scope, from.as_ref(), *until, *limit),
+        Op::Size { .. } => bulk::size(&scope),
+        Op::Clear { from, until, limit, .. } => bulk::clear(&mut scope, from.as_ref(), *until, *limit),
         Op::Forget { .. } => Err(Error::internal("the cleanup of a dropped map was dispatched as a map operation")),
         Op::Task { .. } | Op::PartitionTask { .. } | Op::Job { .. } => {
             Err(Error::internal("a task was dispatched as a map operation"))
@@ -136,9 +141,9 @@ pub fn rows_read(view: &View, map: &MapDescriptor, request: &Request) -> Vec<Byt
         Op::GetMany { keys, .. } => keys.iter().map(|key| scope.row(key)).collect(),
         Op::Transact { checks, .. } => checks.iter().map(|(key, _)| scope.row(key)).collect(),
         Op::Scan { prefix, from, until, limit, max_bytes, .. } => {
-            let bounds = walks::Bounds { limit: *limit, bytes: *max_bytes };
+            let bounds = bulk::Bounds { limit: *limit, bytes: *max_bytes };
             // An invalid request is reported when it is executed.
-            let page = walks::page(&scope, prefix, from.as_ref(), *until, bounds);
+            let page = bulk::page(&scope, prefix, from.as_ref(), *until, bounds);
             page.map(|(rows, _)| rows.into_iter().map(|found| found.row).collect()).unwrap_or_default()
         }
         // These at most check for existence, and keys are always in RAM.

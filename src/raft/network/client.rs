@@ -1,6 +1,6 @@
 //! The calling side: openraft's requests to one replica.
 
-use super::gather::piggybacked;
+use super::piggyback::piggybacked;
 use super::{RaftNetworkConfig, Shared, kind, known_ends, snapshot};
 use crate::error::{Code, Error, Result};
 use crate::net::peer::Lane;

@@ -1,6 +1,6 @@
 //! The receiving side: dispatches an incoming frame to a group's `Raft`.
 
-use super::receptions::End;
+use super::incoming::End;
 use super::{IncomingSnapshots, kind};
 use crate::clock;
 use crate::error::{Code, Error, Result};

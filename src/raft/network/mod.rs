@@ -7,15 +7,15 @@
 
 mod client;
 mod dispatch;
-mod gather;
+mod incoming;
 mod known_ends;
-mod receptions;
+mod piggyback;
 mod snapshot;
 mod transfers;
 
 pub use client::ReplicaClient;
 pub use dispatch::{dispatch, end_of_voter, followed, is_leadership_transfer, lacks_entries, without_end};
-pub use receptions::{IncomingSnapshotConfig, IncomingSnapshots};
+pub use incoming::{IncomingSnapshotConfig, IncomingSnapshots};
 pub use transfers::{TransferStatus, Transfers};
 
 use super::lease::Lease;

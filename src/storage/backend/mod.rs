@@ -14,22 +14,22 @@ mod durable;
 mod fjall_backend;
 #[cfg(test)]
 mod fuzz;
-mod landing;
 mod memory;
 mod packed;
 mod reopening;
 mod row_value;
 mod sled_backend;
+mod staging;
 
 pub use durable::DurableBackend;
 #[cfg(feature = "fjall")]
 pub use fjall_backend::{FjallBackend, FjallConfig};
-pub use landing::{STAGING_DIR, StagingBackend};
 pub use memory::MemoryBackend;
 pub use packed::{PackedRows, ROW_HEAD, put_row};
 pub use reopening::ReopeningBackend;
 pub(crate) use sled_backend::{RUNS, open_durable_sled};
 pub use sled_backend::{SledBackend, SledConfig};
+pub use staging::{STAGING_DIR, StagingBackend};
 
 use crate::error::{Code, Error, Result};
 use crate::storage::disk::is_full;

@@ -10,6 +10,7 @@
 //! durable data for a torn write, and never continues after a failed write or sync. It does not depend on Raft's types.
 
 mod cache;
+mod compaction;
 mod compose;
 mod config;
 mod core;
@@ -17,7 +18,6 @@ mod driver;
 mod format;
 mod group;
 mod image;
-mod maintain;
 mod open;
 mod publish;
 mod queue;

@@ -1,0 +1,48 @@
+//! `pipeline` and `bench --load pipeline`.
+
+mod args;
+mod bench;
+mod follow;
+mod push;
+mod read;
+mod run;
+mod show;
+
+pub(crate) use args::{LoadArgs, PipelineCommand};
+pub(crate) use bench::bench;
+
+use crate::cli::render::{escape, output};
+use crate::error::Result;
+use serde_json::Value;
+use std::io::Write;
+
+type Out<'a> = &'a mut (dyn Write + Send);
+
+pub(crate) async fn pipeline(command: &PipelineCommand, out: Out<'_>) -> Result<()> {
+    let pipelines = crate::cli::connect(command.connection()).await?.pipelines();
+    let json = command.connection().json;
+    match command {
+        PipelineCommand::Run(args) => run::run(&pipelines, args, out).await,
+        PipelineCommand::List(_) => show::list(&pipelines.list().await?, &pipelines.kinds().await?, json, out),
+        PipelineCommand::Show(args) => show::report(&pipelines.get(&args.name).show().await?, json, out),
+        PipelineCommand::Pause(args) => show::state(&pipelines.get(&args.name).pause().await?, json, out),
+        PipelineCommand::Resume(args) => show::state(&pipelines.get(&args.name).resume().await?, json, out),
+        PipelineCommand::Cancel(args) => show::cancelled(&pipelines.get(&args.name).cancel().await?, json, out),
+        PipelineCommand::State(args) => read::state(&pipelines.get(&args.name), args, out).await,
+        PipelineCommand::Push(args) => push::push(&pipelines.get(&args.name), args, out).await,
+        PipelineCommand::Subscribe(args) => read::subscribe(&pipelines.get(&args.name), args, out).await,
+    }
+}
+
+fn print_line(out: Out<'_>, text: &str) -> Result<()> {
+    output::line(out, &escape::text(text))
+}
+
+fn print_json(out: Out<'_>, value: &Value) -> Result<()> {
+    output::line(out, &escape::json(&value.to_string()))
+}
+
+/// A line on standard error; the command goes on if nobody reads it.
+fn note(text: &str) {
+    drop(writeln!(std::io::stderr(), "{}", escape::text(text)));
+}

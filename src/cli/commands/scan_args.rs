@@ -1,0 +1,144 @@
+//! Options for conditional writes, transactions and commands on whole maps.
+
+use crate::cli::args::Connection;
+use clap::Args;
+
+/// Conditions on the current entry. At most one may be given.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Conditions {
+    /// Only if there is no entry
+    #[arg(long, group = "condition")]
+    pub if_absent: bool,
+    /// Only if there is an entry
+    #[arg(long, group = "condition")]
+    pub if_present: bool,
+    /// Only if the entry has this revision
+    #[arg(long, value_name = "N", group = "condition")]
+    pub if_revision: Option<u64>,
+    /// Only if the entry's value is this
+    #[arg(long, value_name = "VALUE", allow_hyphen_values = true, group = "condition")]
+    pub if_value: Option<String>,
+    /// Print the previous entry instead of the revision
+    #[arg(long)]
+    pub previous: bool,
+}
+
+/// `transact`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "All keys need the same {tag}, so that they share a slot. Exit status 1 if a check fails. Written entries get \
+     the map's time to live.\n\nExample:\n  keystead transact carts --check '{7}:total=12' --put '{7}:total=30' \
+     --delete '{7}:coupon'"
+)]
+pub struct TransactArgs {
+    /// The map
+    pub map: String,
+    /// A key and the revision that its entry must have, or KEY=absent to require no entry. Split at the last =
+    #[arg(long, value_name = "KEY=REVISION", value_parser = check)]
+    pub check: Vec<(String, Option<u64>)>,
+    /// A key and the value that its entry must have. Split at the first =
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
+    pub check_value: Vec<(String, String)>,
+    /// A key and its new value. Split at the first =, so only the value may contain one
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
+    pub put: Vec<(String, String)>,
+    /// A key to delete
+    #[arg(long, value_name = "KEY")]
+    pub delete: Vec<String>,
+    /// Connection and output options.
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once('=').ok_or_else(|| format!("\"{text}\" is not KEY=VALUE"))?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+pub(crate) fn check(text: &str) -> Result<(String, Option<u64>), String> {
+    let wrong = || format!("\"{text}\" is neither KEY=REVISION nor KEY=absent");
+    // Split at the last `=`: a key may contain one, a revision cannot.
+    let (key, revision) = text.rsplit_once('=').ok_or_else(wrong)?;
+    match revision {
+        "absent" => Ok((key.to_owned(), None)),
+        number => Ok((key.to_owned(), Some(number.parse().map_err(|_| wrong())?))),
+    }
+}
+
+/// `scan`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Entries are ordered by partition, slot and key. Each page is consistent, but the whole scan is not a snapshot. \
+     With --limit, one page is printed, followed by the token of the next.\n\nExample:\n  keystead scan orders \
+     --prefix 2026- --limit 100"
+)]
+pub struct ScanArgs {
+    /// The map
+    pub map: String,
+    /// Only keys that start with this text
+    #[arg(long, default_value = "", allow_hyphen_values = true)]
+    pub prefix: String,
+    /// Print one page of at most N entries [default: all pages]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub limit: Option<u32>,
+    /// Continue after the page that printed this token
+    #[arg(long, value_name = "TOKEN", value_parser = token)]
+    pub token: Option<crate::types::Cursor>,
+    /// Connection and output options.
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+/// Parses a page token from hex.
+fn token(text: &str) -> Result<crate::types::Cursor, String> {
+    let bad = || format!("\"{text}\" is not a page token");
+    let digits: Option<Vec<u8>> = text.chars().map(|digit| digit.to_digit(16).map(|digit| digit as u8)).collect();
+    let digits = digits.filter(|digits| digits.len() % 2 == 0).ok_or_else(bad)?;
+    let bytes: Vec<u8> = digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect();
+    crate::types::Cursor::from_token(&bytes.into()).map_err(|error| format!("{}; {}", error.what, error.remedy))
+}
+
+/// `size`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  keystead size orders")]
+pub struct SizeArgs {
+    /// The map
+    pub map: String,
+    /// Connection and output options.
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+/// `clear`.
+#[derive(Debug, Args)]
+#[command(after_help = "Entries written concurrently may remain.\n\nExample:\n  keystead clear orders")]
+pub struct ClearArgs {
+    /// The map
+    pub map: String,
+    /// Connection and output options.
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+/// `drop`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The map disappears immediately; its entries are deleted in the background. A map created later under the same \
+     name is a different map.\n\nExample:\n  keystead drop orders"
+)]
+pub struct DropArgs {
+    /// The map
+    pub map: String,
+    /// Connection and output options.
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+/// `maps`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  keystead maps --json")]
+pub struct MapsArgs {
+    /// Connection and output options.
+    #[command(flatten)]
+    pub connection: Connection,
+}

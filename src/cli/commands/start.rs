@@ -1,0 +1,193 @@
+//! `start`: loads the configuration and runs a peer until it receives a shutdown signal.
+
+use crate::cli::args::StartArgs;
+use crate::cli::local::exit_with_parent;
+use crate::cli::render::output;
+use crate::cli::signals::Signals;
+use crate::clock::{self, Instant, SystemThreads};
+use crate::config::{NodeConfig, Options};
+use crate::error::Result;
+use crate::grid::Grid;
+use crate::net::TcpFrom;
+use crate::node::{Ended, GridService, Ports};
+use std::io::IsTerminal;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What the arguments, the variables and the file give together.
+pub(crate) struct Configuration {
+    pub(crate) config: NodeConfig,
+    log_limit: Option<u64>,
+    /// The partition count, if any of them names one.
+    partitions: Option<u32>,
+}
+
+/// Gathers and checks the configuration.
+pub(crate) fn configuration(
+    args: StartArgs,
+    log_limit: Option<String>,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Configuration> {
+    let options = Options {
+        name: args.name,
+        listen: args.listen,
+        advertise: args.advertise,
+        http: args.http,
+        seeds: args.seeds,
+        data: args.data,
+        partitions: args.partitions,
+        replicas: args.replicas,
+        backend: args.backend,
+        memory_limit: args.memory_limit,
+        zone: args.zone,
+        weight: args.weight,
+        // An absent flag must not override the other sources.
+        insecure: args.insecure.then_some(true),
+        limits: None,
+    };
+    let (options, file) = options.gather_with_text(args.config, variable)?;
+    let partitions = options.partitions;
+    let config = NodeConfig::from_options(options)?;
+    Ok(Configuration { config, log_limit: crate::config::gather_log_limit(log_limit, &file, variable)?, partitions })
+}
+
+/// Runs a peer.
+pub(crate) async fn run(args: StartArgs, log_limit: Option<String>) -> Result<()> {
+    let (with_parent, from) = (args.exit_with_parent, args.connect_from);
+    let variable = |name: &str| std::env::var(name).ok();
+    let configuration = configuration(args, log_limit, &variable)?;
+    log_to_stderr();
+    #[cfg(feature = "failpoints")]
+    crate::failpoint::arm_from_environment()?;
+    if with_parent {
+        exit_with_parent(&SystemThreads);
+    }
+    serve(configuration, from).await
+}
+
+/// Logs to standard error at the level set by `RUST_LOG`, `info` by default.
+fn log_to_stderr() {
+    let asked = std::env::var("RUST_LOG").ok().filter(|asked| !asked.is_empty());
+    // The last directive for a target wins, so `RUST_LOG` can re-enable openraft's logs.
+    let filter = format!("openraft=off,chitchat=error,{}", asked.as_deref().unwrap_or("info"));
+    let filter = tracing_subscriber::EnvFilter::builder().parse_lossy(filter);
+    // Keeps a subscriber that an embedding program has already installed.
+    drop(
+        tracing_subscriber::fmt()
+            .with_env_filter(filter)
+            .with_writer(std::io::stderr)
+            .with_ansi(std::io::stderr().is_terminal())
+            // It would report a closed standard error with `eprintln!`, which panics.
+            .log_internal_errors(false)
+            .try_init(),
+    );
+}
+
+/// How long a starting peer waits before it reports why it is not ready.
+const REPORT_AFTER: Duration = Duration::from_secs(10);
+
+/// How often a newly started peer checks for under-replicated partitions.
+const REPORT_EVERY: Duration = Duration::from_millis(500);
+
+/// Starts the peer and runs it until a signal, or until it fails.
+async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()> {
+    let Configuration { config, log_limit, partitions } = configuration;
+    let mut ports = Ports::with_backend(config.backend, config.memory_limit);
+    if let Some(from) = from {
+        ports.network = Arc::new(TcpFrom(from));
+    }
+    let mut builder = Grid::builder().config(config.clone()).name(&config.name).ports(ports);
+    if let Some(count) = partitions {
+        builder = builder.partitions(count);
+    }
+    if let Some(bytes) = log_limit {
+        builder = builder.log_limit(bytes);
+    }
+    let grid = builder.start().await?;
+    let http = grid.http_address().map_or_else(String::new, |http| format!(", http://{http}"));
+    let address = match &config.advertise {
+        Some(advertised) => format!("{}, reached at {advertised}", config.listen),
+        None => grid.address().to_owned(),
+    };
+    announce(&format!("{} listens on {address}{http}, data in {}", config.name, config.data.display()));
+    let mut stop = Signals::new()?;
+    tokio::select! {
+        biased;
+        _ = stop.wait() => {}
+        ended = grid.ended() => return failed(ended),
+        () = report_ready(&grid, &config.name, partitions) => {
+            tokio::select! {
+                biased;
+                _ = stop.wait() => {}
+                ended = grid.ended() => return failed(ended),
+            }
+        }
+    }
+    announce(&format!("{} hands its leaderships over and stops", config.name));
+    grid.shutdown().await;
+    Ok(())
+}
+
+/// Prints a status line. A peer keeps serving when its output is closed.
+fn announce(text: &str) {
+    drop(output::line(&mut std::io::stdout(), text));
+}
+
+/// Says so if a partition count was given and the grid has another.
+fn partition_count_warning(given: Option<u32>, has: usize) -> Option<String> {
+    let given = given.filter(|given| *given as usize != has)?;
+    Some(format!("the grid keeps the {has} partitions that it was founded with, and not {given}"))
+}
+
+async fn report_ready(grid: &Grid, name: &str, partitions: Option<u32>) {
+    while let Err(error) = grid.wait_ready(REPORT_AFTER).await {
+        tracing::info!("{name} is not ready yet: {}", error.what);
+    }
+    announce(&format!("{name} is ready"));
+    let has = grid.node().partitions().await.map_or(0, |partitions| partitions.len());
+    if let Some(why) = partition_count_warning(partitions, has).filter(|_| has > 0) {
+        announce(&format!("{name}: {why}"));
+    }
+    // A newly started peer may not have discovered all the others yet.
+    let until = Instant::now() + REPORT_AFTER;
+    loop {
+        let partitions = grid.node().partitions().await.unwrap_or_default();
+        let short = partitions.iter().filter(|partition| partition.under_replicated > 0).count();
+        if !partitions.is_empty() && short == 0 {
+            return;
+        }
+        if Instant::now() >= until {
+            let of = partitions.len();
+            announce(&format!(
+                "{name}: {short} of {of} partitions lack replicas: peers are missing or unreachable; see `keystead \
+                 members`"
+            ));
+            return;
+        }
+        clock::sleep(REPORT_EVERY).await;
+    }
+}
+
+fn failed(ended: Ended) -> Result<()> {
+    match ended {
+        Ended::Failed(error) => Err(error),
+        Ended::Stopped => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_different_partition_count_causes_a_warning() {
+        assert!(
+            partition_count_warning(Some(8), 4)
+                .is_some_and(|why| why.contains("the 4 partitions") && why.contains("not 8"))
+        );
+        assert_eq!(partition_count_warning(Some(8), 8), None);
+        assert!(partition_count_warning(Some(NodeConfig::default().partitions), 8).is_some());
+        assert_eq!(partition_count_warning(None, 8), None, "the default is not an explicit setting");
+    }
+}

@@ -1,0 +1,9 @@
+//! What operators see: status, metrics, `doctor` and rebalance reports.
+
+pub(crate) mod clock_watch;
+pub(crate) mod doctor;
+pub(crate) mod metrics;
+pub(crate) mod pipeline_metrics;
+pub(crate) mod preview;
+pub(crate) mod rebalance;
+pub(crate) mod status;

@@ -1,0 +1,8 @@
+//! The control plane: cluster metadata, partition moves, map drops and recovery.
+
+pub(crate) mod drops;
+pub(crate) mod meta_store;
+pub(crate) mod movement;
+pub(crate) mod reconcile;
+pub(crate) mod recovery;
+pub(crate) mod throttle;

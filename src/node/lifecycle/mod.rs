@@ -1,0 +1,12 @@
+//! Starts a node, supervises its background tasks and shuts it down in order.
+
+pub(crate) mod catching_up;
+pub(crate) mod grid_service;
+pub(crate) mod housekeeping;
+pub(crate) mod log_space;
+pub(crate) mod node;
+pub(crate) mod opening;
+pub(crate) mod peer_calls;
+pub(crate) mod settings;
+pub(crate) mod starting;
+pub(crate) mod supervisor;

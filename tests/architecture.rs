@@ -1,7 +1,7 @@
 //! Checks the module boundaries against the sources: dependencies point downwards, each large dependency is confined to
 //! its own modules, every file starts with a summary, and the code map in `docs/ARCHITECTURE.md` matches the tree.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The modules under `src`, top to bottom: each uses only its own layer and those below.
@@ -85,17 +85,12 @@ fn test_only(sources: &[Source]) -> Vec<String> {
             Some(directory) => directory.to_owned(),
             None => source.path.trim_end_matches(".rs").to_owned(),
         };
-        let directory = source.path.rsplit_once('/').map_or("", |(directory, _)| directory);
         let mut lines = source.text.lines().map(str::trim);
         while let Some(line) = lines.next() {
             if line != "#[cfg(test)]" {
                 continue;
             }
-            let mut next = lines.next().unwrap_or_default();
-            if let Some(file) = next.strip_prefix("#[path = \"").and_then(|rest| rest.strip_suffix("\"]")) {
-                found.push(format!("{directory}/{file}"));
-                next = "";
-            }
+            let next = lines.next().unwrap_or_default();
             if let Some(name) = declared_module(next) {
                 found.push(format!("{parent}/{name}.rs"));
                 found.push(format!("{parent}/{name}/"));
@@ -269,6 +264,13 @@ fn modules_in(directory: &str, program: &[Source]) -> BTreeSet<String> {
     first.filter(|name| name != "mod").collect()
 }
 
+/// The folders directly below a directory that hold modules of the program.
+fn folders_in(directory: &str, program: &[Source]) -> BTreeSet<String> {
+    let prefix = format!("{directory}/");
+    let below = program.iter().filter_map(|source| source.path.strip_prefix(&prefix)?.split_once('/'));
+    below.map(|(folder, _)| folder.to_owned()).collect()
+}
+
 /// The code map: for each heading "### `path`" the names in backticks that open its list items.
 fn code_map(document: &str) -> Vec<(String, BTreeSet<String>)> {
     let quoted = |text: &str| text.split('`').next().unwrap_or_default().to_owned();
@@ -288,7 +290,7 @@ fn code_map(document: &str) -> Vec<(String, BTreeSet<String>)> {
 }
 
 #[test]
-fn the_code_map_names_every_module_and_nothing_else() {
+fn the_code_map_names_every_folder_and_nothing_else() {
     let document = std::fs::read_to_string(root().join("docs/ARCHITECTURE.md")).expect("the document");
     let map = code_map(&document);
     let mut program = compiled("src");
@@ -300,13 +302,42 @@ fn the_code_map_names_every_module_and_nothing_else() {
     let headings: BTreeSet<String> = map.iter().map(|(path, _)| path.trim_end_matches(".rs").to_owned()).collect();
     assert_eq!(headings, expected, "headings of the code map (left) and top modules (right)");
     for (path, names) in &map {
-        let modules = modules_in(path, &program);
+        let modules = folders_in(path, &program);
         let missing: Vec<_> = modules.difference(names).collect();
         let unknown: Vec<_> = names.difference(&modules).collect();
         assert!(
             missing.is_empty() && unknown.is_empty(),
             "{path}: missing from the code map {missing:?}, missing from the tree {unknown:?}"
         );
+    }
+}
+
+#[test]
+fn no_folder_holds_more_than_about_twenty_files() {
+    let mut counts = BTreeMap::<String, usize>::new();
+    for source in sources("src").into_iter().chain(sources("crates")) {
+        *counts.entry(source.path.rsplit_once('/').expect("a folder").0.to_owned()).or_default() += 1;
+    }
+    counts.retain(|_, files| *files > 22);
+    assert!(counts.is_empty(), "split these folders: {counts:?}");
+}
+
+/// The README, the changelog and the pages of the manual.
+fn documents() -> Vec<String> {
+    let mut documents = vec!["README.md".to_owned(), "CHANGELOG.md".to_owned()];
+    for folder in ["docs", "docs/design"] {
+        let names = std::fs::read_dir(root().join(folder)).expect("a folder").flatten().map(|entry| entry.file_name());
+        documents.extend(names.map(|name| format!("{folder}/{}", name.display())).filter(|path| path.ends_with(".md")));
+    }
+    documents
+}
+
+#[test]
+fn the_pages_stay_short() {
+    for document in documents().into_iter().filter(|document| document != "CHANGELOG.md") {
+        let words = std::fs::read_to_string(root().join(&document)).expect("a page").split_whitespace().count();
+        let limit = if document == "README.md" { 1_000 } else { 3_200 };
+        assert!(words < limit, "{document} has {words} words");
     }
 }
 
@@ -322,9 +353,7 @@ fn paths_named(document: &str) -> Vec<String> {
 
 #[test]
 fn the_documents_name_only_files_that_are_there() {
-    let docs = std::fs::read_dir(root().join("docs")).expect("the documents").flatten();
-    let docs = docs.map(|entry| format!("docs/{}", entry.file_name().to_string_lossy()));
-    let documents: Vec<String> = docs.chain(["README.md".to_owned(), "CHANGELOG.md".to_owned()]).collect();
+    let documents = documents();
     assert!(documents.len() >= 9, "{documents:?}");
     for document in &documents {
         let text = std::fs::read_to_string(root().join(document)).expect("the document");

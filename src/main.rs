@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Fewer instructions a message than the system's. Without huge pages, of which one small part in use
-/// keeps 2 MiB: see docs/design/storage.md.
+/// mimalloc needs fewer instructions per message than the system allocator. Huge pages are disabled, because one small
+/// allocation would keep 2 MiB resident (see `docs/design/storage.md`).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -177,7 +177,7 @@ impl v1::pipelines_server::Pipelines for PipelineEdge {
             }
             // An empty event counts as a byte, so that their number is bounded too.
             let bytes = events_json.iter().map(|event| event.len().max(1)).sum();
-            check_size("the events have", bytes, MAX_PUSH_BYTES, "push fewer or smaller events at once")?;
+            check_size("the events have", bytes, MAX_PUSH_BYTES, "push fewer or smaller events at a time")?;
             if first.checked_add(events_json.len() as u64).is_none() {
                 let error = Error::new(Code::InvalidRequest, "the events' numbers exceed 64 bits");
                 return Err(error.remedy("number a producer's events from 0"));
@@ -230,7 +230,7 @@ impl v1::pipelines_server::Pipelines for PipelineEdge {
 struct Feed {
     edge: PipelineEdge,
     request: v1::SubscribeRequest,
-    /// Zero at first, so that the client gets a token at once.
+    /// Zero at first, so that the client gets a token immediately.
     wait: Duration,
     _permit: OwnedSemaphorePermit,
 }

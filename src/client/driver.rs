@@ -56,7 +56,7 @@ struct Lane {
 /// Delivers a call's outcome.
 pub(super) struct Waiter {
     pub(super) answer: oneshot::Sender<Result<Reply>>,
-    /// Kept here and not by the caller, because a write goes on when its caller has gone.
+    /// Kept here and not by the caller, because a write continues after its caller is dropped.
     pub(super) write: Option<PendingWrite>,
 }
 

@@ -38,7 +38,7 @@ impl Random for SystemRandom {
     }
 }
 
-/// What a thread is for; its name in the process list.
+/// A thread's purpose, which is also its name in the process list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ThreadKind {
     /// Writes and syncs the shared log; lives as long as the node.

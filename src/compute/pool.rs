@@ -1,7 +1,7 @@
 //! The threads that run user code, and the queue that feeds them.
 //!
 //! One thread runs a turn (a list of calls) call by call and publishes its progress. If a call overruns its deadline,
-//! the waiter gives up on the turn: the thread counts as stuck and may be replaced, and if it ever returns, its result
+//! the waiter abandons the turn: the thread counts as stuck and may be replaced, and if it ever returns, its result
 //! is discarded and it exits. Lock order: a turn's state before the pool's.
 
 use super::Registry;

@@ -34,7 +34,7 @@ impl FromStr for Backend {
     }
 }
 
-/// What a node is started with.
+/// A node's startup configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeConfig {
     /// The node's name, for people. Default: `n` and the port of its address, then the host unless that is the

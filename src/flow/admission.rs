@@ -1,4 +1,4 @@
-//! The client admission policy: how many requests of one stream run at once.
+//! The client admission policy: how many requests of one stream run concurrently.
 //!
 //! A peer that accepts more than its CPUs can handle answers nothing: heartbeats queue behind requests, leaders lose
 //! their leases, and every write is refused. So fewer requests run while the peer is overloaded. None is refused; the

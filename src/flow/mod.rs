@@ -2,7 +2,7 @@
 //!
 //! | Policy | Reads | Decides |
 //! |---|---|---|
-//! | `admission` | how late the node's tick is | how many requests of a client stream run at once |
+//! | `admission` | how late the node's tick is | how many requests of a client stream run concurrently |
 //! | `window` | commit latency | how many batches the peer has in flight |
 //! | `background` | commit latency, log rate, run-queue delay | the pace of snapshots, checkpoints and leader transfers |
 //!
@@ -58,7 +58,7 @@ impl FlowControl {
         self.admitted.store(share, Relaxed);
     }
 
-    /// How many requests of a client stream may run at once, given the configured limit.
+    /// How many requests of a client stream may run concurrently, given the configured limit.
     pub(crate) fn admitted(&self, limit: usize) -> usize {
         admission::admitted(self.admitted.load(Relaxed), limit)
     }

@@ -1,8 +1,8 @@
 //! Enforces the proposal window: an executor needs a permit for each batch of writes.
 //!
 //! Permits are granted in the order of the requests. Commands accumulate while an executor waits, so batches grow
-//! under load, and an idle peer grants a permit at once. A batch without a quorum keeps its permit. The wait therefore
-//! has a timeout: an unavailable group slows the others down but cannot stop them.
+//! under load, and an idle peer grants a permit immediately. A batch without a quorum keeps its permit. The wait
+//! therefore has a timeout: an unavailable group slows the others down but cannot stop them.
 
 use super::window::ProposalWindow;
 use super::{CommitTimes, FlowControl, lock};
@@ -64,7 +64,7 @@ impl Pacer {
 
     /// Whether an optional leadership transfer should start now.
     #[doc(hidden)]
-    #[deprecated(note = "the peer decides by itself when to transfer leadership")]
+    #[deprecated(note = "the peer schedules leadership transfers automatically")]
     pub fn is_lull(&self) -> bool {
         self.flow.may_transfer_leadership()
     }

@@ -36,7 +36,7 @@ impl BackgroundThrottle {
         *lock(&self.priority) == Priority::Great
     }
 
-    /// Accounts for a slice of work and returns when its thread may continue, or `None` for at once.
+    /// Accounts for a slice of work and returns when its thread may continue, or `None` if it need not pause.
     pub(crate) fn pause_after(&self, slice: WorkSlice, now: Instant) -> Option<Instant> {
         let factor = lock(&self.priority).pause_factor(slice.is_contended());
         let mut until = lock(&self.paused_until);

@@ -60,7 +60,7 @@ pub(crate) struct PipelineRow {
     pub kind: String,
     pub arguments: serde_json::Value,
     pub graph: Graph,
-    /// Random; tells launches under one name apart.
+    /// Random; distinguishes launches under the same name.
     pub launch: u64,
     /// The ids of its rows in the partitions.
     pub ids: std::ops::Range<u32>,
@@ -85,7 +85,7 @@ struct IdsRow {
 impl Row for PipelineRow {}
 impl Row for IdsRow {}
 
-/// What a member can do. Older peers keep unknown fields of their row, so the report names the incarnation that made
+/// A member's capabilities. Older peers keep unknown fields of their row, so the report names the incarnation that made
 /// it and is void after a downgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Capabilities {

@@ -143,7 +143,7 @@ pub struct Replacement {
     pub node: NodeId,
     /// The new id; it joins as a learner before the old one is removed.
     pub new: ReplicaId,
-    /// What to write, in this order.
+    /// The writes, in order.
     pub changes: Vec<RowChange>,
 }
 
@@ -261,7 +261,7 @@ pub fn formed(view: &MetaView, group: GroupId) -> Result<Option<RowChange>> {
 pub struct NewMap {
     /// Its descriptor: the present one, or the one that the changes create.
     pub descriptor: MapDescriptor,
-    /// What to write, in this order; empty when the map is there.
+    /// The writes, in order; empty if the map exists.
     pub changes: Vec<RowChange>,
 }
 

@@ -238,7 +238,7 @@ fn members(before: &MetaView, after: &MetaView, standing: &Liveness, new: &[Node
     members
 }
 
-/// Per node the replicas that it holds, and the partitions that it is to lead: none without a quorum.
+/// Per node the replicas that it holds, and the partitions that it should lead: none without a quorum.
 fn counts(view: &MetaView, standing: &Liveness) -> (BTreeMap<NodeId, usize>, BTreeMap<NodeId, usize>) {
     let (mut held, mut led) = (BTreeMap::new(), BTreeMap::new());
     for row in view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META) {

@@ -83,7 +83,7 @@ mod tests {
             let rested = state.memory.ease.paused_until();
             rested.inspect(|at| assert!(before < *at && *at <= Instant::now(), "it has not rested"))
         };
-        assert_eq!(works(false), None, "somebody waits for this very work");
+        assert_eq!(works(false), None, "a caller is waiting for this work");
         state.memory.ease.set(Priority::Great);
         assert_eq!(works(true), None, "lost replicas are being rebuilt");
         state.memory.ease.set(Priority::None);

@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 #[doc(hidden)]
 pub use self::{packed_reply_row as lot_row, parse_packed_reply_row as parse_lot_row};
 
-/// What kind of row it is. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
+/// The kind of a row. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum TableId {

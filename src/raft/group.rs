@@ -450,7 +450,7 @@ impl Group {
     }
 
     /// At the leader: hands leadership to another voter; [`Group::pulse`] repeats the request until the term ends.
-    /// Does nothing, and says so with `false`, while the election that an earlier call began may still be under way.
+    /// Does nothing and returns `false` while an election started by an earlier call may still be in progress.
     ///
     /// # Errors
     /// When the group has stopped.

@@ -60,8 +60,8 @@ impl Group {
     }
 
     /// In openraft a leadership transfer never expires: the leader stops its writes and heartbeats, and relies on the
-    /// followers' election timers. Parked followers have none, so if they miss the request, nobody leads again. Any
-    /// follower that receives the repeated request wakes, even if the successor is dead.
+    /// followers' election timers. Parked followers have none, so if they miss the request, the group stays leaderless.
+    /// Any follower that receives the repeated request wakes, even if the successor is dead.
     fn repeat_transfer(&self, term: u64) {
         let Some((to, ago)) = self.campaign.successor(term) else { return };
         if ago >= self.lease() * 2 && self.campaign.try_start_transfer(term, to) {

@@ -1,4 +1,4 @@
-//! The calls of clients: launches pipelines and changes their state in the metadata. Queries go on to `query`.
+//! Handles client calls: launches pipelines and changes their state in the metadata. Forwards queries to `query`.
 
 use super::host::map_codec;
 use super::layout::Layout;

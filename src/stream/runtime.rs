@@ -199,7 +199,7 @@ impl Runtime {
         lock(&self.running).get(&launch).map(|running| running.launched.clone())
     }
 
-    /// What this peer reports in its member row. A kind whose code does not fit a running pipeline is left out, so
+    /// The report for this peer's member row. A kind whose code does not fit a running pipeline is left out, so
     /// that the partitions are led by peers whose code does.
     pub(crate) fn capabilities(&self, incarnation: u64) -> Capabilities {
         let view = self.env.cluster.view();

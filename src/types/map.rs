@@ -51,9 +51,9 @@ impl Eviction {
     }
 }
 
-/// What a map was created with besides codecs. Every limit is of the whole map, and each partition enforces an equal
-/// share of it. A new map needs at least 64 entries and 64 KiB per partition, unless it is replicated: that map lives
-/// in one partition, so its limits are exact.
+/// A map's creation options other than codecs. Every limit applies to the whole map, and each partition enforces an
+/// equal share of it. A new map needs at least 64 entries and 64 KiB per partition, unless it is replicated: that map
+/// lives in one partition, so its limits are exact.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MapOptions {

@@ -18,7 +18,7 @@ pub enum KeyCodec {
     I64 = 2,
 }
 
-/// How a value's bytes are to be read.
+/// The encoding of a value's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[repr(u8)]

@@ -55,7 +55,7 @@ pub enum TimeUnit {
     Nanos,
 }
 
-/// The options of [`Files`](crate::Files). What is not set is detected in each file.
+/// The options of [`Files`](crate::Files). Unset options are detected in each file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 /// `remove`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-The command waits until the member has gone. Its disk is refused afterwards; an empty one joins anew.
+The command waits until the member has gone. Its disk is refused afterwards; with an empty one it can rejoin.
 If too few peers would remain, it warns first, and at a terminal leaves 5 seconds to cancel.
 
 Example:

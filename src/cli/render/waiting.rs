@@ -12,7 +12,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Waits until every member is there, fit and caught up, and no partition lacks a replica that a member could hold.
 ///
 /// # Errors
-/// `NotReady` with what is missing, when the time is over; what the last look said if none succeeded.
+/// On timeout, `NotReady` with the unmet condition, or the last poll's error if no poll succeeded.
 pub(crate) async fn until_whole(client: &Client, within: Duration) -> Result<()> {
     let deadline = Instant::now() + within;
     loop {

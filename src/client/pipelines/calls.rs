@@ -32,8 +32,8 @@ impl Pipelines {
     /// As [`Pipelines::call`], and names the peer that answered.
     pub(super) async fn call_any<R: Clone, T>(&self, request: &R, send: Attempt<R, T>) -> Result<(Peer, T)> {
         let shared = &self.client.shared;
-        let give_up = Instant::now() + shared.config.deadline;
-        let (mut patience, mut backoff) =
+        let expires = Instant::now() + shared.config.deadline;
+        let (mut attempt_timeout, mut backoff) =
             (shared.config.attempt_timeout, Backoff::new(shared.config.backoff_min, shared.config.backoff_max));
         let mut outdated = BTreeSet::new();
         let mut last: Option<Error> = None;
@@ -41,7 +41,7 @@ impl Pipelines {
             let known = self.known_peers();
             let peer = known.get(self.turn.load(Ordering::Relaxed) % known.len().max(1)).cloned();
             let peer = peer.ok_or_else(|| Error::new(Code::PeerUnreachable, "no peer is known"))?;
-            let within = patience.min(give_up.saturating_duration_since(Instant::now()).max(SHORTEST_ATTEMPT));
+            let within = attempt_timeout.min(expires.saturating_duration_since(Instant::now()).max(SHORTEST_ATTEMPT));
             // The peer's deadline is earlier, because its own error says more than a timeout here.
             let deadline_ms = u32::try_from((within * 3 / 4).as_millis()).unwrap_or(u32::MAX).max(1);
             let attempt = async {
@@ -62,14 +62,14 @@ impl Pipelines {
                 },
                 Ok(Err(error)) => error,
                 Err(clock::Elapsed) => {
-                    patience = patience.saturating_mul(2);
+                    attempt_timeout = attempt_timeout.saturating_mul(2);
                     Error::new(Code::PeerUnreachable, "no answer in time").at(&*peer)
                 }
             };
             self.failed(&peer, &error);
-            // What a living peer said is more useful than that another one is down.
+            // An error from a live peer is more useful than a report that another peer is down.
             let error = last.take().filter(|_| error.code == Code::PeerUnreachable).unwrap_or(error);
-            if Instant::now() >= give_up || known.iter().all(|peer| outdated.contains(peer)) {
+            if Instant::now() >= expires || known.iter().all(|peer| outdated.contains(peer)) {
                 return Err(error);
             }
             last = Some(error);

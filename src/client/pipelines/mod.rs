@@ -192,7 +192,7 @@ impl RunningPipeline {
     /// # Errors
     /// What the grid answers, or `PeerUnreachable`.
     pub async fn cancel(&self) -> Result<PipelineInfo> {
-        // Looking first tells a wrong name from the retry of a cancellation whose reply was lost.
+        // Checking first distinguishes a wrong name from the retry of a cancellation whose reply was lost.
         let before = self.info().await?;
         let reply = self
             .pipelines

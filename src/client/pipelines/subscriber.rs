@@ -15,7 +15,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 use tonic::Streaming;
 
-/// A peer that sends nothing for this long is given up; an idle stream has a page every two seconds.
+/// A peer that sends nothing for this long is abandoned; an idle stream has a page every two seconds.
 const SILENCE: Duration = Duration::from_secs(8);
 
 /// Reads the committed outputs of a subscription sink: each once, in order within a partition, through any failover.

@@ -37,7 +37,7 @@ fn all_alive(rows: &Rows) -> Liveness {
 fn check(view: &MetaView, standing: &Liveness, limits: &MoveLimits, begun: usize) {
     // Moves that regain their quorum may exceed the limit, so check it only when moves were started.
     let moving = Load::of(view, standing).grid;
-    assert!(begun == 0 || moving <= limits.per_grid, "{moving} moves at once");
+    assert!(begun == 0 || moving <= limits.per_grid, "{moving} concurrent moves");
     for row in view.placement.values().map(|placed| &placed.row) {
         let nodes: Vec<NodeId> = row.all().map(|(_, node)| node).collect();
         assert_eq!(nodes.iter().collect::<BTreeSet<_>>().len(), nodes.len(), "two replicas on one node: {row:?}");
@@ -236,8 +236,8 @@ fn a_move_whose_target_is_lost_is_abandoned_and_replanned() {
     assert_eq!(given_up.abandoned.len(), plan.begun.len());
     rows.write_all(&given_up.changes);
     assert!(!rows.view().placement.values().any(|placed| placed.row.is_moving()));
-    let newcomer = plan.begun[0].coming[0].0;
-    assert!(rows.view().is_given_up(plan.begun[0].group, newcomer));
+    let joiner = plan.begun[0].coming[0].0;
+    assert!(rows.view().is_given_up(plan.begun[0].group, joiner));
     assert!(!rows.view().is_given_up(plan.begun[0].group, 1_000_000), "an id unknown to this view");
     standing = all_alive(&rows);
     assert!(settle(&mut rows, &standing, &LIMITS) > 0);
@@ -446,22 +446,22 @@ fn a_living_peer_that_is_removed_keeps_its_copies_while_one_that_may_take_them_i
     let mut rows = grid(3, 8, 3);
     join(&mut rows, 44, None);
     let mut standing = all_alive(&rows);
-    let newcomer = NodeId(44);
-    standing.alive.remove(&newcomer);
+    let joiner = NodeId(44);
+    standing.alive.remove(&joiner);
     let (removed, changes) = intend(&rows.view(), "n2", MemberIntent::Removing).expect("a member");
     rows.write_all(&changes);
     assert_eq!(plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").begun, [], "all three copies stay");
     assert_eq!(meta_voters(&rows.view(), &standing, &BTreeSet::from([1, 2, 3])), Ok(None), "so do the voters");
 
     let mut back = standing.clone();
-    back.alive.insert(newcomer);
+    back.alive.insert(joiner);
     let plan = plan_moves(&rows.view(), &back, &LIMITS).expect("a plan");
     assert!(!plan.begun.is_empty() && plan.begun.iter().all(|begun| begun.coming.len() == 1), "{plan:?}");
-    for lost in [&removed, &newcomer] {
+    for lost in [&removed, &joiner] {
         // A dead peer's replica does not count, and a peer declared dead is not waited for.
         let mut standing = standing.clone();
         standing.alive.remove(lost);
-        standing.gone.extend((lost == &newcomer).then_some(newcomer));
+        standing.gone.extend((lost == &joiner).then_some(joiner));
         let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
         assert!(!plan.begun.is_empty() && plan.begun.iter().all(|begun| begun.coming.is_empty()), "{plan:?}");
     }

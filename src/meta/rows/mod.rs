@@ -26,7 +26,7 @@ pub struct PlacementRow {
     /// While a partition moves: the voters that the learners replace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<ReplicaId>,
-    /// While a partition moves: the replica that is to be the preferred leader afterwards.
+    /// While a partition moves: the replica that becomes the preferred leader afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead: Option<ReplicaId>,
     /// While a partition moves: whether its leader may have started to change the voters. The new replicas may then be

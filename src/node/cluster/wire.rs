@@ -80,7 +80,7 @@ pub struct Hello {
     pub bootstrap: Option<BootstrapState>,
 }
 
-/// What a peer without a grid tells the others, so that all choose the same founders.
+/// The state that a peer without a grid advertises, so that all choose the same founders.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BootstrapState {

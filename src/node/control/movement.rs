@@ -97,7 +97,7 @@ struct ControllerState {
     /// The metadata version and liveness state for which the last plan was empty. Planning is skipped until they
     /// change.
     last_empty_plan: Option<(u64, Liveness, Avoided)>,
-    /// The new replicas of the moves that were under way at the last check.
+    /// The new replicas of the moves that were in progress at the last check.
     incoming: BTreeSet<(GroupId, NodeId)>,
     /// Live nodes to which a partition's leader has abandoned a move, and when.
     abandoned: BTreeMap<(GroupId, NodeId), Instant>,
@@ -105,7 +105,7 @@ struct ControllerState {
 
 impl ControllerState {
     /// The targets of moves that were abandoned less than `backoff` ago. Without a pause the same moves would be planned
-    /// again at once, and would keep all others waiting for a slot.
+    /// again immediately, and would keep all others waiting for a slot.
     fn avoided(&mut self, view: &MetaView, alive: &BTreeSet<NodeId>, backoff: Duration) -> Avoided {
         let now = Instant::now();
         let is_placed = |(group, node): &(GroupId, NodeId)| {

@@ -271,7 +271,7 @@ impl GridService for Node {
         let view = self.directory.view();
         if view.grid.is_none() {
             let cause = self.bootstrap.obstacle().map(|cause| format!(": {cause}")).unwrap_or_default();
-            return Err(format!("no grid has been founded or joined yet{cause}"));
+            return Err(format!("no grid has been bootstrapped or joined yet{cause}"));
         }
         if let Some(why) = self.directory.lost_quorum().or_else(|| self.directory.trouble()) {
             return Err(why);

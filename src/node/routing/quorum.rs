@@ -16,7 +16,7 @@ const WAIT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(500);
 
 /// `NoMajority` if the partition, of which `slot` is a part, has no quorum and regains none within [`WAIT`].
-/// Returns at once while gossip sees a quorum, and always early enough to report the cause before `expires`.
+/// Returns immediately while gossip sees a quorum, and always early enough to report the cause before `expires`.
 pub(crate) async fn missing(router: &Router, partition: PartitionId, slot: Slot, expires: Instant) -> Option<Error> {
     let is_no_majority = |error: &Error| error.code == Code::NoMajority;
     router.trouble(partition.group()).filter(is_no_majority)?;

@@ -179,7 +179,7 @@ pub trait GridService: ComputeService {
     /// `NoSuchMap`, `WrongCodec`, `InvalidToken`, `TooManyWatches`, `NotReady`.
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream>;
 
-    /// Adds to a token what identifies the grid's history, so that it is refused after a restore or by another grid.
+    /// Adds the identity of the grid's history to a token, so that it is refused after a restore or by another grid.
     fn bind_token(&self, _token: &mut crate::types::WatchToken) {}
 
     /// Reads an entry of a replicated map from this peer's local copy, once the copy has reached revision `at_least`.

@@ -105,7 +105,7 @@ pub struct Watching {
     config: WatchConfig,
     permits: Arc<Semaphore>,
     remote: Arc<Semaphore>,
-    /// When the replicas of each partition may next be told that it is watched.
+    /// When the replicas of each partition may next be notified that it is watched.
     renew_at: Mutex<BTreeMap<PartitionId, Instant>>,
     /// Ends all watches, which would otherwise block the peer's shutdown.
     stop: CancellationToken,
@@ -174,7 +174,7 @@ impl Watching {
         }
         let (followed, partitions) = self.followed(&request, &map)?;
         let positions = positions(&request, &map, &partitions)?;
-        // Before the leaders name the starting revisions, so that what follows them is kept.
+        // Before the leaders name the starting revisions, so that later changes are kept.
         self.retain_history(map.id, partitions.iter().copied());
         let asks_leaders = permit.is_some() && !matches!(request.start, WatchStart::Token(_));
         let token = match &request.start {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Delay before a woken pull polls again, so that under load it handles many changes at once, including those that it
+/// Delay before a woken pull polls again, so that under load it handles many changes together, including those that it
 /// filters out.
 const COALESCE_DELAY: Duration = Duration::from_millis(2);
 

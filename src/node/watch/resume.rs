@@ -22,10 +22,10 @@ const RETRY: Duration = Duration::from_secs(2);
 /// Leaders that one watch asks at a time.
 const AT_ONCE: usize = 64;
 
-/// The checks that go on beside a watch; yields the error if one fails.
+/// The checks that run alongside a watch; yields the error if one fails.
 pub(super) type Refutation = BoxFuture<'static, Option<Error>>;
 
-/// What a token claims, as far as that has not been confirmed.
+/// A token's unconfirmed claims.
 struct Claims {
     map: String,
     origin: Option<Origin>,

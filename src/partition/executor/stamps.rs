@@ -68,7 +68,7 @@ pub(super) fn reused(stamp: &SessionStamp) -> Error {
 }
 
 /// Why a session does not admit a write that it has no answer for. `is_settled`: the client has declared the number
-/// answered or given up.
+/// answered or abandoned.
 pub(super) fn not_admitted(stamp: &SessionStamp, is_settled: bool) -> Error {
     let SessionStamp { session, number, .. } = stamp;
     if is_settled {

@@ -303,7 +303,7 @@ impl Sessions {
         self.open.is_empty()
     }
 
-    /// Whether the client has declared the stamp's number answered or given up.
+    /// Whether the client has declared the stamp's number answered or abandoned.
     pub(crate) fn is_settled(&self, stamp: &SessionStamp) -> bool {
         let session = self.open.get(&stamp.session);
         session.is_some_and(|session| stamp.number < session.unanswered_from || session.given_up.contains(stamp.number))

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, Hasher};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// What a row costs in the set: 32 bytes for its key in a table that is about 60 % full.
+/// Memory per row in the set: 32 bytes for its key in a table that is about 60 % full.
 const DELETED_COST: usize = 56;
 
 /// xxh3 of the row's bytes. Ignores the slice's length prefix, which is redundant.

@@ -1,11 +1,11 @@
-//! The feed: the last changes of a replica's map entries, so that whoever follows a map can go on
-//! where it stopped. In: batches that took effect, in order. Out: changes behind a revision, or
-//! the floor below which nothing is kept any more.
+//! The change feed: the recent changes to a replica's map entries, from which a watch can resume.
 //!
-//! It is built alike on every replica, leader or not, and lives in RAM alone: after a restart it
-//! begins with what the log's replay gives, after an installed snapshot with what follows that. It
-//! is bounded in bytes, per partition and for all partitions of the node together; the oldest
-//! batches go first. A reader holds no place in it: who is too slow finds that it is compacted.
+//! Applied batches are appended in order. A read returns the changes after a revision or, if those were evicted, the
+//! floor at or below which nothing is kept.
+//!
+//! Every replica, leader or not, builds the same feed, in RAM only. After a restart it starts with the replayed log;
+//! after a snapshot install, with the entries that follow the snapshot. It is bounded in bytes, per partition and per
+//! node, and the oldest batches are evicted first. Readers do not pin history: a slow reader gets `Compacted`.
 //!
 //! The full limits apply only to a partition that was watched recently. Any other keeps a short history, which is
 //! enough to start a watch.

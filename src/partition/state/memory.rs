@@ -84,8 +84,8 @@ pub struct Memory {
     pub stats: MemoryStats,
 }
 
-/// States that a node writes or takes in at once: while some wait for the disk others compute. How much time all of them
-/// take together is up to [`BackgroundThrottle`].
+/// States that a node writes or installs concurrently: some compute while others wait for the disk. How much time all
+/// of them take together is up to [`BackgroundThrottle`].
 const MAX_CONCURRENT_FULL_STATES: usize = 4;
 
 impl Memory {

@@ -100,10 +100,10 @@ async fn a_replica_that_has_acknowledged_nothing_has_not_caught_up_with_a_short_
     let dir = tempfile::tempdir().expect("a directory");
     let (log, _) =
         SharedLog::open(Arc::new(StdDisk), Arc::new(SystemThreads), dir.path(), LogConfig::default()).expect("opens");
-    let (id, newcomer) = (GroupId(1), Arc::<JoiningPeer>::default());
+    let (id, joiner) = (GroupId(1), Arc::<JoiningPeer>::default());
     let store = LogStore::new(log.register(id, 1).await.expect("registers"));
     let threads = Arc::new(SystemThreads);
-    let network = GroupNetwork::new(id, 1, newcomer.clone(), threads, RaftNetworkConfig::default());
+    let network = GroupNetwork::new(id, 1, joiner.clone(), threads, RaftNetworkConfig::default());
     let machine = Arc::<Applied>::default();
     let group = Group::start(id, 1, &GroupConfig::default(), store, network, machine).await.expect("starts");
     group.initialize([(1, NodeId(1))].into()).await.expect("forms");
@@ -111,12 +111,12 @@ async fn a_replica_that_has_acknowledged_nothing_has_not_caught_up_with_a_short_
     // The membership can change only once its entry is committed, which is certain when the next entry is applied.
     eventually("the membership is committed", || group.status().applied > 0).await;
     group.add_learner(2, NodeId(2)).await.expect("is added");
-    eventually("the new replica is contacted", || newcomer.refused.load(Relaxed)).await;
+    eventually("the new replica is contacted", || joiner.refused.load(Relaxed)).await;
     let status = group.status();
     assert!(status.settled && status.learners.contains_key(&2), "{status:?}");
     assert_eq!(status.matched.get(&2), Some(&None), "{status:?}");
     assert!(!status.has_caught_up(2) && !status.has_caught_up(3), "{status:?}");
-    newcomer.holds.store(true, Relaxed);
+    joiner.holds.store(true, Relaxed);
     eventually("it catches up", || group.status().has_caught_up(2)).await;
     group.shutdown().await;
 }

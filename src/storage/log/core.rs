@@ -139,7 +139,7 @@ impl LogCore {
                 return self.abort_batch(taken, error);
             }
             self.shared.stats().batches += 1;
-            // Before the callbacks: whoever hears of these writes must hear of this position too.
+            // Before the callbacks: a peer that learns of these writes must also see this position.
             self.shared.acknowledged.store(self.segments.end().as_number(), Ordering::Release);
         }
         self.deferred.clear();

@@ -65,15 +65,15 @@ impl Shared {
     pub(super) fn synced(&self, began: Instant) {
         let now = Instant::now();
         let mut took = self.took.lock().unwrap_or_else(PoisonError::into_inner);
-        let (start, lately) = &mut *took;
-        lately.took(now - *start, now - began);
+        let (start, window) = &mut *took;
+        window.took(now - *start, now - began);
     }
 
     /// Recent latency of writes including their sync.
     pub(super) fn took(&self) -> Took {
         let mut took = self.took.lock().unwrap_or_else(PoisonError::into_inner);
-        let (start, lately) = &mut *took;
-        lately.summary(start.elapsed())
+        let (start, window) = &mut *took;
+        window.summary(start.elapsed())
     }
 
     /// The reason why the log no longer accepts requests.

@@ -24,7 +24,7 @@ const REPEAT_REPORTS: Duration = Duration::from_secs(1);
 const ROUTE_EXPIRES: Duration = Duration::from_secs(5);
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 
-/// Why a pipeline stops running by itself.
+/// Why a pipeline stops without being asked to.
 #[derive(Clone, Debug)]
 pub(in crate::stream) enum Conclusion {
     Finished,

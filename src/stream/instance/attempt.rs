@@ -9,7 +9,7 @@ use keystead_stream::engine::{Cursor, Kind, Record, Stage, StepIo, contain};
 use keystead_stream::{Error, Result, Timestamp};
 use std::collections::VecDeque;
 
-/// What a pass is asked to do.
+/// The parameters of a pass.
 pub(super) struct Plan<'a> {
     pub input: &'a VecDeque<Received>,
     /// The stage's incoming edges.
@@ -41,7 +41,7 @@ pub(super) struct Pass {
     pub phase: Phase,
 }
 
-/// What a pass is doing, and so where it failed.
+/// A pass's current activity, which locates a failure.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Phase {
     #[default]

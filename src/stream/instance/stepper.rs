@@ -23,9 +23,9 @@ use std::time::Duration;
 const TRIM_AFTER: Duration = Duration::from_secs(1);
 /// Further stages wait for the next step when a commit has this size.
 const COMMIT_BYTES: usize = 1 << 20;
-/// What the caches of one pipeline may take over all partitions, on a peer without a memory limit.
+/// The cache budget of one pipeline across all partitions, on a peer without a memory limit.
 const CACHE_BYTES: usize = 512 << 20;
-/// The clock is looked at again after this time, since it may be set.
+/// The wall clock is read again after this time, since it may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
 
 /// When a stage runs.
@@ -45,7 +45,7 @@ impl Schedule {
 
 /// What a stage needs next.
 enum Need {
-    /// A step, when the commit interval is over or at once.
+    /// A step, immediately or at the end of the commit interval.
     Step { is_urgent: bool },
     /// Only its watermark moves, to this time. That takes no log entry.
     Promise(Timestamp),
@@ -207,7 +207,7 @@ impl<'a> Stepper<'a> {
     }
 
     /// Raises watermarks without a commit. A deposed leader may lack timers that its successor has, so the promise
-    /// counts only if leadership is confirmed after the watermark was heard.
+    /// counts only if leadership is confirmed after the watermark was received.
     async fn promise(&mut self, promises: Vec<(usize, Timestamp)>) {
         if self.instance.endpoint.port.confirm().await.is_err() {
             return;
@@ -243,7 +243,7 @@ impl<'a> Stepper<'a> {
                 if commit.writes.as_bytes().len() >= COMMIT_BYTES {
                     continue;
                 }
-                // Taken only now, so that what arrived while the step waited for a thread is included.
+                // Taken only now, so that input that arrived while the step waited for a thread is included.
                 let mut shared = endpoint.shared();
                 stage.input.extend(shared.inboxes.get_mut(&stage.node).map(Inbox::take).unwrap_or_default());
                 if stage.pushes.is_empty() {
@@ -261,7 +261,7 @@ impl<'a> Stepper<'a> {
         };
         let (stages, mut commit, results) = instance.pipeline.pool.compute(job).await?;
         self.stages = stages;
-        // A stage that cannot go on may have changed its memory, so nothing of this step is committed.
+        // A stage that cannot continue may have changed its memory, so nothing of this step is committed.
         for (at, result) in &results {
             match result {
                 Err(error) if error.kind() != ErrorKind::Unavailable => {
@@ -291,7 +291,7 @@ impl<'a> Stepper<'a> {
         Ok(())
     }
 
-    /// Lets out what a committed step has produced.
+    /// Releases the output of a committed step.
     fn release(&mut self, at: usize, effects: Effects) {
         let (instance, stage, now) = (self.instance, &self.stages[at], Instant::now());
         let has_events = stage.progress.events_in > effects.before.events_in;

@@ -53,7 +53,7 @@ fn ending(mut file: &File, size: u64) -> io::Result<Ending> {
     file.seek(SeekFrom::Start(size.saturating_sub(ENDING_BYTES)))?;
     file.take(ENDING_BYTES).read_to_end(&mut last)?;
     file.rewind()?;
-    // A gzip file ends in a checksum, which differs after any correction and shows by itself that nothing is cut off.
+    // A gzip file ends in a checksum, which differs after any correction and also proves that it is not truncated.
     let mut first = Vec::new();
     file.take(2).read_to_end(&mut first)?;
     file.rewind()?;

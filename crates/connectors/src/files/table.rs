@@ -90,7 +90,7 @@ impl Table {
         let line = &input.window()[..length];
         let item = match split {
             Split::TooLong if length > ROW_BYTES => Item::too_long(line),
-            // The lines that follow may be rows or the rest of one cell, so there is no safe place to go on.
+            // The lines that follow may be rows or the rest of one cell, so there is no safe place to resume.
             Split::TooLong => {
                 let error = fatal("a quoted cell is longer than 1 MiB", "check for a missing closing quote");
                 return Err(Stop::At(count.line, error));

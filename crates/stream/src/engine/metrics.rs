@@ -23,7 +23,7 @@ impl Metrics {
         }
     }
 
-    /// Sets a gauge. What is shown is the sum over the partitions.
+    /// Sets a gauge. The reported value is the sum over the partitions.
     pub fn gauge(&mut self, name: &str, value: f64) {
         if let Some(gauge) = entry(&mut self.gauges, name) {
             *gauge = value;

@@ -44,7 +44,7 @@ impl<K: Key + Data, T: Data> KeyedStream<K, T> {
         self.rolling_stage(uid, &[span], bucket, aggregate, emit, |results| show(&results[0])).0
     }
 
-    /// As [`KeyedStream::rolling`], for up to 16 spans at once. `output` gets each event with one result per span,
+    /// As [`KeyedStream::rolling`], for up to 16 spans together. `output` gets each event with one result per span,
     /// in the order of `spans`. A query of the state returns a list of results in the same order.
     pub fn rolling_with<A: Aggregate<T>, Out: Data>(
         &self,

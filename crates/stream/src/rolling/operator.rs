@@ -20,7 +20,7 @@ pub(super) struct Rolling<A, F> {
     /// The spans in buckets.
     pub(super) spans: Vec<i64>,
     pub(super) longest: i64,
-    /// A watermark that has not begun to advance looks like none at all, so the definition has to tell.
+    /// Taken from the definition: a watermark that has not advanced yet is indistinguishable from none.
     pub(super) has_watermarks: bool,
 }
 

@@ -66,7 +66,7 @@ impl<T: Data, S: Sink<T>> Publisher for TypedPublisher<S, T> {
 }
 
 /// A sink that keeps events, as JSON, until a subscriber has acknowledged them. A subscriber that reconnects resumes
-/// where it was. While nobody subscribes, backpressure slows the pipeline down.
+/// where it was. Without a subscriber, backpressure slows the pipeline down.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Subscription;

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// A watermark `w` says that no event with a time before `w` is expected. It never goes back: a lower result is
 /// ignored. A stage's watermark is the lowest of all splits before it.
 pub trait WatermarkGenerator<T>: Send + Sync + 'static {
-    /// What it remembers about one split; `()` if nothing. It is stored with the split's position.
+    /// Its state per split; `()` if it has none. It is stored with the split's position.
     type State: Data + Default;
 
     /// The watermark after this event, or `None` to leave it as it is. It must depend only on its arguments.

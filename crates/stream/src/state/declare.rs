@@ -46,7 +46,7 @@ impl Declared {
 /// Declares the states and side outputs of a keyed stage. Names are stable: stored state is found by them.
 ///
 /// With a time to live, a value expires that long after it was last written, in processing time; each element of a
-/// list or map expires by itself. Expired state is never read or returned to a query. Its rows are deleted within
+/// list or map expires individually. Expired state is never read or returned to a query. Its rows are deleted within
 /// half the time to live or a second, whichever is longer, also if no events arrive.
 pub struct KeyedStates {
     pub(crate) declared: Declared,
@@ -201,7 +201,7 @@ impl DerefMut for BroadcastStates {
 /// Declares the states and side outputs of a stage without keys. Each partition has its own state, in memory.
 ///
 /// A partition keeps its list through failovers and moves, so both kinds of list behave alike in a running pipeline.
-/// The kind is stored, and says how the elements are to be divided among another number of partitions.
+/// The kind is stored, and determines how the elements are redistributed over a different number of partitions.
 pub struct OperatorStates(pub(crate) Declared);
 
 impl OperatorStates {

@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 
 const HEADER: &[u8] = &[0xFF];
 const GENERATION_BYTES: usize = 4;
-/// The rows that are read at once.
+/// Rows per read.
 const PAGE: usize = 256;
 /// What the delete of a row takes in a step, besides its key and sub-key.
 const DELETE_OVERHEAD: usize = 16;

@@ -11,7 +11,7 @@ use crate::time::{Timestamp, millis};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-/// The rows that a sweep asks for at once.
+/// Rows per read of a sweep.
 const PAGE: usize = 256;
 /// A sweep continues in a later step once it has read this much.
 const SCAN_BYTES: usize = 1 << 20;

@@ -101,7 +101,7 @@ fn damaged() -> Error {
 pub(crate) enum Chore<'a> {
     /// Deletes expired rows of all keys, after the row key `after` unless that is empty.
     Sweep { after: &'a [u8] },
-    /// Deletes the rows of a key's list or map that was too large to clear at once.
+    /// Deletes the rows of a key's list or map that was too large to clear in one step.
     Purge(Scope<'a>),
 }
 

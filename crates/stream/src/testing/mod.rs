@@ -81,7 +81,7 @@ impl Setup {
         Setup { restores: true, partitions: 1 }
     }
 
-    /// Keeps the operators and their caches, and commits up to 256 events at once, as a busy grid does. Events wait
+    /// Keeps the operators and their caches, and commits up to 256 events per step, as a busy grid does. Events wait
     /// until the test reads something, moves a clock or uses another input; their errors are returned then.
     pub fn batched() -> Self {
         Setup { restores: false, partitions: 1 }

@@ -58,7 +58,7 @@ impl<W, G, F> Windows<W, G, F> {
     }
 }
 
-/// What the trigger is called for.
+/// The reason for calling the trigger.
 enum Cause<'a, T> {
     Event(&'a T, Timestamp),
     Timer(&'a Timer),

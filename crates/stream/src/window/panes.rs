@@ -44,7 +44,7 @@ impl<A> Panes<A> {
         while rest > 0 {
             (width, rest) = (rest, width % rest);
         }
-        // Sizes of zero refuse the pipeline, but the definition goes on.
+        // A size of zero makes the pipeline invalid, but its definition still runs to the end.
         let (width, offset) = (width.max(1), millis(sliding.offset));
         Panes { aggregate, domain: sliding.domain, width, offset, size: size / width, slide: slide / width, lateness }
     }
@@ -207,7 +207,7 @@ impl<K: Key, T: Data, A: Aggregate<T>> Operator for PaneOperator<K, T, A> {
         }
         let start = following * panes.slide;
         if !history.between(start - 1, start - 1 + panes.size).is_empty() {
-            // After the end of the input only event-time timers can be set, and they are due at once.
+            // After the end of the input only event-time timers can be set, and they are due immediately.
             let domain = if cx.watermark() == Timestamp::MAX { TimeDomain::Event } else { panes.domain };
             cx.set_timer(domain, scope, panes.window(following).end + delay, timer.tag());
         }

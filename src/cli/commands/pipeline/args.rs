@@ -194,8 +194,8 @@ pub(crate) struct PushArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Prints one JSON event per line, from the oldest unacknowledged one on, until the pipeline finishes.
-With --json each line also has the event's partition, position and time. Output that nobody
-acknowledges is kept, and eventually slows the pipeline down.
+With --json each line also has the event's partition, position and time. Unacknowledged
+output is kept, and eventually slows the pipeline down.
 
 Example:
   keystead pipeline subscribe alerts large --ack")]

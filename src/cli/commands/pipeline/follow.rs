@@ -9,9 +9,9 @@ use crate::stream::{PipelineReport, PipelineState};
 use std::io::{IsTerminal, Write, stderr};
 use std::time::Duration;
 
-/// How long the grid may fail to answer, through a failover say, before waiting is given up.
+/// How long the grid may be unavailable, for example during a failover, before the wait fails.
 const OUTAGE: Duration = Duration::from_secs(60);
-/// The pause between two looks starts short, for small inputs, and grows, because a look asks every partition.
+/// The poll interval starts short, for small inputs, and grows, because each poll queries every partition.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Without a terminal, a line of progress is printed this often.

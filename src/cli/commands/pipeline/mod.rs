@@ -42,7 +42,7 @@ fn print_json(out: Out<'_>, value: &Value) -> Result<()> {
     output::line(out, &escape::json(&value.to_string()))
 }
 
-/// A line on standard error; the command goes on if nobody reads it.
+/// Prints a line on standard error, ignoring a closed pipe.
 fn note(text: &str) {
     drop(writeln!(std::io::stderr(), "{}", escape::text(text)));
 }

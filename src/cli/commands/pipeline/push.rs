@@ -114,7 +114,7 @@ fn unreadable(error: &std::io::Error) -> Error {
     Error::new(Code::InvalidConfig, format!("the input cannot be read: {error}")).remedy("name a file of JSON lines")
 }
 
-/// Passes lines on before every read that might block, so that slow input is pushed at once.
+/// Passes lines on before every read that might block, so that slow input is pushed immediately.
 fn read_batches(input: impl Read, batches: &mpsc::Sender<Result<Vec<Line>, Failure>>) {
     let mut input = BufReader::with_capacity(READ_BYTES, input);
     let mut lines = Vec::new();

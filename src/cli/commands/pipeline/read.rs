@@ -11,7 +11,7 @@ use crate::stream::{Output, StateEntry};
 use serde_json::{Value, json};
 use std::io::ErrorKind;
 
-/// Writes lines; false if nobody reads them any more.
+/// Writes lines; returns false if the reader has closed the pipe.
 fn write_lines(out: Out<'_>, lines: impl Iterator<Item = String>) -> Result<bool> {
     let text: String = lines.map(|line| line + "\n").collect();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {

@@ -45,7 +45,7 @@ pub(super) async fn run(pipelines: &Pipelines, args: &RunArgs, out: Out<'_>) -> 
 }
 
 /// Removes a new pipeline that failed before it committed an event, so that the corrected command can use the name.
-/// Otherwise the error also says how to go on.
+/// Otherwise the error also says how to resume.
 async fn after_failure(pipeline: &RunningPipeline, may_remove: bool, mut error: Error) -> Error {
     let Some(report) = pipeline.show().await.ok().filter(|report| report.info.state == PipelineState::Failed) else {
         return error;

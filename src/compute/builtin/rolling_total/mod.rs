@@ -7,7 +7,7 @@
 //! slot, up to 64 buckets to an entry. An event writes one entry and reads all with one local scan.
 //!
 //! An event may be late as long as its bucket is among the last `buckets` that the ring has seen;
-//! it is answered with the sum over its own window, of what is still kept. One that is older is
+//! it is answered with the sum over its own window, as far as it is still kept. One that is older is
 //! refused with `TooLate` and changes nothing.
 
 mod ring;

@@ -131,7 +131,7 @@ pub(super) fn requested_partitions(founders: &[Hello]) -> Result<Option<u32>> {
     }
 }
 
-/// What became of a record that this peer acknowledged.
+/// The outcome of a record that this peer acknowledged.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// All founders acknowledged it: the grid exists.
@@ -140,7 +140,7 @@ pub(super) enum Outcome {
     Abandoned,
 }
 
-/// Decides the outcome of another peer's proposal. `answers` has one entry per founder of the record, from whoever is
+/// Decides the outcome of another peer's proposal. `answers` has one entry per founder of the record, from the peer
 /// at its address now; they must have been requested after the record was acknowledged here.
 ///
 /// # Errors
@@ -165,5 +165,5 @@ pub(super) fn outcome(record: &BootstrapRecord, answers: &[Option<Hello>], all_s
     };
     let Some(silent) = silent else { return Ok(Outcome::Abandoned) };
     let what = format!("founder {} does not answer, and may already belong to grid {}", silent.address, record.grid);
-    Err(waiting(what).remedy("start it; if it is gone for good, give this peer a new data directory"))
+    Err(waiting(what).remedy("start it; if it is permanently lost, give this peer a new data directory"))
 }

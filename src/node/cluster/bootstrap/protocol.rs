@@ -1,4 +1,6 @@
-//! The bootstrap protocol: a two-phase commit of the founding record among the founders, or a join.
+//! The bootstrap protocol: a two-phase commit of the bootstrap record among the founders, or a join.
+//!
+//! The founders are the bootstrap peers that the record names.
 //!
 //! Only its proposer commits a record, so the proposer may withdraw one that is not committed, and the other founders
 //! drop it when they learn that. A bootstrap that never completed thus follows corrected options.

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// How long a silent replica may take to answer a direct probe.
 const PROBE: Duration = Duration::from_secs(2);
 
-/// What the leaders on this node know of silent new replicas. At most one entry per group in each map.
+/// Unresponsive new replicas, as seen by the leaders on this node. At most one entry per group in each map.
 #[derive(Default)]
 pub struct SilentLearners(Mutex<Known>);
 
@@ -71,7 +71,7 @@ impl Reconciler {
             self.silent.reset(group);
             return Ok(());
         }
-        // A leader that is isolated or deposed hears nobody, which says nothing about the new replica.
+        // A leader that is isolated or deposed receives no responses, which says nothing about the new replica.
         self.hosting.confirmer.confirm(&hosted.group).await?;
         let peer = self.directory.name_of(node);
         let is_repeated = self.silent.known().abandoned.remove(&group) == Some(node);

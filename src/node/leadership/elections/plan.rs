@@ -29,7 +29,7 @@ const STALL_GRACE: Duration = Duration::from_millis(250);
 /// A message that arrives this soon after a hint was already in flight, and does not refute the hint.
 const IN_FLIGHT_GRACE: Duration = Duration::from_millis(50);
 
-/// What a local follower knows about its leader.
+/// A local follower's view of its leader.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Follower {
     pub(super) group: GroupId,

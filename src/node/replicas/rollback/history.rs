@@ -4,7 +4,7 @@ use crate::types::{GroupId, Incarnation, ReplicaId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Starts that are remembered. What others know of earlier ones is ignored.
+/// The number of starts that are remembered. Other peers' records of earlier starts are ignored.
 const MAX_STARTS: usize = 64;
 
 /// An incarnation, and a position that its log is known to have reached.

@@ -24,7 +24,7 @@ const RETRY: Duration = Duration::from_millis(250);
 const WARN_EVERY: Duration = Duration::from_secs(30);
 /// How long a partition may take to show that it has a quorum.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-/// Partitions that are asked for their quorum at once.
+/// The number of partitions whose quorum is queried concurrently.
 const AT_ONCE: usize = 64;
 
 impl Node {

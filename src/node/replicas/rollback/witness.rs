@@ -26,7 +26,7 @@ const LOAD_METADATA: Duration = Duration::from_millis(200);
 /// Timeout of the read that stands in for the question at a peer of release 0.1.0.
 const READ_ROW: Duration = Duration::from_millis(300);
 
-/// What a peer has seen of the one that asks.
+/// A peer's record of the requesting peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Seen {
@@ -35,7 +35,7 @@ pub(crate) struct Seen {
     addresses: Vec<String>,
 }
 
-/// What this peer has seen of `node`.
+/// This peer's record of `node`.
 ///
 /// # Errors
 /// `NotReady` until the replica of the meta group has been started.
@@ -122,8 +122,8 @@ pub(super) fn fence(identity: &mut Identity, foreign: Incarnation) {
     identity.history.fence(identity.incarnation, meta);
 }
 
-/// Asks the addresses that the directory knows, then the members that those name. Whoever does not answer is asked
-/// later by the gate.
+/// Queries the addresses in the directory, then the members that those peers name. The gate later queries any peer
+/// that did not respond.
 async fn ask_all(identity: &Identity, settings: &NodeSettings, ports: &Ports) -> Result<Vec<Sighting>> {
     let directory = Directory::new(&settings.name, identity.clone());
     let greeting = directory.greeting();
@@ -152,7 +152,7 @@ async fn ask_all(identity: &Identity, settings: &NodeSettings, ports: &Ports) ->
     twin.map_or(Ok(sightings), Err)
 }
 
-/// What the peer at an address has seen; nothing if it does not answer. Fails only if it has this peer's identity.
+/// Fetches the record of the peer at an address, if it responds. Fails only if it has this peer's identity.
 async fn ask_address(transport: &PeerTransport, me: NodeId, address: &str) -> Result<Seen> {
     let call =
         |kind, payload| transport.call_address(address, Lane::Control, GroupId::META, kind, payload, REQUEST_TIMEOUT);

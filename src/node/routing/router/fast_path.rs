@@ -17,7 +17,7 @@ impl Router {
     /// handed over first is executed first. Names the partition's group.
     ///
     /// # Errors
-    /// Gives both back if it is not of that kind: then [`Router::execute`] is to be asked.
+    /// Returns both if the request does not qualify; the caller then uses [`Router::execute`].
     pub fn submit_here(
         &self,
         request: Request,

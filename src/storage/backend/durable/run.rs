@@ -122,7 +122,7 @@ pub(super) fn corrupt(what: &str) -> Error {
     Error::new(Code::CorruptLog, format!("a checkpoint file {what}"))
 }
 
-/// Given a replica's runs with their lengths, oldest first: the position from which on they are to be merged.
+/// Given a replica's runs with their lengths, oldest first: the position of the first run to merge.
 ///
 /// The base is rewritten once the changes are as large as it is or delete half of its rows, which bounds the space
 /// at about twice the base. Otherwise only the number of runs is bounded, by merging the newest of similar size.

@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_of_a_log_is_looked_at_once() {
+    fn each_part_of_a_log_is_read_only_once() {
         let dir = tempfile::tempdir().expect("a directory");
         let (log, mut from) = (dir.path().join("n1.log"), 0);
         assert_eq!(read_from(&log, &mut from), "", "there is none yet");

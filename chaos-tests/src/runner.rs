@@ -101,7 +101,7 @@ mod tests {
         }
         let contained = std::panic::catch_unwind(|| panic!("{PLANNED_PANIC}, which passes"));
         assert!(contained.is_err());
-        assert!(seed < 2, "a panic that nobody planned");
+        assert!(seed < 2, "an unplanned panic");
         Vec::new()
     }
 
@@ -110,7 +110,7 @@ mod tests {
         assert!(run(0, trace::Keep::Last, panics).passed());
         assert!(run(1, trace::Keep::Last, panics).passed());
         let verdict = run(2, trace::Keep::Last, panics);
-        assert!(!verdict.passed() && verdict.violations[0].what.contains("nobody planned"), "{verdict:?}");
+        assert!(!verdict.passed() && verdict.violations[0].what.contains("unplanned panic"), "{verdict:?}");
         assert!(verdict.replay_command().ends_with("simulate --seeds 2..3 --trace"));
     }
 }

@@ -79,7 +79,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Adds a seed that ended with so many findings.
+    /// Adds a seed that ended with the given number of findings.
     pub fn seed(&mut self, counts: &Counts, findings: usize) {
         self.seeds += 1;
         self.findings += findings as u64;

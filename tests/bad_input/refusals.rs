@@ -66,7 +66,7 @@ async fn one_watch_too_many_is_refused_until_another_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn maps_with_limits_say_what_they_hold_and_make_room_where_they_may() {
+async fn maps_with_limits_report_their_usage_and_evict_where_allowed() {
     let (_dir, peer, client) = start(Limits { replicated_map_bytes: 10_000, ..Limits::default() }).await;
     let map = |name: &str, options: MapOptions| MapSpec {
         options: Some(options),

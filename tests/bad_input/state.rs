@@ -10,7 +10,7 @@ use std::process::Command;
 
 /// Environment variable that passes the directory to the child process.
 const CHILD: &str = "KEYSTEAD_TEST_STATE_DIR";
-const NAME: &str = "state::a_checkpoint_without_room_fails_and_the_next_succeeds";
+const NAME: &str = "state::a_checkpoint_without_disk_space_fails_and_the_next_succeeds";
 const KEY: ReplicaKey = ReplicaKey { group: GroupId(3), replica: 1 };
 
 fn rows(version: u8, count: u32) -> impl Iterator<Item = Result<(Bytes, Bytes)>> {
@@ -54,7 +54,7 @@ fn without_room(dir: &Path) {
 }
 
 #[test]
-fn a_checkpoint_without_room_fails_and_the_next_succeeds() {
+fn a_checkpoint_without_disk_space_fails_and_the_next_succeeds() {
     if let Ok(dir) = std::env::var(CHILD) {
         return without_room(Path::new(&dir));
     }

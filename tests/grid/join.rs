@@ -179,7 +179,7 @@ async fn a_grid_grows_from_one_to_four_under_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_peer_gives_up_what_it_held_and_is_refused_when_it_comes_back() {
+async fn a_removed_peer_drops_its_replicas_and_is_refused_when_it_comes_back() {
     let dir = tempfile::tempdir().expect("a directory");
     let (seeds, mut peers) = founders(3, dir.path()).await;
     peers.push(join("n4", &seeds, dir.path()).await);

@@ -1,4 +1,4 @@
-//! Embedded peers, each on a runtime of its own, so that one can be killed: its tasks stop at once and its sockets
+//! Embedded peers, each on a runtime of its own, so that one can be killed: its tasks stop immediately and its sockets
 //! close, without a leadership transfer or a goodbye.
 
 use crate::common::{TIMEOUT, addresses, free_ports, until};
@@ -23,7 +23,7 @@ impl Drop for Peers {
 }
 
 impl Peers {
-    /// Starts a grid of so many peers, with room for two more.
+    /// Starts a grid of `founders` peers and reserves addresses for two more.
     pub async fn start(founders: usize, register: impl Fn(GridBuilder) -> GridBuilder) -> Peers {
         let (addresses, dir) = (addresses(&free_ports(founders + 2)), tempfile::tempdir().expect("a directory"));
         let mut peers = Peers { addresses, founders, running: Vec::new(), dir };

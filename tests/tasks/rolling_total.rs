@@ -16,7 +16,7 @@ async fn a_long_window_raises_the_version_and_is_packed_unless_its_entries_expir
     let peer = Grid::builder().name("n1").listen("127.0.0.1:0").partitions(2).memory().start().await.expect("starts");
     peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
-    let version = || peer.node().watch_facts().borrow().grid.as_ref().expect("founded").row.active_version;
+    let version = || peer.node().watch_facts().borrow().grid.as_ref().expect("bootstrapped").row.active_version;
     for (map, ttl_ms) in [("plain", 0), ("expiring", 3_600_000)] {
         let options = MapOptions { ttl_ms, ..MapOptions::default() };
         let spec = MapSpec::new(map, KeyCodec::Utf8, ValueCodec::Msgpack).options(options);

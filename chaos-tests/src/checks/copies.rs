@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_nobody_can_take_may_go() {
+    fn a_replica_that_no_peer_can_take_may_be_dropped() {
         for (left, wrong) in [(&[1, 2][..], 0), (&[1], 1)] {
             let mut check = group(None);
             check.promise(2);

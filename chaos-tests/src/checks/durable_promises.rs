@@ -182,7 +182,7 @@ mod tests {
             ReplicaEvent::Durable(1),
             starts(Some(1), None),
         ];
-        assert_eq!(found(&full), 0, "there was no room for it");
+        assert_eq!(found(&full), 0, "there was no disk space for it");
     }
 
     #[test]

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_the_mending_counts() {
+    fn without_a_quorum_the_gap_counts_from_the_end_of_the_fault() {
         assert_eq!(found(Left::Minority, &steadily(&[(1000, 4400)])), 0);
         assert_eq!(found(Left::Minority, &steadily(&[(1000, 4600)])), 1);
     }

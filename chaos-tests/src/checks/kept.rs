@@ -21,7 +21,7 @@ fn lost(operations: &[Operation], key: &str, value: Option<i64>) -> Option<Viola
     }
     let source = value.map(|value| of_key.iter().find(|operation| operation.action == Action::Put(value)));
     if let (Some(value), Some(None)) = (value, source) {
-        return Some(violation(format!("key {key} ends with {value}, which nobody wrote")));
+        return Some(violation(format!("key {key} ends with {value}, which no client wrote")));
     }
     // An acknowledged write is lost if it began after the surviving one had returned, or if
     // nothing survived at all.

@@ -57,7 +57,7 @@ pub fn once_each(place: &str, acknowledged: &[u64], unknown: &[u64], found: &[u6
     for mark in found {
         match counts.get_mut(mark) {
             Some((count, _)) => *count += 1,
-            None => violations.push(violation(format!("{place} holds {mark}, which nobody sent"))),
+            None => violations.push(violation(format!("{place} holds {mark}, which no client sent"))),
         }
     }
     for (mark, (count, acknowledged)) in counts {

@@ -264,7 +264,7 @@ fn a_replacement_or_a_removal_that_cannot_have_been_is_found() {
 }
 
 #[test]
-fn an_unknown_write_that_nobody_saw_may_be_what_another_replaced() {
+fn an_unobserved_unknown_write_may_be_the_value_another_replaced() {
     for outcome in [WRITTEN, Outcome::Unknown] {
         let steps = [(Action::PutIfAbsent(1), Outcome::Unknown), (Action::Replace(2), outcome), read(Some(2))];
         assert_eq!(linearizable(&in_turn(&steps)), []);

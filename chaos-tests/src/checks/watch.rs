@@ -96,7 +96,7 @@ fn written_by_somebody(operations: &[&Operation], events: &[&Seen]) -> Option<St
             !operations.iter().any(|operation| writes(operation.action) == Some(value) && may_have_happened(operation))
         })
     })?;
-    Some(format!("{nobody:?}, which nobody wrote"))
+    Some(format!("{nobody:?}, which no client wrote"))
 }
 
 /// A write acknowledged before another was invoked must be delivered first.

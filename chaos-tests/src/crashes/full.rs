@@ -1,4 +1,4 @@
-//! Full-disk rounds, using failpoints that return the error. A peer with a full disk must give up its leaderships,
+//! Full-disk rounds, using failpoints that return the error. A peer with a full disk must step down as leader,
 //! report why, keep serving reads, not block other peers' writes, and recover automatically when space is freed.
 
 use super::control::Ask;
@@ -31,7 +31,7 @@ pub(super) fn signs(name: &str) -> &'static [&'static str] {
 /// The affected peer in single-peer rounds.
 const PEER: usize = 1;
 const FULL: &str = "return(full)";
-/// How long a peer may take to give up its leaderships, and to come back.
+/// How long a peer may take to step down as leader, and to recover.
 const AT_MOST: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -88,10 +88,10 @@ async fn one(grid: &mut Grid, load: &mut Load, at_start: bool) -> anyhow::Result
         set(grid, &[PEER], "log-room", true).await?;
     }
     if let Err(last) = until(grid, &name, |member| says_why(member) && member.leaders == 0).await {
-        found.push(format!("{name} does not give up its leaderships and say why: {last}"));
+        found.push(format!("{name} does not step down as leader and report the reason: {last}"));
     }
     if !load.more(200, AT_MOST).await {
-        found.push(format!("the others do not go on with writes: {:?}", load.errors()));
+        found.push(format!("the other peers do not continue to accept writes: {:?}", load.errors()));
     }
     if !at_start {
         found.extend(reads_at(grid).await);
@@ -141,7 +141,7 @@ async fn everywhere(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<Stri
         clock::sleep(POLL_INTERVAL).await;
     }
     if !said.last().is_some_and(|said| said.contains("disk is full")) {
-        found.push(format!("a write is not refused for want of room: {said:?}"));
+        found.push(format!("a write is not refused although the disks are full: {said:?}"));
     }
     for at in all.iter().copied() {
         if grid.peers[at].has_ended() {
@@ -150,7 +150,7 @@ async fn everywhere(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<Stri
     }
     set(grid, &all, "log-room", false).await?;
     if !load.more(200, AT_MOST).await {
-        found.push(format!("writes do not go on when there is room: {:?}", load.errors()));
+        found.push(format!("writes do not resume after disk space is freed: {:?}", load.errors()));
     }
     Ok(found)
 }
@@ -168,7 +168,7 @@ async fn states(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<String>>
         before.push(grid.purged(at).await?);
     }
     if !load.more(1500, 2 * AT_MOST).await {
-        found.push(format!("writes do not go on without checkpoints: {:?}", load.errors()));
+        found.push(format!("writes stall without checkpoints: {:?}", load.errors()));
     }
     for at in all.iter().copied() {
         if grid.peers[at].has_ended() {
@@ -176,7 +176,8 @@ async fn states(grid: &mut Grid, load: &mut Load) -> anyhow::Result<Vec<String>>
             return Ok(found);
         }
         if !grid.peers[at].has_logged("no checkpoint could be made") {
-            found.push(format!("{} has not come to a checkpoint, or does not tell", grid.peers[at].name));
+            found
+                .push(format!("{} has not attempted a checkpoint, or has not logged its failure", grid.peers[at].name));
         }
     }
     set(grid, &all, "state-room", false).await?;

@@ -168,7 +168,7 @@ async fn verify(grid: &mut Grid, load: &mut Load, points: Points<'_>, row: &mut 
         row.findings.push(format!("not started again: {error:#}"));
     }
     if !load.more(WARM, SLOW).await {
-        row.findings.push(format!("writes do not get on any more: {:?}", load.errors()));
+        row.findings.push(format!("writes no longer make progress: {:?}", load.errors()));
     }
     row.seconds[1] = begun.elapsed().as_secs_f64();
     let begun = Instant::now();
@@ -226,7 +226,7 @@ mod tests {
         let death = |point: Option<&str>| Death { point: point.map(str::to_owned), how: "signal: 6".to_owned() };
         let judge = |deaths: &[Death], said: &str| {
             let mut row = Row::default();
-            judge_peer("n1", deaths, said, (&["roll-before-create"], &["no room"]), &mut row);
+            judge_peer("n1", deaths, said, (&["roll-before-create"], &["disk full"]), &mut row);
             (row.reached, row.died, row.findings.len())
         };
         let here = "failpoint roll-before-create: the process ends here\n";
@@ -237,6 +237,6 @@ mod tests {
         assert_eq!(judge(&[planned, death(Some("apply-before"))], here), (true, 1, 1), "at another point");
         assert_eq!(judge(&[], "thread 'a' panicked at src/x.rs:1\n"), (false, 0, 1), "a panic");
         assert_eq!(judge(&[], "WARN KS9001: it cannot be\n"), (false, 0, 1), "a bug");
-        assert_eq!(judge(&[], "WARN disk: no room\n"), (true, 0, 0), "reached, and lived on");
+        assert_eq!(judge(&[], "WARN disk: disk full\n"), (true, 0, 0), "reached, and lived on");
     }
 }

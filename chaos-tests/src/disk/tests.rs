@@ -89,7 +89,7 @@ fn a_hard_crash_leaves_only_what_was_synced() {
     put(&mount, "/g", b"x");
     disk.crash_hard();
     assert_eq!(disk.mount().list(Path::new("/")).expect("listed"), ["d", "f"]);
-    assert_eq!(disk.mount().list(Path::new("/d/e")).expect("directories are durable at once"), [""; 0]);
+    assert_eq!(disk.mount().list(Path::new("/d/e")).expect("directories are durable immediately"), [""; 0]);
     assert_eq!(disk.mount().read(Path::new("/f")).expect("there"), b"", "its bytes were never synced");
 }
 
@@ -154,13 +154,13 @@ fn a_full_disk_says_so_and_keeps_what_it_has() {
     put(&mount, "/f", b"1234");
     disk.set_capacity(Some(6));
     let file = mount.open(Path::new("/f"), OpenMode::ReadWrite).expect("opened");
-    let full = file.write_all_at(b"5678", 4).expect_err("no room");
+    let full = file.write_all_at(b"5678", 4).expect_err("the disk is full");
     assert_eq!(full.kind(), io::ErrorKind::StorageFull);
     assert_eq!(mount.read(Path::new("/f")).expect("there"), b"123456", "what fitted was written");
-    file.write_all_at(b"abcd", 0).expect("overwriting takes no room");
-    assert_eq!(file.set_len(7).expect_err("no room").kind(), io::ErrorKind::StorageFull);
+    file.write_all_at(b"abcd", 0).expect("overwriting needs no space");
+    assert_eq!(file.set_len(7).expect_err("the disk is full").kind(), io::ErrorKind::StorageFull);
     disk.set_capacity(None);
-    file.write_all_at(b"5678", 4).expect("room again");
+    file.write_all_at(b"5678", 4).expect("space is available again");
 }
 
 #[test]

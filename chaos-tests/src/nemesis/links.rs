@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_fault_to_end_mends_a_link() {
+    fn the_last_fault_to_end_restores_a_link() {
         let mut counts = BTreeMap::new();
         let direction = ("a".to_owned(), "b".to_owned());
         let changed = [true, true, false, false].map(|more| count(&mut counts, &direction, more));

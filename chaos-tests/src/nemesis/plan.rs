@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_lie_between_calm_and_quiet_and_name_nodes_that_exist() {
+    fn faults_lie_within_the_fault_window_and_name_existing_nodes() {
         let mut kinds = std::collections::BTreeSet::new();
         for seed in 0..300 {
             let plan = Plan::draw(&mut Dice::new(seed, "nemesis"), &profile());

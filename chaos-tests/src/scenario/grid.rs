@@ -84,7 +84,7 @@ struct Records {
     lost: Rc<RefCell<BTreeSet<String>>>,
     leaders: LeaderLog,
     witnessed: Witnessed,
-    /// The running peers, to look at their replicas in the end.
+    /// The running peers, for inspecting their replicas at the end.
     nodes: Rc<RefCell<BTreeMap<String, Weak<Node>>>>,
     /// Each peer's current incarnation.
     lives: Rc<RefCell<BTreeMap<String, u64>>>,

@@ -34,7 +34,7 @@ async fn a_move_to_a_peer_that_its_leader_cannot_reach_is_abandoned_and_then_com
         }
         if at == 3 {
             let is_even = |all: &[PartitionInfo]| have_replicas(all, 3) && shares(all).1.len() == 3;
-            until(&peers[0], "every founder leads", is_even).await;
+            until(&peers[0], "every bootstrap peer leads", is_even).await;
         }
         let builder = peer(&format!("n{}", at + 1), address, &listen[..3], Path::new("")).memory().ports(ports);
         let builder = builder.adjust(|settings| settings.movement.abandon_after = Duration::from_secs(1));

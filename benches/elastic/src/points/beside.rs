@@ -48,7 +48,7 @@ impl Side {
 /// If the measurement could not be completed.
 pub async fn run(options: &Options, args: &BesideArgs) -> Result<Report> {
     let what = format!(
-        "two grids of {} peers at once, each with {} operations/s, half of them reads; {} rounds of {} s",
+        "two concurrent grids of {} peers, each with {} operations/s, half of them reads; {} rounds of {} s",
         args.peers, args.rate, args.rounds, args.seconds
     );
     let mut report = Report::new("beside", what, conditions::describe(options));
@@ -70,7 +70,7 @@ pub async fn run(options: &Options, args: &BesideArgs) -> Result<Report> {
     let at = |place: usize| ratios.get(place).copied().context("no round was measured");
     for ((side, name), share) in sides.iter_mut().zip(["this build", "the other"]).zip(shares) {
         side.stage.fleet.check_running()?;
-        report.tell(format!("{name}: processor time of the peers in a second"), share, "s");
+        report.tell(format!("{name}: CPU time of the peers per second"), share, "s");
     }
     for ((side, name), since) in sides.iter().zip(["this build", "the other"]).zip(since) {
         let (answers, span) = (side.stage.load.answers_since(since), since..side.stage.load.now());
@@ -78,7 +78,7 @@ pub async fn run(options: &Options, args: &BesideArgs) -> Result<Report> {
             report.tell(format!("{name}: latency, {part}"), ms(answers::latency(&answers, &span, share)), "ms");
         }
     }
-    report.tell("the other's processor time over this one's, median", at(ratios.len() / 2)?, "times");
+    report.tell("the other's CPU time over this one's, median", at(ratios.len() / 2)?, "times");
     report.tell("the same, least", at(0)?, "times");
     report.tell("the same, most", at(ratios.len() - 1)?, "times");
     for side in sides {

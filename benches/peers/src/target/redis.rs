@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Requests of one connection that may wait to be written.
 const QUEUE: usize = 4_096;
-/// Bytes read at once.
+/// Bytes per read.
 const READ: usize = 64 << 10;
 
 struct Sent {
@@ -106,7 +106,7 @@ async fn read_answers(mut socket: OwnedReadHalf, mut asked: mpsc::Receiver<onesh
         match resp::take_answer(&mut input) {
             Ok(Some(answer)) => {
                 let Some(waiter) = asked.recv().await else { return };
-                // Nobody may be waiting any more; then there is nobody to tell.
+                // The caller may have stopped waiting, so a failed send is ignored.
                 let _ = waiter.send(answer);
                 continue;
             }

@@ -116,7 +116,7 @@ async fn no_connection_is_made_over_a_cut_link() {
     two.proxy.links().set(B, A, Conditions::CUT);
     let mut near = two.connect().await;
     near.write_u8(5).await.expect("writes");
-    assert!(clock::timeout(A_WHILE, two.listener.accept()).await.is_err(), "nobody hears of it");
+    assert!(clock::timeout(A_WHILE, two.listener.accept()).await.is_err(), "the target sees no connection");
     two.proxy.links().heal();
     let (mut far, caller) = clock::timeout(SOON, two.listener.accept()).await.expect("in time").expect("accepts");
     assert_eq!((gets(&mut far).await, caller.ip()), (5, two.proxy.address(A).into()));

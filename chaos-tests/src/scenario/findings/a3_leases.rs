@@ -48,7 +48,7 @@ async fn script(mut trio: Trio, hand_over: bool) -> ScriptResult {
             break leader;
         }
         if begun.elapsed() > lease * 20 {
-            return Err("nobody is elected".to_owned());
+            return Err("no leader is elected".to_owned());
         }
         if !hand_over {
             trio.at(3)?.group.stand(Reason::Connection).await.map_err(|error| error.to_string())?;

@@ -43,7 +43,7 @@ async fn script(mut trio: Trio) -> ScriptResult {
     trio.ask(2, put("k", 7, stamp(2)))?.done().await?;
     let mut second = trio.ask(1, get("k"))?;
     sleep(Duration::from_millis(2)).await;
-    first.must_wait("its round is under way")?;
+    first.must_wait("its round is in flight")?;
     if trio.at(1)?.rounds() != rounds + 1 || !trio.at(1)?.leads() {
         return Err("the first read's round was still to be the only one".to_owned());
     }

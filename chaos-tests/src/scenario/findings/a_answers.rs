@@ -47,7 +47,7 @@ async fn lost_with_its_leader(mut trio: Trio) -> ScriptResult {
     if trio.at(1)?.applied() >= index {
         return Err("the put was not to commit".to_owned());
     }
-    lost.must_wait("nobody else has its entry")?;
+    lost.must_wait("no other replica has its entry")?;
     trio.crash(1, Death::PowerHard);
     let leader = trio.leader_of(&[2, 3]).await?;
     let read = trio.ask(leader, get("k"))?.number().await?;

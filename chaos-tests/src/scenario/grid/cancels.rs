@@ -123,7 +123,7 @@ mod tests {
     fn what_was_undone_is_never_there() {
         assert_eq!(says(&[1]), "");
         assert_eq!(says(&[1, 4]), "");
-        assert!(says(&[1, 2]).contains("holds 2, which nobody sent"));
+        assert!(says(&[1, 2]).contains("holds 2, which no client sent"));
         assert!(says(&[3, 1]).contains("holds 3"));
         assert!(says(&[1, 5]).contains("holds 5"));
         assert!(says(&[4]).contains("lost 1"));
@@ -134,7 +134,7 @@ mod tests {
     fn an_error_that_nothing_explains_is_named() {
         let (records, mut marks) = (Records::default(), BTreeMap::new());
         let sent = Sent { key: KEYS[0], mark: 1, how: KEEP, cancel_ms: None };
-        note(&mut marks, sent, Err(Error::new(Code::TaskCancelled, "nobody did")), &records);
+        note(&mut marks, sent, Err(Error::new(Code::TaskCancelled, "no client cancelled it")), &records);
         assert_eq!(records.violations.borrow().len(), 1);
     }
 }

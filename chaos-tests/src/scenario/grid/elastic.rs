@@ -71,6 +71,6 @@ pub(super) fn too_little(records: &Records) -> Option<Violation> {
     tally::longest("time in which two joined, one was drained and one had died", overlap);
     let newcomers = records.witnessed.newcomers();
     (newcomers < NEWCOMERS)
-        .then(|| format!("{newcomers} replicas became voters after others, and {NEWCOMERS} were to be seen at least"))
+        .then(|| format!("{newcomers} replicas became voters after others, but at least {NEWCOMERS} were expected"))
         .and_then(nothing)
 }

@@ -54,7 +54,7 @@ impl Fleeting {
         let fresh = self.next_key;
         self.next_key += 1;
         self.keys.iter_mut().filter(|used| **used == key).for_each(|used| *used = fresh);
-        crate::event!("e0", "key {key} is given up for {fresh}");
+        crate::event!("e0", "key {key} is replaced by {fresh}");
     }
 
     /// A write of this time to live was acknowledged at a partition's time at or before `at`.

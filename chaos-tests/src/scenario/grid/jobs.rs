@@ -276,7 +276,7 @@ mod tests {
         seen.insert(2, Observation { waits: true, ..look(JobState::Queued, 1, 400, (0, 0)) });
         assert_eq!(looks(&seen), Vec::<String>::new());
         seen.insert(3, Observation { waits: true, ..look(JobState::Queued, 2, 200, (0, 0)) });
-        assert_eq!(looks(&seen), Vec::<String>::new(), "another attempt between the looks");
+        assert_eq!(looks(&seen), Vec::<String>::new(), "another attempt between the observations");
         seen[2].waits = false;
         assert!(looks(&seen).join("; ").contains("became"), "queued again for nothing");
     }
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_look_is_named() {
+    fn each_invalid_observation_is_reported() {
         let wrong = |at: usize, changed: Observation| {
             let mut seen = life();
             seen[at] = changed;

@@ -130,7 +130,7 @@ fn ports(life: &Life, shape: &Shape) -> Ports {
     let (mount, on, small) = (life.disk.clone(), disk.clone(), shape.small_state);
     let limited = shape.memory.bytes.is_some() || small > 0 && life.number.is_multiple_of(2);
     let backend: OpenBackend = match shape.sled {
-        // As in production: where values may leave RAM, received snapshots go into the database at once.
+        // As in production: where values may leave RAM, received snapshots go directly into the database.
         true => Arc::new(move |dir| {
             let runs = DurableBackend::open("simulated sled", on.clone(), &dir.join("runs"))?;
             let database = Arc::new(if limited {

@@ -83,7 +83,7 @@ pub(super) async fn copy(life: Life, seed: u64, endpoints: Vec<String>, slow_ms:
             let key = String::from_utf8_lossy(&event.key).into_owned();
             let value = match &event.kind {
                 WatchKind::Reset => {
-                    crate::event!(&life.name, "partition {} begins anew", event.partition);
+                    crate::event!(&life.name, "partition {} restarts", event.partition);
                     entries.retain(|_, (partition, ..)| *partition != event.partition);
                     watcher.marked.remove(&event.partition);
                     continue;

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `admission` | how late the node's tick is | how many requests of a client stream run concurrently |
 //! | `window` | commit latency | how many batches the peer has in flight |
-//! | `background` | commit latency, log rate, run-queue delay | the pace of snapshots, checkpoints and leader transfers |
+//! | `background` | commit latency, log rate, run-queue delay | the pace of snapshots and checkpoints |
 //!
 //! The policies read no clock and take no lock. [`FlowControl`], [`Pacer`] and [`BackgroundThrottle`] hold their state
 //! and apply their decisions. A component that needs to know whether the peer is busy uses these and adds no estimate
@@ -26,8 +26,6 @@ pub use pacer::Pacer;
 pub(crate) use pacer::{LeaderGuard, Permit};
 pub use throttle::BackgroundThrottle;
 
-use crate::clock::Instant;
-use background::TransferDelay;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -38,16 +36,11 @@ pub(crate) struct FlowControl {
     pub(crate) monitor: LoadMonitor,
     /// The admitted share of each stream's requests, out of [`admission::FULL_SHARE`].
     admitted: AtomicUsize,
-    transfer_delay: Mutex<TransferDelay>,
 }
 
 impl Default for FlowControl {
     fn default() -> Self {
-        FlowControl {
-            monitor: LoadMonitor::default(),
-            admitted: AtomicUsize::new(admission::FULL_SHARE),
-            transfer_delay: Mutex::default(),
-        }
+        FlowControl { monitor: LoadMonitor::default(), admitted: AtomicUsize::new(admission::FULL_SHARE) }
     }
 }
 
@@ -61,11 +54,6 @@ impl FlowControl {
     /// How many requests of a client stream may run concurrently, given the configured limit.
     pub(crate) fn admitted(&self, limit: usize) -> usize {
         admission::admitted(self.admitted.load(Relaxed), limit)
-    }
-
-    /// Whether an optional leadership transfer should start now. If not, the caller asks again soon.
-    pub(crate) fn may_transfer_leadership(&self) -> bool {
-        lock(&self.transfer_delay).is_over(&self.monitor.commit_latency(), Instant::now())
     }
 }
 

@@ -20,9 +20,6 @@ const CONTENDED: f64 = 0.2;
 /// The fastest commit time grows by this fraction with each commit, so that it follows a slower network. It takes
 /// tens of thousands of commits before a busy peer mistakes its queues for that.
 const FASTEST_DECAY: f64 = 1.0 / 32_768.0;
-/// The number of commits in the two moving averages.
-const RECENT_COMMITS: u32 = 8;
-const USUAL_COMMITS: u32 = 2048;
 
 /// Running estimates of the time from a batch's proposal to its verdict.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,28 +28,15 @@ pub(crate) struct CommitLatency {
     pub(super) last: f64,
     /// The lowest recent latency, in seconds: that of a commit that waits in no queue.
     pub(super) fastest: f64,
-    /// A short moving average.
-    pub(super) recent: Duration,
-    /// A long moving average.
-    pub(super) usual: Duration,
-    /// When the last commit ended.
-    pub(super) last_at: Option<Instant>,
-    commits: u32,
 }
 
 impl CommitLatency {
-    pub(super) fn record(&mut self, time: Duration, now: Instant) {
+    pub(super) fn record(&mut self, time: Duration) {
         self.last = time.as_secs_f64().max(1e-6);
-        self.fastest = match self.commits {
-            0 => self.last,
+        self.fastest = match self.fastest {
+            0.0 => self.last,
             _ => (self.fastest * (1.0 + FASTEST_DECAY)).min(self.last),
         };
-        self.commits = self.commits.saturating_add(1);
-        for (mean, of) in [(&mut self.recent, RECENT_COMMITS), (&mut self.usual, USUAL_COMMITS)] {
-            let of = of.min(self.commits);
-            *mean = (*mean * (of - 1) + time) / of;
-        }
-        self.last_at = Some(now);
     }
 }
 
@@ -90,12 +74,8 @@ impl LoadMonitor {
     pub(super) fn record_commit(&self, time: Duration) -> CommitLatency {
         self.commit_times.record(time);
         let mut latency = lock(&self.commit_latency);
-        latency.record(time, Instant::now());
+        latency.record(time);
         *latency
-    }
-
-    pub(super) fn commit_latency(&self) -> CommitLatency {
-        *lock(&self.commit_latency)
     }
 
     /// Whether a tick that ran this late shows that the runtime is overloaded.

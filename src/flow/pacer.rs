@@ -62,11 +62,11 @@ impl Pacer {
         })
     }
 
-    /// Whether an optional leadership transfer should start now.
+    /// Whether an optional leadership transfer should start now. Always true.
     #[doc(hidden)]
     #[deprecated(note = "the peer schedules leadership transfers automatically")]
     pub fn is_lull(&self) -> bool {
-        self.flow.may_transfer_leadership()
+        true
     }
 
     /// Registers a partition that this peer has begun to lead.

@@ -205,9 +205,7 @@ impl Housekeeper {
         hosted.group.rouse();
         // On a node that is receiving repair snapshots, client requests and snapshots would delay each other.
         let receives_repairs = self.hosting.parts.transfers.hurries_to(node);
-        if (receives_repairs || !self.hosting.flow.may_transfer_leadership())
-            && !Leading::of(&self.directory, hosted).lacks_tasks()
-        {
+        if receives_repairs && !Leading::of(&self.directory, hosted).lacks_tasks() {
             return;
         }
         // A node with a full disk or a wrong clock would transfer the leadership back immediately.

@@ -80,7 +80,7 @@ impl Reconciler {
             // The leader is leaving, so it first transfers leadership to a replica that stays, which continues the
             // change. If all staying replicas are dead, this leader makes the change itself.
             let next = Leading::of(&self.directory, hosted).successor().filter(|next| wanted.contains(next));
-            if let Some(next) = next.filter(|next| caught_up(next) && self.hosting.flow.may_transfer_leadership()) {
+            if let Some(next) = next.filter(|next| caught_up(next)) {
                 let why = self.directory.view().placement_of(group).map(reason);
                 if hosted.group.transfer_leadership(next).await? {
                     tracing::info!(%group, next, why, "transferring leadership: this replica is leaving");

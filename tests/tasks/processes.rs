@@ -8,7 +8,7 @@ use keystead::compute::word_count;
 use keystead::error::Result;
 use keystead_testkit::{PeerProcess, StartOptions};
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::Duration;
 
 fn start(seeds: &[String], at: usize, dir: &Path) -> PeerProcess {

@@ -64,10 +64,10 @@ impl Throttle {
                 span: load.span,
                 commits: load.commits,
                 p99: load.p99,
-                transferred: sent + received - transferred,
+                copied: sent + received - transferred,
                 repairs: repairs(&self.directory.view()),
             };
-            (last, transferred, transferring) = (Instant::now(), sent + received, sample.transferred > 0);
+            (last, transferred, transferring) = (Instant::now(), sent + received, sample.copied > 0);
             let (before, rate) = (transfers.rate(), budget.update(&sample));
             let baseline = budget.baseline().unwrap_or_default();
             if before != rate && transferring {

@@ -66,7 +66,7 @@ fn end(mut job: JobInfo, state: JobState, now_ms: u64, outcome: Result<crate::ty
 ///
 /// # Errors
 /// `NoSuchJob`; `Overloaded` when the partition keeps too many jobs.
-pub(crate) fn execute(view: &View, id: JobId, step: &JobStep, now_ms: u64) -> Result<Done> {
+pub(in crate::partition) fn execute(view: &View, id: JobId, step: &JobStep, now_ms: u64) -> Result<Done> {
     match step {
         JobStep::List => {
             let rows = view.scan_rows(&rows::job_prefix(), None, usize::MAX)?;

@@ -108,7 +108,7 @@ impl ReplicaState {
     }
 
     /// Reports the state's current memory use.
-    pub(crate) fn report(&self, state: &mut State) {
+    pub(in crate::partition) fn report(&self, state: &mut State) {
         let now = state.held();
         let before = std::mem::replace(&mut state.reported, now);
         self.memory.account(before.0, now.0);
@@ -127,11 +127,11 @@ impl ReplicaState {
         self.closed.store(true, Relaxed);
     }
 
-    pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
+    pub(in crate::partition) fn read(&self) -> RwLockReadGuard<'_, State> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, State> {
+    pub(in crate::partition) fn write(&self) -> RwLockWriteGuard<'_, State> {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 

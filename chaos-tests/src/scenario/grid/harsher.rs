@@ -1,7 +1,7 @@
 //! Variants of the grid scenario that each stress a situation that the general one rarely reaches.
 
 use super::shape::Shape;
-use super::{QUIET_FROM, Records, elastic, pipelines, stirring};
+use super::{QUIET_FROM, Records, churn, elastic, pipelines};
 use crate::checks::Violation;
 use crate::dice::Dice;
 use crate::nemesis::{Fault, Plan};

@@ -7,7 +7,7 @@
 
 use super::plan::{self, Outcome, is_legacy, waiting};
 use super::seeds::{Seed, distinct};
-use super::{Bootstrap, REQUEST_TIMEOUT, is_final};
+use super::{Bootstrap, REQUEST_TIMEOUT, is_permanent};
 use crate::clock;
 use crate::config::DEFAULT_PARTITIONS;
 use crate::error::{Code, Error, Result};
@@ -102,7 +102,7 @@ impl Bootstrap {
                 Ok(Hello { node, grid: Some(record), .. }) if *node != me => {
                     grids.entry(record.grid).or_default().push(seed);
                 }
-                Err(error) if is_final(error) => return Err(error.clone()),
+                Err(error) if is_permanent(error) => return Err(error.clone()),
                 _ => {}
             }
         }
@@ -193,7 +193,7 @@ impl Bootstrap {
         for seed in grids.first().into_iter().flatten() {
             match self.request_join(&seed.address, None).await {
                 Ok(welcome) => return self.persist_join(welcome).await,
-                Err(error) if is_final(&error) => return Err(error),
+                Err(error) if is_permanent(&error) => return Err(error),
                 Err(error) => refusal = waiting(format!("{} could not admit this peer ({})", seed.address, error.what)),
             }
         }

@@ -52,6 +52,8 @@ fn the_plan_shows_actual_leaders_and_scatters_and_broadcasts_report_a_lost_quoru
     });
 
     peers[1].kill();
+    // Until its read leases expire, the survivor still answers reads of the partitions that it leads.
+    wait_until("a refused read", || at(&seeds[0], &["get", "m", "k"]).status == Some(1));
     // Their deadlines are 600 and 60 seconds, and a command that reaches its deadline names no cause.
     let cause = ["KS4009", "2 of 3 peers of partition ", &seeds[1], &seeds[2]];
     at(&seeds[0], &["word-count", "m"]).says(1, &cause);

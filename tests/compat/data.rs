@@ -71,3 +71,9 @@ async fn a_released_sled_directory_with_a_memory_limit_opens_whole() {
 async fn a_released_memory_directory_opens_whole() {
     opens_whole("memory").await;
 }
+
+#[cfg(feature = "fjall")]
+#[tokio::test]
+async fn a_released_fjall_directory_opens_whole() {
+    opens_whole("fjall").await;
+}

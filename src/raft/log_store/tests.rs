@@ -167,12 +167,12 @@ async fn a_witness_observes_log_and_vote_changes() {
     assert_eq!(state.last_log_id, Some(LogId::new_term_index(3, 0)));
     let vote = "SavedVote { term: 4, candidate: 9, committed: false }";
     let expected = [
-        "1 7: LogPlace { index: 0, term: 3 } true bytes, None".to_owned(),
-        "1 7: LogPlace { index: 1, term: 3 } true bytes, None".to_owned(),
+        "1 7: LogPosition { index: 0, term: 3 } true bytes, None".to_owned(),
+        "1 7: LogPosition { index: 1, term: 3 } true bytes, None".to_owned(),
         "1 7: Durable(1)".to_owned(),
         format!("1 7: Votes({vote})"),
         "1 7: Truncates(Some(0))".to_owned(),
-        format!("1 7: Starts {{ last: Some(LogPlace {{ index: 0, term: 3 }}), vote: Some({vote}) }}"),
+        format!("1 7: Starts {{ last: Some(LogPosition {{ index: 0, term: 3 }}), vote: Some({vote}) }}"),
     ];
     assert_eq!(*told.lock().expect("lock"), expected);
 }

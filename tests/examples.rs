@@ -160,6 +160,7 @@ fn no_example_is_forgotten() {
             "buffering_sink.rs",
             "dynamic_rules.rs",
             "fraud_features.rs",
+            "go",
             "grpc_client.rs",
             "own_peer.rs",
             "python",

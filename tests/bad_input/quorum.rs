@@ -61,5 +61,5 @@ fn the_plan_shows_actual_leaders_and_scatters_and_broadcasts_report_a_lost_quoru
     broadcast.says(1, &cause);
     broadcast.says(1, &["4 of 4 partitions", "KS3013"]);
     let partial = at(&seeds[0], &["word-count", "m", "--partial"]);
-    partial.says(1, &["the answer lacks 4 partitions", "KS3013"]);
+    partial.says(1, &["the result is missing 4 partitions", "KS3013"]);
 }

@@ -41,7 +41,7 @@ pub struct Liveness {
 pub struct MoveLimits {
     /// Moves in the whole grid.
     pub per_grid: usize,
-    /// Moves to or from one node; multiplied by [`REPAIRS`] for repairs.
+    /// Moves to or from one node; multiplied by `REPAIRS` for repairs.
     pub per_node: usize,
 }
 

@@ -74,7 +74,7 @@ pub struct StartArgs {
     /// [default: none, a grid of one]
     #[arg(long, value_name = "A,B,C", value_delimiter = ',')]
     pub seeds: Option<Vec<String>>,
-    /// The data directory [default: the platform's, with keystead/<listen port>]
+    /// The data directory [default: the platform's, with keystead/LISTEN_PORT]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Partitions of a new grid, fixed for its life: about 4 per peer, at the size it will reach

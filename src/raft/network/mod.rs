@@ -1,5 +1,5 @@
 //! openraft's network for one group. Calls to a replica become frames on the peer transport, each with its own
-//! deadline. On the receiving side, [`dispatch`] passes frames to the group's `Raft`. Retrying appends and votes is
+//! deadline. On the receiving side, `dispatch` passes frames to the group's `Raft`. Retrying appends and votes is
 //! left to openraft.
 //!
 //! A replication stream has one append in flight at a time (openraft's sequential default), so a group's appends cannot

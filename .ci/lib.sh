@@ -57,16 +57,10 @@ cargo_test() {
 # their file and line; backtraces name only functions.
 use_clean_build_settings() {
   export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_RELEASE_DEBUG=false
-  cargo() {
-    case $1 in
-      build | clippy | test) command cargo "$1" --config "$PWD/.ci/clean-build.toml" "${@:2}" ;;
-      *) command cargo "$@" ;;
-    esac
-  }
 }
 
 install_rust_components() {
-  if ! cargo fmt --version || ! command cargo clippy --version; then rustup component add rustfmt clippy; fi
+  if ! cargo fmt --version || ! cargo clippy --version; then rustup component add rustfmt clippy; fi
 }
 
 # tests/python.rs needs grpcio. Where it cannot be installed, that test reports that it was skipped.

@@ -1,0 +1,3 @@
+//! Nexmark on Keystead and on Flink.
+
+fn main() {}

@@ -1,0 +1,1 @@
+//! Builds a pipeline's dataflow from a plan.

@@ -1,0 +1,91 @@
+//! The physical plan of a streaming query: plain data that is stored with its pipeline.
+
+mod specs;
+
+pub use specs::*;
+
+use crate::data::Column;
+use crate::expr::Expr;
+use crate::tables::Table;
+use keystead_stream::engine::ErrorPolicy;
+use serde::{Deserialize, Serialize};
+
+/// The version of the plan's stored form.
+pub const FORMAT: u32 = 1;
+
+/// A graph of relational operators.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Plan {
+    /// [`FORMAT`] when it was planned.
+    pub format: u32,
+    /// The nodes, inputs before their consumers. A node may have several consumers.
+    pub nodes: Vec<Node>,
+    /// How long the state of unbounded operators is kept after its last write.
+    pub state_ttl_ms: Option<u64>,
+    /// What happens to a row that cannot be read or computed.
+    pub on_error: ErrorPolicy,
+}
+
+/// One operator and what it produces.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Node {
+    /// What it does.
+    pub op: Op,
+    /// The indexes of its inputs.
+    pub inputs: Vec<usize>,
+    /// The columns of its output.
+    pub columns: Vec<Column>,
+    /// Whether its output has retractions. An update is always a pair of the old and the new row.
+    pub updating: bool,
+    /// Output columns whose values identify a row, if known.
+    pub unique_key: Option<Vec<usize>>,
+}
+
+/// A relational operator. Column indexes refer to its input unless stated otherwise.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Op {
+    /// Reads a table.
+    Scan(Scan),
+    /// Constant rows.
+    Values(Vec<Vec<Expr>>),
+    /// Filters, then projects. It runs inside the stage that produces its input.
+    Calc {
+        /// Rows pass if this is true.
+        filter: Option<Expr>,
+        /// One for each output column.
+        projection: Vec<Expr>,
+    },
+    /// Appends each element of an array column to a copy of its row.
+    Unnest {
+        /// The array.
+        column: usize,
+        /// Whether a row without elements is kept, with `NULL`.
+        outer: bool,
+    },
+    /// `UNION ALL` of inputs with the same column types.
+    Union,
+    /// Appends `window_start`, `window_end` and `window_time` to a copy of the row for each of its windows.
+    AssignWindows(AssignWindows),
+    /// `GROUP BY` without a window.
+    Group(Group),
+    /// `GROUP BY` a window.
+    WindowGroup(WindowGroup),
+    /// Aggregates `OVER` a frame.
+    Over(Over),
+    /// Top-N and deduplication.
+    Rank(Rank),
+    /// `ORDER BY` event time, then by these columns.
+    SortByTime(Vec<SortKey>),
+    /// A join of two inputs.
+    Join(Join),
+    /// A join that looks each row's key up in a table.
+    LookupJoin(LookupJoin),
+    /// `MATCH_RECOGNIZE`.
+    Match(Match),
+    /// Writes to a table; the input has its physical columns.
+    Insert(Table),
+    /// Sends the changes to the client, through a subscription.
+    Collect,
+}

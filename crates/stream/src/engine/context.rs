@@ -121,6 +121,17 @@ impl Context<'_> {
         rows::key(Table::State, self.id + 1 + state.0, scope, sub)
     }
 
+    /// The committed value of a row of [`Context::row`].
+    #[inline]
+    pub fn stored(&self, row: &[u8]) -> Result<Option<Bytes>> {
+        self.host.get(row)
+    }
+
+    /// At most `limit` committed rows that start with `prefix`, in order, from the row key `from` (inclusive) on.
+    pub fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<StoredRow>> {
+        self.host.scan(prefix, from, limit)
+    }
+
     /// At most `limit` committed rows of a state over all keys of the partition, after the row key `after`.
     /// [`rows::split`] gives their scopes.
     pub fn scan_state(&self, state: StateId, after: Option<&[u8]>, limit: usize) -> Result<Vec<StoredRow>> {

@@ -6,6 +6,7 @@
 mod decimal;
 mod files;
 mod options;
+pub mod store;
 mod to_files;
 mod values;
 

@@ -1,0 +1,77 @@
+//! Stores in memory, for simulations and tests. They use no thread and no clock.
+
+use super::address::Address;
+use super::{Backend, Object, Store, Stores};
+use bytes::Bytes;
+use keystead_stream::{Error, ErrorKind, Result};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Serves every URL from one set of objects in memory; only the URL's path counts. Clones share the objects.
+#[derive(Clone, Default)]
+pub struct MemoryStores {
+    objects: Arc<Mutex<BTreeMap<String, Bytes>>>,
+    is_down: Arc<AtomicBool>,
+}
+
+impl MemoryStores {
+    /// While it is down, every call fails with the kind `Unavailable`.
+    pub fn set_down(&self, is_down: bool) {
+        self.is_down.store(is_down, Relaxed);
+    }
+
+    fn objects(&self) -> Result<MutexGuard<'_, BTreeMap<String, Bytes>>> {
+        if self.is_down.load(Relaxed) {
+            return Err(Error::new(ErrorKind::Unavailable, "the store is not available"));
+        }
+        Ok(self.objects.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Stores for MemoryStores {
+    fn open(&self, url: &str) -> Result<Store> {
+        Ok(Store { backend: Arc::new(self.clone()), address: Address::parse(url, &[])? })
+    }
+}
+
+fn inside<'a>(folder: &str, path: &'a str) -> Option<&'a str> {
+    if folder.is_empty() { Some(path) } else { path.strip_prefix(folder)?.strip_prefix('/') }
+}
+
+impl Backend for MemoryStores {
+    fn put(&self, path: &str, content: Bytes) -> Result<()> {
+        self.objects()?.insert(path.to_owned(), content);
+        Ok(())
+    }
+
+    fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
+        let Range { start, end } = range.unwrap_or(0..u64::MAX);
+        let within = |at: u64, content: &Bytes| at.min(content.len() as u64) as usize;
+        Ok(self.objects()?.get(path).map(|content| content.slice(within(start, content)..within(end, content))))
+    }
+
+    fn size(&self, path: &str) -> Result<Option<u64>> {
+        Ok(self.objects()?.get(path).map(|content| content.len() as u64))
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<Object>> {
+        let objects = self.objects()?;
+        let below = objects.iter().filter(|(path, _)| inside(folder, path).is_some());
+        Ok(below.map(|(path, it)| Object { name: path.clone(), bytes: it.len() as u64, modified_ms: 0 }).collect())
+    }
+
+    fn folders(&self, folder: &str) -> Result<Vec<String>> {
+        Ok(self
+            .objects()?
+            .keys()
+            .filter_map(|path| Some(inside(folder, path)?.split_once('/')?.0.to_owned()))
+            .collect())
+    }
+
+    fn delete(&self, path: &str) -> Result<()> {
+        self.objects()?.remove(path);
+        Ok(())
+    }
+}

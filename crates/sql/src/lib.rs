@@ -3,6 +3,7 @@
 //! Apache DataFusion resolves and optimises a statement. The planner turns the result into a [`plan::Plan`], which is
 //! plain data that the grid stores. Every peer builds the same dataflow from it, so an upgrade never plans again.
 
+mod aggregates;
 pub mod data;
 pub mod dataflow;
 pub mod expr;

@@ -1,8 +1,25 @@
 //! The stateful operators of streaming SQL. They work on rows; `dataflow` puts each into a stage.
 
+mod calls;
+mod group;
+mod input;
+mod join;
+mod over;
+mod pattern;
+mod rank;
+mod running;
+mod sort;
+pub(crate) mod state;
+#[cfg(test)]
+mod tests;
+mod window;
+
 use crate::data::{Row, Value};
+use crate::functions::Functions;
+use crate::plan::{AssignWindows, Op, Plan, Window};
+use input::{Input, adds, decode, put_order, reject, unsupported, window_bound};
 use keystead_stream::engine::{Context, Kind, Scope, Timer};
-use keystead_stream::{Result, Timestamp};
+use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::sync::Arc;
 
 /// One input record of an operator.
@@ -28,6 +45,14 @@ impl Changes {
     /// Emits a row. An `UpdateBefore` must be followed by its `UpdateAfter`.
     pub(crate) fn push(&mut self, kind: Kind, time: Timestamp, row: Row) {
         self.rows.push((kind, time, row));
+    }
+
+    /// Emits an insert, a delete or an update.
+    #[inline]
+    pub(crate) fn replace(&mut self, time: Timestamp, old: Option<Row>, new: Option<Row>) {
+        let is_update = old.is_some() && new.is_some();
+        self.rows.extend(old.map(|row| (if is_update { Kind::UpdateBefore } else { Kind::Delete }, time, row)));
+        self.rows.extend(new.map(|row| (if is_update { Kind::UpdateAfter } else { Kind::Insert }, time, row)));
     }
 }
 
@@ -56,4 +81,35 @@ pub(crate) struct Built {
     /// The name and format of each state, in the order of their `StateId`s.
     pub(crate) states: Vec<(&'static str, String)>,
     pub(crate) create: Arc<dyn Fn() -> Box<dyn RowOperator> + Send + Sync>,
+}
+
+/// The operator of a stateful node. What it cannot compute correctly, it refuses by name.
+pub(crate) fn build(plan: &Plan, node: usize, functions: &Functions) -> Result<Built> {
+    try_build(plan, node, functions)?
+        .ok_or_else(|| Error::new(ErrorKind::Invalid, format!("node {node} of the plan is not a stateful operator")))
+}
+
+/// Refuses a plan with a stateful operator that cannot be built.
+pub(crate) fn check(plan: &Plan, functions: &Functions) -> Result<()> {
+    (0..plan.nodes.len()).try_for_each(|node| try_build(plan, node, functions).map(drop))
+}
+
+fn try_build(plan: &Plan, at: usize, functions: &Functions) -> Result<Option<Built>> {
+    let Some(node) = plan.nodes.get(at) else { return Ok(None) };
+    let input = || Input::of(plan, at);
+    let built = match &node.op {
+        Op::Group(group) => group::build(group, &input()?, functions),
+        Op::WindowGroup(group) => window::build(group, &input()?, functions),
+        Op::AssignWindows(AssignWindows { window: Window::Session { gap }, keys }) => {
+            window::build_assigner(*gap, keys, &input()?)
+        }
+        Op::Over(over) => over::build(over, &input()?, functions),
+        Op::Rank(rank) => rank::build(rank, &input()?, node.unique_key.as_deref()),
+        Op::SortByTime(order) => sort::build(order, &input()?),
+        Op::Join(_) => join::build(plan, at, functions),
+        Op::Match(_) => pattern::build(plan, at, functions),
+        Op::Normalize(_) => crate::tables::normalize(plan, at),
+        _ => return Ok(None),
+    };
+    built.map(Some)
 }

@@ -1,0 +1,113 @@
+//! `GROUP BY` without a window. It emits at most one change per key and step.
+
+use super::calls::{Calls, Delta};
+use super::running::Running;
+use super::state::{KeyState, Keyed, Place, take_count};
+use super::{Built, Change, Changes, Input, RowOperator, decode};
+use crate::data::Row;
+use crate::functions::Functions;
+use crate::plan::Group;
+use keystead_stream::engine::{Context, Scope, Timer, varint};
+use keystead_stream::{Result, Timestamp};
+use std::sync::Arc;
+
+pub(super) fn build(group: &Group, input: &Input, functions: &Functions) -> Result<Built> {
+    let calls = Arc::new(Calls::new(&group.aggregates, &input.types, functions, input.is_updating, false)?);
+    let (signature, ttl_ms) = (calls.signature(), input.ttl_ms);
+    let width = group.keys.len() + group.aggregates.len();
+    input.built("group", &group.keys, &signature, move || Grouping {
+        calls: calls.clone(),
+        groups: Keyed::new(ttl_ms),
+        width,
+        has_ttl: ttl_ms.is_some(),
+        scratch: Vec::new(),
+    })
+}
+
+/// The header is the number of rows (varint), then the accumulators.
+struct Totals {
+    rows: u64,
+    running: Running,
+    /// If this step has changed it: the output row from before, if it had one.
+    before: Option<Option<Row>>,
+    time: Timestamp,
+}
+
+impl KeyState for Totals {
+    type Shape = Calls;
+
+    fn open(calls: &Calls, place: &Place, mut header: Option<&[u8]>) -> Result<Self> {
+        let rows = header.as_mut().map_or(Ok(0), take_count)?;
+        Ok(Totals { rows, running: Running::open(calls, place, &mut header)?, before: None, time: Timestamp::MIN })
+    }
+
+    fn save(&mut self, _: &Calls, cx: &mut Context<'_>, header: &mut Vec<u8>) -> Result<bool> {
+        varint::put(header, self.rows);
+        self.running.save(cx, header)?;
+        Ok(self.rows > 0)
+    }
+
+    fn bytes(&self) -> usize {
+        self.running.bytes()
+    }
+}
+
+impl Totals {
+    fn output(&mut self, calls: &Calls, cx: &Context<'_>, scope: Scope<'_>, width: usize) -> Result<Option<Row>> {
+        if self.rows == 0 {
+            return Ok(None);
+        }
+        let mut row = decode(scope.key, width)?;
+        self.running.results(calls, cx, &mut row)?;
+        Ok(Some(row))
+    }
+}
+
+struct Grouping {
+    calls: Arc<Calls>,
+    groups: Keyed<Totals>,
+    width: usize,
+    has_ttl: bool,
+    scratch: Vec<u8>,
+}
+
+impl RowOperator for Grouping {
+    fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        let (calls, delta) = (&*self.calls, Delta { row: change.row, adds: super::adds(change.kind) });
+        let totals = self.groups.entry(calls, cx, change.scope, &[])?;
+        // The group has expired, or the input retracts a row that it never added.
+        if totals.rows == 0 && !delta.adds {
+            return Ok(());
+        }
+        if totals.before.is_none() {
+            totals.before = Some(totals.output(calls, cx, change.scope, self.width)?);
+        }
+        totals.time = change.time;
+        totals.rows = if delta.adds { totals.rows + 1 } else { totals.rows - 1 };
+        if totals.rows == 0 {
+            return totals.running.clear(calls, cx);
+        }
+        totals.running.update(calls, cx, delta, &mut self.scratch)
+    }
+
+    fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        self.groups.tidy(&self.calls, timer, cx).map(drop)
+    }
+
+    fn flush(&mut self, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        let (calls, width, has_ttl) = (&*self.calls, self.width, self.has_ttl);
+        self.groups.flush(calls, cx, |totals, cx, scope| {
+            let Some(before) = totals.before.take() else { return Ok(()) };
+            let after = totals.output(calls, cx, scope, width)?;
+            // An unchanged row is sent again to keep the state of later operators from expiring.
+            if before != after || has_ttl {
+                out.replace(totals.time, before, after);
+            }
+            Ok(())
+        })
+    }
+
+    fn cached_bytes(&self) -> usize {
+        self.groups.bytes()
+    }
+}

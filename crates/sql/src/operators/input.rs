@@ -1,0 +1,106 @@
+//! What the operators with one input share: the checks when they are built, and small helpers for rows.
+
+use super::{Built, RowOperator};
+use crate::data::{Row, SqlType, Value, codec};
+use crate::plan::{Plan, SortKey};
+use keystead_stream::engine::{Context, Kind};
+use keystead_stream::{Error, ErrorKind, Result};
+use serde::Serialize;
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The version of the layouts in `state`, and of each operator's headers and rows.
+const FORMAT: u32 = 1;
+
+/// The input of a plan's node.
+pub(super) struct Input {
+    pub(super) types: Vec<SqlType>,
+    pub(super) is_updating: bool,
+    pub(super) ttl_ms: Option<u64>,
+}
+
+impl Input {
+    pub(super) fn of(plan: &Plan, node: usize) -> Result<Self> {
+        let input = plan.nodes.get(node).and_then(|node| plan.nodes.get(*node.inputs.first()?));
+        let input = input.ok_or_else(|| Error::new(ErrorKind::Invalid, "an operator of the plan has no input"))?;
+        let types = input.columns.iter().map(|column| column.ty.clone()).collect();
+        Ok(Input { types, is_updating: input.updating, ttl_ms: plan.state_ttl_ms.filter(|ttl| *ttl > 0) })
+    }
+
+    pub(super) fn require_inserts(&self, what: &str) -> Result<()> {
+        if self.is_updating {
+            let remedy = "apply it before the GROUP BY, top-N or outer join that produces updates";
+            return Err(unsupported(&format!("{what} over updating input"), remedy));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_columns(&self, columns: impl IntoIterator<Item = usize>) -> Result<()> {
+        match columns.into_iter().find(|column| *column >= self.types.len()) {
+            Some(column) => {
+                Err(Error::new(ErrorKind::Invalid, format!("the plan reads column {column}, which does not exist")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The signature of an operator that stores whole input rows in the order that `spec` describes.
+    pub(super) fn row_signature(&self, spec: &(impl Serialize + ?Sized)) -> String {
+        serde_json::to_string(&(&self.types, spec)).unwrap_or_default()
+    }
+
+    /// The state's format ends with a hash of `signature` and the key's types, so that a savepoint of a query that
+    /// stored something else is refused.
+    pub(super) fn built<O: RowOperator + 'static>(
+        &self,
+        kind: &str,
+        keys: &[usize],
+        signature: &str,
+        create: impl Fn() -> O + Send + Sync + 'static,
+    ) -> Result<Built> {
+        self.check_columns(keys.iter().copied())?;
+        let key_types = serde_json::to_string(&keys.iter().map(|key| &self.types[*key]).collect::<Vec<_>>())?;
+        let format = format!("sql-{kind}/{FORMAT}:{:016x}", xxh3_64(format!("{key_types} {signature}").as_bytes()));
+        Ok(Built {
+            keys: vec![keys.to_vec()],
+            states: vec![("keys", format.clone()), ("rows", format)],
+            create: Arc::new(move || Box::new(create())),
+        })
+    }
+}
+
+pub(super) fn unsupported(what: &str, remedy: &str) -> Error {
+    Error::new(ErrorKind::Invalid, format!("{what} is not supported")).with_remedy(remedy)
+}
+
+#[inline]
+pub(super) fn adds(kind: Kind) -> bool {
+    matches!(kind, Kind::Insert | Kind::UpdateAfter)
+}
+
+/// Decodes a row with room for `capacity` columns.
+#[inline]
+pub(super) fn decode(encoded: &[u8], capacity: usize) -> Result<Row> {
+    let mut row = Row::with_capacity(capacity);
+    codec::read_row(encoded, &mut row)?;
+    Ok(row)
+}
+
+/// Replaces `out` with bytes that compare as the rows do.
+#[inline]
+pub(super) fn put_order(out: &mut Vec<u8>, order: &[SortKey], row: &[Value]) {
+    out.clear();
+    order.iter().for_each(|key| codec::put_sortable(out, &row[key.column], key.descending, key.nulls_first));
+}
+
+/// The milliseconds of a `window_start` or `window_end`.
+#[inline]
+pub(super) fn window_bound(value: &Value) -> Result<i64> {
+    value.event_time().map(|time| time.0).ok_or_else(|| Error::failed("the start or end of a row's window is NULL"))
+}
+
+/// Applies the error policy to one output row of a timer, so that the timer's other work is not lost with it.
+#[cold]
+pub(super) fn reject(cx: &mut Context<'_>, error: Error, row: &[Value]) -> Result<()> {
+    cx.output().reject(error, &serde_json::to_string(row)?)
+}

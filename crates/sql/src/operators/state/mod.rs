@@ -1,0 +1,40 @@
+//! How operators store their state: a header row per key, ordered rows below it, and a time to live.
+//!
+//! The layout is persisted. A key's header is a row of the first state. Its other rows are in the second state, under
+//! the header's sub-key, the key's generation and a tag.
+
+mod buffer;
+mod expiry;
+mod keyed;
+mod sorted;
+
+pub(crate) use buffer::{Buffer, Piece, put_counter, time_key, time_of};
+pub(crate) use expiry::Expiry;
+pub(crate) use keyed::{KeyState, Keyed, Place, purge};
+pub(crate) use sorted::{Key, Sorted, Stored};
+
+use keystead_stream::engine::{StateId, varint};
+use keystead_stream::{Error, ErrorKind, Result};
+
+const HEADERS: StateId = StateId(0);
+const ROWS: StateId = StateId(1);
+
+#[cold]
+pub(crate) fn damaged() -> Error {
+    Error::new(ErrorKind::Fatal, "the state of a SQL operator is damaged")
+}
+
+#[inline]
+pub(crate) fn take_count(bytes: &mut &[u8]) -> Result<u64> {
+    varint::take(bytes).ok_or_else(damaged)
+}
+
+#[inline]
+pub(crate) fn take_signed(bytes: &mut &[u8]) -> Result<i64> {
+    varint::take_signed(bytes).ok_or_else(damaged)
+}
+
+#[inline]
+pub(crate) fn take_key(bytes: &mut &[u8]) -> Result<Key> {
+    varint::take_bytes(bytes).map(Key::from_slice).ok_or_else(damaged)
+}

@@ -1,0 +1,60 @@
+//! `GROUP BY` a window, and the assignment of rows to sessions.
+
+mod pane;
+mod sessions;
+mod slices;
+
+pub(super) use sessions::build_assigner;
+
+use super::calls::Calls;
+use super::{Built, Input};
+use crate::functions::Functions;
+use crate::plan::{Window, WindowGroup, Windowing};
+use keystead_stream::{Error, ErrorKind, Result, Timestamp};
+use slices::{Grid, Slicing};
+use std::sync::Arc;
+
+/// Times and spans up to this many milliseconds can be added without overflow. Every `TIMESTAMP` is smaller.
+const MAX_MILLIS: i64 = 1 << 56;
+
+pub(super) fn build(group: &WindowGroup, input: &Input, functions: &Functions) -> Result<Built> {
+    let calls = Arc::new(Calls::new(&group.aggregates, &input.types, functions, input.is_updating, true)?);
+    let (slicing, windows) = match group.windowing {
+        Windowing::Attached(start, end) => {
+            input.check_columns([start, end])?;
+            (Slicing::Attached(start, end), "attached".to_owned())
+        }
+        Windowing::Assigned(window) => {
+            let grid = match window {
+                Window::Tumble { size, offset } => Grid::new(span(size)?, size, offset, false),
+                Window::Hop { slide, size, offset } => Grid::new(span(slide)?, span(size)?, offset, false),
+                Window::Cumulate { step, size, offset } if span(size)? % span(step)? == 0 => {
+                    Grid::new(step, size, offset, true)
+                }
+                Window::Cumulate { .. } => {
+                    return Err(Error::new(ErrorKind::Invalid, "the size of CUMULATE is not a multiple of its step"));
+                }
+                Window::Session { gap } => return sessions::build(span(gap)?, &group.keys, calls, input),
+            };
+            (Slicing::Assigned(grid), serde_json::to_string(&window)?)
+        }
+    };
+    let (signature, width) = (format!("{windows} {}", calls.signature()), group.keys.len() + calls.list.len() + 3);
+    input.built("slices", &group.keys, &signature, move || slices::Slices::new(slicing, calls.clone(), width))
+}
+
+fn span(millis: i64) -> Result<i64> {
+    if (1..MAX_MILLIS).contains(&millis) {
+        return Ok(millis);
+    }
+    Err(Error::new(ErrorKind::Invalid, format!("{millis} ms is not a valid length of a window"))
+        .with_remedy("use an interval of at least 1 millisecond"))
+}
+
+#[inline]
+fn checked_time(time: Timestamp) -> Result<i64> {
+    if (-MAX_MILLIS..MAX_MILLIS).contains(&time.0) {
+        return Ok(time.0);
+    }
+    Err(Error::failed("a row without a valid event time cannot be assigned to a window"))
+}

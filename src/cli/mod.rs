@@ -72,9 +72,7 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
     let out = &mut std::io::stdout();
     let status = match invocation {
         Invocation::Command(command) => runtime.block_on(execute(*command, out)),
-        Invocation::StartWithLogLimit(args, limit) => {
-            runtime.block_on(commands::start::run(*args, Some(limit))).map(|()| 0)
-        }
+        Invocation::Start(args, more) => runtime.block_on(commands::start::run(*args, more)).map(|()| 0),
         Invocation::Export(args) => runtime.block_on(commands::transfer::export(&args, out)).map(|()| 0),
         Invocation::Import(args) => runtime.block_on(commands::transfer::import(&args, out)).map(|()| 0),
         Invocation::PutFile(args, path) => {
@@ -217,7 +215,7 @@ pub async fn execute(command: Command, out: &mut (dyn Write + Send)) -> Result<u
         Command::Jobs(only) => commands::jobs::jobs(&connect(&only.connection).await?, only.connection.json, out).await,
         Command::Cancel(args) => commands::compute::cancel(&connect(&args.connection).await?, &args, out).await,
         Command::Bench(bench) => commands::bench::bench(&connect(&bench.connection).await?, &bench, out).await,
-        Command::Start(start) => commands::start::run(*start, None).await,
+        Command::Start(start) => commands::start::run(*start, commands::start::MoreArgs::default()).await,
         Command::Demo(demo) => demo::demo(&demo, demo::Mode::Pipeline, out).await,
         Command::Dev(dev) => dev::dev(&dev, out).await,
     };

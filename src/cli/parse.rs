@@ -3,7 +3,9 @@
 
 use super::args::{BenchArgs, Cli, Command, DemoArgs, IncrArgs, PutArgs, StartArgs};
 use super::commands::pipeline::{LoadArgs, PipelineCommand};
+use super::commands::start::MoreArgs;
 use super::commands::transfer::{ExportArgs, ImportArgs};
+use crate::config::Protocol;
 use clap::builder::ArgPredicate;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -16,8 +18,8 @@ use std::time::Duration;
 pub(super) enum Invocation {
     /// A command that [`super::execute`] runs.
     Command(Box<Command>),
-    /// `start` with `--log-limit`.
-    StartWithLogLimit(Box<StartArgs>, String),
+    /// `start` with all its options.
+    Start(Box<StartArgs>, MoreArgs),
     /// `put` with `--value-file`.
     PutFile(Box<PutArgs>, PathBuf),
     /// `incr` with `--ttl`.
@@ -48,6 +50,11 @@ pub(super) fn definition() -> clap::Command {
         .long("log-limit")
         .value_name("SIZE")
         .help("Disk space for the log, at least 128MiB [default: 2GiB]");
+    let listeners = [
+        (Protocol::Postgres, "Address for SQL over the Postgres wire protocol [default: disabled]"),
+        (Protocol::Redis, "Address for the Redis protocol [default: disabled]"),
+    ]
+    .map(|(protocol, help)| Arg::new(protocol.option()).long(protocol.option()).value_name("HOST:PORT").help(help));
     let tasks = Arg::new("tasks")
         .long("tasks")
         .action(ArgAction::SetTrue)
@@ -81,7 +88,7 @@ pub(super) fn definition() -> clap::Command {
         .mut_subcommand("put", |put| put.mut_arg("value", optional).arg(value_file))
         .mut_subcommand("incr", |incr| incr.arg(ttl))
         .subcommands([export, import])
-        .mut_subcommand("start", |start| start.arg(log_limit))
+        .mut_subcommand("start", |start| start.arg(log_limit).args(listeners))
         .mut_subcommand("demo", |demo| demo.arg(tasks));
     released.subcommand(pipeline).mut_subcommand("bench", |bench| {
         LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations, tasks or a pipeline")
@@ -139,9 +146,11 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
             }
         }
         Some(("start", start)) => {
-            if let Some(limit) = start.get_one::<String>("log_limit") {
-                return Ok(Invocation::StartWithLogLimit(Box::new(StartArgs::from_arg_matches(start)?), limit.clone()));
-            }
+            let given = |option: &str| start.get_one::<String>(option).cloned();
+            let listeners =
+                Protocol::ALL.into_iter().filter_map(|protocol| Some((protocol, given(protocol.option())?)));
+            let more = MoreArgs { log_limit: given("log_limit"), listeners: listeners.collect() };
+            return Ok(Invocation::Start(Box::new(StartArgs::from_arg_matches(start)?), more));
         }
         Some(("bench", bench)) => {
             let load = LoadArgs::from_arg_matches(bench)?;

@@ -106,7 +106,7 @@ fn start_gathers_its_configuration() {
         panic!("start")
     };
     let variable = |name: &str| (name == "KEYSTEAD_REPLICAS").then(|| "5".to_owned());
-    let config = super::commands::start::configuration(*start, None, &variable).expect("good").config;
+    let config = super::commands::start::configuration(*start, Default::default(), &variable).expect("good").config;
     assert_eq!((config.partitions, config.replicas, config.seeds.len()), (16, 5, 2));
     assert_eq!(config.backend, crate::config::Backend::Memory);
     assert!(!config.insecure);

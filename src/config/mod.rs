@@ -8,6 +8,7 @@ mod address;
 #[cfg(test)]
 mod fuzz;
 mod limits;
+mod listeners;
 mod log_limit;
 mod nearest;
 mod node;
@@ -17,6 +18,7 @@ mod units;
 pub(crate) use address::{address_list, default_name};
 pub use address::{is_loopback, port_of};
 pub use limits::Limits;
+pub(crate) use listeners::{Listeners, Protocol, check_listeners, gather_listeners};
 pub(crate) use log_limit::{check_log_limit, gather_log_limit};
 pub use node::{Backend, MAX_WEIGHT, NodeConfig};
 pub(crate) use node::{DEFAULT_PARTITIONS, MAX_PARTITIONS};

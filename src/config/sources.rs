@@ -42,11 +42,13 @@ pub struct Options {
     pub limits: Option<Limits>,
 }
 
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 17] = [
     "name",
     "listen",
     "advertise",
     "http",
+    "postgres",
+    "redis",
     "seeds",
     "data",
     "partitions",
@@ -103,7 +105,7 @@ impl Options {
         toml::from_str(text).map_err(bad)
     }
 
-    /// Reads a TOML file. Its `log_limit` is left out: pass that to `GridBuilder::log_limit`.
+    /// Reads a TOML file. Its `log_limit`, `postgres` and `redis` are left out: pass those to `GridBuilder`'s methods.
     ///
     /// # Errors
     /// `InvalidConfig` when it cannot be read, and as [`Options::from_toml`].

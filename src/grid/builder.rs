@@ -6,7 +6,7 @@ use crate::clock;
 use crate::compute::{
     JobContext, PartitionContext, Registry, RunnerConfig, Scatter, TaskContext, TaskError, ThreadPoolRunner,
 };
-use crate::config::{Backend, NodeConfig, address_list, default_name};
+use crate::config::{Backend, Listeners, NodeConfig, Protocol, address_list, check_listeners, default_name};
 use crate::error::{Code, Error, Result};
 use crate::meta::TaskMark;
 use crate::net::open_files_limit;
@@ -41,6 +41,7 @@ pub struct GridBuilder {
     small_map_limits: bool,
     adjust: Option<Adjust>,
     log_limit: Option<u64>,
+    listeners: Listeners,
 }
 
 impl Default for GridBuilder {
@@ -57,6 +58,7 @@ impl Default for GridBuilder {
             small_map_limits: false,
             adjust: None,
             log_limit: None,
+            listeners: Listeners::new(),
         }
     }
 }
@@ -81,6 +83,11 @@ impl GridBuilder {
     #[must_use]
     pub fn listen(mut self, address: &str) -> Self {
         self.config.listen = address.to_owned();
+        self
+    }
+
+    pub(crate) fn listener(mut self, protocol: Protocol, address: &str) -> Self {
+        self.listeners.insert(protocol, address.to_owned());
         self
     }
 
@@ -280,7 +287,9 @@ impl GridBuilder {
             self.config.name = default_name(address);
         }
         self.config.check()?;
+        check_listeners(&self.listeners, self.config.insecure)?;
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
+        let bound = super::listeners::bind(&*ports.network, &self.listeners).await?;
         let mut settings = NodeSettings::from(&self.config);
         if let Some(bytes) = self.log_limit {
             settings.log.limit_to(crate::config::check_log_limit(bytes)?);
@@ -314,9 +323,9 @@ impl GridBuilder {
             routes,
         )
         .await?;
-        let stop_http = CancellationToken::new();
+        let stop_listeners = CancellationToken::new();
         let http = match &self.config.http {
-            Some(address) => match serve_http(&ports, address, node.clone(), stop_http.clone()).await {
+            Some(address) => match serve_http(&ports, address, node.clone(), stop_listeners.clone()).await {
                 Ok(address) => Some(address),
                 Err(error) => {
                     node.shutdown().await;
@@ -326,7 +335,20 @@ impl GridBuilder {
             None => None,
         };
         let in_process = Arc::new(api::InProcess::new(node.clone(), node.address(), &limits));
-        Ok(Grid { node, ports, http, stop_http, own_client: OnceCell::new(), in_process, _directory: directory })
+        let mut grid = Grid {
+            node,
+            ports,
+            http,
+            listeners: Listeners::new(),
+            stop_listeners,
+            own_client: OnceCell::new(),
+            in_process,
+            _directory: directory,
+        };
+        for (protocol, listener) in bound {
+            grid.serve(protocol, listener);
+        }
+        Ok(grid)
     }
 }
 

@@ -2,6 +2,7 @@
 //! node, its services and HTTP, and returns a handle for creating clients and shutting down.
 
 mod builder;
+mod listeners;
 
 pub use builder::GridBuilder;
 
@@ -10,6 +11,7 @@ use crate::client::{
     Client, ClientBuilder, ClientConfig, Codec, MapKey, RunningPipeline, TypedMap, TypedOptions, WatchBuilder,
 };
 use crate::compute;
+use crate::config::Listeners;
 use crate::error::Result;
 use crate::node::{Ended, GridService, LocalEntry, Node, Ports};
 use crate::types::PartitionId;
@@ -29,7 +31,10 @@ pub struct Grid {
     node: Arc<Node>,
     ports: Ports,
     http: Option<String>,
-    stop_http: CancellationToken,
+    /// The bound addresses of the Postgres and Redis protocols.
+    listeners: Listeners,
+    /// Stops those and HTTP.
+    stop_listeners: CancellationToken,
     /// The client behind maps and tasks, connected when it is first used.
     own_client: OnceCell<Client>,
     /// How that client reaches this peer.
@@ -221,6 +226,6 @@ impl Grid {
     pub async fn shutdown(self) {
         self.node.shutdown().await;
         self.in_process.drained(LAST_REPLIES).await;
-        self.stop_http.cancel();
+        self.stop_listeners.cancel();
     }
 }

@@ -5,7 +5,7 @@ use crate::cli::local::exit_with_parent;
 use crate::cli::render::output;
 use crate::cli::signals::Signals;
 use crate::clock::{self, Instant, SystemThreads};
-use crate::config::{NodeConfig, Options};
+use crate::config::{Listeners, NodeConfig, Options, gather_listeners, gather_log_limit};
 use crate::error::Result;
 use crate::grid::Grid;
 use crate::net::TcpFrom;
@@ -15,10 +15,18 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The options of `start` that [`StartArgs`], whose fields are fixed, lacks.
+#[derive(Default)]
+pub(crate) struct MoreArgs {
+    pub(crate) log_limit: Option<String>,
+    pub(crate) listeners: Listeners,
+}
+
 /// What the arguments, the variables and the file give together.
 pub(crate) struct Configuration {
     pub(crate) config: NodeConfig,
     log_limit: Option<u64>,
+    listeners: Listeners,
     /// The partition count, if any of them names one.
     partitions: Option<u32>,
 }
@@ -26,7 +34,7 @@ pub(crate) struct Configuration {
 /// Gathers and checks the configuration.
 pub(crate) fn configuration(
     args: StartArgs,
-    log_limit: Option<String>,
+    more: MoreArgs,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Configuration> {
     let options = Options {
@@ -49,14 +57,16 @@ pub(crate) fn configuration(
     let (options, file) = options.gather_with_text(args.config, variable)?;
     let partitions = options.partitions;
     let config = NodeConfig::from_options(options)?;
-    Ok(Configuration { config, log_limit: crate::config::gather_log_limit(log_limit, &file, variable)?, partitions })
+    let log_limit = gather_log_limit(more.log_limit, &file, variable)?;
+    let listeners = gather_listeners(more.listeners, &file, variable)?;
+    Ok(Configuration { config, log_limit, listeners, partitions })
 }
 
 /// Runs a peer.
-pub(crate) async fn run(args: StartArgs, log_limit: Option<String>) -> Result<()> {
+pub(crate) async fn run(args: StartArgs, more: MoreArgs) -> Result<()> {
     let (with_parent, from) = (args.exit_with_parent, args.connect_from);
     let variable = |name: &str| std::env::var(name).ok();
-    let configuration = configuration(args, log_limit, &variable)?;
+    let configuration = configuration(args, more, &variable)?;
     log_to_stderr();
     #[cfg(feature = "failpoints")]
     crate::failpoint::arm_from_environment()?;
@@ -92,7 +102,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
 async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()> {
-    let Configuration { config, log_limit, partitions } = configuration;
+    let Configuration { config, log_limit, listeners, partitions } = configuration;
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
     if let Some(from) = from {
         ports.network = Arc::new(TcpFrom(from));
@@ -104,13 +114,18 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()>
     if let Some(bytes) = log_limit {
         builder = builder.log_limit(bytes);
     }
+    for (protocol, address) in &listeners {
+        builder = builder.listener(*protocol, address);
+    }
     let grid = builder.start().await?;
     let http = grid.http_address().map_or_else(String::new, |http| format!(", http://{http}"));
+    let others = grid.listeners().iter().map(|(protocol, address)| format!(", {}://{address}", protocol.option()));
+    let others: String = others.collect();
     let address = match &config.advertise {
         Some(advertised) => format!("{}, reached at {advertised}", config.listen),
         None => grid.address().to_owned(),
     };
-    announce(&format!("{} listens on {address}{http}, data in {}", config.name, config.data.display()));
+    announce(&format!("{} listens on {address}{others}{http}, data in {}", config.name, config.data.display()));
     let mut stop = Signals::new()?;
     tokio::select! {
         biased;

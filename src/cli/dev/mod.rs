@@ -19,6 +19,7 @@ use super::render::pipe::Pipe;
 use super::signals::Signals;
 use crate::client::{Client, ClientConfig};
 use crate::clock::{self, SystemThreads, ThreadKind, Threads};
+use crate::config::Protocol;
 use crate::error::{Error, Result};
 use command::DevCommand;
 use load::Load;
@@ -41,7 +42,7 @@ const TYPED: usize = 16;
 /// What keeps the peers from starting.
 pub(super) async fn dev(args: &DevArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let mut signals = Signals::new()?;
-    let peers = Peers::start()?;
+    let peers = Peers::serving(Protocol::ALL.into_iter().filter(|protocol| protocol.is_built()).collect())?;
     let pipe = Pipe::default();
     let out = &mut pipe.writer(out);
     let ran = tokio::select! {
@@ -73,6 +74,12 @@ async fn run(args: &DevArgs, peers: &Peers, out: &mut (dyn Write + Send)) -> Res
     let mut screen =
         Screen { live, as_json: args.json, paint: Paint::for_stdout(), events: VecDeque::new(), shown: None };
     screen.push_event(&format!("try: keystead put orders 42 open --endpoint {}", peers.addresses()[0]));
+    for (protocol, address) in peers.all().iter().take(1).flat_map(|peer| &peer.listeners) {
+        screen.push_event(&match protocol {
+            Protocol::Postgres => format!("or: psql postgres://{address}"),
+            Protocol::Redis => format!("or: redis-cli -u redis://{address}"),
+        });
+    }
     let mut typed = typed_lines();
     let mut sampler = Sampler::new(client);
     let mut tick = clock::interval(PERIOD);

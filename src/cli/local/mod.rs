@@ -9,6 +9,7 @@ mod parent;
 pub(super) use parent::exit_with_parent;
 
 use crate::clock::{self, Instant};
+use crate::config::{Listeners, Protocol};
 use crate::error::{Code, Error, Result};
 use std::fs::File;
 use std::io::ErrorKind;
@@ -21,6 +22,8 @@ use tempfile::TempDir;
 
 /// Number of bootstrap peers.
 pub(super) const BOOTSTRAP_PEERS: usize = 3;
+/// Every peer has a port for the grid and one for HTTP.
+const OWN_PORTS: usize = 2;
 /// The range searched for free ports. It lies below the ephemeral port range.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// Timeout for an HTTP request.
@@ -39,6 +42,8 @@ pub(super) struct Peer {
     /// Where clients reach it.
     pub(super) address: String,
     http: String,
+    /// Where it serves other protocols.
+    pub(super) listeners: Listeners,
     child: Mutex<Option<Child>>,
 }
 
@@ -46,6 +51,8 @@ pub(super) struct Peer {
 pub(super) struct Peers {
     program: PathBuf,
     seeds: Vec<String>,
+    /// The other protocols that every peer serves.
+    protocols: Vec<Protocol>,
     peers: RwLock<Vec<Arc<Peer>>>,
     directory: Mutex<Option<TempDir>>,
 }
@@ -56,15 +63,21 @@ impl Peers {
     /// # Errors
     /// `Internal` if no port is free, or the directory or a process cannot be created.
     pub(super) fn start() -> Result<Peers> {
+        Peers::serving(Vec::new())
+    }
+
+    /// As [`Peers::start`], with a listener for each of these protocols on every peer.
+    pub(super) fn serving(protocols: Vec<Protocol>) -> Result<Peers> {
         let directory =
             tempfile::Builder::new().prefix("keystead-peers-").tempdir().map_err(cannot("temporary directory"))?;
         let program = std::env::current_exe().map_err(cannot("own program file"))?;
-        let ports = free_ports(2 * BOOTSTRAP_PEERS, &[])?;
-        let (listen, http) = ports.split_at(BOOTSTRAP_PEERS);
-        let seeds: Vec<String> = listen.iter().map(|port| loopback(*port)).collect();
-        let started = Peers { program, seeds, peers: RwLock::default(), directory: Mutex::new(Some(directory)) };
-        for (listen, http) in listen.iter().zip(http) {
-            started.spawn_next(*listen, *http)?;
+        let each = OWN_PORTS + protocols.len();
+        let ports = free_ports(each * BOOTSTRAP_PEERS, &[])?;
+        let seeds: Vec<String> = ports.chunks(each).map(|ports| loopback(ports[0])).collect();
+        let started =
+            Peers { program, seeds, protocols, peers: RwLock::default(), directory: Mutex::new(Some(directory)) };
+        for ports in ports.chunks(each) {
+            started.spawn_next(ports)?;
         }
         Ok(started)
     }
@@ -74,15 +87,21 @@ impl Peers {
     /// # Errors
     /// As [`Peers::start`].
     pub(super) fn add(&self) -> Result<String> {
-        let used: Vec<String> = self.all().iter().flat_map(|peer| [peer.address.clone(), peer.http.clone()]).collect();
-        let ports = free_ports(2, &used)?;
-        self.spawn_next(ports[0], ports[1])
+        let all = self.all();
+        let used = all.iter().flat_map(|peer| [&peer.address, &peer.http].into_iter().chain(peer.listeners.values()));
+        self.spawn_next(&free_ports(OWN_PORTS + self.protocols.len(), &used.cloned().collect::<Vec<_>>())?)
     }
 
-    fn spawn_next(&self, listen: u16, http: u16) -> Result<String> {
+    fn spawn_next(&self, ports: &[u16]) -> Result<String> {
         let name = format!("n{}", self.all().len() + 1);
-        let peer =
-            Peer { name: name.clone(), address: loopback(listen), http: loopback(http), child: Mutex::new(None) };
+        let listeners = self.protocols.iter().copied().zip(ports[OWN_PORTS..].iter().copied().map(loopback)).collect();
+        let peer = Peer {
+            name: name.clone(),
+            address: loopback(ports[0]),
+            http: loopback(ports[1]),
+            listeners,
+            child: Mutex::new(None),
+        };
         self.run(&peer)?;
         self.peers.write().unwrap_or_else(PoisonError::into_inner).push(Arc::new(peer));
         Ok(name)
@@ -108,6 +127,7 @@ impl Peers {
         }
         let child = command
             .args(["start", "--exit-with-parent", "--name", &peer.name, "--listen", &peer.address])
+            .args(peer.listeners.iter().map(|(protocol, address)| format!("--{}={address}", protocol.option())))
             .args(["--http", &peer.http, "--seeds", &self.seeds.join(",")])
             .arg("--data")
             .arg(directory.join(&peer.name))
@@ -300,8 +320,8 @@ mod tests {
 
     fn sleeper(name: &str) -> Arc<Peer> {
         let child = Command::new("sleep").arg("600").stdin(Stdio::piped()).spawn().expect("sleep starts");
-        let (address, http) = Default::default();
-        Arc::new(Peer { name: name.to_owned(), address, http, child: Mutex::new(Some(child)) })
+        let (address, http, listeners) = Default::default();
+        Arc::new(Peer { name: name.to_owned(), address, http, listeners, child: Mutex::new(Some(child)) })
     }
 
     #[test]
@@ -311,6 +331,7 @@ mod tests {
         let peers = Peers {
             program: PathBuf::from("true"),
             seeds: Vec::new(),
+            protocols: Vec::new(),
             peers: RwLock::new(vec![sleeper("n1"), sleeper("n2")]),
             directory: Mutex::new(Some(directory)),
         };

@@ -12,5 +12,12 @@ mod values;
 
 pub use decimal::{Decimal, ParseDecimalError};
 pub use files::Files;
+pub use files::raw::{BinaryFiles, TextFiles};
 pub use options::{DateOrder, DecimalMark, FileFormat, FileOptions, TimeUnit};
 pub use to_files::ToFiles;
+
+/// The rules for text that the file connectors apply, for formats that are implemented elsewhere.
+pub mod text {
+    pub use crate::to_files::csv::is_formula;
+    pub use crate::values::text::from_windows_1252;
+}

@@ -49,6 +49,41 @@ pub trait SplitReader<T>: Send {
     fn holds_watermark(&self) -> bool {
         false
     }
+
+    /// For a split that interleaves several ordered inputs, such as Kafka partitions: the input of the last event.
+    /// Each input then has a watermark of its own.
+    fn lane(&self) -> Option<Lane<'_>> {
+        None
+    }
+}
+
+/// One of the ordered inputs that a split interleaves.
+#[derive(Clone, Copy, Debug)]
+pub struct Lane<'a> {
+    /// Its index, which does not change while the reader is open.
+    pub index: usize,
+    /// For every input, whether it holds the split's watermark back. One that is idle or has ended does not.
+    pub active: &'a [bool],
+}
+
+/// The watermark of each [`Lane`] of a split. It is not stored: a reader that is opened again hears from every active
+/// lane before the split's watermark moves on.
+#[derive(Clone, Debug, Default)]
+pub struct LaneWatermarks(Vec<Timestamp>);
+
+impl LaneWatermarks {
+    /// Raises a lane's watermark and returns the split's: the lowest of the active lanes, or the highest of all if
+    /// none is active.
+    #[inline]
+    pub fn advance(&mut self, lane: Option<Lane<'_>>, watermark: Timestamp) -> Timestamp {
+        let Some(Lane { index, active }) = lane else { return watermark };
+        self.0.resize(active.len(), Timestamp::MIN);
+        if let Some(own) = self.0.get_mut(index) {
+            *own = watermark.max(*own);
+        }
+        let lowest = self.0.iter().zip(active).filter(|(_, active)| **active).map(|(watermark, _)| *watermark).min();
+        lowest.or_else(|| self.0.iter().copied().max()).unwrap_or(Timestamp::MIN)
+    }
 }
 
 /// What a [`SplitReader`] has next.

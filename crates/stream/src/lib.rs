@@ -68,7 +68,7 @@ mod window;
 
 pub use aggregate::*;
 pub use collector::{Collector, Data};
-pub use connector::{BatchId, Next, Progress, Sink, Source, SplitReader};
+pub use connector::{BatchId, Lane, LaneWatermarks, Next, Progress, Sink, Source, SplitReader};
 pub use engine::{ErrorPolicy, MapCodec, Metrics, TimeDomain};
 pub use error::{Error, ErrorKind, Result};
 pub use event::{decode_event, describe_event};

@@ -3,7 +3,7 @@
 use super::decode::{self, Bytes};
 use super::limits::ROW_BYTES;
 use super::listing::Stamp;
-use super::position::Ending;
+use super::position::{Ending, Mark};
 use encoding_rs::Encoding;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -117,10 +117,7 @@ impl Input {
 
     pub(super) fn consume(&mut self, count: usize) {
         let bytes = &self.buffer[self.start..self.start + count];
-        for at in memchr::memchr2_iter(b'\r', b'\n', bytes) {
-            let after_cr = if at == 0 { self.last } else { bytes[at - 1] } == b'\r';
-            self.line += u64::from(bytes[at] == b'\r' || !after_cr);
-        }
+        self.line = self.line_at(count);
         self.last = bytes.last().copied().unwrap_or(self.last);
         self.digest.update(bytes);
         self.start += count;
@@ -186,6 +183,21 @@ impl Input {
     /// The number of the line on which the window starts, from 1.
     pub(super) fn line(&self) -> u64 {
         self.line
+    }
+
+    /// The number of the line at this offset in the window.
+    pub(super) fn line_at(&self, ahead: usize) -> u64 {
+        let bytes = &self.window()[..ahead];
+        let is_after_cr = |at: usize| (if at == 0 { self.last } else { bytes[at - 1] }) == b'\r';
+        let breaks = memchr::memchr2_iter(b'\r', b'\n', bytes).filter(|at| bytes[*at] == b'\r' || !is_after_cr(*at));
+        self.line + breaks.count() as u64
+    }
+
+    /// The mark at this offset in the window.
+    pub(super) fn mark(&self, ahead: usize) -> Mark {
+        let mut digest = self.digest.clone();
+        digest.update(&self.window()[..ahead]);
+        Mark { offset: self.offset + ahead as u64, digest: digest.digest(), ending: self.ending }
     }
 
     /// Bytes of text consumed.

@@ -1,4 +1,4 @@
-//! The file source. `reader` walks the list of files, `input` and `decode` supply text, `table` and `lines` parse it.
+//! The file source. `queue` lists the files, `input` and `decode` supply text, `table` and `lines` parse it.
 
 mod columns;
 mod decode;
@@ -11,6 +11,8 @@ mod lines;
 mod listing;
 mod open_file;
 mod position;
+mod queue;
+pub(crate) mod raw;
 mod reader;
 mod record;
 mod table;

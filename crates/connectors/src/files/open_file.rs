@@ -35,27 +35,9 @@ impl OpenFile {
         let parser = Parser::open(&mut input, format, fields, options, rules).map_err(|stop| stop.in_file(&path))?;
         let mut file = OpenFile { path, input, parser };
         if mark.offset > 0 {
-            file.resume(mark).map_err(|stop| stop.in_file(&file.path))?;
+            resume(&mut file.input, mark).map_err(|stop| stop.in_file(&file.path))?;
         }
         Ok(file)
-    }
-
-    fn resume(&mut self, mark: Mark) -> Result<(), Stop> {
-        let input = &mut self.input;
-        input.skip_to(mark.offset)?;
-        let cause = if (input.offset(), input.digest()) != (mark.offset, mark.digest) || !input.close_line()? {
-            "the file has changed in the part that has already been read, up to this line"
-        } else if input.ending.is_cut_from(mark.ending) {
-            "the file has changed: it has lost its end since it was read up to this line"
-        } else {
-            return Ok(());
-        };
-        let remedy = "restore the file and resume the pipeline, or launch it again to start over";
-        Err(Stop::At(input.line(), fatal(cause, remedy)))
-    }
-
-    pub(super) fn mark(&self) -> Mark {
-        Mark { offset: self.input.offset(), digest: self.input.digest(), ending: self.input.ending }
     }
 
     pub(super) fn next<T: DeserializeOwned>(&mut self, count: &mut Count, options: &FileOptions) -> Result<Item<T>> {
@@ -68,6 +50,20 @@ impl OpenFile {
         };
         item.map_err(|stop| stop.in_file(&self.path))
     }
+}
+
+/// Skips to a mark, and checks that the text before it is what it was.
+pub(super) fn resume(input: &mut Input, mark: Mark) -> Result<(), Stop> {
+    input.skip_to(mark.offset)?;
+    let cause = if (input.offset(), input.digest()) != (mark.offset, mark.digest) || !input.close_line()? {
+        "the file has changed in the part that has already been read, up to this line"
+    } else if input.ending.is_cut_from(mark.ending) {
+        "the file has changed: it has lost its end since it was read up to this line"
+    } else {
+        return Ok(());
+    };
+    let remedy = "restore the file and resume the pipeline, or launch it again to start over";
+    Err(Stop::At(input.line(), fatal(cause, remedy)))
 }
 
 impl Parser {

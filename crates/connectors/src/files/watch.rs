@@ -77,6 +77,8 @@ fn digest(path: &Path, options: &FileOptions) -> Result<Option<u64>> {
     });
     match whole {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        // A binary file has no text to compare, so any write counts as a change.
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(Some(u64::MAX)),
         whole => whole.map(Some).map_err(|error| io_error(path, &error)),
     }
 }

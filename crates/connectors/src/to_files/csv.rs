@@ -95,14 +95,19 @@ fn parts(json: &str) -> Result<Vec<&str>> {
 /// Quotes text where needed, and keeps a spreadsheet from evaluating it. A `Decimal` such as `-4.95` is text in JSON
 /// and stays a number here.
 fn text_cell(text: &str) -> String {
-    let is_formula = text.starts_with(['\t', '\r', '\n'])
-        || text.trim_start().starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}']);
-    let guard = if is_formula && !number::is_plain(text) { "'" } else { "" };
+    let guard = if is_formula(text) { "'" } else { "" };
     if text.contains([',', ';', '\t', '|', '"', '\r', '\n']) || text.trim() != text {
         format!("\"{guard}{}\"", text.replace('"', "\"\""))
     } else {
         format!("{guard}{text}")
     }
+}
+
+/// Whether a spreadsheet would evaluate a cell with this text. A leading apostrophe prevents that.
+pub fn is_formula(text: &str) -> bool {
+    let is_suspect = text.starts_with(['\t', '\r', '\n'])
+        || text.trim_start().starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}']);
+    is_suspect && !number::is_plain(text)
 }
 
 #[cfg(test)]

@@ -1,16 +1,18 @@
 //! The file sink. Each batch becomes a file whose name follows from the batch's id, so publishing twice is harmless.
 
-mod csv;
+pub(crate) mod csv;
 mod names;
 mod publish;
 
 use crate::files::errors::shown;
 use chrono::{DateTime, Datelike, Timelike};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use keystead_stream::{BatchId, Error, ErrorKind, Result, Sink, Timestamp};
 use names::BatchName;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -77,6 +79,33 @@ impl ToFiles {
     #[must_use]
     pub fn linger(self, linger: Duration) -> Self {
         ToFiles { linger, ..self }
+    }
+
+    /// Publishes a batch in a format of the caller's: one file for each pair of subdirectories and content. With an
+    /// extension that ends in `.gz` the content is compressed.
+    pub fn publish_encoded(
+        &self,
+        id: &BatchId,
+        extension: &'static str,
+        files: impl IntoIterator<Item = Result<(Vec<String>, Vec<u8>)>>,
+    ) -> Result<()> {
+        let name = BatchName::new(id, extension);
+        let sweep = self.may_have_leftovers(id);
+        for file in files {
+            let (subdirectories, mut content) = file?;
+            if extension.ends_with(".gz") {
+                let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+                encoder.write_all(&content)?;
+                content = encoder.finish()?;
+            }
+            let directory = publish::create_directories(&self.directory, &subdirectories)
+                .map_err(|error| write_error(&self.directory, &error))?;
+            publish::write_once(&directory, &name, &content).map_err(|error| write_error(&directory, &error))?;
+            if sweep {
+                publish::remove_leftovers(&directory, &name);
+            }
+        }
+        Ok(())
     }
 
     /// A writer that crashed leaves its batch to be published again, by a peer that did not publish the one before.
@@ -149,23 +178,15 @@ impl<T: Serialize> Sink<T> for ToFiles {
         for (time, event) in events {
             slots.entry(self.layout.slot(time)).or_default().push(event);
         }
-        let name = BatchName::new(id, self.format.extension());
-        let sweep = self.may_have_leftovers(id);
-        for (slot, events) in slots {
+        let files = slots.into_iter().map(|(slot, events)| {
             let content = self.format.encode(&events).map_err(|error| {
                 Error::new(ErrorKind::Fatal, format!("an event cannot be written: {error}"))
                     .at(shown(&self.directory))
                     .with_remedy("map the events to a type that JSON can represent")
             })?;
-            let directory = publish::create_directories(&self.directory, &self.layout.subdirectories(slot))
-                .map_err(|error| write_error(&self.directory, &error))?;
-            publish::write_once(&directory, &name, content.as_bytes())
-                .map_err(|error| write_error(&directory, &error))?;
-            if sweep {
-                publish::remove_leftovers(&directory, &name);
-            }
-        }
-        Ok(())
+            Ok((self.layout.subdirectories(slot), content.into_bytes()))
+        });
+        self.publish_encoded(id, self.format.extension(), files)
     }
 }
 

@@ -28,6 +28,11 @@ fn decode_legacy(bytes: &[u8], known_encoding: bool) -> Result<Cow<'_, str>, Pro
     Ok(lossy(bytes))
 }
 
+/// Reads bytes that are not UTF-8 as Windows-1252, if they look like it.
+pub fn from_windows_1252(bytes: &[u8]) -> Option<Cow<'_, str>> {
+    decode_legacy(bytes, false).ok()
+}
+
 /// The best reading of any bytes, for headers and dead letters.
 pub(crate) fn lossy(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {

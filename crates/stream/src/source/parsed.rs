@@ -1,6 +1,6 @@
 //! A source whose items are converted before they get their event time.
 
-use crate::connector::{Next, Progress, Source, SplitReader};
+use crate::connector::{Lane, Next, Progress, Source, SplitReader};
 use crate::error::{Result, contain};
 use crate::time::Timestamp;
 use serde::Serialize;
@@ -70,5 +70,9 @@ impl<Raw: Serialize, T> SplitReader<T> for ParsedSplit<Raw, T> {
 
     fn holds_watermark(&self) -> bool {
         self.split.holds_watermark()
+    }
+
+    fn lane(&self) -> Option<Lane<'_>> {
+        self.split.lane()
     }
 }

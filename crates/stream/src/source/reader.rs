@@ -6,7 +6,7 @@
 use super::watermark::{SplitClock, Timing};
 use crate::chain::Chain;
 use crate::collector::{Collector, Data};
-use crate::connector::{Next, Progress, Source, SplitReader};
+use crate::connector::{LaneWatermarks, Next, Progress, Source, SplitReader};
 use crate::engine::{Code, Output, Read, Reader, varint};
 use crate::error::{Error, ErrorKind, Result, contain};
 use crate::time::Timestamp;
@@ -24,7 +24,7 @@ pub(super) fn code<S: Source<Event: Data>>(
         let parts = checkpoint.map(split_checkpoint).transpose()?;
         let clock = timing.start(parts.map_or(&[], |(clock, _)| clock))?;
         let split = source.open(split, parts.map(|(_, position)| position))?;
-        Ok(Box::new(TypedReader { split, clock, next: chain(), keeps_input }))
+        Ok(Box::new(TypedReader { split, clock, lanes: LaneWatermarks::default(), next: chain(), keeps_input }))
     }))
 }
 
@@ -36,6 +36,7 @@ fn split_checkpoint(checkpoint: &[u8]) -> Result<(&[u8], &[u8])> {
 struct TypedReader<T> {
     split: Box<dyn SplitReader<T>>,
     clock: SplitClock<T>,
+    lanes: LaneWatermarks,
     next: Box<dyn Collector<T>>,
     /// The chain consumes the event, so a dead letter needs a copy from before.
     keeps_input: bool,
@@ -53,9 +54,13 @@ impl<T: Data> Reader for TypedReader<T> {
         match self.split.next(now)? {
             Next::Event(event) => {
                 let (copy, holds) = (self.keeps_input.then(|| event.clone()), self.split.holds_watermark());
-                if let Err(error) = contain(|| self.clock.emit(event, now, holds, self.next.as_mut(), out)) {
-                    let input = copy.and_then(|event| serde_json::to_string(&event).ok());
-                    self.reject(error, &input.unwrap_or_default(), out)?;
+                match contain(|| self.clock.emit(event, now, holds, self.next.as_mut(), out)) {
+                    Ok(Some(watermark)) => out.advance_watermark(self.lanes.advance(self.split.lane(), watermark)),
+                    Ok(None) => {}
+                    Err(error) => {
+                        let input = copy.and_then(|event| serde_json::to_string(&event).ok());
+                        self.reject(error, &input.unwrap_or_default(), out)?;
+                    }
                 }
                 Ok(Read::Event)
             }
@@ -64,6 +69,8 @@ impl<T: Data> Reader for TypedReader<T> {
                 if matches!(self.clock, SplitClock::Ingestion) {
                     out.advance_watermark(now);
                 }
+                // A lane may have become idle.
+                out.advance_watermark(self.lanes.advance(self.split.lane(), Timestamp::MIN));
                 Ok(Read::Pending)
             }
             Next::Commit => Ok(Read::Commit),

@@ -159,7 +159,7 @@ pub(super) enum SplitClock<T> {
 }
 
 impl<T> SplitClock<T> {
-    /// Passes an event on with its time, then advances the watermark.
+    /// Passes an event on with its time, and returns the watermark after it.
     #[inline]
     pub(super) fn emit(
         &mut self,
@@ -168,7 +168,7 @@ impl<T> SplitClock<T> {
         holds_watermark: bool,
         next: &mut dyn Collector<T>,
         out: &mut Output,
-    ) -> Result<()> {
+    ) -> Result<Option<Timestamp>> {
         let (time, watermark) = match self {
             SplitClock::None => (Timestamp::MIN, None),
             // The clock of a peer that takes the split over may be behind.
@@ -176,10 +176,7 @@ impl<T> SplitClock<T> {
             SplitClock::Event(assigner) => assigner.assign(&event, holds_watermark),
         };
         next.collect(event, time, out)?;
-        if let Some(watermark) = watermark {
-            out.advance_watermark(watermark);
-        }
-        Ok(())
+        Ok(watermark)
     }
 
     /// The state of the watermark generator; empty if it has none.

@@ -1,0 +1,101 @@
+//! The committed list of files that a source reads in order, and its refilling from a watched directory.
+
+use super::errors::{fatal, io_error, shown};
+use super::input::Input;
+use super::listing::{self, Stamp};
+use super::position::{Finished, Mark, Position};
+use super::watch::Watch;
+use crate::options::FileOptions;
+use keystead_stream::{Next, Progress, Result, Timestamp};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub(super) struct Queue {
+    path: PathBuf,
+    pub(super) options: FileOptions,
+    pub(super) position: Position,
+    total_bytes: u64,
+    must_commit: bool,
+    watch: Option<Watch>,
+}
+
+impl Queue {
+    /// The queue at its start or at a checkpoint, and how far its first file has been read.
+    pub(super) fn open(path: &Path, options: &FileOptions, checkpoint: Option<&[u8]>) -> Result<(Queue, Mark)> {
+        let watch = options.watch_ms.map(|interval| Watch::new(Duration::from_millis(interval)));
+        let (position, mark) = match checkpoint {
+            Some(bytes) => Position::decode(bytes)?,
+            None => (first_position(path, watch.is_some())?, Mark::default()),
+        };
+        let queue = Queue {
+            path: path.to_owned(),
+            options: options.clone(),
+            total_bytes: position.bytes + position.pending.iter().map(|(_, size)| size).sum::<u64>(),
+            must_commit: checkpoint.is_none() && watch.is_none(),
+            position,
+            watch,
+        };
+        Ok((queue, mark))
+    }
+
+    /// True once, if the list is new and must be committed before anything is read.
+    pub(super) fn must_commit(&mut self) -> bool {
+        std::mem::take(&mut self.must_commit)
+    }
+
+    /// The file to read.
+    pub(super) fn current(&self) -> Option<PathBuf> {
+        self.position.pending.front().map(|(name, _)| listing::base(&self.path).join(name))
+    }
+
+    /// What a reader returns when the queue is empty.
+    pub(super) fn refill<T>(&mut self, now: Timestamp) -> Result<Next<T>> {
+        let Some(watch) = &mut self.watch else { return Ok(Next::End) };
+        let changed = watch.scan(now, &self.path, &self.options, &mut self.position)?;
+        Ok(if changed { Next::Commit } else { Next::Pending })
+    }
+
+    /// Moves on from a text file that has been read to its end.
+    pub(super) fn finish_text(&mut self, path: &Path, input: &Input) -> Result<()> {
+        self.finish(path, input.unchanged().map_err(|error| io_error(path, &error))?, input.digest())
+    }
+
+    /// Moves on to the next file. Without a stamp the file has been written to since it was opened.
+    pub(super) fn finish(&mut self, path: &Path, stamp: Option<Stamp>, digest: u64) -> Result<()> {
+        let stamp = stamp.ok_or_else(|| {
+            let remedy = "resume the pipeline when the file is complete; write files under a temporary name";
+            fatal("the file has changed while it was being read", remedy).at(shown(path))
+        })?;
+        if let Some((name, size)) = self.position.pending.pop_front() {
+            self.position.bytes += size;
+            if self.watch.is_some() {
+                self.position.finished.insert(name, Finished { stamp, digest, gone: false });
+            }
+        }
+        Ok(())
+    }
+
+    /// The progress when this many bytes of the current file have been read.
+    pub(super) fn progress(&self, read: u64) -> Option<Progress> {
+        let done = self.position.bytes + self.position.pending.front().map_or(0, |(_, size)| read.min(*size));
+        self.watch.is_none().then_some(Progress { done, total: self.total_bytes })
+    }
+
+    pub(super) fn holds_watermark(&self) -> bool {
+        self.position.pending.len() > 1
+    }
+}
+
+/// A bounded source lists its files once. A watching one starts with none, but its directory must exist.
+fn first_position(path: &Path, watches: bool) -> Result<Position> {
+    let files = listing::list(path)?;
+    let mut position = Position::default();
+    if !watches {
+        if files.is_empty() {
+            return Err(listing::no_match(path));
+        }
+        position.pending = files.into_iter().map(|(name, stamp)| (name, stamp.size)).collect();
+        position.fit(path)?;
+    }
+    Ok(position)
+}

@@ -1,11 +1,41 @@
 //! Tables: their definitions, and the connectors that read and write them.
+//!
+//! A connector is one file in `connectors/` that implements `Connector`, and one line in that folder's registry.
+
+mod connectors;
+mod formats;
+mod lookup;
+mod normalize;
+mod options;
+mod sink;
+mod source;
+#[cfg(test)]
+mod tests;
+mod upserts;
+
+pub use connectors::keystead::MapFormat;
+#[cfg(test)]
+pub(crate) use connectors::values::values;
+pub use formats::json::read_json;
+pub(crate) use lookup::lookup;
+pub(crate) use normalize::normalize;
+#[allow(unused_imports, reason = "callers need not name every type")]
+pub(crate) use {
+    lookup::KeyWriter,
+    sink::{Sink, sink},
+    source::{Batch, BatchReader, Source, source},
+};
 
 use crate::data::Column;
+use crate::plan::{Op, Plan};
+use connectors::Access;
+use keystead_stream::Result;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// What a connector knows of a table. Computed columns and watermarks are the planner's concern.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Table {
     /// Its name.
     pub name: String,
@@ -17,4 +47,97 @@ pub struct Table {
     pub primary_key: Vec<usize>,
     /// The options in `WITH`. They may hold secrets.
     pub options: BTreeMap<String, String>,
+}
+
+/// What a table's connector can do, given its options.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Capabilities {
+    /// Whether a streaming query can read it.
+    pub scan: bool,
+    /// Whether a lookup join can read it.
+    pub lookup: bool,
+    /// Whether it can be written.
+    pub insert: bool,
+    /// Whether a scan ends.
+    pub bounded: bool,
+    /// Whether a scan has retractions.
+    pub updating: bool,
+    /// Whether a scan gives upserts and deletes by primary key, which [`Op::Normalize`] must turn into retractions.
+    pub upserts: bool,
+    /// Whether what is written may have retractions.
+    pub accepts_updates: bool,
+}
+
+impl Table {
+    /// The name of its connector.
+    pub fn connector(&self) -> &str {
+        self.option("connector").unwrap_or_default()
+    }
+
+    /// Its columns without the metadata columns.
+    pub fn physical(&self) -> &[Column] {
+        &self.columns[..self.columns.len().saturating_sub(self.metadata.len())]
+    }
+
+    /// The columns that an `INSERT` supplies: the physical ones, then the metadata columns that are not virtual.
+    pub fn written(&self) -> Vec<usize> {
+        let physical = self.physical().len();
+        (0..self.columns.len()).filter(|at| *at < physical || !self.metadata[at - physical].1).collect()
+    }
+
+    /// A copy without secrets, for listings and plans.
+    #[must_use]
+    pub fn redacted(&self) -> Table {
+        let options = self.options.iter().map(|(name, value)| (name.clone(), options::redact(name, value)));
+        Table { options: options.collect(), ..self.clone() }
+    }
+
+    /// The metadata key of a column; `None` for a physical one.
+    fn metadata_key(&self, column: usize) -> Option<&str> {
+        self.metadata.get(column.checked_sub(self.physical().len())?).map(|(key, _)| key.as_str())
+    }
+}
+
+impl fmt::Debug for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Table")
+            .field("name", &self.name)
+            .field("columns", &self.columns)
+            .field("metadata", &self.metadata)
+            .field("primary_key", &self.primary_key)
+            .field("options", &self.redacted().options)
+            .finish()
+    }
+}
+
+/// Checks a table's connector, options and metadata columns, without I/O.
+pub fn check(table: &Table) -> Result<()> {
+    let connector = connectors::find(table)?;
+    let mut known = connector.options(table)?;
+    known.extend(options::COMMON.map(str::to_owned));
+    table.check_option_names(&known)?;
+    table.duration(options::IDLE_TIMEOUT)?;
+    table.choice(options::EMIT_STRATEGY, &["on-event", "on-periodic"])?;
+    connectors::check_metadata(table, connector.metadata())?;
+    connector.capabilities(table).map(drop)
+}
+
+/// What can be done with a table.
+pub fn capabilities(table: &Table) -> Result<Capabilities> {
+    connectors::find(table)?.capabilities(table)
+}
+
+/// Contacts every table of a plan from this machine, to report a missing file, topic or table or a wrong password
+/// before a launch. Blocks.
+pub fn probe(plan: &Plan) -> Result<()> {
+    plan.nodes.iter().try_for_each(|node| {
+        let (table, access) = match &node.op {
+            Op::Scan(scan) => (&scan.table, Access::Read),
+            Op::LookupJoin(join) => (&join.table, Access::Read),
+            Op::Insert(table) => (table, Access::Write),
+            _ => return Ok(()),
+        };
+        connectors::find(table)?.probe(table, access)
+    })
 }

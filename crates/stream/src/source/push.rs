@@ -40,7 +40,9 @@ impl<T: Data> Operator for Push<T> {
             Some(clock) => clock,
             unset => unset.insert(self.timing.start(&self.saved.get(cx, Scope::OPERATOR, &[])?.unwrap_or_default())?),
         };
-        clock.emit(event, record.time, false, self.next.as_mut(), cx.output())
+        let watermark = clock.emit(event, record.time, false, self.next.as_mut(), cx.output())?;
+        cx.output().advance_watermark(watermark.unwrap_or(crate::Timestamp::MIN));
+        Ok(())
     }
 
     fn flush(&mut self, cx: &mut Context<'_>) -> Result<()> {

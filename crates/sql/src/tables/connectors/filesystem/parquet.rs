@@ -1,0 +1,159 @@
+//! Reads and writes Parquet files. Columns are matched by name and converted to their declared types.
+
+use super::{Scan, unreadable};
+use crate::data::{Column, Row, Value, arrow};
+use crate::tables::Table;
+use crate::tables::options::suggestion;
+use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, event_of};
+use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
+use datafusion::parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
+use datafusion::parquet::arrow::{ArrowWriter, ProjectionMask};
+use datafusion::parquet::basic::Compression;
+use datafusion::parquet::file::properties::WriterProperties;
+use keystead_connectors::BinaryFiles;
+use keystead_stream::{Error, Next, Progress, Result, Timestamp};
+use std::fmt::Display;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Timestamps are always in UTC, whatever `parquet.utc-timezone` says.
+pub(super) const OPTIONS: [&str; 2] = ["parquet.compression", "parquet.utc-timezone"];
+
+pub(super) fn compression(table: &Table) -> Result<Compression> {
+    table.flag("parquet.utc-timezone")?;
+    Ok(match table.choice("parquet.compression", &["SNAPPY", "GZIP", "ZSTD", "UNCOMPRESSED"])? {
+        Some("GZIP") => Compression::GZIP(Default::default()),
+        Some("ZSTD") => Compression::ZSTD(Default::default()),
+        Some("UNCOMPRESSED") => Compression::UNCOMPRESSED,
+        _ => Compression::SNAPPY,
+    })
+}
+
+/// The content of a file with these rows.
+pub(super) fn encode(columns: &[Column], rows: &[Row], compression: Compression) -> Result<Vec<u8>> {
+    let batch = arrow::to_batch(columns, rows)?;
+    let properties = WriterProperties::builder().set_compression(compression).build();
+    let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), Some(properties))?;
+    writer.write(&batch)?;
+    Ok(writer.into_inner()?)
+}
+
+pub(super) struct Reader {
+    scan: Arc<Scan>,
+    files: BinaryFiles,
+    file: Option<OpenFile>,
+}
+
+struct OpenFile {
+    path: PathBuf,
+    batches: ParquetRecordBatchReader,
+    /// For each column that is read, its name in the file or its constant value.
+    origins: Vec<Result<String, Value>>,
+    total: u64,
+    /// The rows before the last batch, and in it.
+    done: u64,
+    batch: u64,
+}
+
+fn damaged(path: &Path, error: impl Display) -> Error {
+    let cause = format!("the file cannot be read as Parquet: {}", error.to_string().escape_debug());
+    unreadable(path, cause, "check the option 'format', or replace the file with a complete copy")
+}
+
+impl OpenFile {
+    fn open(scan: &Scan, path: PathBuf, file: File, done: u64) -> Result<OpenFile> {
+        let builder = ParquetRecordBatchReaderBuilder::try_new(file).map_err(|error| damaged(&path, error))?;
+        let names: Vec<&str> = builder.schema().fields().iter().map(|field| field.name().as_str()).collect();
+        let (constants, mut origins, mut roots) = (scan.constants(&path)?, Vec::new(), Vec::new());
+        for (slot, Column { name, .. }) in scan.columns().enumerate() {
+            if let Some((_, value)) = constants.iter().find(|(constant, _)| *constant == slot) {
+                origins.push(Err(value.clone()));
+                continue;
+            }
+            let exact = names.iter().position(|known| *known == name);
+            let root = exact.or_else(|| names.iter().position(|known| known.eq_ignore_ascii_case(&name)));
+            let remedy = || suggestion(&name, names.iter().copied()).escape_debug().to_string().replace("\\'", "'");
+            let root = root.ok_or_else(|| unreadable(&path, format!("the file has no column {name:?}"), remedy()))?;
+            origins.push(Ok(names[root].to_owned()));
+            roots.push(root);
+        }
+        let total = builder.metadata().file_metadata().num_rows().max(0).cast_unsigned();
+        let projection = ProjectionMask::roots(builder.parquet_schema(), roots);
+        let builder = builder.with_projection(projection).with_offset(done as usize).with_batch_size(BATCH_ROWS);
+        let batches = builder.build().map_err(|error| damaged(&path, error))?;
+        Ok(OpenFile { path, batches, origins, total, done, batch: 0 })
+    }
+
+    fn convert(&self, stored: &RecordBatch, column: &Column, origin: &Result<String, Value>) -> Result<ArrayRef> {
+        let name = match origin {
+            Ok(name) => name,
+            Err(constant) => return arrow::to_array(&column.ty, std::iter::repeat_n(constant, stored.num_rows())),
+        };
+        let refuse = |why: &dyn Display| {
+            let why = why.to_string().escape_debug().to_string();
+            let cause = format!("the column {name:?} cannot be read as {}: {why}", column.ty);
+            unreadable(&self.path, cause, "declare the column as the file has it, and convert it in the query")
+        };
+        let array = stored.column_by_name(name).ok_or_else(|| refuse(&"it is missing"))?;
+        let (from, to) = (array.data_type(), column.ty.to_arrow());
+        // Arrow would drop a fraction, or guess the unit of a time.
+        if (to.is_integer() && from.is_numeric() && !from.is_integer()) || (to.is_temporal() && from.is_numeric()) {
+            return Err(refuse(&format_args!("it has the type {from}")));
+        } else if !column.nullable && array.logical_null_count() > 0 {
+            return Err(refuse(&"it has NULL, but is declared NOT NULL"));
+        }
+        cast_with_options(array, &to, &CastOptions { safe: false, ..CastOptions::default() }).map_err(|e| refuse(&e))
+    }
+}
+
+impl Reader {
+    pub(super) fn open(scan: &Arc<Scan>, checkpoint: Option<&[u8]>) -> Result<Reader> {
+        let files = BinaryFiles::open(&scan.path(), &scan.spec.files, checkpoint)?;
+        Ok(Reader { scan: Arc::clone(scan), files, file: None })
+    }
+}
+
+impl BatchReader for Reader {
+    fn next(&mut self, now: Timestamp) -> Result<Next<Batch>> {
+        loop {
+            if let Some(file) = &mut self.file
+                && let Some(stored) = file.batches.next()
+            {
+                let stored = stored.map_err(|error| damaged(&file.path, error))?;
+                (file.done, file.batch) = (file.done + file.batch, stored.num_rows() as u64);
+                let columns: Vec<Column> = self.scan.columns().collect();
+                let arrays = columns.iter().zip(&file.origins).map(|(to, from)| file.convert(&stored, to, from));
+                let options = RecordBatchOptions::new().with_row_count(Some(stored.num_rows()));
+                let arrays = arrays.collect::<Result<_>>()?;
+                let rows = RecordBatch::try_new_with_options(arrow::schema(&columns), arrays, &options)?;
+                return Ok(Next::Event(Batch { rows, kinds: Vec::new() }));
+            }
+            self.file = None;
+            match event_of(self.files.advance(now)?) {
+                Ok((path, file, done)) => self.file = Some(OpenFile::open(&self.scan, path, file, done)?),
+                Err(other) => return Ok(other),
+            }
+        }
+    }
+
+    fn checkpoint(&self, taken: usize) -> Result<Vec<u8>> {
+        self.files.checkpoint(self.file.as_ref().map_or(0, |file| file.done + file.batch.min(taken as u64)))
+    }
+
+    fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
+        if self.files.holds_watermark() { Timestamp::MIN } else { proposed }
+    }
+
+    fn location(&self, row: usize) -> String {
+        let place = |file: &OpenFile| {
+            format!("{}, row {}", file.path.to_string_lossy().escape_debug(), file.done + row as u64 + 1)
+        };
+        self.file.as_ref().map(place).unwrap_or_default()
+    }
+
+    fn progress(&self) -> Option<Progress> {
+        self.files.progress(self.file.as_ref().map_or(0.0, |file| file.done as f64 / file.total.max(1) as f64))
+    }
+}

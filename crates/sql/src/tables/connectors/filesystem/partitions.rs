@@ -1,0 +1,111 @@
+//! Directories such as `day=2024-01-31` that hold the values of a table's partition columns, as in Hive and Flink.
+
+use crate::data::{Column, SqlType, Value};
+use crate::tables::Table;
+use crate::tables::formats::scalar;
+use keystead_stream::{Error, Result};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+/// The longest name of a directory on common file systems.
+const NAME_BYTES: usize = 255;
+
+#[derive(Clone)]
+pub(super) struct Partitions {
+    /// The columns with their indexes, outermost directory first.
+    columns: Vec<(usize, Column)>,
+    /// Stands for `NULL` and for empty text.
+    default_name: String,
+}
+
+impl Partitions {
+    pub(super) fn new(table: &Table) -> Result<Partitions> {
+        let keys = table.column_list("partition.keys")?;
+        let columns: Vec<(usize, Column)> = keys.into_iter().map(|at| (at, table.columns[at].clone())).collect();
+        for (_, Column { name, ty, .. }) in &columns {
+            if name.starts_with(['.', '_']) || matches!(ty, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_)) {
+                return Err(table
+                    .invalid(format!("the column {name:?} cannot name directories"))
+                    .with_remedy("partition by a scalar column whose name does not start with `.` or `_`"));
+            }
+        }
+        if !columns.is_empty() && columns.len() >= table.physical().len() {
+            return Err(table.invalid("every column is a partition column, so the files would be empty"));
+        }
+        let default_name = table.option("partition.default-name").unwrap_or("__DEFAULT_PARTITION__").to_owned();
+        Ok(Partitions { columns, default_name })
+    }
+
+    pub(super) fn has(&self, column: usize) -> bool {
+        self.columns.iter().any(|(at, _)| *at == column)
+    }
+
+    /// The path or glob of the table's files.
+    pub(super) fn pattern(&self, root: &Path) -> PathBuf {
+        let mut pattern = root.to_owned();
+        for (_, column) in &self.columns {
+            let mut name = Vec::new();
+            escape(&mut name, column.name.as_bytes());
+            pattern.push(format!("{}=*", String::from_utf8_lossy(&name)));
+        }
+        pattern.extend((!self.columns.is_empty()).then_some("*"));
+        pattern
+    }
+
+    /// The value of a partition column for a file that matches the pattern.
+    pub(super) fn value(&self, file: &Path, column: usize) -> Result<Value> {
+        let mut directories = self.columns.iter().rev().zip(file.iter().rev().skip(1));
+        let Some(((_, column), name)) = directories.find(|((at, _), _)| *at == column) else { return Ok(Value::Null) };
+        match unescape(name.to_string_lossy().split_once('=').unwrap_or_default().1.as_bytes()) {
+            text if text == self.default_name.as_bytes() => Ok(Value::Null),
+            text => scalar::parse(&text, &column.ty),
+        }
+    }
+
+    /// Appends the directories of a row, each followed by `/`.
+    pub(super) fn write(&self, out: &mut Vec<u8>, row: &[Value]) -> Result<()> {
+        for (at, column) in &self.columns {
+            let (start, mut text) = (out.len(), Vec::new());
+            if !row[*at].is_null() {
+                scalar::write(&mut text, &row[*at], &column.ty)?;
+            }
+            escape(out, column.name.as_bytes());
+            out.push(b'=');
+            escape(out, if text.is_empty() { self.default_name.as_bytes() } else { &text });
+            // Readers skip names that end like a temporary file's.
+            let lower = out[start..].to_ascii_lowercase();
+            if let Some(dot) = lower.iter().rposition(|byte| *byte == b'.')
+                && lower.get(dot + 1).is_some_and(u8::is_ascii_alphabetic)
+            {
+                out.splice(start + dot..=start + dot, *b"%2E");
+            }
+            if out.len() - start > NAME_BYTES {
+                return Err(Error::failed(format!("a value of {:?} is too long to name a directory", column.name)));
+            }
+            out.push(b'/');
+        }
+        Ok(())
+    }
+}
+
+fn escape(out: &mut Vec<u8>, text: &[u8]) {
+    for byte in text {
+        if byte.is_ascii_control() || b"\"#%'*/:=?\\{}[]^~".contains(byte) {
+            // Writing to a vector does not fail.
+            let _ = write!(out, "%{byte:02X}");
+        } else {
+            out.push(*byte);
+        }
+    }
+}
+
+fn unescape(mut text: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::new();
+    while let Some((&byte, rest)) = text.split_first() {
+        let digits = rest.get(..2).filter(|_| byte == b'%');
+        let escaped = digits.and_then(|digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok());
+        plain.push(escaped.unwrap_or(byte));
+        text = &rest[if escaped.is_some() { 2 } else { 0 }..];
+    }
+    plain
+}

@@ -1,0 +1,210 @@
+//! The formats of lines and messages: CSV, JSON, Debezium's JSON and raw values.
+
+pub(super) mod columns;
+pub(super) mod csv;
+mod csv_writer;
+mod debezium;
+pub(super) mod json;
+pub(super) mod json_writer;
+pub(super) mod msgpack;
+mod raw;
+pub(super) mod scalar;
+#[cfg(test)]
+mod tests;
+
+use super::Table;
+use super::options::{printable, suggestion};
+use super::sink::Encode;
+use crate::data::Column;
+use columns::Columns;
+use keystead_stream::engine::Kind;
+use keystead_stream::{Error, ErrorKind, Result};
+
+const NAMES: [&str; 4] = ["csv", "json", "debezium-json", "raw"];
+
+/// One field of a format, and where its values are.
+#[derive(Clone)]
+pub(super) struct Field {
+    pub(super) column: Column,
+    /// For reading, its index in the batch, unless it is not read. For writing, its index in the row.
+    pub(super) slot: Option<usize>,
+}
+
+impl Field {
+    /// These columns of a table, of which those in `slots` are used.
+    pub(super) fn list(table: &Table, columns: impl IntoIterator<Item = usize>, slots: &[usize]) -> Vec<Field> {
+        let field = |at: usize| Field { column: table.columns[at].clone(), slot: slots.iter().position(|s| *s == at) };
+        columns.into_iter().map(field).collect()
+    }
+}
+
+/// A format with its options.
+#[derive(Clone)]
+pub(super) struct Format {
+    syntax: Syntax,
+    /// Whether input that cannot be read is skipped.
+    lenient: bool,
+}
+
+#[derive(Clone)]
+enum Syntax {
+    Csv(csv::Dialect),
+    Json(json::Style),
+    /// With `true`, each message is wrapped in an object with its schema.
+    Debezium(json::Style, bool),
+    Raw {
+        little_endian: bool,
+    },
+}
+
+impl Format {
+    /// The names of the options of the format in `<prefix>format`, with that option itself.
+    pub(super) fn options(table: &Table, prefix: &str) -> Result<Vec<String>> {
+        let name = Format::name(table, prefix)?;
+        let options: &[&str] = match name {
+            "csv" => &csv::OPTIONS,
+            "json" => &json::OPTIONS,
+            "debezium-json" => &debezium::OPTIONS,
+            _ => &raw::OPTIONS,
+        };
+        Ok(options.iter().map(|option| format!("{prefix}{name}.{option}")).chain([format!("{prefix}format")]).collect())
+    }
+
+    fn name<'a>(table: &'a Table, prefix: &str) -> Result<&'a str> {
+        let name = table.required(&format!("{prefix}format"))?;
+        if NAMES.contains(&name) {
+            return Ok(name);
+        }
+        let others = (table.connector() == "filesystem").then_some("parquet");
+        Err(table
+            .invalid(format!("the format '{}' is not supported", printable(name)))
+            .with_remedy(suggestion(name, NAMES.into_iter().chain(others))))
+    }
+
+    /// The format in the option `<prefix>format`, for these fields.
+    pub(super) fn new(table: &Table, prefix: &str, fields: &[Field]) -> Result<Format> {
+        let name = Format::name(table, prefix)?;
+        let prefix = format!("{prefix}{name}.");
+        let lenient = table.flag(&format!("{prefix}ignore-parse-errors"))?.unwrap_or(false);
+        let syntax = match name {
+            "csv" => Syntax::Csv(csv::Dialect::new(table, &prefix, fields)?),
+            "json" => Syntax::Json(json::Style::new(table, &prefix)?),
+            "debezium-json" => {
+                let has_schema = table.flag(&format!("{prefix}schema-include"))?.unwrap_or(false);
+                Syntax::Debezium(json::Style::new(table, &prefix)?, has_schema)
+            }
+            _ => Syntax::Raw { little_endian: raw::check(table, &prefix, fields)? },
+        };
+        Ok(Format { syntax, lenient })
+    }
+
+    /// Whether it carries updates and deletes.
+    pub(super) fn is_changelog(&self) -> bool {
+        matches!(self.syntax, Syntax::Debezium(..))
+    }
+
+    pub(super) fn decoder(&self, fields: &[Field]) -> Decoder {
+        let rows = match &self.syntax {
+            Syntax::Csv(dialect) => Rows::Csv(csv::Decoder::new(dialect.clone(), fields, self.lenient)),
+            Syntax::Json(style) | Syntax::Debezium(style, _) => Rows::Json(json::Decoder::new(*style, fields)),
+            Syntax::Raw { little_endian } => Rows::Raw(fields.first().and_then(|field| field.slot), *little_endian),
+        };
+        let envelope = if let Syntax::Debezium(_, has_schema) = self.syntax { Some(has_schema) } else { None };
+        Decoder { rows, envelope, lenient: self.lenient }
+    }
+
+    /// Encodes a row, without a line break. The result must pass through [`Format::wrap`].
+    pub(super) fn encoder(&self, fields: Vec<Field>) -> Encode {
+        match self.syntax.clone() {
+            Syntax::Csv(dialect) => Box::new(move |row, out| csv_writer::write_row(out, row, &fields, &dialect)),
+            Syntax::Json(style) | Syntax::Debezium(style, _) => json_writer::encoder(&fields, style),
+            Syntax::Raw { little_endian } => Box::new(move |row, out| raw::write(out, row, &fields, little_endian)),
+        }
+    }
+
+    /// Appends the message for a change of an encoded row.
+    pub(super) fn wrap(&self, out: &mut Vec<u8>, kind: Kind, row: &[u8]) {
+        if self.is_changelog() { debezium::wrap(out, kind, row) } else { out.extend_from_slice(row) }
+    }
+
+    /// The line that starts each file, if the format has one.
+    pub(super) fn header(&self, fields: &[Field]) -> Vec<u8> {
+        if let Syntax::Csv(dialect) = &self.syntax { csv_writer::header(fields, dialect) } else { Vec::new() }
+    }
+}
+
+/// Decodes messages or lines into the columns that are read.
+pub(super) struct Decoder {
+    rows: Rows,
+    /// For Debezium: whether messages include their schema.
+    envelope: Option<bool>,
+    lenient: bool,
+}
+
+enum Rows {
+    Csv(csv::Decoder),
+    Json(json::Decoder),
+    Raw(Option<usize>, bool),
+}
+
+impl Decoder {
+    /// The CSV decoder, whose records are not lines.
+    pub(super) fn csv(&mut self) -> Option<&mut csv::Decoder> {
+        if let Rows::Csv(decoder) = &mut self.rows { Some(decoder) } else { None }
+    }
+
+    /// Sets this format's fields in the current row.
+    #[inline]
+    pub(super) fn fill(&mut self, message: &[u8], out: &mut Columns) -> Result<()> {
+        match &mut self.rows {
+            Rows::Csv(decoder) => decoder.decode(message, out),
+            Rows::Json(decoder) => decoder.decode(message, out),
+            Rows::Raw(slot, little_endian) => slot.map_or(Ok(()), |slot| raw::read(message, out, slot, *little_endian)),
+        }
+    }
+
+    /// Appends the rows of a message, whose other columns `rest` sets. After an error nothing has been appended.
+    #[inline]
+    pub(super) fn decode(
+        &mut self,
+        message: &[u8],
+        out: &mut Columns,
+        mut rest: impl FnMut(&mut Columns) -> Result<()>,
+    ) -> Result<()> {
+        let (rows, envelope) = (out.rows(), self.envelope);
+        let mut append = |kind, body: &[u8]| {
+            self.fill(body, out)?;
+            rest(out)?;
+            out.end_row(kind)
+        };
+        let appended = match envelope {
+            Some(has_schema) => debezium::unwrap(message, has_schema, append),
+            None => append(Kind::Insert, message),
+        };
+        appended.or_else(|error| {
+            out.truncate(rows);
+            if self.lenient { Ok(()) } else { Err(error) }
+        })
+    }
+}
+
+/// An error about one line or message.
+pub(super) fn bad(cause: impl Into<String>) -> Error {
+    Error::new(ErrorKind::BadInput, cause)
+}
+
+/// Adds the column to an error's location, in front of any field within it.
+#[cold]
+pub(super) fn in_column(error: Error, name: &str) -> Error {
+    let inner = error.location().strip_prefix("column ").map(|inner| format!(".{inner}")).unwrap_or_default();
+    error.at(format!("column {}{inner}", printable(name)))
+}
+
+/// Adds the file and line, or the like, in front of an error's column.
+#[cold]
+pub(super) fn located(error: Error, place: &str) -> Error {
+    let location =
+        if error.location().is_empty() { place.to_owned() } else { format!("{place}, {}", error.location()) };
+    let error = error.at(location);
+    if error.remedy().is_empty() { error.with_remedy("correct the input or the table's definition") } else { error }
+}

@@ -1,0 +1,140 @@
+//! The lookup join: each row is joined with the rows that a table has for its key at that moment.
+
+use super::connectors;
+use super::normalize::Encoded;
+use crate::data::{Row, SqlType, Value};
+use crate::expr::RowEvaluator;
+use crate::functions::Functions;
+use crate::operators::{Built, Change, Changes, RowOperator};
+use crate::plan::{Op, Plan};
+use keystead_stream::engine::{Cache, Context, Kind, StateId};
+use keystead_stream::{Error, ErrorKind, Result};
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// Appends the key by which an input row is routed and looked up.
+pub(crate) type KeyWriter = Arc<dyn Fn(&[Value], &mut Vec<u8>) + Send + Sync>;
+/// Finds the rows with a key, each with the table's physical columns. It may find more than match.
+pub(super) type Find = Arc<dyn Fn(&[u8], &Context<'_>) -> Result<Vec<Row>> + Send + Sync>;
+
+/// How a connector looks rows up.
+pub(super) struct Lookup {
+    pub(super) key: KeyWriter,
+    pub(super) find: Find,
+}
+
+/// The operator for the `LookupJoin` at `node`, and the key of its input.
+pub(crate) fn lookup(plan: &Plan, node: usize, functions: &Functions) -> Result<(Built, KeyWriter)> {
+    let node = &plan.nodes[node];
+    let Op::LookupJoin(join) = &node.op else {
+        return Err(Error::new(ErrorKind::Fatal, "the plan's node is not a lookup join"));
+    };
+    let Lookup { key, find } = connectors::find(&join.table)?.lookup(&join.table, &join.keys)?;
+    let types: Vec<SqlType> = node.columns.iter().map(|column| column.ty.clone()).collect();
+    let spec = Arc::new(Spec {
+        find,
+        keys: join.keys.clone(),
+        condition: join.condition.as_ref().map(|test| RowEvaluator::new(test, &types, functions)).transpose()?,
+        padding: join.outer.then(|| vec![Value::Null; join.table.physical().len()]),
+        remembers: plan.nodes[node.inputs[0]].updating,
+    });
+    let built = Built {
+        keys: vec![join.keys.iter().map(|(input, _)| *input).collect()],
+        states: if spec.remembers { vec![("matches", "sql-lookup/1".to_owned())] } else { Vec::new() },
+        create: Arc::new(move || {
+            Box::new(LookupJoin { spec: Arc::clone(&spec), matches: Cache::new(StateId(0)), before: Vec::new() })
+        }),
+    };
+    Ok((built, key))
+}
+
+struct Spec {
+    find: Find,
+    keys: Vec<(usize, usize)>,
+    condition: Option<RowEvaluator>,
+    /// Stands in for the match of a row that has none, in an outer join.
+    padding: Option<Row>,
+    /// The table may change before a row is retracted, so the matches of an updating input are kept.
+    remembers: bool,
+}
+
+impl Spec {
+    fn matches(&self, change: &Change<'_>, cx: &Context<'_>) -> Result<Vec<Row>> {
+        let mut matches = Vec::new();
+        if self.keys.iter().all(|(input, _)| !change.row[*input].is_null()) {
+            for found in (self.find)(change.scope.key, cx)? {
+                if self.keys.iter().all(|(input, table)| change.row[*input] == found[*table])
+                    && self.condition.as_ref().map_or(Ok(true), |test| test.test_pair(change.row, &found))?
+                {
+                    matches.push(found);
+                }
+            }
+        }
+        if matches.is_empty() {
+            matches.extend(self.padding.clone());
+        }
+        Ok(matches)
+    }
+}
+
+struct LookupJoin {
+    spec: Arc<Spec>,
+    /// By the hash of an input row: how often it is present, then a list for each of its matches.
+    matches: Cache<Row, Encoded>,
+    /// The output for the first half of an update.
+    before: Vec<Row>,
+}
+
+impl LookupJoin {
+    fn remembered(&mut self, change: &Change<'_>, cx: &Context<'_>) -> Result<Vec<Row>> {
+        let adds = matches!(change.kind, Kind::Insert | Kind::UpdateAfter);
+        let entry = self.matches.entry(cx, change.scope, &xxh3_128(change.encoded).to_be_bytes())?;
+        let mut stored = match entry.take() {
+            Some(stored) => stored,
+            None if adds => {
+                let matches = self.spec.matches(change, cx)?.into_iter().map(Value::List);
+                std::iter::once(Value::Int(0)).chain(matches).collect()
+            }
+            // A changelog that starts in the middle retracts rows that this join has not seen.
+            None => return self.spec.matches(change, cx),
+        };
+        let matches = stored.iter().filter_map(|row| if let Value::List(row) = row { Some(row.clone()) } else { None });
+        let matches = matches.collect();
+        if let Some(Value::Int(count)) = stored.first_mut() {
+            *count += if adds { 1 } else { -1 };
+            *entry = (*count > 0).then_some(stored);
+        }
+        Ok(matches)
+    }
+}
+
+impl RowOperator for LookupJoin {
+    fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        let matches = if self.spec.remembers { self.remembered(change, cx)? } else { self.spec.matches(change, cx)? };
+        let mut rows = matches.into_iter().map(|found| change.row.iter().cloned().chain(found).collect::<Row>());
+        match change.kind {
+            Kind::UpdateBefore => self.before = rows.collect(),
+            Kind::UpdateAfter => {
+                for old in self.before.drain(..) {
+                    let Some(new) = rows.next() else {
+                        out.push(Kind::Delete, change.time, old);
+                        continue;
+                    };
+                    out.push(Kind::UpdateBefore, change.time, old);
+                    out.push(Kind::UpdateAfter, change.time, new);
+                }
+                rows.for_each(|row| out.push(Kind::Insert, change.time, row));
+            }
+            kind => rows.for_each(|row| out.push(kind, change.time, row)),
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        self.matches.flush(cx)
+    }
+
+    fn cached_bytes(&self) -> usize {
+        self.matches.bytes()
+    }
+}

@@ -1,0 +1,174 @@
+//! Reads and checks the options in a table's `WITH` clause, and hides the secrets among them.
+
+use super::Table;
+use keystead_stream::{Error, ErrorKind, Result};
+use std::str::FromStr;
+use std::time::Duration;
+
+pub(super) const IDLE_TIMEOUT: &str = "scan.watermark.idle-timeout";
+/// Accepted for Flink's sake: the watermark always advances after each row.
+pub(super) const EMIT_STRATEGY: &str = "scan.watermark.emit.strategy";
+/// The options of every connector. A sink runs in every partition, whatever `sink.parallelism` says.
+pub(super) const COMMON: [&str; 4] = ["connector", IDLE_TIMEOUT, EMIT_STRATEGY, "sink.parallelism"];
+
+const HIDDEN: &str = "******";
+const SECRET_WORDS: [&str; 12] = [
+    "password",
+    "passphrase",
+    "secret",
+    "token",
+    "jaas",
+    "credential",
+    "key.pem",
+    "keystore.key",
+    "apikey",
+    "api-key",
+    "access-key",
+    "oauthbearer.config",
+];
+
+impl Table {
+    pub(super) fn option(&self, name: &str) -> Option<&str> {
+        self.options.get(name).map(String::as_str)
+    }
+
+    pub(super) fn required(&self, name: &str) -> Result<&str> {
+        self.option(name).filter(|value| !value.is_empty()).ok_or_else(|| {
+            self.invalid(format!("the option '{name}' is missing")).with_remedy(format!("add '{name}' = '...' to WITH"))
+        })
+    }
+
+    /// An option that `parse` reads. `expected` completes "it must be ...".
+    pub(super) fn parsed<T>(
+        &self,
+        name: &str,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let Some(value) = self.option(name) else { return Ok(None) };
+        parse(value).map(Some).ok_or_else(|| {
+            let cause = format!("the option '{name}' cannot be '{}'", printable(&redact(name, value)));
+            self.invalid(cause).with_remedy(format!("it must be {expected}"))
+        })
+    }
+
+    /// A whole number in a range.
+    pub(super) fn number(&self, name: &str, least: u64, most: u64) -> Result<Option<u64>> {
+        let expected = format!("a whole number from {least} to {most}");
+        self.parsed(name, &expected, |value| value.trim().parse().ok().filter(|n| (least..=most).contains(n)))
+    }
+
+    pub(super) fn flag(&self, name: &str) -> Result<Option<bool>> {
+        self.parsed(name, "'true' or 'false'", |value| bool::from_str(&value.to_ascii_lowercase()).ok())
+    }
+
+    /// One of some words, in any case.
+    pub(super) fn choice(&self, name: &str, words: &[&'static str]) -> Result<Option<&'static str>> {
+        let expected = format!("one of '{}'", words.join("', '"));
+        self.parsed(name, &expected, |value| words.iter().copied().find(|word| word.eq_ignore_ascii_case(value)))
+    }
+
+    /// A duration as Flink writes it: a whole number and a unit, or milliseconds.
+    pub(super) fn duration(&self, name: &str) -> Result<Option<Duration>> {
+        self.parsed(name, "a duration such as '500 ms', '10 s', '5 min', '1 h' or '7 d'", |value| {
+            let value = value.trim();
+            let (number, unit) = value.split_at(value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len()));
+            let millis = match unit.trim().to_ascii_lowercase().as_str() {
+                "" | "ms" | "milli" | "millis" | "millisecond" | "milliseconds" => 1,
+                "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
+                "m" | "min" | "minute" | "minutes" => 60_000,
+                "h" | "hour" | "hours" => 3_600_000,
+                "d" | "day" | "days" => 86_400_000,
+                _ => return None,
+            };
+            Some(Duration::from_millis(number.parse::<i64>().ok()?.checked_mul(millis)?.cast_unsigned()))
+        })
+    }
+
+    /// The physical columns that an option lists, separated by `;` or `,`.
+    pub(super) fn column_list(&self, name: &str) -> Result<Vec<usize>> {
+        let names = self.option(name).unwrap_or_default().split([';', ',']).map(str::trim);
+        let index = |wanted: &str| {
+            self.physical().iter().position(|column| column.name == wanted).ok_or_else(|| {
+                let remedy = suggestion(wanted, self.physical().iter().map(|column| column.name.as_str()));
+                self.invalid(format!("the option '{name}' names no column '{}'", printable(wanted))).with_remedy(remedy)
+            })
+        };
+        names.filter(|name| !name.is_empty()).map(index).collect()
+    }
+
+    /// Refuses options that are not `known`. A known name that ends in `*` stands for all with that start.
+    pub(super) fn check_option_names(&self, known: &[String]) -> Result<()> {
+        let matches = |known: &str, name: &str| known.strip_suffix('*').map_or(known == name, |p| name.starts_with(p));
+        match self.options.keys().find(|name| !known.iter().any(|known| matches(known, name))) {
+            Some(name) => Err(self
+                .invalid(format!("the connector '{}' has no option '{}'", self.connector(), printable(name)))
+                .with_remedy(suggestion(name, known.iter().map(String::as_str)))),
+            None => Ok(()),
+        }
+    }
+
+    /// An error in the table's definition.
+    pub(super) fn invalid(&self, cause: impl Into<String>) -> Error {
+        Error::new(ErrorKind::Invalid, cause).at(format!("table {}", printable(&self.name)))
+    }
+}
+
+/// A remedy with the nearest valid name, or with all of them if none is near.
+pub(super) fn suggestion<'a>(name: &str, valid: impl IntoIterator<Item = &'a str>) -> String {
+    let (name, mut valid): (String, Vec<&str>) = (printable(name).to_lowercase(), valid.into_iter().collect());
+    valid.sort_unstable();
+    valid.dedup();
+    let similarity = |valid: &str| match valid.to_lowercase() {
+        // A forgotten prefix, such as that of the format.
+        valid if valid.ends_with(&format!(".{name}")) || valid.ends_with(&format!("-{name}")) => 0.9,
+        valid => strsim::normalized_damerau_levenshtein(&name, &valid),
+    };
+    match valid.iter().map(|valid| (similarity(valid), valid)).max_by(|a, b| a.0.total_cmp(&b.0)) {
+        Some((score, nearest)) if score >= 0.5 => format!("did you mean '{nearest}'?"),
+        Some(_) => format!("use one of '{}'", valid.join("', '")),
+        None => "remove it".to_owned(),
+    }
+}
+
+/// A user's text for a message: shortened, and with control characters escaped.
+pub(super) fn printable(text: &str) -> String {
+    const MOST: usize = 100;
+    let shown = text.chars().take(MOST).map(|character| match character {
+        '"' | '\'' | '\\' => character.to_string(),
+        _ => character.escape_debug().to_string(),
+    });
+    shown.chain(text.chars().nth(MOST).map(|_| "...".to_owned())).collect()
+}
+
+/// An option's value without secrets.
+pub(super) fn redact(name: &str, value: &str) -> String {
+    if is_secret(name) {
+        return HIDDEN.to_owned();
+    }
+    let Some((scheme, rest)) = value.split_once("://") else {
+        // A connection string of `name=value` pairs.
+        let has_secret = value.rsplit_once('=').is_some_and(|(before, _)| is_secret(before));
+        return if has_secret { HIDDEN } else { value }.to_owned();
+    };
+    // A password may hold any character, so the user's part ends at the last `@`.
+    let (user, address) = match rest.rsplit_once('@') {
+        Some((user, _)) if user.split_once('?').is_some_and(|(_, query)| is_secret(query)) => {
+            return format!("{scheme}://{HIDDEN}");
+        }
+        Some((user, address)) => match user.split_once(':') {
+            Some((name, _)) => (format!("{name}:{HIDDEN}@"), address),
+            None => (format!("{user}@"), address),
+        },
+        None => (String::new(), rest),
+    };
+    match address.split_once('?') {
+        Some((path, query)) if is_secret(query) => format!("{scheme}://{user}{path}?{HIDDEN}"),
+        _ => format!("{scheme}://{user}{address}"),
+    }
+}
+
+fn is_secret(name: &str) -> bool {
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    SECRET_WORDS.iter().any(|word| name.contains(word))
+}

@@ -1,0 +1,177 @@
+//! The writing side of a connector, and the nodes that end a dataflow in it.
+//!
+//! Rows are encoded where they are produced, so one that cannot be written follows the error policy.
+
+use super::upserts::{self, Duplicates, Materializer};
+use super::{Table, connectors};
+use crate::data::Value;
+use crate::plan::{Op, Plan};
+use keystead_stream::engine::{
+    Code, Context, Kind, MapCodec, Node, Operator, Output, Publisher, Record, Role, Routing, StateSpec, StateView,
+};
+use keystead_stream::{Error, ErrorKind, KeyFormat, Result, Timestamp};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Emits one change, given as the row before and after it, on a port.
+pub(crate) type Emit =
+    Arc<dyn Fn(&mut Output, usize, Timestamp, Option<&[Value]>, Option<&[Value]>) -> Result<()> + Send + Sync>;
+/// Appends the bytes of a row, or of its key.
+pub(super) type Encode = Box<dyn Fn(&[Value], &mut Vec<u8>) -> Result<()> + Send + Sync>;
+
+/// What `dataflow` needs to end in a table.
+pub(crate) struct Sink {
+    /// A chain of nodes, each with the routing of the edge into it. Without any, the rows are discarded.
+    pub(crate) nodes: Vec<(Routing, Node, Code)>,
+    pub(crate) emit: Emit,
+}
+
+/// How a connector writes a table.
+pub(super) struct Target {
+    /// One line for the printed plan, without secrets.
+    pub(super) label: String,
+    pub(super) mode: Mode,
+    /// Makes a record's payload. Equal rows must give equal bytes.
+    pub(super) encode: Encode,
+    pub(super) end: End,
+}
+
+/// Which records the end of the chain gets.
+pub(super) enum Mode {
+    /// The changes as they are.
+    Changes,
+    /// An `Insert` for each new version of a key's row, and a `Delete` when it has none. All records of one key pass
+    /// through one partition, in order.
+    Upserts(Encode),
+    /// As `Upserts`, with a key that is made up for each row.
+    Multiset,
+}
+
+pub(super) enum End {
+    Discard,
+    Map { map: String, key: KeyFormat, codec: MapCodec },
+    Publish { publisher: Arc<dyn Publisher>, linger: Duration },
+}
+
+/// The end of the dataflow for the `Insert` at `node`. `from_stage` says that a single stage produces its input.
+pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool) -> Result<Sink> {
+    let Op::Insert(table) = &plan.nodes[node].op else {
+        return Err(Error::new(ErrorKind::Fatal, "the plan's node is not an insert"));
+    };
+    let connector = connectors::find(table)?;
+    connectors::check_writable(table, &connector.metadata())?;
+    let Target { label, mode, encode, end } = connector.target(table)?;
+    let (role, code, routing) = match end {
+        End::Discard => return Ok(Sink { nodes: Vec::new(), emit: Arc::new(|_, _, _, _, _| Ok(())) }),
+        End::Map { map, key, codec } => (Role::MapSink { map, key, codec }, Code::BuiltIn, Routing::Keyed),
+        End::Publish { publisher, linger } => {
+            (Role::Sink { linger_ms: linger.as_millis() as u64 }, Code::Sink(publisher), Routing::Forward)
+        }
+    };
+    let (uid, input) = (uid(plan, node, table), plan.nodes[node].inputs[0]);
+    let materializes = plan.nodes[input].updating && !is_ordered_by_key(plan, input, table);
+    let pass = |routing| (routing, stage(&uid, "gathers the output", &[], || Box::new(Pass)));
+    let front = match &mode {
+        Mode::Multiset => {
+            let create = || -> Box<dyn Operator> { Box::new(Duplicates::new()) };
+            Some((Routing::Keyed, stage(&uid, "numbers equal rows", &Duplicates::STATES, create)))
+        }
+        Mode::Upserts(_) if materializes => {
+            let create = || -> Box<dyn Operator> { Box::new(Materializer::new()) };
+            Some((Routing::Keyed, stage(&uid, "keeps each key's latest row", &Materializer::STATES, create)))
+        }
+        Mode::Upserts(_) if routing == Routing::Forward => Some(pass(Routing::Keyed)),
+        Mode::Changes if !from_stage => Some(pass(Routing::Forward)),
+        _ => None,
+    };
+    let last = (routing, Node { uid, label, role, states: Vec::new() }, code);
+    let nodes = front.map(|(routing, (node, code))| (routing, node, code)).into_iter().chain([last]).collect();
+    Ok(Sink { nodes, emit: emitter(mode, encode, materializes) })
+}
+
+fn emitter(mode: Mode, encode: Encode, materializes: bool) -> Emit {
+    Arc::new(move |out, port, time, old, new| {
+        let write = |out: &mut Output, kind, row: &[Value]| {
+            out.emit_with(port, kind, time, |key, payload| {
+                encode(row, payload)?;
+                match &mode {
+                    Mode::Changes => {}
+                    Mode::Upserts(write_key) => write_key(row, key)?,
+                    Mode::Multiset => upserts::write_hash(payload, key),
+                }
+                Ok(())
+            })
+        };
+        let (Some(old), Some(new)) = (old, new) else {
+            old.map_or(Ok(()), |row| write(out, Kind::Delete, row))?;
+            return new.map_or(Ok(()), |row| write(out, Kind::Insert, row));
+        };
+        let (mut old_key, mut new_key) = (Vec::new(), Vec::new());
+        match &mode {
+            Mode::Changes => {}
+            Mode::Upserts(write_key) => write_key(old, &mut old_key).and_then(|()| write_key(new, &mut new_key))?,
+            Mode::Multiset => return write(out, Kind::Delete, old).and_then(|()| write(out, Kind::Insert, new)),
+        }
+        if old_key != new_key {
+            return write(out, Kind::Delete, old).and_then(|()| write(out, Kind::Insert, new));
+        } else if matches!(mode, Mode::Upserts(_)) && !materializes {
+            return write(out, Kind::Insert, new);
+        }
+        // The new row is encoded first: if that fails, no half of the pair has been emitted.
+        let mut payload = Vec::new();
+        encode(new, &mut payload)?;
+        write(out, Kind::UpdateBefore, old)?;
+        out.emit(port, Kind::UpdateAfter, time, &new_key, &payload)
+    })
+}
+
+/// Whether each key of the table has at most one row, whose changes all come from one partition.
+fn is_ordered_by_key(plan: &Plan, input: usize, table: &Table) -> bool {
+    let mut producer = &plan.nodes[input];
+    while let (Op::Calc { .. }, [input]) = (&producer.op, &producer.inputs[..]) {
+        producer = &plan.nodes[*input];
+    }
+    let is_covered = |key: &Vec<usize>| key.iter().all(|column| table.primary_key.contains(column));
+    matches!(producer.op, Op::Group(_) | Op::Normalize(_))
+        && plan.nodes[input].unique_key.as_ref().is_some_and(is_covered)
+}
+
+/// A uid that depends on the table's name and not on the rest of the query, so that savepoints match.
+fn uid(plan: &Plan, node: usize, table: &Table) -> String {
+    let plain = |name: &str| -> String {
+        name.chars().take(48).map(|c| if c.is_ascii_alphanumeric() || c == '.' { c } else { '_' }).collect()
+    };
+    let name = plain(&table.name);
+    let is_alike = |op: &Op| matches!(op, Op::Insert(other) if plain(&other.name) == name);
+    match plan.nodes[..node].iter().filter(|node| is_alike(&node.op)).count() {
+        0 => format!("insert-{name}"),
+        earlier => format!("insert-{name}-{}", earlier + 1),
+    }
+}
+
+fn stage(sink: &str, label: &str, states: &[(&str, &str)], create: fn() -> Box<dyn Operator>) -> (Node, Code) {
+    let spec = |(name, kind): &(&str, &str)| StateSpec {
+        name: (*name).to_owned(),
+        kind: (*kind).to_owned(),
+        key: Some(KeyFormat::Bytes),
+    };
+    // The rows are in the sink's encoding, so a query sees only their number.
+    let view: StateView =
+        Arc::new(|rows, _| Ok((!rows.is_empty()).then(|| rmp_serde::to_vec(&rows.len())).transpose()?));
+    let (uid, label) = (format!("{sink}:in"), label.to_owned());
+    let node = Node { uid, label, role: Role::Operator, states: states.iter().map(spec).collect() };
+    (node, Code::Operator { create: Arc::new(create), views: vec![view; states.len()] })
+}
+
+/// A sink reads the committed output of one stage. This is that stage where the query has none of its own.
+struct Pass;
+
+impl Operator for Pass {
+    fn on_record(&mut self, _: usize, record: &Record<'_>, cx: &mut Context<'_>) -> Result<()> {
+        cx.output().emit(0, record.kind, record.time, record.scope.key, record.payload)
+    }
+
+    fn flush(&mut self, _: &mut Context<'_>) -> Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! The reading side of a connector: splits that give batches of rows and can be replayed.
+
+use super::{connectors, options};
+use crate::plan::Scan;
+use datafusion::arrow::array::RecordBatch;
+use keystead_stream::engine::Kind;
+use keystead_stream::{Next, Progress, Result, Timestamp};
+use std::sync::Arc;
+
+/// A reader closes a batch at this many rows.
+pub(super) const BATCH_ROWS: usize = 1_024;
+
+/// Opens a split at its start or at a checkpoint.
+pub(crate) type Open = Arc<dyn Fn(u32, Option<&[u8]>) -> Result<Box<dyn BatchReader>> + Send + Sync>;
+
+/// What `dataflow` needs to make a source of a scan.
+pub(crate) struct Source {
+    /// One line for the printed plan, without secrets.
+    pub(crate) label: String,
+    pub(crate) splits: u32,
+    pub(crate) idle_after_ms: Option<u64>,
+    pub(crate) open: Open,
+}
+
+impl Source {
+    pub(super) fn new<R: BatchReader + 'static>(
+        label: String,
+        splits: u32,
+        open: impl Fn(u32, Option<&[u8]>) -> Result<R> + Send + Sync + 'static,
+    ) -> Source {
+        let open: Open = Arc::new(move |split, checkpoint| Ok(Box::new(open(split, checkpoint)?)));
+        Source { label, splits, idle_after_ms: None, open }
+    }
+}
+
+/// At least one row, with the columns of [`Scan::read`].
+pub(crate) struct Batch {
+    pub(crate) rows: RecordBatch,
+    /// Empty if all rows are inserts. An `UpdateBefore` is followed by its `UpdateAfter`.
+    pub(crate) kinds: Vec<Kind>,
+}
+
+/// Reads one split. The rules of `SplitReader` apply to its sequence of rows and bad items; where batches end may
+/// differ at a replay.
+pub(crate) trait BatchReader: Send {
+    /// The next batch, once the last one is used up.
+    fn next(&mut self, now: Timestamp) -> Result<Next<Batch>>;
+
+    /// The position after the first `taken` rows of the last batch, or after whatever else `next` returned last.
+    fn checkpoint(&self, taken: usize) -> Result<Vec<u8>>;
+
+    /// The split's watermark, given the one that the last row proposes.
+    fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
+        proposed
+    }
+
+    /// Where a row of the last batch came from.
+    fn location(&self, row: usize) -> String;
+
+    fn progress(&self) -> Option<Progress> {
+        None
+    }
+}
+
+/// The source of a scan. It does no I/O.
+pub(crate) fn source(scan: &Scan) -> Result<Source> {
+    let idle = scan.table.duration(options::IDLE_TIMEOUT)?.filter(|idle| !idle.is_zero());
+    let source = connectors::find(&scan.table)?.source(&scan.table, &scan.read)?;
+    Ok(Source { idle_after_ms: idle.map(|idle| idle.as_millis() as u64), ..source })
+}
+
+/// Splits off an event; anything else is passed on as it is.
+pub(super) fn event_of<T, U>(next: Next<T>) -> Result<T, Next<U>> {
+    match next {
+        Next::Event(event) => Ok(event),
+        Next::Bad { error, text } => Err(Next::Bad { error, text }),
+        Next::Commit => Err(Next::Commit),
+        Next::End => Err(Next::End),
+        _ => Err(Next::Pending),
+    }
+}
+
+/// The start of an input, for its dead letter.
+pub(super) fn excerpt(input: &[u8]) -> String {
+    // One byte more than a dead letter keeps, so that it is marked as truncated.
+    String::from_utf8_lossy(&input[..input.len().min((64 << 10) + 1)]).trim_end_matches(['\r', '\n']).to_owned()
+}

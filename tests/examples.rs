@@ -94,6 +94,14 @@ fn buffering_sink() {
 }
 
 #[test]
+fn card_fraud() {
+    let printed = run("card_fraud");
+    let mut lines: Vec<&str> = printed.lines().collect();
+    lines.sort_unstable();
+    assert_eq!(lines, ["block anna: 3 test payments, then 89900 cents", "watch cleo: 2 test payments"]);
+}
+
+#[test]
 fn dynamic_rules() {
     let lines = [
         r#"rule ("review", Some(500))"#,
@@ -158,6 +166,7 @@ fn no_example_is_forgotten() {
             "affinity_task.rs",
             "average_of_two.rs",
             "buffering_sink.rs",
+            "card_fraud.rs",
             "dynamic_rules.rs",
             "fraud_features.rs",
             "go",

@@ -1,4 +1,4 @@
-//! Keystead's stream processing API: pipelines, state, windows, sources and sinks.
+//! Keystead's stream processing API: pipelines, state, windows, joins, patterns, sources and sinks.
 //!
 //! This crate describes pipelines and holds the code that runs inside a step. Apart from [`Stdout`] it does no
 //! I/O, reads no clock and does not depend on the grid; the `keystead` crate runs what is described here.
@@ -51,9 +51,11 @@ mod connector;
 pub mod engine;
 mod error;
 mod event;
+mod join;
 mod key;
 mod lookup;
 mod map_value;
+mod pattern;
 mod pipeline;
 mod process;
 mod rolling;
@@ -72,7 +74,9 @@ pub use connector::{BatchId, Lane, LaneWatermarks, Next, Progress, Sink, Source,
 pub use engine::{ErrorPolicy, MapCodec, Metrics, TimeDomain};
 pub use error::{Error, ErrorKind, Result};
 pub use event::{decode_event, describe_event};
+pub use join::{Either, Interval, TimeJoin};
 pub use key::{Key, KeyFormat};
+pub use pattern::{AfterMatch, Matched, Pattern, PatternMatch};
 pub use pipeline::{Pipeline, factory};
 pub use process::*;
 pub use sink::{IntoSink, Stdout, Subscription, ToMap, ToMapDeleting};

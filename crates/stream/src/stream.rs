@@ -149,7 +149,7 @@ impl<T: Data> Stream<T> {
         }
     }
 
-    fn fuse<U: Data, F>(&self, function: F) -> Stream<U>
+    pub(crate) fn fuse<U: Data, F>(&self, function: F) -> Stream<U>
     where
         F: Fn(T, Timestamp, &mut dyn Collector<U>, &mut Output) -> Result<()> + Send + Sync + 'static,
     {

@@ -209,7 +209,7 @@ impl RunningStage {
             _ if self.is_push() => self.out.watermark(),
             // The last timers and the end may emit with any time.
             Timestamp::MAX => self.floor,
-            watermark => timer.map_or(watermark, |timer| watermark.min(timer.previous())),
+            watermark => timer.map_or(watermark, |timer| watermark.min(timer.previous())) - self.stage.watermark_lag(),
         };
         self.floor = self.floor.max(floor);
     }

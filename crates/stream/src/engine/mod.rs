@@ -3,6 +3,7 @@
 //! The typed API compiles to a [`Dataflow`]. Other front ends, and operators that need changelogs or ordered state,
 //! build on this layer directly. The grid drives each operator through a [`Stage`].
 
+mod budget;
 mod cache;
 mod context;
 mod dataflow;
@@ -19,6 +20,9 @@ mod timers;
 pub mod varint;
 
 pub use crate::error::contain;
+pub use crate::join::untyped as join;
+pub use crate::pattern::untyped as pattern;
+pub use budget::Budget;
 pub use cache::{Cache, Named, StateCodec};
 pub use context::{Context, Host, MapValue, StateId, StoredRow};
 pub use dataflow::{Code, Dataflow, Factory, StateView};
@@ -26,7 +30,7 @@ pub use graph::{DEAD_LETTERS, Edge, ErrorPolicy, Graph, MapCodec, Node, Role, Ro
 pub use memory::MemoryHost;
 pub use metrics::Metrics;
 pub use operator::{Operator, Publisher, Read, Reader};
-pub use ordered::OrderedState;
+pub use ordered::{OrderedScan, OrderedState};
 pub(crate) use output::partition_of;
 pub use output::{MAX_EVENT_BYTES, MAX_KEY_BYTES, Output, Port, Section};
 pub use record::{Cursor, Kind, Record, Scope};

@@ -7,6 +7,7 @@ use super::timers::Timer;
 use crate::connector::{BatchId, Progress};
 use crate::error::Result;
 use crate::time::Timestamp;
+use std::time::Duration;
 
 /// The code of a stage in one partition.
 ///
@@ -35,6 +36,12 @@ pub trait Operator: Send {
     /// The memory that its caches take. The grid drops operators whose caches are too large.
     fn cached_bytes(&self) -> usize {
         0
+    }
+
+    /// How much earlier than its input watermark and its timers it may emit. The stage's output watermark is held
+    /// back by this span, which must always be the same.
+    fn watermark_lag(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// A record as text, for a dead letter or an error message.

@@ -6,9 +6,10 @@ use super::output::Output;
 use super::record::Record;
 use super::rows::Writes;
 use super::timers::{TimeDomain, Timer, Timers};
-use crate::error::Result;
+use crate::error::{Result, contain};
 use crate::time::Timestamp;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What one step of a stage reads and produces.
 pub struct StepIo<'a> {
@@ -43,6 +44,7 @@ pub struct Stage {
     watermark: Timestamp,
     /// The watermark when the current step began.
     kept_watermark: Timestamp,
+    lag: Duration,
 }
 
 impl Stage {
@@ -53,7 +55,10 @@ impl Stage {
         id: u32,
         watermark: Timestamp,
     ) -> Result<Self> {
-        Ok(Stage { create, operator: None, timers: Timers::load(host, id)?, id, watermark, kept_watermark: watermark })
+        // If this panics, it does so again in the first step, where the error is reported.
+        let operator = contain(|| Ok(create())).ok();
+        let lag = operator.as_ref().map_or(Duration::ZERO, |operator| operator.watermark_lag());
+        Ok(Stage { create, operator, timers: Timers::load(host, id)?, id, watermark, kept_watermark: watermark, lag })
     }
 
     #[inline]
@@ -94,6 +99,12 @@ impl Stage {
     #[inline]
     pub fn watermark(&self) -> Timestamp {
         self.watermark
+    }
+
+    /// See [`Operator::watermark_lag`].
+    #[inline]
+    pub fn watermark_lag(&self) -> Duration {
+        self.lag
     }
 
     /// When the earliest timer of a domain is due.

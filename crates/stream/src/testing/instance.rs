@@ -103,6 +103,11 @@ impl Instance {
         })
     }
 
+    /// The watermark of its output once it has processed everything before `input`.
+    pub(super) fn output_watermark(&self, input: Timestamp) -> Timestamp {
+        if input == Timestamp::MAX { input } else { input - self.stage.watermark_lag() }
+    }
+
     /// Runs steps until the queue is empty and no timer is due. An error leaves its record at the queue's front.
     pub(super) fn run(&mut self, around: &Surroundings<'_>) -> Result<()> {
         let mut limit = if around.setup.restores { 1 } else { BATCH };

@@ -93,7 +93,8 @@ impl Harness {
                 |from: usize| matches!(graph.nodes[from].role, Role::Source { splits: 1, .. } | Role::Push { .. });
             let follows_split = matches!(senders[..], [from] if is_split(from));
             self.run_node(at, watermark, follows_split)?;
-            self.nodes[at].watermark = Some(watermark);
+            let node = &mut self.nodes[at];
+            node.watermark = Some(node.instances.first().map_or(watermark, |first| first.output_watermark(watermark)));
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ mod stream;
 mod trigger;
 
 pub use assigner::{CountWindows, Global, Sessions, Sliding, Tumbling, WindowAssigner};
+pub(crate) use operator::check_windows;
 pub use stream::WindowedStream;
 pub use trigger::{CountTrigger, EndTrigger, IntervalTrigger, PurgingTrigger, Trigger, TriggerAction, TriggerContext};
 

@@ -269,7 +269,7 @@ impl<T: Data, W: WindowAssigner<T>, G: Trigger<T>, F: WindowFunction<T>> Operato
 }
 
 /// Checks what an assigner gave for one event, and removes duplicates.
-fn check_windows(windows: &mut Vec<Window>) -> Result<()> {
+pub(crate) fn check_windows(windows: &mut Vec<Window>) -> Result<()> {
     windows.sort_unstable();
     windows.dedup();
     let cause = match windows.iter().find(|window| window.start >= window.end) {

@@ -1,7 +1,10 @@
-//! Aggregates, rolling spans and windows, used from outside the crate and run in the test harness.
+//! Aggregates, rolling spans, windows, joins and patterns, used from outside the crate and run in the test harness.
 
 mod aggregates;
 mod combining;
+mod joins;
+mod pattern_model;
+mod patterns;
 mod rolling;
 mod support;
 mod triggers;

@@ -72,6 +72,11 @@ pub(crate) trait RowOperator: Send {
     fn flush(&mut self, cx: &mut Context<'_>, out: &mut Changes) -> Result<()>;
 
     fn cached_bytes(&self) -> usize;
+
+    /// How far the stage's output watermark is held back.
+    fn watermark_lag(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
 }
 
 /// What `dataflow` needs to make a stage of a plan's node.

@@ -119,6 +119,7 @@ pub(super) fn merge_moments(state: &mut State, other: &State) -> Option<()> {
     Some(())
 }
 
+/// That of integers is truncated, that of decimals is rounded half up.
 pub(super) fn variance(state: &State, scale: i8, ty: &SqlType, is_sample: bool, is_root: bool) -> Option<Value> {
     let (count, divisor) = (wide(state.count), state.count - i64::from(is_sample));
     let (sum, squares) = match Moments::of(state)? {
@@ -129,16 +130,14 @@ pub(super) fn variance(state: &State, scale: i8, ty: &SqlType, is_sample: bool, 
             return from_float(if is_root { variance.sqrt() } else { variance }, ty);
         }
     };
-    if ty.is_integer() {
-        // Flink divides twice, with integers.
-        let deviations = squares.checked_sub(sum.checked_mul(sum)?.checked_div(count)?)?;
-        let variance = deviations.checked_div(wide(divisor))?.to_i128()?;
-        return from_exact(if is_root { variance.checked_isqrt()? } else { variance }, 0, ty);
-    }
     // The variance is this fraction, with twice the scale of the values.
     let above = squares.checked_mul(count)?.checked_sub(sum.checked_mul(sum)?)?;
     let below = count.checked_mul(wide(divisor))?;
     match *ty {
+        _ if ty.is_integer() => {
+            let variance = above.checked_div(below)?.to_i128()?;
+            from_exact(if is_root { variance.checked_isqrt()? } else { variance }, 0, ty)
+        }
         SqlType::Decimal(_, to) if !is_root => {
             let shift = i32::from(to) - 2 * i32::from(scale);
             let factor = wide(10).checked_pow(shift.unsigned_abs())?;

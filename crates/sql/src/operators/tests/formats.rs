@@ -1,0 +1,124 @@
+//! Golden bytes of each operator's state. A change here makes stored pipelines unreadable.
+
+use super::*;
+use crate::plan::{AssignWindows, Frame, Group, Over, Rank, RankOrder, Window, WindowGroup, Windowing};
+
+/// The state's format, and "key sub-key value" of each row in hex, after the row (1, 5) at time 3 and `more`.
+fn stored(case: &Case, more: impl FnOnce(&mut Bench)) -> Vec<String> {
+    let mut bench = case.start(Mode::Restoring);
+    set_time(&mut bench, 1_000);
+    bench.insert(0, 3, row([1, 5, 0, 10_000])[..case.width].to_vec()).unwrap();
+    more(&mut bench);
+    let hex = |bytes: &Vec<u8>| bytes.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
+    let built = case.build().unwrap();
+    let rows = built.states.iter().flat_map(|(name, _)| bench.harness.state_rows("op", name).unwrap());
+    let rows = rows.map(|(key, sub, value)| [&key, &sub, &value].map(hex).join(" "));
+    [built.states[0].1.clone()].into_iter().chain(rows).collect()
+}
+
+#[test]
+fn groups() {
+    let aggregates = vec![count_rows(), call("sum"), distinct("count"), call("max"), call("last_value")];
+    let expected = [
+        "FORMAT",
+        "0302  000001020002050a00020000000200",
+        "0302 000000038000000000000005 000101",
+        "0302 000001fc7ffffffffffffffa 000101030a",
+        "0302 00000200ffffffffffffffff 0000030a",
+        "0302 000002010380000000000000050000000000000000 0000",
+    ];
+    assert_eq!(stored(&Case::new(Op::Group(Group { keys: vec![0], aggregates })).updating(), |_| ()), expected);
+}
+
+#[test]
+fn stamps_and_generations() {
+    let case = Case::new(Op::Group(Group { keys: vec![0], aggregates: vec![distinct("count")] }));
+    let rows = stored(&Case { ttl_ms: Some(500), ..case }, |bench| {
+        set_time(bench, 1_002);
+        bench.insert(0, 3, row([1, 5])).unwrap();
+    });
+    assert_eq!(rows[1..], ["0302  d40f04020200", "0302 0203e80000038000000000000005 000101"]);
+}
+
+#[test]
+fn windows() {
+    let case = |windowing, aggregates| Case::new(Op::WindowGroup(WindowGroup { windowing, keys: vec![0], aggregates }));
+    let tumble = case(Windowing::Assigned(Window::Tumble { size: 10, offset: 0 }), vec![count_rows(), distinct("sum")]);
+    let expected = [
+        "FORMAT",
+        "0302 0000800000000000000a 001401020200000008800000000000000a",
+        "0302 0001800000000000000a00038000000000000005 010101030a",
+    ];
+    assert_eq!(stored(&tumble, |_| ()), expected);
+    let attached = Case { width: 4, ..case(Windowing::Attached(2, 3), vec![count_rows()]) };
+    assert_eq!(stored(&attached, |_| ())[1..], ["0302 0000800000000000000a8000000000000000 001401010200"]);
+}
+
+#[test]
+fn sessions() {
+    let window = Window::Session { gap: 10 };
+    let group = WindowGroup { windowing: Windowing::Assigned(window), keys: vec![0], aggregates: vec![count_rows()] };
+    assert_eq!(
+        stored(&Case::new(Op::WindowGroup(group)), |_| ()),
+        ["FORMAT", "0302 00008000000000000003 061401010200"]
+    );
+}
+
+#[test]
+fn rows_of_sessions() {
+    let case = Case::new(Op::AssignWindows(AssignWindows { window: Window::Session { gap: 10 }, keys: vec![0] }));
+    let expected = ["FORMAT", "0302 00008000000000000003 06140100", "0302 0001800000000000000300 0302030a"];
+    assert_eq!(stored(&case, |_| ()), expected);
+}
+
+#[test]
+fn over() {
+    let over = Over {
+        keys: vec![0],
+        by_arrival: false,
+        frame: Frame::Rows(Some(1)),
+        aggregates: vec![call("sum"), call("lag")],
+    };
+    let rows = stored(&Case::new(Op::Over(over)), |bench| {
+        bench.insert(0, 7, row([1, 6])).unwrap();
+        bench.watermark(3).unwrap();
+    });
+    let expected = [
+        "FORMAT",
+        "0302  00000102010102050a000600010001030a",
+        "0302 000180000000000000070101 0302030c",
+        "0302 0002800000000000000300 00030a",
+    ];
+    assert_eq!(rows, expected);
+}
+
+fn rank(order: RankOrder, last: u64) -> Case {
+    Case::new(Op::Rank(Rank { keys: vec![0], order, range: (1, last), with_number: false, window: None }))
+}
+
+#[test]
+fn deduplication() {
+    assert_eq!(stored(&rank(RankOrder::LastByTime, 1), |_| ()), ["FORMAT", "0302  0000020880000000000000030302030a"]);
+    assert_eq!(stored(&rank(RankOrder::FirstByTime, 1), |_| ())[1..], ["0302  0000010880000000000000030302030a"]);
+    assert_eq!(stored(&rank(RankOrder::FirstByArrival, 1), |_| ())[1..], ["0302  00000300"]);
+}
+
+#[test]
+fn top() {
+    let case = rank(RankOrder::Columns(by_value(false)), 3);
+    let (plain, updating) = (stored(&case, |_| ()), stored(&case.clone().updating(), |_| ()));
+    let expected = [
+        "FORMAT",
+        "0302  0000010100",
+        "0302 0003800000000000000500 010302030a",
+        "0302 00038000000000000005HASH 010302030a",
+    ];
+    assert_eq!([&plain[..], &updating[2..]].concat(), expected);
+    assert_ne!(plain[0], updating[0]);
+}
+
+#[test]
+fn sort() {
+    let expected = ["FORMAT", "  00000101ffffffffffffffffff01", " 0000800000000000000303800000000000000500 0302030a"];
+    assert_eq!(stored(&Case::new(Op::SortByTime(by_value(false))), |_| ()), expected);
+}

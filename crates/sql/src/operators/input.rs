@@ -2,7 +2,7 @@
 
 use super::{Built, RowOperator};
 use crate::data::{Row, SqlType, Value, codec};
-use crate::plan::{Plan, SortKey};
+use crate::plan::{Join, JoinKind, Op, Plan, Rank, RankOrder, SortKey};
 use keystead_stream::engine::{Context, Kind};
 use keystead_stream::{Error, ErrorKind, Result};
 use serde::Serialize;
@@ -17,6 +17,10 @@ pub(super) struct Input {
     pub(super) types: Vec<SqlType>,
     pub(super) is_updating: bool,
     pub(super) ttl_ms: Option<u64>,
+    /// Whether each retraction has the event time of the row that it retracts.
+    retracts_in_time: bool,
+    /// Whether the plan has a temporal join, which needs every version of a row.
+    pub(super) has_versions: bool,
 }
 
 impl Input {
@@ -24,7 +28,25 @@ impl Input {
         let input = plan.nodes.get(node).and_then(|node| plan.nodes.get(*node.inputs.first()?));
         let input = input.ok_or_else(|| Error::new(ErrorKind::Invalid, "an operator of the plan has no input"))?;
         let types = input.columns.iter().map(|column| column.ty.clone()).collect();
-        Ok(Input { types, is_updating: input.updating, ttl_ms: plan.state_ttl_ms.filter(|ttl| *ttl > 0) })
+        Ok(Input {
+            types,
+            is_updating: input.updating,
+            ttl_ms: plan.state_ttl_ms.filter(|ttl| *ttl > 0),
+            retracts_in_time: retracts_in_time(plan, plan.nodes[node].inputs[0]),
+            has_versions: plan
+                .nodes
+                .iter()
+                .any(|node| matches!(node.op, Op::Join(Join { kind: JoinKind::Temporal, .. }))),
+        })
+    }
+
+    /// A window must find a retraction where it put the row.
+    pub(super) fn require_row_times(&self) -> Result<()> {
+        if !self.retracts_in_time {
+            let what = "a window over the updates of a GROUP BY, top-N, join or upsert table";
+            return Err(unsupported(what, "apply the window first, or read a changelog with whole rows"));
+        }
+        Ok(())
     }
 
     pub(super) fn require_inserts(&self, what: &str) -> Result<()> {
@@ -67,6 +89,20 @@ impl Input {
             create: Arc::new(move || Box::new(create())),
         })
     }
+}
+
+fn retracts_in_time(plan: &Plan, at: usize) -> bool {
+    let mut is_fine: Vec<bool> = Vec::new();
+    for node in plan.nodes.iter().take(at + 1) {
+        is_fine.push(match node.op {
+            Op::Scan(_) | Op::Values(_) | Op::Rank(Rank { order: RankOrder::LastByTime, .. }) => true,
+            Op::Calc { .. } | Op::Unnest { .. } | Op::Union | Op::AssignWindows(_) => {
+                node.inputs.iter().all(|input| is_fine.get(*input) == Some(&true))
+            }
+            _ => !node.updating,
+        });
+    }
+    is_fine.last() == Some(&true)
 }
 
 pub(super) fn unsupported(what: &str, remedy: &str) -> Error {

@@ -23,6 +23,7 @@ pub(super) fn build(rank: &Rank, input: &Input, unique_key: Option<&[usize]>) ->
     }
     if let Some((start, end)) = rank.window {
         input.check_columns([start, end])?;
+        input.require_row_times()?;
         if matches!(rank.order, RankOrder::FirstByTime | RankOrder::LastByTime) {
             return Err(unsupported("ranking the rows of a window by the window's time", "order by a column"));
         }

@@ -9,9 +9,11 @@ use keystead_stream::{Result, Timestamp};
 
 pub(super) fn build(rank: &Rank, input: &Input) -> Result<Built> {
     let (order, with_number, width, ttl_ms) = (rank.order.clone(), rank.with_number, input.types.len(), input.ttl_ms);
+    let emits_versions = input.has_versions && order == RankOrder::LastByTime;
     input.built("single", &rank.keys, &input.row_signature(&rank.order), move || Single {
         order: order.clone(),
         with_number,
+        emits_versions,
         width,
         kept: Keyed::new(ttl_ms),
         rank: Vec::new(),
@@ -24,8 +26,8 @@ struct Kept {
     rank_len: usize,
     /// The bytes that the row is compared by, then the row.
     bytes: Vec<u8>,
-    /// If this step has changed it: the row from before, if it had one.
-    before: Option<Option<Row>>,
+    /// If this step has changed it: the row from before with its time, if it had one.
+    before: Option<Option<(Timestamp, Row)>>,
     time: Timestamp,
 }
 
@@ -88,6 +90,17 @@ impl Kept {
         &self.bytes[self.rank_len..]
     }
 
+    /// Emits the change since the last call, if there is one.
+    fn emit(&mut self, width: usize, with_number: bool, out: &mut Changes) -> Result<()> {
+        let Some(before) = self.before.take() else { return Ok(()) };
+        let kind = if before.is_some() { Kind::UpdateAfter } else { Kind::Insert };
+        if let Some((time, row)) = before {
+            out.push(Kind::UpdateBefore, time, row);
+        }
+        out.push(kind, self.time, output(self.row(), width, with_number)?);
+        Ok(())
+    }
+
     fn finish(&mut self) {
         (self.stage, self.rank_len, self.bytes) = (Stage::Final, 0, Vec::new());
     }
@@ -96,6 +109,8 @@ impl Kept {
 struct Single {
     order: RankOrder,
     with_number: bool,
+    /// Whether it emits every new row, not only the last of each step.
+    emits_versions: bool,
     width: usize,
     kept: Keyed<Kept>,
     rank: Vec<u8>,
@@ -145,13 +160,15 @@ impl RowOperator for Single {
             _ => {
                 if kept.before.is_none() {
                     let before = (kept.stage == Stage::Shown).then(|| output(kept.row(), self.width, self.with_number));
-                    kept.before = Some(before.transpose()?);
+                    let time =
+                        if *order == RankOrder::LastByTime { Timestamp(time_of(kept.rank())) } else { change.time };
+                    kept.before = Some(before.transpose()?.map(|row| (time, row)));
                 }
                 (kept.stage, kept.time) = (Stage::Shown, change.time);
             }
         }
         kept.set(rank, change.encoded);
-        Ok(())
+        if self.emits_versions { kept.emit(self.width, self.with_number, out) } else { Ok(()) }
     }
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
@@ -165,12 +182,7 @@ impl RowOperator for Single {
 
     fn flush(&mut self, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
         let (width, with_number) = (self.width, self.with_number);
-        self.kept.flush(&(), cx, |kept, _, _| {
-            if let Some(before) = kept.before.take() {
-                out.replace(kept.time, before, Some(output(kept.row(), width, with_number)?));
-            }
-            Ok(())
-        })
+        self.kept.flush(&(), cx, |kept, _, _| kept.emit(width, with_number, out))
     }
 
     fn cached_bytes(&self) -> usize {

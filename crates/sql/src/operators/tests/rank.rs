@@ -141,3 +141,11 @@ fn what_cannot_be_ranked_is_refused() {
     assert!(case(RankOrder::Columns(by_value(true)), (1, 10_001)).refusal().contains("10000 rows"));
     assert!(case(RankOrder::Columns(by_value(true)), (1, 10_000)).build().is_ok());
 }
+
+#[test]
+fn the_last_row_by_time_is_retracted_with_its_own_time() {
+    let mut bench = Case::new(Op::Rank(rank(RankOrder::LastByTime, (1, 1), false))).start(Mode::Restoring);
+    [10, 20].into_iter().for_each(|time| bench.insert(0, time, row([7, time])).unwrap());
+    let update = [(Kind::UpdateBefore, 10, row([7, 10])), (Kind::UpdateAfter, 20, row([7, 20]))];
+    assert_eq!(bench.take_timed().unwrap()[1..], update);
+}

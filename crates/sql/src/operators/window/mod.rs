@@ -18,6 +18,7 @@ use std::sync::Arc;
 const MAX_MILLIS: i64 = 1 << 56;
 
 pub(super) fn build(group: &WindowGroup, input: &Input, functions: &Functions) -> Result<Built> {
+    input.require_row_times()?;
     let calls = Arc::new(Calls::new(&group.aggregates, &input.types, functions, input.is_updating, true)?);
     let (slicing, windows) = match group.windowing {
         Windowing::Attached(start, end) => {

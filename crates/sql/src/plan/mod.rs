@@ -48,6 +48,8 @@ pub struct Node {
 pub enum Op {
     /// Reads a table.
     Scan(Scan),
+    /// Turns a scan's upserts and deletes by these key columns into changes with the old rows.
+    Normalize(Vec<usize>),
     /// Constant rows.
     Values(Vec<Vec<Expr>>),
     /// Filters, then projects. It runs inside the stage that produces its input.

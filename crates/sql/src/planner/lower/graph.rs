@@ -1,0 +1,162 @@
+//! The operators of a statement while they are being added, and what their columns mean.
+
+use super::{fuse, properties, prune};
+use crate::data::{Column, SqlType};
+use crate::expr::Expr;
+use crate::functions::Functions;
+use crate::plan::{Node, Op};
+use keystead_stream::Result;
+
+/// What a column says about time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Plain,
+    /// The event time of the row's record.
+    EventTime,
+    /// The event time of a row of a versioned table. The retraction of a version does not have that version's time.
+    VersionTime,
+    ProcessingTime,
+    /// The bounds of a window. The record's event time is the window's last millisecond.
+    WindowStart,
+    WindowEnd,
+}
+
+impl Role {
+    /// The role of an expression over columns with these roles.
+    pub(super) fn of(value: &Expr, input: &[Role]) -> Role {
+        match value {
+            Expr::Column(index) => input.get(*index).copied().unwrap_or(Role::Plain),
+            Expr::Call(name, ..) if name == "proctime" => Role::ProcessingTime,
+            _ => Role::Plain,
+        }
+    }
+
+    /// The role behind an operator that does not keep the event time of its records.
+    pub(super) fn untimed(self) -> Role {
+        if self == Role::ProcessingTime { self } else { Role::Plain }
+    }
+}
+
+/// The output of an operator, and the roles of its columns.
+#[derive(Clone, Debug)]
+pub(super) struct Rel {
+    pub(super) node: usize,
+    pub(super) roles: Vec<Role>,
+}
+
+impl Rel {
+    /// Which of these columns are the start and end of a window.
+    pub(super) fn window(&self, columns: &[usize]) -> Option<(usize, usize)> {
+        let find = |role| columns.iter().copied().find(|column| self.roles[*column] == role);
+        find(Role::WindowStart).zip(find(Role::WindowEnd))
+    }
+
+    /// Whether a column is the same for all rows of a window.
+    pub(super) fn is_of_window(&self, column: usize) -> bool {
+        matches!(self.roles[column], Role::WindowStart | Role::WindowEnd | Role::EventTime)
+    }
+}
+
+pub(in crate::planner) struct Graph {
+    pub(super) functions: Functions,
+    pub(super) nodes: Vec<Node>,
+}
+
+impl Graph {
+    pub(in crate::planner) fn new(functions: &Functions) -> Self {
+        Graph { functions: functions.clone(), nodes: Vec::new() }
+    }
+
+    pub(in crate::planner) fn columns(&self, node: usize) -> &[Column] {
+        &self.nodes[node].columns
+    }
+
+    pub(in crate::planner) fn is_updating(&self, node: usize) -> bool {
+        self.nodes[node].updating
+    }
+
+    pub(super) fn types(&self, node: usize) -> Vec<SqlType> {
+        self.columns(node).iter().map(|column| column.ty.clone()).collect()
+    }
+
+    pub(in crate::planner) fn add_sink(&mut self, op: Op, input: usize, columns: Vec<Column>) {
+        properties::push(&mut self.nodes, op, vec![input], columns);
+    }
+
+    /// The nodes that the sinks need, with only the columns that they need.
+    pub(in crate::planner) fn finish(self) -> Result<Vec<Node>> {
+        let nodes = fuse::fuse(prune::prune(self.nodes));
+        properties::check(&nodes)?;
+        Ok(nodes)
+    }
+
+    /// Adds an operator, unless an equal one exists. So equal scans and subqueries run once.
+    pub(super) fn add(&mut self, op: Op, inputs: Vec<usize>, columns: Vec<Column>) -> usize {
+        let same_types =
+            |node: &Node| node.columns.iter().map(|column| &column.ty).eq(columns.iter().map(|column| &column.ty));
+        let known = self.nodes.iter().position(|node| node.inputs == inputs && same_types(node) && node.op == op);
+        known.unwrap_or_else(|| properties::push(&mut self.nodes, op, inputs, columns))
+    }
+
+    /// Adds an operator whose output has no time attributes.
+    pub(super) fn plain(&mut self, op: Op, inputs: Vec<usize>, columns: Vec<Column>) -> Rel {
+        let roles = vec![Role::Plain; columns.len()];
+        Rel { node: self.add(op, inputs, columns), roles }
+    }
+
+    pub(in crate::planner) fn project(&mut self, node: usize, filter: Option<Expr>, values: Vec<Expr>) -> usize {
+        self.calc(&Rel { node, roles: Vec::new() }, filter, values).node
+    }
+
+    pub(super) fn calc(&mut self, input: &Rel, filter: Option<Expr>, values: Vec<Expr>) -> Rel {
+        self.named_calc(input, filter, values, &[])
+    }
+
+    /// Names matter only to `EXPLAIN`.
+    pub(super) fn named_calc(&mut self, input: &Rel, filter: Option<Expr>, values: Vec<Expr>, names: &[&str]) -> Rel {
+        let roles = values.iter().map(|value| Role::of(value, &input.roles)).collect();
+        let types = self.types(input.node);
+        if filter.is_none() && fuse::is_identity(&values, types.len()) {
+            return Rel { node: input.node, roles };
+        }
+        let column = |(index, value): (usize, &Expr)| match (value, names.get(index)) {
+            (Expr::Column(from), _) => self.columns(input.node)[*from].clone(),
+            (_, Some(name)) => Column::new(*name, value.ty(&types)),
+            (_, None) => Column::new(format!("${index}"), value.ty(&types)),
+        };
+        let columns = values.iter().enumerate().map(column).collect();
+        Rel { node: self.add(Op::Calc { filter, projection: values }, vec![input.node], columns), roles }
+    }
+
+    /// Keeps the rows for which all conditions hold.
+    pub(super) fn keep(&mut self, input: &Rel, conditions: Vec<Expr>) -> Rel {
+        self.calc(input, conditions.into_iter().reduce(Expr::and), (0..input.roles.len()).map(Expr::Column).collect())
+    }
+
+    pub(super) fn select(&mut self, input: &Rel, columns: impl IntoIterator<Item = usize>) -> Rel {
+        self.calc(input, None, columns.into_iter().map(Expr::Column).collect())
+    }
+
+    pub(super) fn extend(&mut self, input: &Rel, operands: Operands) -> Rel {
+        self.calc(input, None, operands.values)
+    }
+}
+
+/// The columns of an input, followed by the values that an operator needs as further columns.
+pub(super) struct Operands {
+    values: Vec<Expr>,
+}
+
+impl Operands {
+    pub(super) fn of(input: &Rel) -> Self {
+        Operands { values: (0..input.roles.len()).map(Expr::Column).collect() }
+    }
+
+    /// The column that has this value.
+    pub(super) fn column(&mut self, value: Expr) -> usize {
+        self.values.iter().position(|known| *known == value).unwrap_or_else(|| {
+            self.values.push(value);
+            self.values.len() - 1
+        })
+    }
+}

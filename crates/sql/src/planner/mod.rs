@@ -1,0 +1,160 @@
+//! Turns statements into plans and catalogue entries.
+//!
+//! A query goes through these steps:
+//! 1. `normalize` rewrites its syntax tree into what DataFusion reads as Flink would.
+//! 2. `resolve` has DataFusion build a logical plan. Flink's own relations become `extension` nodes.
+//! 3. `optimize` applies those of DataFusion's rules that hold for streams.
+//! 4. `lower` picks the streaming operators, and shares equal subplans.
+//! 5. `prune` removes unused columns, and `fuse` merges neighbouring projections.
+
+mod define;
+mod environment;
+mod errors;
+mod explain;
+mod extension;
+mod insert;
+mod lower;
+mod markers;
+mod normalize;
+mod optimize;
+mod pattern;
+mod relations;
+mod resolve;
+mod settings;
+mod source;
+#[cfg(test)]
+mod tests;
+
+pub use errors::explain_error;
+pub use explain::explain;
+pub use settings::Settings;
+
+use crate::catalog::{Catalog, Entry};
+use crate::data::{SqlType, Value};
+use crate::functions::Functions;
+use crate::plan::{self, Op, Plan};
+use crate::syntax::{Create, Definition, MAX_VIEW_DEPTH, Name, Query, Statement, invalid, on_large_stack};
+use datafusion::catalog::TableProvider;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::LogicalPlan;
+use environment::Environment;
+use keystead_stream::Result;
+use lower::Graph;
+use resolve::Resolver;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The value of a `?` or `$n`.
+pub type Parameter = (Value, SqlType);
+
+/// Tables that a batch query can read, by the parts of their names. They hide entries of the catalogue.
+pub type Tables = BTreeMap<Vec<String>, Arc<dyn TableProvider>>;
+
+/// Plans a streaming statement.
+///
+/// The plan of a query or materialized view ends in [`Op::Collect`]; that of inserts has one [`Op::Insert`] for each.
+pub fn plan(
+    statement: &Statement,
+    catalog: &Catalog,
+    settings: &Settings,
+    functions: &Functions,
+    parameters: &[Parameter],
+) -> Result<Plan> {
+    if let Statement::Explain(explained) = statement {
+        return plan(explained, catalog, settings, functions, parameters);
+    }
+    on_large_stack(|| {
+        let environment = Environment::streaming(functions);
+        let no_tables = Tables::new();
+        let mut resolver = Resolver::new(&environment, catalog, &no_tables);
+        let mut graph = Graph::new(functions);
+        let first = match statement {
+            Statement::Query(query) => collect(query, &[], &mut resolver, &mut graph, parameters)?,
+            Statement::Create(Create { definition: Definition::MaterializedView { columns, query }, .. }) => {
+                collect(query, columns, &mut resolver, &mut graph, parameters)?
+            }
+            Statement::Insert(inserts) if !inserts.is_empty() => {
+                inserts.iter().try_for_each(|insert| insert::lower(insert, &mut resolver, &mut graph, parameters))?;
+                &inserts[0].query
+            }
+            _ => return Err(invalid("only a query, an INSERT or a materialized view has a plan")),
+        };
+        let nodes = graph.finish().map_err(|error| first.locate(error))?;
+        let plan =
+            Plan { format: plan::FORMAT, nodes, state_ttl_ms: settings.state_ttl_ms, on_error: settings.on_error };
+        crate::operators::check(&plan, functions).map_err(|error| first.locate(error))?;
+        Ok(plan)
+    })
+}
+
+fn collect<'q>(
+    query: &'q Query,
+    names: &[Name],
+    resolver: &mut Resolver<'_>,
+    graph: &mut Graph,
+    parameters: &[Parameter],
+) -> Result<&'q Query> {
+    let (rows, columns) = resolver.lower(query, graph, parameters)?;
+    graph.add_sink(Op::Collect, rows, define::rename(columns, names)?);
+    Ok(query)
+}
+
+/// Checks a definition and makes its entry. Whether the name is free is the caller's concern.
+pub fn define(create: &Create, catalog: &Catalog, functions: &Functions) -> Result<Entry> {
+    on_large_stack(|| {
+        define::entry(create, &mut Resolver::new(&Environment::streaming(functions), catalog, &Tables::new()))
+    })
+}
+
+/// Like [`define`], but a view may read `tables`.
+pub fn define_with(
+    create: &Create,
+    catalog: &Catalog,
+    functions: &Functions,
+    state: &SessionState,
+    tables: &Tables,
+) -> Result<Entry> {
+    let Definition::View { query, .. } = &create.definition else { return define(create, catalog, functions) };
+    let read = tables_read(query, catalog)?;
+    if read.is_empty() || read.iter().any(|name| !tables.contains_key(name) && catalog.resolve(name).is_some()) {
+        return define(create, catalog, functions);
+    }
+    let in_batch =
+        on_large_stack(|| define::entry(create, &mut Resolver::new(&Environment::batch(state), catalog, tables)));
+    // A view of materialized views may also be meant for streaming queries.
+    in_batch.or_else(|error| define(create, catalog, functions).map_err(|_| error))
+}
+
+/// Plans a batch query, without optimising it. Without `parameters` its placeholders remain.
+pub fn logical(
+    query: &Query,
+    catalog: &Catalog,
+    state: &SessionState,
+    tables: &Tables,
+    parameters: Option<&[Parameter]>,
+) -> Result<LogicalPlan> {
+    on_large_stack(|| Resolver::new(&Environment::batch(state), catalog, tables).logical(query, parameters))
+}
+
+/// The names that a query reads, with those of plain views replaced by what they read.
+pub fn tables_read(query: &Query, catalog: &Catalog) -> Result<Vec<Vec<String>>> {
+    on_large_stack(|| {
+        let (mut read, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut level = query.tables();
+        for _ in 0..=MAX_VIEW_DEPTH {
+            for name in std::mem::take(&mut level).into_iter().filter(|name| seen.insert(name.clone())) {
+                match catalog.resolve(&name) {
+                    Some(Entry::View(view)) => level.extend(Query::parse(&view.query)?.tables()),
+                    _ => read.push(name),
+                }
+            }
+        }
+        Ok(read)
+    })
+}
+
+/// Whether a query reads a connector's table, directly or through views.
+pub fn is_streaming(query: &Query, catalog: &Catalog) -> bool {
+    let read = tables_read(query, catalog).unwrap_or_default();
+    read.iter().any(|name| matches!(catalog.resolve(name), Some(Entry::Table(_))))
+}

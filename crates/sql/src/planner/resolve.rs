@@ -1,0 +1,198 @@
+//! Finds the tables and views of a query, and has DataFusion plan it.
+
+use super::environment::{Environment, Provider, Sources};
+use super::errors::{NO_FUNCTION, explain_error};
+use super::lower::Graph;
+use super::normalize::{distinct_name, normalize};
+use super::relations::FlinkRelations;
+use super::source::StreamSource;
+use super::{Parameter, Tables, optimize};
+use crate::catalog::{Catalog, Entry, ViewEntry};
+use crate::data::{Column, arrow};
+use crate::syntax::{MAX_VIEW_DEPTH, Name, Query, Size, refuse, unknown};
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::planner::RelationPlanner;
+use datafusion::logical_expr::{self as df, LogicalPlan, LogicalPlanBuilder, TableSource};
+use datafusion::sql::sqlparser::ast;
+use keystead_stream::{Error, Result};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub(super) struct Resolver<'a> {
+    pub(super) environment: &'a Arc<Environment>,
+    pub(super) catalog: &'a Catalog,
+    tables: &'a Tables,
+    known: BTreeMap<Vec<String>, Resolved>,
+    /// The views that are being expanded, outermost first.
+    pub(super) expanding: Vec<String>,
+    /// The size of the statement's queries so far.
+    total: Size,
+}
+
+#[derive(Clone)]
+struct Resolved {
+    source: Arc<dyn TableSource>,
+    size: Size,
+    /// The length of the longest chain of views in it.
+    views: usize,
+}
+
+/// A view, which DataFusion puts in place of a scan.
+struct ViewSource(LogicalPlan);
+
+impl TableSource for ViewSource {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(self.0.schema().inner())
+    }
+
+    fn get_logical_plan(&self) -> Option<Cow<'_, LogicalPlan>> {
+        Some(Cow::Borrowed(&self.0))
+    }
+}
+
+impl<'a> Resolver<'a> {
+    pub(super) fn new(environment: &'a Arc<Environment>, catalog: &'a Catalog, tables: &'a Tables) -> Self {
+        Resolver { environment, catalog, tables, known: BTreeMap::new(), expanding: Vec::new(), total: Size::default() }
+    }
+
+    pub(super) fn logical(&mut self, query: &Query, parameters: Option<&[Parameter]>) -> Result<LogicalPlan> {
+        let (plan, size, _) = self.expand(query, parameters)?;
+        self.total.add(size);
+        self.total.check().map_err(|error| query.locate(error))?;
+        Ok(plan)
+    }
+
+    /// Adds a query's operators to the graph. Returns the last one, and the columns of the result.
+    pub(super) fn lower(
+        &mut self,
+        query: &Query,
+        graph: &mut Graph,
+        parameters: &[Parameter],
+    ) -> Result<(usize, Vec<Column>)> {
+        let plan = self.logical(query, Some(parameters))?;
+        let lowered = self.environment.analyze(plan).and_then(|plan| {
+            let names = column_names(&plan);
+            let node = graph.lower_query(&optimize::optimize(plan)?)?;
+            let columns = graph.columns(node).iter().zip(names).map(|(column, name)| Column { name, ..column.clone() });
+            Ok((node, columns.collect()))
+        });
+        lowered.map_err(|error| query.locate(error))
+    }
+
+    /// The columns of a query's result.
+    pub(super) fn columns(&mut self, query: &Query) -> Result<Vec<Column>> {
+        let plan = self.logical(query, Some(&[]))?;
+        self.environment.analyze(plan).and_then(|plan| columns(&plan)).map_err(|error| query.locate(error))
+    }
+
+    fn expand(&mut self, query: &Query, parameters: Option<&[Parameter]>) -> Result<(LogicalPlan, Size, usize)> {
+        let mut tree = query.tree().clone();
+        normalize(&mut tree, self.environment.is_streaming, parameters).map_err(|error| query.locate(error))?;
+        let (mut sources, mut views) = (Sources::new(), 0);
+        let size = query.measure(&mut |parts, name| {
+            let resolved = self.table(&parts, &name)?;
+            sources.insert(parts, resolved.source);
+            views = resolved.views.max(views);
+            Ok(resolved.size)
+        })?;
+        size.check().map_err(|error| query.locate(error))?;
+        let mut relations: Vec<Arc<dyn RelationPlanner>> = Vec::new();
+        if self.environment.is_streaming {
+            relations
+                .push(Arc::new(FlinkRelations { environment: Arc::clone(self.environment), query: query.clone() }));
+        }
+        let provider = Provider { environment: self.environment, sources: &sources, relations };
+        let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));
+        let plan = plan.map_err(|error| query.locate(suggest_function(self.environment, explain_error(error))))?;
+        Ok((plan, size, views))
+    }
+
+    fn table(&mut self, parts: &[String], name: &Name) -> Result<Resolved> {
+        let resolved = match self.known.get(parts) {
+            Some(resolved) => resolved.clone(),
+            None => self.find(parts, name).map_err(|error| error.at(name.location()))?,
+        };
+        self.check_depth(resolved.views).map_err(|error| error.at(name.location()))?;
+        self.known.insert(parts.to_vec(), resolved.clone());
+        Ok(resolved)
+    }
+
+    fn check_depth(&self, more: usize) -> Result<()> {
+        if self.expanding.len() + more > MAX_VIEW_DEPTH {
+            return Err(refuse(format!("views are nested more than {MAX_VIEW_DEPTH} deep"), "merge some of them"));
+        }
+        Ok(())
+    }
+
+    fn find(&mut self, parts: &[String], name: &Name) -> Result<Resolved> {
+        let plain = |source| Resolved { source, size: Size::default(), views: 0 };
+        if let Some(provider) = self.tables.get(parts) {
+            return Ok(plain(provider_as_source(Arc::clone(provider))));
+        }
+        match self.catalog.resolve(parts) {
+            Some(Entry::Table(table)) if self.environment.is_streaming => {
+                Ok(plain(Arc::new(StreamSource::new(table, self.environment)?)))
+            }
+            Some(Entry::Table(_)) => Err(refuse(
+                format!("the stream `{}` cannot be read in a query over the grid", name.text),
+                "declare the map as a table with the keystead connector, and use a lookup join",
+            )),
+            Some(Entry::View(view) | Entry::MaterializedView(view)) => {
+                self.view(parts.last().unwrap_or(&name.text), view)
+            }
+            None => {
+                let others: Vec<String> = self.tables.keys().map(|parts| parts.join(".")).collect();
+                Err(unknown(
+                    "table or view",
+                    &name.text,
+                    self.catalog.entries.keys().chain(&others).map(String::as_str),
+                ))
+            }
+        }
+    }
+
+    fn view(&mut self, name: &str, view: &ViewEntry) -> Result<Resolved> {
+        if self.expanding.iter().any(|outer| outer == name) {
+            return Err(refuse(format!("the view `{name}` reads itself"), "give the new view another name"));
+        }
+        self.check_depth(1)?;
+        self.expanding.push(name.to_owned());
+        let expanded = Query::parse(&view.query).and_then(|query| self.expand(&query, Some(&[])));
+        self.expanding.pop();
+        let (plan, size, views) = expanded.map_err(|error| match error.cause().contains(", in the view `") {
+            true => error,
+            false => refuse(format!("{}, in the view `{name}`", error.cause()), error.remedy()),
+        })?;
+        let plan = self.environment.analyze(plan)?;
+        let types = |columns: &[Column]| columns.iter().map(|column| column.ty.to_arrow()).collect::<Vec<_>>();
+        if types(&columns(&plan)?) != types(&view.columns) {
+            let cause = format!("the columns of the view `{name}` have changed since it was created");
+            return Err(refuse(cause, "drop the view and create it again"));
+        }
+        let named = plan.schema().columns().into_iter().zip(&view.columns);
+        let named: Vec<df::Expr> = named.map(|(old, new)| df::Expr::Column(old).alias(&new.name)).collect();
+        let plan = LogicalPlanBuilder::from(plan).project(named).and_then(LogicalPlanBuilder::build);
+        Ok(Resolved { source: Arc::new(ViewSource(plan.map_err(explain_error)?)), size, views: views + 1 })
+    }
+}
+
+/// Adds the nearest name to the error for an unknown function.
+pub(super) fn suggest_function(environment: &Environment, error: Error) -> Error {
+    let Some(name) = error.cause().strip_prefix(NO_FUNCTION).and_then(|rest| rest.strip_suffix('`')) else {
+        return error;
+    };
+    unknown("function", name, environment.function_names()).at(error.location())
+}
+
+/// The names of a result's columns. As in Flink, a repeated name gets a number.
+fn column_names(plan: &LogicalPlan) -> Vec<String> {
+    let mut taken = BTreeSet::new();
+    plan.schema().fields().iter().map(|field| distinct_name(field.name(), &mut taken)).collect()
+}
+
+fn columns(plan: &LogicalPlan) -> Result<Vec<Column>> {
+    let columns = arrow::columns(plan.schema().as_arrow())?;
+    Ok(columns.into_iter().zip(column_names(plan)).map(|(column, name)| Column::new(name, column.ty)).collect())
+}

@@ -1,0 +1,114 @@
+//! The settings of `SET` that affect plans.
+
+use crate::syntax::{refuse, unknown};
+use keystead_stream::Result;
+use keystead_stream::engine::ErrorPolicy;
+use std::collections::BTreeMap;
+
+const STATE_TTL: &str = "table.exec.state.ttl";
+const ON_ERROR: &str = "pipeline.on-error";
+const NAME: &str = "pipeline.name";
+const TIME_ZONE: &str = "table.local-time-zone";
+const MODE: &str = "execution.runtime-mode";
+
+/// The prefixes of Flink's settings that tune its runtime and change no result. Pasted scripts have them.
+const IGNORED: [&str; 14] = [
+    "execution.checkpointing.",
+    "jobmanager.",
+    "parallelism.default",
+    "pipeline.auto-watermark-interval",
+    "pipeline.max-parallelism",
+    "pipeline.object-reuse",
+    "pipeline.operator-chaining",
+    "restart-strategy",
+    "sql-client.",
+    "state.",
+    "table.exec.mini-batch.",
+    "table.exec.resource.",
+    "table.optimizer.",
+    "taskmanager.",
+];
+
+/// A session's settings.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// How long the state of unbounded operators is kept after its last write.
+    pub state_ttl_ms: Option<u64>,
+    /// What happens to a row that cannot be read or computed.
+    pub on_error: ErrorPolicy,
+    /// The name of the next pipeline.
+    pub name: Option<String>,
+    /// The text of the values that were set.
+    written: BTreeMap<&'static str, String>,
+}
+
+impl Settings {
+    /// Changes a setting.
+    pub fn set(&mut self, key: &str, value: &str) -> Result<()> {
+        let bad = |remedy: &str| refuse(format!("'{value}' is not a valid value of '{key}'"), remedy);
+        match key {
+            STATE_TTL => {
+                let ttl = duration_ms(value).ok_or_else(|| bad("write a duration such as '30 min' or '7 d'"))?;
+                self.state_ttl_ms = (ttl > 0).then_some(ttl);
+                self.written.insert(STATE_TTL, value.to_owned());
+            }
+            ON_ERROR => {
+                self.on_error = match value {
+                    "stop" => ErrorPolicy::Stop,
+                    "dead-letter" => ErrorPolicy::DeadLetter,
+                    _ => return Err(bad("use 'stop' or 'dead-letter'")),
+                };
+                self.written.insert(ON_ERROR, value.to_owned());
+            }
+            NAME => self.name = Some(value.to_owned()).filter(|name| !name.is_empty()),
+            TIME_ZONE if ["UTC", "GMT", "Etc/UTC", "Z"].contains(&value) => {}
+            TIME_ZONE => return Err(bad("the only time zone is 'UTC'")),
+            MODE if value.eq_ignore_ascii_case("streaming") => {}
+            MODE => return Err(bad("the only mode is 'streaming'; use --final for the result of a bounded input")),
+            _ if IGNORED.iter().any(|prefix| key.starts_with(prefix)) => {}
+            _ => return Err(unknown("setting", key, [STATE_TTL, ON_ERROR, NAME, TIME_ZONE, MODE])),
+        }
+        Ok(())
+    }
+
+    /// Restores the default of one setting, or of all.
+    pub fn reset(&mut self, key: Option<&str>) {
+        match key {
+            None => *self = Settings::default(),
+            Some(STATE_TTL) => self.state_ttl_ms = None,
+            Some(ON_ERROR) => self.on_error = ErrorPolicy::default(),
+            Some(NAME) => self.name = None,
+            Some(_) => {}
+        }
+        self.written.retain(|written, _| Some(*written) != key);
+    }
+
+    /// The settings and their values.
+    pub fn list(&self) -> Vec<(String, String)> {
+        let written = |key, default: &'static str| self.written.get(key).map_or(default, String::as_str);
+        let settings = [
+            (MODE, "streaming"),
+            (NAME, self.name.as_deref().unwrap_or_default()),
+            (ON_ERROR, written(ON_ERROR, "stop")),
+            (STATE_TTL, written(STATE_TTL, "0")),
+            (TIME_ZONE, "UTC"),
+        ];
+        settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+    }
+}
+
+/// Reads Flink's form of a duration. A bare number is milliseconds.
+fn duration_ms(text: &str) -> Option<u64> {
+    let text = text.trim();
+    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
+    let unit: u64 = match unit.trim().to_lowercase().as_str() {
+        "" | "ms" | "milli" | "millis" | "millisecond" | "milliseconds" => 1,
+        "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
+        "m" | "min" | "minute" | "minutes" => 60_000,
+        "h" | "hour" | "hours" => 3_600_000,
+        "d" | "day" | "days" => 86_400_000,
+        _ => return None,
+    };
+    // Operators add it to timestamps.
+    number.parse::<u64>().ok()?.checked_mul(unit).filter(|ms| *ms < 1 << 53)
+}

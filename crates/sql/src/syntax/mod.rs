@@ -1,0 +1,184 @@
+//! Flink's dialect: statements are parsed here, queries and expressions by sqlparser.
+
+mod cursor;
+mod dialect;
+mod lexer;
+mod limits;
+mod names;
+mod query;
+mod script;
+mod statements;
+mod table;
+#[cfg(test)]
+mod tests;
+mod translate;
+mod types;
+
+pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
+pub(crate) use limits::{MAX_VIEW_DEPTH, on_large_stack};
+pub use names::Name;
+pub(crate) use names::{invalid, nearest, quoted, refuse, unknown};
+pub use query::Query;
+pub(crate) use query::Size;
+pub use script::{is_complete, split};
+pub use table::TableSyntax;
+pub(crate) use table::{ColumnKind, Feature, Inherit};
+pub(crate) use translate::{INPUT, KEYS, WITHIN};
+
+use keystead_stream::Result;
+use std::fmt;
+
+/// One statement.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Statement {
+    /// `SELECT`, `VALUES` or `WITH`.
+    Query(Query),
+    /// One `INSERT`, or those of a statement set.
+    Insert(Vec<Insert>),
+    /// `EXPLAIN` of a query or of inserts.
+    Explain(Box<Statement>),
+    /// `CREATE` of a table or view.
+    Create(Create),
+    /// `DROP`.
+    Drop {
+        /// What it must be.
+        kind: ObjectKind,
+        /// Its name.
+        name: Name,
+        /// Whether it may be missing.
+        if_exists: bool,
+        /// Whether it belongs to the session.
+        temporary: bool,
+    },
+    /// `SHOW`.
+    Show(Show),
+    /// `DESCRIBE`.
+    Describe(Name),
+    /// `SET` of a key and a value. Without them it lists the settings.
+    Set(Option<(String, String)>),
+    /// `RESET` of one setting or of all.
+    Reset(Option<String>),
+    /// `STOP JOB`.
+    StopJob {
+        /// The pipeline's name.
+        job: String,
+        /// Whether a savepoint is taken first.
+        with_savepoint: bool,
+        /// Whether open windows are closed first.
+        with_drain: bool,
+    },
+    /// `CREATE SAVEPOINT FOR JOB`.
+    CreateSavepoint {
+        /// The pipeline's name.
+        job: String,
+        /// The directory, if one is given.
+        path: Option<String>,
+    },
+    /// A statement that clients send to manage their connection, such as `BEGIN`: its first word in upper case.
+    Transaction(String),
+}
+
+/// What a catalogue entry is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObjectKind {
+    /// A table of a connector.
+    Table,
+    /// A named query.
+    View,
+    /// A query whose result a pipeline keeps up to date.
+    MaterializedView,
+}
+
+impl fmt::Display for ObjectKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ObjectKind::Table => "table",
+            ObjectKind::View => "view",
+            ObjectKind::MaterializedView => "materialized view",
+        })
+    }
+}
+
+/// What `SHOW` shows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Show {
+    /// Tables and views.
+    Tables,
+    /// Views.
+    Views,
+    /// Functions.
+    Functions,
+    /// Pipelines.
+    Jobs,
+    /// The statement that creates a table or view.
+    Create(Name),
+    /// The setting that these words name.
+    Setting(String),
+}
+
+/// `INSERT INTO`.
+#[derive(Clone, Debug)]
+pub struct Insert {
+    /// The target.
+    pub table: Name,
+    /// The columns that are written; none means all.
+    pub columns: Vec<Name>,
+    /// The rows.
+    pub query: Query,
+    /// The options of the target's `OPTIONS` hint.
+    pub options: Vec<(String, String)>,
+}
+
+/// `CREATE`.
+#[derive(Clone, Debug)]
+pub struct Create {
+    /// The name of the new entry.
+    pub name: Name,
+    /// Whether it lasts only as long as the session.
+    pub temporary: bool,
+    /// Whether an existing entry is kept.
+    pub if_not_exists: bool,
+    /// Whether an existing entry is replaced.
+    pub or_replace: bool,
+    /// What it is.
+    pub definition: Definition,
+}
+
+impl Create {
+    /// What it creates.
+    pub fn kind(&self) -> ObjectKind {
+        match self.definition {
+            Definition::Table(_) => ObjectKind::Table,
+            Definition::View { .. } => ObjectKind::View,
+            Definition::MaterializedView { .. } => ObjectKind::MaterializedView,
+        }
+    }
+}
+
+/// The body of a `CREATE`.
+#[derive(Clone, Debug)]
+pub enum Definition {
+    /// A table.
+    Table(TableSyntax),
+    /// A view.
+    View {
+        /// Names for the query's columns, if given.
+        columns: Vec<Name>,
+        /// Its query.
+        query: Query,
+    },
+    /// A materialized view.
+    MaterializedView {
+        /// Names for the query's columns, if given.
+        columns: Vec<Name>,
+        /// Its query.
+        query: Query,
+    },
+}
+
+/// Parses a script. Positions in errors count from its start.
+pub fn parse(text: &str) -> Result<Vec<Statement>> {
+    let pieces = script::pieces(text)?;
+    on_large_stack(|| pieces.iter().map(|piece| statements::parse(piece.text, piece.start)).collect())
+}

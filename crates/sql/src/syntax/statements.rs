@@ -1,0 +1,249 @@
+//! The grammar of statements.
+
+use super::cursor::Cursor;
+use super::lexer::lex;
+use super::names::{Name, invalid};
+use super::query::Query;
+use super::{Create, Definition, Insert, ObjectKind, Show, Statement, table};
+use datafusion::sql::sqlparser::tokenizer::{Location, Token};
+use keystead_stream::Result;
+
+const QUERIES: [&str; 4] = ["SELECT", "WITH", "VALUES", "TABLE"];
+const CONNECTION: [&str; 8] = ["BEGIN", "START", "COMMIT", "END", "ROLLBACK", "DISCARD", "DEALLOCATE", "USE"];
+const UNSUPPORTED: [(&str, &str); 9] = [
+    ("ALTER", "drop it and create it again"),
+    ("UPDATE", "use INSERT INTO a table with a primary key"),
+    ("DELETE", "use the map's API"),
+    ("TRUNCATE", "use the map's API"),
+    ("MERGE", "use INSERT INTO a table with a primary key"),
+    ("ADD", "connectors are built in; register functions from Rust"),
+    ("LOAD", "connectors are built in; register functions from Rust"),
+    ("CALL", ""),
+    ("COPY", "use a filesystem table"),
+];
+
+pub(super) fn parse(text: &str, start: Location) -> Result<Statement> {
+    let lexemes = lex(text, start)?;
+    let mut cursor = Cursor::new(text, &lexemes);
+    let statement = statement(&mut cursor)?;
+    cursor.expect_end()?;
+    Ok(statement)
+}
+
+fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
+    if let Some(statement) = runnable(cursor)? {
+        return Ok(statement);
+    }
+    if let Some(word) = CONNECTION.into_iter().find(|word| cursor.sees(word)) {
+        cursor.take(usize::MAX);
+        return Ok(Statement::Transaction(word.to_owned()));
+    }
+    if let Some((word, remedy)) = UNSUPPORTED.into_iter().find(|(word, _)| cursor.sees(word)) {
+        return Err(cursor.unsupported(word, remedy));
+    }
+    let words = ["SELECT", "INSERT", "CREATE", "DROP", "SHOW", "DESCRIBE", "DESC", "EXPLAIN", "SET", "RESET", "STOP"];
+    match cursor.choose(&words)? {
+        "CREATE" if cursor.eat("SAVEPOINT") => {
+            cursor.expect("FOR JOB")?;
+            let job = cursor.string()?;
+            Ok(Statement::CreateSavepoint { job, path: cursor.eat("TO").then(|| cursor.string()).transpose()? })
+        }
+        "CREATE" => create(cursor).map(Statement::Create),
+        "DROP" => {
+            let temporary = cursor.eat("TEMPORARY");
+            let kind = kind(cursor)?;
+            let if_exists = cursor.eat("IF EXISTS");
+            Ok(Statement::Drop { kind, name: cursor.object_name()?, if_exists, temporary })
+        }
+        "SHOW" => show(cursor),
+        "EXPLAIN" => {
+            cursor.eat("PLAN FOR");
+            let explained = runnable(cursor)?.ok_or_else(|| cursor.expected("a query or INSERT"))?;
+            Ok(Statement::Explain(Box::new(explained)))
+        }
+        "SET" => set(cursor),
+        "RESET" if cursor.rest.is_empty() || cursor.eat("ALL") => Ok(Statement::Reset(None)),
+        "RESET" => Ok(Statement::Reset(Some(key(cursor)?))),
+        "STOP" => {
+            cursor.expect("JOB")?;
+            let job = cursor.string()?;
+            let with_savepoint = cursor.eat("WITH SAVEPOINT");
+            Ok(Statement::StopJob { job, with_savepoint, with_drain: cursor.eat("WITH DRAIN") })
+        }
+        _ => Ok(Statement::Describe(cursor.object_name()?)),
+    }
+}
+
+/// A query, an `INSERT` or a statement set.
+fn runnable(cursor: &mut Cursor<'_>) -> Result<Option<Statement>> {
+    if cursor.eat("EXECUTE STATEMENT SET") || cursor.eat("STATEMENT SET") {
+        cursor.expect("BEGIN")?;
+        return statement_set(cursor).map(Some);
+    }
+    if cursor.eat("BEGIN STATEMENT SET") {
+        cursor.expect_token(&Token::SemiColon)?;
+        return statement_set(cursor).map(Some);
+    }
+    if cursor.sees("EXECUTE INSERT") || cursor.sees("EXECUTE SELECT") {
+        cursor.take(1);
+    }
+    if cursor.sees("INSERT") {
+        return Ok(Some(Statement::Insert(vec![insert(cursor)?])));
+    }
+    let is_query = cursor.rest.first().is_some_and(|first| first.is_any(&QUERIES) || first.token == Token::LParen);
+    is_query.then(|| query(cursor).map(Statement::Query)).transpose()
+}
+
+fn statement_set(cursor: &mut Cursor<'_>) -> Result<Statement> {
+    let mut inserts = Vec::new();
+    while inserts.is_empty() || !cursor.eat("END") {
+        if !cursor.sees("INSERT") {
+            return Err(cursor.expected(if inserts.is_empty() { "INSERT" } else { "INSERT or END" }));
+        }
+        inserts.push(insert(cursor)?);
+        cursor.expect_token(&Token::SemiColon)?;
+    }
+    Ok(Statement::Insert(inserts))
+}
+
+fn insert(cursor: &mut Cursor<'_>) -> Result<Insert> {
+    cursor.expect("INSERT")?;
+    if cursor.sees("OVERWRITE") {
+        return Err(cursor.unsupported("INSERT OVERWRITE", "use INSERT INTO"));
+    }
+    cursor.expect("INTO")?;
+    let table = cursor.object_name()?;
+    let options = cursor.hinted_options()?;
+    if cursor.sees("PARTITION") {
+        return Err(cursor.unsupported("a static PARTITION", "select the partition's value as a column"));
+    }
+    let columns = column_names(cursor)?;
+    Ok(Insert { table, columns, query: query(cursor)?, options })
+}
+
+fn column_names(cursor: &mut Cursor<'_>) -> Result<Vec<Name>> {
+    match cursor.rest {
+        [open, next, ..] if open.token == Token::LParen && next.token != Token::LParen && !next.is_any(&QUERIES) => {
+            cursor.list(Cursor::name)
+        }
+        _ => Ok(Vec::new()),
+    }
+}
+
+fn query(cursor: &mut Cursor<'_>) -> Result<Query> {
+    let lexemes = cursor.take_until(|next| next.token == Token::SemiColon);
+    if lexemes.is_empty() {
+        return Err(cursor.expected("a query"));
+    }
+    Query::of_tokens(cursor.text, lexemes, &mut cursor.anonymous)
+}
+
+fn kind(cursor: &mut Cursor<'_>) -> Result<ObjectKind> {
+    if let Some(word) = ["CATALOG", "DATABASE", "SCHEMA"].into_iter().find(|word| cursor.sees(word)) {
+        return Err(cursor.unsupported(word, "a grid has one catalogue, without databases"));
+    }
+    if cursor.sees("FUNCTION") || cursor.sees("SYSTEM FUNCTION") {
+        return Err(cursor.unsupported("FUNCTION", "register functions from Rust"));
+    }
+    Ok(match cursor.choose(&["TABLE", "VIEW", "MATERIALIZED VIEW"])? {
+        "TABLE" => ObjectKind::Table,
+        "VIEW" => ObjectKind::View,
+        _ => ObjectKind::MaterializedView,
+    })
+}
+
+fn create(cursor: &mut Cursor<'_>) -> Result<Create> {
+    let or_replace = cursor.eat("OR REPLACE");
+    let temporary = cursor.eat("TEMPORARY");
+    let kind = kind(cursor)?;
+    let if_not_exists = cursor.eat("IF NOT EXISTS");
+    let name = cursor.object_name()?;
+    let definition = if kind == ObjectKind::Table {
+        Definition::Table(table::parse(cursor)?)
+    } else {
+        let columns = column_names(cursor)?;
+        table::comment(cursor)?;
+        cursor.expect("AS")?;
+        let query = query(cursor)?;
+        if query.parameters > 0 {
+            return Err(invalid("a view cannot have parameters").at(name.location()));
+        }
+        match kind {
+            ObjectKind::View => Definition::View { columns, query },
+            _ => Definition::MaterializedView { columns, query },
+        }
+    };
+    Ok(Create { name, temporary, if_not_exists, or_replace, definition })
+}
+
+fn show(cursor: &mut Cursor<'_>) -> Result<Statement> {
+    if cursor.eat("COLUMNS") {
+        cursor.choose(&["FROM", "IN"])?;
+        return Ok(Statement::Describe(cursor.object_name()?));
+    }
+    Ok(Statement::Show(if cursor.eat("TABLES") {
+        Show::Tables
+    } else if cursor.eat("VIEWS") || cursor.eat("MATERIALIZED VIEWS") {
+        Show::Views
+    } else if cursor.eat("FUNCTIONS") {
+        Show::Functions
+    } else if cursor.eat("JOBS") || cursor.eat("PIPELINES") {
+        Show::Jobs
+    } else if cursor.eat("CREATE") {
+        kind(cursor)?;
+        Show::Create(cursor.object_name()?)
+    } else {
+        let mut words = vec![key(cursor)?];
+        while !cursor.rest.is_empty() {
+            words.push(key(cursor)?);
+        }
+        Show::Setting(words.join(" "))
+    }))
+}
+
+fn set(cursor: &mut Cursor<'_>) -> Result<Statement> {
+    if cursor.rest.is_empty() {
+        return Ok(Statement::Set(None));
+    }
+    let _ = cursor.eat("SESSION") || cursor.eat("LOCAL");
+    let key = if cursor.eat("TIME ZONE") {
+        "timezone".to_owned()
+    } else {
+        let key = key(cursor)?;
+        if !cursor.eat("TO") {
+            cursor.expect_token(&Token::Eq)?;
+        }
+        key
+    };
+    let mut values = vec![value(cursor)?];
+    while cursor.eat_token(&Token::Comma) {
+        values.push(value(cursor)?);
+    }
+    Ok(Statement::Set(Some((key, values.join(", ")))))
+}
+
+/// A setting's name: a string, or words joined by dots and hyphens.
+fn key(cursor: &mut Cursor<'_>) -> Result<String> {
+    if let Ok(key) = cursor.string() {
+        return Ok(key);
+    }
+    let mut key = cursor.name()?.text;
+    while let Some(joint @ (Token::Period | Token::Minus)) = cursor.peek() {
+        cursor.take(1);
+        key.push_str(&joint.to_string());
+        key.push_str(&cursor.name()?.text);
+    }
+    Ok(key)
+}
+
+fn value(cursor: &mut Cursor<'_>) -> Result<String> {
+    match cursor.take_until(|next| next.token == Token::Comma) {
+        [] => Err(cursor.expected("a value")),
+        [only] => Ok(match &only.token {
+            Token::SingleQuotedString(text) => text.clone(),
+            Token::Word(word) => word.value.clone(),
+            token => token.to_string(),
+        }),
+        [first, .., last] => Ok(cursor.text[first.bytes.start..last.bytes.end].to_owned()),
+    }
+}

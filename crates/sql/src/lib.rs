@@ -4,9 +4,12 @@
 //! plain data that the grid stores. Every peer builds the same dataflow from it, so an upgrade never plans again.
 
 mod aggregates;
+pub mod catalog;
 pub mod data;
 pub mod dataflow;
 pub mod expr;
 mod operators;
 pub mod plan;
+pub mod planner;
+pub mod syntax;
 pub mod tables;

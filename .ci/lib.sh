@@ -7,6 +7,7 @@ export CARGO_TERM_COLOR=never
 
 durations=$(mktemp)
 failures=()
+servers=()
 
 # record SECONDS LABEL: adds a row to the table.
 record() {
@@ -83,8 +84,23 @@ check_go_example() {
   examples/go/generate.sh && go -C examples/go vet . && ! gofmt -l examples/go/*.go | grep .
 }
 
+# start_servers NAME...: starts servers for the connectors' tests, with empty data, until the script ends.
+start_servers() {
+  local variables
+  if ((${#servers[@]} == 0)); then KEYSTEAD_SERVERS_DIR=$(mktemp -d); fi
+  export KEYSTEAD_SERVERS_DIR
+  servers+=("$@")
+  variables=$(.ci/servers start "$@") && eval "$variables"
+}
+
+stop_servers() {
+  if ((${#servers[@]} > 0)); then .ci/servers stop "${servers[@]}" && rm -rf "$KEYSTEAD_SERVERS_DIR"; fi
+  servers=()
+}
+
 report() {
   local status=$?
+  stop_servers
   printf '\n== Durations (test executables are indented, above their step)\n'
   record "$SECONDS" total
   cat "$durations"

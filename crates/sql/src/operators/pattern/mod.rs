@@ -1,4 +1,5 @@
-//! `MATCH_RECOGNIZE`, on the engine's pattern [`Detector`]. Its events are rows as `codec::put_row` writes them.
+//! `MATCH_RECOGNIZE`, on the engine's pattern [`Detector`]. Its events are rows as `codec::put_row` writes them,
+//! with the event time as one more `Int`.
 
 mod references;
 #[cfg(test)]
@@ -6,7 +7,7 @@ mod tests;
 
 use super::join::{INCLUSIVE_LAG, describe};
 use super::{Built, Change, Changes, RowOperator};
-use crate::data::{Row, SqlType, codec};
+use crate::data::{Row, SqlType, Value, codec};
 use crate::functions::Functions;
 use crate::plan::{self, Op, Plan, SortKey};
 use keystead_stream::engine::pattern::{Automaton, Detector, Matching, Skip, Step, Taken};
@@ -22,6 +23,8 @@ struct Definition {
     keys: Vec<usize>,
     order: Vec<SortKey>,
     domain: TimeDomain,
+    /// How long after its last row a match can be decided, if `WITHIN` bounds that in event time; otherwise zero.
+    delay: Duration,
     references: References,
     /// By variable.
     conditions: Vec<Option<Formula>>,
@@ -67,10 +70,11 @@ pub(crate) fn build(plan: &Plan, node: usize, functions: &Functions) -> Result<B
     let states = Detector::<Row>::STATES.iter().map(|(name, format)| (*name, format!("{format} {shape:016x}")));
     let domain = if spec.by_arrival { TimeDomain::Processing } else { TimeDomain::Event };
     let (keys, order) = (spec.keys.clone(), spec.order.clone());
-    let definition = Arc::new(Definition { types, keys, order, domain, references, conditions, measures });
+    let delay = Duration::from_millis(spec.within.filter(|_| !spec.by_arrival).map_or(0, i64::unsigned_abs));
+    let definition = Arc::new(Definition { types, keys, order, domain, delay, references, conditions, measures });
     let create = move || -> Box<dyn RowOperator> {
         let (detector, definition) = (Detector::new(Arc::clone(&automaton), domain), Arc::clone(&definition));
-        Box::new(Recognizer { detector, definition, values: Row::new(), order: Vec::new() })
+        Box::new(Recognizer { detector, definition, values: Row::new(), order: Vec::new(), event: Vec::new() })
     };
     Ok(Built { keys: vec![spec.keys.clone()], states: states.collect(), create: Arc::new(create) })
 }
@@ -85,7 +89,7 @@ impl Matching for Front<'_> {
     type Event = Row;
 
     fn decode(&self, bytes: &[u8]) -> Result<Row> {
-        let mut row = Row::with_capacity(self.definition.types.len());
+        let mut row = Row::with_capacity(self.definition.types.len() + 1);
         codec::read_row(bytes, &mut row).map(|()| row)
     }
 
@@ -103,12 +107,16 @@ impl Matching for Front<'_> {
         time: Timestamp,
         _: &mut Context<'_>,
     ) -> Result<()> {
-        let Some(first) = taken.of(None).next().filter(|_| !timed_out) else { return Ok(()) };
-        let mut row: Row = self.definition.keys.iter().map(|column| first[*column].clone()).collect();
+        let Some(last) = taken.of(None).next_back().filter(|_| !timed_out) else { return Ok(()) };
+        let mut row: Row = self.definition.keys.iter().map(|column| last[*column].clone()).collect();
         for measure in &self.definition.measures {
             self.definition.references.resolve(measure, taken, None, self.values)?;
             row.push(measure.evaluator.eval(self.values)?);
         }
+        // A match has its last row's time, unless the watermark may have passed that. A match that only the end of the
+        // input decides has no other.
+        let own = last.last().and_then(Value::as_int).map_or(time, Timestamp);
+        let time = if time >= Timestamp::MAX.previous() { own } else { own.max(time - self.definition.delay) };
         self.out.push(Kind::Insert, time, row);
         Ok(())
     }
@@ -124,6 +132,7 @@ struct Recognizer {
     /// Buffers that are reused from row to row.
     values: Row,
     order: Vec<u8>,
+    event: Vec<u8>,
 }
 
 impl RowOperator for Recognizer {
@@ -136,8 +145,11 @@ impl RowOperator for Recognizer {
         for key in &self.definition.order {
             codec::put_sortable(&mut self.order, &change.row[key.column], key.descending, key.nulls_first);
         }
+        self.event.clear();
+        self.event.extend_from_slice(change.encoded);
+        codec::put_int(&mut self.event, change.time.0);
         let front = &mut Front { definition: &self.definition, values: &mut self.values, out };
-        self.detector.on_event((change.time, &self.order, change.encoded), change.scope, cx, front)
+        self.detector.on_event((change.time, &self.order, &self.event), change.scope, cx, front)
     }
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
@@ -153,6 +165,6 @@ impl RowOperator for Recognizer {
     }
 
     fn watermark_lag(&self) -> Duration {
-        INCLUSIVE_LAG
+        self.definition.delay + INCLUSIVE_LAG
     }
 }

@@ -119,12 +119,32 @@ fn a_match_is_not_late_and_a_late_row_is_dropped() {
 }
 
 #[test]
+fn a_match_that_waits_keeps_its_last_rows_time_if_within_bounds_the_wait() {
+    for (within, watermark, expected) in [(Some(10), -1, [2, 22]), (None, 9, [10, 22])] {
+        let mut bench = start(Match { within, ..spec(Skip::PastLastRow) }, false, Setup::default()).unwrap();
+        for (time, number) in [(1, 4), (2, 5), (10, 1), (20, 30), (21, 4), (22, 5)] {
+            bench.insert(0, time, row(number)).unwrap();
+            if time == 10 {
+                bench.watermark(10).unwrap();
+                assert_eq!(bench.harness.watermark("op").unwrap().0, watermark);
+            }
+        }
+        bench.end().unwrap();
+        let times = bench.take_timed().unwrap().into_iter().filter(|(_, _, row)| row[3] == Value::Int(5));
+        assert_eq!(times.map(|(_, time, _)| time).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
 fn a_waiting_row_has_golden_bytes() {
     let order = vec![SortKey { column: 1, descending: false, nulls_first: true }];
     let mut bench = start(Match { order, ..spec(Skip::PastLastRow) }, false, Setup::default()).unwrap();
     bench.insert(0, 5, row(1)).unwrap();
     let sub = b"\0\x80\0\0\0\0\0\0\x05\x03\x80\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0";
-    assert_eq!(bench.harness.state_rows("op", "events").unwrap(), [(vec![3, 14], sub.to_vec(), vec![3, 14, 3, 2])]);
+    assert_eq!(
+        bench.harness.state_rows("op", "events").unwrap(),
+        [(vec![3, 14], sub.to_vec(), vec![3, 14, 3, 2, 3, 10])]
+    );
 }
 
 #[test]

@@ -5,7 +5,10 @@
 
 mod decimal;
 mod files;
+#[cfg(feature = "kafka")]
+pub mod kafka;
 mod options;
+pub mod postgres;
 pub mod store;
 mod to_files;
 mod values;

@@ -1,0 +1,211 @@
+//! A cluster's address and client properties. The Java client's names for TLS and SASL are translated to librdkafka's.
+
+use crate::options::invalid;
+use crate::values::{printable, quoted};
+use keystead_stream::Result;
+use rdkafka::ClientConfig;
+use rdkafka::error::KafkaError;
+use rdkafka::types::RDKafkaConfRes;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The Java client's names, and librdkafka's.
+const RENAMED: [(&str, &str); 7] = [
+    ("ssl.truststore.location", "ssl.ca.location"),
+    ("ssl.truststore.certificates", "ssl.ca.pem"),
+    ("ssl.keystore.key", "ssl.key.pem"),
+    ("ssl.keystore.certificate.chain", "ssl.certificate.pem"),
+    ("max.request.size", "message.max.bytes"),
+    ("fetch.max.wait.ms", "fetch.wait.max.ms"),
+    ("sasl.mechanism", "sasl.mechanisms"),
+];
+/// These would run code of the user's choice on a peer, print secrets, or break the guarantees.
+const REFUSED: [&str; 8] = [
+    "plugin.library.paths",
+    "ssl.engine.location",
+    "ssl.providers",
+    "sasl.kerberos.kinit.cmd",
+    "debug",
+    "transactional.id",
+    "enable.idempotence",
+    "delivery.report.only.error",
+];
+/// Offered for a misspelt name.
+const COMMON: [&str; 14] = [
+    "group.id",
+    "client.id",
+    "auto.offset.reset",
+    "isolation.level",
+    "security.protocol",
+    "sasl.mechanism",
+    "sasl.jaas.config",
+    "sasl.username",
+    "sasl.password",
+    "ssl.ca.location",
+    "ssl.truststore.location",
+    "compression.type",
+    "linger.ms",
+    "transaction.timeout.ms",
+];
+
+/// A Kafka cluster and how to connect to it.
+///
+/// ```
+/// use keystead_connectors::kafka::Kafka;
+///
+/// let kafka = Kafka::new("broker-1:9093,broker-2:9093")
+///     .property("security.protocol", "SASL_SSL")
+///     .property("sasl.mechanism", "SCRAM-SHA-512")
+///     .property("sasl.username", "shop")
+///     .property("sasl.password", "secret");
+/// assert!(kafka.validate().is_ok() && !format!("{kafka:?}").contains("secret"));
+/// ```
+#[derive(Clone)]
+pub struct Kafka {
+    servers: String,
+    properties: BTreeMap<String, String>,
+}
+
+impl Kafka {
+    /// The cluster with these bootstrap servers, separated by commas.
+    pub fn new(servers: impl Into<String>) -> Self {
+        Kafka { servers: servers.into(), properties: BTreeMap::new() }
+    }
+
+    /// Sets a property of librdkafka. The Java client's `sasl.jaas.config` and its PEM stores are accepted too.
+    #[must_use]
+    pub fn property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.properties.insert(name.into(), value.into());
+        self
+    }
+
+    /// Checks the properties, without I/O.
+    pub fn validate(&self) -> Result<()> {
+        self.config(&[]).map(drop)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.properties.get(name).map(String::as_str)
+    }
+
+    /// The configuration of a client: the user's properties over these defaults.
+    pub(super) fn config(&self, defaults: &[(&str, &str)]) -> Result<ClientConfig> {
+        if self.servers.trim().is_empty() {
+            return Err(invalid("no Kafka server is named").with_remedy("name one as HOST:PORT"));
+        }
+        let mut config = ClientConfig::new();
+        config.set("client.id", "keystead").set("reconnect.backoff.max.ms", "1000");
+        config.extend(defaults.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        for (name, value) in &self.properties {
+            config.extend(self.translate(name, value)?);
+        }
+        config.set("bootstrap.servers", self.servers.replace(';', ","));
+        // The library's own message has the value, which may be a secret.
+        match config.create_native_config() {
+            Ok(_) => Ok(config),
+            Err(KafkaError::ClientConfig(RDKafkaConfRes::RD_KAFKA_CONF_UNKNOWN, _, name, _)) => {
+                let nearest = COMMON.iter().find(|known| strsim::damerau_levenshtein(known, &name) <= 2);
+                let listed = || "use a property from librdkafka's CONFIGURATION.md".to_owned();
+                Err(invalid(format!("there is no Kafka property {}", quoted(&name)))
+                    .with_remedy(nearest.map_or_else(listed, |known| format!("did you mean {known:?}?"))))
+            }
+            Err(KafkaError::ClientConfig(_, _, name, _)) => {
+                Err(invalid(format!("the value of the Kafka property {} is not supported", quoted(&name)))
+                    .with_remedy("see librdkafka's CONFIGURATION.md"))
+            }
+            Err(_) => Err(invalid("a Kafka property contains a zero byte")),
+        }
+    }
+
+    fn translate(&self, name: &str, value: &str) -> Result<Vec<(String, String)>> {
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let is = |name: &str, kind: &str| self.get(name).is_some_and(|value| value.eq_ignore_ascii_case(kind));
+        Ok(match name {
+            _ if REFUSED.contains(&name) => {
+                return Err(invalid(format!("the Kafka property {name:?} cannot be set")).with_remedy("remove it"));
+            }
+            "sasl.jaas.config" => {
+                let (user, password) = jaas(value, "username").zip(jaas(value, "password")).ok_or_else(|| {
+                    invalid("the Kafka property \"sasl.jaas.config\" has no username and password")
+                        .with_remedy("use the login module for PLAIN or SCRAM")
+                })?;
+                vec![pair("sasl.username", &user), pair("sasl.password", &password)]
+            }
+            "ssl.truststore.location" if !is("ssl.truststore.type", "PEM") => {
+                return Err(invalid("only trust stores in PEM can be read").with_remedy(
+                    "export the certificates with `keytool -list -rfc`, and set \"ssl.truststore.type\" to PEM",
+                ));
+            }
+            "ssl.keystore.location" if is("ssl.keystore.type", "PEM") => {
+                vec![pair("ssl.key.location", value), pair("ssl.certificate.location", value)]
+            }
+            "ssl.keystore.type" if value.eq_ignore_ascii_case("JKS") => {
+                return Err(invalid("a key store in JKS cannot be read").with_remedy("convert it to PKCS12 or PEM"));
+            }
+            "ssl.truststore.type" | "ssl.keystore.type" => Vec::new(),
+            "ssl.endpoint.identification.algorithm" if value.is_empty() => vec![pair(name, "none")],
+            "auto.offset.reset" if value == "none" => Vec::new(),
+            _ => vec![pair(RENAMED.iter().find(|(java, _)| *java == name).map_or(name, |(_, own)| own), value)],
+        })
+    }
+}
+
+/// The value of `name="value"` in a JAAS configuration.
+fn jaas(config: &str, name: &str) -> Option<String> {
+    let mut rest = config;
+    loop {
+        let (before, after) = rest.split_once('=')?;
+        let after = after.trim_start();
+        let quote = after.chars().next().filter(|first| matches!(first, '"' | '\''));
+        let mut characters = after[quote.map_or(0, char::len_utf8)..].chars();
+        let mut value = String::new();
+        while let Some(character) = characters.next() {
+            match character {
+                '\\' => value.extend(characters.next()),
+                _ if quote.map_or(character.is_whitespace() || character == ';', |quote| character == quote) => break,
+                _ => value.push(character),
+            }
+        }
+        if before.split_whitespace().next_back() == Some(name) {
+            return Some(value);
+        }
+        rest = characters.as_str();
+    }
+}
+
+/// The servers.
+impl fmt::Display for Kafka {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&printable(&self.servers, 200))
+    }
+}
+
+/// Without the values of the properties, which may be secrets.
+impl fmt::Debug for Kafka {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Kafka").field("servers", &self.servers).field("properties", &self.properties.keys()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn java_properties_are_translated_and_wrong_ones_refused_without_their_values() {
+        let with = |name: &str, value: &str| Kafka::new("127.0.0.1:1").property(name, value).config(&[]);
+        let login = r#"a.PlainLoginModule required password='x username="y\'' username = shop;"#;
+        let config = with("sasl.jaas.config", login).unwrap();
+        assert_eq!((config.get("sasl.username"), config.get("sasl.password")), (Some("shop"), Some("x username=\"y'")));
+        for (name, said) in [
+            ("sasl.pasword", "did you mean \"sasl.password\"?"),
+            ("linger.ms", "is not supported"),
+            ("plugin.library.paths", "cannot be set"),
+            ("ssl.truststore.location", "PEM"),
+            ("sasl.jaas.config", "no username"),
+        ] {
+            let error = with(name, "hunter2").unwrap_err().to_string();
+            assert!(error.contains(said) && !error.contains("hunter2"), "{error}");
+        }
+    }
+}

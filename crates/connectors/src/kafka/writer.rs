@@ -1,0 +1,213 @@
+//! Writes batches to a topic, each in one transaction that also stores the batch's number.
+//!
+//! Every partition of a sink has a transactional id, and a consumer group of that name whose offset is the number of
+//! the next batch. A writer first takes the id over, which fences any other writer and settles its transaction, and
+//! then reads that number. So of two peers that publish one batch, either the later sees it, or the earlier fails.
+
+use super::client::{self, Consumer, Detached, Events, Seen, TIMEOUT};
+use super::{Kafka, KafkaRecord};
+use crate::values::quoted;
+use keystead_stream::{BatchId, Error, ErrorKind, Result};
+use rdkafka::consumer::{Consumer as _, ConsumerGroupMetadata};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
+use rdkafka::message::{Header, OwnedHeaders};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::{Offset, TopicPartitionList};
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+const POLL: Duration = Duration::from_millis(1);
+
+/// What a failure may do to a sink's output.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Delivery {
+    /// A `read_committed` consumer sees every message once.
+    #[default]
+    ExactlyOnce,
+    /// No transactions; the last batch may be written again.
+    AtLeastOnce,
+}
+
+/// Writes the batches of a sink to one topic.
+pub struct KafkaWriter {
+    kafka: Kafka,
+    topic: String,
+    delivery: Delivery,
+    prefix: String,
+    is_fixed: bool,
+    /// By transactional id. A session is kept only while its last batch succeeded.
+    sessions: Mutex<HashMap<String, Arc<Mutex<Option<Session>>>>>,
+}
+
+struct Session {
+    producer: Detached<BaseProducer<Events>>,
+    /// With transactions: the group that holds the number.
+    group: Option<ConsumerGroupMetadata>,
+    /// The number of the first batch that the topic does not have.
+    next: u64,
+    partitions: usize,
+}
+
+impl KafkaWriter {
+    /// Writes to this topic, exactly once.
+    pub fn new(kafka: Kafka, topic: impl Into<String>) -> Self {
+        let (topic, delivery, prefix) = (topic.into(), Delivery::ExactlyOnce, "keystead".to_owned());
+        KafkaWriter { kafka, topic, delivery, prefix, is_fixed: false, sessions: Mutex::default() }
+    }
+
+    /// Sets the guarantee.
+    #[must_use]
+    pub fn delivery(self, delivery: Delivery) -> Self {
+        KafkaWriter { delivery, ..self }
+    }
+
+    /// Sets how the transactional ids and consumer groups start, for access control. Default: `keystead`.
+    #[must_use]
+    pub fn transactional_id_prefix(self, prefix: impl Into<String>) -> Self {
+        KafkaWriter { prefix: prefix.into(), ..self }
+    }
+
+    /// Sends all that one partition of the grid writes to one partition of the topic, whatever the keys.
+    #[must_use]
+    pub fn fixed_partitions(self) -> Self {
+        KafkaWriter { is_fixed: true, ..self }
+    }
+
+    /// Contacts the cluster from this machine, to report a wrong password or a missing topic before a launch. Blocks.
+    pub fn check(&self) -> Result<()> {
+        client::partitions(&client::connect(&self.kafka, |_| {}, Some(&self.topic))?, &self.topic).map(drop)
+    }
+
+    /// Writes a batch, unless the topic has it. The rules of `Sink::publish` apply.
+    pub fn publish(&self, id: &BatchId, records: &[KafkaRecord]) -> Result<()> {
+        let name = format!("{}-{}-{}-{:016x}-{}", self.prefix, id.pipeline, id.sink, id.launch, id.partition);
+        let slot =
+            Arc::clone(self.sessions.lock().unwrap_or_else(PoisonError::into_inner).entry(name.clone()).or_default());
+        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        // After a gap in the numbers another peer has had the id.
+        let mut session = match slot.take().filter(|session| session.next >= id.number) {
+            Some(session) => session,
+            None => self.open(&name)?,
+        };
+        if session.next <= id.number {
+            self.write(&session, id, records).map_err(|error| {
+                // The reports that are waiting say why.
+                session.producer.poll(10 * POLL);
+                let events = session.producer.context();
+                let undelivered = events.seen().undelivered.take();
+                events.error(&format!("write to {}", quoted(&self.topic)), &undelivered.unwrap_or(error))
+            })?;
+            session.next = id.number + 1;
+        }
+        *slot = Some(session);
+        Ok(())
+    }
+
+    fn open(&self, name: &str) -> Result<Session> {
+        // With this isolation level, offsets that are part of an open transaction are waited for.
+        let adjust = |config: &mut rdkafka::ClientConfig| {
+            config.set("group.id", name).set("isolation.level", "read_committed");
+        };
+        let consumer = client::connect(&self.kafka, adjust, Some(&self.topic))?;
+        let partitions = client::partitions(&consumer, &self.topic)?.len();
+        // The broker alone limits the size of a message, since its limit can be raised while the pipeline waits.
+        let mut config = self.kafka.config(&[("partitioner", "murmur2_random"), ("message.max.bytes", "2097152")])?;
+        config.set("enable.idempotence", "true").set("allow.auto.create.topics", "false");
+        if self.delivery == Delivery::ExactlyOnce {
+            config.set("transactional.id", name);
+        }
+        let created = config.create_with_context(Events::new(&self.kafka));
+        let producer = Detached::new(created.map_err(|error| consumer.context().error("be used", &error))?);
+        let mut session = Session { producer, group: None, next: 0, partitions };
+        if self.delivery == Delivery::ExactlyOnce {
+            let failed = |error| consumer.context().error("start transactions", &error);
+            session.producer.init_transactions(TIMEOUT).map_err(failed)?;
+            session.next = self.committed(&consumer).map_err(failed)?;
+            let no_group = || Error::new(ErrorKind::Unavailable, "the Kafka client has no consumer group");
+            session.group = Some(consumer.group_metadata().ok_or_else(no_group)?);
+        }
+        Ok(session)
+    }
+
+    fn marker(&self, offset: Offset) -> KafkaResult<TopicPartitionList> {
+        let mut list = TopicPartitionList::new();
+        list.add_partition_offset(&self.topic, 0, offset).map(|()| list)
+    }
+
+    fn committed(&self, consumer: &Consumer) -> KafkaResult<u64> {
+        let list = consumer.committed_offsets(self.marker(Offset::Invalid)?, TIMEOUT)?;
+        let found = list.find_partition(&self.topic, 0).ok_or(KafkaError::OffsetFetch(Code::UnknownPartition))?;
+        found.error().map(|()| found.offset().to_raw().map_or(0, |offset| offset.max(0).cast_unsigned()))
+    }
+
+    fn write(&self, session: &Session, id: &BatchId, records: &[KafkaRecord]) -> KafkaResult<()> {
+        let producer = &*session.producer;
+        // What happened while this partition had nothing to write is over.
+        producer.poll(POLL);
+        *producer.context().seen() = Seen::default();
+        if session.group.is_some() {
+            producer.begin_transaction()?;
+        }
+        let partition = self.is_fixed.then(|| (id.partition as usize % session.partitions.max(1)) as i32);
+        for record in records {
+            let header = |headers: OwnedHeaders, (key, value): &(String, Option<Vec<u8>>)| {
+                headers.insert(Header { key, value: value.as_ref() })
+            };
+            let mut message = BaseRecord {
+                topic: &self.topic,
+                partition,
+                payload: record.value.as_ref(),
+                key: record.key.as_ref(),
+                timestamp: record.timestamp,
+                headers: (!record.headers.is_empty()).then(|| record.headers.iter().fold(OwnedHeaders::new(), header)),
+                delivery_opaque: (),
+            };
+            while let Err((error, returned)) = producer.send(message) {
+                if error != KafkaError::MessageProduction(Code::QueueFull) {
+                    return Err(error);
+                }
+                message = returned;
+                await_delivery(producer)?;
+            }
+        }
+        if let Some(group) = &session.group {
+            let marker = self.marker(Offset::Offset((id.number + 1).cast_signed()))?;
+            producer.send_offsets_to_transaction(&marker, group, TIMEOUT)?;
+        }
+        await_delivery(producer)?;
+        if session.group.is_some() { producer.commit_transaction(TIMEOUT) } else { Ok(()) }
+    }
+}
+
+/// Waits for the outcome of every message. The client's own `flush` looks only every 100 ms.
+fn await_delivery(producer: &BaseProducer<Events>) -> KafkaResult<()> {
+    for _ in 0..3 * TIMEOUT.as_millis() / POLL.as_millis() {
+        let is_done = producer.flush(Duration::ZERO).is_ok();
+        let seen = producer.context().seen();
+        match &seen.undelivered {
+            Some(error) => return Err(error.clone()),
+            None if is_done => return Ok(()),
+            None if seen.is_down => return Err(KafkaError::Flush(Code::AllBrokersDown)),
+            None => drop(seen),
+        }
+        producer.poll(POLL);
+    }
+    Err(KafkaError::Flush(Code::OperationTimedOut))
+}
+
+/// A line for the printed plan.
+impl fmt::Display for KafkaWriter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let how = if self.delivery == Delivery::ExactlyOnce { "exactly" } else { "at least" };
+        write!(f, "Kafka topic {} at {}, {how} once", quoted(&self.topic), self.kafka)
+    }
+}
+
+impl fmt::Debug for KafkaWriter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

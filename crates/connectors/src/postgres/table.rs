@@ -1,0 +1,157 @@
+//! One table: its columns as the server's catalogue has them, and lookups.
+//!
+//! Only names from the catalogue and quoted identifiers become part of a statement.
+
+use super::connection::{Pool, Postgres, failed};
+use crate::values::{listed, quoted};
+use keystead_stream::{Error, ErrorKind, Result};
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio_postgres::types::Type;
+
+/// How long a page of a scan or a batch may take.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
+/// A lookup holds a step up, so it gives up sooner.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_MATCHES: usize = 10_000;
+
+const COLUMNS: &str = "SELECT c.oid::regclass::text, c.relkind IN ('r', 'm'), a.attname::text, \
+    format_type(a.atttypid, a.atttypmod), array_position(i.indkey::int2[], a.attnum) \
+    FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid \
+    LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisprimary \
+    WHERE c.oid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
+
+/// A table or view of a database. Its clones share their connections, which are opened when first needed.
+#[derive(Clone)]
+pub struct PostgresTable {
+    pub(super) pool: Arc<Pool>,
+    name: String,
+    schema: Arc<Mutex<Option<Arc<Schema>>>>,
+}
+
+pub(super) struct Schema {
+    /// The table's name, quoted by the server.
+    pub(super) name: String,
+    /// Whether rows have a physical address that is unique in it.
+    pub(super) is_heap: bool,
+    pub(super) columns: Vec<Column>,
+}
+
+pub(super) struct Column {
+    pub(super) name: String,
+    pub(super) ty: String,
+    /// Its place in the primary key.
+    pub(super) in_key: Option<i32>,
+}
+
+pub(super) fn identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+impl Schema {
+    /// The column with this name, or with the name in lower case, as an unquoted name would find it.
+    pub(super) fn column(&self, name: &str) -> Result<&Column> {
+        let find = |name: &str| self.columns.iter().find(|column| column.name == name);
+        find(name).or_else(|| find(&name.to_lowercase())).ok_or_else(|| {
+            Error::new(ErrorKind::Fatal, format!("the table {} has no column {}", quoted(&self.name), quoted(name)))
+                .with_remedy(format!("its columns are {}", listed(self.columns.iter().map(|column| &column.name))))
+        })
+    }
+
+    /// An expression for a row of `t` as a JSON object with these members, or with all columns.
+    pub(super) fn row_as_json(&self, names: Option<&[String]>) -> Result<String> {
+        let Some(names) = names else { return Ok("row_to_json(t.*)::text".to_owned()) };
+        let member = |name: &String| Ok(format!("t.{} AS {}", identifier(&self.column(name)?.name), identifier(name)));
+        let members = names.iter().map(member).collect::<Result<Vec<_>>>()?.join(", ");
+        Ok(format!("(SELECT row_to_json(r.*)::text FROM (SELECT {members}) r)"))
+    }
+}
+
+/// These columns of `t`, and the elements of the JSON array `$1` in their types.
+pub(super) fn key_lists(key: &[&Column]) -> (String, String) {
+    let columns: Vec<String> = key.iter().map(|column| format!("t.{}", identifier(&column.name))).collect();
+    let values: Vec<String> =
+        key.iter().zip(0..).map(|(column, at)| format!("($1::json->>{at})::{}", column.ty)).collect();
+    (columns.join(", "), values.join(", "))
+}
+
+impl PostgresTable {
+    /// The table with this name, as it would be written in a statement: `orders`, `shop.orders` or `"Orders"`.
+    pub fn new(database: Postgres, name: impl Into<String>) -> Self {
+        PostgresTable { pool: Pool::new(database), name: name.into(), schema: Arc::default() }
+    }
+
+    /// Contacts the server from this machine, to report a wrong password or a missing table or column before a
+    /// launch. Blocks.
+    pub fn check(&self, columns: &[String]) -> Result<()> {
+        self.with_schema(TIMEOUT, |schema| columns.iter().try_for_each(|name| schema.column(name).map(drop)))
+    }
+
+    /// The rows whose columns `key` equal the elements of the JSON array `values`, as JSON objects with the members
+    /// `columns`. Blocks for at most ten seconds.
+    pub fn lookup(&self, columns: &[String], key: &[String], values: &str) -> Result<Vec<String>> {
+        self.with_schema(LOOKUP_TIMEOUT, |schema| {
+            let (key, wanted) = key_lists(&key.iter().map(|name| schema.column(name)).collect::<Result<Vec<_>>>()?);
+            let (row, table, limit) = (schema.row_as_json(Some(columns))?, &schema.name, MAX_MATCHES + 1);
+            let query = format!("SELECT {row} FROM {table} t WHERE ({key}) = ({wanted}) LIMIT {limit}");
+            let values = values.to_owned();
+            let rows = self.pool.run(LOOKUP_TIMEOUT, |client| async move {
+                match client.query_typed(&query, &[(&values, Type::TEXT)]).await {
+                    // A value that the column's type cannot hold matches no row.
+                    Err(error) if error.code().is_some_and(|code| code.code().starts_with("22")) => {
+                        Ok((client, Vec::new()))
+                    }
+                    rows => Ok((client, rows.map_err(failed)?)),
+                }
+            })?;
+            if rows.len() > MAX_MATCHES {
+                let error = Error::new(ErrorKind::TooLarge, format!("a lookup finds more than {MAX_MATCHES} rows"));
+                return Err(error.with_remedy("join on a more selective key"));
+            }
+            rows.iter().map(|row| row.try_get(0).map_err(failed)).collect()
+        })
+    }
+
+    /// Runs work with the table's columns. After an error they are read again, since the table may have been altered.
+    pub(super) fn with_schema<T>(&self, timeout: Duration, work: impl FnOnce(&Schema) -> Result<T>) -> Result<T> {
+        let cached = || self.schema.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = cached().clone();
+        let schema = if let Some(schema) = known { schema } else { Arc::new(self.describe(timeout)?) };
+        let outcome = work(&schema);
+        *cached() = outcome.is_ok().then_some(schema);
+        outcome
+    }
+
+    fn describe(&self, timeout: Duration) -> Result<Schema> {
+        let name = self.name.clone();
+        self.pool.run(timeout, |client| async move {
+            let rows = client.query_typed(COLUMNS, &[(&name, Type::TEXT)]).await.map_err(failed)?;
+            let first = rows.first().ok_or_else(|| {
+                Error::new(ErrorKind::Fatal, format!("PostgreSQL has no table {}", quoted(&name)))
+                    .with_remedy("create it; a name with capitals needs double quotes")
+            })?;
+            let read = || {
+                let column = |row: &tokio_postgres::Row| {
+                    Ok(Column { name: row.try_get(2)?, ty: row.try_get(3)?, in_key: row.try_get(4)? })
+                };
+                let columns = rows.iter().map(column).collect::<Result<_, tokio_postgres::Error>>()?;
+                Ok(Schema { name: first.try_get(0)?, is_heap: first.try_get(1)?, columns })
+            };
+            Ok((client, read().map_err(failed)?))
+        })
+    }
+}
+
+/// A line for the printed plan.
+impl fmt::Display for PostgresTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PostgreSQL table {} at {}", quoted(&self.name), self.pool.database)
+    }
+}
+
+impl fmt::Debug for PostgresTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

@@ -3,6 +3,9 @@
 mod blackhole;
 mod datagen;
 mod filesystem;
+mod jdbc;
+#[cfg(feature = "kafka")]
+mod kafka;
 pub(super) mod keystead;
 mod print;
 #[cfg(test)]
@@ -21,6 +24,11 @@ const CONNECTORS: &[(&str, &dyn Connector)] = &[
     ("blackhole", &blackhole::Blackhole),
     ("datagen", &datagen::Datagen),
     ("filesystem", &filesystem::Filesystem),
+    ("jdbc", &jdbc::Jdbc),
+    #[cfg(feature = "kafka")]
+    ("kafka", &kafka::Kafka),
+    #[cfg(feature = "kafka")]
+    ("upsert-kafka", &kafka::Kafka),
     ("keystead", &keystead::Keystead),
     ("print", &print::Print),
     #[cfg(test)]

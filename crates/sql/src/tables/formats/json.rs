@@ -182,20 +182,20 @@ impl Member {
     }
 }
 
-pub(super) struct Decoder {
+pub(in crate::tables) struct Decoder {
     members: Vec<Member>,
     style: Style,
 }
 
 impl Decoder {
-    pub(super) fn new(style: Style, fields: &[Field]) -> Decoder {
+    pub(in crate::tables) fn new(style: Style, fields: &[Field]) -> Decoder {
         let member = |Field { column, slot }: &Field| slot.map(|slot| Member::new(&column.name, &column.ty, slot));
         Decoder { members: fields.iter().filter_map(member).collect(), style }
     }
 
     /// Sets the fields of the current row.
     #[inline]
-    pub(super) fn decode(&self, message: &[u8], out: &mut Columns) -> Result<()> {
+    pub(in crate::tables) fn decode(&self, message: &[u8], out: &mut Columns) -> Result<()> {
         let (text, mut problem) = (scalar::utf8(message)?, None);
         let mut parser = serde_json::Deserializer::from_str(&text);
         let (row, style) = (out.rows(), self.style);

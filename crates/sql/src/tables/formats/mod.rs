@@ -103,6 +103,11 @@ impl Format {
         matches!(self.syntax, Syntax::Debezium(..))
     }
 
+    /// Whether a message is the value of one column.
+    pub(super) fn is_raw(&self) -> bool {
+        matches!(self.syntax, Syntax::Raw { .. })
+    }
+
     pub(super) fn decoder(&self, fields: &[Field]) -> Decoder {
         let rows = match &self.syntax {
             Syntax::Csv(dialect) => Rows::Csv(csv::Decoder::new(dialect.clone(), fields, self.lenient)),
@@ -123,6 +128,7 @@ impl Format {
     }
 
     /// Appends the message for a change of an encoded row.
+    #[cfg_attr(not(feature = "kafka"), allow(dead_code, reason = "only Kafka takes changelogs"))]
     pub(super) fn wrap(&self, out: &mut Vec<u8>, kind: Kind, row: &[u8]) {
         if self.is_changelog() { debezium::wrap(out, kind, row) } else { out.extend_from_slice(row) }
     }

@@ -43,7 +43,7 @@ impl Reader {
             scan: Arc::clone(scan),
             files: TextFiles::open(&scan.path(), &scan.spec.files, checkpoint)?,
             decoder: format.decoder(&scan.fields()),
-            keeps_blank_lines: scan.table.option("format") == Some("raw"),
+            keeps_blank_lines: format.is_raw(),
             columns: Columns::new(scan.columns()),
             constants: Vec::new(),
             rows: Vec::new(),

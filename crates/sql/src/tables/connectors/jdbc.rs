@@ -1,0 +1,277 @@
+//! The connector `jdbc`, for PostgreSQL: a bounded scan, lookups, and a sink that inserts or upserts exactly once.
+
+use super::{Access, Connector, names};
+use crate::data::{Row, SqlType, Value};
+use crate::tables::formats::columns::Columns;
+use crate::tables::formats::json::{self, Style};
+use crate::tables::formats::{Field, in_column, json_writer, located};
+use crate::tables::lookup::Lookup;
+use crate::tables::sink::{Encode, End, Mode, Target};
+use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source, event_of, excerpt};
+use crate::tables::{Capabilities, Table};
+use keystead_connectors::postgres::{Postgres, PostgresChanges, PostgresScan, PostgresTable};
+use keystead_stream::engine::{Kind, Publisher, Record};
+use keystead_stream::{BatchId, Error, Next, Result, Timestamp};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+const OPTIONS: [&str; 12] = [
+    "url",
+    "table-name",
+    "driver",
+    "username",
+    "password",
+    "lookup.cache",
+    "lookup.cache.max-rows",
+    "lookup.cache.ttl",
+    "lookup.partial-cache.max-rows",
+    "lookup.partial-cache.expire-after-write",
+    "lookup.partial-cache.cache-missing-key",
+    "sink.buffer-flush.interval",
+];
+/// Flink's numbers for what is not chosen here: pages and batches close at a size in bytes, and retries never end.
+const WITHOUT_EFFECT: [&str; 4] =
+    ["scan.fetch-size", "sink.buffer-flush.max-rows", "sink.max-retries", "lookup.max-retries"];
+const USUAL_LINGER: Duration = Duration::from_millis(200);
+const USUAL_CACHED_ROWS: u64 = 100_000;
+
+fn style() -> Style {
+    Style { hex: true, ..Style::default() }
+}
+
+fn remote(table: &Table) -> Result<PostgresTable> {
+    let database = Postgres::new(table.required("url")?);
+    let mut database = database.map_err(|error| table.invalid(error.cause()).with_remedy(error.remedy()))?;
+    if let Some(user) = table.option("username") {
+        database = database.user(user);
+    }
+    if let Some(password) = table.option("password") {
+        database = database.password(password);
+    }
+    Ok(PostgresTable::new(database, table.required("table-name")?))
+}
+
+fn column_names(table: &Table, columns: &[usize]) -> Vec<String> {
+    columns.iter().map(|at| table.columns[*at].name.clone()).collect()
+}
+
+pub(super) struct Jdbc;
+
+impl Connector for Jdbc {
+    fn options(&self, _: &Table) -> Result<Vec<String>> {
+        Ok([names(&OPTIONS), names(&WITHOUT_EFFECT)].concat())
+    }
+
+    fn capabilities(&self, table: &Table) -> Result<Capabilities> {
+        table.choice("driver", &["org.postgresql.Driver"])?;
+        WITHOUT_EFFECT.iter().try_for_each(|name| table.number(name, 0, u64::MAX).map(drop))?;
+        Cache::new(table)?;
+        self.target(table)?;
+        let accepts_updates = !table.primary_key.is_empty();
+        Ok(Capabilities {
+            scan: true,
+            lookup: true,
+            insert: true,
+            bounded: true,
+            accepts_updates,
+            ..Capabilities::default()
+        })
+    }
+
+    fn source(&self, table: &Table, read: &[usize]) -> Result<Source> {
+        let (remote, fields) = (remote(table)?, Field::list(table, read.to_vec(), read));
+        let (wanted, key) = (column_names(table, read), column_names(table, &table.primary_key));
+        Ok(Source::new(remote.to_string(), 1, move |_, checkpoint| {
+            Ok(Reader {
+                scan: remote.scan(Some(&wanted), &key, checkpoint)?,
+                decoder: json::Decoder::new(style(), &fields),
+                columns: Columns::new(fields.iter().map(|field| field.column.clone())),
+                rows: 0,
+                is_bad: false,
+            })
+        }))
+    }
+
+    fn target(&self, table: &Table) -> Result<Target> {
+        let (remote, all) = (remote(table)?, table.written());
+        let (columns, key) = (column_names(table, &all), column_names(table, &table.primary_key));
+        let write = json_writer::encoder(&Field::list(table, all.clone(), &all), style());
+        let (names, keys) = (columns.clone(), table.primary_key.clone());
+        // The server would refuse the whole batch for these.
+        let encode: Encode = Box::new(move |row, out| {
+            if let Some(at) = row.iter().position(has_zero_character) {
+                return Err(in_column(Error::failed("PostgreSQL cannot store the character U+0000"), &names[at]));
+            } else if let Some(at) = keys.iter().find(|at| row[**at].is_null()) {
+                return Err(in_column(Error::failed("the primary key is NULL"), &names[*at]));
+            }
+            write(row, out)
+        });
+        let mode = match table.primary_key.is_empty() {
+            true => Mode::Changes,
+            false => Mode::Upserts(key_encoder(table, table.primary_key.iter().map(|at| (*at, *at)))),
+        };
+        let (label, linger) =
+            (remote.to_string(), table.duration("sink.buffer-flush.interval")?.unwrap_or(USUAL_LINGER));
+        Ok(Target {
+            label,
+            mode,
+            encode,
+            end: End::Publish { publisher: Arc::new(Writer { remote, columns, key }), linger },
+        })
+    }
+
+    fn lookup(&self, table: &Table, keys: &[(usize, usize)]) -> Result<Lookup> {
+        if keys.is_empty() {
+            return Err(table.invalid("a lookup needs a key").with_remedy("compare one of its columns with `=` in ON"));
+        }
+        let (remote, cache, write_key) = (remote(table)?, Cache::new(table)?, key_encoder(table, keys.iter().copied()));
+        let key = column_names(table, &keys.iter().map(|(_, column)| *column).collect::<Vec<_>>());
+        let (columns, row_type) = (column_names(table, &table.written()), SqlType::Row(table.physical().to_vec()));
+        let fetch = move |values: &[u8]| {
+            let decode = |row: &String| match json::read(row.as_bytes(), &row_type, style()) {
+                Ok(Value::List(row)) => Ok(row),
+                Ok(_) => Err(Error::failed("a row is not an object")),
+                Err(error) => Err(located(error, &remote.to_string())),
+            };
+            remote.lookup(&columns, &key, &String::from_utf8_lossy(values))?.iter().map(decode).collect()
+        };
+        Ok(Lookup {
+            // A key that cannot be written is not valid JSON, which matches no row.
+            key: Arc::new(move |row, out| drop(write_key(row, out))),
+            find: Arc::new(move |key, cx| match &cache {
+                Some(cache) => cache.get(key, cx.now(), || fetch(key)),
+                None => fetch(key),
+            }),
+        })
+    }
+
+    fn probe(&self, table: &Table, _: Access) -> Result<()> {
+        remote(table)?.check(&column_names(table, &table.written()))
+    }
+}
+
+fn has_zero_character(value: &Value) -> bool {
+    match value {
+        Value::Text(text) => text.contains('\0'),
+        Value::List(values) => values.iter().any(has_zero_character),
+        _ => false,
+    }
+}
+
+/// Writes a JSON array of values, given as pairs of their index in the row and their column in the table.
+fn key_encoder(table: &Table, key: impl Iterator<Item = (usize, usize)>) -> Encode {
+    let key: Vec<(usize, SqlType)> = key.map(|(at, column)| (at, table.columns[column].ty.clone())).collect();
+    Box::new(move |row, out| json_writer::write_array(out, key.iter().map(|(at, ty)| (&row[*at], ty)), style()))
+}
+
+struct Reader {
+    scan: PostgresScan,
+    decoder: json::Decoder,
+    columns: Columns,
+    /// What `next` returned last, and the scan has not moved past: some rows, or a bad one.
+    rows: usize,
+    is_bad: bool,
+}
+
+impl BatchReader for Reader {
+    fn next(&mut self, _: Timestamp) -> Result<Next<Batch>> {
+        self.scan.consume(std::mem::take(&mut self.rows) + usize::from(std::mem::take(&mut self.is_bad)));
+        if let Err(other) = event_of(self.scan.advance()?) {
+            return Ok(other);
+        }
+        while let Some(row) = self.scan.peek(self.rows).filter(|_| self.rows < BATCH_ROWS) {
+            let decoded = row.clone().and_then(|row| self.decoder.decode(row.as_bytes(), &mut self.columns));
+            if let Err(error) = decoded.and_then(|()| self.columns.end_row(Kind::Insert)) {
+                self.columns.truncate(self.rows);
+                if self.rows > 0 {
+                    break;
+                }
+                self.is_bad = true;
+                let text = excerpt(row.unwrap_or_default().as_bytes());
+                return Ok(Next::Bad { error: located(error, &self.scan.location(0)), text });
+            }
+            self.rows += 1;
+        }
+        self.columns.finish().map(Next::Event)
+    }
+
+    fn checkpoint(&self, taken: usize) -> Result<Vec<u8>> {
+        self.scan.checkpoint(taken.min(self.rows) + usize::from(self.is_bad))
+    }
+
+    fn location(&self, row: usize) -> String {
+        self.scan.location(row)
+    }
+}
+
+struct Writer {
+    remote: PostgresTable,
+    columns: Vec<String>,
+    key: Vec<String>,
+}
+
+impl Publisher for Writer {
+    fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
+        let mut changes = PostgresChanges::default();
+        for record in records {
+            let row = str::from_utf8(record.payload)?;
+            if record.kind == Kind::Delete { changes.delete(row) } else { changes.upsert(row) }
+        }
+        self.remote.publish(id, &self.columns, &self.key, changes)
+    }
+}
+
+/// The results of recent lookups on one peer.
+struct Cache {
+    most_rows: usize,
+    lifetime: Duration,
+    keeps_misses: bool,
+    generations: Mutex<Generations>,
+}
+
+/// When the newer generation has half of the rows, it replaces the older.
+#[derive(Default)]
+struct Generations {
+    newer: HashMap<Vec<u8>, (Timestamp, Vec<Row>)>,
+    older: HashMap<Vec<u8>, (Timestamp, Vec<Row>)>,
+    rows: usize,
+}
+
+impl Cache {
+    fn new(table: &Table) -> Result<Option<Cache>> {
+        let rows = |name| table.number(name, 1, 100_000_000);
+        let most_rows = rows("lookup.partial-cache.max-rows")?.or(rows("lookup.cache.max-rows")?);
+        let lifetime =
+            table.duration("lookup.partial-cache.expire-after-write")?.or(table.duration("lookup.cache.ttl")?);
+        let keeps_misses = table.flag("lookup.partial-cache.cache-missing-key")?.unwrap_or(true);
+        let mode = table.choice("lookup.cache", &["NONE", "PARTIAL"])?;
+        Ok(mode.map_or(most_rows.is_some() || lifetime.is_some(), |mode| mode == "PARTIAL").then(|| Cache {
+            most_rows: most_rows.unwrap_or(USUAL_CACHED_ROWS) as usize,
+            lifetime: lifetime.unwrap_or(Duration::MAX),
+            keeps_misses,
+            generations: Mutex::default(),
+        }))
+    }
+
+    fn get(&self, key: &[u8], now: Timestamp, fetch: impl FnOnce() -> Result<Vec<Row>>) -> Result<Vec<Row>> {
+        let lock = || self.generations.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = {
+            let cache = lock();
+            cache.newer.get(key).or_else(|| cache.older.get(key)).filter(|(expires, _)| now < *expires).cloned()
+        };
+        if let Some((_, rows)) = cached {
+            return Ok(rows);
+        }
+        let rows = fetch()?;
+        if self.keeps_misses || !rows.is_empty() {
+            let mut cache = lock();
+            cache.newer.insert(key.to_vec(), (now + self.lifetime, rows.clone()));
+            cache.rows += rows.len().max(1);
+            if cache.rows * 2 >= self.most_rows {
+                (cache.older, cache.rows) = (std::mem::take(&mut cache.newer), 0);
+            }
+        }
+        Ok(rows)
+    }
+}

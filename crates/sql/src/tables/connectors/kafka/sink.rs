@@ -1,0 +1,119 @@
+//! Writes rows as Kafka messages.
+//!
+//! A record's payload is persisted. It has, in the row codec, the timestamp and the headers. Then come the key and the
+//! value, each as a byte that says whether it is present, its length in four bytes, and its content.
+
+use super::{Part, Spec};
+use crate::data::{Value, codec};
+use crate::tables::Table;
+use crate::tables::formats::Format;
+use crate::tables::sink::{Encode, End, Mode, Target};
+use keystead_connectors::kafka::{Delivery, KafkaRecord, KafkaWriter};
+use keystead_stream::engine::{Kind, Publisher, Record};
+use keystead_stream::{BatchId, Error, ErrorKind, Result};
+use std::sync::Arc;
+
+pub(super) fn writer(table: &Table, spec: &Spec) -> Result<KafkaWriter> {
+    let mut writer = KafkaWriter::new(spec.cluster.clone(), table.required("topic")?.trim());
+    let guarantee = table.choice("sink.delivery-guarantee", &["exactly-once", "at-least-once", "none"])?;
+    if guarantee.is_some_and(|guarantee| guarantee != "exactly-once") {
+        writer = writer.delivery(Delivery::AtLeastOnce);
+    }
+    if let Some(prefix) = table.option("sink.transactional-id-prefix") {
+        writer = writer.transactional_id_prefix(prefix);
+    }
+    let partitioners: &[_] = if spec.is_upsert { &["default"] } else { &["default", "fixed"] };
+    Ok(if table.choice("sink.partitioner", partitioners)? == Some("fixed") {
+        writer.fixed_partitions()
+    } else {
+        writer
+    })
+}
+
+/// Appends a key or value. One that is a raw `NULL` is absent.
+fn framed(table: &Table, part: Option<&Part>) -> Encode {
+    let fields = part.map(|part| part.fields(table, &table.written())).unwrap_or_default();
+    let raw = fields.first().and_then(|field| field.slot).filter(|_| part.is_some_and(|part| part.format.is_raw()));
+    let encode = part.map(|part| part.format.encoder(fields));
+    Box::new(move |row, out| {
+        let Some(encode) = encode.as_ref().filter(|_| raw.is_none_or(|slot| !row[slot].is_null())) else {
+            out.push(0);
+            return Ok(());
+        };
+        out.extend_from_slice(&[1, 0, 0, 0, 0]);
+        let start = out.len();
+        encode(row, out)?;
+        let length = (out.len() - start) as u32;
+        out[start - 4..start].copy_from_slice(&length.to_le_bytes());
+        Ok(())
+    })
+}
+
+fn unframed<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>> {
+    let mut take = || {
+        if *bytes.split_off_first()? == 0 {
+            return Some(None);
+        }
+        let length = u32::from_le_bytes(bytes.split_off(..4)?.try_into().ok()?);
+        bytes.split_off(..length as usize).map(Some)
+    };
+    take().ok_or_else(|| Error::new(ErrorKind::Fatal, "a message that waits for Kafka is damaged"))
+}
+
+pub(super) fn target(table: &Table, spec: &Spec) -> Result<Target> {
+    let slot = |key| table.written().iter().position(|at| table.metadata_key(*at) == Some(key));
+    let metadata = [slot("timestamp"), slot("headers")];
+    let (key, value) = (framed(table, spec.key.as_ref()), framed(table, Some(&spec.value)));
+    let encode: Encode = Box::new(move |row, out| {
+        if metadata[0].and_then(|slot| row[slot].as_int()).is_some_and(|micros| micros < 0) {
+            return Err(Error::failed("Kafka takes no timestamp before 1970"));
+        }
+        metadata.iter().for_each(|slot| codec::put_value(out, slot.map_or(&Value::Null, |slot| &row[slot])));
+        key(row, out)?;
+        value(row, out)
+    });
+    // A batch closes at a size in bytes.
+    table.number("sink.buffer-flush.max-rows", 0, u64::MAX)?;
+    let (writer, linger) = (writer(table, spec)?, table.duration("sink.buffer-flush.interval")?.unwrap_or_default());
+    let label = writer.to_string();
+    let publisher = Arc::new(Topic { writer, format: spec.value.format.clone(), is_upsert: spec.is_upsert });
+    let mode = if spec.is_upsert { Mode::Upserts(framed(table, spec.key.as_ref())) } else { Mode::Changes };
+    Ok(Target { label, mode, encode, end: End::Publish { publisher, linger } })
+}
+
+struct Topic {
+    writer: KafkaWriter,
+    format: Format,
+    is_upsert: bool,
+}
+
+impl Topic {
+    fn message(&self, record: &Record<'_>) -> Result<KafkaRecord> {
+        let mut bytes = record.payload;
+        let (timestamp, headers) = (codec::take_value(&mut bytes)?, codec::take_value(&mut bytes)?);
+        let (key, row) = (unframed(&mut bytes)?, unframed(&mut bytes)?);
+        let value = row.filter(|_| !self.is_upsert || record.kind != Kind::Delete).map(|row| {
+            let mut value = Vec::new();
+            self.format.wrap(&mut value, record.kind, row);
+            value
+        });
+        let mut message = KafkaRecord::new(key.map(<[u8]>::to_vec), value);
+        message.timestamp = timestamp.event_time().map(|time| time.0);
+        if let Value::List(entries) = headers {
+            let header = |entry: &[Value]| match entry {
+                [Value::Text(name), Value::Bytes(value)] => Some((name.clone(), Some(value.clone()))),
+                [Value::Text(name), Value::Text(value)] => Some((name.clone(), Some(value.clone().into_bytes()))),
+                [Value::Text(name), _] => Some((name.clone(), None)),
+                _ => None,
+            };
+            message.headers = entries.chunks(2).filter_map(header).collect();
+        }
+        Ok(message)
+    }
+}
+
+impl Publisher for Topic {
+    fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
+        self.writer.publish(id, &records.iter().map(|record| self.message(record)).collect::<Result<Vec<_>>>()?)
+    }
+}

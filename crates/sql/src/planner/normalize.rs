@@ -226,7 +226,12 @@ fn check_joins(from: &TableWithJoins) -> Result<()> {
 
 /// `GROUP BY TUMBLE(...)` groups by all that the select list can ask of the window.
 fn group_window_keys(key: Expr) -> Vec<Expr> {
-    let Expr::Function(function) = &key else { return vec![key] };
+    let function = match &key {
+        Expr::Function(function) => function,
+        // Parentheses around keys mean nothing, and `()` is no key.
+        Expr::Tuple(keys) => return keys.iter().cloned().flat_map(group_window_keys).collect(),
+        _ => return vec![key],
+    };
     let name = upper_name(&function.name);
     if !["TUMBLE", "HOP", "SESSION"].contains(&name.as_str()) {
         return vec![key];

@@ -3,11 +3,12 @@
 //! Left out are those that reorder joins or remove columns (time attributes and the right side of a temporal join
 //! must stay where they are), that push limits down, and that split one aggregation into two stateful ones.
 
-use super::errors::explain_error;
+use super::errors::{carry, explain_error};
 use crate::syntax::refuse;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::utils::{split_binary, split_conjunction};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
 use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
 use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
@@ -26,7 +27,7 @@ const MAX_INLINED_NODES: usize = 1_000;
 type Rules = Vec<Arc<dyn OptimizerRule + Send + Sync>>;
 
 pub(super) fn optimize(plan: LogicalPlan) -> Result<LogicalPlan> {
-    check_scalar_subqueries(&plan)?;
+    check_subqueries(&plan)?;
     let mut rules: Rules = vec![
         Arc::new(SimplifyExpressions::new()),
         Arc::new(DecorrelatePredicateSubquery::new()),
@@ -91,22 +92,36 @@ fn inlined_sizes(plan: &LogicalPlan) -> Option<Vec<usize>> {
     (subqueries_fit && sizes.iter().all(|size| *size <= MAX_INLINED_NODES)).then_some(sizes)
 }
 
-/// A scalar subquery becomes a join, which would repeat rows if the subquery gave several.
-fn check_scalar_subqueries(plan: &LogicalPlan) -> Result<()> {
+/// Refuses the subqueries that would become joins with another meaning.
+fn check_subqueries(plan: &LogicalPlan) -> Result<()> {
     let may_give_several = |expr: &Expr| {
         Ok(matches!(expr, Expr::ScalarSubquery(scalar)
             if scalar.outer_ref_columns.is_empty() && scalar.subquery.max_rows().is_none_or(|rows| rows > 1)))
     };
-    let mut found = false;
-    let visited = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            found |= expr.exists(may_give_several)?;
-            Ok(TreeNodeRecursion::Continue)
-        })
-    });
-    visited.map_err(explain_error)?;
-    if found {
-        return Err(refuse("a subquery that is used as a value may give several rows", "use an aggregate, or LIMIT 1"));
+    let check = |expr: &Expr| {
+        let error = if expr.exists(may_give_several)? {
+            refuse("a subquery that is used as a value may give several rows", "use an aggregate, or LIMIT 1")
+        } else if !split_conjunction(expr).into_iter().all(|part| is_in(part) || is_two_valued(part)) {
+            refuse("IN with a subquery is supported only under AND and OR, and NOT IN only under AND", "use EXISTS")
+        } else {
+            return Ok(TreeNodeRecursion::Continue);
+        };
+        Err(carry(error))
+    };
+    plan.apply_with_subqueries(|node| node.apply_expressions(check)).map(drop).map_err(explain_error)
+}
+
+fn is_in(expr: &Expr) -> bool {
+    matches!(if let Expr::Not(inner) = expr { inner } else { expr }, Expr::InSubquery(_))
+}
+
+/// Whether it does not matter that an `IN` in a condition gives false where it should give `NULL`.
+fn is_two_valued(condition: &Expr) -> bool {
+    match condition {
+        Expr::BinaryExpr(binary) if matches!(binary.op, Operator::And | Operator::Or) => {
+            split_binary(condition, binary.op).into_iter().all(is_two_valued)
+        }
+        Expr::InSubquery(membership) => !membership.negated,
+        other => other.exists(|expr| Ok(is_in(expr))).is_ok_and(|found| !found),
     }
-    Ok(())
 }

@@ -13,7 +13,7 @@ pub(super) enum Role {
     Plain,
     /// The event time of the row's record.
     EventTime,
-    /// The event time of a row of a versioned table. The retraction of a version does not have that version's time.
+    /// The event time of a row of an upsert table. The retraction of a version does not have that version's time.
     VersionTime,
     ProcessingTime,
     /// The bounds of a window. The record's event time is the window's last millisecond.

@@ -63,10 +63,7 @@ impl Graph {
             df::JoinType::Full => JoinType::Full,
             df::JoinType::LeftSemi => JoinType::Semi,
             df::JoinType::LeftAnti => JoinType::Anti,
-            df::JoinType::LeftMark | df::JoinType::RightMark => {
-                let cause = "IN or EXISTS with a subquery is supported only as a condition of WHERE, joined by AND";
-                return Err(refuse(cause, "use a LEFT JOIN with the subquery's distinct rows"));
-            }
+            df::JoinType::LeftMark => return self.marked(join),
             other => return Err(refuse(format!("a {other} join is not supported"), "swap its sides")),
         };
         let left = self.lower(&join.left)?;
@@ -92,6 +89,19 @@ impl Graph {
                 }
             }
         }
+    }
+
+    /// `IN` or `EXISTS` inside a larger condition: each left row, and whether it has a partner.
+    fn marked(&mut self, join: &df::Join) -> Result<Rel> {
+        let (left, right) = (self.lower(&join.left)?, self.lower(&join.right)?);
+        let mut halves = Vec::new();
+        for join_type in [JoinType::Semi, JoinType::Anti] {
+            let half = self.join_streams(left.clone(), right.clone(), join_type, self.condition(join)?)?;
+            let mark = Expr::Literal(Value::Bool(join_type == JoinType::Semi), SqlType::Boolean);
+            halves.push(self.calc(&half, None, (0..left.roles.len()).map(Expr::Column).chain([mark]).collect()));
+        }
+        let columns = self.columns(halves[0].node).to_vec();
+        self.union(&halves, &columns)
     }
 
     fn condition(&self, join: &df::Join) -> Result<Condition> {

@@ -69,8 +69,7 @@ impl Graph {
         };
         let role = |role: &Role| match (&order, role) {
             _ if window.is_some() => *role,
-            (RankOrder::FirstByTime | RankOrder::FirstByArrival, _) => *role,
-            (RankOrder::LastByTime, Role::EventTime) => Role::VersionTime,
+            (RankOrder::FirstByTime | RankOrder::FirstByArrival, _) | (RankOrder::LastByTime, Role::EventTime) => *role,
             _ => role.untimed(),
         };
         let roles: Vec<Role> = input.roles.iter().map(role).chain([Role::Plain]).collect();

@@ -57,7 +57,7 @@ impl Graph {
             Window::Cumulate { .. } => "CUMULATE",
             Window::Session { .. } => "SESSION",
         };
-        // Only a source's own retractions have the times of the rows that they retract.
+        // With this role a retraction has the time of the row that it retracts, so it finds that row's windows.
         let retracts = input.roles[time] == Role::EventTime && clause != "SESSION";
         let node = match !retracts && self.is_by_arrival(input, time, clause)? {
             true => self.timed_by_arrival(input.node, clause)?,
@@ -115,8 +115,8 @@ impl Graph {
                     _ if value.columns().iter().any(|index| inner.origins[*index] == Origin::Window) => Origin::Window,
                     _ => Origin::Computed,
                 };
-                let is_session = matches!(inner.assign.window, Window::Session { .. });
-                if filter.as_ref().is_some_and(|filter| is_session || origin(filter) == Origin::Window) {
+                // As in Flink, a filter then applies before sessions are formed.
+                if filter.as_ref().is_some_and(|filter| origin(filter) == Origin::Window) {
                     return None;
                 }
                 let origins = projection.iter().map(origin).collect();

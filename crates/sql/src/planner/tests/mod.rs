@@ -1,1 +1,101 @@
-//! Tests of the planner.
+//! Tests that plan scripts and run them in the engine's harness.
+
+mod answers;
+mod cases;
+mod definitions;
+mod fuzz;
+mod limits;
+mod operators;
+mod refusals;
+
+use super::{Parameter, Settings, define, explain, plan};
+use crate::catalog::Catalog;
+use crate::data::text::to_text;
+use crate::data::{Column, Row};
+use crate::dataflow::testing;
+use crate::functions::Functions;
+use crate::plan::Plan;
+use crate::syntax::{self, Statement};
+use keystead_stream::testing::Setup;
+use keystead_stream::{Error, Result};
+
+/// The tables that most tests read.
+const TABLES: &str = include_str!("tables.sql");
+
+/// A catalogue and settings, as a session keeps them.
+#[derive(Clone, Default)]
+struct Script {
+    catalog: Catalog,
+    settings: Settings,
+}
+
+impl Script {
+    fn with_tables() -> Script {
+        let mut script = Script::default();
+        let here = concat!(env!("CARGO_MANIFEST_DIR"), "/src/planner/tests");
+        script.execute(&TABLES.replace("${HERE}", here), &[]).unwrap();
+        script
+    }
+
+    /// Applies the definitions and settings, and plans the other statements. Returns the last plan.
+    fn execute(&mut self, text: &str, parameters: &[Parameter]) -> Result<Option<Plan>> {
+        let (functions, mut last) = (Functions::default(), None);
+        for statement in syntax::parse(text)? {
+            match &statement {
+                Statement::Create(create) => {
+                    let entry = define(create, &self.catalog, &functions)?;
+                    self.catalog.entries.insert(create.name.text.clone(), entry);
+                }
+                Statement::Set(Some((key, value))) => self.settings.set(key, value)?,
+                _ => last = Some(plan(&statement, &self.catalog, &self.settings, &functions, parameters)?),
+            }
+        }
+        Ok(last)
+    }
+
+    /// The plan as a peer gets it: stored and read back.
+    fn plan(&self, text: &str) -> Result<Plan> {
+        let plan = self.clone().execute(text, &[])?.ok_or_else(|| Error::failed("the script has no query"))?;
+        Ok(serde_json::from_slice(&serde_json::to_vec(&plan)?)?)
+    }
+
+    fn explain(&self, text: &str) -> String {
+        self.plan(text).map_or_else(|error| panic!("{text}: {error}"), |plan| explain(&plan))
+    }
+
+    /// The error, as a user sees it.
+    fn refusal(&self, text: &str) -> String {
+        self.clone().execute(text, &[]).map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
+    }
+}
+
+fn result_columns(plan: &Plan) -> &[Column] {
+    &plan.nodes.last().unwrap().columns
+}
+
+/// The final rows: in the order of their emission if nothing is retracted, else sorted.
+fn run(plan: &Plan, setup: Setup) -> Result<Vec<Row>> {
+    let changes = testing::run(plan, &Functions::default(), setup)?;
+    if plan.nodes.last().unwrap().updating {
+        return Ok(testing::apply(changes));
+    }
+    assert!(changes.iter().all(|(kind, _)| *kind == keystead_stream::engine::Kind::Insert), "{}", explain(plan));
+    Ok(changes.into_iter().map(|(_, row)| row).collect())
+}
+
+/// The final rows as sorted lines of text.
+fn lines(plan: &Plan, setup: Setup) -> Result<Vec<String>> {
+    let line = |row: Row| {
+        let cells = row.iter().zip(result_columns(plan)).map(|(value, column)| to_text(value, &column.ty));
+        cells.collect::<Vec<_>>().join(",")
+    };
+    let mut lines: Vec<String> = run(plan, setup)?.into_iter().map(line).collect();
+    lines.sort();
+    Ok(lines)
+}
+
+/// Fails with all problems at once.
+fn assert_none(problems: impl IntoIterator<Item = String>) {
+    let problems: Vec<String> = problems.into_iter().collect();
+    assert!(problems.is_empty(), "{} failed:\n{}", problems.len(), problems.join("\n"));
+}

@@ -1,0 +1,25 @@
+CREATE TABLE e (id INT NOT NULL, k STRING, ts TIMESTAMP(3), v INT, WATERMARK FOR ts AS ts - INTERVAL '1' MINUTE)
+WITH ('connector' = 'values', 'data' = '
+  1,b,2024-03-01 08:03:20,23; 2,a,2024-03-01 08:05:00,4; 3,b,2024-03-01 08:05:07,31
+  4,c,2024-03-01 08:06:47,7; 5,c,2024-03-01 08:06:54,14; 6,a,2024-03-01 08:07:39,25
+  7,a,2024-03-01 08:07:46,; 8,a,2024-03-01 08:08:06,1; 9,a,2024-03-01 08:08:26,11
+  10,b,2024-03-01 08:09:11,13; 11,c,2024-03-01 08:09:31,13; 12,a,2024-03-01 08:10:16,24
+  13,a,2024-03-01 08:10:36,17; 14,b,2024-03-01 08:11:21,39; 15,c,2024-03-01 08:14:41,22
+  16,b,2024-03-01 08:15:26,; 17,a,2024-03-01 08:16:11,; 18,a,2024-03-01 08:16:31,17
+  19,b,2024-03-01 08:17:16,2; 20,b,2024-03-01 08:18:01,38; 21,a,2024-03-01 08:19:41,12
+  22,a,2024-03-01 08:19:48,30; 23,b,2024-03-01 08:23:08,34; 24,a,2024-03-01 08:24:48,38');
+
+CREATE TABLE r (k STRING, ts TIMESTAMP(3), w INT, WATERMARK FOR ts AS ts - INTERVAL '1' MINUTE)
+WITH ('connector' = 'values', 'data' = '
+  a,2024-03-01 08:02:30,4; a,2024-03-01 08:05:00,8; b,2024-03-01 08:06:00,12
+  ,2024-03-01 08:11:00,16; b,2024-03-01 08:13:30,20; b,2024-03-01 08:16:00,24
+  ,2024-03-01 08:21:00,28; b,2024-03-01 08:22:00,32; b,2024-03-01 08:27:00,36
+  b,2024-03-01 08:29:30,40');
+
+CREATE TABLE j (
+  id INT, tags ARRAY<STRING>, items ARRAY<ROW<n STRING, q INT>>, attrs MAP<STRING, INT>, who ROW<name STRING, age INT>
+) WITH ('connector' = 'filesystem', 'path' = '${HERE}/nested.json', 'format' = 'json');
+
+CREATE TABLE m (k STRING PRIMARY KEY NOT ENFORCED, label STRING) WITH ('connector' = 'keystead');
+
+CREATE TABLE file (k STRING, n BIGINT) WITH ('connector' = 'filesystem', 'path' = '/unused', 'format' = 'csv');

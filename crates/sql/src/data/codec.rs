@@ -56,6 +56,20 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
+/// Appends one column of a key. Equal values have equal bytes, and [`read_row`] decodes a key.
+#[inline]
+pub(crate) fn put_key(out: &mut Vec<u8>, value: &Value) {
+    match value {
+        Value::Float(value) => put_value(out, &Value::Float(canonical(*value))),
+        Value::List(values) => {
+            out.push(LIST);
+            varint::put(out, values.len() as u64);
+            values.iter().for_each(|value| put_key(out, value));
+        }
+        other => put_value(out, other),
+    }
+}
+
 /// Appends an `Int`.
 #[inline]
 pub(crate) fn put_int(out: &mut Vec<u8>, value: i64) {
@@ -79,10 +93,35 @@ pub(crate) fn read_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
     Ok(())
 }
 
+/// Decodes all of `bytes` over the values of `row`, whose strings are reused.
+#[inline]
+pub(crate) fn load_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
+    for at in 0..row.len() {
+        match bytes {
+            [] => {
+                row.truncate(at);
+                break;
+            }
+            [TEXT, rest @ ..] => {
+                bytes = rest;
+                let text = varint::take_bytes(&mut bytes).and_then(|text| str::from_utf8(text).ok());
+                row[at].set_text(text.ok_or_else(damaged)?);
+            }
+            _ => row[at] = take_value(&mut bytes)?,
+        }
+    }
+    read_row(bytes, row)
+}
+
+#[cold]
+fn damaged() -> Error {
+    Error::new(ErrorKind::Fatal, "a SQL row is damaged")
+}
+
 /// Decodes the next value.
 #[inline]
 pub(crate) fn take_value(bytes: &mut &[u8]) -> Result<Value> {
-    take(bytes, 0).ok_or_else(|| Error::new(ErrorKind::Fatal, "a SQL row is damaged"))
+    take(bytes, 0).ok_or_else(damaged)
 }
 
 fn take(bytes: &mut &[u8], depth: usize) -> Option<Value> {

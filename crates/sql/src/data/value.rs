@@ -56,6 +56,24 @@ impl Value {
         if let Value::Int(number) = self { Some(*number) } else { None }
     }
 
+    /// Becomes this string, in the buffer that it has if it is one.
+    #[inline]
+    pub(crate) fn set_text(&mut self, text: &str) {
+        match self {
+            Value::Text(buffer) => text.clone_into(buffer),
+            other => *other = Value::Text(text.to_owned()),
+        }
+    }
+
+    /// Becomes a copy of `other`, without allocating for a string that fits.
+    #[inline]
+    pub(crate) fn set(&mut self, other: &Value) {
+        match other {
+            Value::Text(text) => self.set_text(text),
+            other => *self = other.clone(),
+        }
+    }
+
     fn rank(&self) -> u8 {
         match self {
             Value::Null => 0,

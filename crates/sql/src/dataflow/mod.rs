@@ -1,1 +1,20 @@
-//! Builds a pipeline's dataflow from a plan.
+//! Builds the pipeline that runs a plan.
+//!
+//! Sources and stateful operators become nodes of the graph. The stateless operators behind such a node run inside it,
+//! as a tree of steps whose leaves are its outgoing edges.
+
+mod collect;
+mod graph;
+mod source;
+mod stage;
+mod steps;
+#[cfg(test)]
+pub(crate) mod testing;
+#[cfg(test)]
+mod tests;
+mod vectorized;
+mod volatile;
+mod windows;
+
+pub use collect::{RESULT, decode_change};
+pub use graph::build;

@@ -1,0 +1,331 @@
+//! Lays out the nodes and edges of a plan's pipeline.
+
+use super::collect::RESULT;
+use super::source::{self, Program, Timing};
+use super::stage::{self, Inputs};
+use super::steps::{Calc, Edge, Key, Step};
+use super::volatile::{self, consumers, is_stateless};
+use super::windows;
+use crate::data::{Column, SqlType};
+use crate::expr::{Expr, RowEvaluator};
+use crate::functions::Functions;
+use crate::operators::{self, Built};
+use crate::plan::{FORMAT, Op, Plan, Scan};
+use crate::tables;
+use keystead_stream::engine::{self, Code, Dataflow, Graph, Role, Routing, StateSpec};
+use keystead_stream::{Error, ErrorKind, KeyFormat, Result};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Stateless operators are copied for each source or stage that feeds them; this limits the copies.
+const MAX_STEPS: usize = 4_096;
+/// The part of a table's name that goes into a uid.
+const UID_NAME_BYTES: usize = 40;
+
+/// The pipeline that runs a plan. It does no I/O.
+///
+/// A stage's uid is its kind of operator and a count of that kind, so the same statement always gives the same uids.
+pub fn build(plan: &Plan, functions: &Functions) -> Result<Dataflow> {
+    check(plan)?;
+    volatile::check_updates(plan)?;
+    let graph = Graph { on_error: plan.on_error, ..Graph::default() };
+    let mut builder = Builder { plan, functions, graph, code: Vec::new(), places: BTreeMap::new(), steps: 0 };
+    builder.add_nodes()?;
+    builder.connect()?;
+    Dataflow::new(builder.graph, builder.code)
+}
+
+fn invalid(cause: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Invalid, cause)
+}
+
+fn check(plan: &Plan) -> Result<()> {
+    if plan.format != FORMAT {
+        return Err(invalid(format!("the plan has format {}, and this version runs format {FORMAT}", plan.format))
+            .with_remedy("upgrade this peer"));
+    }
+    for (at, node) in plan.nodes.iter().enumerate() {
+        let has_inputs = match node.op {
+            Op::Scan(_) | Op::Values(_) => node.inputs.is_empty(),
+            Op::Union => !node.inputs.is_empty(),
+            Op::Join(_) => node.inputs.len() == 2,
+            _ => node.inputs.len() == 1,
+        };
+        if !has_inputs || node.inputs.iter().any(|input| *input >= at) {
+            return Err(invalid(format!("node {at} of the plan has the wrong inputs")));
+        }
+    }
+    Ok(())
+}
+
+fn types(columns: &[Column]) -> Vec<SqlType> {
+    columns.iter().map(|column| column.ty.clone()).collect()
+}
+
+/// The name of a kind of stage in uids, which must never change, and its label.
+fn stage_name(op: &Op) -> (&'static str, &'static str) {
+    match op {
+        Op::AssignWindows(_) => ("session", "session windows"),
+        Op::Group(_) => ("group", "group aggregation"),
+        Op::WindowGroup(_) => ("window", "window aggregation"),
+        Op::Over(_) => ("over", "over aggregation"),
+        Op::Rank(_) => ("rank", "top-N or deduplication"),
+        Op::SortByTime(_) => ("sort", "order by time"),
+        Op::Join(_) => ("join", "join"),
+        Op::LookupJoin(_) => ("lookup", "lookup join"),
+        Op::Match(_) => ("match", "pattern matching"),
+        _ => ("normalize", "upserts to changes"),
+    }
+}
+
+/// Where a node of the plan is in the graph. Stateless nodes have no place.
+enum Place {
+    /// With the stage that commits its rows, if the steps behind it could not be replayed.
+    Source { at: usize, table: Option<tables::Source>, stage: Option<usize> },
+    Stage { at: usize, built: Built, keys: Vec<Key>, inputs: Inputs },
+    /// The first node of a sink, the routing into it, and the step that emits to it with the port 0.
+    Sink(Option<(usize, Routing, Step)>),
+}
+
+struct Builder<'a> {
+    plan: &'a Plan,
+    functions: &'a Functions,
+    graph: Graph,
+    code: Vec<Code>,
+    places: BTreeMap<usize, Place>,
+    steps: usize,
+}
+
+impl Builder<'_> {
+    fn add(&mut self, uid: String, label: &str, role: Role, code: Code) -> usize {
+        self.graph.nodes.push(engine::Node { uid, label: label.to_owned(), role, states: Vec::new() });
+        self.code.push(code);
+        self.code.len() - 1
+    }
+
+    /// Adds an edge and returns its port.
+    fn add_edge(&mut self, from: usize, to: usize, routing: Routing) -> usize {
+        self.graph.edges.push(engine::Edge { from, to, routing });
+        self.graph.outputs(from).count() - 1
+    }
+
+    /// The first free uid of `name-1`, `name-2` and so on; or `name` itself, if that may be and is free.
+    fn uid(&self, name: &str, may_be_bare: bool) -> String {
+        let numbered = (1 + usize::from(may_be_bare)..).map(|number| format!("{name}-{number}"));
+        let mut uids = may_be_bare.then(|| name.to_owned()).into_iter().chain(numbered);
+        uids.find(|uid| self.graph.find(uid).is_none()).unwrap_or_default()
+    }
+
+    /// Adds all nodes. The code of sources and stages comes later, with their edges.
+    fn add_nodes(&mut self) -> Result<()> {
+        let (plan, mut stages) = (self.plan, self.build_operators()?);
+        let keys = |node: usize, input: usize| match stages.get(&node)?.1.get(input)? {
+            Key::Columns(columns) => Some(columns.clone()),
+            Key::Custom(_) => None,
+        };
+        let is_replayable: Vec<bool> = (0..plan.nodes.len()).map(|at| volatile::is_replayable(plan, at, &keys)).collect();
+        // By node: whether exactly one stage produces its rows.
+        let mut from_stage = vec![true; plan.nodes.len()];
+        for (index, node) in plan.nodes.iter().enumerate() {
+            let has_stage_before = matches!(node.inputs[..], [input] if from_stage[input]);
+            let place = match (&node.op, stages.remove(&index)) {
+                (_, Some((built, keys))) => self.add_stage(index, built, keys),
+                (Op::Scan(_) | Op::Values(_), _) => {
+                    from_stage[index] = !is_replayable[index];
+                    self.add_source(&node.op, is_replayable[index])?
+                }
+                (Op::Insert(_), _) => self.add_insert(index, has_stage_before)?,
+                (Op::Collect, _) => self.add_collect(&plan.nodes[node.inputs[0]].columns, has_stage_before),
+                _ => {
+                    from_stage[index] = has_stage_before;
+                    continue;
+                }
+            };
+            self.places.insert(index, place);
+        }
+        Ok(())
+    }
+
+    /// The stateful operators by node, with the keys of their inputs.
+    fn build_operators(&self) -> Result<BTreeMap<usize, (Built, Vec<Key>)>> {
+        let mut stages = BTreeMap::new();
+        for (index, node) in self.plan.nodes.iter().enumerate() {
+            let built = match &node.op {
+                Op::Scan(_) | Op::Values(_) | Op::Insert(_) | Op::Collect => continue,
+                op if is_stateless(op) => continue,
+                Op::LookupJoin(_) => {
+                    let (built, key) = tables::lookup(self.plan, index, self.functions)?;
+                    stages.insert(index, (built, vec![Key::Custom(key)]));
+                    continue;
+                }
+                Op::Normalize(_) => tables::normalize(self.plan, index)?,
+                _ => operators::build(self.plan, index, self.functions)?,
+            };
+            let keys = built.keys.iter().cloned().map(Key::Columns).collect();
+            stages.insert(index, (built, keys));
+        }
+        Ok(stages)
+    }
+
+    fn add_source(&mut self, op: &Op, is_replayable: bool) -> Result<Place> {
+        let (uid, table) = match op {
+            Op::Scan(scan) => {
+                let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '_' };
+                let name: String = scan.table.name.chars().map(plain).take(UID_NAME_BYTES).collect();
+                (self.uid(&format!("scan-{name}"), true), Some(tables::source(scan)?))
+            }
+            _ => (self.uid("values", false), None),
+        };
+        let (label, splits, idle_after_ms) =
+            table.as_ref().map_or(("values", 1, None), |table| (table.label.as_str(), table.splits, table.idle_after_ms));
+        let at = self.add(uid.clone(), label, Role::Source { splits, idle_after_ms }, Code::BuiltIn);
+        let stage = (!is_replayable).then(|| self.add(format!("{uid}:rows"), "volatile functions", Role::Operator, Code::BuiltIn));
+        Ok(Place::Source { at, table, stage })
+    }
+
+    fn add_stage(&mut self, index: usize, built: Built, keys: Vec<Key>) -> Place {
+        let node = &self.plan.nodes[index];
+        let (name, label) = stage_name(&node.op);
+        let at = self.add(self.uid(name, false), label, Role::Operator, Code::BuiltIn);
+        // A savepoint's state fits only a stage with the same columns and keys.
+        let rows = node.inputs.iter().chain([&index]).map(|node| types(&self.plan.nodes[*node].columns));
+        let shape = serde_json::to_vec(&(rows.collect::<Vec<_>>(), &built.keys)).unwrap_or_default();
+        let shape = xxhash_rust::xxh3::xxh3_64(&shape) as u32;
+        let state = |(name, format): &(&str, String)| StateSpec {
+            name: (*name).to_owned(),
+            kind: format!("{format}#{shape:08x}"),
+            key: Some(KeyFormat::Bytes),
+        };
+        self.graph.nodes[at].states = built.states.iter().map(state).collect();
+        Place::Stage { at, built, keys, inputs: Inputs::new() }
+    }
+
+    fn add_insert(&mut self, index: usize, has_stage_before: bool) -> Result<Place> {
+        let tables::Sink { nodes, emit } = tables::sink(self.plan, index, has_stage_before)?;
+        let mut first = None;
+        for (routing, node, code) in nodes {
+            let at = self.code.len();
+            self.graph.nodes.push(node);
+            self.code.push(code);
+            match first {
+                None => first = Some((at, routing, Step::Insert(0, emit.clone()))),
+                Some(_) => drop(self.add_edge(at - 1, at, routing)),
+            }
+        }
+        Ok(Place::Sink(first))
+    }
+
+    fn add_collect(&mut self, columns: &[Column], has_stage_before: bool) -> Place {
+        let first = self.code.len();
+        // A subscription reads the log of one stage.
+        if !has_stage_before {
+            self.add(format!("{RESULT}:in"), "pass through", Role::Operator, stage::pass_records());
+            self.add_edge(first, first + 1, Routing::Forward);
+        }
+        self.add(RESULT.to_owned(), "subscription", Role::Subscription, Code::BuiltIn);
+        Place::Sink(Some((first, Routing::Forward, Step::Collect(0, types(columns).into()))))
+    }
+
+    /// Adds the edges, and the code of sources and stages. A stage comes after all that sends to it.
+    fn connect(&mut self) -> Result<()> {
+        for (index, node) in self.plan.nodes.iter().enumerate() {
+            match self.places.remove(&index) {
+                Some(Place::Source { at, table, stage }) => {
+                    let mut steps = self.steps_behind(index, stage.unwrap_or(at))?;
+                    if let Some(stage) = stage {
+                        self.code[stage] = stage::code(&stage::pass_rows(), vec![(0, node.columns[..].into())], steps);
+                        let port = self.add_edge(at, stage, Routing::Forward);
+                        steps = vec![Step::Edge(Edge::new(port, Key::Columns(Vec::new())))];
+                    }
+                    self.code[at] = match (&node.op, table) {
+                        (Op::Scan(scan), Some(table)) => source::scan(table, self.program(scan, &node.columns, steps)?),
+                        (Op::Values(rows), _) => {
+                            let rows = rows.iter().map(|row| self.projection(row, &[], &node.columns));
+                            source::values(rows.collect::<Result<_>>()?, steps)
+                        }
+                        _ => Code::BuiltIn,
+                    };
+                }
+                Some(Place::Stage { at, built, inputs, .. }) => {
+                    let steps = self.steps_behind(index, at)?;
+                    self.code[at] = stage::code(&built, inputs, steps);
+                }
+                Some(Place::Sink(_)) | None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The steps that take the output of the plan's node `index`, inside the graph's node `sender`.
+    fn steps_behind(&mut self, index: usize, sender: usize) -> Result<Vec<Step>> {
+        let (plan, mut steps) = (self.plan, Vec::new());
+        let columns = &plan.nodes[index].columns;
+        for (consumer, input) in consumers(plan, index) {
+            self.steps += 1;
+            if self.steps > MAX_STEPS {
+                return Err(invalid(format!("the query has more than {MAX_STEPS} operators"))
+                    .with_remedy("split it, with a table between the parts"));
+            }
+            let node = &plan.nodes[consumer];
+            if is_stateless(&node.op) {
+                let next = self.steps_behind(consumer, sender)?;
+                match &node.op {
+                    Op::Calc { filter, projection } => {
+                        steps.push(Step::Calc(self.calc(filter.as_ref(), projection, columns, &node.columns)?, next));
+                    }
+                    Op::Unnest { column, outer } => steps.push(Step::Unnest(*column, *outer, next)),
+                    Op::AssignWindows(assign) => {
+                        windows::check(assign.window)?;
+                        steps.push(Step::Windows(assign.window, next));
+                    }
+                    _ => steps.extend(next),
+                }
+                continue;
+            }
+            let (to, routing, mut step) = match self.places.get_mut(&consumer) {
+                Some(Place::Stage { at, keys, inputs, .. }) => {
+                    inputs.push((input, columns[..].into()));
+                    let key = keys.get(input).cloned().ok_or_else(|| invalid("an operator has no key for an input"))?;
+                    (*at, Routing::Keyed, Step::Edge(Edge::new(0, key)))
+                }
+                Some(Place::Sink(Some(first))) => first.clone(),
+                _ => continue,
+            };
+            if let Step::Edge(Edge { port, .. }) | Step::Insert(port, _) | Step::Collect(port, _) = &mut step {
+                *port = self.add_edge(sender, to, routing);
+            }
+            steps.push(step);
+        }
+        Ok(steps)
+    }
+
+    /// Evaluators whose values have the types of the output columns.
+    fn projection(&self, exprs: &[Expr], input: &[SqlType], output: &[Column]) -> Result<Vec<RowEvaluator>> {
+        if exprs.len() != output.len() {
+            return Err(invalid("a projection of the plan does not match its columns"));
+        }
+        let evaluator = |(expr, column): (&Expr, &Column)| {
+            RowEvaluator::new(&expr.clone().cast(input, &column.ty)?, input, self.functions)
+        };
+        exprs.iter().zip(output).map(evaluator).collect()
+    }
+
+    fn calc(&self, filter: Option<&Expr>, projection: &[Expr], input: &[Column], output: &[Column]) -> Result<Calc> {
+        let (types, input): (_, Arc<[Column]>) = (types(input), input.into());
+        let filter = filter.map(|filter| RowEvaluator::new(filter, &types, self.functions)).transpose()?;
+        Ok(Calc { filter, projection: self.projection(projection, &types, output)?, input, rows: Default::default() })
+    }
+
+    fn program(&self, scan: &Scan, output: &[Column], steps: Vec<Step>) -> Result<Program> {
+        let read: Option<Vec<Column>> = scan.read.iter().map(|column| scan.table.columns.get(*column).cloned()).collect();
+        let read = read.ok_or_else(|| invalid("a scan reads a column that its table does not have"))?;
+        let calc = self.calc(None, &scan.projection, &read, output)?;
+        let timing = |(column, watermark): &(usize, Expr)| {
+            let time = output.get(*column).filter(|time| matches!(time.ty, SqlType::Timestamp(_)));
+            let name = time.ok_or_else(|| invalid("the event time must be a TIMESTAMP"))?.name.clone();
+            let watermark = RowEvaluator::new(watermark, &types(output), self.functions)?;
+            Ok::<_, Error>(Timing { column: (*column, name), watermark, is_clock: scan.projection[*column].is_clock() })
+        };
+        Ok(Program { calc, timing: scan.watermark.as_ref().map(timing).transpose()?, steps })
+    }
+}

@@ -1,0 +1,151 @@
+//! Puts a [`RowOperator`] into a stage: decodes its records, and passes its changes to the steps behind it.
+
+use super::steps::{self, Step, Target};
+use crate::data::{Column, Row, codec};
+use crate::functions::clock;
+use crate::operators::{Built, Change, Changes, RowOperator};
+use keystead_stream::Result;
+use keystead_stream::engine::{Code, Context, Kind, Operator, Record, StateView, Timer};
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// For each incoming edge: the input of the plan's node that it belongs to, and its columns.
+pub(super) type Inputs = Vec<(usize, Arc<[Column]>)>;
+
+pub(super) fn code(built: &Built, inputs: Inputs, steps: Vec<Step>) -> Code {
+    let (create, inputs) = (built.create.clone(), Arc::new(inputs));
+    let create = move || -> Box<dyn Operator> {
+        let (inputs, steps, rows) = (inputs.clone(), steps.clone(), vec![Row::new(); inputs.len()]);
+        Box::new(Stage { operator: create(), inputs, steps, rows, changes: Changes::default() })
+    };
+    Code::Operator { create: Arc::new(create), views: built.states.iter().map(|_| size_view()).collect() }
+}
+
+/// The state of SQL operators is internal, so a query gets only its size.
+fn size_view() -> StateView {
+    #[derive(Serialize)]
+    struct Size {
+        entries: usize,
+        bytes: usize,
+    }
+    Arc::new(|rows, _| {
+        let size = Size { entries: rows.len(), bytes: rows.iter().map(|(key, value)| key.len() + value.len()).sum() };
+        Ok(if rows.is_empty() { None } else { Some(rmp_serde::to_vec_named(&size)?) })
+    })
+}
+
+struct Stage {
+    operator: Box<dyn RowOperator>,
+    inputs: Arc<Inputs>,
+    steps: Vec<Step>,
+    /// The last row of each edge, whose strings are reused.
+    rows: Vec<Row>,
+    changes: Changes,
+}
+
+impl Stage {
+    /// Passes the changes on. Until the step ends, an `UpdateBefore` waits for its `UpdateAfter`.
+    #[inline]
+    fn drain(&mut self, cx: &mut Context<'_>, ends_step: bool) -> Result<()> {
+        let mut to = Target { out: cx.output(), location: &String::new };
+        let mut rest = &self.changes.rows[..];
+        loop {
+            let (old, new, count) = match rest {
+                [] => break,
+                [(Kind::UpdateBefore, ..)] if !ends_step => break,
+                [(Kind::UpdateBefore, before, old), (Kind::UpdateAfter, after, new), ..] => {
+                    (Some((*before, &old[..])), Some((*after, &new[..])), 2)
+                }
+                [(Kind::UpdateBefore | Kind::Delete, time, old), ..] => (Some((*time, &old[..])), None, 1),
+                [(_, time, new), ..] => (None, Some((*time, &new[..])), 1),
+            };
+            steps::push(&mut self.steps, old, new, &mut to)?;
+            rest = &rest[count..];
+        }
+        let done = self.changes.rows.len() - rest.len();
+        self.changes.rows.drain(..done);
+        Ok(())
+    }
+}
+
+impl Operator for Stage {
+    fn on_record(&mut self, edge: usize, record: &Record<'_>, cx: &mut Context<'_>) -> Result<()> {
+        clock::set(cx.now());
+        let Record { kind, time, scope, payload, .. } = *record;
+        let row = &mut self.rows[edge];
+        codec::load_row(payload, row)?;
+        let change = Change { kind, time, watermark: cx.watermark().max(record.watermark), scope, row, encoded: payload };
+        self.operator.on_row(self.inputs[edge].0, &change, cx, &mut self.changes)?;
+        self.drain(cx, false)
+    }
+
+    fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>) -> Result<()> {
+        clock::set(cx.now());
+        self.operator.on_timer(timer, cx, &mut self.changes)?;
+        self.drain(cx, false)
+    }
+
+    fn on_end(&mut self, cx: &mut Context<'_>) -> Result<()> {
+        clock::set(cx.now());
+        self.operator.on_end(cx, &mut self.changes)?;
+        self.drain(cx, false)
+    }
+
+    fn flush(&mut self, cx: &mut Context<'_>) -> Result<()> {
+        clock::set(cx.now());
+        self.operator.flush(cx, &mut self.changes)?;
+        self.drain(cx, true)
+    }
+
+    fn cached_bytes(&self) -> usize {
+        self.operator.cached_bytes()
+    }
+
+    fn watermark_lag(&self) -> Duration {
+        self.operator.watermark_lag()
+    }
+
+    fn describe(&self, edge: usize, record: &Record<'_>) -> String {
+        let mut row = Row::new();
+        match codec::read_row(record.payload, &mut row) {
+            Ok(()) => steps::describe(&row, &self.inputs[edge].1),
+            Err(_) => record.payload.escape_ascii().to_string(),
+        }
+    }
+}
+
+/// An operator that emits its input.
+pub(super) fn pass_rows() -> Built {
+    struct PassRows;
+    impl RowOperator for PassRows {
+        fn on_row(&mut self, _: usize, change: &Change<'_>, _: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+            out.push(change.kind, change.time, change.row.to_vec());
+            Ok(())
+        }
+
+        fn flush(&mut self, _: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+            Ok(())
+        }
+
+        fn cached_bytes(&self) -> usize {
+            0
+        }
+    }
+    Built { keys: vec![Vec::new()], states: Vec::new(), create: Arc::new(|| Box::new(PassRows)) }
+}
+
+/// A stage that emits its records as they are.
+pub(super) fn pass_records() -> Code {
+    struct PassRecords;
+    impl Operator for PassRecords {
+        fn on_record(&mut self, _: usize, record: &Record<'_>, cx: &mut Context<'_>) -> Result<()> {
+            cx.output().emit(0, record.kind, record.time, &[], record.payload)
+        }
+
+        fn flush(&mut self, _: &mut Context<'_>) -> Result<()> {
+            Ok(())
+        }
+    }
+    Code::Operator { create: Arc::new(|| Box::new(PassRecords)), views: Vec::new() }
+}

@@ -1,0 +1,221 @@
+//! The stateless operators inside a source or stage, run for one change at a time.
+
+use super::collect::encode_change;
+use super::windows;
+use crate::data::json::write_object;
+use crate::data::{Column, Row, SqlType, Value, codec};
+use crate::expr::RowEvaluator;
+use crate::plan::Window;
+use crate::tables::KeyWriter;
+use keystead_stream::engine::{Kind, Output};
+use keystead_stream::{Error, Result, Timestamp};
+use std::sync::Arc;
+
+/// A row with its event time.
+pub(super) type Timed<'a> = (Timestamp, &'a [Value]);
+
+/// Writes a change to a table: the port, the event time, and the old and new row.
+type Emit = dyn Fn(&mut Output, usize, Timestamp, Option<&[Value]>, Option<&[Value]>) -> Result<()> + Send + Sync;
+
+/// One operator and those behind it. Each partition or split has a clone, for the buffers.
+#[derive(Clone)]
+pub(super) enum Step {
+    Calc(Calc, Vec<Step>),
+    /// The array's column, and whether a row without elements is kept.
+    Unnest(usize, bool, Vec<Step>),
+    Windows(Window, Vec<Step>),
+    Edge(Edge),
+    Insert(usize, Arc<Emit>),
+    /// The port and the types of the columns.
+    Collect(usize, Arc<[SqlType]>),
+}
+
+#[derive(Clone)]
+pub(super) struct Calc {
+    pub(super) filter: Option<RowEvaluator>,
+    pub(super) projection: Vec<RowEvaluator>,
+    /// The columns of the input, for dead letters.
+    pub(super) input: Arc<[Column]>,
+    /// The old and the new output row.
+    pub(super) rows: [Row; 2],
+}
+
+/// An edge to a stage. Its payload is the row.
+#[derive(Clone)]
+pub(super) struct Edge {
+    pub(super) port: usize,
+    pub(super) key: Key,
+    /// The key and payload of the old and the new row.
+    buffers: [(Vec<u8>, Vec<u8>); 2],
+}
+
+#[derive(Clone)]
+pub(super) enum Key {
+    Columns(Vec<usize>),
+    Custom(KeyWriter),
+}
+
+/// Where the steps' output goes.
+pub(super) struct Target<'a> {
+    pub(super) out: &'a mut Output,
+    /// Where the row came from; may be empty.
+    pub(super) location: &'a dyn Fn() -> String,
+}
+
+impl Target<'_> {
+    /// Applies the error policy to a row.
+    #[cold]
+    pub(super) fn reject(&mut self, error: Error, row: &[Value], columns: &[Column]) -> Result<()> {
+        let error = if error.location().is_empty() { error.at((self.location)()) } else { error };
+        self.out.reject(error, &describe(row, columns))
+    }
+}
+
+/// A row as JSON, for a dead letter.
+pub(super) fn describe(row: &[Value], columns: &[Column]) -> String {
+    let mut json = Vec::new();
+    write_object(&mut json, row, columns);
+    String::from_utf8_lossy(&json).into_owned()
+}
+
+/// Passes a change to each step: an insert has only `new`, a delete only `old`, and an update both.
+#[inline]
+pub(super) fn push(steps: &mut [Step], old: Option<Timed<'_>>, new: Option<Timed<'_>>, to: &mut Target<'_>) -> Result<()> {
+    // Nothing, or an update that changes nothing.
+    if old == new {
+        return Ok(());
+    }
+    steps.iter_mut().try_for_each(|step| step.push(old, new, to))
+}
+
+/// The kinds of the old and the new row.
+fn kinds(is_pair: bool) -> [Kind; 2] {
+    if is_pair { [Kind::UpdateBefore, Kind::UpdateAfter] } else { [Kind::Delete, Kind::Insert] }
+}
+
+impl Step {
+    pub(super) fn push(&mut self, old: Option<Timed<'_>>, new: Option<Timed<'_>>, to: &mut Target<'_>) -> Result<()> {
+        match self {
+            Step::Calc(calc, next) => {
+                let (old, new) = calc.apply(old, new, to)?;
+                push(next, old, new, to)
+            }
+            Step::Unnest(column, outer, next) => expand(old, new, next, to, |(time, row), emit| {
+                let elements = match &row[*column] {
+                    Value::List(elements) if !elements.is_empty() => &elements[..],
+                    _ => &[Value::Null][..usize::from(*outer)],
+                };
+                elements.iter().try_for_each(|element| emit(time, std::slice::from_ref(element)))
+            }),
+            Step::Windows(window, next) => expand(old, new, next, to, |(time, _), emit| {
+                windows::assign(*window, time).try_for_each(|(start, end)| {
+                    emit(Timestamp(end - 1), &[start, end, end - 1].map(|time| Value::timestamp(Timestamp(time))))
+                })
+            }),
+            Step::Edge(edge) => edge.emit([old, new], to.out),
+            Step::Insert(port, emit) => {
+                let time = new.or(old).map_or(Timestamp::MIN, |(time, _)| time);
+                emit(to.out, *port, time, old.map(|(_, row)| row), new.map(|(_, row)| row))
+            }
+            Step::Collect(port, types) => {
+                for (side, kind) in [old, new].into_iter().zip(kinds(old.is_some() && new.is_some())) {
+                    let Some((time, row)) = side else { continue };
+                    to.out.emit_with(*port, Kind::Insert, time, |_, payload| {
+                        encode_change(payload, kind, row, types);
+                        Ok(())
+                    })?;
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Takes the event time and the additional columns of one copy of a row.
+type Copies<'a> = &'a mut dyn FnMut(Timestamp, &[Value]) -> Result<()>;
+
+/// Retracts the copies of the old row, then inserts those of the new one.
+fn expand(
+    old: Option<Timed<'_>>,
+    new: Option<Timed<'_>>,
+    next: &mut [Step],
+    to: &mut Target<'_>,
+    copies: impl Fn(Timed<'_>, Copies<'_>) -> Result<()>,
+) -> Result<()> {
+    for (side, is_new) in [(old, false), (new, true)] {
+        let Some((time, row)) = side else { continue };
+        let mut copy = Row::with_capacity(row.len() + 3);
+        copy.extend_from_slice(row);
+        copies((time, row), &mut |time, more| {
+            copy.truncate(row.len());
+            copy.extend_from_slice(more);
+            let copy = Some((time, &copy[..]));
+            if is_new { push(next, None, copy, to) } else { push(next, copy, None, to) }
+        })?;
+    }
+    Ok(())
+}
+
+impl Calc {
+    /// Computes a row into `rows[side]`; `false` if it is filtered out.
+    #[inline]
+    pub(super) fn compute(&mut self, row: &[Value], side: usize) -> Result<bool> {
+        if let Some(filter) = &self.filter
+            && !filter.test(row)?
+        {
+            return Ok(false);
+        }
+        let output = &mut self.rows[side];
+        output.resize(self.projection.len(), Value::Null);
+        self.projection.iter().zip(output).try_for_each(|(expr, value)| expr.eval_into(row, value))?;
+        Ok(true)
+    }
+
+    /// The change behind this operator.
+    fn apply(
+        &mut self,
+        old: Option<Timed<'_>>,
+        new: Option<Timed<'_>>,
+        to: &mut Target<'_>,
+    ) -> Result<(Option<Timed<'_>>, Option<Timed<'_>>)> {
+        let mut times = [None, None];
+        for (side, timed) in [old, new].into_iter().enumerate() {
+            let Some((time, row)) = timed else { continue };
+            match self.compute(row, side) {
+                Ok(passes) => times[side] = passes.then_some(time),
+                // An old row that fails also failed when it was new, so there is nothing to retract.
+                Err(error) if side == 0 && error.is_about_one_event() => {}
+                Err(error) => to.reject(error, row, &self.input)?,
+            }
+        }
+        let [old, new] = &self.rows;
+        Ok((times[0].map(|time| (time, &old[..])), times[1].map(|time| (time, &new[..]))))
+    }
+}
+
+impl Edge {
+    pub(super) fn new(port: usize, key: Key) -> Self {
+        Edge { port, key, buffers: Default::default() }
+    }
+
+    fn emit(&mut self, sides: [Option<Timed<'_>>; 2], out: &mut Output) -> Result<()> {
+        for (side, (key, payload)) in sides.iter().zip(&mut self.buffers) {
+            let Some((_, row)) = side else { continue };
+            key.clear();
+            payload.clear();
+            match &self.key {
+                Key::Columns(columns) => columns.iter().for_each(|column| codec::put_key(key, &row[*column])),
+                Key::Custom(write) => write(row, key),
+            }
+            codec::put_row(payload, row);
+        }
+        // The halves of an update that changes the key may go to different partitions.
+        let is_pair = sides.iter().all(Option::is_some) && self.buffers[0].0 == self.buffers[1].0;
+        for ((side, (key, payload)), kind) in sides.iter().zip(&self.buffers).zip(kinds(is_pair)) {
+            if let Some((time, _)) = side {
+                out.emit(self.port, kind, *time, key, payload)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,53 @@
+//! The windows that a point in time belongs to, for the window functions that need no state.
+
+use crate::plan::Window;
+use keystead_stream::{Error, ErrorKind, Result, Timestamp};
+
+/// A source event has at most 65,535 outputs.
+const MAX_WINDOWS: i64 = 50_000;
+
+/// Refuses sizes that are not positive, and too many windows for one row.
+pub(super) fn check(window: Window) -> Result<()> {
+    let (step, size) = match window {
+        Window::Tumble { size, .. } | Window::Session { gap: size } => (size, size),
+        Window::Hop { slide: step, size, .. } | Window::Cumulate { step, size, .. } => (step, size),
+    };
+    if step <= 0 || size <= 0 {
+        return Err(Error::new(ErrorKind::Invalid, "the intervals of a window must be positive"));
+    }
+    if size / step > MAX_WINDOWS {
+        return Err(Error::new(ErrorKind::Invalid, format!("a row would belong to more than {MAX_WINDOWS} windows"))
+            .with_remedy("use a larger slide or step"));
+    }
+    Ok(())
+}
+
+/// The start and end of each window, in milliseconds and ordered by their ends.
+pub(super) fn assign(window: Window, time: Timestamp) -> impl Iterator<Item = (i64, i64)> {
+    // Event times come from microseconds, so this loses nothing and leaves room for the sums.
+    let limit = |number: i64| number.clamp(i64::MIN / 8, i64::MAX / 8);
+    let time = limit(time.0);
+    let floor = |size: i64, offset: i64| time - (time - offset % size).rem_euclid(size);
+    // The first window, how its start and end move, and the number of windows.
+    let (start, end, moves, count) = match window {
+        Window::Tumble { size, offset } => {
+            let start = floor(limit(size), offset);
+            (start, start + limit(size), (0, 0), 1)
+        }
+        Window::Hop { slide, size, offset } => {
+            let (slide, size) = (limit(slide), limit(size));
+            let last = floor(slide, offset);
+            let count = (last + size - time + slide - 1).div_euclid(slide).max(0);
+            let start = last - (count - 1) * slide;
+            (start, start + size, (slide, slide), count)
+        }
+        Window::Cumulate { step, size, offset } => {
+            let (step, size) = (limit(step), limit(size));
+            let start = floor(size, offset);
+            let passed = (time - start) / step;
+            (start, start + (passed + 1) * step, (0, step), size / step - passed)
+        }
+        Window::Session { .. } => (0, 0, (0, 0), 0),
+    };
+    (0..count).map(move |at| (start + at * moves.0, end + at * moves.1))
+}

@@ -1,0 +1,89 @@
+//! The names of types.
+
+use super::invalid;
+use crate::data::decimal::MAX_PRECISION;
+use crate::data::{Column, SqlType};
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ExactNumberInfo, IntervalFields, StructField};
+use keystead_stream::Result;
+
+const MARKER: &str = "keystead_type_";
+
+/// One word that stands for a type, for types that the SQL parser cannot read.
+pub(crate) fn type_marker(ty: &SqlType) -> String {
+    let json = serde_json::to_vec(ty).unwrap_or_default();
+    json.iter().fold(MARKER.to_owned(), |word, byte| word + &format!("{byte:02x}"))
+}
+
+fn marked(word: &str) -> Option<SqlType> {
+    let pairs = word.strip_prefix(MARKER)?.as_bytes().chunks(2);
+    let json: Option<Vec<u8>> = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect();
+    serde_json::from_slice(&json?).ok().filter(is_valid)
+}
+
+/// Whether all its precisions and scales are in range.
+pub(crate) fn is_valid(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Decimal(precision, scale) => {
+            (1..=MAX_PRECISION).contains(precision) && (0..=precision.cast_signed()).contains(scale)
+        }
+        SqlType::Timestamp(precision) => *precision <= 9,
+        SqlType::Array(element) => is_valid(element),
+        SqlType::Map(key, value) => is_valid(key) && is_valid(value),
+        SqlType::Row(fields) => fields.iter().all(|field| is_valid(&field.ty)),
+        _ => true,
+    }
+}
+
+/// The type with this name.
+pub(crate) fn sql_type(name: &DataType) -> Result<SqlType> {
+    use DataType as Name;
+    let unsupported = || invalid(format!("the type {name} is not supported")).with_remedy("see docs/SQL-FUNCTIONS.md");
+    let small = |number: u64| u8::try_from(number).unwrap_or(u8::MAX);
+    let ty = match name {
+        Name::Bool | Name::Boolean => SqlType::Boolean,
+        Name::TinyInt(_) => SqlType::TinyInt,
+        Name::SmallInt(_) | Name::Int2(_) => SqlType::SmallInt,
+        Name::Int(_) | Name::Integer(_) | Name::Int4(_) => SqlType::Int,
+        Name::BigInt(_) | Name::Int8(_) => SqlType::BigInt,
+        Name::Float(_) | Name::Real | Name::Float4 => SqlType::Float,
+        Name::Double(_) | Name::DoublePrecision | Name::Float8 => SqlType::Double,
+        Name::Decimal(digits) | Name::Dec(digits) | Name::Numeric(digits) => match *digits {
+            ExactNumberInfo::None => SqlType::Decimal(10, 0),
+            ExactNumberInfo::Precision(precision) => SqlType::Decimal(small(precision), 0),
+            ExactNumberInfo::PrecisionAndScale(precision, scale) => {
+                SqlType::Decimal(small(precision), i8::try_from(scale).unwrap_or(-1))
+            }
+        },
+        Name::Char(_) | Name::Character(_) | Name::CharVarying(_) | Name::CharacterVarying(_) => SqlType::String,
+        Name::Varchar(_) | Name::String(_) | Name::Text => SqlType::String,
+        Name::Binary(_) | Name::Varbinary(_) | Name::Bytes(_) | Name::Bytea => SqlType::Bytes,
+        Name::Date => SqlType::Date,
+        Name::Time(..) => SqlType::Time,
+        Name::Timestamp(precision, _) | Name::TimestampNtz(precision) => SqlType::Timestamp(precision.map_or(6, small)),
+        Name::Interval { fields: Some(IntervalFields::Year | IntervalFields::Month | IntervalFields::YearToMonth), .. } => {
+            SqlType::IntervalMonth
+        }
+        Name::Interval { fields: Some(_), .. } => SqlType::IntervalDay,
+        Name::Array(ArrayElemTypeDef::AngleBracket(element) | ArrayElemTypeDef::SquareBracket(element, None)) => {
+            SqlType::Array(Box::new(sql_type(element)?))
+        }
+        Name::Map(key, value) => SqlType::Map(Box::new(sql_type(key)?), Box::new(sql_type(value)?)),
+        Name::Struct(fields, _) => {
+            let field = |field: &StructField| {
+                Ok(Column::new(&field.field_name.as_ref().ok_or_else(unsupported)?.value, sql_type(&field.field_type)?))
+            };
+            SqlType::Row(fields.iter().map(field).collect::<Result<_>>()?)
+        }
+        Name::Custom(word, arguments) => match (word.to_string().to_lowercase().as_str(), &arguments[..]) {
+            ("timestamp_ltz", []) => SqlType::Timestamp(6),
+            ("timestamp_ltz", [precision]) => SqlType::Timestamp(precision.parse().unwrap_or(u8::MAX)),
+            (word, _) => marked(word).ok_or_else(unsupported)?,
+        },
+        _ => return Err(unsupported()),
+    };
+    match is_valid(&ty) {
+        true => Ok(ty),
+        false => Err(invalid(format!("the precision or scale of {name} is out of range"))
+            .with_remedy("a DECIMAL has 1 to 38 digits and a scale up to that; a TIMESTAMP has 0 to 9 fractional digits")),
+    }
+}

@@ -1,0 +1,123 @@
+//! Evaluates an expression for one row at a time.
+
+use super::Expr;
+use super::node::{Node, Operation};
+use crate::data::{SqlType, Value};
+use crate::functions::Functions;
+use keystead_stream::{Error, ErrorKind, Result};
+use smallvec::SmallVec;
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// An expression that is ready to be evaluated. A clone is cheap.
+#[derive(Clone)]
+pub struct RowEvaluator(pub(super) Arc<Node>);
+
+/// The columns of one row, followed by those of another.
+type Columns<'a> = (&'a [Value], &'a [Value]);
+
+impl RowEvaluator {
+    /// Resolves the functions of an expression over columns of these types.
+    pub fn new(expr: &Expr, input: &[SqlType], functions: &Functions) -> Result<Self> {
+        Ok(RowEvaluator(Arc::new(Node::new(expr, input, functions)?)))
+    }
+
+    /// The value for a row.
+    #[inline]
+    pub fn eval(&self, row: &[Value]) -> Result<Value> {
+        self.0.value(&(row, &[])).map(Cow::into_owned)
+    }
+
+    /// As [`RowEvaluator::eval`], into a value whose string is reused.
+    #[inline]
+    pub(crate) fn eval_into(&self, row: &[Value], into: &mut Value) -> Result<()> {
+        match self.0.value(&(row, &[]))? {
+            Cow::Borrowed(value) => into.set(value),
+            Cow::Owned(value) => *into = value,
+        }
+        Ok(())
+    }
+
+    /// Whether a condition is true for a row.
+    #[inline]
+    pub fn test(&self, row: &[Value]) -> Result<bool> {
+        self.test_pair(row, &[])
+    }
+
+    /// Whether a condition is true for the columns of `left` followed by those of `right`.
+    #[inline]
+    pub fn test_pair(&self, left: &[Value], right: &[Value]) -> Result<bool> {
+        Ok(matches!(*self.0.value(&(left, right))?, Value::Bool(true)))
+    }
+}
+
+impl Node {
+    /// Columns and constants are borrowed without a call.
+    #[inline]
+    fn value<'a>(&'a self, row: &Columns<'a>) -> Result<Cow<'a, Value>> {
+        match &self.operation {
+            Operation::Column(at) => {
+                row.0.get(*at).or_else(|| row.1.get(at - row.0.len())).map(Cow::Borrowed).ok_or_else(too_short)
+            }
+            Operation::Literal(value) => Ok(Cow::Borrowed(value)),
+            _ => self.compute(row),
+        }
+    }
+
+    fn compute<'a>(&'a self, row: &Columns<'a>) -> Result<Cow<'a, Value>> {
+        Ok(Cow::Owned(match (&self.operation, &self.arguments[..]) {
+            (Operation::Widen, [value]) => return value.value(row),
+            (Operation::Field(at), [value, ..]) => match value.value(row)? {
+                Cow::Borrowed(Value::List(fields)) => return fields.get(*at).map(Cow::Borrowed).ok_or_else(too_short),
+                Cow::Owned(Value::List(fields)) => fields.into_iter().nth(*at).ok_or_else(too_short)?,
+                _ => Value::Null,
+            },
+            (Operation::IsNull(wanted), [value]) => Value::Bool(value.value(row)?.is_null() == *wanted),
+            (Operation::Junction(decisive), operands) => {
+                let mut is_unknown = false;
+                for operand in operands {
+                    match *operand.value(row)? {
+                        Value::Bool(value) if value == *decisive => return Ok(Cow::Owned(Value::Bool(value))),
+                        Value::Bool(_) => {}
+                        _ => is_unknown = true,
+                    }
+                }
+                if is_unknown { Value::Null } else { Value::Bool(!decisive) }
+            }
+            (Operation::Case, [branches @ .., default]) => {
+                for branch in branches.chunks_exact(2) {
+                    if matches!(*branch[0].value(row)?, Value::Bool(true)) {
+                        return branch[1].value(row);
+                    }
+                }
+                return default.value(row);
+            }
+            (Operation::Switch, [operand, branches @ .., default]) => {
+                let operand = operand.value(row)?;
+                for branch in branches.chunks_exact(2) {
+                    if branch[0].value(row)? == operand && !operand.is_null() {
+                        return branch[1].value(row);
+                    }
+                }
+                return default.value(row);
+            }
+            (Operation::Coalesce, values) => {
+                let mut values = values.iter().map(|value| value.value(row));
+                let found = values.find(|value| !value.as_ref().is_ok_and(|value| value.is_null()));
+                return found.unwrap_or(Ok(Cow::Owned(Value::Null)));
+            }
+            (_, [a]) => self.apply(&[&*a.value(row)?])?,
+            (_, [a, b]) => self.apply(&[&*a.value(row)?, &*b.value(row)?])?,
+            (_, arguments) => {
+                let values = arguments.iter().map(|argument| argument.value(row));
+                let values: SmallVec<[Cow<'a, Value>; 4]> = values.collect::<Result<_>>()?;
+                self.apply(&values.iter().map(|value| &**value).collect::<SmallVec<[&Value; 4]>>())?
+            }
+        }))
+    }
+}
+
+#[cold]
+fn too_short() -> Error {
+    Error::new(ErrorKind::Fatal, "a SQL row has fewer values than its type")
+}

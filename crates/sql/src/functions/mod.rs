@@ -1,0 +1,280 @@
+//! Flink's scalar functions and operators, and the functions that embedders register.
+//!
+//! Each function has one implementation, over [`Value`]s. Constant folding, batch queries and pipelines all run it.
+
+pub(crate) mod arithmetic;
+pub(crate) mod cast;
+pub(crate) mod clock;
+mod collections;
+mod encodings;
+mod java_time;
+mod json;
+mod json_path;
+mod logic;
+mod math;
+mod patterns;
+mod planner;
+mod site;
+mod strings;
+mod temporal;
+pub(crate) mod udf;
+
+pub(crate) use site::{Args, Kernel};
+
+use crate::aggregates;
+use crate::data::text::{part_type, quoted};
+use crate::data::{SqlType, Value};
+use crate::expr::Expr;
+use crate::expr::rewrite::is_valid;
+use datafusion::execution::SessionStateBuilder;
+use keystead_stream::engine::contain;
+use keystead_stream::{Error, ErrorKind, Result, Timestamp};
+use site::{Bound, Site};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+type Bind = fn(&Site<'_>) -> Result<Bound>;
+
+/// The names of the built-in functions, separated by blanks, and what resolves them.
+const LIBRARY: [(&str, Bind); 10] = [
+    (logic::NAMES, logic::bind),
+    (arithmetic::NAMES, arithmetic::bind),
+    (math::NAMES, math::bind),
+    (strings::NAMES, strings::bind),
+    (patterns::NAMES, patterns::bind),
+    (encodings::NAMES, encodings::bind),
+    (temporal::NAMES, temporal::bind),
+    (clock::NAMES, clock::bind),
+    (collections::NAMES, collections::bind),
+    (json::NAMES, json::bind),
+];
+
+/// Names that only stand for syntax, and are not listed.
+const HIDDEN: &str = "and or not is_null is_not_null is_distinct_from is_not_distinct_from in case simple_case negate \
+    field item like ilike similar_to map_of json_object_of json_array_of";
+
+/// Functions that `expr::rewrite` turns into others, and the casts, whose type is not an argument.
+const REWRITTEN: &str = "cast try_cast current_date current_row_timestamp current_time current_timestamp localtime \
+    localtimestamp json_array json_object map position trim";
+
+/// An aggregate function of an embedder. Its accumulator is one value, which pipelines store; use a
+/// [`Value::List`] for several. The methods must depend only on their arguments.
+pub trait AggregateFunction: Send + Sync + 'static {
+    /// The accumulator of no rows.
+    fn initial(&self) -> Value;
+
+    /// Adds a row. Its arguments may be `NULL`.
+    fn add(&self, state: &mut Value, arguments: &[Value]) -> Result<()>;
+
+    /// Adds the rows of another accumulator.
+    fn merge(&self, state: &mut Value, other: &Value) -> Result<()>;
+
+    /// The result.
+    fn result(&self, state: &Value) -> Result<Value>;
+
+    /// Whether it has [`AggregateFunction::retract`], which input with updates needs.
+    fn can_retract(&self) -> bool {
+        false
+    }
+
+    /// Removes a row that was added.
+    fn retract(&self, state: &mut Value, arguments: &[Value]) -> Result<()> {
+        let _ = (state, arguments);
+        Err(Error::failed("the aggregate function cannot retract rows"))
+    }
+}
+
+#[derive(Clone)]
+struct Registered {
+    arguments: Vec<SqlType>,
+    result: SqlType,
+    code: Code,
+}
+
+#[derive(Clone)]
+enum Code {
+    Scalar(Kernel),
+    Aggregate(Arc<dyn AggregateFunction>),
+}
+
+/// The functions that statements can call. A clone is cheap. Every peer must register the same functions.
+///
+/// ```
+/// use keystead_sql::data::{SqlType, Value};
+/// use keystead_sql::functions::Functions;
+///
+/// let mut functions = Functions::new();
+/// functions.register_scalar("count_char", &[SqlType::String, SqlType::String], SqlType::BigInt, |arguments| {
+///     Ok(match arguments {
+///         [Value::Text(text), Value::Text(wanted)] => Value::Int(text.matches(wanted.as_str()).count() as i64),
+///         _ => Value::Null,
+///     })
+/// })?;
+/// # Ok::<(), keystead_stream::Error>(())
+/// ```
+#[derive(Clone, Default)]
+pub struct Functions {
+    registered: Arc<BTreeMap<String, Registered>>,
+    /// The time of a batch query.
+    now: Option<Timestamp>,
+}
+
+impl fmt::Debug for Functions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.registered.keys()).finish()
+    }
+}
+
+fn lists(names: &str, name: &str) -> bool {
+    names.split_ascii_whitespace().any(|listed| listed == name)
+}
+
+fn built_in_names() -> impl Iterator<Item = &'static str> {
+    LIBRARY.iter().flat_map(|(names, _)| names.split_ascii_whitespace())
+}
+
+pub(crate) fn is_volatile(name: &str) -> bool {
+    lists(clock::NAMES, name)
+}
+
+pub(crate) fn is_clock(name: &str) -> bool {
+    matches!(name, "now" | "proctime")
+}
+
+pub(crate) fn is_infix(name: &str) -> bool {
+    matches!(name, "and" | "or") || !name.starts_with(|first: char| first.is_ascii_alphabetic())
+}
+
+/// Whether a value has a type, with all its parts.
+fn conforms(value: &Value, ty: &SqlType) -> bool {
+    let parts = if let Value::List(parts) = value { &parts[..] } else { &[] };
+    ty.admits(value) && parts.iter().enumerate().all(|(at, part)| conforms(part, part_type(ty, at)))
+}
+
+impl Functions {
+    /// The built-in functions.
+    pub fn new() -> Self {
+        Functions::default()
+    }
+
+    /// Adds a scalar function. It gets its arguments with the declared types, also those that are `NULL`, and must
+    /// depend only on them. An error or panic is an error of that row.
+    pub fn register_scalar(
+        &mut self,
+        name: &str,
+        arguments: &[SqlType],
+        result: SqlType,
+        function: impl Fn(&[Value]) -> Result<Value> + Send + Sync + 'static,
+    ) -> Result<()> {
+        let (shown, ty) = (name.to_uppercase(), result.clone());
+        let kernel = move |arguments: Args<'_>| {
+            let value = contain(|| function(&arguments.values().cloned().collect::<Vec<_>>()))?;
+            match conforms(&value, &ty) {
+                true => cast::cast_value(&value, &ty, &ty),
+                false => Err(Error::failed(format!("the function {shown} returned a value that is not a {ty}"))),
+            }
+        };
+        self.register(name, arguments, result, Code::Scalar(Arc::new(kernel)))
+    }
+
+    /// Adds an aggregate function.
+    pub fn register_aggregate(
+        &mut self,
+        name: &str,
+        arguments: &[SqlType],
+        result: SqlType,
+        function: impl AggregateFunction,
+    ) -> Result<()> {
+        self.register(name, arguments, result, Code::Aggregate(Arc::new(function)))
+    }
+
+    fn register(&mut self, name: &str, arguments: &[SqlType], result: SqlType, code: Code) -> Result<()> {
+        let refuse = |cause: &str, remedy: &str| {
+            Err(Error::new(ErrorKind::Invalid, format!("the function {} {cause}", quoted(name))).with_remedy(remedy))
+        };
+        let name = name.to_lowercase();
+        let is_word = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        if !is_word || !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
+            return refuse("has an invalid name", "use letters, digits and '_', starting with a letter");
+        }
+        let is_reserved = lists(REWRITTEN, &name) || lists("get_field lag row_number", &name);
+        if is_reserved || self.has_scalar(&name) || aggregates::is_built_in(&name) || self.aggregate(&name).is_some() {
+            return refuse("exists already", "choose another name");
+        }
+        if !arguments.iter().chain([&result]).all(is_valid) {
+            return refuse("has a precision or scale that is out of range", "see docs/SQL-FUNCTIONS.md");
+        }
+        Arc::make_mut(&mut self.registered).insert(name, Registered { arguments: arguments.to_vec(), result, code });
+        Ok(())
+    }
+
+    /// The names of all functions, in lower case and in order.
+    pub fn names(&self) -> Vec<String> {
+        let scalars = built_in_names().filter(|name| !is_infix(name) && !lists(HIDDEN, name));
+        let others = REWRITTEN.split_ascii_whitespace().chain(["count", "lag", "max", "min", "row_number"]);
+        let mut names: Vec<String> = scalars.chain(others).map(str::to_owned).collect();
+        names.extend(aggregates::declarations().iter().map(|aggregate| aggregate.name().to_owned()));
+        names.extend(self.registered.keys().cloned());
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    /// An embedder's aggregate function.
+    pub(crate) fn aggregate(&self, name: &str) -> Option<Arc<dyn AggregateFunction>> {
+        if let Code::Aggregate(function) = &self.registered.get(name)?.code { Some(function.clone()) } else { None }
+    }
+
+    /// The functions for a batch query, in which the clock stands still.
+    pub(crate) fn at(&self, now: Timestamp) -> Functions {
+        Functions { now: Some(now), ..self.clone() }
+    }
+
+    fn scalar_names(&self) -> impl Iterator<Item = &str> {
+        let registered = self.registered.iter().filter(|(_, function)| matches!(function.code, Code::Scalar(_)));
+        registered.map(|(name, _)| name.as_str()).chain(built_in_names().map(|name| -> &str { name })).chain(["cast", "try_cast"])
+    }
+
+    pub(crate) fn has_scalar(&self, name: &str) -> bool {
+        self.scalar_names().any(|known| known == name)
+    }
+
+    /// Adds the functions and Flink's typing to a session that has DataFusion's defaults.
+    pub(crate) fn install(&self, mut builder: SessionStateBuilder) -> SessionStateBuilder {
+        builder.scalar_functions().get_or_insert_default().extend(self.scalar_names().map(|name| udf::new(name, self)));
+        let declared = builder.aggregate_functions().get_or_insert_default();
+        declared.extend(aggregates::declarations());
+        for (name, Registered { arguments, result, code }) in self.registered.iter() {
+            if let Code::Aggregate(function) = code {
+                declared.push(aggregates::declare(name, arguments, result.clone(), function.clone()));
+            }
+        }
+        let typing = Arc::new(planner::Typing(self.clone()));
+        builder.expr_planners().get_or_insert_default().insert(0, typing.clone());
+        builder.analyzer().get_or_insert_default().add_function_rewrite(typing);
+        builder
+    }
+
+    /// Resolves a call, to evaluate it.
+    pub(crate) fn bind(&self, name: &str, arguments: &[Expr], input: &[SqlType]) -> Result<Bound> {
+        self.resolve(&Site::new(name, arguments, input, self.now, true))
+    }
+
+    /// Resolves a call for its types only.
+    pub(crate) fn signature(&self, name: &str, arguments: &[Expr], input: &[SqlType]) -> Result<Bound> {
+        self.resolve(&Site::new(name, arguments, input, self.now, false))
+    }
+
+    fn resolve(&self, site: &Site<'_>) -> Result<Bound> {
+        if let Some(Registered { arguments, result, code: Code::Scalar(kernel) }) = self.registered.get(site.name) {
+            let kernel = kernel.clone();
+            return site.function(arguments, arguments.len(), result.clone(), move |a| kernel(a)).map(Bound::with_nulls);
+        }
+        match LIBRARY.iter().find(|(names, _)| lists(names, site.name)) {
+            Some((_, bind)) => bind(site),
+            None => Err(Error::new(ErrorKind::Invalid, format!("there is no function {}", site.name.to_uppercase()))
+                .with_remedy("register it on every peer")),
+        }
+    }
+}

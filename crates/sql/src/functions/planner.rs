@@ -1,0 +1,112 @@
+//! Makes DataFusion plan constants, arithmetic, subscripts and comparisons with Flink's types.
+//!
+//! Comparisons stay DataFusion's own where it agrees, because it finds join keys and pushes filters down by them.
+
+use super::udf::{self, cast_to, operator_name, plan_error, stand_ins};
+use super::{Functions, site::Bound};
+use crate::data::arrow::to_scalar;
+use crate::data::{SqlType, Value};
+use crate::expr::rewrite::{LITERAL, is_valid};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue};
+use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr};
+use datafusion::logical_expr::{Expr, ExprSchemable, GetFieldAccess, Operator, binary_expr, lit};
+use datafusion::sql::sqlparser::ast::BinaryOperator;
+
+#[derive(Debug)]
+pub(super) struct Typing(pub(super) Functions);
+
+fn constant(json: &Expr) -> Result<Expr> {
+    let typed = match json {
+        Expr::Literal(ScalarValue::Utf8(Some(json)), _) => serde_json::from_str::<(Value, SqlType)>(json).ok(),
+        _ => None,
+    };
+    let (value, ty) = typed.filter(|(_, ty)| is_valid(ty)).ok_or_else(|| DataFusionError::Plan("a constant is damaged".to_owned()))?;
+    Ok(lit(to_scalar(&value, &ty).map_err(plan_error)?))
+}
+
+impl ExprPlanner for Typing {
+    fn plan_binary_op(&self, raw: RawBinaryExpr, _: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+        // DataFusion infers the type of a parameter from its own operators.
+        let has_parameter = [&raw.left, &raw.right].iter().any(|operand| matches!(operand, Expr::Placeholder(_)));
+        let name = match &raw.op {
+            BinaryOperator::Custom(name) if name == LITERAL => return constant(&raw.right).map(PlannerResult::Planned),
+            _ if has_parameter => return Ok(PlannerResult::Original(raw)),
+            BinaryOperator::Plus => "+",
+            BinaryOperator::Minus => "-",
+            BinaryOperator::Multiply => "*",
+            BinaryOperator::Divide => "/",
+            BinaryOperator::Modulo => "%",
+            BinaryOperator::StringConcat => "||",
+            _ => return Ok(PlannerResult::Original(raw)),
+        };
+        Ok(PlannerResult::Planned(udf::new(name, &self.0).call(vec![raw.left, raw.right])))
+    }
+
+    fn plan_field_access(&self, raw: RawFieldAccessExpr, schema: &DFSchema) -> Result<PlannerResult<RawFieldAccessExpr>> {
+        let key = match &raw.field_access {
+            GetFieldAccess::ListIndex { key } => (**key).clone(),
+            GetFieldAccess::NamedStructField { name } if matches!(raw.expr.get_type(schema), Ok(DataType::Map(..))) => {
+                lit(name.clone())
+            }
+            _ => return Ok(PlannerResult::Original(raw)),
+        };
+        Ok(PlannerResult::Planned(udf::new("item", &self.0).call(vec![raw.expr, key])))
+    }
+}
+
+impl Typing {
+    /// Our typing of a comparison with the operands' types, or `None` if DataFusion's own will do.
+    fn retype(&self, name: &str, operands: &[&Expr], schema: &DFSchema) -> Option<(Bound, Vec<DataType>)> {
+        let types: Vec<DataType> = operands.iter().map(|operand| operand.get_type(schema).ok()).collect::<Option<_>>()?;
+        let (arguments, input) = stand_ins(types.iter().zip(operands.iter().map(|operand| operand.as_literal()))).ok()?;
+        let agrees = input.iter().all(SqlType::is_integer)
+            || input.contains(&SqlType::Null)
+            || input.iter().all(|ty| *ty == input[0] && !ty.is_float());
+        if agrees { None } else { Some((self.0.signature(name, &arguments, &input).ok()?, types)) }
+    }
+
+    fn compare(&self, left: &Expr, operator: Operator, right: &Expr, schema: &DFSchema) -> Option<Expr> {
+        let name = operator_name(operator).filter(|_| !operator.is_numerical_operators() && operator != Operator::StringConcat)?;
+        let (bound, types) = self.retype(name, &[left, right], schema)?;
+        let ([ty, other], [left_type, right_type]) = (&bound.parameters[..], &types[..]) else { return None };
+        if ty != other || ty.is_nested() || (ty.is_float() && operator != Operator::Eq) {
+            return Some(udf::new(name, &self.0).call(vec![left.clone(), right.clone()]));
+        }
+        let cast = |operand: &Expr, from| cast_to(operand.clone(), from, ty, &self.0);
+        Some(binary_expr(cast(left, left_type), operator, cast(right, right_type)))
+    }
+
+    fn replacement(&self, expr: &Expr, schema: &DFSchema) -> Option<Expr> {
+        let negate = |negated: bool, expr: Expr| if negated { !expr } else { expr };
+        match expr {
+            Expr::BinaryExpr(binary) => self.compare(&binary.left, binary.op, &binary.right, schema),
+            Expr::Between(between) => {
+                let bound = |operator, limit: &Expr| {
+                    let own = || binary_expr((*between.expr).clone(), operator, limit.clone());
+                    self.compare(&between.expr, operator, limit, schema).unwrap_or_else(own)
+                };
+                Some(negate(between.negated, bound(Operator::GtEq, &between.low).and(bound(Operator::LtEq, &between.high))))
+            }
+            Expr::InList(list) => {
+                let operands: Vec<&Expr> = [&*list.expr].into_iter().chain(&list.list).collect();
+                self.retype("in", &operands, schema)?;
+                Some(negate(list.negated, udf::new("in", &self.0).call(operands.into_iter().cloned().collect())))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl FunctionRewrite for Typing {
+    fn name(&self) -> &str {
+        "flink_comparisons"
+    }
+
+    fn rewrite(&self, expr: Expr, schema: &DFSchema, _: &ConfigOptions) -> Result<Transformed<Expr>> {
+        Ok(self.replacement(&expr, schema).map_or_else(|| Transformed::no(expr), Transformed::yes))
+    }
+}

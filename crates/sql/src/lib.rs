@@ -8,6 +8,7 @@ pub mod catalog;
 pub mod data;
 pub mod dataflow;
 pub mod expr;
+pub mod functions;
 mod operators;
 pub mod plan;
 pub mod planner;

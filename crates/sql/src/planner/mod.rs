@@ -32,7 +32,7 @@ pub use settings::Settings;
 use crate::catalog::{Catalog, Entry};
 use crate::data::{SqlType, Value};
 use crate::functions::Functions;
-use crate::plan::{self, Op, Plan};
+use crate::plan::{Op, Plan};
 use crate::syntax::{Create, Definition, MAX_VIEW_DEPTH, Name, Query, Statement, invalid, on_large_stack};
 use datafusion::catalog::TableProvider;
 use datafusion::execution::SessionState;
@@ -79,9 +79,7 @@ pub fn plan(
             }
             _ => return Err(invalid("only a query, an INSERT or a materialized view has a plan")),
         };
-        let nodes = graph.finish().map_err(|error| first.locate(error))?;
-        let plan =
-            Plan { format: plan::FORMAT, nodes, state_ttl_ms: settings.state_ttl_ms, on_error: settings.on_error };
+        let plan = settings.plan(graph.finish().map_err(|error| first.locate(error))?);
         crate::operators::check(&plan, functions).map_err(|error| first.locate(error))?;
         Ok(plan)
     })

@@ -1,11 +1,13 @@
 //! The settings of `SET` that affect plans.
 
+use crate::plan::{FORMAT, Node, Op, Plan, Scan};
 use crate::syntax::{refuse, unknown};
 use keystead_stream::Result;
 use keystead_stream::engine::ErrorPolicy;
 use std::collections::BTreeMap;
 
 const STATE_TTL: &str = "table.exec.state.ttl";
+const IDLE_TIMEOUT: &str = "table.exec.source.idle-timeout";
 const ON_ERROR: &str = "pipeline.on-error";
 const NAME: &str = "pipeline.name";
 const TIME_ZONE: &str = "table.local-time-zone";
@@ -52,6 +54,10 @@ impl Settings {
                 self.state_ttl_ms = (ttl > 0).then_some(ttl);
                 self.written.insert(STATE_TTL, value.to_owned());
             }
+            IDLE_TIMEOUT => {
+                duration_ms(value).ok_or_else(|| bad("write a duration such as '1 min'"))?;
+                self.written.insert(IDLE_TIMEOUT, value.to_owned());
+            }
             ON_ERROR => {
                 self.on_error = match value {
                     "stop" => ErrorPolicy::Stop,
@@ -66,7 +72,7 @@ impl Settings {
             MODE if value.eq_ignore_ascii_case("streaming") => {}
             MODE => return Err(bad("the only mode is 'streaming'; use --final for the result of a bounded input")),
             _ if IGNORED.iter().any(|prefix| key.starts_with(prefix)) => {}
-            _ => return Err(unknown("setting", key, [STATE_TTL, ON_ERROR, NAME, TIME_ZONE, MODE])),
+            _ => return Err(unknown("setting", key, [STATE_TTL, IDLE_TIMEOUT, ON_ERROR, NAME, TIME_ZONE, MODE])),
         }
         Ok(())
     }
@@ -83,6 +89,17 @@ impl Settings {
         self.written.retain(|written, _| Some(*written) != key);
     }
 
+    /// The plan that runs these nodes with these settings.
+    pub(super) fn plan(&self, mut nodes: Vec<Node>) -> Plan {
+        let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
+        for node in &mut nodes {
+            if let (Op::Scan(scan @ Scan { watermark: Some(_), .. }), Some(ms)) = (&mut node.op, idle_ms) {
+                scan.table.options.entry("scan.watermark.idle-timeout".to_owned()).or_insert(format!("{ms} ms"));
+            }
+        }
+        Plan { format: FORMAT, nodes, state_ttl_ms: self.state_ttl_ms, on_error: self.on_error }
+    }
+
     /// The settings and their values.
     pub fn list(&self) -> Vec<(String, String)> {
         let written = |key, default: &'static str| self.written.get(key).map_or(default, String::as_str);
@@ -90,6 +107,7 @@ impl Settings {
             (MODE, "streaming"),
             (NAME, self.name.as_deref().unwrap_or_default()),
             (ON_ERROR, written(ON_ERROR, "stop")),
+            (IDLE_TIMEOUT, written(IDLE_TIMEOUT, "0")),
             (STATE_TTL, written(STATE_TTL, "0")),
             (TIME_ZONE, "UTC"),
         ];

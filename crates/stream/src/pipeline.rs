@@ -1,5 +1,6 @@
 //! The definition of a pipeline, and its compilation to a [`Dataflow`].
 
+use crate::engine::savepoint::Schemas;
 use crate::engine::{Code, Dataflow, Edge, ErrorPolicy, Factory, Graph, Node, Role, Routing, StateSpec};
 use crate::error::{Error, ErrorKind, Result, contain};
 use serde::de::DeserializeOwned;
@@ -20,6 +21,7 @@ struct Definition {
     has_event_time: Vec<bool>,
     /// The sources whose watermark never advances, and the nodes behind them.
     without_watermarks: BTreeSet<usize>,
+    schemas: Schemas,
     refused: Option<Error>,
 }
 
@@ -63,7 +65,10 @@ impl Pipeline {
         let mut graph = definition.graph.clone();
         let nodes = graph.nodes.iter_mut().zip(&definition.compile);
         let code = nodes.map(|(node, compile)| compile(node, definition.graph.on_error)).collect();
-        Dataflow::new(graph, code)
+        definition.schemas.check()?;
+        let mut dataflow = Dataflow::new(graph, code)?;
+        dataflow.schemas = definition.schemas.clone();
+        Ok(dataflow)
     }
 
     /// The plan as text: each source, stage and sink with its inputs and states.
@@ -74,6 +79,10 @@ impl Pipeline {
     /// Refuses the definition because of the stage `uid`.
     pub(crate) fn refuse_stage(&self, uid: &str, cause: impl Into<String>, remedy: &str) {
         self.refuse(Error::new(ErrorKind::Invalid, cause).at(format!("stage {uid}")).with_remedy(remedy));
+    }
+
+    pub(crate) fn with_schemas<T>(&self, work: impl FnOnce(&mut Schemas) -> T) -> T {
+        work(&mut self.0.borrow_mut().schemas)
     }
 
     pub(crate) fn is(&self, other: &Pipeline) -> bool {

@@ -3,10 +3,12 @@
 use super::graph::{DEAD_LETTERS, Edge, ErrorPolicy, Graph, MapCodec, Node, Role, Routing};
 use super::operator::{Operator, Publisher, Reader};
 use super::output::Port;
+use super::savepoint::Schemas;
 use crate::error::{Error, ErrorKind, Result};
 use crate::key::KeyFormat;
 use crate::time::Timestamp;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Builds the dataflow of one kind of pipeline from its arguments. It runs on every peer and must not do I/O.
@@ -42,6 +44,7 @@ pub enum Code {
 pub struct Dataflow {
     graph: Graph,
     code: Vec<Code>,
+    pub(crate) schemas: Schemas,
 }
 
 impl Dataflow {
@@ -62,12 +65,17 @@ impl Dataflow {
         if graph.nodes.len() != code.len() || !graph.nodes.iter().zip(&code).all(fits) {
             return Err(Error::new(ErrorKind::Invalid, "the code does not match the nodes of the graph"));
         }
-        Ok(Dataflow { graph, code })
+        Ok(Dataflow { graph, code, schemas: Schemas::default() })
     }
 
     /// The graph. Its `Display` is the plan.
     pub fn graph(&self) -> &Graph {
         &self.graph
+    }
+
+    /// By `uid/name`: the versions of the states that have migrations.
+    pub fn state_versions(&self) -> BTreeMap<String, u32> {
+        self.schemas.versions()
     }
 
     /// The code of each node.

@@ -16,7 +16,27 @@ const MAX_OUTPUT_BYTES: usize = 6 << 20;
 /// A dead letter keeps this much of its input and of its error.
 const DEAD_LETTER_TEXT: usize = 64 << 10;
 /// The low bits of a source's positions number the outputs of one input event.
-const INDEX_BITS: u32 = 16;
+pub(super) const INDEX_BITS: u32 = 16;
+
+/// The first position of the source event that a position belongs to.
+#[inline]
+pub fn event_start(position: u64) -> u64 {
+    position >> INDEX_BITS << INDEX_BITS
+}
+
+/// The end of the source event whose records end at a position.
+pub fn event_end(end: u64) -> u64 {
+    end.next_multiple_of(1 << INDEX_BITS)
+}
+
+/// The records of a split that were processed before a restore, although they follow its checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Seen {
+    /// The index among the source's outgoing edges.
+    pub port: usize,
+    /// By partition of the savepoint: it has processed its records below this position.
+    pub marks: Vec<u64>,
+}
 
 /// One outgoing edge of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +86,9 @@ pub struct Output {
     position: u64,
     /// Positions from here on belong to the source's next event.
     position_limit: u64,
+    seen: Vec<Seen>,
+    /// No record from this position on is among them.
+    seen_below: u64,
     watermark: Timestamp,
     bytes: usize,
     bytes_limit: usize,
@@ -88,6 +111,8 @@ impl Output {
             origin,
             position: 0,
             position_limit: u64::MAX,
+            seen: Vec::new(),
+            seen_below: 0,
             watermark: Timestamp::MIN,
             bytes: 0,
             bytes_limit: MAX_OUTPUT_BYTES,
@@ -196,6 +221,24 @@ impl Output {
         self.position_limit = self.position + (1 << INDEX_BITS) - 1;
     }
 
+    /// For the runtime: leaves out the records of a split that were processed before a restore.
+    pub fn skip(&mut self, seen: Vec<Seen>) {
+        self.seen_below = seen.iter().flat_map(|seen| &seen.marks).copied().max().unwrap_or(0);
+        self.seen = seen;
+    }
+
+    #[cold]
+    fn was_seen(&self, port: usize, routing: Routing, slot: u16) -> bool {
+        self.seen.iter().filter(|seen| seen.port == port && !seen.marks.is_empty()).any(|Seen { marks, .. }| {
+            let mark = match routing {
+                Routing::Keyed => marks.get(partition_of(slot, marks.len() as u32) as usize),
+                Routing::Spread => marks.get((spread(self.position) % marks.len() as u64) as usize),
+                Routing::Forward | Routing::Broadcast => marks.iter().max(),
+            };
+            mark.is_some_and(|mark| self.position < *mark)
+        })
+    }
+
     /// For the runtime: the position of the next record.
     pub fn position(&self) -> u64 {
         self.position
@@ -247,6 +290,10 @@ impl Output {
             (Routing::Keyed, Some(slot)) => Scope { slot, key },
             _ => Scope { key, ..Scope::OPERATOR },
         };
+        if self.position < self.seen_below && self.was_seen(port, routing, scope.slot) {
+            self.position += 1;
+            return Ok(());
+        }
         let only = |receiver: u32| receiver..receiver + 1;
         let receivers = match routing {
             Routing::Keyed => only(partition_of(scope.slot, self.partitions)),

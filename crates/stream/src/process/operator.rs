@@ -51,6 +51,9 @@ pub(super) fn add_process<H: Handler>(
 ) -> ProcessStream<H::Out> {
     let (_, declared) = construct();
     check(pipeline, uid, &declared);
+    for (state, check) in &declared.checks {
+        pipeline.with_schemas(|schemas| schemas.declare(uid, &declared.states[*state].0.name, *check));
+    }
     let (construct, expected) = (Arc::new(construct), Arc::new(outline(&declared)));
     let main = pipeline.next_tap::<H::Out>();
     let taps: Vec<Rc<dyn SideTap>> = declared.sides.iter().map(|side| (side.tap)(main.node)).collect();

@@ -10,6 +10,7 @@ use super::map::{self, MapState};
 use super::value::{self, ValueState, ValueStore};
 use crate::aggregate::Aggregate;
 use crate::collector::Data;
+use crate::engine::savepoint::{Check, check};
 use crate::engine::{StateId, StateSpec, StateView};
 use crate::key::{Key, KeyFormat};
 use crate::process::{SideOutput, SideSpec};
@@ -23,6 +24,8 @@ pub(crate) struct Declared {
     pub(crate) states: Vec<(StateSpec, StateView)>,
     pub(crate) stores: Vec<Box<dyn Store>>,
     pub(crate) sides: Vec<SideSpec>,
+    /// With the index of the state whose values they check.
+    pub(crate) checks: Vec<(usize, Check)>,
     /// The name of a state whose time to live is below 1 ms.
     pub(crate) too_short: Option<String>,
 }
@@ -30,6 +33,12 @@ pub(crate) struct Declared {
 impl Declared {
     fn next_id(&self) -> StateId {
         StateId(self.states.len() as u32)
+    }
+
+    /// As [`Declared::next_id`], for a state whose values are stored as `V`.
+    fn next_id_of<V: Data>(&mut self) -> StateId {
+        self.checks.push((self.states.len(), check::<V>));
+        self.next_id()
     }
 
     fn add(&mut self, name: &str, kind: String, key: Option<KeyFormat>, store: impl Store, view: StateView) {
@@ -137,19 +146,19 @@ impl KeyedStates {
     }
 
     fn add_value<V: Data>(&mut self, name: &str, kind: &str, ttl: Ttl) -> ValueState<V> {
-        let id = self.declared.next_id();
+        let id = self.declared.next_id_of::<V>();
         self.add(name, kind, ttl, ValueStore::<V>::new(id, ttl), value::view(ttl, |bytes| Ok(bytes.to_vec())));
         ValueState { id, value: PhantomData }
     }
 
     fn add_list<V: Data>(&mut self, name: &str, ttl: Ttl) -> ListState<V> {
-        let id = self.declared.next_id();
+        let id = self.declared.next_id_of::<V>();
         self.add(name, "list", ttl, Elements::new(id, ttl), list::view(ttl));
         ListState { id, value: PhantomData }
     }
 
     fn add_map<K: Key + Data, V: Data>(&mut self, name: &str, ttl: Ttl) -> MapState<K, V> {
-        let id = self.declared.next_id();
+        let id = self.declared.next_id_of::<V>();
         self.add(name, &with_key_format::<K>("map"), ttl, Elements::new(id, ttl), map::view::<K>(ttl));
         MapState { id, entry: PhantomData }
     }
@@ -178,7 +187,7 @@ pub struct BroadcastStates(pub(crate) KeyedStates);
 impl BroadcastStates {
     /// A map of which every partition keeps a copy.
     pub fn broadcast<K: Key + Data + Ord, V: Data>(&mut self, name: &str) -> BroadcastState<K, V> {
-        let (id, kind) = (self.declared.next_id(), with_key_format::<K>("broadcast"));
+        let (id, kind) = (self.declared.next_id_of::<V>(), with_key_format::<K>("broadcast"));
         self.declared.add(name, kind, None, BroadcastStore::<K, V>::new(id), broadcast::view::<K>());
         BroadcastState { id, entry: PhantomData }
     }
@@ -221,7 +230,7 @@ impl OperatorStates {
     }
 
     fn add<V: Data>(&mut self, name: &str, kind: &str) -> ListState<V> {
-        let id = self.0.next_id();
+        let id = self.0.next_id_of::<V>();
         self.0.add(name, kind.to_owned(), None, Elements::new(id, Ttl(None)), list::view(Ttl(None)));
         ListState { id, value: PhantomData }
     }

@@ -1,11 +1,11 @@
 //! The `Pipelines` service: checks requests against the limits and passes them to a [`PipelineService`].
 
 use super::authorize::{Action, Principal, authorize};
-use super::wire::pipelines as convert;
+use super::wire::{pipelines as convert, savepoints};
 use super::{DEADLINE_GRACE, Edge, guard, wire};
 use crate::clock;
 use crate::error::{Code, Error, Result};
-use crate::stream::{OutputPage, PipelineInfo, PipelineService, Push, StateKey, StatePage};
+use crate::stream::{OutputPage, PipelineInfo, PipelineService, Push, Restore, SavepointWork, StateKey, StatePage};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -18,6 +18,8 @@ use tonic::{Request, Response, Status};
 
 /// An idle subscription gets an empty page this often, so that its client can tell it from a dead peer.
 const HEARTBEAT: Duration = Duration::from_secs(2);
+/// A request about a savepoint waits this long for the end of its work.
+const SAVEPOINT_POLL: Duration = Duration::from_millis(500);
 const MAX_PUSH_BYTES: usize = 1 << 20;
 const MAX_PRODUCER_BYTES: usize = 128;
 
@@ -75,6 +77,12 @@ impl PipelineEdge {
             Ok(v1::PipelineReply { pipeline: Some(convert::info_to_wire(work.await?)) })
         })
         .await
+    }
+
+    /// `work` is the request, if it is valid and allowed.
+    async fn savepoint(&self, id: &str, work: Result<SavepointWork>) -> Call<v1::SavepointStatus> {
+        let status = async { self.service.savepoint(id, work?, SAVEPOINT_POLL).await.map(savepoints::status_to_wire) };
+        answer(self.longest(), status).await
     }
 
     fn state_reply(&self, page: StatePage) -> Result<v1::StatePage> {
@@ -223,6 +231,53 @@ impl v1::pipelines_server::Pipelines for PipelineEdge {
             Ok(v1::AcknowledgeReply {})
         })
         .await
+    }
+
+    async fn create_savepoint(&self, request: Request<v1::CreateSavepointRequest>) -> Call<v1::SavepointStatus> {
+        let v1::CreateSavepointRequest { id, pipeline: name, directory, stop } = request.into_inner();
+        let work = admit(Action::Write, &name).map(|()| SavepointWork::Create { name, directory, stop });
+        self.savepoint(&id, work).await
+    }
+
+    async fn restore_savepoint(&self, request: Request<v1::RestoreSavepointRequest>) -> Call<v1::SavepointStatus> {
+        let v1::RestoreSavepointRequest { id, url, name, kind, arguments_json, allow_non_restored_state: may_drop } =
+            request.into_inner();
+        let work = || {
+            authorize(&Principal::Anonymous, Action::Write, name.as_deref().unwrap_or_default())?;
+            kind.iter().try_for_each(|kind| wire::check_name("kind of pipeline", kind))?;
+            let arguments = arguments_json.as_deref().map(convert::arguments_from_wire).transpose()?;
+            Ok(SavepointWork::Restore(Restore { url, name, kind, arguments, may_drop }))
+        };
+        self.savepoint(&id, work()).await
+    }
+
+    async fn show_savepoint(&self, request: Request<v1::ShowSavepointRequest>) -> Call<v1::SavepointStatus> {
+        let v1::ShowSavepointRequest { id, url, verify } = request.into_inner();
+        let allowed = authorize(&Principal::Anonymous, Action::Inspect, "");
+        self.savepoint(&id, allowed.map(|()| SavepointWork::Show { url, verify })).await
+    }
+
+    async fn dispose_savepoint(&self, request: Request<v1::DisposeSavepointRequest>) -> Call<v1::SavepointStatus> {
+        let v1::DisposeSavepointRequest { id, url } = request.into_inner();
+        let allowed = authorize(&Principal::Anonymous, Action::Write, "");
+        self.savepoint(&id, allowed.map(|()| SavepointWork::Dispose { url })).await
+    }
+
+    async fn list_savepoints(&self, request: Request<v1::ListSavepointsRequest>) -> Call<v1::ListSavepointsReply> {
+        let directory = request.into_inner().directory;
+        answer(self.longest(), async {
+            authorize(&Principal::Anonymous, Action::Inspect, "")?;
+            let found = self.service.savepoints(directory.as_deref()).await?;
+            let reply = v1::ListSavepointsReply { savepoints: found.into_iter().map(savepoints::to_wire).collect() };
+            self.edge.check_answer(reply.encoded_len()).map(|()| reply)
+        })
+        .await
+    }
+
+    async fn set_checkpoints(&self, request: Request<v1::SetCheckpointsRequest>) -> Call<v1::PipelineReply> {
+        let v1::SetCheckpointsRequest { pipeline, schedule } = request.into_inner();
+        self.change(&pipeline, self.service.set_checkpoints(&pipeline, schedule.map(savepoints::schedule_from_wire)))
+            .await
     }
 }
 

@@ -2,7 +2,7 @@
 //! options are added to their definition here.
 
 use super::args::{BenchArgs, Cli, Command, DemoArgs, IncrArgs, PutArgs, StartArgs};
-use super::commands::pipeline::{LoadArgs, PipelineCommand};
+use super::commands::pipeline::{LoadArgs, PipelineCommand, SavepointCommand};
 use super::commands::start::MoreArgs;
 use super::commands::transfer::{ExportArgs, ImportArgs};
 use crate::config::Protocol;
@@ -30,6 +30,8 @@ pub(super) enum Invocation {
     Import(ImportArgs),
     /// `pipeline`.
     Pipeline(Box<PipelineCommand>),
+    /// `savepoint`.
+    Savepoint(SavepointCommand),
     /// `bench --load pipeline`.
     BenchPipeline(BenchArgs, LoadArgs),
     /// `bench --load task`, with the number of buckets.
@@ -43,6 +45,12 @@ pub(super) fn definition() -> clap::Command {
     let pipeline = PipelineCommand::augment_subcommands(clap::Command::new("pipeline"))
         .about("Run, inspect, feed and read stream pipelines")
         .after_help("Example:\n  keystead pipeline run word-count 'books/*.txt'")
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .display_order(0);
+    let savepoint = SavepointCommand::augment_subcommands(clap::Command::new("savepoint"))
+        .about("Take, list, show and delete savepoints of pipelines")
+        .after_help("Example:\n  keystead savepoint create rolling-total s3://bucket/savepoints")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .display_order(0);
@@ -90,7 +98,7 @@ pub(super) fn definition() -> clap::Command {
         .subcommands([export, import])
         .mut_subcommand("start", |start| start.arg(log_limit).args(listeners))
         .mut_subcommand("demo", |demo| demo.arg(tasks));
-    released.subcommand(pipeline).mut_subcommand("bench", |bench| {
+    released.subcommand(pipeline).subcommand(savepoint).mut_subcommand("bench", |bench| {
         LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations, tasks or a pipeline")
     })
 }
@@ -132,6 +140,9 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
     match matches.subcommand() {
         Some(("pipeline", pipeline)) => {
             return Ok(Invocation::Pipeline(Box::new(PipelineCommand::from_arg_matches(pipeline)?)));
+        }
+        Some(("savepoint", savepoint)) => {
+            return Ok(Invocation::Savepoint(SavepointCommand::from_arg_matches(savepoint)?));
         }
         Some(("export", export)) => return Ok(Invocation::Export(ExportArgs::from_arg_matches(export)?)),
         Some(("import", import)) => return Ok(Invocation::Import(ImportArgs::from_arg_matches(import)?)),

@@ -12,6 +12,7 @@ mod listeners;
 mod log_limit;
 mod nearest;
 mod node;
+mod savepoint_dir;
 mod sources;
 mod units;
 
@@ -22,6 +23,7 @@ pub(crate) use listeners::{Listeners, Protocol, check_listeners, gather_listener
 pub(crate) use log_limit::{check_log_limit, gather_log_limit};
 pub use node::{Backend, MAX_WEIGHT, NodeConfig};
 pub(crate) use node::{DEFAULT_PARTITIONS, MAX_PARTITIONS};
+pub(crate) use savepoint_dir::gather_savepoint_dir;
 pub use sources::Options;
 pub use units::{parse_duration, parse_size};
 

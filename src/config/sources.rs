@@ -42,7 +42,7 @@ pub struct Options {
     pub limits: Option<Limits>,
 }
 
-const NAMES: [&str; 17] = [
+const NAMES: [&str; 18] = [
     "name",
     "listen",
     "advertise",
@@ -56,6 +56,7 @@ const NAMES: [&str; 17] = [
     "backend",
     "memory_limit",
     "log_limit",
+    "savepoint_dir",
     "zone",
     "weight",
     "insecure",
@@ -105,7 +106,8 @@ impl Options {
         toml::from_str(text).map_err(bad)
     }
 
-    /// Reads a TOML file. Its `log_limit`, `postgres` and `redis` are left out: pass those to `GridBuilder`'s methods.
+    /// Reads a TOML file. Its `log_limit`, `savepoint_dir`, `postgres` and `redis` are left out: pass those to
+    /// `GridBuilder`'s methods.
     ///
     /// # Errors
     /// `InvalidConfig` when it cannot be read, and as [`Options::from_toml`].

@@ -36,6 +36,7 @@ pub struct GridBuilder {
     /// The declared version and the type fingerprint of each task.
     marks: BTreeMap<String, TaskMark>,
     pipelines: Vec<(String, Factory)>,
+    savepoints: stream::SavepointSettings,
     ports: Option<Ports>,
     temporary: bool,
     small_map_limits: bool,
@@ -53,6 +54,7 @@ impl Default for GridBuilder {
             registry: Registry::with_builtins(),
             marks: BTreeMap::new(),
             pipelines: Vec::new(),
+            savepoints: Default::default(),
             ports: None,
             temporary: false,
             small_map_limits: false,
@@ -192,6 +194,20 @@ impl GridBuilder {
         self
     }
 
+    /// Where savepoints and checkpoints go unless a request names a directory: a store's URL or an absolute path.
+    #[must_use]
+    pub fn savepoint_dir(mut self, url: impl Into<String>) -> Self {
+        self.savepoints.directory = Some(url.into());
+        self
+    }
+
+    /// Replaces the stores that savepoints are kept in, for example with the simulator's.
+    #[must_use]
+    pub fn stores(mut self, stores: Arc<dyn stream::store::Stores>) -> Self {
+        self.savepoints.stores = stores;
+        self
+    }
+
     /// Sets an example JSON payload for a task. It is shown to callers that send an invalid payload.
     #[must_use]
     pub fn example(self, name: &str, json: &str) -> Self {
@@ -287,6 +303,7 @@ impl GridBuilder {
             self.config.name = default_name(address);
         }
         self.config.check()?;
+        self.savepoints.check()?;
         check_listeners(&self.listeners, self.config.insecure)?;
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
         let bound = super::listeners::bind(&*ports.network, &self.listeners).await?;
@@ -319,7 +336,7 @@ impl GridBuilder {
             self.partitions_given,
             ports.clone(),
             tasks,
-            (registry, kinds),
+            (registry, kinds, self.savepoints),
             routes,
         )
         .await?;

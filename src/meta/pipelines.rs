@@ -70,8 +70,33 @@ pub(crate) struct PipelineRow {
     pub launched_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_ms: Option<u64>,
+    /// By `uid/name`: the versions of the states that have migrations.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub state_versions: BTreeMap<String, u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreRow>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoints: Option<CheckpointsRow>,
     #[serde(flatten)]
     pub extra: Extra,
+}
+
+/// The savepoint that a pipeline was launched from. Its URL may hold secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RestoreRow {
+    pub url: String,
+    /// The cut that was verified at the launch.
+    pub launch: u64,
+    pub epoch: u64,
+    pub may_drop: bool,
+}
+
+/// A pipeline's schedule of checkpoints. Its directory may hold secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CheckpointsRow {
+    pub directory: String,
+    pub interval_ms: u64,
+    pub keep: u32,
 }
 
 /// The row `pipeline-ids`. Ids are never issued twice.

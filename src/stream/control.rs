@@ -5,12 +5,14 @@ use super::layout::Layout;
 use super::report::{OutputPage, PipelineInfo, PipelineReport, StatePage};
 use super::runtime::Runtime;
 use super::service::{PipelineService, Push, StateKey};
+use super::{Checkpoints, SavepointInfo, SavepointStatus, SavepointWork};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
 use crate::meta::pipelines::{self, PipelineRow, PipelineState};
 use crate::meta::{self, MetaView, Versioned};
 use crate::types::{KeyCodec, MapSpec, ValueCodec};
 use bytes::Bytes;
+use keystead_connectors::store::redact;
 use keystead_stream::KeyFormat;
 use keystead_stream::engine::Role;
 use std::time::Duration;
@@ -31,22 +33,8 @@ impl PipelineService for Runtime {
 
     async fn launch(&self, name: &str, kind: &str, arguments: serde_json::Value) -> Result<PipelineInfo> {
         let row = self.define(name, kind, arguments)?;
-        let cluster = &self.env.cluster;
-        cluster.refresh().await?;
-        let until = Instant::now() + REPORT_WAIT;
-        let changes = loop {
-            match pipelines::launch(&cluster.view(), &row) {
-                Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {
-                    clock::sleep(Duration::from_millis(50)).await;
-                }
-                changes => break changes?,
-            }
-        };
-        if !changes.is_empty() {
-            self.create_maps(&row).await?;
-            cluster.change(&|view| pipelines::launch(view, &row)).await?;
-        }
-        Ok(info(&find(&cluster.view(), name)?.row))
+        self.launch_row(&row, &|_| Ok(())).await?;
+        Ok(info(&find(&self.env.cluster.view(), name)?.row))
     }
 
     async fn list(&self) -> Result<Vec<PipelineInfo>> {
@@ -111,9 +99,47 @@ impl PipelineService for Runtime {
     async fn acknowledge(&self, name: &str, sink: &str, token: Bytes, timeout: Duration) -> Result<()> {
         self.acknowledge_output(&self.current(name).await?, sink, &token, Instant::now() + timeout).await
     }
+
+    async fn savepoint(&self, id: &str, work: SavepointWork, wait: Duration) -> Result<SavepointStatus> {
+        self.operate(id, work, wait).await
+    }
+
+    async fn savepoints(&self, directory: Option<&str>) -> Result<Vec<SavepointInfo>> {
+        self.list_savepoints(directory).await
+    }
+
+    async fn set_checkpoints(&self, name: &str, checkpoints: Option<Checkpoints>) -> Result<PipelineInfo> {
+        self.schedule_checkpoints(name, checkpoints).await?;
+        Ok(info(&find(&self.env.cluster.view(), name)?.row))
+    }
 }
 
 impl Runtime {
+    /// Stores a new pipeline's row, provided that the metadata passes `check`.
+    pub(super) async fn launch_row(
+        &self,
+        row: &PipelineRow,
+        check: &(dyn Fn(&MetaView) -> Result<()> + Sync),
+    ) -> Result<()> {
+        let cluster = &self.env.cluster;
+        cluster.refresh().await?;
+        let plan = |view: &MetaView| check(view).and_then(|()| pipelines::launch(view, row));
+        let until = Instant::now() + REPORT_WAIT;
+        let changes = loop {
+            match plan(&cluster.view()) {
+                Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {
+                    clock::sleep(Duration::from_millis(50)).await;
+                }
+                changes => break changes?,
+            }
+        };
+        if !changes.is_empty() {
+            self.create_maps(row).await?;
+            cluster.change(&plan).await?;
+        }
+        Ok(())
+    }
+
     /// A pipeline's row, at least as new as this call.
     async fn current(&self, name: &str) -> Result<PipelineRow> {
         self.env.cluster.refresh().await?;
@@ -121,9 +147,10 @@ impl Runtime {
     }
 
     /// The row of a new pipeline.
-    fn define(&self, name: &str, kind: &str, arguments: serde_json::Value) -> Result<PipelineRow> {
+    pub(super) fn define(&self, name: &str, kind: &str, arguments: serde_json::Value) -> Result<PipelineRow> {
         check_name("pipeline", name, MAX_NAME_BYTES)?;
-        let graph = self.build(kind, &arguments)?.graph().clone();
+        let dataflow = self.build(kind, &arguments)?;
+        let graph = dataflow.graph().clone();
         let row = PipelineRow {
             name: name.to_owned(),
             kind: kind.to_owned(),
@@ -135,6 +162,9 @@ impl Runtime {
             error: None,
             launched_ms: self.env.clock.unix_ms(),
             finished_ms: None,
+            state_versions: dataflow.state_versions(),
+            restore: None,
+            checkpoints: None,
             extra: Default::default(),
         };
         let bytes = meta::Row::encode(&row)?;
@@ -208,7 +238,7 @@ fn check_name(what: &str, name: &str, max_bytes: usize) -> Result<()> {
         .remedy(remedy))
 }
 
-fn info(row: &PipelineRow) -> PipelineInfo {
+pub(super) fn info(row: &PipelineRow) -> PipelineInfo {
     PipelineInfo {
         name: row.name.clone(),
         kind: row.kind.clone(),
@@ -218,5 +248,10 @@ fn info(row: &PipelineRow) -> PipelineInfo {
         launched_ms: row.launched_ms,
         finished_ms: row.finished_ms,
         plan: row.graph.to_string(),
+        restored_from: row.restore.as_ref().map(|restore| redact(&restore.url)),
+        checkpoints: row.checkpoints.as_ref().map(|schedule| {
+            let every = Checkpoints::every(Duration::from_millis(schedule.interval_ms));
+            every.directory(redact(&schedule.directory)).keep(schedule.keep)
+        }),
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 const LEAST_WINDOW: usize = 4 << 10;
 const LARGEST_WINDOW: usize = 1 << 20;
 
+#[derive(Clone)]
 pub(super) struct Layout {
     pub name: String,
     pub launch: u64,
@@ -40,6 +41,16 @@ impl Layout {
     /// The id of a node's timers; its states follow.
     pub fn id(&self, node: usize) -> u32 {
         self.ids[node]
+    }
+
+    /// All of its ids.
+    pub fn ids(&self) -> Range<u32> {
+        self.ids[0]..self.ids[self.graph.nodes.len()]
+    }
+
+    /// The node that one of its ids belongs to.
+    pub fn node_of(&self, id: u32) -> usize {
+        self.ids.partition_point(|first| *first <= id).saturating_sub(1)
     }
 
     pub fn state(&self, node: usize, state: usize) -> u32 {
@@ -125,6 +136,11 @@ impl Layout {
             Role::Push { .. } => 1,
             _ => self.partitions,
         }
+    }
+
+    /// Stands for the sender of the records that a restore has left for a stage.
+    pub fn inherited_sender(&self, edge: usize) -> u32 {
+        self.sender_count(edge)
     }
 
     pub fn commit_interval(&self) -> Duration {

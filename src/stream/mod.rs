@@ -17,6 +17,7 @@ mod pool;
 mod query;
 mod report;
 mod runtime;
+mod savepoint;
 mod service;
 mod stored;
 
@@ -26,6 +27,10 @@ pub use keystead_stream::*;
 pub(crate) use metrics::StageTotals;
 pub use report::{Output, OutputPage, PipelineInfo, PipelineReport, PipelineState, StageReport, StateEntry, StatePage};
 pub(crate) use runtime::{Kinds, Runtime};
+#[allow(unused_imports, reason = "not every build has a caller inside the peer")]
+pub(crate) use savepoint::store_error;
+pub use savepoint::{Checkpoints, Restore, SavepointInfo, SavepointProgress};
+pub(crate) use savepoint::{SavepointSettings, Status as SavepointStatus, Work as SavepointWork};
 pub(crate) use service::{PipelineService, Push, StateKey};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -27,6 +27,10 @@ pub struct PipelineInfo {
     pub finished_ms: Option<u64>,
     /// Its plan, as text.
     pub plan: String,
+    /// The savepoint that it was launched from, without secret options.
+    pub restored_from: Option<String>,
+    /// Its schedule of checkpoints, without secret options.
+    pub checkpoints: Option<super::Checkpoints>,
 }
 
 /// A pipeline with the figures of its stages.

@@ -10,6 +10,7 @@ use super::instance::{self, Launched};
 use super::layout::Layout;
 use super::metrics::StageTotals;
 use super::pool::Pool;
+use super::savepoint::{self, Gates, Operations, SavepointSettings};
 use super::stored::ProgressRow;
 use super::{cleanup, lock};
 use crate::clock::{self, Random, Threads, WallClock};
@@ -21,7 +22,7 @@ use crate::types::{NodeId, RunId};
 use bytes::Bytes;
 use keystead_stream::engine::{Dataflow, Factory, contain};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
@@ -32,6 +33,8 @@ const IN_FLIGHT_BYTES: usize = 2 << 20;
 const STALLED_AFTER: Duration = Duration::from_millis(500);
 /// Rows of cancelled pipelines are looked for at this interval, since a last step may commit after the cancellation.
 const CLEAN_EVERY: Duration = Duration::from_secs(5);
+/// The partitions of a peer that write or read files of savepoints at a time.
+const TRANSFERS: usize = 4;
 const RETRY_METADATA: Duration = Duration::from_millis(500);
 
 /// The registered code, by kind.
@@ -48,6 +51,9 @@ pub(super) struct Env {
     pub clock: Arc<dyn WallClock>,
     pub random: Arc<dyn Random>,
     pub threads: Arc<dyn Threads>,
+    pub savepoints: SavepointSettings,
+    pub gates: Gates,
+    pub transfers: Semaphore,
     in_flight: Semaphore,
     /// By launch and node.
     totals: Mutex<BTreeMap<(u64, usize), StageTotals>>,
@@ -55,7 +61,7 @@ pub(super) struct Env {
 }
 
 impl Env {
-    /// Commits, within the peer's budget for bytes in flight.
+    /// Commits, within the peer's budget for bytes in flight. Pipelines do so through their gate.
     pub async fn commit(&self, port: &RunPort, commit: Commit) -> Result<()> {
         let values = commit.maps.iter().flat_map(|(_, writes)| writes).filter_map(|write| write.value.as_ref());
         let bytes = commit.writes.as_bytes().len() + values.map(|value| value.data.len()).sum::<usize>();
@@ -86,12 +92,15 @@ struct Running {
     /// Or why this peer cannot run it.
     launched: Result<Arc<Launched>>,
     _hub: Option<Task>,
+    _checkpoints: Option<Task>,
     instances: BTreeMap<u32, (RunId, Task)>,
 }
 
 pub(crate) struct Runtime {
     pub(super) env: Arc<Env>,
     pub(super) kinds: Kinds,
+    pub(super) myself: Weak<Runtime>,
+    pub(super) operations: Operations,
     /// By launch.
     running: Mutex<BTreeMap<u64, Running>>,
 }
@@ -99,12 +108,14 @@ pub(crate) struct Runtime {
 impl Runtime {
     pub(crate) fn new(
         cluster: Arc<dyn Cluster>,
-        kinds: Kinds,
+        (kinds, savepoints): (Kinds, SavepointSettings),
         (clock, random, threads): (Arc<dyn WallClock>, Arc<dyn Random>, Arc<dyn Threads>),
-    ) -> Self {
-        let (in_flight, totals) = (Semaphore::new(IN_FLIGHT_BYTES), Mutex::default());
-        let env = Arc::new(Env { cluster, clock, random, threads, in_flight, totals, writers: Mutex::default() });
-        Runtime { env, kinds, running: Mutex::default() }
+    ) -> Arc<Self> {
+        let (in_flight, transfers) = (Semaphore::new(IN_FLIGHT_BYTES), Semaphore::new(TRANSFERS));
+        let (gates, totals, writers, operations, running) = Default::default();
+        let env =
+            Arc::new(Env { cluster, clock, random, threads, savepoints, gates, transfers, in_flight, totals, writers });
+        Arc::new_cyclic(|myself| Runtime { env, kinds, myself: myself.clone(), operations, running })
     }
 
     /// Follows the metadata and the leaderships until it is dropped.
@@ -139,6 +150,7 @@ impl Runtime {
         let launches: BTreeSet<u64> = view.pipelines.all().map(|each| each.row.launch).collect();
         lock(&self.env.totals).retain(|(launch, _), _| launches.contains(launch));
         lock(&self.env.writers).retain(|(launch, ..), _| launches.contains(launch));
+        self.env.gates.tidy(view);
         lock(&self.running).retain(|launch, running| {
             wanted().any(|each| (each.row.launch, each.revision) == (*launch, running.revision))
         });
@@ -163,14 +175,26 @@ impl Runtime {
     fn start(&self, pipeline: &Versioned<PipelineRow>, partitions: u32) -> Running {
         let launched = self.dataflow_of(&pipeline.row).map(|dataflow| {
             let (env, layout) = (self.env.clone(), Arc::new(Layout::new(&pipeline.row, partitions)));
-            let hub = Arc::new(Hub::new(layout.clone(), env.cluster.clone()));
-            Arc::new(Launched { pool: Pool::new(env.threads.clone()), env, layout, dataflow, hub })
+            let hub = Arc::new(Hub::new(layout.clone(), env.cluster.clone(), env.gates.epoch(&layout)));
+            let (pool, plan) = (Pool::new(env.threads.clone()), Default::default());
+            let (revision, restore) = (pipeline.revision, pipeline.row.restore.clone());
+            Arc::new(Launched { env, layout, dataflow, hub, pool, revision, restore, plan })
         });
         if let Err(error) = &launched {
             tracing::warn!(pipeline = pipeline.row.name, %error, "this peer cannot run a pipeline");
         }
         let hub = launched.as_ref().ok().map(|launched| spawn(supervise(launched.clone(), pipeline.revision)));
-        Running { revision: pipeline.revision, launched, _hub: hub, instances: BTreeMap::new() }
+        let scheduled = launched.as_ref().ok().filter(|_| pipeline.row.checkpoints.is_some());
+        let checkpoints = scheduled.zip(self.myself.upgrade()).map(|(launched, runtime)| {
+            spawn(savepoint::take_periodically(runtime, pipeline.row.clone(), launched.layout.clone()))
+        });
+        Running {
+            revision: pipeline.revision,
+            launched,
+            _hub: hub,
+            _checkpoints: checkpoints,
+            instances: BTreeMap::new(),
+        }
     }
 
     /// Builds a kind's dataflow from its arguments.
@@ -232,9 +256,9 @@ impl Runtime {
 
     /// Takes a frame from another peer. One for a pipeline that does not run here is dropped.
     pub(crate) fn receive_frame(&self, from: NodeId, frame: &Bytes) -> Result<()> {
-        let (launch, messages) = decode_frame(frame)?;
+        let (launch, epoch, messages) = decode_frame(frame)?;
         if let Some(Ok(launched)) = self.launched(launch) {
-            launched.hub.receive(from, messages);
+            launched.hub.receive(from, epoch, messages);
         }
         Ok(())
     }
@@ -268,6 +292,8 @@ struct StopOnDrop<'a>(&'a Runtime);
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         lock(&self.0.running).clear();
+        self.0.operations.abort_all();
+        self.0.env.gates.clear();
     }
 }
 

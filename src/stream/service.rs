@@ -1,6 +1,7 @@
 //! What the gRPC service and the embedded API ask of a peer about pipelines. Any peer answers for the whole grid.
 
 use super::report::{OutputPage, PipelineInfo, PipelineReport, StatePage};
+use super::{Checkpoints, SavepointInfo, SavepointStatus, SavepointWork};
 use crate::error::Result;
 use bytes::Bytes;
 use std::time::Duration;
@@ -83,4 +84,13 @@ pub(crate) trait PipelineService: Send + Sync + 'static {
 
     /// Deletes a subscription's outputs up to a token. Unacknowledged outputs cause backpressure.
     async fn acknowledge(&self, name: &str, sink: &str, token: Bytes, timeout: Duration) -> Result<()>;
+
+    /// Begins work on a savepoint unless this peer knows its id, and waits at most `wait` for its end.
+    async fn savepoint(&self, id: &str, work: SavepointWork, wait: Duration) -> Result<SavepointStatus>;
+
+    /// The savepoints and checkpoints in a directory, or in the default one.
+    async fn savepoints(&self, directory: Option<&str>) -> Result<Vec<SavepointInfo>>;
+
+    /// Sets or ends a pipeline's periodic checkpoints.
+    async fn set_checkpoints(&self, name: &str, checkpoints: Option<Checkpoints>) -> Result<PipelineInfo>;
 }

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
 /// Every client command, with arguments that bound the long-running ones.
-const COMMANDS: [&[&str]; 46] = [
+const COMMANDS: [&[&str]; 52] = [
     &["put"],
     &["get"],
     &["touch"],
@@ -51,6 +51,12 @@ const COMMANDS: [&[&str]; 46] = [
     &["pipeline", "pause"],
     &["pipeline", "resume"],
     &["pipeline", "cancel"],
+    &["pipeline", "stop"],
+    &["pipeline", "checkpoints"],
+    &["savepoint", "create"],
+    &["savepoint", "list"],
+    &["savepoint", "show"],
+    &["savepoint", "dispose"],
     &["pipeline", "state"],
     &["pipeline", "push"],
     &["pipeline", "subscribe"],

@@ -8,4 +8,5 @@ mod errors;
 mod peers;
 mod placement;
 mod reviews;
+mod savepoints;
 mod time;

@@ -5,3 +5,4 @@ mod clients;
 mod commands;
 #[path = "../common/mod.rs"]
 mod common;
+mod savepoints;

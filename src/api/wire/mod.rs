@@ -18,6 +18,7 @@ mod preview;
 mod recovery;
 mod replies;
 mod requests;
+pub(crate) mod savepoints;
 mod scans;
 mod values;
 mod watch;

@@ -56,6 +56,8 @@ pub(crate) fn info_to_wire(info: PipelineInfo) -> v1::PipelineInfo {
         launched_ms: info.launched_ms,
         finished_ms: info.finished_ms,
         plan: info.plan,
+        restored_from: info.restored_from,
+        checkpoints: info.checkpoints.map(super::savepoints::schedule_to_wire),
     }
 }
 
@@ -70,6 +72,8 @@ pub(crate) fn info_from_wire(info: Option<v1::PipelineInfo>) -> Result<PipelineI
         launched_ms: info.launched_ms,
         finished_ms: info.finished_ms,
         plan: info.plan,
+        restored_from: info.restored_from,
+        checkpoints: info.checkpoints.map(super::savepoints::schedule_from_wire),
     })
 }
 

@@ -27,6 +27,7 @@ pub(crate) struct Configuration {
     pub(crate) config: NodeConfig,
     log_limit: Option<u64>,
     listeners: Listeners,
+    savepoint_dir: Option<String>,
     /// The partition count, if any of them names one.
     partitions: Option<u32>,
 }
@@ -59,7 +60,8 @@ pub(crate) fn configuration(
     let config = NodeConfig::from_options(options)?;
     let log_limit = gather_log_limit(more.log_limit, &file, variable)?;
     let listeners = gather_listeners(more.listeners, &file, variable)?;
-    Ok(Configuration { config, log_limit, listeners, partitions })
+    let savepoint_dir = crate::config::gather_savepoint_dir(&file, variable)?;
+    Ok(Configuration { config, log_limit, listeners, savepoint_dir, partitions })
 }
 
 /// Runs a peer.
@@ -102,7 +104,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
 async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()> {
-    let Configuration { config, log_limit, listeners, partitions } = configuration;
+    let Configuration { config, log_limit, listeners, savepoint_dir, partitions } = configuration;
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
     if let Some(from) = from {
         ports.network = Arc::new(TcpFrom(from));
@@ -110,6 +112,9 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()>
     let mut builder = Grid::builder().config(config.clone()).name(&config.name).ports(ports);
     if let Some(count) = partitions {
         builder = builder.partitions(count);
+    }
+    if let Some(url) = savepoint_dir {
+        builder = builder.savepoint_dir(url);
     }
     if let Some(bytes) = log_limit {
         builder = builder.log_limit(bytes);

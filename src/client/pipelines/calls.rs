@@ -17,7 +17,8 @@ use tonic::{Response, Status};
 const SHORTEST_ATTEMPT: Duration = Duration::from_secs(1);
 
 /// Sends a request once. The number is the peer's deadline in milliseconds.
-type Attempt<R, T> = fn(PipelinesClient<GridChannel>, R, u32) -> BoxFuture<'static, Result<Response<T>, Status>>;
+pub(super) type Attempt<R, T> =
+    fn(PipelinesClient<GridChannel>, R, u32) -> BoxFuture<'static, Result<Response<T>, Status>>;
 
 impl Pipelines {
     /// Sends a request until a peer answers it, the error is final, or the client's deadline has passed.

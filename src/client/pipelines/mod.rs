@@ -4,6 +4,7 @@
 
 mod calls;
 mod pusher;
+mod savepoints;
 mod state;
 mod subscriber;
 mod token;
@@ -32,7 +33,7 @@ const WAIT_PERIOD: Duration = Duration::from_millis(100);
 impl Client {
     /// The grid's pipelines.
     pub fn pipelines(&self) -> Pipelines {
-        Pipelines { client: self.clone(), turn: Arc::default() }
+        Pipelines { client: self.clone(), turn: Arc::default(), on_progress: None }
     }
 }
 
@@ -44,6 +45,7 @@ pub struct Pipelines {
     client: Client,
     /// Picks the peer to ask. It moves on after a failure, so that later calls avoid a dead peer.
     turn: Arc<AtomicUsize>,
+    on_progress: Option<savepoints::OnProgress>,
 }
 
 impl Pipelines {

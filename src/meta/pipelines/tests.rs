@@ -23,6 +23,9 @@ fn pipeline(name: &str) -> PipelineRow {
         error: None,
         launched_ms: 9,
         finished_ms: None,
+        state_versions: Default::default(),
+        restore: None,
+        checkpoints: None,
         extra: Extra::new(),
     }
 }

@@ -114,7 +114,15 @@ impl Node {
         registry: Arc<Registry>,
         routes: impl FnOnce(Arc<Node>) -> Result<Routes>,
     ) -> Result<Arc<Self>> {
-        Box::pin(Node::start_with_pipelines(settings, false, ports, tasks, (registry, Kinds::new()), routes)).await
+        Box::pin(Node::start_with_pipelines(
+            settings,
+            false,
+            ports,
+            tasks,
+            (registry, Kinds::new(), Default::default()),
+            routes,
+        ))
+        .await
     }
 
     /// As [`Node::start`], with the code of pipelines. The default partition count yields to the other founders'
@@ -124,7 +132,7 @@ impl Node {
         partitions_given: bool,
         ports: Ports,
         tasks: Arc<dyn TaskRunner>,
-        (registry, kinds): (Arc<Registry>, Kinds),
+        (registry, kinds, savepoints): (Arc<Registry>, Kinds, crate::stream::SavepointSettings),
         routes: impl FnOnce(Arc<Node>) -> Result<Routes>,
     ) -> Result<Arc<Self>> {
         let lock = prepare_dir(&ports, &settings.data).await?;
@@ -246,7 +254,7 @@ impl Node {
             failed: Mutex::default(),
         });
         let pipelines =
-            Arc::new(crate::node::tasks::pipelines::runtime(hosting.clone(), router.clone(), facts.clone(), kinds));
+            crate::node::tasks::pipelines::runtime(hosting.clone(), router.clone(), facts.clone(), (kinds, savepoints));
         let node = Arc::new_cyclic(|myself| Node {
             directory,
             hosting,

@@ -12,7 +12,7 @@ use crate::node::replicas::hosting::Hosting;
 use crate::node::routing::router::Router;
 use crate::partition::MapDirectory;
 use crate::partition::executor::RunPort;
-use crate::stream::{Call, Cluster, Kinds, PlanChange, Runtime};
+use crate::stream::{Call, Cluster, Kinds, PlanChange, Runtime, SavepointSettings};
 use crate::types::{GroupId, Incarnation, NodeId, PartitionId};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -26,10 +26,15 @@ struct Peer {
     metadata: Arc<MetaStore>,
 }
 
-pub(crate) fn runtime(hosting: Arc<Hosting>, router: Arc<Router>, metadata: Arc<MetaStore>, kinds: Kinds) -> Runtime {
+pub(crate) fn runtime(
+    hosting: Arc<Hosting>,
+    router: Arc<Router>,
+    metadata: Arc<MetaStore>,
+    code: (Kinds, SavepointSettings),
+) -> Arc<Runtime> {
     let ports = &hosting.parts.ports;
     let ports = (ports.clock.clone(), ports.random.clone(), ports.threads.clone());
-    Runtime::new(Arc::new(Peer { directory: metadata.directory().clone(), hosting, router, metadata }), kinds, ports)
+    Runtime::new(Arc::new(Peer { directory: metadata.directory().clone(), hosting, router, metadata }), code, ports)
 }
 
 /// Rejects peers that are older than the grid's active version. Runs until the future is dropped.

@@ -13,7 +13,7 @@ use crate::stream::lock;
 use crate::types::NodeId;
 use keystead_stream::Timestamp;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -53,6 +53,8 @@ pub(in crate::stream) struct Hub {
     layout: Arc<Layout>,
     cluster: Arc<dyn Cluster>,
     me: NodeId,
+    /// The highest epoch of a cut that this peer has heard of.
+    epoch: Arc<AtomicU64>,
     /// Locked before an endpoint or a link, never after.
     state: Mutex<State>,
     /// By node; see [`Promises::watermarks`].
@@ -61,7 +63,7 @@ pub(in crate::stream) struct Hub {
 }
 
 impl Hub {
-    pub fn new(layout: Arc<Layout>, cluster: Arc<dyn Cluster>) -> Self {
+    pub fn new(layout: Arc<Layout>, cluster: Arc<dyn Cluster>, epoch: Arc<AtomicU64>) -> Self {
         let state = State {
             routes: vec![None; layout.partitions as usize],
             local: BTreeMap::new(),
@@ -70,7 +72,7 @@ impl Hub {
         };
         let watermarks = layout.graph.nodes.iter().map(|_| AtomicI64::new(Timestamp::MIN.0)).collect();
         let conclusion = watch::Sender::new(None);
-        Hub { me: cluster.me(), layout, cluster, state: Mutex::new(state), watermarks, conclusion }
+        Hub { me: cluster.me(), epoch, layout, cluster, state: Mutex::new(state), watermarks, conclusion }
     }
 
     /// A stage's input watermark; for a source, the watermark that its idle splits may assume.
@@ -81,6 +83,11 @@ impl Hub {
     /// The instance of a partition, if it runs here.
     pub fn endpoint(&self, partition: u32) -> Option<Arc<Endpoint>> {
         lock(&self.state).local.get(&partition).map(|(endpoint, _)| endpoint.clone())
+    }
+
+    /// Whether an instance has been heard of in every partition.
+    pub fn knows_all_partitions(&self) -> bool {
+        lock(&self.state).routes.iter().all(Option::is_some)
     }
 
     /// Connects an instance until the guard is dropped.
@@ -104,7 +111,8 @@ impl Hub {
     }
 
     /// Takes the messages of another peer's frame.
-    pub fn receive(&self, from: NodeId, mut messages: Vec<Message>) {
+    pub fn receive(&self, from: NodeId, epoch: u64, mut messages: Vec<Message>) {
+        self.epoch.fetch_max(epoch, Ordering::SeqCst);
         let mut state = lock(&self.state);
         for message in messages.extract_if(.., |message| matches!(message, Message::Report(_))) {
             if let Message::Report(report) = message {
@@ -140,7 +148,10 @@ impl Hub {
     }
 
     fn link<'a>(&self, state: &'a mut State, node: NodeId) -> &'a Arc<Link> {
-        state.links.entry(node).or_insert_with(|| Link::new(node, self.layout.launch, self.cluster.clone()))
+        state
+            .links
+            .entry(node)
+            .or_insert_with(|| Link::new(node, self.layout.launch, self.epoch.clone(), self.cluster.clone()))
     }
 
     fn take_report(&self, state: &mut State, node: NodeId, report: &Report) {

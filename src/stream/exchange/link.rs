@@ -8,7 +8,7 @@ use crate::stream::cluster::{Call, Cluster};
 use crate::stream::lock;
 use crate::types::NodeId;
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -29,14 +29,15 @@ struct Queue {
 pub(super) struct Link {
     pub node: NodeId,
     launch: u64,
+    epoch: Arc<AtomicU64>,
     cluster: Arc<dyn Cluster>,
     queue: Mutex<Queue>,
     failed: AtomicBool,
 }
 
 impl Link {
-    pub fn new(node: NodeId, launch: u64, cluster: Arc<dyn Cluster>) -> Arc<Self> {
-        Arc::new(Link { node, launch, cluster, queue: Mutex::default(), failed: AtomicBool::new(false) })
+    pub fn new(node: NodeId, launch: u64, epoch: Arc<AtomicU64>, cluster: Arc<dyn Cluster>) -> Arc<Self> {
+        Arc::new(Link { node, launch, epoch, cluster, queue: Mutex::default(), failed: AtomicBool::new(false) })
     }
 
     pub fn send(self: &Arc<Self>, message: Message) {
@@ -58,7 +59,8 @@ impl Link {
 
     async fn drain(self: Arc<Self>) {
         while let Some(messages) = self.next_frame() {
-            let frame = encode_frame(self.launch, &messages);
+            // Read after the messages were made, so it is at least the epoch of the state that they came from.
+            let frame = encode_frame(self.launch, self.epoch.load(SeqCst), &messages);
             if let Err(error) = self.cluster.call(self.node, Call::Frame, frame, TIMEOUT).await {
                 tracing::debug!(%error, node = %self.node, "a pipeline's frame was not delivered");
                 self.failed.store(true, Relaxed);

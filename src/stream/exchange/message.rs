@@ -1,6 +1,6 @@
 //! What the peers of a pipeline send each other, and its encoding.
 //!
-//! A frame is: version (1) | launch (varint) | epoch (varint, 0 until there are savepoints) | messages. Each message is
+//! A frame is: version (1) | launch (varint) | the sending peer's epoch (varint) | messages. Each message is
 //! a tag and varints.
 
 use crate::error::{Code, Error, Result};
@@ -133,26 +133,26 @@ impl Message {
     }
 }
 
-pub(super) fn encode_frame(launch: u64, messages: &[Message]) -> Bytes {
+pub(super) fn encode_frame(launch: u64, epoch: u64, messages: &[Message]) -> Bytes {
     let mut out = Vec::with_capacity(16 + messages.iter().map(Message::size).sum::<usize>());
     out.push(VERSION);
     put(&mut out, launch);
-    put(&mut out, 0);
+    put(&mut out, epoch);
     messages.iter().for_each(|message| message.encode(&mut out));
     out.into()
 }
 
-/// The launch that a frame belongs to, and its messages. Records are not copied.
-pub(in crate::stream) fn decode_frame(frame: &Bytes) -> Result<(u64, Vec<Message>)> {
+/// The launch that a frame belongs to, its epoch and its messages. Records are not copied.
+pub(in crate::stream) fn decode_frame(frame: &Bytes) -> Result<(u64, u64, Vec<Message>)> {
     let decode = || {
         let mut rest = frame.strip_prefix(&[VERSION])?;
         let launch = take(&mut rest)?;
-        take(&mut rest).filter(|epoch| *epoch == 0)?;
+        let epoch = take(&mut rest)?;
         let mut messages = Vec::new();
         while !rest.is_empty() {
             messages.push(Message::decode(frame, &mut rest)?);
         }
-        Some((launch, messages))
+        Some((launch, epoch, messages))
     };
     decode().ok_or_else(|| Error::new(Code::ProtocolMismatch, "a pipeline's frame cannot be decoded"))
 }

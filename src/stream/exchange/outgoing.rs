@@ -39,6 +39,8 @@ pub(in crate::stream) struct Outgoing {
     pub watermark: Timestamp,
     /// Whether it is a split that has had no events for its idle timeout.
     pub is_idle: bool,
+    /// Whether it is a split that waits for a stop, with its checkpoint committed.
+    pub is_held: bool,
     window: usize,
     bytes: usize,
     /// By rising id. The first is not acknowledged completely.
@@ -55,6 +57,7 @@ impl Outgoing {
         Outgoing {
             watermark: Timestamp::MIN,
             is_idle: false,
+            is_held: false,
             window,
             bytes: 0,
             batches,

@@ -116,11 +116,12 @@ fn frames_have_golden_bytes_and_damage_is_refused() {
         Message::Ack(Ack { edge: 1, sender: 2, receiver: 3, next: 300, resend: true }),
         Message::Report(Report { partition: 1, term: 2, start: 3, done: true, nodes: vec![promise] }),
     ];
-    let frame = encode_frame(9, &messages);
+    let frame = encode_frame(9, 0, &messages);
     let golden =
         b"\x01\x09\0\x01\x01\x02\x03\x04\x05\x06\x01r\x02\x01\x02\x03\xac\x02\x01\x03\x01\x02\x03\x01\x01\x02\x01\x04";
     assert_eq!(&frame[..], golden);
-    assert_eq!(decode_frame(&frame), Ok((9, messages)));
+    assert_eq!(decode_frame(&frame), Ok((9, 0, messages)));
+    assert_eq!(&encode_frame(9, 7, &[])[..], b"\x01\x09\x07");
     for length in (0..frame.len()).filter(|length| ![3, 12, 19].contains(length)) {
         assert!(decode_frame(&frame.slice(..length)).is_err(), "cut at {length}");
     }

@@ -5,7 +5,7 @@
 
 use crate::stream::exchange::Received;
 use crate::stream::pool::Heartbeat;
-use keystead_stream::engine::{Cursor, Kind, Record, Stage, StepIo, contain};
+use keystead_stream::engine::{Cursor, Kind, Record, Stage, StepIo, contain, event_start};
 use keystead_stream::{Error, Result, Timestamp};
 use std::collections::VecDeque;
 
@@ -82,6 +82,8 @@ impl Pass {
                     stage.advance(record.watermark);
                 }
                 if !in_pair && (!self.fire_due(stage, io, plan)? || self.is_full(io, plan)) {
+                    // A mark between two source events stays valid for code that emits other records for them.
+                    self.partial.iter_mut().for_each(|(_, next)| *next = event_start(record.position).max(*next));
                     return Ok(false);
                 }
                 let is_done = self.record(stage, io, plan, input, &record)?;

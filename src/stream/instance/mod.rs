@@ -6,6 +6,7 @@
 mod attempt;
 mod push;
 mod reader;
+mod restore;
 mod sink;
 mod stage;
 mod stepper;
@@ -16,14 +17,17 @@ use super::host::slot_in;
 use super::layout::Layout;
 use super::pool::Pool;
 use super::runtime::Env;
+use super::savepoint::Gate;
 use super::stored::ProgressRow;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
 use crate::flow::Backoff;
+use crate::meta::pipelines::RestoreRow;
 use crate::partition::executor::{Commit, RunPort};
 use crate::types::MapDescriptor;
 use futures::future::{BoxFuture, try_join_all};
 use keystead_stream::ErrorKind;
+use keystead_stream::engine::savepoint::Plan;
 use keystead_stream::engine::{Code as NodeCode, Dataflow, Output, Section};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,12 +42,18 @@ pub(super) struct Launched {
     pub dataflow: Dataflow,
     pub hub: Arc<Hub>,
     pub pool: Pool,
+    /// The revision of its meta row.
+    pub revision: u64,
+    pub restore: Option<RestoreRow>,
+    /// Made when the first partition here loads the savepoint.
+    pub plan: tokio::sync::OnceCell<Arc<Plan>>,
 }
 
 /// What the tasks of one instance share.
 struct Instance {
     pipeline: Arc<Launched>,
     endpoint: Arc<Endpoint>,
+    gate: Arc<Gate>,
 }
 
 /// Why an instance stops.
@@ -64,10 +74,14 @@ impl From<Error> for Stop {
 /// Runs a pipeline in a partition until the run ends.
 pub(super) async fn run(pipeline: Arc<Launched>, partition: u32, port: RunPort) {
     let _only_instance = pipeline.env.exclusive((pipeline.layout.launch, partition, None)).await;
+    let gate = match pipeline.env.gates.get(&pipeline.layout, partition, &port) {
+        Ok(gate) => gate,
+        Err(error) => return pipeline.hub.conclude(Conclusion::Failed(error)),
+    };
     loop {
         let start = pipeline.env.random.next_u64();
         let endpoint = Arc::new(Endpoint::new(pipeline.layout.clone(), partition, port.clone(), start));
-        let instance = Instance { pipeline: pipeline.clone(), endpoint };
+        let instance = Instance { pipeline: pipeline.clone(), endpoint, gate: gate.clone() };
         let mut connection = None;
         let work = async {
             let tasks = instance.load().await?;
@@ -102,6 +116,9 @@ impl Instance {
         // An earlier instance in this run may have a commit in flight. Commits are applied in order, so after this
         // empty one the rows no longer change by themselves.
         self.commit(Commit::default()).await?;
+        if let Some(restore) = &self.pipeline.restore {
+            restore::load(self, restore).await?;
+        }
         let stepper = stepper::Stepper::load(self).await?;
         let mut tasks: Vec<BoxFuture<'_, _>> = vec![Box::pin(stepper.work())];
         for (node, code) in self.pipeline.dataflow.code().iter().enumerate() {
@@ -149,7 +166,7 @@ impl Instance {
     }
 
     async fn commit(&self, commit: Commit) -> Result<()> {
-        self.pipeline.env.commit(&self.endpoint.port, commit).await
+        self.gate.commit(&self.pipeline.env, self.pipeline.revision, commit).await
     }
 
     /// The unacknowledged output that a stage or sink may have in this partition.

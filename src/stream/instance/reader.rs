@@ -9,8 +9,8 @@ use crate::error::Result;
 use crate::partition::executor::Commit;
 use crate::stream::errors::cut;
 use crate::stream::exchange::Outgoing;
-use crate::stream::stored::ProgressRow;
-use keystead_stream::engine::{Code, Output, Read, Reader, Role, Section, contain};
+use crate::stream::stored::{ProgressRow, load_seen};
+use keystead_stream::engine::{Code, Output, Read, Reader, Role, Section, contain, event_end};
 use keystead_stream::{Error, ErrorKind, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ const BATCH_EVENTS: u64 = 1 << 17;
 /// The clock is read once for this many events.
 const CLOCK_EVERY: u64 = 64;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
+const HELD_PAUSE: Duration = Duration::from_millis(100);
 const MAX_CHECKPOINT_BYTES: usize = 2 << 20;
 
 /// The part of a split that moves to a thread for each batch.
@@ -66,6 +67,7 @@ impl<'a> Split<'a> {
         instance.endpoint.shared().senders.insert((node, split), (outgoing, wake.clone()));
         let mut out = instance.output(node, split)?;
         out.reset(0, progress.watermark, progress.metrics.clone());
+        out.skip(load_seen(&instance.endpoint.port.rows, layout.progress(node), split)?);
         let reading = Reading {
             code: instance.pipeline.dataflow.code()[node].clone(),
             split,
@@ -89,6 +91,7 @@ impl<'a> Split<'a> {
         let mut quiet_for = None;
         while !self.committed.ended {
             self.settle(|split| split.outgoing(|outgoing| outgoing.usage() < 1.0)).await?;
+            self.wait_while_held().await?;
             let Some(mut reading) = self.reading.take() else { break };
             let before = (reading.progress.events_in, reading.progress.watermark);
             self.follow_others_if_idle(&mut reading.out, quiet_for);
@@ -118,7 +121,9 @@ impl<'a> Split<'a> {
             }
             if has_events || read != Read::Pending || after.watermark > before.1 {
                 batches += 1;
-                let chunks = sections.into_iter().map(|section| chunk_of(section, &edges, self.split)).collect();
+                let whole_events =
+                    sections.into_iter().map(|section| Section { end: event_end(section.end), ..section });
+                let chunks = whole_events.map(|section| chunk_of(section, &edges, self.split)).collect();
                 let mut messages = Vec::new();
                 self.outgoing(|outgoing| {
                     outgoing.push(batches, before.1, chunks, Instant::now(), &mut messages);
@@ -143,6 +148,20 @@ impl<'a> Split<'a> {
 
     fn outgoing<T: Default>(&self, work: impl FnOnce(&mut Outgoing) -> T) -> T {
         self.instance.endpoint.sender(self.node, self.split, work)
+    }
+
+    /// While a stop drains the pipeline, waits with nothing in flight and the checkpoint committed.
+    async fn wait_while_held(&mut self) -> Result<()> {
+        if self.instance.gate.is_held() {
+            self.settle(|split| split.in_flight.is_empty()).await?;
+            self.commit().await?;
+            self.outgoing(|outgoing| outgoing.is_held = true);
+            while self.instance.gate.is_held() {
+                clock::sleep(HELD_PAUSE).await;
+            }
+            self.outgoing(|outgoing| outgoing.is_held = false);
+        }
+        Ok(())
     }
 
     fn follow_others_if_idle(&self, out: &mut Output, quiet_for: Option<Duration>) {

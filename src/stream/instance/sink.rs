@@ -21,6 +21,11 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
         let mut commit = Commit::default();
         progress.store(layout.progress(node), partition, &mut commit.writes).map(|()| commit)
     };
+    // A partition publishes the output that it inherits before its instance starts. Newer output must not overtake it.
+    while instance.pipeline.restore.is_some() && progress.batches == 0 && !instance.pipeline.hub.knows_all_partitions()
+    {
+        clock::sleep(layout.commit_interval()).await;
+    }
     loop {
         if progress.sealed.is_none() {
             wait_for_batch(instance, node).await;
@@ -70,7 +75,7 @@ async fn wait_for_batch(instance: &Instance, node: usize) {
         }
         let has_ended =
             |stage: &usize| endpoint.sender(*stage, endpoint.partition, |out| out.watermark == Timestamp::MAX);
-        if bytes >= instance.window() as u64 / 2 || senders.iter().all(has_ended) {
+        if bytes >= instance.window() as u64 / 2 || senders.iter().all(has_ended) || instance.gate.is_held() {
             return;
         }
         let due = *due.get_or_insert_with(|| Instant::now() + Duration::from_millis(linger.min(u32::MAX.into())));
@@ -80,7 +85,7 @@ async fn wait_for_batch(instance: &Instance, node: usize) {
     }
 }
 
-fn publish(publisher: &dyn Publisher, id: &BatchId, batch: &[OutboxRow]) -> keystead_stream::Result<()> {
+pub(super) fn publish(publisher: &dyn Publisher, id: &BatchId, batch: &[OutboxRow]) -> keystead_stream::Result<()> {
     let mut records = Vec::new();
     for chunk in batch.iter().flat_map(|row| &row.chunks) {
         let mut cursor = Cursor::default();

@@ -77,9 +77,12 @@ impl RunningStage {
         commit: &mut Commit,
     ) -> Result<Effects> {
         let edges: Vec<usize> = self.layout.graph.inputs(self.node).collect();
+        // No sender holds the watermark back for the records that a restore has left.
+        let is_inherited = |chunk: &Received| chunk.sender == self.layout.inherited_sender(chunk.edge);
+        let watermark = if self.input.front().is_some_and(is_inherited) { Timestamp::MIN } else { watermark };
         let (mut limit, mut poison, no_input) = (self.limit, None, VecDeque::new());
         let began = Instant::now();
-        let (pass, writes, late) = loop {
+        let (pass, mut writes, late) = loop {
             let plan = Plan {
                 input: if takes_input { &self.input } else { &no_input },
                 edges: &edges,
@@ -118,6 +121,11 @@ impl RunningStage {
             }
         };
         let before = self.progress.clone();
+        for chunk in self.input.iter().take(pass.chunks) {
+            if chunk.sender == self.layout.inherited_sender(chunk.edge) {
+                writes.delete(&OutboxRow::inherited_key(self.layout.outbox(self.node), chunk.edge, chunk.end));
+            }
+        }
         let acks = self.consume(&pass, &edges);
         self.is_behind = !pass.is_complete;
         self.progress.watermark = self.stage.watermark();

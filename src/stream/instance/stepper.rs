@@ -9,12 +9,12 @@ use crate::partition::Memory;
 use crate::partition::executor::Commit;
 use crate::planted::{Bug, planted};
 use crate::stream::errors::cut;
-use crate::stream::exchange::{Inbox, Message, Outgoing};
+use crate::stream::exchange::{Chunk, Inbox, Message, Outgoing, Received};
 use crate::stream::host::PartitionHost;
 use crate::stream::pool::Heartbeat;
 use crate::stream::stored::OutboxRow;
 use keystead_stream::engine::rows::Writes;
-use keystead_stream::engine::{Code, Operator, Output, Port, Role, Routing, Stage, TimeDomain};
+use keystead_stream::engine::{Code, Cursor, Operator, Output, Port, Role, Routing, Stage, TimeDomain};
 use keystead_stream::{ErrorKind, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -160,7 +160,8 @@ impl<'a> Stepper<'a> {
                 || watermark == Timestamp::MAX && !stage.progress.ended);
         if has_input || is_due {
             let is_exhausted = !is_due && self.account.memory.is_exhausted() && stage.layout.admits_events(stage.node);
-            let is_blocked = is_exhausted || usage >= 1.0 || self.sink_is_full(stage.node);
+            let is_held = stage.is_push() && self.instance.gate.is_held();
+            let is_blocked = is_exhausted || is_held || usage >= 1.0 || self.sink_is_full(stage.node);
             // A push is answered only after its commit, so its client would wait out every interval.
             let is_urgent = is_full || stage.is_behind || stage.is_push();
             let waiting = is_exhausted.then(|| "waiting: the peer's memory limit is reached".to_owned());
@@ -358,7 +359,13 @@ async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> R
         // The hub sends the chunks when the instance connects.
         outgoing.push(end, floor, chunks, Instant::now(), &mut Vec::new());
     }
-    let (input, pushes) = Default::default();
+    let inherited = OutboxRow::load_inherited(&host.rows, layout.outbox(node))?.into_iter().flat_map(|row| row.chunks);
+    let received = |Chunk { edge, sender, end, records, .. }| {
+        let marks = layout.graph.inputs(node).zip(&progress.marks).find(|(input, _)| *input == edge);
+        let from = marks.and_then(|(_, marks)| marks.get(sender as usize)).copied().unwrap_or(0);
+        Received { edge, sender, from, end, records, cursor: Cursor::default() }
+    };
+    let (input, pushes) = (inherited.map(received).collect(), Default::default());
     let (floor, limit, output_bytes) = (Timestamp::MIN, FIRST_LIMIT, instance.window() / 2);
     let mut stage = RunningStage {
         layout,

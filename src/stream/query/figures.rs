@@ -126,6 +126,8 @@ impl Leader<'_> {
                 self.runtime.env.cluster.view().member(me).map_or_else(|| me.to_string(), |row| row.name.clone());
             first.errors.push(format!("waiting for a leader that can run it; peer {name} cannot: {error}"));
         }
+        let loading = (!self.is_restored()?).then(|| "loading the savepoint".to_owned());
+        nodes[0].errors.extend(self.gate()?.note().or(loading));
         Ok(Answer::Figures(nodes))
     }
 

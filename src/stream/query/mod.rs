@@ -5,8 +5,11 @@
 
 mod figures;
 mod push;
+mod savepoint;
 mod state;
 mod subscription;
+
+pub(super) use savepoint::Probe;
 
 use super::cluster::Call;
 use super::control::no_such_pipeline;
@@ -14,6 +17,7 @@ use super::exchange::Endpoint;
 use super::layout::Layout;
 use super::report::Output;
 use super::runtime::Runtime;
+use super::savepoint::{Order, Saving};
 use super::service::Push;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
@@ -65,6 +69,8 @@ enum Request {
         node: usize,
         next: u64,
     },
+    Probe(Probe),
+    Save(Order),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -82,6 +88,8 @@ enum Answer {
         has_more: bool,
     },
     Acknowledged,
+    Probed(savepoint::Probed),
+    Saving(Saving),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -200,9 +208,13 @@ impl Leader<'_> {
     async fn answer(&self, request: Request, budget: &AtomicUsize) -> Result<Answer> {
         let nodes = self.layout.graph.nodes.len();
         match request {
+            Request::Figures => self.figures().await,
+            Request::Probe(probe) => self.probe(probe).await,
+            _ if !self.is_restored()? => Err(Error::new(Code::Overloaded, "the pipeline is loading its savepoint")
+                .remedy("try again; `keystead pipeline show` says what it waits for")),
+            Request::Save(order) => self.save(order).await,
             Request::Get { id, key } => self.get(id, key).await,
             Request::Scan { id, from, limit } => self.scan(id, from, limit).await,
-            Request::Figures => self.figures().await,
             Request::Push { node, push } if node < nodes => self.push(node, push).await,
             Request::Read { node, from, is_final } if node < nodes => self.read(node, from, is_final, budget).await,
             Request::Acknowledge { node, next } if node < nodes => self.acknowledge(node, next).await,

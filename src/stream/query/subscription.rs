@@ -200,8 +200,9 @@ impl Leader<'_> {
         after.events_out = after.events_in;
         after.store(layout.progress(node), self.partition, &mut commit.writes)?;
         // The lock outlives a caller that gives up, so that the next acknowledgement reads what this one wrote.
-        let port = self.port.clone();
-        let committing = clock::spawn(async move { (port.commit(commit).await, drop(only_writer)).0 });
+        let (gate, env) = (self.gate()?, self.runtime.env.clone());
+        let revision = env.cluster.view().pipelines.get(&layout.name).map_or(0, |each| each.revision);
+        let committing = clock::spawn(async move { (gate.commit(&env, revision, commit).await, drop(only_writer)).0 });
         committing.await.map_err(|_| Error::new(Code::OutcomeUnknown, "the peer stopped during the commit"))??;
         self.runtime.env.count(layout, node, &before, &after);
         if let Some(endpoint) = self.endpoint() {

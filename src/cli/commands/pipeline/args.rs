@@ -1,6 +1,8 @@
 //! Options of `pipeline` and of `bench --load pipeline`.
 
+use super::savepoint::{CheckpointsArgs, StopArgs};
 use crate::cli::args::Connection;
+use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use std::path::PathBuf;
@@ -24,6 +26,10 @@ pub(crate) enum PipelineCommand {
     /// Remove a pipeline and delete its state; what it wrote to maps and files stays
     #[command(after_help = "Example:\n  keystead pipeline cancel rolling-total")]
     Cancel(NameArgs),
+    /// Take a savepoint of a pipeline's last state, and remove the pipeline
+    Stop(StopArgs),
+    /// Take periodic checkpoints of a pipeline, or no more
+    Checkpoints(CheckpointsArgs),
     /// Print the keyed state of one key, or of all
     State(StateArgs),
     /// Send JSON lines to a push source
@@ -38,6 +44,8 @@ impl PipelineCommand {
             Self::Run(args) => &args.connection,
             Self::List(connection) => connection,
             Self::Show(args) | Self::Pause(args) | Self::Resume(args) | Self::Cancel(args) => &args.connection,
+            Self::Stop(args) => &args.connection,
+            Self::Checkpoints(args) => &args.connection,
             Self::State(args) => &args.connection,
             Self::Push(args) => &args.connection,
             Self::Subscribe(args) => &args.connection,
@@ -54,9 +62,12 @@ Example:
   keystead pipeline run rolling-total orders.csv --key customer --time date --amount price
   keystead pipeline run rolling-total 'sales/*.csv' --span 30d --option date_order=day-first
   keystead pipeline run word-count 'books/*.txt'
-  keystead pipeline run alerts --args '{\"limit\": 500}' --name alerts-eu")]
+  keystead pipeline run alerts --args '{\"limit\": 500}' --name alerts-eu
+  keystead pipeline run --from-savepoint s3://bucket/savepoints/savepoint-alerts-3fa09c12d4e7")]
 pub(crate) struct RunArgs {
     /// rolling-total, word-count, or a kind that the peers' program registers
+    #[arg(required = false, required_unless_present = "from_savepoint")]
+    #[arg(default_value_if("from_savepoint", ArgPredicate::IsPresent, ""))]
     pub(super) kind: String,
     /// The input of a built-in kind: a file, a directory or a quoted glob
     pub(super) input: Option<PathBuf>,
@@ -66,6 +77,12 @@ pub(crate) struct RunArgs {
     /// The kind's arguments, as JSON
     #[arg(long, value_name = "JSON", allow_hyphen_values = true)]
     pub(super) args: Option<String>,
+    /// Continue from a savepoint or checkpoint. Name, kind and arguments default to those in it
+    #[arg(long, value_name = "URL")]
+    pub(super) from_savepoint: Option<String>,
+    /// Drop saved state that the pipeline lacks, instead of refusing to launch
+    #[arg(long, requires = "from_savepoint")]
+    pub(super) allow_non_restored_state: bool,
     /// Return as soon as it is launched
     #[arg(long)]
     pub(super) detach: bool,

@@ -26,7 +26,7 @@ pub(super) async fn follow(
     mut is_enough: impl FnMut(&PipelineReport, Duration) -> bool,
 ) -> Result<PipelineReport> {
     let start = Instant::now();
-    let mut display = Display { redraws: stderr().is_terminal(), printed: start };
+    let mut display = Display::new();
     let (mut answered, mut pause) = (start, FIRST_PAUSE);
     loop {
         let trouble = match pipeline.show().await {
@@ -75,13 +75,17 @@ fn progress_line(report: &PipelineReport, elapsed: Duration) -> String {
 }
 
 /// One line that is redrawn on a terminal, and cleared at the end.
-struct Display {
+pub(super) struct Display {
     redraws: bool,
     printed: Instant,
 }
 
 impl Display {
-    fn show(&mut self, line: &str) {
+    pub(super) fn new() -> Self {
+        Display { redraws: stderr().is_terminal(), printed: Instant::now() }
+    }
+
+    pub(super) fn show(&mut self, line: &str) {
         let line = escape::text(line);
         if self.redraws {
             // A line that wraps cannot be redrawn.

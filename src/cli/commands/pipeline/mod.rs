@@ -1,4 +1,4 @@
-//! `pipeline` and `bench --load pipeline`.
+//! `pipeline`, `savepoint` and `bench --load pipeline`.
 
 mod args;
 mod bench;
@@ -6,10 +6,12 @@ mod follow;
 mod push;
 mod read;
 mod run;
+mod savepoint;
 mod show;
 
 pub(crate) use args::{LoadArgs, PipelineCommand};
 pub(crate) use bench::bench;
+pub(crate) use savepoint::{SavepointCommand, savepoint};
 
 use crate::cli::render::{escape, output};
 use crate::error::Result;
@@ -28,6 +30,8 @@ pub(crate) async fn pipeline(command: &PipelineCommand, out: Out<'_>) -> Result<
         PipelineCommand::Pause(args) => show::state(&pipelines.get(&args.name).pause().await?, json, out),
         PipelineCommand::Resume(args) => show::state(&pipelines.get(&args.name).resume().await?, json, out),
         PipelineCommand::Cancel(args) => show::cancelled(&pipelines.get(&args.name).cancel().await?, json, out),
+        PipelineCommand::Stop(args) => savepoint::stop(&pipelines, args, out).await,
+        PipelineCommand::Checkpoints(args) => savepoint::checkpoints(&pipelines, args, out).await,
         PipelineCommand::State(args) => read::state(&pipelines.get(&args.name), args, out).await,
         PipelineCommand::Push(args) => push::push(&pipelines.get(&args.name), args, out).await,
         PipelineCommand::Subscribe(args) => read::subscribe(&pipelines.get(&args.name), args, out).await,

@@ -2,10 +2,10 @@
 
 use super::args::RunArgs;
 use super::follow::follow;
-use super::{Out, note, print_json, print_line, show};
+use super::{Out, note, print_json, print_line, savepoint, show};
 use crate::client::{Pipelines, RunningPipeline};
 use crate::error::{Code, Error, Result};
-use crate::stream::{PipelineReport, PipelineState};
+use crate::stream::{PipelineReport, PipelineState, Restore};
 use keystead_connectors::FileOptions;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -20,11 +20,26 @@ const PROBATION: Duration = Duration::from_secs(3);
 const WATCH_MS: u64 = 1_000;
 
 pub(super) async fn run(pipelines: &Pipelines, args: &RunArgs, out: Out<'_>) -> Result<()> {
-    let name = args.name.as_ref().unwrap_or(&args.kind);
-    let reads_files = FILE_KINDS.contains(&args.kind.as_str());
-    let arguments = arguments(args, name, reads_files)?;
+    let url = args.from_savepoint.as_deref().map(savepoint::location).transpose()?;
+    let saved = match &url {
+        Some(url) => Some(pipelines.savepoint(url, false).await?),
+        None => None,
+    };
+    let kind = saved.as_ref().filter(|_| args.kind.is_empty()).map_or(&args.kind, |saved| &saved.kind);
+    let name = args.name.as_ref().or(saved.as_ref().map(|saved| &saved.pipeline)).unwrap_or(kind);
+    let reads_files = FILE_KINDS.contains(&kind.as_str());
+    let keeps_arguments = saved.is_some() && args.args.is_none() && arguments(args, name, false)?.is_null();
+    let given = if keeps_arguments { None } else { Some(arguments(args, name, reads_files)?) };
     let existed = pipelines.list().await?.iter().any(|info| info.name == *name);
-    let pipeline = pipelines.launch_as(name, &args.kind, &arguments).await?;
+    let (pipeline, arguments) = match url {
+        Some(url) => {
+            let (kind, may_drop) = (Some(kind.clone()), args.allow_non_restored_state);
+            let restore = Restore { url, name: Some(name.clone()), kind, arguments: given, may_drop };
+            savepoint::with_progress(pipelines).restore(&restore).await?;
+            (pipelines.get(name), pipelines.get(name).info().await?.arguments)
+        }
+        None => (pipelines.launch_as(name, kind, &given).await?, given.unwrap_or_default()),
+    };
     if existed {
         note(&format!("{name} was launched before. To start over: keystead pipeline cancel {name}"));
     }
@@ -125,7 +140,7 @@ fn file_options(args: &RunArgs, given: &Value) -> Result<Option<FileOptions>> {
 }
 
 /// Peers have working directories of their own.
-fn absolute(path: &Path) -> Result<String> {
+pub(super) fn absolute(path: &Path) -> Result<String> {
     let unusable = |why: String| usage(format!("the path {path:?} cannot be used: {why}"), "name another path");
     let absolute = std::path::absolute(path).map_err(|error| unusable(error.to_string()))?;
     absolute.into_os_string().into_string().map_err(|_| unusable("it is not UTF-8".to_owned()))

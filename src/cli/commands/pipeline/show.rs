@@ -19,6 +19,12 @@ pub(super) fn info_json(info: &PipelineInfo) -> Value {
         "error": info.error.as_ref().map(|error| output::error(error)["error"].take()),
         "launched_ms": info.launched_ms,
         "finished_ms": info.finished_ms,
+        "restored_from": info.restored_from,
+        "checkpoints": info.checkpoints.as_ref().map(|schedule| json!({
+            "interval_ms": schedule.interval.as_millis() as u64,
+            "directory": schedule.directory,
+            "keep": schedule.keep,
+        })),
     })
 }
 
@@ -68,6 +74,8 @@ pub(super) fn report(report: &PipelineReport, json: bool, out: Out<'_>) -> Resul
     let info = &report.info;
     let mut lines = vec![format!("{} ({}): {}, launched {} ago", info.name, info.kind, info.state.name(), age(info))];
     lines.push(format!("Arguments: {}", info.arguments));
+    lines.extend(info.restored_from.iter().map(|url| format!("Restored from: {url}")));
+    lines.extend(info.checkpoints.iter().map(|it| format!("Checkpoints: {}", super::savepoint::schedule_text(it))));
     lines.extend(info.error.iter().map(|error| format!("Error: {error}")));
     if !report.missing_partitions.is_empty() {
         lines.push(format!("The figures lack the partitions {:?}, which did not answer.", report.missing_partitions));

@@ -19,6 +19,8 @@ use std::time::Duration;
 
 /// The pipeline's kind and name.
 pub(super) const NAME: &str = "ledger";
+/// The kind and name of the pipeline that is restored from its savepoint.
+pub(super) const COPY: &str = "ledger-copy";
 pub(super) const PUSH: &str = "pushed";
 /// The first stage, whose state is queried.
 pub(super) const ACCOUNTS: &str = "accounts";
@@ -28,7 +30,7 @@ pub(super) const SUBSCRIPTION: &str = "postings";
 pub(super) const BALANCES: &str = "balances";
 
 /// Defines the pipeline on one peer.
-pub(super) fn define(pipeline: &Pipeline, workload: Workload, folders: &Folders, host: &str) {
+pub(super) fn define(pipeline: &Pipeline, kind: &str, workload: Workload, folders: &Folders, host: &str) {
     pipeline.on_error(ErrorPolicy::DeadLetter).commit_interval(Duration::from_millis(workload.commit_ms));
     let Some(entries) = entries(pipeline, workload) else { return pipeline.refuse(Error::failed("no source")) };
     let linger = Duration::from_millis(workload.linger_ms);
@@ -36,8 +38,11 @@ pub(super) fn define(pipeline: &Pipeline, workload: Workload, folders: &Folders,
 
     let postings = entries.key_by(|entry| entry.account).transform(ACCOUNTS, accounts());
     postings.sink("journal", folders.journal.sink(host, linger));
-    postings.sink(SUBSCRIPTION, Subscription::new());
-    postings.map(|posting| (posting.account, posting.balance)).sink(BALANCES, ToMap::new(BALANCES));
+    if kind == NAME {
+        postings.sink(SUBSCRIPTION, Subscription::new());
+    }
+    let map = if kind == NAME { BALANCES } else { COPY };
+    postings.map(|posting| (posting.account, posting.balance)).sink(BALANCES, ToMap::new(map));
 
     let by_branch = postings.map(|posting| posting.id).key_by(|id| branch_of(*id));
     let totals = by_branch.window(tumbling(TOTAL_MS)).aggregate(WINDOW_STAGES[0], Summing(|id: &u64| Sum::of(*id)));

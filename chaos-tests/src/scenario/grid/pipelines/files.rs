@@ -38,8 +38,8 @@ impl Folders {
 pub(super) struct Folder<T>(Arc<Mutex<Content<T>>>);
 
 struct Content<T> {
-    /// By partition and batch number.
-    files: BTreeMap<(u32, u64), Vec<(Timestamp, T)>>,
+    /// By launch, partition and batch number.
+    files: BTreeMap<(u64, u32, u64), Vec<(Timestamp, T)>>,
     events: usize,
     /// The first batch that differed from its file.
     changed: Option<String>,
@@ -103,7 +103,7 @@ impl<T: Clone + PartialEq + Send + 'static> Sink<T> for ToFolder<T> {
         may_fail()?;
         let name = format!("{}/{}/{}", id.sink, id.partition, id.number);
         crate::event!(&self.host, "publishes {name} with {} events", events.len());
-        match content.files.get(&(id.partition, id.number)) {
+        match content.files.get(&(id.launch, id.partition, id.number)) {
             Some(file) if *file == events => crate::tally::operations("batches published again", 1),
             Some(file) => {
                 let what = format!("{name} had {} events, then {} that differ", file.len(), events.len());
@@ -111,7 +111,7 @@ impl<T: Clone + PartialEq + Send + 'static> Sink<T> for ToFolder<T> {
             }
             None => {
                 content.events += events.len();
-                content.files.insert((id.partition, id.number), events);
+                content.files.insert((id.launch, id.partition, id.number), events);
                 content.writer = Some(self.host.clone());
             }
         }

@@ -32,6 +32,15 @@ pub(super) async fn judge(life: &Life, run: &Run) {
         run.violation("watermarks advance", what);
     }
     tally::longest("catching up after the faults", trace::now().saturating_sub(QUIET_FROM));
+    let checked = async {
+        while !run.seen.borrow().copy_is_checked {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if timeout(CATCHES_UP_WITHIN, checked).await.is_err() {
+        let lacks = run.seen.borrow().copy_lacks.unwrap_or("a savepoint, or its input");
+        run.violation(super::savepoints::CHECK, format!("the copy still lacks {lacks}"));
+    }
     // A paused pipeline writes nothing, so that its replicas can be compared.
     run.insist(life, "pause", async || unless_finished(pipeline.pause().await)).await;
     let stored = read(life, run, &client, &pipeline).await;

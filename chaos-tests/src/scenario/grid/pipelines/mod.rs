@@ -8,6 +8,7 @@ mod definition;
 mod files;
 mod judge;
 mod ledger;
+mod savepoints;
 mod workload;
 
 use super::harsher::Kind;
@@ -22,10 +23,12 @@ use crate::{tally, trace};
 use files::Folders;
 use keystead::GridBuilder;
 use keystead::clock::sleep;
+use keystead::stream::store::MemoryStores;
 use ledger::{Observed, Read, Stored};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use workload::{Expected, Posting, Sum, Workload};
 
@@ -45,6 +48,9 @@ struct Run {
     endpoints: Vec<String>,
     records: Records,
     folders: Folders,
+    /// Those of the copy that is restored from a savepoint.
+    copies: Folders,
+    stores: MemoryStores,
     seen: RefCell<Seen>,
 }
 
@@ -57,6 +63,8 @@ struct Seen {
     /// By account: the highest count that any answer or output has shown.
     counts: BTreeMap<u64, u64>,
     stored: Option<Stored>,
+    copy_lacks: Option<&'static str>,
+    copy_is_checked: bool,
 }
 
 impl Seen {
@@ -119,7 +127,8 @@ fn run_plan(seed: u64, plan_seed: u64) -> Vec<Violation> {
     let mut simulation = Simulation::new(seed, AT_MOST);
     let endpoints = shape.names().iter().map(|name| shape::address(&simulation, name)).collect();
     let (expected, folders, seen) = (workload.expected(), Folders::new(seed), RefCell::default());
-    let run = Rc::new(Run { shape, workload, expected, endpoints, records, folders, seen });
+    let (copies, stores) = (Folders::new(!seed), MemoryStores::default());
+    let run = Rc::new(Run { shape, workload, expected, endpoints, records, folders, copies, stores, seen });
     add_peers(&mut simulation, &run);
     add_clients(&mut simulation, &run);
     let saboteur = Rc::new(Saboteur::new(run.clone()));
@@ -147,9 +156,13 @@ fn add_peers(simulation: &mut Simulation, run: &Rc<Run>) {
     for name in run.shape.names() {
         let run = run.clone();
         simulation.machine(&name, move |life| {
-            let (folders, host) = (run.folders.clone(), life.name.clone());
+            let kinds = [(definition::NAME, run.folders.clone()), (definition::COPY, run.copies.clone())];
+            let (stores, host) = (Arc::new(run.stores.clone()), life.name.clone());
             let register = move |builder: GridBuilder| {
-                builder.pipeline(definition::NAME, move |p, workload| definition::define(p, workload, &folders, &host))
+                kinds.into_iter().fold(builder.stores(stores), |builder, (kind, folders)| {
+                    let host = host.clone();
+                    builder.pipeline(kind, move |p, workload| definition::define(p, kind, workload, &folders, &host))
+                })
             };
             peer::run_with(life, run.shape.clone(), run.endpoints.clone(), run.records.clone(), register)
         });
@@ -163,6 +176,7 @@ fn add_clients(simulation: &mut Simulation, run: &Rc<Run>) {
     add_client(simulation, run, "subscriber", clients::subscribe);
     add_client(simulation, run, "reader", clients::query);
     add_client(simulation, run, "pauser", clients::interrupt);
+    add_client(simulation, run, "saver", savepoints::save_and_restore);
     let given = || (run.endpoints.clone(), run.shape.clone(), run.records.clone());
     if !run.shape.removals.is_empty() {
         let (endpoints, shape, records) = given();
@@ -201,6 +215,7 @@ fn verdict(run: &Run) -> Vec<Violation> {
     violations.extend(records.leaders.violations());
     violations.extend(records.witnessed.violations());
     violations.extend(folders.violations());
+    violations.extend(run.copies.violations());
     tally::operations("events", run.expected.posted.len() + run.expected.poisoned.len());
     tally::operations("windows", run.expected.totals.len() + run.expected.summaries.len());
     if let Seen { subscribed, reads, stored: Some(stored), .. } = seen {

@@ -26,7 +26,7 @@ const STACK_BYTES: usize = 256 << 20;
 pub(crate) fn on_large_stack<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     std::thread::scope(|scope| {
         let builder = std::thread::Builder::new().name("keystead-sql".into()).stack_size(STACK_BYTES);
-        let thread = builder.spawn_scoped(scope, || keystead_stream::contain(work)).map_err(|error| {
+        let thread = builder.spawn_scoped(scope, || keystead_stream::engine::contain(work)).map_err(|error| {
             Error::new(ErrorKind::Unavailable, format!("cannot start a thread for the statement: {error}"))
         })?;
         thread.join().unwrap_or_else(|_| Err(Error::new(ErrorKind::Panicked, "planning the statement panicked")))

@@ -20,7 +20,7 @@ fn queries_give_flinks_answers() {
     };
     let blocks = include_str!("answers.sql").split("\n\n").skip(1);
     assert_none(blocks.filter_map(|block| {
-        let error = keystead_stream::contain(|| check(block)).err()?;
+        let error = keystead_stream::engine::contain(|| check(block)).err()?;
         Some(format!("{}: {error}", block.lines().next()?))
     }));
 }

@@ -38,7 +38,7 @@ fn check_cases(reads_data: bool, setups: &[Setup]) {
         }
         let job = job.replace("${DATA}", &data.canonicalize().unwrap().to_string_lossy());
         let job = job.replace("${CASE}", &case.to_string_lossy());
-        let checked = keystead_stream::contain(|| check(&case, &job, setups, only.is_some()));
+        let checked = keystead_stream::engine::contain(|| check(&case, &job, setups, only.is_some()));
         eprintln!("{name}: {}", if checked.is_ok() { "ok" } else { "FAILED" });
         problems.extend(checked.err().map(|error| format!("{name}: {error}")));
     }

@@ -112,7 +112,7 @@ fn mutated_scripts_are_planned_or_refused() {
     let (script, mut random, mut planned) = (Script::with_tables(), StdRng::seed_from_u64(seed), 0);
     assert_none((0..cases).filter_map(|_| {
         let text = mutate(&seeds, &mut random);
-        let checked = keystead_stream::contain(|| check(&script, &text));
+        let checked = keystead_stream::engine::contain(|| check(&script, &text));
         checked.map(|has_plan| planned += u64::from(has_plan)).err().map(|error| format!("{text:.600}\n    {error}"))
     }));
     assert!(planned > cases / 30, "only {planned} of {cases} scripts reached the end of the planner");

@@ -1,0 +1,85 @@
+//! The Kafka and PostgreSQL connectors against real servers: `eval "$(.ci/servers start kafka postgres)"`.
+#![allow(missing_docs, clippy::disallowed_methods)]
+
+#[cfg(feature = "kafka")]
+mod kafka;
+mod postgres;
+
+use keystead_stream::{BatchId, Next, Result, SplitReader, Timestamp};
+use std::io::Write;
+use std::time::{Duration, Instant, SystemTime};
+
+/// The value of a variable that names a server. Without it the test is skipped, and says so.
+fn server(variable: &str) -> Option<String> {
+    let value = std::env::var(variable).ok();
+    if value.is_none() {
+        // Not `eprintln!`, whose output the test runner hides.
+        writeln!(std::io::stderr(), "skipped: {variable} is not set; see .ci/servers").unwrap();
+    }
+    value
+}
+
+/// A name that no earlier run has used.
+fn unique(name: &str) -> String {
+    format!("{name}_{}", SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros())
+}
+
+fn now() -> Timestamp {
+    Timestamp(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64)
+}
+
+fn batch(pipeline: &str, number: u64) -> BatchId {
+    BatchId { pipeline: pipeline.to_owned(), launch: 7, sink: "out".to_owned(), partition: 0, number }
+}
+
+/// The next item that is not `Pending`.
+fn next<T>(reader: &mut dyn SplitReader<T>) -> Result<Next<T>> {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        match reader.next(now())? {
+            Next::Pending => assert!(Instant::now() < deadline, "the source has nothing"),
+            item => return Ok(item),
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// At most `limit` events, and fewer at the end.
+fn take<T>(reader: &mut dyn SplitReader<T>, limit: usize) -> Result<Vec<T>> {
+    let mut events = Vec::new();
+    while events.len() < limit {
+        match next(reader)? {
+            Next::Event(event) => events.push(event),
+            Next::Bad { error, .. } => return Err(error),
+            Next::End => break,
+            _ => {}
+        }
+    }
+    Ok(events)
+}
+
+/// Repeats work while it fails as the runtime would retry it.
+fn retried<T>(work: impl Fn() -> Result<T>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(90);
+    loop {
+        match work() {
+            Ok(done) => return done,
+            Err(error) => {
+                assert!(
+                    error.kind() == keystead_stream::ErrorKind::Unavailable && Instant::now() < deadline,
+                    "{error}"
+                );
+            }
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn block_on<T>(work: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
+}
+
+/// The address of a port that was ours a moment ago and has no server.
+fn closed_port() -> String {
+    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+}

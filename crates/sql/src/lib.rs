@@ -4,6 +4,7 @@
 //! plain data that the grid stores. Every peer builds the same dataflow from it, so an upgrade never plans again.
 
 mod aggregates;
+pub mod batch;
 pub mod catalog;
 pub mod data;
 pub mod dataflow;
@@ -12,5 +13,7 @@ pub mod functions;
 mod operators;
 pub mod plan;
 pub mod planner;
+pub mod postgres;
+pub mod session;
 pub mod syntax;
 pub mod tables;

@@ -1,0 +1,127 @@
+//! Queries over the grid, on DataFusion's batch engine: maps, materialized views, pipeline state and system tables.
+//!
+//! The peer that was asked plans and finishes the query. The leader of each partition decodes and filters its entries
+//! and computes partial aggregates, in [`Step`]s.
+
+mod infer;
+mod keys;
+mod names;
+mod partial;
+mod step;
+mod table;
+
+pub(crate) use infer::KEY_COLUMN;
+pub(crate) use names::columns_of;
+pub use step::Step;
+
+use crate::catalog::{Catalog, Entry};
+use crate::data::{Column, SqlType, arrow};
+use crate::functions::Functions;
+use crate::planner::{self, Parameter, Tables};
+use crate::session::{Error, Result, Rows, Shared};
+use crate::syntax::{Create, Query};
+use crate::tables::Table;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::DataFusionError;
+use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::execute_stream;
+use datafusion::prelude::SessionConfig;
+use futures::StreamExt;
+use keystead_stream::engine::Kind;
+use keystead_stream::{ErrorKind, Timestamp};
+use std::collections::BTreeMap;
+
+/// The connector whose tables are maps.
+pub(crate) const MAP_CONNECTOR: &str = "keystead";
+
+/// What one query needs to be planned.
+pub(crate) struct Batch {
+    state: SessionState,
+    functions: Functions,
+    catalog: Catalog,
+    tables: Tables,
+}
+
+/// A DataFusion session that shares the peer's memory for queries.
+pub(crate) fn state_builder(shared: &Shared, config: SessionConfig) -> Result<SessionStateBuilder> {
+    // Only the sort-merge join spills, and DataFusion chooses it only with several partitions.
+    let mut config = config.with_target_partitions(2).with_batch_size(1024);
+    config.options_mut().optimizer.prefer_hash_join = false;
+    config.options_mut().execution.sort_spill_reservation_bytes = shared.memory_bytes() / 32;
+    Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(shared.resources()?).with_default_features())
+}
+
+impl Batch {
+    /// Finds the tables that a query reads. `results` are the maps of the materialized views.
+    pub(crate) async fn prepare(
+        shared: &Shared,
+        query: &Query,
+        catalog: &Catalog,
+        results: &BTreeMap<String, Table>,
+    ) -> Result<Batch> {
+        let functions = shared.functions.at(Timestamp(shared.host.now_ms().cast_signed()));
+        let mut catalog = catalog.clone();
+        let tables = names::resolve(shared, &functions, query, &mut catalog, results).await?;
+        let mut state = functions.install(state_builder(shared, SessionConfig::new())?).build();
+        state.mark_start_execution();
+        Ok(Batch { state, functions, catalog, tables })
+    }
+
+    /// Defines a view of the query.
+    pub(crate) fn define(&self, create: &Create) -> Result<Entry> {
+        Ok(planner::define_with(create, &self.catalog, &self.functions, &self.state, &self.tables)?)
+    }
+
+    /// The result's columns and the optimised plan.
+    fn plan(&self, query: &Query, parameters: &[Parameter]) -> Result<(Vec<Column>, LogicalPlan)> {
+        let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, Some(parameters))?;
+        let plan = partial::push_down(self.state.optimize(&logical)?)?;
+        Ok((arrow::columns(plan.schema().as_arrow())?, plan))
+    }
+
+    pub(crate) fn columns(&self, query: &Query, parameters: &[Parameter]) -> Result<Vec<Column>> {
+        Ok(self.plan(query, parameters)?.0)
+    }
+
+    /// The types that their places give to the parameters, by their index.
+    pub(crate) fn parameter_types(&self, query: &Query) -> Option<BTreeMap<usize, SqlType>> {
+        let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, None).ok()?;
+        let typed = logical.get_parameter_types().ok()?.into_iter().filter_map(|(name, ty)| {
+            Some((name.get(1..)?.parse::<usize>().ok()?.checked_sub(1)?, SqlType::from_arrow(&ty?).ok()?))
+        });
+        Some(typed.collect())
+    }
+
+    /// The plan, and how each table is read.
+    pub(crate) fn explain(&self, query: &Query, parameters: &[Parameter]) -> Result<String> {
+        let (_, plan) = self.plan(query, parameters)?;
+        let mut lines = vec![plan.display_indent().to_string()];
+        plan.apply_with_subqueries(|node| {
+            if let LogicalPlan::TableScan(scan) = node
+                && let Some(table) = table::GridTable::of(scan)
+            {
+                lines.push(format!("{}: {}", scan.table_name, table.access(&scan.filters)?));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(lines.join("\n"))
+    }
+
+    pub(crate) async fn run(self, query: &Query, parameters: &[Parameter]) -> Result<Rows> {
+        let (columns, plan) = self.plan(query, parameters)?;
+        let physical = self.state.query_planner().create_physical_plan(&plan, &self.state).await?;
+        let changes = execute_stream(physical, self.state.task_ctx())?.map(|batch| {
+            Ok(arrow::to_rows(&batch.map_err(at_run_time)?)?.into_iter().map(|row| (Kind::Insert, row)).collect())
+        });
+        Ok(Rows { columns, is_updating: false, is_bounded: true, changes: changes.boxed() })
+    }
+}
+
+/// An error of a running query is about its data, whatever DataFusion calls it.
+fn at_run_time(error: DataFusionError) -> Error {
+    match Error::from(error) {
+        error if error.kind == ErrorKind::Invalid && error.code.is_none() => Error { kind: ErrorKind::Failed, ..error },
+        error => error,
+    }
+}

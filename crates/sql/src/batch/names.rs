@@ -1,0 +1,115 @@
+//! Resolves the names in a query: declared tables, materialized views, `maps.NAME`, `state.PIPELINE.STATE` and
+//! `system.TABLE`. A name that nothing else has is a map's.
+
+use super::infer;
+use super::table::GridTable;
+use crate::catalog::{Catalog, Entry, ViewEntry};
+use crate::data::{Column, arrow};
+use crate::functions::Functions;
+use crate::planner::{self, Tables};
+use crate::session::{MapInfo, Result, SYSTEM_TABLES, Shared, Source, is_streamed};
+use crate::syntax::Query;
+use crate::tables::{MapFormat, Table};
+use datafusion::arrow::datatypes::Schema;
+use datafusion::catalog::TableProvider;
+use datafusion::datasource::MemTable;
+use datafusion::datasource::empty::EmptyTable;
+use keystead_stream::engine::MapCodec;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The schema under which a view of computed columns finds a table's physical columns.
+const PHYSICAL: &str = "physical";
+
+fn quoted(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// The tables for `planner::logical`. A map's table that has computed columns becomes a view in `catalog`.
+pub(super) async fn resolve(
+    shared: &Shared,
+    functions: &Functions,
+    query: &Query,
+    catalog: &mut Catalog,
+    results: &BTreeMap<String, Table>,
+) -> Result<Tables> {
+    let names = planner::tables_read(query, catalog)?;
+    let maps = if names.is_empty() { Vec::new() } else { shared.host.maps().await? };
+    let (mut tables, mut is_complete) = (Tables::new(), true);
+    let declared = |table: &Table| -> Result<Arc<dyn TableProvider>> {
+        let map = MapFormat::new(table)?.map().to_owned();
+        // The first INSERT creates a table's map.
+        if !maps.iter().any(|present| present.name == map) {
+            return Ok(Arc::new(EmptyTable::new(arrow::schema(table.physical()))));
+        }
+        Ok(Arc::new(GridTable::new(shared, functions, Source::Map(map), table.clone())))
+    };
+    for name in names {
+        let parts: Vec<&str> = name.iter().map(String::as_str).collect();
+        // Postgres clients qualify names with their default schema.
+        let entry = if let [own] | ["public", own] = parts[..] {
+            catalog.entries.get(own).map(|entry| (own, entry))
+        } else {
+            None
+        };
+        let provider = match entry {
+            Some((own, Entry::Table(entry))) if entry.columns.iter().any(|(_, computed)| computed.is_some()) => {
+                let select = |(column, computed): &(Column, Option<String>)| match computed {
+                    Some(computed) => format!("{computed} AS {}", quoted(&column.name)),
+                    None => quoted(&column.name),
+                };
+                let list: Vec<String> = entry.columns.iter().map(select).collect();
+                let query = format!("SELECT {} FROM {PHYSICAL}.{}", list.join(", "), quoted(own));
+                let columns = entry.columns.iter().map(|(column, _)| column.clone()).collect();
+                tables.insert(vec![PHYSICAL.to_owned(), own.to_owned()], declared(&entry.table)?);
+                catalog.entries.insert(own.to_owned(), Entry::View(ViewEntry { query, columns }));
+                continue;
+            }
+            Some((_, any @ Entry::Table(entry))) if !is_streamed(any) => Some(declared(&entry.table)?),
+            Some((own, _)) => results.get(own).map(declared).transpose()?,
+            None => undeclared(shared, functions, &parts, &maps).await?,
+        };
+        is_complete &= provider.is_some();
+        tables.extend(provider.map(|provider| (name.clone(), provider)));
+    }
+    if !is_complete {
+        // The planner refuses the query, and suggests the nearest of these.
+        let maps = maps.iter().filter(|map| !catalog.entries.contains_key(&map.name)).map(|map| vec![map.name.clone()]);
+        for name in maps.chain(SYSTEM_TABLES.map(|table| vec!["system".to_owned(), table.to_owned()])) {
+            tables.entry(name).or_insert_with(|| Arc::new(EmptyTable::new(Arc::new(Schema::empty()))));
+        }
+    }
+    Ok(tables)
+}
+
+/// A table that the catalogue does not describe.
+async fn undeclared(
+    shared: &Shared,
+    functions: &Functions,
+    name: &[&str],
+    maps: &[MapInfo],
+) -> Result<Option<Arc<dyn TableProvider>>> {
+    let (source, codec) = match *name {
+        ["system", table] if SYSTEM_TABLES.contains(&table) => {
+            let (columns, rows) = shared.host.system_table(table).await?;
+            let batch = arrow::to_batch(&columns, &rows)?;
+            return Ok(Some(Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?)));
+        }
+        ["state", pipeline, state] => (Source::State(pipeline.to_owned(), state.to_owned()), MapCodec::Msgpack),
+        [name] | ["maps" | "public", name] => match maps.iter().find(|map| map.name == name) {
+            Some(map) => (Source::Map(map.name.clone()), map.codec),
+            None => return Ok(None),
+        },
+        _ => return Ok(None),
+    };
+    let table = infer::table(&*shared.host, &source, codec).await?;
+    Ok(Some(Arc::new(GridTable::new(shared, functions, source, table))))
+}
+
+/// The columns of a map, or of a table whose name has a schema.
+pub(crate) async fn columns_of(shared: &Shared, name: &str) -> Result<Option<Vec<Column>>> {
+    let maps = shared.host.maps().await?;
+    let parts = if maps.iter().any(|map| map.name == name) { vec![name] } else { name.splitn(3, '.').collect() };
+    let provider = undeclared(shared, &shared.functions, &parts, &maps).await?;
+    Ok(provider.map(|provider| arrow::columns(&provider.schema())).transpose()?)
+}

@@ -1,0 +1,263 @@
+//! A map or a state as a DataFusion table.
+
+use super::keys;
+use super::step::{self, FORMAT, Fold, Fragment, Step};
+use crate::data::{Column, arrow};
+use crate::expr::Expr;
+use crate::functions::Functions;
+use crate::session::{Entry, Error, Host, Result, Shared, Source};
+use crate::tables::Table;
+use bytes::Bytes;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::DFSchema;
+use datafusion::datasource::source_as_provider;
+use datafusion::error::DataFusionError;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
+use datafusion::logical_expr::{self as df, TableProviderFilterPushDown, TableScan, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+/// Partitions that one scan reads at a time.
+const PARALLEL_PARTITIONS: u32 = 4;
+/// Keys that one scan reads at a time.
+const PARALLEL_KEYS: usize = 16;
+const STATE_PAGE_ENTRIES: usize = 4_096;
+const BATCH_ROWS: usize = 1_024;
+/// Larger expressions stay on the coordinating peer, whose threads have the stack for them.
+const MAX_DEPTH: usize = 24;
+const MAX_NODES: usize = 4_096;
+
+#[derive(Clone)]
+pub(super) struct GridTable {
+    host: Arc<dyn Host>,
+    pub(super) functions: Functions,
+    source: Source,
+    pub(super) table: Table,
+    /// Set if the table's rows are partial aggregates of the entries.
+    pub(super) partial: Option<Arc<Partial>>,
+}
+
+/// Aggregates over the rows that pass some filters.
+pub(super) struct Partial {
+    pub(super) filters: Vec<Expr>,
+    pub(super) groups: Vec<Expr>,
+    pub(super) aggregates: Vec<(Fold, Expr)>,
+    /// The groups, then the aggregates.
+    pub(super) columns: Vec<Column>,
+}
+
+/// Whether an expression is small enough to be sent to the partitions.
+pub(super) fn can_send(expr: &Expr) -> bool {
+    fn nodes(expr: &Expr, depth: usize) -> Option<usize> {
+        let Expr::Call(_, arguments, _) = expr else { return Some(1) };
+        let depth = depth.checked_sub(1)?;
+        arguments.iter().try_fold(1, |sum, argument| Some(sum + nodes(argument, depth)?))
+    }
+    nodes(expr, MAX_DEPTH).is_some_and(|nodes| nodes <= MAX_NODES)
+}
+
+impl GridTable {
+    pub(super) fn new(shared: &Shared, functions: &Functions, source: Source, table: Table) -> Self {
+        GridTable { host: shared.host.clone(), functions: functions.clone(), source, table, partial: None }
+    }
+
+    pub(super) fn of(scan: &TableScan) -> Option<GridTable> {
+        let provider = source_as_provider(&scan.source).ok()?;
+        (&*provider as &dyn Any).downcast_ref().cloned()
+    }
+
+    fn columns(&self) -> &[Column] {
+        self.partial.as_ref().map_or(self.table.physical(), |partial| &partial.columns)
+    }
+
+    /// A filter in the form that steps evaluate.
+    fn filter(&self, filter: &df::Expr) -> Option<Expr> {
+        let schema = DFSchema::try_from(self.schema()).ok().filter(|_| self.partial.is_none())?;
+        Expr::from_datafusion(&unnormalize_col(filter.clone()), &schema, &self.functions).ok().filter(can_send)
+    }
+
+    /// The filters of a scan, which are those that this table accepted.
+    pub(super) fn filters(&self, filters: &[df::Expr]) -> Result<Vec<Expr>> {
+        if let Some(partial) = &self.partial {
+            return Ok(partial.filters.clone());
+        }
+        let refused = |filter| Error::invalid(format!("the filter {filter} is not supported here"), "simplify it");
+        filters.iter().map(|filter| self.filter(filter).ok_or_else(|| refused(filter))).collect()
+    }
+
+    /// How a scan reads the table, for `EXPLAIN`.
+    pub(super) fn access(&self, filters: &[df::Expr]) -> Result<String> {
+        let filters = self.filters(filters)?;
+        Ok(match (keys::allowed(&self.table, &filters), &self.source) {
+            (Some(keys), _) => format!("reads {} key{}", keys.len(), if keys.len() == 1 { "" } else { "s" }),
+            (None, Source::State(..)) => "scans every partition".to_owned(),
+            (None, Source::Map(_)) => {
+                let work = [(!filters.is_empty(), ", filters there"), (self.partial.is_some(), ", aggregates there")];
+                work.iter()
+                    .filter(|(does, _)| *does)
+                    .fold("scans every partition".to_owned(), |text, (_, what)| text + what)
+            }
+        })
+    }
+}
+
+impl fmt::Debug for GridTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.source.fmt(f)
+    }
+}
+
+#[async_trait::async_trait]
+impl TableProvider for GridTable {
+    fn schema(&self) -> SchemaRef {
+        arrow::schema(self.columns())
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&df::Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>, DataFusionError> {
+        let support = |filter: &&df::Expr| match self.filter(filter) {
+            Some(_) => TableProviderFilterPushDown::Exact,
+            None => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(support).collect())
+    }
+
+    async fn scan(
+        &self,
+        _state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[df::Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>, DataFusionError> {
+        // Partial aggregates are added after optimisation, so nothing projects them.
+        let read = projection.cloned().unwrap_or_else(|| (0..self.columns().len()).collect());
+        let columns: Vec<Column> = read.iter().map(|at| self.columns()[*at].clone()).collect();
+        let fragment = Fragment {
+            format: FORMAT,
+            table: self.table.clone(),
+            filters: self.filters(filters)?,
+            columns: self
+                .partial
+                .as_ref()
+                .map_or_else(|| read.into_iter().map(Expr::Column).collect(), |partial| partial.groups.clone()),
+            aggregates: self.partial.as_ref().map(|partial| partial.aggregates.clone()),
+            limit,
+        };
+        let shares = match (keys::allowed(&self.table, &fragment.filters), &self.source) {
+            (Some(keys), _) => vec![Share::Keys(keys.into_iter().map(Bytes::from).collect())],
+            (None, Source::State(..)) => vec![Share::Pages],
+            (None, Source::Map(_)) => {
+                let count = self.host.partitions()?;
+                let share = |first| Share::Partitions((first..count).step_by(PARALLEL_PARTITIONS as usize).collect());
+                (0..PARALLEL_PARTITIONS.min(count)).map(share).collect()
+            }
+        };
+        let schema = arrow::schema(&columns);
+        let scan = Arc::new(Scan { table: self.clone(), fragment, columns, schema: schema.clone() });
+        let readers = shares.into_iter().map(|share| Arc::new(Reader { scan: scan.clone(), share }) as _).collect();
+        Ok(Arc::new(StreamingTableExec::try_new(schema, readers, None, [], false, limit)?))
+    }
+}
+
+#[derive(Debug)]
+struct Scan {
+    table: GridTable,
+    fragment: Fragment,
+    columns: Vec<Column>,
+    schema: SchemaRef,
+}
+
+/// What one reader of a scan reads.
+#[derive(Clone, Debug)]
+enum Share {
+    Keys(Vec<Bytes>),
+    /// These partitions of a map, in steps on their leaders.
+    Partitions(Vec<u32>),
+    /// All of a state. Only the coordinating peer decodes state, so the steps run there.
+    Pages,
+}
+
+#[derive(Debug)]
+struct Reader {
+    scan: Arc<Scan>,
+    share: Share,
+}
+
+impl Scan {
+    fn step_here(&self, entries: impl IntoIterator<Item = Entry>) -> Result<Bytes> {
+        let mut step = Step::new(&self.fragment, &self.table.functions)?;
+        entries.into_iter().try_for_each(|entry| step.add(&entry.key, entry.codec, &entry.value))?;
+        Ok(step.finish().into())
+    }
+
+    async fn key(self: Arc<Self>, key: Bytes) -> Result<Bytes> {
+        self.step_here(self.table.host.get(&self.table.source, key).await?)
+    }
+
+    /// The outputs of all steps of one partition, or of a state.
+    fn steps(self: Arc<Self>, partition: Option<u32>) -> BoxStream<'static, Result<Bytes>> {
+        let steps = stream::try_unfold((self, Some(None)), move |(scan, cursor)| async move {
+            let Some(cursor) = cursor else { return Ok(None) };
+            let GridTable { host, source, .. } = &scan.table;
+            let (output, next) = match partition {
+                Some(partition) => {
+                    let fragment = serde_json::to_vec(&scan.fragment).map_err(keystead_stream::Error::from)?;
+                    host.step(partition, fragment.into(), cursor).await?
+                }
+                None => {
+                    let page = host.scan(source, cursor, STATE_PAGE_ENTRIES).await?;
+                    (scan.step_here(page.entries)?, page.next)
+                }
+            };
+            Result::<_>::Ok(Some((output, (scan, next.map(Some)))))
+        });
+        steps.boxed()
+    }
+
+    fn batches(&self, output: &[u8]) -> Result<Vec<Result<RecordBatch>>> {
+        let batch = |rows: &[_]| -> Result<RecordBatch> {
+            if self.columns.is_empty() {
+                let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+                return Ok(RecordBatch::try_new_with_options(self.schema.clone(), Vec::new(), &options)?);
+            }
+            Ok(arrow::to_batch(&self.columns, rows)?)
+        };
+        Ok(step::rows(output)?.chunks(BATCH_ROWS).map(batch).collect())
+    }
+}
+
+impl PartitionStream for Reader {
+    fn schema(&self) -> &SchemaRef {
+        &self.scan.schema
+    }
+
+    fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let (scan, decoder) = (self.scan.clone(), self.scan.clone());
+        let outputs = match self.share.clone() {
+            Share::Keys(keys) => {
+                stream::iter(keys).map(move |key| scan.clone().key(key)).buffered(PARALLEL_KEYS).boxed()
+            }
+            Share::Partitions(all) => {
+                stream::iter(all).flat_map(move |partition| scan.clone().steps(Some(partition))).boxed()
+            }
+            Share::Pages => scan.steps(None),
+        };
+        let batches = outputs.map(move |output| decoder.batches(&output?).map(stream::iter)).try_flatten();
+        Box::pin(RecordBatchStreamAdapter::new(self.scan.schema.clone(), batches.map_err(DataFusionError::from)))
+    }
+}

@@ -1,0 +1,318 @@
+//! One connection: its startup, and the messages of simple and extended queries.
+
+use super::Server;
+use super::statements::{Command, Context, Running};
+use super::values;
+use super::wire::{Failure, Reader, Result, Writer};
+use crate::planner::Parameter;
+use crate::session::Session;
+use futures::FutureExt;
+use pgwire::api::Type;
+use pgwire::api::portal::Format;
+use pgwire::messages::data::{NoData, ParameterDescription};
+use pgwire::messages::extendedquery::{self as extended, Bind, Describe, Execute, Parse, TARGET_TYPE_BYTE_STATEMENT};
+use pgwire::messages::response::{EmptyQueryResponse, GssEncResponse, ReadyForQuery, SslResponse, TransactionStatus};
+use pgwire::messages::startup::{
+    Authentication, BackendKeyData, NegotiateProtocolVersion, ParameterStatus, SecretKey, Startup,
+};
+use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend, SslNegotiationMetaMessage};
+use std::collections::BTreeMap;
+use std::io;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_STATEMENTS: usize = 1_024;
+const MAX_PORTALS: usize = 16;
+
+/// The open connections by their process id and secret key.
+#[derive(Default)]
+pub(super) struct Cancellers(Mutex<BTreeMap<(i32, i32), Weak<Notify>>>);
+
+impl Cancellers {
+    fn register(&self, key: (i32, i32)) -> Arc<Notify> {
+        let (mut all, cancelled) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Arc::default());
+        all.retain(|_, other| other.strong_count() > 0);
+        all.insert(key, Arc::downgrade(&cancelled));
+        cancelled
+    }
+
+    fn cancel(&self, key: (i32, i32)) {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(&key).and_then(Weak::upgrade).inspect(|cancelled| cancelled.notify_waiters());
+    }
+}
+
+struct Prepared {
+    /// `None` for an empty query.
+    command: Option<Arc<Command>>,
+    types: Vec<Type>,
+    /// The result's types, once the client has been told them.
+    described: Option<Vec<Type>>,
+}
+
+struct Portal {
+    command: Option<Arc<Command>>,
+    parameters: Vec<Parameter>,
+    format: Format,
+    described: Option<Vec<Type>>,
+    running: Option<Running>,
+}
+
+struct Connection {
+    writer: Writer,
+    context: Context,
+    statements: BTreeMap<String, Prepared>,
+    portals: BTreeMap<String, Portal>,
+}
+
+pub(super) async fn serve(
+    server: Server,
+    (mut reader, mut writer): (Reader, Writer),
+    starting: OwnedSemaphorePermit,
+) -> io::Result<()> {
+    #[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
+    let startup = tokio::time::timeout(STARTUP_TIMEOUT, startup(&server, &mut reader, &mut writer)).await?;
+    drop(starting);
+    let shared = &server.engine.0;
+    let (served, mut writer) = match startup.and_then(|startup| Ok((startup, shared.admit()?))) {
+        Ok((Some(startup), _permit)) => {
+            let context = Context::new(Session::open(shared.clone()));
+            let mut connection = Connection { writer, context, statements: BTreeMap::new(), portals: BTreeMap::new() };
+            (connection.run(&server, &startup, &mut reader).await, connection.writer)
+        }
+        Ok((None, _)) => return Ok(()),
+        Err(failure) => (Err(failure), writer),
+    };
+    if served.is_err_and(|failure| writer.error(failure.fatal()).is_ok()) {
+        writer.flush().await?;
+    }
+    Ok(())
+}
+
+/// Declines encryption and returns the startup message. `None` if the connection only carried a cancellation.
+async fn startup(server: &Server, reader: &mut Reader, writer: &mut Writer) -> Result<Option<Startup>> {
+    loop {
+        writer.push(match reader.next(true).await? {
+            Some(Frontend::Startup(startup)) => return Ok(Some(startup)),
+            Some(Frontend::SslNegotiation(SslNegotiationMetaMessage::PostgresGss(_))) => {
+                Backend::GssEncResponse(GssEncResponse::Refuse)
+            }
+            Some(Frontend::SslNegotiation(_)) => Backend::SslResponse(SslResponse::Refuse),
+            Some(Frontend::CancelRequest(request)) => {
+                request.secret_key.as_i32().inspect(|secret| server.cancellers.cancel((request.pid, *secret)));
+                return Ok(None);
+            }
+            _ => return Ok(None),
+        })?;
+        writer.flush().await?;
+    }
+}
+
+fn unknown(sqlstate: &str, what: &str, name: &str) -> Failure {
+    Failure::new(sqlstate, format!("the {what} {name:?} does not exist"))
+}
+
+/// Adds a named statement or portal, or replaces the unnamed one.
+fn insert<T>(all: &mut BTreeMap<String, T>, name: Option<String>, new: T, what: &str, most: usize) -> Result<()> {
+    match name {
+        Some(name) if all.contains_key(&name) => Err(Failure::new("42P05", format!("the {what} {name:?} exists"))),
+        Some(_) if all.len() >= most => Err(Failure::new("54000", format!("a connection has at most {most} {what}s"))),
+        name => {
+            all.insert(name.unwrap_or_default(), new);
+            Ok(())
+        }
+    }
+}
+
+impl Connection {
+    async fn run(&mut self, server: &Server, startup: &Startup, reader: &mut Reader) -> Result<()> {
+        let random = server.engine.0.host.random();
+        let key = ((random >> 33) as i32, random as i32);
+        let cancelled = server.cancellers.register(key);
+        self.greet(startup, key).await?;
+        // After an error in an extended query, messages are skipped up to the next Sync.
+        let mut is_skipping = false;
+        while let Some(message) = reader.next(false).await? {
+            match message {
+                Frontend::Terminate(_) => break,
+                Frontend::Sync(_) => is_skipping = false,
+                _ if is_skipping => continue,
+                _ => {}
+            }
+            let (is_simple, is_sync) = (matches!(message, Frontend::Query(_)), matches!(message, Frontend::Sync(_)));
+            let handled = tokio::select! {
+                biased;
+                () = cancelled.notified() => Err(Failure::new("57014", "canceling statement due to user request")),
+                handled = AssertUnwindSafe(Box::pin(self.handle(message))).catch_unwind() => {
+                    handled.unwrap_or_else(|_| Err(Failure::new("XX000", "the statement panicked; see the peer's log")))
+                }
+                () = reader.closed() => break,
+            };
+            if let Err(failure) = handled {
+                is_skipping = !is_simple && !is_sync;
+                self.portals.clear();
+                self.writer.error(failure)?;
+                self.writer.flush().await?;
+            }
+            if is_simple || is_sync {
+                self.ready().await?;
+            }
+            self.writer.relieve().await?;
+        }
+        Ok(())
+    }
+
+    async fn greet(&mut self, startup: &Startup, (pid, secret): (i32, i32)) -> Result<()> {
+        if startup.protocol_number_major != 3 {
+            return Err(Failure::new("0A000", "only version 3 of the protocol is supported"));
+        }
+        let options: Vec<String> = startup.parameters.keys().filter(|key| key.starts_with("_pq_.")).cloned().collect();
+        if startup.protocol_number_minor > 0 || !options.is_empty() {
+            self.writer.push(Backend::NegotiateProtocolVersion(NegotiateProtocolVersion::new(3 << 16, options)))?;
+        }
+        self.writer.push(Backend::Authentication(Authentication::Ok))?;
+        for (name, value) in super::settings::reported() {
+            self.writer.push(Backend::ParameterStatus(ParameterStatus::new(name.to_owned(), value.to_owned())))?;
+        }
+        self.writer.push(Backend::BackendKeyData(BackendKeyData::new(pid, SecretKey::I32(secret))))?;
+        self.ready().await
+    }
+
+    async fn ready(&mut self) -> Result<()> {
+        let status =
+            if self.context.is_in_transaction() { TransactionStatus::Transaction } else { TransactionStatus::Idle };
+        if status == TransactionStatus::Idle {
+            self.portals.clear();
+        }
+        self.writer.push(Backend::ReadyForQuery(ReadyForQuery::new(status)))?;
+        Ok(self.writer.flush().await?)
+    }
+
+    async fn handle(&mut self, message: Frontend) -> Result<()> {
+        match message {
+            Frontend::Query(query) => self.simple_query(&query.query).await,
+            Frontend::Parse(parse) => self.parse(parse),
+            Frontend::Bind(bind) => self.bind(bind),
+            Frontend::Describe(describe) => self.describe(describe).await,
+            Frontend::Execute(execute) => self.execute(execute).await,
+            Frontend::Close(close) => {
+                let name = close.name.unwrap_or_default();
+                match close.target_type {
+                    TARGET_TYPE_BYTE_STATEMENT => drop(self.statements.remove(&name)),
+                    _ => drop(self.portals.remove(&name)),
+                }
+                self.writer.push(Backend::CloseComplete(extended::CloseComplete::new()))
+            }
+            Frontend::Flush(_) => Ok(self.writer.flush().await?),
+            Frontend::Sync(_) => Ok(()),
+            _ => Err(Failure::protocol("COPY and passwords are not supported")),
+        }
+    }
+
+    async fn start(&mut self, command: &Command, parameters: &[Parameter], format: &Format) -> Result<Running> {
+        if let Command::Deallocate(name) = command {
+            self.statements.retain(|other, _| name.as_ref().is_some_and(|name| name != other));
+        }
+        self.context.start(command, parameters, format, &mut self.writer).await
+    }
+
+    async fn simple_query(&mut self, text: &str) -> Result<()> {
+        let commands = Command::parse(text)?;
+        if commands.is_empty() {
+            return self.writer.push(Backend::EmptyQueryResponse(EmptyQueryResponse::new()));
+        }
+        for command in &commands {
+            let mut running = self.start(command, &[], &Format::UnifiedText).await?;
+            if let Some(fields) = running.fields() {
+                self.writer.push(values::description(fields))?;
+            }
+            running.send(&mut self.writer, usize::MAX).await?;
+        }
+        Ok(())
+    }
+
+    fn parse(&mut self, parse: Parse) -> Result<()> {
+        let mut commands = Command::parse(&parse.query)?;
+        if commands.len() > 1 {
+            return Err(Failure::new("42601", "cannot insert multiple commands into a prepared statement"));
+        }
+        let command = commands.pop().map(Arc::new);
+        let count = command.as_ref().map_or(0, |command| command.parameters()).max(parse.type_oids.len());
+        let given = |at: usize| parse.type_oids.get(at).copied().and_then(Type::from_oid);
+        let types = (0..count.min(u16::MAX.into())).map(|at| given(at).unwrap_or(Type::UNKNOWN)).collect();
+        let prepared = Prepared { command, types, described: None };
+        insert(&mut self.statements, parse.name, prepared, "prepared statement", MAX_STATEMENTS)?;
+        self.writer.push(Backend::ParseComplete(extended::ParseComplete::new()))
+    }
+
+    fn bind(&mut self, bind: Bind) -> Result<()> {
+        let name = bind.statement_name.as_deref().unwrap_or_default();
+        let prepared = self.statements.get(name).ok_or_else(|| unknown("26000", "prepared statement", name))?;
+        let (parameters, format) = values::parameters(&bind, &prepared.types)?;
+        let (command, described) = (prepared.command.clone(), prepared.described.clone());
+        let portal = Portal { command, parameters, format, described, running: None };
+        insert(&mut self.portals, bind.portal_name, portal, "portal", MAX_PORTALS)?;
+        self.writer.push(Backend::BindComplete(extended::BindComplete::new()))
+    }
+
+    async fn describe(&mut self, describe: Describe) -> Result<()> {
+        let name = describe.name.unwrap_or_default();
+        let fields = if describe.target_type == TARGET_TYPE_BYTE_STATEMENT {
+            let prepared =
+                self.statements.get_mut(&name).ok_or_else(|| unknown("26000", "prepared statement", &name))?;
+            let fields = match &prepared.command {
+                Some(command) => {
+                    self.context.infer(command, &mut prepared.types).await?;
+                    self.context.describe(command, &values::placeholders(&prepared.types), &Format::UnifiedText).await?
+                }
+                None => None,
+            };
+            prepared.described = fields.as_deref().map(values::types);
+            let oids = prepared.types.iter().map(|ty| values::or_text(ty).oid()).collect();
+            self.writer.push(Backend::ParameterDescription(ParameterDescription::new(oids)))?;
+            fields
+        } else {
+            let mut portal = self.portals.remove(&name).ok_or_else(|| unknown("34000", "portal", &name))?;
+            let fields = match portal.command.clone() {
+                // A query changes nothing, and starting it saves planning it twice.
+                Some(command) if command.is_query() => {
+                    self.running(&mut portal, &command).await?.fields().map(<[_]>::to_vec)
+                }
+                Some(command) => self.context.describe(&command, &portal.parameters, &portal.format).await?,
+                None => None,
+            };
+            portal.described = fields.as_deref().map(values::types);
+            self.portals.insert(name, portal);
+            fields
+        };
+        self.writer.push(fields.map_or(Backend::NoData(NoData::new()), |fields| values::description(&fields)))
+    }
+
+    async fn running<'a>(&mut self, portal: &'a mut Portal, command: &Command) -> Result<&'a mut Running> {
+        let running = match portal.running.take() {
+            Some(running) => running,
+            None => self.start(command, &portal.parameters, &portal.format).await?,
+        };
+        Ok(portal.running.insert(running))
+    }
+
+    async fn execute(&mut self, execute: Execute) -> Result<()> {
+        let name = execute.name.unwrap_or_default();
+        let mut portal = self.portals.remove(&name).ok_or_else(|| unknown("34000", "portal", &name))?;
+        let Some(command) = portal.command.clone() else {
+            return self.writer.push(Backend::EmptyQueryResponse(EmptyQueryResponse::new()));
+        };
+        let described = portal.described.clone();
+        let running = self.running(&mut portal, &command).await?;
+        if described.is_some() && described != running.fields().map(values::types) {
+            return Err(Failure::new("0A000", "cached plan must not change result type"));
+        }
+        let most = usize::try_from(execute.max_rows).ok().filter(|most| *most > 0).unwrap_or(usize::MAX);
+        running.send(&mut self.writer, most).await?;
+        self.portals.insert(name, portal);
+        Ok(())
+    }
+}

@@ -1,0 +1,53 @@
+//! The Postgres wire protocol, version 3.0: simple and extended queries, cancellation, and `pg_catalog`.
+//!
+//! pgwire encodes and decodes the messages. The connection loop is our own, because a result may never end: its rows
+//! are flushed as they come, and a cancellation or a closed socket must be noticed in between.
+
+mod catalog;
+mod connection;
+mod settings;
+mod statements;
+mod values;
+mod wire;
+
+use crate::session::{Engine, Result};
+use connection::Cancellers;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
+
+/// Connections that have not sent their startup message yet. Further ones are closed.
+const MAX_STARTING: usize = 64;
+
+/// Serves Postgres clients with an engine's sessions.
+#[derive(Clone)]
+pub struct Server {
+    engine: Engine,
+    cancellers: Arc<Cancellers>,
+    starting: Arc<Semaphore>,
+}
+
+impl Server {
+    /// A server without connections.
+    pub fn new(engine: Engine) -> Self {
+        Server { engine, cancellers: Arc::default(), starting: Arc::new(Semaphore::new(MAX_STARTING)) }
+    }
+
+    /// Serves a connection on the engine's threads, until it closes or `stop` completes.
+    pub fn accept(
+        &self,
+        socket: impl AsyncRead + AsyncWrite + Send + 'static,
+        stop: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<()> {
+        let Ok(starting) = self.starting.clone().try_acquire_owned() else { return Ok(()) };
+        let serving = Box::pin(connection::serve(self.clone(), wire::split(socket), starting));
+        self.engine.0.spawn(async move {
+            tokio::select! {
+                () = stop => {}
+                served = serving => if let Err(error) = served {
+                    tracing::debug!(%error, "a Postgres connection has ended");
+                },
+            }
+        })
+    }
+}

@@ -1,0 +1,138 @@
+//! Converts parameters from Postgres' types, and results to them.
+
+use super::wire::{Failure, Result};
+use crate::data::json::write_json;
+use crate::data::{Column, Row, SqlType, Value, arrow};
+use crate::planner::Parameter;
+use crate::session::Rows;
+use arrow_pg::datatypes::df::deserialize_parameters;
+use arrow_pg::datatypes::{arrow_schema_to_pg_fields, into_pg_type};
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use datafusion::common::ParamValues;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use keystead_stream::engine::Kind;
+use pgwire::api::Type;
+use pgwire::api::portal::{Format, Portal};
+use pgwire::api::results::FieldInfo;
+use pgwire::api::stmt::StoredStatement;
+use pgwire::messages::PgWireBackendMessage as Backend;
+use pgwire::messages::data::RowDescription;
+use pgwire::messages::extendedquery::Bind;
+use std::sync::Arc;
+
+/// The first column of a changelog.
+const KIND_COLUMN: &str = "__op";
+
+/// A `Bind` message's parameters, and the format that it asks for.
+pub(super) fn parameters(bind: &Bind, types: &[Type]) -> Result<(Vec<Parameter>, Format)> {
+    let (given, formats) = (bind.parameters.len(), bind.parameter_format_codes.len());
+    if given != types.len() || formats > 1 && formats != given {
+        let needed = types.len();
+        return Err(Failure::protocol(format!(
+            "{given} parameters in {formats} formats are given; {needed} are needed"
+        )));
+    }
+    let statement = StoredStatement::new(String::new(), (), types.iter().map(or_text).map(Some).collect());
+    let portal = Portal::try_new(bind, Arc::new(statement))?;
+    let ParamValues::List(scalars) = deserialize_parameters(&portal, &[])? else {
+        return Err(Failure::protocol("parameters have no names"));
+    };
+    if scalars.len() != given {
+        return Err(Failure::new("0A000", "a parameter's type is not supported"));
+    }
+    let parameters = scalars.iter().zip(placeholders(types)).map(|(scalar, (_, ty))| match scalar.value.is_null() {
+        true => Ok((Value::Null, ty)),
+        false => arrow::from_scalar(&scalar.value),
+    });
+    Ok((parameters.collect::<Result<_, _>>()?, portal.result_column_format))
+}
+
+/// A parameter without a type is text, which the planner casts to the type that its place needs.
+pub(super) fn or_text(ty: &Type) -> Type {
+    if *ty == Type::UNKNOWN { Type::TEXT } else { ty.clone() }
+}
+
+pub(super) fn parameter_type(ty: &SqlType) -> Option<Type> {
+    into_pg_type(&ty.to_arrow()).ok().filter(|_| !is_foreign(ty) && !matches!(ty, SqlType::Array(_)))
+}
+
+/// Parameters that have these types and no values.
+pub(super) fn placeholders(types: &[Type]) -> Vec<Parameter> {
+    let ty = |ty: &Type| match *ty {
+        Type::BOOL => SqlType::Boolean,
+        Type::INT2 => SqlType::SmallInt,
+        Type::INT4 | Type::OID => SqlType::Int,
+        Type::INT8 => SqlType::BigInt,
+        Type::FLOAT4 => SqlType::Float,
+        Type::FLOAT8 => SqlType::Double,
+        Type::NUMERIC => SqlType::Decimal(38, 18),
+        Type::BYTEA => SqlType::Bytes,
+        Type::DATE => SqlType::Date,
+        Type::TIME => SqlType::Time,
+        Type::TIMESTAMP | Type::TIMESTAMPTZ => SqlType::Timestamp(6),
+        Type::INTERVAL => SqlType::IntervalDay,
+        _ => SqlType::String,
+    };
+    types.iter().map(|each| (Value::Null, ty(each))).collect()
+}
+
+pub(super) fn fields(schema: &Schema, format: &Format) -> Result<Arc<Vec<FieldInfo>>> {
+    if let Format::Individual(codes) = format
+        && codes.len() != schema.fields().len()
+    {
+        return Err(Failure::protocol(format!(
+            "{} formats are given for {} columns",
+            codes.len(),
+            schema.fields().len()
+        )));
+    }
+    Ok(Arc::new(arrow_schema_to_pg_fields(schema, format, None)?))
+}
+
+pub(super) fn types(fields: &[FieldInfo]) -> Vec<Type> {
+    fields.iter().map(|field| field.datatype().clone()).collect()
+}
+
+pub(super) fn description(fields: &[FieldInfo]) -> Backend {
+    Backend::RowDescription(RowDescription::new(fields.iter().map(Into::into).collect()))
+}
+
+/// Whether Postgres has no such type, so that its values are sent as JSON text.
+fn is_foreign(ty: &SqlType) -> bool {
+    let is_nested = |ty: &SqlType| matches!(ty, SqlType::Null | SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_));
+    if let SqlType::Array(element) = ty { is_nested(element) } else { is_nested(ty) }
+}
+
+/// A column as Postgres clients see it.
+pub(super) fn column(column: &Column) -> Column {
+    Column::new(
+        column.name.replace('\0', " "),
+        if is_foreign(&column.ty) { SqlType::String } else { column.ty.clone() },
+    )
+}
+
+/// A result in the form that arrow-pg encodes.
+pub(super) fn batches(rows: Rows) -> (SchemaRef, BoxStream<'static, Result<RecordBatch>>) {
+    let Rows { columns: own, is_updating, changes, .. } = rows;
+    let kind_column = is_updating.then(|| Column::new(KIND_COLUMN, SqlType::String));
+    let columns: Vec<Column> = kind_column.into_iter().chain(own.iter().map(column)).collect();
+    let convert = move |(kind, mut row): (Kind, Row)| {
+        for (value, column) in
+            row.iter_mut().zip(&own).filter(|(value, column)| is_foreign(&column.ty) && !value.is_null())
+        {
+            let mut json = Vec::new();
+            write_json(&mut json, value, &column.ty);
+            *value = Value::Text(String::from_utf8_lossy(&json).into_owned());
+        }
+        if is_updating {
+            row.insert(0, Value::Text(["+I", "-U", "+U", "-D"][kind as usize].to_owned()));
+        }
+        row
+    };
+    let schema = arrow::schema(&columns);
+    let batches =
+        changes.map(move |page| Ok(arrow::to_batch(&columns, &page?.into_iter().map(&convert).collect::<Vec<_>>())?));
+    (schema, batches.boxed())
+}

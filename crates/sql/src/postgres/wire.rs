@@ -1,0 +1,207 @@
+//! Reads and writes the protocol's messages, and gives errors their SQLSTATE.
+
+use crate::session::Error;
+use bytes::BytesMut;
+use datafusion::error::DataFusionError;
+use keystead_stream::ErrorKind;
+use keystead_stream::engine::contain;
+use pgwire::error::{ErrorInfo, PgWireError};
+use pgwire::messages::response::NoticeResponse;
+use pgwire::messages::{
+    DecodeContext, PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend, ProtocolVersion,
+};
+use std::io;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+/// A statement with its parameters.
+const MAX_MESSAGE_BYTES: usize = 4 << 20;
+/// The first words of the requests for SSL and for GSS encryption.
+const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
+
+/// An error for the client.
+#[derive(Debug)]
+pub(super) struct Failure(pub(super) Box<ErrorInfo>);
+
+pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
+
+impl Failure {
+    pub(super) fn new(sqlstate: &str, message: impl Into<String>) -> Self {
+        // A NUL would end the field.
+        let message = message.into().replace('\0', " ");
+        Failure(Box::new(ErrorInfo::new("ERROR".to_owned(), sqlstate.to_owned(), message)))
+    }
+
+    pub(super) fn protocol(message: impl Into<String>) -> Self {
+        Failure::new("08P01", message)
+    }
+
+    /// The error that ends a connection.
+    pub(super) fn fatal(mut self) -> Self {
+        self.0.severity = "FATAL".to_owned();
+        self
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let sqlstate = match error.kind {
+            ErrorKind::Invalid => "42000",
+            ErrorKind::BadInput | ErrorKind::Failed => "22000",
+            ErrorKind::TooLarge => "54000",
+            ErrorKind::Unavailable => "53000",
+            _ => "XX000",
+        };
+        let code = error.code.map(|code| format!("KS{code}: ")).unwrap_or_default();
+        let mut failure = Failure::new(sqlstate, format!("{code}{error}"));
+        failure.0.hint = Some(error.remedy.replace('\0', " ")).filter(|remedy| !remedy.is_empty());
+        failure
+    }
+}
+
+impl From<keystead_stream::Error> for Failure {
+    fn from(error: keystead_stream::Error) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<DataFusionError> for Failure {
+    fn from(error: DataFusionError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<PgWireError> for Failure {
+    fn from(error: PgWireError) -> Self {
+        let info = ErrorInfo::from(error);
+        Failure::new(&info.code, info.message)
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Failure::new("08006", error.to_string()).fatal()
+    }
+}
+
+pub(super) struct Reader {
+    socket: Box<dyn AsyncRead + Send + Unpin>,
+    buffer: BytesMut,
+}
+
+pub(super) struct Writer {
+    socket: Box<dyn AsyncWrite + Send + Unpin>,
+    buffer: BytesMut,
+}
+
+pub(super) fn split(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> (Reader, Writer) {
+    let (read, write) = tokio::io::split(socket);
+    (
+        Reader { socket: Box::new(read), buffer: BytesMut::new() },
+        Writer { socket: Box::new(write), buffer: BytesMut::new() },
+    )
+}
+
+fn word(bytes: &[u8], at: usize) -> Option<u32> {
+    Some(u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?))
+}
+
+/// Takes a message off a buffer if all of it is there. Those before the end of the startup have no type byte.
+pub(super) fn decode(buffer: &mut BytesMut, is_starting: bool) -> Result<Option<Frontend>> {
+    let offset = usize::from(!is_starting);
+    let Some(length) = word(buffer, offset).map(|length| length as usize) else { return Ok(None) };
+    if !(4..=MAX_MESSAGE_BYTES).contains(&length) {
+        return Err(Failure::protocol(format!("a message claims {length} bytes; the limit is {MAX_MESSAGE_BYTES}")));
+    }
+    if buffer.len() < offset + length {
+        return Ok(None);
+    }
+    let mut message = buffer.split_to(offset + length);
+    let mut context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
+    context.awaiting_frontend_startup = is_starting;
+    context.awaiting_frontend_ssl =
+        is_starting && word(&message, 4).is_some_and(|code| ENCRYPTION_REQUESTS.contains(&code));
+    // pgwire panics on some messages that are shorter than their fields.
+    match contain(|| Ok(Frontend::decode(&mut message, &context))) {
+        Ok(Ok(Some(message))) => Ok(Some(message)),
+        Ok(Err(error)) => Err(error.into()),
+        Ok(Ok(None)) | Err(_) => Err(Failure::protocol("a message is shorter than its fields")),
+    }
+}
+
+impl Reader {
+    /// The next message; `None` if the client has closed the connection.
+    pub(super) async fn next(&mut self, is_starting: bool) -> Result<Option<Frontend>> {
+        loop {
+            if let Some(message) = decode(&mut self.buffer, is_starting)? {
+                return Ok(Some(message));
+            }
+            if !self.fill().await {
+                return Ok(None);
+            }
+        }
+    }
+
+    async fn fill(&mut self) -> bool {
+        self.buffer.reserve(8 << 10);
+        self.socket.read_buf(&mut self.buffer).await.is_ok_and(|bytes| bytes > 0)
+    }
+
+    /// Completes when the client has gone. What it sends until then is kept.
+    pub(super) async fn closed(&mut self) {
+        while self.buffer.len() < MAX_MESSAGE_BYTES {
+            if !self.fill().await {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+impl Writer {
+    pub(super) fn push(&mut self, message: Backend) -> Result<()> {
+        let start = self.buffer.len();
+        message.encode(&mut self.buffer).inspect_err(|_| self.buffer.truncate(start)).map_err(Failure::from)
+    }
+
+    pub(super) fn error(&mut self, failure: Failure) -> Result<()> {
+        self.push(Backend::ErrorResponse((*failure.0).into()))
+    }
+
+    pub(super) fn notice(&mut self, severity: &str, message: String) -> Result<()> {
+        let fields = vec![(b'S', severity.to_owned()), (b'C', "00000".to_owned()), (b'M', message)];
+        self.push(Backend::NoticeResponse(NoticeResponse::new(fields)))
+    }
+
+    /// Sends what has been pushed. It is cancel safe.
+    pub(super) async fn flush(&mut self) -> io::Result<()> {
+        self.socket.write_all_buf(&mut self.buffer).await?;
+        self.socket.flush().await
+    }
+
+    /// Flushes if much is waiting.
+    pub(super) async fn relieve(&mut self) -> io::Result<()> {
+        if self.buffer.len() >= 64 << 10 { self.flush().await } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::{Rng, SeedableRng};
+
+    #[test]
+    fn damaged_messages_are_errors_and_consume_only_themselves() {
+        let mut random = rand::rngs::StdRng::seed_from_u64(1);
+        let (mut decoded, mut refused) = (0, 0);
+        for _ in 0..300 {
+            let body: Vec<u8> = (0..random.random_range(0..12)).map(|_| random.random_range(0..3)).collect();
+            let kind = b"QPBDECSx"[random.random_range(0..8)];
+            let bytes = [&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), &body, b"S\0\0\0\x04"].concat();
+            let mut buffer = BytesMut::from(&bytes[..]);
+            *if decode(&mut buffer, false).is_ok() { &mut decoded } else { &mut refused } += 1;
+            assert!(matches!(decode(&mut buffer, false), Ok(Some(Frontend::Sync(_)))));
+        }
+        assert!(decoded > 0 && refused > 0);
+        assert!(decode(&mut BytesMut::from(&b"Q\x7f\0\0\0"[..]), false).is_err(), "refused before it is read");
+    }
+}

@@ -1,0 +1,238 @@
+//! The SQL engine of one peer: the threads and the memory that its sessions share.
+
+use super::state::State;
+use super::{Error, Host, Result, Session};
+use crate::data::json::write_json;
+use crate::data::{Column, Row, SqlType, Value};
+use crate::functions::Functions;
+use crate::planner::Parameter;
+use crate::syntax;
+use datafusion::execution::disk_manager::DiskManagerBuilder;
+use datafusion::execution::memory_pool::FairSpillPool;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use keystead_stream::ErrorKind;
+use keystead_stream::engine::Kind;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, OnceLock};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+/// The memory for the sorts, joins and aggregates of all queries on a peer, unless it is configured.
+pub const DEFAULT_MEMORY_BYTES: usize = 256 << 20;
+/// What those may spill to the temporary directory.
+const MAX_SPILL_BYTES: u64 = 16 << 30;
+/// Running scripts and Postgres connections, together.
+const MAX_SESSIONS: usize = 128;
+/// DataFusion recurses over plans and expressions, with large frames where it is not optimised.
+pub(super) const STACK_BYTES: usize = 64 << 20;
+/// A reply takes no further row at this size.
+const REPLY_BYTES: usize = 256 << 10;
+
+/// Runs SQL on threads of its own, which start with the first statement.
+#[derive(Clone)]
+pub struct Engine(pub(crate) Arc<Shared>);
+
+pub(crate) struct Shared {
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) functions: Functions,
+    memory_bytes: usize,
+    resources: OnceLock<Result<Arc<RuntimeEnv>>>,
+    runtime: OnceLock<Result<Runtime>>,
+    sessions: Arc<Semaphore>,
+}
+
+/// A script to run.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// Statements, separated by semicolons.
+    pub script: String,
+    /// The values of `$1`, `$2` and so on, as JSON scalars.
+    pub parameters: Vec<String>,
+    /// The session that an earlier reply returned; empty for a new one.
+    pub session: String,
+}
+
+/// Each statement is answered by a `Start`, any number of `Rows`, and an `End`.
+#[derive(Clone, Debug)]
+pub enum Reply {
+    /// The statement has taken effect.
+    Start(Start),
+    /// Changes of its result. Each row is a JSON array.
+    Rows(Vec<(Kind, String)>),
+    /// The result is complete.
+    End,
+}
+
+/// What a statement did, and what its result is like.
+#[derive(Clone, Debug)]
+pub struct Start {
+    /// The kind of statement, such as `CREATE TABLE`.
+    pub tag: String,
+    /// The result's columns; none if there is no result.
+    pub columns: Vec<Column>,
+    /// Whether the result has retractions.
+    pub is_updating: bool,
+    /// Whether the result ends.
+    pub is_bounded: bool,
+    /// The pipeline that the statement launched and left running.
+    pub job: Option<String>,
+    /// The session after the statement, if the statement changed it.
+    pub session: Option<String>,
+    /// Whether it is the script's last statement.
+    pub is_last: bool,
+}
+
+impl Engine {
+    /// An engine whose queries share `memory_bytes`.
+    pub fn new(host: Arc<dyn Host>, functions: Functions, memory_bytes: usize) -> Self {
+        let (resources, runtime, sessions) = (OnceLock::new(), OnceLock::new(), Arc::new(Semaphore::new(MAX_SESSIONS)));
+        Engine(Arc::new(Shared { host, functions, memory_bytes, resources, runtime, sessions }))
+    }
+
+    /// Runs a script up to its first error. Dropping the stream cancels the statement that is running.
+    pub fn run(&self, request: Request) -> Result<BoxStream<'static, Result<Reply>>> {
+        let (permit, shared) = (self.0.admit()?, self.0.clone());
+        let (replies, mut receiver) = mpsc::channel(2);
+        self.0.spawn(async move {
+            let _permit = permit;
+            let script = AssertUnwindSafe(Box::pin(run_script(shared, request, &replies))).catch_unwind();
+            let error = tokio::select! {
+                () = replies.closed() => return,
+                ran = script => match ran {
+                    Ok(Ok(())) => return,
+                    Ok(Err(error)) => error,
+                    Err(_) => Error::new(ErrorKind::Panicked, "the statement panicked", "see the peer's log"),
+                },
+            };
+            drop(replies.send(Err(error)).await);
+        })?;
+        Ok(futures::stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
+    }
+}
+
+impl Shared {
+    /// Counts a session until the permit is dropped.
+    pub(crate) fn admit(&self) -> Result<OwnedSemaphorePermit> {
+        self.sessions.clone().try_acquire_owned().map_err(|_| {
+            let cause = format!("this peer runs {MAX_SESSIONS} SQL sessions, its limit");
+            Error::new(ErrorKind::Unavailable, cause, "close some, or use another peer")
+        })
+    }
+
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Result<()> {
+        let runtime = self.runtime.get_or_init(|| {
+            // Planning blocks its thread, so one is not enough.
+            let threads = std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
+            let mut builder = Builder::new_multi_thread();
+            builder.worker_threads(threads).thread_name("keystead-sql").thread_stack_size(STACK_BYTES).enable_all();
+            let cause = |error| format!("the threads for SQL could not be started: {error}");
+            builder.build().map_err(|error| Error::new(ErrorKind::Unavailable, cause(error), "restart the peer"))
+        });
+        runtime.as_ref().map_err(Error::clone)?.spawn(work);
+        Ok(())
+    }
+
+    /// The memory pool and the spill files of batch queries.
+    pub(crate) fn resources(&self) -> Result<Arc<RuntimeEnv>> {
+        let build = || {
+            let disk = DiskManagerBuilder::default().with_max_temp_directory_size(MAX_SPILL_BYTES);
+            let builder = RuntimeEnvBuilder::new().with_memory_pool(Arc::new(FairSpillPool::new(self.memory_bytes)));
+            Ok(builder.with_disk_manager_builder(disk).build_arc()?)
+        };
+        self.resources.get_or_init(build).clone()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        // A plain drop would block, which panics in an asynchronous context.
+        if let Some(Ok(runtime)) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sender<Result<Reply>>) -> Result<()> {
+    let statements = syntax::parse(&request.script)?;
+    let parameters: Vec<Parameter> = request.parameters.iter().map(|json| parameter(json)).collect::<Result<_>>()?;
+    let mut session = Session::new(shared, State::decode(&request.session)?);
+    let mut known = session.state.clone();
+    // If the receiver has gone, the caller drops this future.
+    let send = |reply| replies.send(Ok(reply)).map(drop);
+    for (at, statement) in statements.iter().enumerate() {
+        let outcome = session.execute(statement, &parameters).await?;
+        let start = Start {
+            tag: outcome.tag,
+            columns: outcome.rows.as_ref().map(|rows| rows.columns.clone()).unwrap_or_default(),
+            is_updating: outcome.rows.as_ref().is_some_and(|rows| rows.is_updating),
+            is_bounded: outcome.rows.as_ref().is_none_or(|rows| rows.is_bounded),
+            job: outcome.job,
+            session: if session.state == known { None } else { Some(session.state.encode()?) },
+            is_last: at + 1 == statements.len(),
+        };
+        if start.session.is_some() {
+            known = session.state.clone();
+        }
+        send(Reply::Start(start)).await;
+        if let Some(mut rows) = outcome.rows {
+            while let Some(changes) = rows.changes.try_next().await? {
+                for reply in as_json(&changes, &rows.columns) {
+                    send(Reply::Rows(reply)).await;
+                }
+            }
+        }
+        send(Reply::End).await;
+    }
+    Ok(())
+}
+
+/// Renders rows, and groups them into replies.
+fn as_json(changes: &[(Kind, Row)], columns: &[Column]) -> Vec<Vec<(Kind, String)>> {
+    let (mut replies, mut reply, mut bytes, mut json) = (Vec::new(), Vec::new(), 0, Vec::new());
+    for (kind, row) in changes {
+        json.clear();
+        json.push(b'[');
+        for (at, (value, column)) in row.iter().zip(columns).enumerate() {
+            if at > 0 {
+                json.push(b',');
+            }
+            write_json(&mut json, value, &column.ty);
+        }
+        json.push(b']');
+        bytes += json.len();
+        reply.push((*kind, String::from_utf8_lossy(&json).into_owned()));
+        if bytes >= REPLY_BYTES {
+            replies.push(std::mem::take(&mut reply));
+            bytes = 0;
+        }
+    }
+    replies.extend(Some(reply).filter(|reply| !reply.is_empty()));
+    replies
+}
+
+/// A JSON scalar as a typed constant. The planner casts a string to the type that its place needs.
+fn parameter(json: &str) -> Result<Parameter> {
+    use serde_json::Value as Json;
+    let refused = || {
+        let shown: String = json.chars().take(100).collect();
+        Error::invalid(format!("{shown} is not a valid parameter"), "pass null, a boolean, a number or a string")
+    };
+    Ok(match serde_json::from_str(json).map_err(|_| refused())? {
+        Json::Null => (Value::Null, SqlType::Null),
+        Json::Bool(value) => (Value::Bool(value), SqlType::Boolean),
+        Json::String(text) => (Value::Text(text), SqlType::String),
+        Json::Number(number) => match (number.as_i64(), number.as_u64()) {
+            (Some(small), _) if i32::try_from(small).is_ok() => (Value::Int(small), SqlType::Int),
+            (Some(large), _) => (Value::Int(large), SqlType::BigInt),
+            (None, Some(larger)) => (Value::Decimal(larger.into()), SqlType::Decimal(20, 0)),
+            (None, None) => (Value::Float(number.as_f64().ok_or_else(refused)?), SqlType::Double),
+        },
+        Json::Array(_) | Json::Object(_) => return Err(refused()),
+    })
+}

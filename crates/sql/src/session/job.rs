@@ -1,0 +1,112 @@
+//! The pipeline kind `sql`. Its arguments hold a stored [`Plan`], from which every peer builds the same dataflow.
+//!
+//! The plan is MessagePack, deflated, in base64. As plain JSON a large one would exceed the size and the nesting that a
+//! pipeline's arguments may have.
+
+use super::engine::STACK_BYTES;
+use crate::dataflow;
+use crate::functions::Functions;
+use crate::plan::{FORMAT, Op, Plan};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use flate2::Compression;
+use flate2::read::DeflateDecoder;
+use flate2::write::DeflateEncoder;
+use keystead_stream::engine::{Factory, contain};
+use keystead_stream::{Error, ErrorKind, Result};
+use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::sync::Arc;
+
+/// The name of the kind.
+pub const KIND: &str = "sql";
+/// The grid shows no argument of this name, since tables' options may be secrets.
+const PLAN: &str = "secret_plan";
+const OWNER: &str = "owner";
+const MAX_PLAN_BYTES: usize = 16 << 20;
+
+/// The peer whose lease a temporary pipeline depends on.
+pub fn owner(arguments: &Json) -> Option<&str> {
+    arguments.get(OWNER)?.as_str()
+}
+
+/// The arguments of a pipeline that runs a plan.
+pub fn arguments(plan: &Plan, owner: Option<&str>) -> Result<Json> {
+    let packed = rmp_serde::to_vec_named(plan)?;
+    if packed.len() > MAX_PLAN_BYTES {
+        let cause = format!("the plan has {} bytes; the limit is {MAX_PLAN_BYTES}", packed.len());
+        return Err(Error::new(ErrorKind::TooLarge, cause).with_remedy("split the statement"));
+    }
+    let mut deflated = DeflateEncoder::new(Vec::new(), Compression::fast());
+    deflated.write_all(&packed)?;
+    let (mut reads, mut writes) = (BTreeSet::new(), BTreeSet::new());
+    for node in &plan.nodes {
+        match &node.op {
+            Op::Scan(scan) => reads.extend([&scan.table.name]),
+            Op::LookupJoin(join) => reads.extend([&join.table.name]),
+            Op::Insert(table) => writes.extend([&table.name]),
+            _ => {}
+        }
+    }
+    let mut arguments = json!({ "reads": reads, "writes": writes, PLAN: BASE64_STANDARD.encode(deflated.finish()?) });
+    if let Some(owner) = owner {
+        arguments[OWNER] = owner.into();
+    }
+    Ok(arguments)
+}
+
+fn plan_of(arguments: &Json) -> Result<Plan> {
+    let unpack = || {
+        let (deflated, mut packed) = (BASE64_STANDARD.decode(arguments.get(PLAN)?.as_str()?).ok()?, Vec::new());
+        DeflateDecoder::new(&deflated[..]).take(MAX_PLAN_BYTES as u64).read_to_end(&mut packed).ok()?;
+        rmp_serde::from_slice(&packed).ok().filter(|plan: &Plan| plan.format == FORMAT)
+    };
+    unpack().ok_or_else(|| {
+        Error::new(ErrorKind::Invalid, "the arguments hold no SQL plan that this peer can read")
+            .with_remedy("start SQL jobs with `keystead sql`; if a newer peer planned this one, upgrade this peer")
+    })
+}
+
+/// Builds the dataflows of this kind.
+pub fn factory(functions: Functions) -> Factory {
+    Arc::new(move |arguments| {
+        // Plans recurse deeper than the caller's stack allows.
+        std::thread::scope(|scope| {
+            let build = || contain(|| dataflow::build(&plan_of(arguments)?, &functions));
+            let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, build)?;
+            thread.join().unwrap_or_else(|_| Err(Error::new(ErrorKind::Panicked, "building the dataflow panicked")))
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::Catalog;
+    use crate::planner::{self, Settings};
+
+    /// What `arguments` gave for `QUERY` when the format was introduced.
+    const GOLDEN: &str = "GOLDEN";
+    const QUERY: &str = "SELECT a, COUNT(*) AS n FROM (VALUES (1), (1), (2)) AS t (a) GROUP BY a";
+
+    #[test]
+    fn a_stored_plan_still_runs() {
+        let statement = &crate::syntax::parse(QUERY).expect("parses")[0];
+        let functions = Functions::default();
+        let plan = planner::plan(statement, &Catalog::default(), &Settings::default(), &functions, &[]).expect("plans");
+        let stored = arguments(&plan, Some("n1")).expect("encodes");
+        assert_eq!((plan_of(&stored), owner(&stored)), (Ok(plan), Some("n1")));
+        let old = plan_of(&json!({ PLAN: GOLDEN })).unwrap_or_else(|error| panic!("{error}; now: {stored}"));
+        let rows =
+            dataflow::testing::apply(dataflow::testing::run(&old, &functions, Default::default()).expect("runs"));
+        assert_eq!(rows, [[1, 2], [2, 1]].map(|row| row.map(crate::data::Value::Int).to_vec()));
+    }
+
+    #[test]
+    fn other_arguments_are_refused() {
+        for arguments in [Json::Null, json!({ PLAN: "******" }), json!({ PLAN: &GOLDEN[..GOLDEN.len() / 8 * 4] })] {
+            let error = factory(Functions::default())(&arguments).err().expect("refused");
+            assert_eq!(error.kind(), ErrorKind::Invalid);
+        }
+    }
+}

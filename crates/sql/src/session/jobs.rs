@@ -1,0 +1,148 @@
+//! Statements that launch and stop pipelines: `INSERT`, streaming `SELECT`, `STOP JOB` and savepoints.
+
+use super::state::{IGNORE_UNCLAIMED, RECOVERY_PATH, SAVEPOINT_DIRECTORY, WAIT};
+use super::{Error, Lease, Outcome, Result, Rows, Session, job};
+use crate::dataflow::{RESULT, decode_change};
+use crate::plan::{Op, Plan};
+use crate::{syntax, tables};
+use bytes::Bytes;
+use futures::StreamExt;
+use keystead_stream::ErrorKind;
+
+pub(super) const SAVEPOINT_COLUMN: &str = "savepoint path";
+/// The most of a table's or a session's name for a job that goes into the pipeline's name.
+const MAX_NAME_CHARACTERS: usize = 80;
+
+pub(super) fn is_name_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "-_.:".contains(character)
+}
+
+/// Text as part of a pipeline's name.
+fn plain(text: &str) -> String {
+    text.chars().take(MAX_NAME_CHARACTERS).map(|each| if is_name_character(each) { each } else { '-' }).collect()
+}
+
+fn is_bounded(plan: &Plan) -> bool {
+    let ends = |table| tables::capabilities(table).is_ok_and(|table| table.bounded);
+    plan.nodes.iter().all(|node| if let Op::Scan(scan) = &node.op { ends(&scan.table) } else { true })
+}
+
+/// The number of rows after which the result of a plain `LIMIT` is complete, even if its input goes on.
+fn row_limit(plan: &Plan) -> Option<usize> {
+    let mut node = plan.nodes.last().filter(|last| !last.updating)?;
+    while matches!(node.op, Op::Collect | Op::Calc { filter: None, .. }) {
+        node = plan.nodes.get(*node.inputs.first()?)?;
+    }
+    let Op::Rank(rank) = &node.op else { return None };
+    let rows = rank.range.1.checked_sub(rank.range.0)?.checked_add(1)?;
+    usize::try_from(rows).ok().filter(|_| rank.keys.is_empty() && rank.window.is_none())
+}
+
+/// The result of a query's plan, still without rows.
+pub(super) fn result_of(plan: &Plan) -> Result<Rows> {
+    let last = plan.nodes.last().ok_or_else(|| Error::new(ErrorKind::Fatal, "the plan is empty", ""))?;
+    let is_bounded = is_bounded(plan) || row_limit(plan).is_some();
+    Ok(Rows { is_updating: last.updating, is_bounded, ..Rows::of(last.columns.clone(), Vec::new()) })
+}
+
+impl Session {
+    /// Checks that the plan's files, topics and databases can be reached.
+    pub(super) async fn probed(&self, plan: Plan) -> Result<Plan> {
+        let probing = tokio::task::spawn_blocking(move || tables::probe(&plan).map(|()| plan));
+        Ok(probing.await.map_err(|error| Error::new(ErrorKind::Panicked, error.to_string(), ""))??)
+    }
+
+    pub(super) async fn launch(&self, name: &str, plan: &Plan) -> Result<()> {
+        let (host, arguments) = (&self.shared.host, job::arguments(plan, None)?);
+        match self.state.get(RECOVERY_PATH) {
+            Some(path) => host.restore(name, arguments, path, self.state.get(IGNORE_UNCLAIMED) == Some("true")).await,
+            None => host.launch(name, arguments).await,
+        }
+    }
+
+    async fn launch_temporary(&self, plan: &Plan) -> Result<(String, Lease)> {
+        let host = &self.shared.host;
+        let name = format!("query-{:016x}", host.random());
+        let lease = host.lease(&name)?;
+        host.launch(&name, job::arguments(plan, Some(&lease.owner))?).await?;
+        Ok((name, lease))
+    }
+
+    /// Waits for a job's end if the session asks for that. Otherwise returns the job, which is still running.
+    pub(super) async fn settle(&self, job: String, plan: &Plan) -> Result<Option<String>> {
+        match self.state.get(WAIT) {
+            Some("true") => {}
+            Some("bounded") if is_bounded(plan) => {}
+            _ => return Ok(Some(job)),
+        }
+        self.shared.host.finished(&job).await.map(|()| None)
+    }
+
+    pub(super) async fn insert(&self, plan: Plan) -> Result<Outcome> {
+        let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
+        // Constant rows are written at once, and must not use up the grid's number of pipelines.
+        if !plan.nodes.iter().any(|node| matches!(node.op, Op::Scan(_))) {
+            let (name, _lease) = self.launch_temporary(&plan).await?;
+            host.finished(&name).await?;
+            return host.cancel(&name).await.map(|()| done);
+        }
+        let name = self.state.planning()?.name.as_deref().map(plain).unwrap_or_else(|| {
+            let mut tables =
+                plan.nodes.iter().filter_map(|node| if let Op::Insert(table) = &node.op { Some(table) } else { None });
+            format!(
+                "insert-{}-{:08x}",
+                tables.next().map(|table| plain(&table.name)).unwrap_or_default(),
+                host.random() as u32
+            )
+        });
+        self.launch(&name, &plan).await?;
+        Ok(Outcome { job: self.settle(name, &plan).await?, ..done })
+    }
+
+    /// Runs a query as a pipeline that lives as long as its result.
+    pub(super) async fn stream(&self, plan: Plan) -> Result<Rows> {
+        let plan = self.probed(plan).await?;
+        let (rows, (name, lease)) = (result_of(&plan)?, self.launch_temporary(&plan).await?);
+        let reader = (self.shared.host.clone(), name, rows.columns.clone(), lease);
+        let limit = row_limit(&plan).unwrap_or(usize::MAX);
+        let pages = futures::stream::try_unfold(Some((reader, None::<Bytes>, limit)), |reading| async move {
+            let Some((reader, token, left)) = reading else { return Ok(None) };
+            let (host, name, columns, _) = &reader;
+            // A page is acknowledged when the next is asked for, so a slow client slows the pipeline down.
+            let acknowledge = async {
+                let Some(token) = token.clone() else { return Ok(()) };
+                host.acknowledge(name, RESULT, token).await
+            };
+            let (page, ()) = futures::try_join!(host.poll(name, RESULT, token.clone()), acknowledge)?;
+            let changes = page.payloads.iter().map(|payload| decode_change(payload, columns));
+            let changes = changes.collect::<Result<Vec<_>, _>>()?;
+            let left = left.saturating_sub(changes.len());
+            Result::<_>::Ok(Some((changes, (!page.is_last && left > 0).then_some((reader, Some(page.token), left)))))
+        });
+        Ok(Rows { changes: pages.boxed(), ..rows })
+    }
+
+    async fn check_job(&self, name: &str) -> Result<()> {
+        let jobs = self.shared.host.jobs().await?;
+        if jobs.iter().any(|job| job.name == name) {
+            return Ok(());
+        }
+        let remedy = match syntax::nearest(name, jobs.iter().map(|job| job.name.as_str())) {
+            Some(nearest) => format!("did you mean '{nearest}'?"),
+            None => "SHOW JOBS lists them".to_owned(),
+        };
+        Err(Error::invalid(format!("there is no job {name:?}"), remedy))
+    }
+
+    pub(super) async fn stop(&self, job: &str) -> Result<Outcome> {
+        self.check_job(job).await?;
+        self.shared.host.cancel(job).await.map(|()| Outcome::done("STOP JOB"))
+    }
+
+    pub(super) async fn savepoint(&self, job: &str, directory: Option<&str>, stop: bool) -> Result<Outcome> {
+        self.check_job(job).await?;
+        let directory = directory.or(self.state.get(SAVEPOINT_DIRECTORY));
+        let path = self.shared.host.savepoint(job, directory, stop).await?;
+        Ok(Outcome::text(if stop { "STOP JOB" } else { "CREATE SAVEPOINT" }, [SAVEPOINT_COLUMN], [[path]]))
+    }
+}

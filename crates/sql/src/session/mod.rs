@@ -1,0 +1,19 @@
+//! Sessions: they run statements against a grid, which they reach through the trait [`Host`].
+
+mod engine;
+mod error;
+mod host;
+pub mod job;
+mod jobs;
+mod objects;
+mod outcome;
+mod show;
+mod state;
+mod statements;
+
+pub(crate) use engine::Shared;
+pub use engine::{DEFAULT_MEMORY_BYTES, Engine, Reply, Request, Start};
+pub use error::{Error, Result};
+pub use host::{Entries, Entry, Host, Job, Lease, MapInfo, Outputs, SYSTEM_TABLES, Source};
+pub(crate) use outcome::{Outcome, Rows};
+pub(crate) use statements::{Session, is_streamed};

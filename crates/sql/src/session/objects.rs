@@ -1,0 +1,214 @@
+//! The catalogue: its stored form, `CREATE` and `DROP`.
+
+use super::statements::is_streaming;
+use super::{Error, Outcome, Result, Session};
+use crate::batch::MAP_CONNECTOR;
+use crate::catalog::{Catalog, Entry};
+use crate::plan::{Op, Plan};
+use crate::planner;
+use crate::syntax::{Create, Definition, Name, ObjectKind, Statement};
+use crate::tables::{self, Table};
+use keystead_stream::ErrorKind;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const FORMAT: u32 = 1;
+/// Leaves room for the prefix of a materialized view's pipeline.
+const MAX_VIEW_NAME_BYTES: usize = 90;
+
+/// The stored definition of one object.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Stored {
+    format: u32,
+    entry: Entry,
+    /// The map that holds a materialized view's rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    result: Option<Table>,
+}
+
+impl Stored {
+    fn decode(name: &str, text: &str) -> Result<Stored> {
+        serde_json::from_str(text).ok().filter(|stored: &Stored| stored.format == FORMAT).ok_or_else(|| {
+            Error::new(ErrorKind::Fatal, format!("the definition of {name} cannot be read"), "upgrade this peer")
+        })
+    }
+
+    /// A definition that could not be read back would make the whole catalogue unreadable.
+    fn encode(&self) -> Result<String> {
+        let text = serde_json::to_string(self).ok().filter(|text| Stored::decode("", text).is_ok());
+        text.ok_or_else(|| Error::invalid("the definition cannot be stored", "nest its types less deeply"))
+    }
+}
+
+/// The objects that a statement sees.
+pub(crate) struct Objects {
+    /// The stored objects, and in front of them the temporary ones.
+    pub(crate) catalog: Catalog,
+    /// The maps of the materialized views.
+    pub(crate) results: BTreeMap<String, Table>,
+    definitions: BTreeMap<String, String>,
+}
+
+impl Objects {
+    fn stored(&self, name: &str) -> Result<Option<Stored>> {
+        self.definitions.get(name).map(|text| Stored::decode(name, text)).transpose()
+    }
+
+    fn definition(&self, name: &str) -> Option<&str> {
+        self.definitions.get(name).map(String::as_str)
+    }
+}
+
+/// The pipeline that maintains a materialized view.
+pub(super) fn job_of_view(view: &str) -> String {
+    format!("view-{view}")
+}
+
+fn keyword(kind: ObjectKind) -> String {
+    kind.to_string().to_uppercase()
+}
+
+impl Session {
+    pub(crate) async fn objects(&self) -> Result<Objects> {
+        let definitions = self.shared.host.objects().await?;
+        let (mut catalog, mut results) = (Catalog::default(), BTreeMap::new());
+        for (name, text) in definitions.iter().filter(|(name, _)| !self.state.temporary.contains_key(*name)) {
+            let Stored { entry, result, .. } = Stored::decode(name, text)?;
+            catalog.entries.insert(name.clone(), entry);
+            results.extend(result.map(|table| (name.clone(), table)));
+        }
+        catalog.entries.extend(self.state.temporary.clone());
+        Ok(Objects { catalog, results, definitions })
+    }
+
+    pub(super) async fn create(&mut self, statement: &Statement, create: &Create) -> Result<Outcome> {
+        let (objects, name, kind) = (self.objects().await?, &create.name.text, create.kind());
+        let done = Outcome::done(format!("CREATE {}", keyword(kind)));
+        let present = match create.temporary {
+            true => self.state.temporary.get(name).map(Entry::kind),
+            false => objects.stored(name)?.map(|stored| stored.entry.kind()),
+        };
+        match present {
+            Some(_) if create.if_not_exists => return Ok(done),
+            Some(present) if !create.or_replace || present != kind || kind == ObjectKind::MaterializedView => {
+                let remedy = format!("use IF NOT EXISTS, or DROP {} first", keyword(present));
+                return Err(Error::invalid(format!("the {present} {name} exists"), remedy).at(create.name.location()));
+            }
+            _ => {}
+        }
+        let entry = match &create.definition {
+            Definition::View { query, .. } if !is_streaming(query, &objects.catalog)? => {
+                self.batch(query, &objects).await?.define(create)?
+            }
+            _ => planner::define(create, &objects.catalog, &self.shared.functions)?,
+        };
+        if kind == ObjectKind::MaterializedView {
+            let plan = self.plan(statement, &objects.catalog, &[])?;
+            return Ok(Outcome { job: self.materialize(create, entry, plan).await?, ..done });
+        }
+        if create.temporary {
+            self.state.change(|state| drop(state.temporary.insert(name.clone(), entry)))?;
+        } else {
+            let definition = Stored { format: FORMAT, entry, result: None }.encode()?;
+            self.shared.host.replace_object(name, objects.definition(name), Some(&definition)).await?;
+        }
+        Ok(done)
+    }
+
+    /// Stores a materialized view and launches the pipeline that writes its map.
+    async fn materialize(&self, create: &Create, entry: Entry, mut plan: Plan) -> Result<Option<String>> {
+        let (host, name) = (&self.shared.host, &create.name.text);
+        let refused = |cause: String, remedy: &str| Err(Error::invalid(cause, remedy).at(create.name.location()));
+        if create.temporary {
+            return refused("a materialized view cannot be temporary".to_owned(), "leave out TEMPORARY");
+        }
+        if name.len() > MAX_VIEW_NAME_BYTES || !name.chars().all(super::jobs::is_name_character) {
+            let remedy = format!("use at most {MAX_VIEW_NAME_BYTES} letters, digits, '-', '_', '.' or ':'");
+            return refused(format!("{name:?} cannot name the map of a materialized view"), &remedy);
+        }
+        // Dropping the view drops its map and its job, so it must not adopt somebody else's.
+        let job = job_of_view(name);
+        if host.maps().await?.iter().any(|map| map.name == *name)
+            || host.jobs().await?.iter().any(|other| other.name == job)
+        {
+            return refused(format!("a map named {name} or a job named {job} exists"), "choose another name");
+        }
+        let Some(last) = plan.nodes.last_mut() else { return refused("the view has no plan".to_owned(), "") };
+        let options = [("connector", MAP_CONNECTOR), ("map", name), ("key.format", "json")];
+        let table = Table {
+            name: name.clone(),
+            columns: entry.columns(),
+            metadata: Vec::new(),
+            primary_key: last.unique_key.clone().unwrap_or_default(),
+            options: options.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        };
+        tables::check(&table)?;
+        last.op = Op::Insert(table.clone());
+        let definition = Stored { format: FORMAT, entry, result: Some(table) }.encode()?;
+        let plan = self.probed(plan).await?;
+        // The definition comes first, so that DROP can clean up after a failure at any later point.
+        host.replace_object(name, None, Some(&definition)).await?;
+        if let Err(error) = self.launch(&job, &plan).await {
+            drop(self.remove_view(name, &definition).await);
+            return Err(error);
+        }
+        self.settle(job, &plan).await
+    }
+
+    async fn remove_view(&self, name: &str, definition: &str) -> Result<()> {
+        let host = &self.shared.host;
+        host.cancel(&job_of_view(name)).await?;
+        host.drop_map(name).await?;
+        host.replace_object(name, Some(definition), None).await
+    }
+
+    pub(super) async fn drop_object(
+        &mut self,
+        kind: ObjectKind,
+        name: &Name,
+        if_exists: bool,
+        temporary: bool,
+    ) -> Result<Outcome> {
+        let (objects, key) = (self.objects().await?, &name.text);
+        let done = Ok(Outcome::done(format!("DROP {}", keyword(kind))));
+        let is_temporary = self.state.temporary.contains_key(key);
+        if if_exists && (!objects.catalog.entries.contains_key(key) || temporary && !is_temporary) {
+            return done;
+        }
+        let present = objects.catalog.find(name)?.kind();
+        if present != kind || is_temporary != temporary {
+            let words = format!("{}{}", if is_temporary { "TEMPORARY " } else { "" }, keyword(present));
+            let cause = format!(
+                "{key} is a {}{}",
+                if temporary && !is_temporary { "stored " } else { "" },
+                words.to_lowercase()
+            );
+            return Err(Error::invalid(cause, format!("use DROP {words}")).at(name.location()));
+        }
+        match objects.definition(key).filter(|_| !temporary) {
+            None => drop(self.state.temporary.remove(key)),
+            Some(definition) if kind == ObjectKind::MaterializedView => self.remove_view(key, definition).await?,
+            Some(definition) => self.shared.host.replace_object(key, Some(definition), None).await?,
+        }
+        done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::functions::Functions;
+
+    const GOLDEN: &str = r#"GOLDEN"#;
+
+    #[test]
+    fn a_stored_definition_has_golden_text() {
+        let text = "CREATE TABLE t (id INT, ts TIMESTAMP(3), twice AS id * 2, WATERMARK FOR ts AS ts) WITH ('connector' = 'datagen')";
+        let Statement::Create(create) = &crate::syntax::parse(text).expect("parses")[0] else { panic!("not CREATE") };
+        let entry = planner::define(create, &Catalog::default(), &Functions::default()).expect("defined");
+        let stored = Stored { format: FORMAT, entry, result: None };
+        assert_eq!(stored.encode().expect("encodes"), GOLDEN);
+        assert_eq!(Stored::decode("t", GOLDEN), Ok(stored));
+        assert!(Stored::decode("t", &GOLDEN.replace(r#""format":1"#, r#""format":2"#)).is_err());
+    }
+}

@@ -1,0 +1,104 @@
+//! A session's settings and temporary objects. gRPC clients carry them from call to call, so any peer can serve them.
+
+use super::{Error, Result};
+use crate::catalog::Entry;
+use crate::planner::Settings;
+use keystead_stream::ErrorKind;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const MAX_BYTES: usize = 256 << 10;
+
+/// Whether a statement that launches a job waits for its end: `true`, `false`, or `bounded` if its input ends.
+pub(super) const WAIT: &str = "table.dml-sync";
+/// The savepoint that jobs start from.
+pub(super) const RECOVERY_PATH: &str = "execution.state-recovery.path";
+/// Whether that savepoint may hold state that the job does not have.
+pub(super) const IGNORE_UNCLAIMED: &str = "execution.state-recovery.ignore-unclaimed-state";
+/// Where savepoints are written.
+pub(super) const SAVEPOINT_DIRECTORY: &str = "execution.checkpointing.savepoint-dir";
+
+/// The settings that are not the planner's, each with the name it had in earlier versions of Flink and its default.
+const OWN: [(&str, &str, &str); 4] = [
+    (IGNORE_UNCLAIMED, "execution.savepoint.ignore-unclaimed-state", "false"),
+    (WAIT, WAIT, "false"),
+    (RECOVERY_PATH, "execution.savepoint.path", ""),
+    (SAVEPOINT_DIRECTORY, "state.savepoints.dir", ""),
+];
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct State {
+    settings: BTreeMap<String, String>,
+    pub(super) temporary: BTreeMap<String, Entry>,
+}
+
+fn own_name(key: &str) -> Option<&'static str> {
+    OWN.iter().find(|(name, earlier, _)| key == *name || key == *earlier).map(|(name, ..)| *name)
+}
+
+impl State {
+    pub(super) fn decode(text: &str) -> Result<State> {
+        if text.is_empty() {
+            return Ok(State::default());
+        }
+        let state = Some(text).filter(|text| text.len() <= MAX_BYTES).and_then(|text| serde_json::from_str(text).ok());
+        state.ok_or_else(|| Error::invalid("the session cannot be read", "pass it as it was returned, or pass none"))
+    }
+
+    pub(super) fn encode(&self) -> Result<String> {
+        serde_json::to_string(self).ok().filter(|text| text.len() <= MAX_BYTES).ok_or_else(|| {
+            let cause = format!("a session's settings and temporary objects may take {MAX_BYTES} bytes");
+            Error::new(ErrorKind::TooLarge, cause, "drop some temporary objects")
+        })
+    }
+
+    /// Applies a change unless the result could not be carried to the next call.
+    pub(super) fn change(&mut self, change: impl FnOnce(&mut State)) -> Result<()> {
+        let mut changed = self.clone();
+        change(&mut changed);
+        *self = State::decode(&changed.encode()?)?;
+        Ok(())
+    }
+
+    pub(super) fn set(&mut self, key: &str, value: &str) -> Result<()> {
+        match own_name(key) {
+            Some(WAIT) if !["true", "false", "bounded"].contains(&value) => {
+                return Err(Error::invalid(
+                    format!("{value:?} is not a value of {WAIT}"),
+                    "use true, false or bounded",
+                ));
+            }
+            Some(IGNORE_UNCLAIMED) if !["true", "false"].contains(&value) => {
+                return Err(Error::invalid(format!("{value:?} is not a value of {key}"), "use true or false"));
+            }
+            Some(_) => {}
+            None => self.planning()?.set(key, value)?,
+        }
+        self.change(|state| drop(state.settings.insert(own_name(key).unwrap_or(key).to_owned(), value.to_owned())))
+    }
+
+    pub(super) fn reset(&mut self, key: Option<&str>) {
+        self.settings.retain(|name, _| key.is_some_and(|key| own_name(key).unwrap_or(key) != name));
+    }
+
+    /// One of the settings that are not the planner's.
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.settings.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn planning(&self) -> Result<Settings> {
+        let mut settings = Settings::default();
+        for (key, value) in self.settings.iter().filter(|(key, _)| own_name(key).is_none()) {
+            settings.set(key, value)?;
+        }
+        Ok(settings)
+    }
+
+    /// Every setting with its value, by name.
+    pub(super) fn list(&self) -> Result<BTreeMap<String, String>> {
+        let own =
+            OWN.iter().map(|(name, _, default)| ((*name).to_owned(), self.get(name).unwrap_or(default).to_owned()));
+        Ok(self.planning()?.list().into_iter().chain(own).collect())
+    }
+}

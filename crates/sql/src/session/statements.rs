@@ -1,0 +1,132 @@
+//! Runs a session's statements, and decides whether a query is a pipeline or a batch query.
+
+use super::jobs::{SAVEPOINT_COLUMN, result_of};
+use super::objects::Objects;
+use super::state::State;
+use super::{Error, Outcome, Result, Rows, Shared};
+use crate::batch::{self, Batch};
+use crate::catalog::{Catalog, Entry};
+use crate::data::{Column, SqlType};
+use crate::plan::Plan;
+use crate::planner::{self, Parameter};
+use crate::syntax::{Query, Statement};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(crate) struct Session {
+    pub(crate) shared: Arc<Shared>,
+    pub(super) state: State,
+}
+
+/// Whether reading an object takes a pipeline.
+pub(crate) fn is_streamed(entry: &Entry) -> bool {
+    matches!(entry, Entry::Table(table) if table.table.connector() != batch::MAP_CONNECTOR)
+}
+
+/// Whether a query reads, through views, a table that is not stored in the grid.
+pub(super) fn is_streaming(query: &Query, catalog: &Catalog) -> Result<bool> {
+    let streams =
+        |name: &Vec<String>| matches!(&name[..], [name] if catalog.entries.get(name).is_some_and(is_streamed));
+    Ok(planner::tables_read(query, catalog)?.iter().any(streams))
+}
+
+impl Session {
+    pub(super) fn new(shared: Arc<Shared>, state: State) -> Self {
+        Session { shared, state }
+    }
+
+    /// A session with the default settings.
+    pub(crate) fn open(shared: Arc<Shared>) -> Self {
+        Session::new(shared, State::default())
+    }
+
+    pub(crate) async fn execute(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
+        match statement {
+            Statement::Query(query) => {
+                let objects = self.objects().await?;
+                let rows = match is_streaming(query, &objects.catalog)? {
+                    true => self.stream(self.plan(statement, &objects.catalog, parameters)?).await?,
+                    false => self.batch(query, &objects).await?.run(query, parameters).await?,
+                };
+                Ok(Outcome::with_rows("SELECT", rows))
+            }
+            Statement::Insert(_) => {
+                self.insert(self.plan(statement, &self.objects().await?.catalog, parameters)?).await
+            }
+            Statement::Explain(explained) => {
+                let objects = self.objects().await?;
+                let text = match &**explained {
+                    Statement::Query(query) if !is_streaming(query, &objects.catalog)? => {
+                        self.batch(query, &objects).await?.explain(query, parameters)?
+                    }
+                    _ => planner::explain(&self.plan(statement, &objects.catalog, parameters)?),
+                };
+                Ok(Outcome::text("EXPLAIN", ["plan"], text.lines().map(|line| [line.to_owned()])))
+            }
+            Statement::Create(create) => self.create(statement, create).await,
+            Statement::Drop { kind, name, if_exists, temporary } => {
+                self.drop_object(*kind, name, *if_exists, *temporary).await
+            }
+            Statement::Show(show) => self.show(show).await,
+            Statement::Describe(name) => self.describe(name).await,
+            Statement::Set(None) => Ok(Outcome::text(
+                "SET",
+                ["key", "value"],
+                self.state.list()?.into_iter().map(|(key, value)| [key, value]),
+            )),
+            Statement::Set(Some((key, value))) => self.state.set(key, value).map(|()| Outcome::done("SET")),
+            Statement::Reset(key) => {
+                self.state.reset(key.as_deref());
+                Ok(Outcome::done("RESET"))
+            }
+            Statement::StopJob { with_drain: true, .. } => Err(Error::invalid(
+                "WITH DRAIN is not supported",
+                "stop the job WITH SAVEPOINT, and continue from that",
+            )),
+            Statement::StopJob { job, with_savepoint: true, .. } => self.savepoint(job, None, true).await,
+            Statement::StopJob { job, .. } => self.stop(job).await,
+            Statement::CreateSavepoint { job, path } => self.savepoint(job, path.as_deref(), false).await,
+            Statement::Transaction(word) => Err(Error::invalid(
+                format!("{word} is not supported"),
+                "leave it out: each statement takes effect by itself",
+            )),
+        }
+    }
+
+    /// The result that a statement would have, without its rows and without running anything.
+    pub(crate) async fn shape(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Option<Rows>> {
+        Ok(match statement {
+            Statement::Query(query) => {
+                let objects = self.objects().await?;
+                Some(match is_streaming(query, &objects.catalog)? {
+                    true => result_of(&self.plan(statement, &objects.catalog, parameters)?)?,
+                    false => Rows::of(self.batch(query, &objects).await?.columns(query, parameters)?, Vec::new()),
+                })
+            }
+            Statement::Explain(_) | Statement::Show(_) | Statement::Describe(_) | Statement::Set(None) => {
+                self.execute(statement, parameters).await?.rows
+            }
+            Statement::StopJob { with_savepoint: true, .. } | Statement::CreateSavepoint { .. } => {
+                Some(Rows::of(vec![Column::new(SAVEPOINT_COLUMN, SqlType::String)], Vec::new()))
+            }
+            _ => None,
+        })
+    }
+
+    /// The types of a batch query's parameters, by their index, as far as they can be inferred.
+    pub(crate) async fn parameter_types(&self, query: &Query) -> Result<BTreeMap<usize, SqlType>> {
+        let objects = self.objects().await?;
+        if query.parameters == 0 || is_streaming(query, &objects.catalog)? {
+            return Ok(BTreeMap::new());
+        }
+        Ok(self.batch(query, &objects).await?.parameter_types(query).unwrap_or_default())
+    }
+
+    pub(super) fn plan(&self, statement: &Statement, catalog: &Catalog, parameters: &[Parameter]) -> Result<Plan> {
+        Ok(planner::plan(statement, catalog, &self.state.planning()?, &self.shared.functions, parameters)?)
+    }
+
+    pub(super) async fn batch(&self, query: &Query, objects: &Objects) -> Result<Batch> {
+        Batch::prepare(&self.shared, query, &objects.catalog, &objects.results).await
+    }
+}

@@ -64,14 +64,15 @@ install_rust_components() {
   if ! cargo fmt --version || ! cargo clippy --version; then rustup component add rustfmt clippy; fi
 }
 
-# tests/python.rs needs grpcio. Where it cannot be installed, that test reports that it was skipped.
+# tests/python.rs needs grpcio, and the test of the Postgres protocol psycopg. Without them those report that they were
+# skipped.
 install_python_client() {
   local venv=target/ci-python
   if python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --timeout 20 --retries 1 \
-    grpcio grpcio-tools grpcio-reflection grpcio-status; then
+    grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]'; then
     export KEYSTEAD_PYTHON="$PWD/$venv/bin/python"
   else
-    printf 'grpcio could not be installed: the test of the generated Python client is skipped.\n'
+    printf 'grpcio and psycopg could not be installed: the tests of the Python clients are skipped.\n'
   fi
 }
 

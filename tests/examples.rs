@@ -174,6 +174,7 @@ fn no_example_is_forgotten() {
             "own_peer.rs",
             "python",
             "spending.rs",
+            "sql",
             "top_k.rs",
             "typed_map.rs",
             "word_count.rs"

@@ -33,7 +33,9 @@ fn current(service: &Arc<dyn GridService>) -> HealthCheckResponse {
 
 impl ReadyHealth {
     fn knows(&self, name: &str) -> bool {
-        KNOWN.contains(&name) || (self.has_pipelines && name == "keystead.v1.Pipelines")
+        KNOWN.contains(&name)
+            || self.has_pipelines
+                && (name == "keystead.v1.Pipelines" || cfg!(feature = "sql") && name == "keystead.v1.Sql")
     }
 }
 

@@ -15,6 +15,8 @@ mod in_flight;
 mod in_process;
 mod kv;
 mod pipelines;
+#[cfg(feature = "sql")]
+pub(crate) mod sql;
 mod tasks;
 mod watch;
 pub mod wire;
@@ -115,21 +117,23 @@ impl Edge {
 /// # Errors
 /// `Internal` when the embedded descriptors are not readable.
 pub fn routes(service: Arc<dyn GridService>, limits: &Limits) -> Result<Routes> {
-    assemble(service, None, limits)
+    assemble(service, None, Routes::default(), limits)
 }
 
-/// As [`routes`], with the `Pipelines` service.
+/// As [`routes`], with the `Pipelines` service and those in `more`.
 pub(crate) fn routes_with_pipelines(
     service: Arc<dyn GridService>,
     pipelines: Arc<dyn PipelineService>,
+    more: Routes,
     limits: &Limits,
 ) -> Result<Routes> {
-    assemble(service, Some(pipelines), limits)
+    assemble(service, Some(pipelines), more, limits)
 }
 
 fn assemble(
     service: Arc<dyn GridService>,
     pipelines: Option<Arc<dyn PipelineService>>,
+    more: Routes,
     limits: &Limits,
 ) -> Result<Routes> {
     let streams = Arc::new(Semaphore::new(limits.max_streams));
@@ -150,7 +154,8 @@ fn assemble(
     let watch = WatchServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let pipelines = pipelines.map(|service| PipelinesServer::new(PipelineEdge { edge: edge.clone(), service }));
     let cluster = ClusterServer::new(edge).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
-    let mut all = Routes::new(kv)
+    let mut all = more
+        .add_service(kv)
         .add_service(watch)
         .add_service(tasks)
         .add_service(cluster)

@@ -73,6 +73,8 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
     let status = match invocation {
         Invocation::Command(command) => runtime.block_on(execute(*command, out)),
         Invocation::Start(args, more) => runtime.block_on(commands::start::run(*args, more)).map(|()| 0),
+        #[cfg(feature = "sql")]
+        Invocation::Sql(args) => runtime.block_on(Box::pin(commands::sql::sql(&args, out))).map(|()| 0),
         Invocation::Export(args) => runtime.block_on(commands::transfer::export(&args, out)).map(|()| 0),
         Invocation::Import(args) => runtime.block_on(commands::transfer::import(&args, out)).map(|()| 0),
         Invocation::PutFile(args, path) => {

@@ -3,6 +3,8 @@
 
 use super::args::{BenchArgs, Cli, Command, DemoArgs, IncrArgs, PutArgs, StartArgs};
 use super::commands::pipeline::{LoadArgs, PipelineCommand, SavepointCommand};
+#[cfg(feature = "sql")]
+use super::commands::sql::SqlArgs;
 use super::commands::start::MoreArgs;
 use super::commands::transfer::{ExportArgs, ImportArgs};
 use crate::config::Protocol;
@@ -36,6 +38,9 @@ pub(super) enum Invocation {
     BenchPipeline(BenchArgs, LoadArgs),
     /// `bench --load task`, with the number of buckets.
     BenchTasks(BenchArgs, u32),
+    /// `sql`.
+    #[cfg(feature = "sql")]
+    Sql(Box<SqlArgs>),
     /// `demo --tasks`.
     DemoTasks(DemoArgs),
 }
@@ -98,6 +103,13 @@ pub(super) fn definition() -> clap::Command {
         .subcommands([export, import])
         .mut_subcommand("start", |start| start.arg(log_limit).args(listeners))
         .mut_subcommand("demo", |demo| demo.arg(tasks));
+    #[cfg(feature = "sql")]
+    let released = released.subcommand(
+        SqlArgs::augment_args(clap::Command::new("sql"))
+            .about("Run SQL: streaming jobs, and queries over the grid")
+            .long_about(None)
+            .display_order(0),
+    );
     released.subcommand(pipeline).subcommand(savepoint).mut_subcommand("bench", |bench| {
         LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations, tasks or a pipeline")
     })
@@ -144,6 +156,8 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
         Some(("savepoint", savepoint)) => {
             return Ok(Invocation::Savepoint(SavepointCommand::from_arg_matches(savepoint)?));
         }
+        #[cfg(feature = "sql")]
+        Some(("sql", sql)) => return Ok(Invocation::Sql(Box::new(SqlArgs::from_arg_matches(sql)?))),
         Some(("export", export)) => return Ok(Invocation::Export(ExportArgs::from_arg_matches(export)?)),
         Some(("import", import)) => return Ok(Invocation::Import(ImportArgs::from_arg_matches(import)?)),
         Some(("put", put)) => {

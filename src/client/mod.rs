@@ -25,6 +25,7 @@ mod pipelines;
 mod recovery;
 mod results;
 mod scans;
+mod sql;
 mod transaction;
 mod typed;
 mod watch;
@@ -41,6 +42,9 @@ pub use pipelines::{Pipelines, Pusher, RunningPipeline, StateQuery, StateScan, S
 pub use results::{
     CallOptions, Conditional, Deleted, Number, Page, Removed, Replaced, Size, TaskAnswer, Touched, Transacted, Written,
 };
+#[cfg(feature = "sql")]
+pub(crate) use sql::FinalRows;
+pub use sql::{SqlColumn, SqlResult, SqlRow, SqlSession};
 pub use transaction::Transaction;
 pub use typed::{Entry, TypedMap, TypedOptions};
 pub use watch::{FromKey, TypedChange, TypedEvent, TypedWatch, Watch, WatchBuilder};

@@ -142,6 +142,12 @@ impl Peers {
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
 
+    /// The `Sql` service of a peer.
+    pub(super) async fn sql(&self, peer: &Peer) -> Result<v1::sql_client::SqlClient<GridChannel>> {
+        let client = v1::sql_client::SqlClient::new(self.line(peer).await?);
+        Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
+    }
+
     /// One call to a peer's `Cluster` service, within this time and [`CALL_TIMEOUT`].
     pub(super) async fn cluster<T, F>(
         &self,

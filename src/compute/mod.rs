@@ -25,6 +25,8 @@ mod scatter;
 
 pub use builtin::count_entries;
 pub use builtin::rolling_total;
+#[cfg(feature = "sql")]
+pub(crate) use builtin::sql_step;
 pub use builtin::top_k;
 pub use builtin::word_count;
 pub use context::{Entries, TaskContext};
@@ -32,6 +34,8 @@ pub use error::TaskError;
 pub use inside::{inside_task, refuse_inside_task};
 pub use job::{JobContext, JobGrid, JobIdentity, JobProgress, MAX_TEXT, cut};
 pub use partition_context::{Cursor, PartitionContext};
+#[cfg(feature = "sql")]
+pub(crate) use registry::SQL_STEP;
 pub use registry::{Registry, RunningJob};
 pub use replicated::Replicated;
 pub use runner::{RunnerConfig, RunnerStats, ThreadPoolRunner};

@@ -19,6 +19,9 @@ use std::sync::Arc;
 
 const MAX_NAME: usize = 128;
 
+/// The scatter behind SQL queries. It is not listed, since it is no task for users and no condition for leading.
+pub(crate) const SQL_STEP: &str = "keystead:sql-step";
+
 /// A handler's arguments besides its context.
 pub(super) struct Invocation<'a> {
     pub(super) name: &'a str,
@@ -191,7 +194,7 @@ impl Registry {
 
     /// The names, sorted.
     pub fn names(&self) -> Vec<String> {
-        self.entries.keys().cloned().collect()
+        self.entries.keys().filter(|name| *name != SQL_STEP).cloned().collect()
     }
 
     pub(super) fn entry(&self, name: &str) -> Result<&Entry> {

@@ -43,6 +43,7 @@ pub struct GridBuilder {
     adjust: Option<Adjust>,
     log_limit: Option<u64>,
     listeners: Listeners,
+    pub(super) sql: super::sql::Setup,
 }
 
 impl Default for GridBuilder {
@@ -61,6 +62,7 @@ impl Default for GridBuilder {
             adjust: None,
             log_limit: None,
             listeners: Listeners::new(),
+            sql: super::sql::Setup::default(),
         }
     }
 }
@@ -286,8 +288,8 @@ impl GridBuilder {
     }
 
     async fn started(mut self) -> Result<Grid> {
-        let registry = Arc::new(self.registry?);
-        let kinds = pipeline_kinds(self.pipelines)?;
+        let mut registry = self.registry?;
+        let mut kinds = pipeline_kinds(self.pipelines)?;
         let directory = match self.temporary {
             true => Some(tempfile::tempdir().map_err(|error| {
                 Error::new(Code::DiskFailed, format!("no temporary directory could be made: {error}"))
@@ -306,6 +308,8 @@ impl GridBuilder {
         self.savepoints.check()?;
         check_listeners(&self.listeners, self.config.insecure)?;
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
+        let sql = self.sql.install(&ports, &mut registry, &mut kinds)?;
+        let registry = Arc::new(registry);
         let bound = super::listeners::bind(&*ports.network, &self.listeners).await?;
         let mut settings = NodeSettings::from(&self.config);
         if let Some(bytes) = self.log_limit {
@@ -329,7 +333,7 @@ impl GridBuilder {
         let limits = self.config.limits.clone();
         let routes = |node: Arc<Node>| {
             node.allows_small_map_limits.store(self.small_map_limits, std::sync::atomic::Ordering::Relaxed);
-            api::routes_with_pipelines(node.clone(), node.pipelines.clone(), &limits)
+            api::routes_with_pipelines(node.clone(), node.pipelines.clone(), sql.attach(&node, &limits), &limits)
         };
         let node = Node::start_with_pipelines(
             settings,
@@ -358,6 +362,7 @@ impl GridBuilder {
             http,
             listeners: Listeners::new(),
             stop_listeners,
+            sql,
             own_client: OnceCell::new(),
             in_process,
             _directory: directory,

@@ -41,7 +41,7 @@ impl Grid {
     pub(super) fn serve(&mut self, protocol: Protocol, listener: Box<dyn Listener>) {
         self.listeners.insert(protocol, listener.local_addr());
         match protocol {
-            Protocol::Postgres => drop(listener),
+            Protocol::Postgres => self.sql.serve_postgres(listener, self.stop_listeners.clone()),
 
             Protocol::Redis => drop(listener),
         }

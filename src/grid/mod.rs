@@ -3,12 +3,19 @@
 
 mod builder;
 mod listeners;
+#[cfg(not(feature = "sql"))]
+mod no_sql;
+#[cfg(feature = "sql")]
+pub mod sql;
 
 pub use builder::GridBuilder;
+#[cfg(not(feature = "sql"))]
+use no_sql as sql;
 
 use crate::api::InProcess;
 use crate::client::{
-    Client, ClientBuilder, ClientConfig, Codec, MapKey, RunningPipeline, TypedMap, TypedOptions, WatchBuilder,
+    Client, ClientBuilder, ClientConfig, Codec, MapKey, RunningPipeline, SqlResult, SqlSession, TypedMap, TypedOptions,
+    WatchBuilder,
 };
 use crate::compute;
 use crate::config::Listeners;
@@ -35,6 +42,7 @@ pub struct Grid {
     listeners: Listeners,
     /// Stops those and HTTP.
     stop_listeners: CancellationToken,
+    sql: sql::Sql,
     /// The client behind maps and tasks, connected when it is first used.
     own_client: OnceCell<Client>,
     /// How that client reaches this peer.
@@ -215,6 +223,22 @@ impl Grid {
         let pipeline = self.own_client().await?.pipelines().get(name);
         pipeline.info().await?;
         Ok(pipeline)
+    }
+
+    /// Runs SQL statements in a session of their own, and returns the result of the last.
+    ///
+    /// # Errors
+    /// As [`SqlSession::execute`] and [`Grid::client`].
+    pub async fn sql(&self, script: &str) -> Result<SqlResult> {
+        self.own_client().await?.sql(script).await
+    }
+
+    /// A SQL session, for parameters, and for settings and temporary objects that outlast one script.
+    ///
+    /// # Errors
+    /// As [`Grid::client`].
+    pub async fn sql_session(&self) -> Result<SqlSession> {
+        Ok(self.own_client().await?.sql_session())
     }
 
     /// Waits until the peer stops, because of a failure or [`Grid::shutdown`].

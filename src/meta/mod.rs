@@ -9,6 +9,7 @@
 //! contacts no peers and reads no clock.
 
 mod bootstrap;
+pub(crate) mod catalog;
 mod codec;
 mod desired;
 mod drops;

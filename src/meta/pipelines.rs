@@ -4,6 +4,7 @@
 //! grid's active version to 2, which is possible only when every member has reported that version in its current
 //! incarnation.
 
+use super::catalog::Catalog;
 use super::codec::{Extra, Row};
 use super::keys::MetaKey;
 use super::planner::{RowChange, missing};
@@ -136,6 +137,8 @@ impl Capabilities {
 pub struct Pipelines {
     rows: BTreeMap<String, Versioned<PipelineRow>>,
     ids: Option<Versioned<IdsRow>>,
+    /// The tables and views of SQL.
+    pub(crate) catalog: Catalog,
 }
 
 impl Pipelines {
@@ -146,7 +149,7 @@ impl Pipelines {
         } else if key == IDS {
             self.ids = read(key, revision, bytes)?;
         }
-        Ok(())
+        self.catalog.set(key, revision, bytes)
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Versioned<PipelineRow>> {

@@ -11,6 +11,8 @@ mod lifecycle;
 mod replicas;
 mod routing;
 mod service;
+#[cfg(feature = "sql")]
+pub(crate) mod sql;
 mod tasks;
 mod watch;
 

@@ -242,7 +242,7 @@ pub(super) fn info(row: &PipelineRow) -> PipelineInfo {
     PipelineInfo {
         name: row.name.clone(),
         kind: row.kind.clone(),
-        arguments: row.arguments.clone(),
+        arguments: redacted(&row.arguments),
         state: row.state,
         error: row.error.clone(),
         launched_ms: row.launched_ms,
@@ -254,4 +254,12 @@ pub(super) fn info(row: &PipelineRow) -> PipelineInfo {
             every.directory(redact(&schedule.directory)).keep(schedule.keep)
         }),
     }
+}
+
+/// Hides the arguments whose names start with `secret_`.
+pub(super) fn redacted(arguments: &serde_json::Value) -> serde_json::Value {
+    let mut shown = arguments.clone();
+    let fields = shown.as_object_mut().into_iter().flatten();
+    fields.filter(|(name, _)| name.starts_with("secret_")).for_each(|(_, value)| *value = "******".into());
+    shown
 }

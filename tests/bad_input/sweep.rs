@@ -7,7 +7,9 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
 /// Every client command, with arguments that bound the long-running ones.
-const COMMANDS: [&[&str]; 52] = [
+const COMMANDS: &[&[&str]] = &[
+    #[cfg(feature = "sql")]
+    &["sql", "-e", "SELECT 1"],
     &["put"],
     &["get"],
     &["touch"],
@@ -127,7 +129,7 @@ fn no_nonsense_makes_a_command_panic() {
         prop_oneof![proptest::sample::select(&OPTIONS[..]).prop_map(str::to_owned), word()],
         0..6,
     );
-    let all = (proptest::sample::select(&COMMANDS[..]), arguments);
+    let all = (proptest::sample::select(COMMANDS), arguments);
     let config = Config { cases: 300, failure_persistence: None, ..Config::default() };
     let seeded = proptest::test_runner::TestRng::deterministic_rng(config.rng_algorithm);
     let outcome = TestRunner::new_with_rng(config, seeded).run(&all, |(command, arguments)| {

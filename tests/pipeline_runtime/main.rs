@@ -9,4 +9,6 @@ mod peers;
 mod placement;
 mod reviews;
 mod savepoints;
+#[cfg(feature = "sql")]
+mod sql;
 mod time;

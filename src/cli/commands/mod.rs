@@ -14,6 +14,8 @@ pub(crate) mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod scan;
 pub(crate) mod scan_args;
+#[cfg(feature = "sql")]
+pub(crate) mod sql;
 pub(crate) mod start;
 pub(crate) mod task;
 pub(crate) mod transfer;

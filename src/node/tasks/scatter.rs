@@ -212,7 +212,13 @@ async fn round(
 }
 
 /// Runs the steps for one chunk of partitions on one peer, which may be this one.
-async fn ask(node: &Node, request: &Scatter, leader: NodeId, chunk: Vec<PartitionId>, expires: Instant) -> MapReply {
+pub(crate) async fn ask(
+    node: &Node,
+    request: &Scatter,
+    leader: NodeId,
+    chunk: Vec<PartitionId>,
+    expires: Instant,
+) -> MapReply {
     let left = expires.saturating_duration_since(Instant::now());
     let call = MapCall {
         name: request.name.clone(),

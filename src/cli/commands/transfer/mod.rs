@@ -11,6 +11,8 @@ mod value_file;
 pub(crate) use args::{ExportArgs, ImportArgs};
 pub(crate) use export::export;
 pub(crate) use import::import;
+#[cfg(feature = "sql")]
+pub(crate) use table::cell as csv_cell;
 pub(crate) use value_file::put_file;
 
 use crate::error::{Code, Error, Result};

@@ -31,7 +31,7 @@ pub(super) fn row(record: &Record, keys: KeyCodec, to_terminal: bool) -> Result<
 }
 
 /// Always quoted, because spreadsheets split at other delimiters in some locales.
-fn cell(text: &str) -> String {
+pub(crate) fn cell(text: &str) -> String {
     format!("\"{}{}\"", if needs_guard(text) { "'" } else { "" }, text.replace('"', "\"\""))
 }
 

@@ -1,0 +1,72 @@
+//! The `Sql` service: passes scripts to the SQL engine and its replies back.
+
+use super::authorize::{Action, Principal, authorize};
+use super::wire;
+use crate::config::Limits;
+use crate::error::{Code, Error, Result};
+use crate::node::GridService;
+use crate::node::sql::coded;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use grid_proto::keystead::v1::{self, sql_reply::Part};
+use keystead_sql::session::{self, Engine, Reply};
+use std::sync::Arc;
+use tonic::service::Routes;
+use tonic::{Request, Response, Status};
+
+struct SqlEdge {
+    service: Arc<dyn GridService>,
+    engine: Engine,
+}
+
+pub(crate) fn routes(service: Arc<dyn GridService>, engine: Engine, limits: &Limits) -> Routes {
+    let server = v1::sql_server::SqlServer::new(SqlEdge { service, engine });
+    Routes::new(server.max_decoding_message_size(limits.max_message_bytes).max_encoding_message_size(usize::MAX))
+}
+
+impl SqlEdge {
+    /// An error from here means that nothing has run, so the client may try another peer.
+    fn start(&self, request: v1::SqlRequest) -> Result<BoxStream<'static, session::Result<Reply>>> {
+        authorize(&Principal::Anonymous, Action::Write, "")?;
+        if self.service.stopping().is_cancelled() {
+            return Err(Error::new(Code::ShuttingDown, "the peer is shutting down"));
+        }
+        let v1::SqlRequest { script, parameters_json: parameters, session } = request;
+        self.engine.run(session::Request { script, parameters, session }).map_err(coded)
+    }
+}
+
+#[tonic::async_trait]
+impl v1::sql_server::Sql for SqlEdge {
+    type ExecuteStream = BoxStream<'static, Result<v1::SqlReply, Status>>;
+
+    async fn execute(&self, request: Request<v1::SqlRequest>) -> Result<Response<Self::ExecuteStream>, Status> {
+        let replies = self.start(request.into_inner()).map_err(|error| wire::status(&error))?;
+        let to_wire = |reply: session::Result<Reply>| reply.map(to_wire).map_err(|error| wire::status(&coded(error)));
+        Ok(Response::new(replies.map(to_wire).boxed()))
+    }
+}
+
+fn to_wire(reply: Reply) -> v1::SqlReply {
+    let part = match reply {
+        Reply::Start(start) => Part::Start(v1::SqlStart {
+            tag: start.tag,
+            columns: start
+                .columns
+                .into_iter()
+                .map(|each| v1::SqlColumn { name: each.name, r#type: each.ty.to_string() })
+                .collect(),
+            updating: start.is_updating,
+            bounded: start.is_bounded,
+            job: start.job,
+            session: start.session,
+            last: start.is_last,
+        }),
+        // The protocol numbers changes as the engine does.
+        Reply::Rows(rows) => Part::Rows(v1::SqlRows {
+            rows: rows.into_iter().map(|(kind, values_json)| v1::SqlRow { change: kind as i32, values_json }).collect(),
+        }),
+        Reply::End => Part::End(v1::SqlEnd {}),
+    };
+    v1::SqlReply { part: Some(part) }
+}

@@ -104,6 +104,11 @@ pub(crate) fn remainder(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u
     narrow(rest, common.into(), precision, scale)
 }
 
+pub(crate) fn compare(a: i128, a_scale: i8, b: i128, b_scale: i8) -> std::cmp::Ordering {
+    let common = a_scale.max(b_scale);
+    widen(a, (common - a_scale).into()).cmp(&widen(b, (common - b_scale).into()))
+}
+
 /// The nearest double.
 pub(crate) fn to_f64(digits: i128, scale: i8) -> f64 {
     match power(scale.into()) {

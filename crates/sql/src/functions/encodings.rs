@@ -1,10 +1,133 @@
-//! Follows in the next commit.
+//! Hashes, and encodings of strings, numbers and URLs.
 
-use super::site::{Bound, Site};
-use keystead_stream::Result;
+use super::site::{Bound, Site, check_length, text};
+use crate::data::SqlType::{BigInt, Bytes, Int, String as Text};
+use crate::data::Value;
+use crate::data::text::quoted;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use keystead_stream::{Error, Result};
+use sha2::Digest;
+use std::fmt::Write;
 
-pub(super) const NAMES: &str = "";
+pub(super) const NAMES: &str = "md5 sha1 sha224 sha256 sha384 sha512 sha2 hash_code bin hex unhex to_base64 from_base64 \
+    encode decode url_encode url_decode parse_url";
 
 pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    Err(site.mismatch())
+    let data = if site.types.first() == Some(&Bytes) { Bytes } else { Text };
+    match site.name {
+        "hash_code" => site.function(&[Text], 1, Int, |a| {
+            let hash = a.text(0).encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+            Ok(Value::Int(hash.wrapping_abs().into()))
+        }),
+        "bin" => site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:b}", a.int(0))))),
+        "hex" if site.types.first().is_some_and(|ty| ty.is_integer()) => {
+            site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:X}", a.int(0)))))
+        }
+        "hex" => site.function(&[data], 1, Text, |a| limited(hex(a.bytes(0)).to_uppercase())),
+        "unhex" => site.function(&[Text], 1, Bytes, |a| {
+            Ok(a.bytes(0).rchunks(2).rev().map(from_hex).collect::<Option<_>>().map_or(Value::Null, Value::Bytes))
+        }),
+        "to_base64" => site.function(&[data], 1, Text, |a| limited(BASE64_STANDARD.encode(a.bytes(0)))),
+        "from_base64" => site.function(&[Text], 1, Text, |a| match BASE64_STANDARD.decode(a.bytes(0)) {
+            Ok(bytes) => Ok(text(Some(String::from_utf8_lossy(&bytes)))),
+            Err(_) => Err(Error::failed(format!("{} is not valid base64", quoted(a.text(0))))),
+        }),
+        "encode" | "decode" => charset(site),
+        "url_encode" => site.function(&[Text], 1, Text, |a| {
+            let mut encoded = String::new();
+            for byte in a.bytes(0) {
+                match byte {
+                    b' ' => encoded.push('+'),
+                    _ if byte.is_ascii_alphanumeric() || b".-*_".contains(byte) => encoded.push(char::from(*byte)),
+                    _ => write!(encoded, "%{byte:02X}")?,
+                }
+            }
+            limited(encoded)
+        }),
+        "url_decode" => site.function(&[Text], 1, Text, |a| Ok(text(url_decode(a.text(0))))),
+        "parse_url" => {
+            site.function(&[Text, Text, Text], 2, Text, |a| Ok(text(url_part(a.text(0), a.text(1), a.optional_text(2)))))
+        }
+        name => {
+            let digest: fn(&[u8]) -> String = match (name, site.constant(1).and_then(Value::as_int)) {
+                ("md5", _) => |bytes| hex(&md5::Md5::digest(bytes)),
+                ("sha1", _) => |bytes| hex(&sha1::Sha1::digest(bytes)),
+                ("sha224", _) | (_, Some(224)) => |bytes| hex(&sha2::Sha224::digest(bytes)),
+                ("sha256", _) | (_, Some(256)) => |bytes| hex(&sha2::Sha256::digest(bytes)),
+                ("sha384", _) | (_, Some(384)) => |bytes| hex(&sha2::Sha384::digest(bytes)),
+                ("sha512", _) | (_, Some(512)) => |bytes| hex(&sha2::Sha512::digest(bytes)),
+                _ => return Err(site.refuse("needs the constant 224, 256, 384 or 512 as argument 2")),
+            };
+            let count = 1 + usize::from(name == "sha2");
+            site.function(&[data, BigInt][..count], count, Text, move |a| Ok(Value::Text(digest(a.bytes(0)))))
+        }
+    }
+}
+
+fn limited(text: String) -> Result<Value> {
+    check_length(text.len()).map(|()| Value::Text(text))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+fn from_hex(digits: &[u8]) -> Option<u8> {
+    digits.iter().try_fold(0, |byte: u8, digit| Some(byte << 4 | char::from(*digit).to_digit(16)? as u8))
+}
+
+fn charset(site: &Site<'_>) -> Result<Bound> {
+    // The highest character of a single-byte set.
+    let highest = match site.keyword(1)?.as_str() {
+        "UTF-8" => None,
+        "ISO-8859-1" => Some(0xFF),
+        "US-ASCII" => Some(0x7F),
+        _ => return Err(site.refuse("supports the character sets UTF-8, ISO-8859-1 and US-ASCII")),
+    };
+    if site.name == "encode" {
+        return site.function(&[Text, Text], 2, Bytes, move |a| {
+            let byte = |letter| u8::try_from(letter).ok().filter(|byte| Some(*byte) <= highest).unwrap_or(b'?');
+            Ok(Value::Bytes(if highest.is_none() { a.bytes(0).to_vec() } else { a.text(0).chars().map(byte).collect() }))
+        });
+    }
+    site.function(&[Bytes, Text], 2, Text, move |a| {
+        let letter = |byte: &u8| if Some(*byte) <= highest { char::from(*byte) } else { char::REPLACEMENT_CHARACTER };
+        let bytes = a.bytes(0);
+        limited(if highest.is_none() { String::from_utf8_lossy(bytes).into() } else { bytes.iter().map(letter).collect() })
+    })
+}
+
+fn url_decode(text: &str) -> Option<String> {
+    let (mut decoded, mut rest) = (Vec::new(), text.as_bytes());
+    while let Some(byte) = rest.split_off_first() {
+        decoded.push(match byte {
+            b'+' => b' ',
+            b'%' => from_hex(rest.split_off(..2)?)?,
+            other => *other,
+        });
+    }
+    Some(String::from_utf8_lossy(&decoded).into_owned())
+}
+
+/// A part as it is written; a URL library would normalise it.
+fn url_part<'a>(url: &'a str, part: &str, key: Option<&str>) -> Option<&'a str> {
+    let cut = |text: &'a str, at| text.split_once::<char>(at).map_or((text, None), |(before, after)| (before, Some(after)));
+    let (protocol, rest) = url.split_once("://")?;
+    let (rest, reference) = cut(rest, '#');
+    let (authority, file) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (path, query) = cut(file, '?');
+    let (user, address) = authority.rsplit_once('@').map_or((None, authority), |(user, address)| (Some(user), address));
+    match (part, key) {
+        ("QUERY", Some(key)) => query?.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('=')),
+        ("QUERY", None) => query,
+        ("HOST", None) => Some(address.rsplit_once(':').filter(|_| !address.ends_with(']')).map_or(address, |(host, _)| host)),
+        ("PATH", None) => Some(path),
+        ("REF", None) => reference,
+        ("PROTOCOL", None) => Some(protocol),
+        ("FILE", None) => Some(file),
+        ("AUTHORITY", None) => Some(authority),
+        ("USERINFO", None) => user,
+        _ => None,
+    }
 }

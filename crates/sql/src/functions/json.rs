@@ -1,10 +1,161 @@
-//! Follows in the next commit.
+//! Functions that read and make JSON text. Numbers keep their digits, and members are ordered by name.
 
-use super::site::{Bound, Site};
-use keystead_stream::Result;
+use super::json_path::{Path, elements, members};
+use super::site::{Args, Bound, Site, check_length, text};
+use crate::data::SqlType::{Boolean, String as Text};
+use crate::data::json::write_json;
+use crate::data::text::{part_type, quoted, to_text};
+use crate::data::{SqlType, Value, calendar};
+use keystead_stream::{Error, Result};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::fmt::Write;
 
-pub(super) const NAMES: &str = "";
+pub(super) const NAMES: &str =
+    "json_value json_query json_exists json json_string json_object_of json_array_of json_quote json_unquote is_json";
+
+/// Deeper documents count as invalid.
+const MAX_DEPTH: usize = 64;
 
 pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    Err(site.mismatch())
+    let count = site.types.len();
+    let parts = [vec![Boolean], vec![Text; count]].concat();
+    match site.name {
+        "json_value" | "json_query" | "json_exists" => query(site),
+        "is_json" => site.function(&[Text], 1, Boolean, |a| Ok(Value::Bool(parse(a.text(0)).is_some()))).map(Bound::with_nulls),
+        "json" => site.function(&[Text], 1, Text, |a| match parse(a.text(0)).and_then(|json| compact(json, 0)) {
+            None if !a.text(0).trim().is_empty() => Err(Error::failed(format!("{} is not valid JSON", quoted(a.text(0))))),
+            json => Ok(text(json)),
+        }),
+        "json_string" if count == 1 => {
+            let ty = site.types[0].clone();
+            Ok(Bound::new(site.types.clone(), Text, move |a| limited(serialize(a.value(0), &ty))))
+        }
+        "json_object_of" if count % 2 == 1 => site
+            .function(&parts, 1, Text, move |a| {
+                let member = |at| Some((a.optional_text(at), part(a, at + 1)?));
+                let named = |(name, json): (Option<&str>, String)| match name {
+                    Some(name) => Ok((name.to_owned(), json)),
+                    None => Err(Error::failed("a key of JSON_OBJECT is NULL")),
+                };
+                limited(object((1..count).step_by(2).filter_map(member).map(named).collect::<Result<_>>()?))
+            })
+            .map(Bound::with_nulls),
+        "json_array_of" => {
+            site.function(&parts, 1, Text, move |a| limited(array((1..count).filter_map(|at| part(a, at))))).map(Bound::with_nulls)
+        }
+        "json_quote" => site.function(&[Text], 1, Text, |a| {
+            let mut json = String::new();
+            for unit in string(a.text(0)).encode_utf16() {
+                match u8::try_from(unit) {
+                    Ok(b'/') => json.push_str("\\/"),
+                    Ok(byte @ ..=127) => json.push(byte.into()),
+                    _ => write!(json, "\\u{unit:04x}")?,
+                }
+            }
+            limited(json)
+        }),
+        "json_unquote" => site.function(&[Text], 1, Text, |a| {
+            Ok(serde_json::from_str(a.text(0)).map_or_else(|_| a.value(0).clone(), Value::Text))
+        }),
+        _ => Err(site.mismatch()),
+    }
+}
+
+/// An argument that is JSON; `None` if it is `NULL` and the first argument says to leave those out.
+fn part(a: Args<'_>, at: usize) -> Option<String> {
+    a.optional_text(at).or((a.flag(0) == Some(true)).then_some("null")).map(str::to_owned)
+}
+
+fn limited(json: String) -> Result<Value> {
+    check_length(json.len()).map(|()| Value::Text(json))
+}
+
+fn parse(text: &str) -> Option<&RawValue> {
+    serde_json::from_str(text).ok()
+}
+
+fn string(text: &str) -> String {
+    serde_json::to_string(text).unwrap_or_default()
+}
+
+fn array(elements: impl Iterator<Item = String>) -> String {
+    format!("[{}]", elements.collect::<Vec<_>>().join(","))
+}
+
+fn object(members: BTreeMap<String, String>) -> String {
+    format!("{{{}}}", members.iter().map(|(name, json)| format!("{}:{json}", string(name))).collect::<Vec<_>>().join(","))
+}
+
+fn compact(json: &RawValue, depth: usize) -> Option<String> {
+    let inner = |json| compact(json, depth + 1).filter(|_| depth < MAX_DEPTH);
+    match json.get().as_bytes().first() {
+        Some(b'{' | b'[') if depth > MAX_DEPTH => None,
+        Some(b'{') => members(json)?.into_iter().map(|(name, json)| Some((name, inner(json)?))).collect::<Option<_>>().map(object),
+        Some(b'[') => elements(json)?.into_iter().map(inner).collect::<Option<Vec<_>>>().map(|all| array(all.into_iter())),
+        _ => Some(json.get().to_owned()),
+    }
+}
+
+fn serialize(value: &Value, ty: &SqlType) -> String {
+    let part = |parts: &[Value], at: usize| serialize(&parts[at], part_type(ty, at));
+    match (value, ty) {
+        (Value::Decimal(_), _) => to_text(value, ty),
+        (Value::Int(micros), SqlType::Timestamp(_)) => {
+            let mut text = String::new();
+            calendar::write_timestamp(&mut text, *micros, 'T', calendar::significant_digits(*micros));
+            string(&text)
+        }
+        (Value::List(parts), SqlType::Row(fields)) => {
+            object((0..parts.len()).zip(fields).map(|(at, field)| (field.name.clone(), part(parts, at))).collect())
+        }
+        (Value::List(parts), SqlType::Map(key, _)) => {
+            object((1..parts.len()).step_by(2).map(|at| (to_text(&parts[at - 1], key), part(parts, at))).collect())
+        }
+        (Value::List(parts), _) => array((0..parts.len()).map(|at| part(parts, at))),
+        _ => {
+            let mut json = Vec::new();
+            write_json(&mut json, value, ty);
+            String::from_utf8_lossy(&json).into_owned()
+        }
+    }
+}
+
+/// After the document and the path come, optionally, the results for nothing found and for an error.
+fn query(site: &Site<'_>) -> Result<Bound> {
+    type Read = fn(&[&RawValue], bool) -> Option<Value>;
+    fn is_nested(json: &RawValue) -> bool {
+        json.get().starts_with(['{', '['])
+    }
+    let (read, result): (Read, _) = match site.name {
+        "json_exists" => (|_, _| Some(Value::Bool(true)), Boolean),
+        "json_value" => {
+            let read: Read = |found, is_many| match found {
+                [json] if !is_many && !is_nested(json) => {
+                    Some(Value::Text(serde_json::from_str(json.get()).unwrap_or_else(|_| json.get().to_owned())))
+                }
+                _ => None,
+            };
+            (read, Text)
+        }
+        _ => {
+            let read: Read = |found, is_many| match found {
+                [json] if !is_many => compact(json, 0).filter(|_| is_nested(json)).map(Value::Text),
+                _ => found.iter().map(|json| compact(json, 0)).collect::<Option<Vec<_>>>().map(|all| Value::Text(array(all.into_iter()))),
+            };
+            (read, Text)
+        }
+    };
+    let (path, nothing) = (site.prepare(1, Path::new)?, if result == Boolean { Value::Bool(false) } else { Value::Null });
+    let kernel = move |a: Args<'_>| {
+        let (Some(json), Some(source)) = (a.optional_text(0), a.optional_text(1)) else { return Ok(Value::Null) };
+        path.with(source, |path| {
+            let found = parse(json).map(|json| path.find(json));
+            let is_empty = found.is_some() && path.is_lax;
+            let found = found.filter(|found| path.finds_many() || found.iter().any(|json| json.get() != "null"));
+            let default = || a.values().nth(if is_empty { 2 } else { 3 }).unwrap_or(&nothing).clone();
+            Ok(found.and_then(|found| read(&found, path.finds_many())).unwrap_or_else(default))
+        })
+    };
+    site.function(&[Text, Text, result.clone(), result.clone()], 2, result, kernel).map(Bound::with_nulls)
 }

@@ -111,14 +111,19 @@ pub fn schema(columns: &[Column]) -> SchemaRef {
 /// The columns of a schema.
 pub fn columns(schema: &Schema) -> Result<Vec<Column>> {
     let column = |field: &FieldRef| {
-        Ok(Column { name: field.name().clone(), ty: SqlType::from_arrow(field.data_type())?, nullable: field.is_nullable() })
+        Ok(Column {
+            name: field.name().clone(),
+            ty: SqlType::from_arrow(field.data_type())?,
+            nullable: field.is_nullable(),
+        })
     };
     schema.fields().iter().map(column).collect()
 }
 
 /// Rows as a batch.
 pub fn to_batch(columns: &[Column], rows: &[Row]) -> Result<RecordBatch> {
-    let array = |(at, column): (usize, &Column)| to_array(&column.ty, rows.iter().map(|row| row.get(at).unwrap_or(&NULL)));
+    let array =
+        |(at, column): (usize, &Column)| to_array(&column.ty, rows.iter().map(|row| row.get(at).unwrap_or(&NULL)));
     let arrays = columns.iter().enumerate().map(array).collect::<Result<_>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
     Ok(RecordBatch::try_new_with_options(schema(columns), arrays, &options)?)

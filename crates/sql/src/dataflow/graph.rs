@@ -81,8 +81,17 @@ fn stage_name(op: &Op) -> (&'static str, &'static str) {
 /// Where a node of the plan is in the graph. Stateless nodes have no place.
 enum Place {
     /// With the stage that commits its rows, if the steps behind it could not be replayed.
-    Source { at: usize, table: Option<tables::Source>, stage: Option<usize> },
-    Stage { at: usize, built: Built, keys: Vec<Key>, inputs: Inputs },
+    Source {
+        at: usize,
+        table: Option<tables::Source>,
+        stage: Option<usize>,
+    },
+    Stage {
+        at: usize,
+        built: Built,
+        keys: Vec<Key>,
+        inputs: Inputs,
+    },
     /// The first node of a sink, the routing into it, and the step that emits to it with the port 0.
     Sink(Option<(usize, Routing, Step)>),
 }
@@ -123,7 +132,8 @@ impl Builder<'_> {
             Key::Columns(columns) => Some(columns.clone()),
             Key::Custom(_) => None,
         };
-        let is_replayable: Vec<bool> = (0..plan.nodes.len()).map(|at| volatile::is_replayable(plan, at, &keys)).collect();
+        let is_replayable: Vec<bool> =
+            (0..plan.nodes.len()).map(|at| volatile::is_replayable(plan, at, &keys)).collect();
         // By node: whether exactly one stage produces its rows.
         let mut from_stage = vec![true; plan.nodes.len()];
         for (index, node) in plan.nodes.iter().enumerate() {
@@ -176,10 +186,12 @@ impl Builder<'_> {
             }
             _ => (self.uid("values", false), None),
         };
-        let (label, splits, idle_after_ms) =
-            table.as_ref().map_or(("values", 1, None), |table| (table.label.as_str(), table.splits, table.idle_after_ms));
+        let (label, splits, idle_after_ms) = table
+            .as_ref()
+            .map_or(("values", 1, None), |table| (table.label.as_str(), table.splits, table.idle_after_ms));
         let at = self.add(uid.clone(), label, Role::Source { splits, idle_after_ms }, Code::BuiltIn);
-        let stage = (!is_replayable).then(|| self.add(format!("{uid}:rows"), "volatile functions", Role::Operator, Code::BuiltIn));
+        let stage = (!is_replayable)
+            .then(|| self.add(format!("{uid}:rows"), "volatile functions", Role::Operator, Code::BuiltIn));
         Ok(Place::Source { at, table, stage })
     }
 
@@ -317,7 +329,8 @@ impl Builder<'_> {
     }
 
     fn program(&self, scan: &Scan, output: &[Column], steps: Vec<Step>) -> Result<Program> {
-        let read: Option<Vec<Column>> = scan.read.iter().map(|column| scan.table.columns.get(*column).cloned()).collect();
+        let read: Option<Vec<Column>> =
+            scan.read.iter().map(|column| scan.table.columns.get(*column).cloned()).collect();
         let read = read.ok_or_else(|| invalid("a scan reads a column that its table does not have"))?;
         let calc = self.calc(None, &scan.projection, &read, output)?;
         let timing = |(column, watermark): &(usize, Expr)| {

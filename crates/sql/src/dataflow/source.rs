@@ -56,7 +56,7 @@ struct Loaded {
 
 enum Form {
     /// The event times and watermarks, and the steps.
-    Evaluated(Option<(Cells, Cells)>, Vec<Evaluated>),
+    Evaluated(Option<Box<[Cells; 2]>>, Vec<Evaluated>),
     /// The columns as they were read.
     Rows(Vec<Cells>),
 }
@@ -76,7 +76,7 @@ impl Program {
         let times = match &self.timing {
             Some(Timing { column: (column, _), watermark, .. }) => {
                 let times = Some(&columns[*column]).filter(|times| times.logical_null_count() == 0)?;
-                Some((Cells::new(times).ok()?, Cells::new(&watermark.eval_batch(&columns, &all).ok()?).ok()?))
+                Some(Box::new([Cells::new(times).ok()?, Cells::new(&watermark.eval_batch(&columns, &all).ok()?).ok()?]))
             }
             None => None,
         };
@@ -116,7 +116,7 @@ impl ScanReader {
         let (watermark, pushed) = match form {
             Form::Evaluated(times, evaluated) => {
                 let at = |cells: &Cells| cells.int(first).map(|micros| Timestamp(micros.div_euclid(1_000)));
-                let (time, watermark) = times.as_ref().map_or((None, None), |(time, mark)| (at(time), at(mark)));
+                let (time, watermark) = times.as_ref().map_or((None, None), |times| (at(&times[0]), at(&times[1])));
                 let position = (first, time.unwrap_or(Timestamp::MIN));
                 (watermark, vectorized::emit(&mut program.steps, evaluated, position, row, &mut to))
             }
@@ -168,7 +168,11 @@ impl Reader for ScanReader {
                 Next::Commit => return Ok(Read::Commit),
                 Next::End => return Ok(Read::End),
                 _ => {
-                    out.advance_watermark(if is_on_clock { now.previous() } else { self.table.watermark(Timestamp::MIN) });
+                    out.advance_watermark(if is_on_clock {
+                        now.previous()
+                    } else {
+                        self.table.watermark(Timestamp::MIN)
+                    });
                     return Ok(Read::Pending);
                 }
             }

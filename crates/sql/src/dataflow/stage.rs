@@ -75,7 +75,8 @@ impl Operator for Stage {
         let Record { kind, time, scope, payload, .. } = *record;
         let row = &mut self.rows[edge];
         codec::load_row(payload, row)?;
-        let change = Change { kind, time, watermark: cx.watermark().max(record.watermark), scope, row, encoded: payload };
+        let change =
+            Change { kind, time, watermark: cx.watermark().max(record.watermark), scope, row, encoded: payload };
         self.operator.on_row(self.inputs[edge].0, &change, cx, &mut self.changes)?;
         self.drain(cx, false)
     }

@@ -80,7 +80,12 @@ pub(super) fn describe(row: &[Value], columns: &[Column]) -> String {
 
 /// Passes a change to each step: an insert has only `new`, a delete only `old`, and an update both.
 #[inline]
-pub(super) fn push(steps: &mut [Step], old: Option<Timed<'_>>, new: Option<Timed<'_>>, to: &mut Target<'_>) -> Result<()> {
+pub(super) fn push(
+    steps: &mut [Step],
+    old: Option<Timed<'_>>,
+    new: Option<Timed<'_>>,
+    to: &mut Target<'_>,
+) -> Result<()> {
     // Nothing, or an update that changes nothing.
     if old == new {
         return Ok(());

@@ -78,7 +78,8 @@ impl Operator for Adapter {
 impl Bench {
     pub(crate) fn new(built: Built, setup: Setup) -> Result<Bench> {
         // The harness knows its inputs by this label.
-        let node = |uid: &str, role| engine::Node { uid: uid.into(), label: "test input".into(), role, states: Vec::new() };
+        let node =
+            |uid: &str, role| engine::Node { uid: uid.into(), label: "test input".into(), role, states: Vec::new() };
         let adapter = |step: Option<Step>| Code::Operator {
             create: Arc::new(move || Box::new(Adapter(step.clone()))),
             views: Vec::new(),
@@ -93,7 +94,11 @@ impl Bench {
         graph.nodes.extend([node("op", Role::Operator), node("json", Role::Operator), node("out", Role::Subscription)]);
         graph.edges.extend([at, at + 1].map(|from| engine::Edge { from, to: from + 1, routing: Routing::Forward }));
         for (name, kind) in &built.states {
-            graph.nodes[at].states.push(StateSpec { name: (*name).into(), kind: kind.clone(), key: Some(KeyFormat::Bytes) });
+            graph.nodes[at].states.push(StateSpec {
+                name: (*name).into(),
+                kind: kind.clone(),
+                key: Some(KeyFormat::Bytes),
+            });
         }
         let inputs = (0..at).map(|input| (input, Vec::new().into())).collect();
         code.extend([stage::code(&built, inputs, vec![edge(&[])]), adapter(None), Code::BuiltIn]);

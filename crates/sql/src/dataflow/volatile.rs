@@ -10,9 +10,11 @@ use keystead_stream::{Error, ErrorKind, Result};
 
 /// The nodes that read a node, with the index among their inputs.
 pub(super) fn consumers(plan: &Plan, node: usize) -> impl Iterator<Item = (usize, usize)> {
-    let edges = plan.nodes.iter().enumerate().flat_map(|(at, consumer)| {
-        consumer.inputs.iter().enumerate().map(move |(input, from)| (at, input, *from))
-    });
+    let edges = plan
+        .nodes
+        .iter()
+        .enumerate()
+        .flat_map(|(at, consumer)| consumer.inputs.iter().enumerate().map(move |(input, from)| (at, input, *from)));
     edges.filter(move |(.., from)| *from == node).map(|(at, input, _)| (at, input))
 }
 

@@ -66,7 +66,9 @@ impl Converter<'_> {
                 SqlType::from_arrow(self.schema.field(at).data_type()).map(|_| Expr::Column(at))
             }
             DfExpr::Literal(scalar, _) => from_scalar(scalar).map(|(value, ty)| Expr::Literal(value, ty)),
-            DfExpr::BinaryExpr(binary) => self.binary(binary.op, self.convert(&binary.left)?, self.convert(&binary.right)?),
+            DfExpr::BinaryExpr(binary) => {
+                self.binary(binary.op, self.convert(&binary.left)?, self.convert(&binary.right)?)
+            }
             DfExpr::Like(like) => self.like(if like.case_insensitive { "ilike" } else { "like" }, like),
             DfExpr::Not(operand) => self.unary("not", operand),
             DfExpr::Negative(operand) => self.unary("negate", operand),
@@ -91,7 +93,9 @@ impl Converter<'_> {
                 arguments.push(case.else_expr.as_ref().map_or(null, |default| self.convert(default))?);
                 self.call(if case.expr.is_some() { "simple_case" } else { "case" }, arguments)
             }
-            DfExpr::Cast(cast) => self.convert(&cast.expr)?.cast(&self.input, &SqlType::from_arrow(cast.field.data_type())?),
+            DfExpr::Cast(cast) => {
+                self.convert(&cast.expr)?.cast(&self.input, &SqlType::from_arrow(cast.field.data_type())?)
+            }
             DfExpr::TryCast(cast) => {
                 let ty = SqlType::from_arrow(cast.field.data_type())?;
                 Ok(Expr::Call("try_cast".to_owned(), vec![self.convert(&cast.expr)?], ty))
@@ -107,9 +111,10 @@ impl Converter<'_> {
                 }
                 .unwrap_or_else(|| Err(unsupported(&format!("the function {}", call.name().to_uppercase()))))
             }
-            DfExpr::Exists(_) | DfExpr::InSubquery(_) | DfExpr::ScalarSubquery(_) | DfExpr::OuterReferenceColumn(..) => {
-                Err(unsupported("a subquery in this place"))
-            }
+            DfExpr::Exists(_)
+            | DfExpr::InSubquery(_)
+            | DfExpr::ScalarSubquery(_)
+            | DfExpr::OuterReferenceColumn(..) => Err(unsupported("a subquery in this place")),
             DfExpr::Placeholder(parameter) => {
                 Err(Error::new(ErrorKind::Invalid, format!("the parameter {} has no value", parameter.id)))
             }

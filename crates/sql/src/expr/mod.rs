@@ -5,6 +5,7 @@ mod convert;
 pub(crate) mod node;
 pub(crate) mod rewrite;
 mod row;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod tree;

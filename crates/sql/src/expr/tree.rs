@@ -4,12 +4,10 @@ use crate::data::text::to_text;
 use crate::data::{SqlType, Value};
 use crate::functions::{self, Functions, cast};
 use keystead_stream::Result;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// An expression over the columns of one row.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Expr {
     /// The column with this index.

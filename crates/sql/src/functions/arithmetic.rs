@@ -84,10 +84,12 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
     };
     let both = vec![common.clone(); 2];
     match common {
-        SqlType::Float => {
-            Ok(Bound::new(both, common, move |a| Ok(Value::Float((operator.floats(a.float(0), a.float(1)) as f32).into()))))
+        SqlType::Float => Ok(Bound::new(both, common, move |a| {
+            Ok(Value::Float((operator.floats(a.float(0), a.float(1)) as f32).into()))
+        })),
+        SqlType::Double => {
+            Ok(Bound::new(both, common, move |a| Ok(Value::Float(operator.floats(a.float(0), a.float(1))))))
         }
-        SqlType::Double => Ok(Bound::new(both, common, move |a| Ok(Value::Float(operator.floats(a.float(0), a.float(1)))))),
         SqlType::Decimal(..) => {
             let own = |ty: &SqlType| if ty.digits().is_some() { ty.clone() } else { common.clone() };
             decimals(operator, [own(left), own(right)]).ok_or_else(|| site.mismatch())
@@ -97,7 +99,9 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
             let (parameters, ty) = (vec![common, right.clone()], right.clone());
             Ok(Bound::new(parameters, right.clone(), move |a| operator.integers(a.int(0), a.int(1), &ty)))
         }
-        _ if common.is_integer() => Ok(Bound { parameters: both, result: common, operation: Operation::Integer(operator) }),
+        _ if common.is_integer() => {
+            Ok(Bound { parameters: both, result: common, operation: Operation::Integer(operator) })
+        }
         _ => Err(site.mismatch()),
     }
 }

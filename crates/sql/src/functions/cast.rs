@@ -81,7 +81,9 @@ fn convert(value: &Value, from: &SqlType, to: &SqlType) -> Option<Value> {
             SqlType::Float => Some(Value::Float((*number as f32).into())),
             SqlType::Double => Some(value.clone()),
             // The shortest digits that read back are what rounds, so 1.255 becomes 1.26.
-            SqlType::Decimal(precision, scale) => decimal::parse(&to_text(value, from), *precision, *scale).map(Value::Decimal),
+            SqlType::Decimal(precision, scale) => {
+                decimal::parse(&to_text(value, from), *precision, *scale).map(Value::Decimal)
+            }
             _ => exact(number.is_finite().then_some(*number as i128)?, 0, to),
         },
         _ => None,

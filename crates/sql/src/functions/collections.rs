@@ -43,12 +43,14 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
             Ok(Bound::new(vec![element.clone(); count], array(&element), |a| list(a.values())).with_nulls())
         }
         ("row", [_, ..]) => {
-            let fields = types.iter().enumerate().map(|(at, ty)| Column::new(format!("EXPR${at}"), ty.clone())).collect();
+            let fields =
+                types.iter().enumerate().map(|(at, ty)| Column::new(format!("EXPR${at}"), ty.clone())).collect();
             Ok(Bound::new(types, SqlType::Row(fields), |a| list(a.values())).with_nulls())
         }
         ("map_of", [_, ..]) if count.is_multiple_of(2) => {
             let entry = [site.common((0..count).step_by(2))?, site.common((1..count).step_by(2))?];
-            let (parameters, [key, value]) = (entry.iter().cycle().take(count).cloned().collect(), entry.clone().map(Box::new));
+            let (parameters, [key, value]) =
+                (entry.iter().cycle().take(count).cloned().collect(), entry.clone().map(Box::new));
             let build = |a: Args<'_>| map(entries(&a.values().cloned().collect::<Vec<_>>()));
             Ok(Bound::new(parameters, Map(key, value), build).with_nulls())
         }
@@ -57,12 +59,12 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
             let at = at.filter(|at| *at < fields.len()).ok_or_else(|| site.mismatch())?;
             Ok(Bound { parameters: types, result: fields[at].ty.clone(), operation: Operation::Field(at) })
         }
-        ("map_from_arrays", [Array(key), Array(value)]) => Ok(Bound::new(types, Map(key.clone(), value.clone()), |a| {
-            match a.list(0).len() == a.list(1).len() {
+        ("map_from_arrays", [Array(key), Array(value)]) => {
+            Ok(Bound::new(types, Map(key.clone(), value.clone()), |a| match a.list(0).len() == a.list(1).len() {
                 true => map(a.list(0).iter().cloned().zip(a.list(1).iter().cloned())),
                 false => Err(Error::failed("the arrays of keys and values have different lengths")),
-            }
-        })),
+            }))
+        }
         (_, [Map(key, value), ..]) => of_map(site, key, value),
         (_, [Array(element), ..]) => of_array(site, element),
         _ => Err(site.mismatch()),
@@ -102,7 +104,8 @@ fn of_array(site: &Site<'_>, element: &SqlType) -> Result<Bound> {
     let with_element = |result: Option<SqlType>, kernel: fn(&[Value], &Value) -> Result<Value>| {
         let element = site.types.get(1).and_then(|other| element.common(other)).ok_or_else(|| site.mismatch())?;
         let result = result.unwrap_or_else(|| array(&element));
-        let kernel = move |a: Args<'_>| if a.value(0).is_null() { Ok(Value::Null) } else { kernel(a.list(0), a.value(1)) };
+        let kernel =
+            move |a: Args<'_>| if a.value(0).is_null() { Ok(Value::Null) } else { kernel(a.list(0), a.value(1)) };
         site.function(&[array(&element), element], 2, result, kernel).map(Bound::with_nulls)
     };
     let of_two = |kernel: fn(&[Value], &[Value]) -> Result<Value>| {
@@ -121,7 +124,9 @@ fn of_array(site: &Site<'_>, element: &SqlType) -> Result<Bound> {
         }),
         "array_distinct" => unary(&own, |values| distinct(values.iter())),
         "array_reverse" => unary(&own, |values| list(values.iter().rev())),
-        "array_min" => unary(element, |values| Ok(values.iter().filter(|value| !value.is_null()).min().cloned().unwrap_or_default())),
+        "array_min" => unary(element, |values| {
+            Ok(values.iter().filter(|value| !value.is_null()).min().cloned().unwrap_or_default())
+        }),
         "array_max" => unary(element, |values| Ok(values.iter().max().cloned().unwrap_or_default())),
         "array_contains" => with_element(Some(Boolean), |values, wanted| Ok(Value::Bool(values.contains(wanted)))),
         "array_position" => with_element(Some(Int), |values, wanted| {
@@ -141,7 +146,8 @@ fn of_array(site: &Site<'_>, element: &SqlType) -> Result<Bound> {
         "array_slice" => site.function(&[own.clone(), BigInt, BigInt], 2, own, |a| {
             let length = a.list(0).len() as i64;
             let position = |at: i64| if at < 0 { at + length + 1 } else { at.max(1) };
-            let (first, last) = (position(a.int(1)).max(1), a.optional_int(2).map_or(length, position).clamp(0, length));
+            let (first, last) =
+                (position(a.int(1)).max(1), a.optional_int(2).map_or(length, position).clamp(0, length));
             list(a.list(0).get(first as usize - 1..last as usize).unwrap_or_default().iter())
         }),
         "array_sort" => site.function(&[own.clone(), Boolean, Boolean], 1, own, |a| {

@@ -17,7 +17,8 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
     let data = if site.types.first() == Some(&Bytes) { Bytes } else { Text };
     match site.name {
         "hash_code" => site.function(&[Text], 1, Int, |a| {
-            let hash = a.text(0).encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+            let hash =
+                a.text(0).encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
             Ok(Value::Int(hash.wrapping_abs().into()))
         }),
         "bin" => site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:b}", a.int(0))))),
@@ -46,9 +47,8 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
             limited(encoded)
         }),
         "url_decode" => site.function(&[Text], 1, Text, |a| Ok(text(url_decode(a.text(0))))),
-        "parse_url" => {
-            site.function(&[Text, Text, Text], 2, Text, |a| Ok(text(url_part(a.text(0), a.text(1), a.optional_text(2)))))
-        }
+        "parse_url" => site
+            .function(&[Text, Text, Text], 2, Text, |a| Ok(text(url_part(a.text(0), a.text(1), a.optional_text(2))))),
         name => {
             let digest: fn(&[u8]) -> String = match (name, site.constant(1).and_then(Value::as_int)) {
                 ("md5", _) => |bytes| hex(&md5::Md5::digest(bytes)),
@@ -70,7 +70,11 @@ fn limited(text: String) -> Result<Value> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+    bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .filter_map(|digit| char::from_digit(digit.into(), 16))
+        .collect()
 }
 
 fn from_hex(digits: &[u8]) -> Option<u8> {
@@ -88,13 +92,21 @@ fn charset(site: &Site<'_>) -> Result<Bound> {
     if site.name == "encode" {
         return site.function(&[Text, Text], 2, Bytes, move |a| {
             let byte = |letter| u8::try_from(letter).ok().filter(|byte| Some(*byte) <= highest).unwrap_or(b'?');
-            Ok(Value::Bytes(if highest.is_none() { a.bytes(0).to_vec() } else { a.text(0).chars().map(byte).collect() }))
+            Ok(Value::Bytes(if highest.is_none() {
+                a.bytes(0).to_vec()
+            } else {
+                a.text(0).chars().map(byte).collect()
+            }))
         });
     }
     site.function(&[Bytes, Text], 2, Text, move |a| {
         let letter = |byte: &u8| if Some(*byte) <= highest { char::from(*byte) } else { char::REPLACEMENT_CHARACTER };
         let bytes = a.bytes(0);
-        limited(if highest.is_none() { String::from_utf8_lossy(bytes).into() } else { bytes.iter().map(letter).collect() })
+        limited(if highest.is_none() {
+            String::from_utf8_lossy(bytes).into()
+        } else {
+            bytes.iter().map(letter).collect()
+        })
     })
 }
 
@@ -112,7 +124,8 @@ fn url_decode(text: &str) -> Option<String> {
 
 /// A part as it is written; a URL library would normalise it.
 fn url_part<'a>(url: &'a str, part: &str, key: Option<&str>) -> Option<&'a str> {
-    let cut = |text: &'a str, at| text.split_once::<char>(at).map_or((text, None), |(before, after)| (before, Some(after)));
+    let cut =
+        |text: &'a str, at| text.split_once::<char>(at).map_or((text, None), |(before, after)| (before, Some(after)));
     let (protocol, rest) = url.split_once("://")?;
     let (rest, reference) = cut(rest, '#');
     let (authority, file) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
@@ -121,7 +134,9 @@ fn url_part<'a>(url: &'a str, part: &str, key: Option<&str>) -> Option<&'a str> 
     match (part, key) {
         ("QUERY", Some(key)) => query?.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('=')),
         ("QUERY", None) => query,
-        ("HOST", None) => Some(address.rsplit_once(':').filter(|_| !address.ends_with(']')).map_or(address, |(host, _)| host)),
+        ("HOST", None) => {
+            Some(address.rsplit_once(':').filter(|_| !address.ends_with(']')).map_or(address, |(host, _)| host))
+        }
         ("PATH", None) => Some(path),
         ("REF", None) => reference,
         ("PROTOCOL", None) => Some(protocol),

@@ -7,7 +7,18 @@ use keystead_stream::{Error, Result};
 
 const LETTERS: &str = "yuYQMLwDdEaHhkKmsSXxZz";
 const MONTHS: [&str; 12] = [
-    "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December",
+    "January",
+    "February",
+    "March",
+    "April",
+    "May",
+    "June",
+    "July",
+    "August",
+    "September",
+    "October",
+    "November",
+    "December",
 ];
 const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
@@ -40,7 +51,9 @@ impl Pattern {
             match letter {
                 '\'' if letters.next_if_eq(&'\'').is_some() => parts.push(Part::Plain('\'')),
                 '\'' => is_quoted = !is_quoted,
-                _ if is_quoted || !(letter.is_ascii_alphabetic() || "[]".contains(letter)) => parts.push(Part::Plain(letter)),
+                _ if is_quoted || !(letter.is_ascii_alphabetic() || "[]".contains(letter)) => {
+                    parts.push(Part::Plain(letter))
+                }
                 _ => match 1 + std::iter::from_fn(|| letters.next_if_eq(&letter)).count() {
                     width @ ..=9 if LETTERS.contains(letter) => parts.push(Part::Field(letter, width)),
                     _ => return Err(invalid(&format!("has an unsupported use of {letter}"))),
@@ -110,9 +123,13 @@ impl Pattern {
         for (at, part) in self.0.iter().enumerate() {
             match *part {
                 Part::Plain(letter) => rest = rest.strip_prefix(letter)?,
-                Part::Field('M' | 'L', width @ 3..) => month = 1 + word(&mut rest, (0..12).map(|at| name(&MONTHS, at, width)))?,
+                Part::Field('M' | 'L', width @ 3..) => {
+                    month = 1 + word(&mut rest, (0..12).map(|at| name(&MONTHS, at, width)))?
+                }
                 Part::Field('E', width) => drop(word(&mut rest, (0..7).map(|at| name(&WEEKDAYS, at, width)))?),
-                Part::Field('a', _) => time += 12 * HOUR * i64::from(word(&mut rest, ["AM", "PM"].into_iter())? == 1 && has_half_days),
+                Part::Field('a', _) => {
+                    time += 12 * HOUR * i64::from(word(&mut rest, ["AM", "PM"].into_iter())? == 1 && has_half_days)
+                }
                 Part::Field('z', _) => drop(word(&mut rest, ["UTC", "GMT"].into_iter())?),
                 Part::Field('X' | 'x' | 'Z', _) => {
                     let end = rest.find(|letter: char| !letter.is_ascii_digit() && !"Z+-:".contains(letter));
@@ -121,7 +138,8 @@ impl Pattern {
                 }
                 Part::Field(letter, width) => {
                     // Without a separator behind it, a number has exactly its width.
-                    let is_packed = matches!(self.0.get(at + 1), Some(Part::Field(next, _)) if "yuMdDHhkKmsS".contains(*next));
+                    let is_packed =
+                        matches!(self.0.get(at + 1), Some(Part::Field(next, _)) if "yuMdDHhkKmsS".contains(*next));
                     let length = if is_packed { width } else { rest.bytes().take_while(u8::is_ascii_digit).count() };
                     let (digits, after) = rest.split_at_checked(length)?;
                     let number = calendar::number(digits)?;
@@ -143,7 +161,8 @@ impl Pattern {
             }
         }
         // A day beyond the month's end is its last day.
-        let by_month = || (day.min(28)..=day).rev().find_map(|day| NaiveDate::from_ymd_opt(year.cast_signed(), month, day));
+        let by_month =
+            || (day.min(28)..=day).rev().find_map(|day| NaiveDate::from_ymd_opt(year.cast_signed(), month, day));
         let date = ordinal.map_or_else(by_month, |ordinal| NaiveDate::from_yo_opt(year.cast_signed(), ordinal))?;
         rest.is_empty().then(|| (calendar::days(date) * DAY + time, offset))
     }

@@ -22,9 +22,13 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
     let parts = [vec![Boolean], vec![Text; count]].concat();
     match site.name {
         "json_value" | "json_query" | "json_exists" => query(site),
-        "is_json" => site.function(&[Text], 1, Boolean, |a| Ok(Value::Bool(parse(a.text(0)).is_some()))).map(Bound::with_nulls),
+        "is_json" => {
+            site.function(&[Text], 1, Boolean, |a| Ok(Value::Bool(parse(a.text(0)).is_some()))).map(Bound::with_nulls)
+        }
         "json" => site.function(&[Text], 1, Text, |a| match parse(a.text(0)).and_then(|json| compact(json, 0)) {
-            None if !a.text(0).trim().is_empty() => Err(Error::failed(format!("{} is not valid JSON", quoted(a.text(0))))),
+            None if !a.text(0).trim().is_empty() => {
+                Err(Error::failed(format!("{} is not valid JSON", quoted(a.text(0)))))
+            }
             json => Ok(text(json)),
         }),
         "json_string" if count == 1 => {
@@ -41,9 +45,9 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
                 limited(object((1..count).step_by(2).filter_map(member).map(named).collect::<Result<_>>()?))
             })
             .map(Bound::with_nulls),
-        "json_array_of" => {
-            site.function(&parts, 1, Text, move |a| limited(array((1..count).filter_map(|at| part(a, at))))).map(Bound::with_nulls)
-        }
+        "json_array_of" => site
+            .function(&parts, 1, Text, move |a| limited(array((1..count).filter_map(|at| part(a, at)))))
+            .map(Bound::with_nulls),
         "json_quote" => site.function(&[Text], 1, Text, |a| {
             let mut json = String::new();
             for unit in string(a.text(0)).encode_utf16() {
@@ -84,15 +88,22 @@ fn array(elements: impl Iterator<Item = String>) -> String {
 }
 
 fn object(members: BTreeMap<String, String>) -> String {
-    format!("{{{}}}", members.iter().map(|(name, json)| format!("{}:{json}", string(name))).collect::<Vec<_>>().join(","))
+    format!(
+        "{{{}}}",
+        members.iter().map(|(name, json)| format!("{}:{json}", string(name))).collect::<Vec<_>>().join(",")
+    )
 }
 
 fn compact(json: &RawValue, depth: usize) -> Option<String> {
     let inner = |json| compact(json, depth + 1).filter(|_| depth < MAX_DEPTH);
     match json.get().as_bytes().first() {
         Some(b'{' | b'[') if depth > MAX_DEPTH => None,
-        Some(b'{') => members(json)?.into_iter().map(|(name, json)| Some((name, inner(json)?))).collect::<Option<_>>().map(object),
-        Some(b'[') => elements(json)?.into_iter().map(inner).collect::<Option<Vec<_>>>().map(|all| array(all.into_iter())),
+        Some(b'{') => {
+            members(json)?.into_iter().map(|(name, json)| Some((name, inner(json)?))).collect::<Option<_>>().map(object)
+        }
+        Some(b'[') => {
+            elements(json)?.into_iter().map(inner).collect::<Option<Vec<_>>>().map(|all| array(all.into_iter()))
+        }
         _ => Some(json.get().to_owned()),
     }
 }
@@ -141,12 +152,17 @@ fn query(site: &Site<'_>) -> Result<Bound> {
         _ => {
             let read: Read = |found, is_many| match found {
                 [json] if !is_many => compact(json, 0).filter(|_| is_nested(json)).map(Value::Text),
-                _ => found.iter().map(|json| compact(json, 0)).collect::<Option<Vec<_>>>().map(|all| Value::Text(array(all.into_iter()))),
+                _ => found
+                    .iter()
+                    .map(|json| compact(json, 0))
+                    .collect::<Option<Vec<_>>>()
+                    .map(|all| Value::Text(array(all.into_iter()))),
             };
             (read, Text)
         }
     };
-    let (path, nothing) = (site.prepare(1, Path::new)?, if result == Boolean { Value::Bool(false) } else { Value::Null });
+    let (path, nothing) =
+        (site.prepare(1, Path::new)?, if result == Boolean { Value::Bool(false) } else { Value::Null });
     let kernel = move |a: Args<'_>| {
         let (Some(json), Some(source)) = (a.optional_text(0), a.optional_text(1)) else { return Ok(Value::Null) };
         path.with(source, |path| {

@@ -80,6 +80,8 @@ impl Path {
             }
             Step::All => elements(json).or_else(|| Some(members(json)?.into_values().collect())),
         };
-        self.steps.iter().fold(vec![root], |found, step| found.into_iter().filter_map(|json| take(json, step)).flatten().collect())
+        self.steps
+            .iter()
+            .fold(vec![root], |found, step| found.into_iter().filter_map(|json| take(json, step)).flatten().collect())
     }
 }

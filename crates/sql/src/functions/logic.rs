@@ -19,12 +19,17 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
         ("<=", 2) => compare(site, Comparison::LessOrEqual),
         (">", 2) => compare(site, Comparison::Greater),
         (">=", 2) => compare(site, Comparison::GreaterOrEqual),
-        ("and" | "or", _) => test(site.takes(&vec![SqlType::Boolean; count], 1)?, Operation::Junction(site.name == "or")),
-        ("not", _) => site.function(&[SqlType::Boolean], 1, SqlType::Boolean, |a| Ok(Value::Bool(a.flag(0) == Some(false)))),
+        ("and" | "or", _) => {
+            test(site.takes(&vec![SqlType::Boolean; count], 1)?, Operation::Junction(site.name == "or"))
+        }
+        ("not", _) => {
+            site.function(&[SqlType::Boolean], 1, SqlType::Boolean, |a| Ok(Value::Bool(a.flag(0) == Some(false))))
+        }
         ("is_null" | "is_not_null", 1) => test(site.types.clone(), Operation::IsNull(site.name == "is_null")),
         ("is_distinct_from" | "is_not_distinct_from", 2) => {
             let wanted = site.name == "is_not_distinct_from";
-            Ok(Bound::new(all()?, SqlType::Boolean, move |a| Ok(Value::Bool((a.value(0) == a.value(1)) == wanted))).with_nulls())
+            Ok(Bound::new(all()?, SqlType::Boolean, move |a| Ok(Value::Bool((a.value(0) == a.value(1)) == wanted)))
+                .with_nulls())
         }
         ("in", 2..) => Ok(Bound::new(all()?, SqlType::Boolean, |a| {
             let is_found = !a.value(0).is_null() && a.values().skip(1).any(|value| value == a.value(0));
@@ -45,8 +50,12 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
             })
             .with_nulls())
         }
-        ("greatest", 1..) => Ok(Bound::new(all()?, site.common(0..count)?, |a| Ok(a.values().max().cloned().unwrap_or_default()))),
-        ("least", 1..) => Ok(Bound::new(all()?, site.common(0..count)?, |a| Ok(a.values().min().cloned().unwrap_or_default()))),
+        ("greatest", 1..) => {
+            Ok(Bound::new(all()?, site.common(0..count)?, |a| Ok(a.values().max().cloned().unwrap_or_default())))
+        }
+        ("least", 1..) => {
+            Ok(Bound::new(all()?, site.common(0..count)?, |a| Ok(a.values().min().cloned().unwrap_or_default())))
+        }
         _ => Err(site.mismatch()),
     }
 }
@@ -60,7 +69,11 @@ fn compare(site: &Site<'_>, comparison: Comparison) -> Result<Bound> {
                 Ok(Value::Bool(comparison.accepts(decimal::compare(a.digits(0), left, a.digits(1), right))))
             }))
         }
-        _ => Ok(Bound { parameters: vec![common; 2], result: SqlType::Boolean, operation: Operation::Compare(comparison) }),
+        _ => Ok(Bound {
+            parameters: vec![common; 2],
+            result: SqlType::Boolean,
+            operation: Operation::Compare(comparison),
+        }),
     }
 }
 

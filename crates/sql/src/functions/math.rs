@@ -76,7 +76,9 @@ fn same_type(site: &Site<'_>) -> Result<Bound> {
 
 fn fit(digits: i128, ty: &SqlType) -> Result<Value> {
     match ty {
-        SqlType::Decimal(..) => Some(Value::Decimal(digits)).filter(|value| ty.admits(value)).ok_or_else(|| overflow(ty)),
+        SqlType::Decimal(..) => {
+            Some(Value::Decimal(digits)).filter(|value| ty.admits(value)).ok_or_else(|| overflow(ty))
+        }
         _ => Arithmetic::Add.integers(i64::try_from(digits).map_err(|_| overflow(ty))?, 0, ty),
     }
 }

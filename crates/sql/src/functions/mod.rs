@@ -233,7 +233,10 @@ impl Functions {
 
     fn scalar_names(&self) -> impl Iterator<Item = &str> {
         let registered = self.registered.iter().filter(|(_, function)| matches!(function.code, Code::Scalar(_)));
-        registered.map(|(name, _)| name.as_str()).chain(built_in_names().map(|name| -> &str { name })).chain(["cast", "try_cast"])
+        registered
+            .map(|(name, _)| name.as_str())
+            .chain(built_in_names().map(|name| -> &str { name }))
+            .chain(["cast", "try_cast"])
     }
 
     pub(crate) fn has_scalar(&self, name: &str) -> bool {
@@ -269,7 +272,9 @@ impl Functions {
     fn resolve(&self, site: &Site<'_>) -> Result<Bound> {
         if let Some(Registered { arguments, result, code: Code::Scalar(kernel) }) = self.registered.get(site.name) {
             let kernel = kernel.clone();
-            return site.function(arguments, arguments.len(), result.clone(), move |a| kernel(a)).map(Bound::with_nulls);
+            return site
+                .function(arguments, arguments.len(), result.clone(), move |a| kernel(a))
+                .map(Bound::with_nulls);
         }
         match LIBRARY.iter().find(|(names, _)| lists(names, site.name)) {
             Some((_, bind)) => bind(site),

@@ -43,7 +43,8 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
         }),
         "regexp_extract_all" => site.function(&[Text, Text, BigInt], 2, SqlType::Array(Box::new(Text)), move |a| {
             regex.with(a.text(1), |regex| {
-                let group = usize::try_from(a.optional_int(2).unwrap_or(1)).ok().filter(|at| *at < regex.captures_len());
+                let group =
+                    usize::try_from(a.optional_int(2).unwrap_or(1)).ok().filter(|at| *at < regex.captures_len());
                 Ok(group.map_or(Value::Null, |group| {
                     let all = regex.captures_iter(a.text(0));
                     Value::List(all.map(|groups| text(groups.get(group).map(|found| found.as_str()))).collect())

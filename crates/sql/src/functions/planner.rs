@@ -24,7 +24,9 @@ fn constant(json: &Expr) -> Result<Expr> {
         Expr::Literal(ScalarValue::Utf8(Some(json)), _) => serde_json::from_str::<(Value, SqlType)>(json).ok(),
         _ => None,
     };
-    let (value, ty) = typed.filter(|(_, ty)| is_valid(ty)).ok_or_else(|| DataFusionError::Plan("a constant is damaged".to_owned()))?;
+    let (value, ty) = typed
+        .filter(|(_, ty)| is_valid(ty))
+        .ok_or_else(|| DataFusionError::Plan("a constant is damaged".to_owned()))?;
     Ok(lit(to_scalar(&value, &ty).map_err(plan_error)?))
 }
 
@@ -46,7 +48,11 @@ impl ExprPlanner for Typing {
         Ok(PlannerResult::Planned(udf::new(name, &self.0).call(vec![raw.left, raw.right])))
     }
 
-    fn plan_field_access(&self, raw: RawFieldAccessExpr, schema: &DFSchema) -> Result<PlannerResult<RawFieldAccessExpr>> {
+    fn plan_field_access(
+        &self,
+        raw: RawFieldAccessExpr,
+        schema: &DFSchema,
+    ) -> Result<PlannerResult<RawFieldAccessExpr>> {
         let key = match &raw.field_access {
             GetFieldAccess::ListIndex { key } => (**key).clone(),
             GetFieldAccess::NamedStructField { name } if matches!(raw.expr.get_type(schema), Ok(DataType::Map(..))) => {
@@ -61,8 +67,10 @@ impl ExprPlanner for Typing {
 impl Typing {
     /// Our typing of a comparison with the operands' types, or `None` if DataFusion's own will do.
     fn retype(&self, name: &str, operands: &[&Expr], schema: &DFSchema) -> Option<(Bound, Vec<DataType>)> {
-        let types: Vec<DataType> = operands.iter().map(|operand| operand.get_type(schema).ok()).collect::<Option<_>>()?;
-        let (arguments, input) = stand_ins(types.iter().zip(operands.iter().map(|operand| operand.as_literal()))).ok()?;
+        let types: Vec<DataType> =
+            operands.iter().map(|operand| operand.get_type(schema).ok()).collect::<Option<_>>()?;
+        let (arguments, input) =
+            stand_ins(types.iter().zip(operands.iter().map(|operand| operand.as_literal()))).ok()?;
         let agrees = input.iter().all(SqlType::is_integer)
             || input.contains(&SqlType::Null)
             || input.iter().all(|ty| *ty == input[0] && !ty.is_float());
@@ -70,7 +78,8 @@ impl Typing {
     }
 
     fn compare(&self, left: &Expr, operator: Operator, right: &Expr, schema: &DFSchema) -> Option<Expr> {
-        let name = operator_name(operator).filter(|_| !operator.is_numerical_operators() && operator != Operator::StringConcat)?;
+        let name = operator_name(operator)
+            .filter(|_| !operator.is_numerical_operators() && operator != Operator::StringConcat)?;
         let (bound, types) = self.retype(name, &[left, right], schema)?;
         let ([ty, other], [left_type, right_type]) = (&bound.parameters[..], &types[..]) else { return None };
         if ty != other || ty.is_nested() || (ty.is_float() && operator != Operator::Eq) {
@@ -89,7 +98,10 @@ impl Typing {
                     let own = || binary_expr((*between.expr).clone(), operator, limit.clone());
                     self.compare(&between.expr, operator, limit, schema).unwrap_or_else(own)
                 };
-                Some(negate(between.negated, bound(Operator::GtEq, &between.low).and(bound(Operator::LtEq, &between.high))))
+                Some(negate(
+                    between.negated,
+                    bound(Operator::GtEq, &between.low).and(bound(Operator::LtEq, &between.high)),
+                ))
             }
             Expr::InList(list) => {
                 let operands: Vec<&Expr> = [&*list.expr].into_iter().chain(&list.list).collect();

@@ -164,7 +164,9 @@ impl<'a> Site<'a> {
             _ => from.common(to).is_some_and(|common| common.to_arrow().equals_datatype(&to.to_arrow())),
         };
         let count = self.types.len();
-        match (required..=parameters.len()).contains(&count) && self.types.iter().zip(parameters).enumerate().all(converts) {
+        match (required..=parameters.len()).contains(&count)
+            && self.types.iter().zip(parameters).enumerate().all(converts)
+        {
             true => Ok(parameters[..count].to_vec()),
             false => Err(self.mismatch()),
         }

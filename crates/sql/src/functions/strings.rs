@@ -11,12 +11,16 @@ pub(super) const NAMES: &str = "|| concat concat_ws char_length character_length
 
 pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
     let count = site.types.len();
-    let unary = |change: fn(&str) -> String| site.function(&[Text], 1, Text, move |a| Ok(Value::Text(change(a.text(0)))));
+    let unary =
+        |change: fn(&str) -> String| site.function(&[Text], 1, Text, move |a| Ok(Value::Text(change(a.text(0)))));
     let is = |test: fn(&str) -> bool| {
-        site.function(&[Text], 1, Boolean, move |a| Ok(Value::Bool(!a.text(0).is_empty() && test(a.text(0))))).map(Bound::with_nulls)
+        site.function(&[Text], 1, Boolean, move |a| Ok(Value::Bool(!a.text(0).is_empty() && test(a.text(0)))))
+            .map(Bound::with_nulls)
     };
     match site.name {
-        "||" | "concat" => site.function(&vec![Text; count], 1, Text, move |a| join((0..count).map(|at| a.text(at)), "")),
+        "||" | "concat" => {
+            site.function(&vec![Text; count], 1, Text, move |a| join((0..count).map(|at| a.text(at)), ""))
+        }
         "concat_ws" => site
             .function(&vec![Text; count], 1, Text, move |a| match a.optional_text(0) {
                 Some(separator) => join((1..count).filter_map(|at| a.optional_text(at)), separator),
@@ -60,7 +64,8 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
             if !(1..=length(a.text(0))).contains(&a.int(2)) {
                 return Ok(a.value(0).clone());
             }
-            let ((before, rest), count) = (split(a.text(0), a.int(2) - 1), a.optional_int(3).unwrap_or(length(a.text(1))));
+            let ((before, rest), count) =
+                (split(a.text(0), a.int(2) - 1), a.optional_int(3).unwrap_or(length(a.text(1))));
             join([before, a.text(1), if count > 0 { split(rest, count).1 } else { "" }].into_iter(), "")
         }),
         "translate" => site.function(&[Text, Text, Text], 3, Text, |a| {
@@ -96,7 +101,9 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
                 Ok(text(usize::try_from(a.int(0)).ok().and_then(|at| a.optional_text(at))))
             })
             .map(Bound::with_nulls),
-        "is_decimal" => is(|text| decimal::parse(text, 38, 0).is_some() || text.parse::<f64>().is_ok_and(f64::is_finite)),
+        "is_decimal" => {
+            is(|text| decimal::parse(text, 38, 0).is_some() || text.parse::<f64>().is_ok_and(f64::is_finite))
+        }
         "is_digit" => is(|text| text.bytes().all(|byte| byte.is_ascii_digit())),
         _ => is(|text| text.chars().all(char::is_alphabetic)),
     }

@@ -24,7 +24,9 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
         "date_format" | "from_unixtime" => format(site),
         "to_timestamp_ltz" if site.types.first().is_some_and(SqlType::is_numeric) => from_epoch(site),
         "to_timestamp" | "to_timestamp_ltz" | "to_date" | "unix_timestamp" => parse(site),
-        "convert_tz" => site.function(&[Text, Text, Text], 3, Text, |a| Ok(text(convert_zone(a.text(0), a.text(1), a.text(2))))),
+        "convert_tz" => {
+            site.function(&[Text, Text, Text], 3, Text, |a| Ok(text(convert_zone(a.text(0), a.text(1), a.text(2)))))
+        }
         name => extract(site, &name.to_uppercase(), 0),
     }
 }
@@ -40,7 +42,8 @@ fn time_type(site: &Site<'_>, at: usize) -> Result<SqlType> {
 
 fn time_unit(site: &Site<'_>, at: usize) -> Result<(i64, SqlType)> {
     let name = site.keyword(at)?;
-    unit(&name).ok_or_else(|| site.refuse(&format!("does not know the unit {name:?}")).with_remedy("use YEAR to MICROSECOND"))
+    unit(&name)
+        .ok_or_else(|| site.refuse(&format!("does not know the unit {name:?}")).with_remedy("use YEAR to MICROSECOND"))
 }
 
 /// Moves a timestamp by months.
@@ -69,7 +72,9 @@ fn add(site: &Site<'_>) -> Result<Bound> {
     let (size, interval) = time_unit(site, 0)?;
     let ty = match time_type(site, 2)? {
         Date if interval == IntervalDay && size < DAY => Timestamp(6),
-        Timestamp(digits) if interval == IntervalDay && size < SECOND => Timestamp(digits.max(if size == 1 { 6 } else { 3 })),
+        Timestamp(digits) if interval == IntervalDay && size < SECOND => {
+            Timestamp(digits.max(if size == 1 { 6 } else { 3 }))
+        }
         ty => ty,
     };
     let shift = shift(&ty, &interval).ok_or_else(|| site.mismatch())?;
@@ -119,7 +124,11 @@ fn extract(site: &Site<'_>, field: &str, at: usize) -> Result<Bound> {
         ("MILLISECOND", _) => |micros| micros / MILLISECOND % 1_000,
         ("MICROSECOND", _) => |micros| micros % SECOND,
         ("NANOSECOND", _) => |micros| micros % SECOND * 1_000,
-        ("EPOCH", _) => return Ok(Bound::new(parameters, BigInt, move |a| Ok(Value::Int(a.int(at).saturating_mul(factor).div_euclid(SECOND))))),
+        ("EPOCH", _) => {
+            return Ok(Bound::new(parameters, BigInt, move |a| {
+                Ok(Value::Int(a.int(at).saturating_mul(factor).div_euclid(SECOND)))
+            }));
+        }
         (_, Time | IntervalDay) => return Err(site.mismatch()),
         _ => {
             let part = date_part(field).ok_or_else(|| site.refuse(&format!("does not know the field {field:?}")))?;
@@ -192,7 +201,9 @@ fn format(site: &Site<'_>) -> Result<Bound> {
     };
     site.function(&[ty, Text], required, Text, move |a| {
         let micros = a.optional_text(0).map_or(a.int(0).checked_mul(factor), calendar::parse_timestamp);
-        pattern.with(a.optional_text(1).unwrap_or(DEFAULT_PATTERN), |pattern| Ok(text(micros.and_then(|micros| pattern.format(micros)))))
+        pattern.with(a.optional_text(1).unwrap_or(DEFAULT_PATTERN), |pattern| {
+            Ok(text(micros.and_then(|micros| pattern.format(micros))))
+        })
     })
 }
 
@@ -235,7 +246,8 @@ fn from_epoch(site: &Site<'_>) -> Result<Bound> {
 }
 
 fn convert_zone(text: &str, from: &str, to: &str) -> Option<String> {
-    let zone = |name: &str| name.strip_prefix("GMT").filter(|offset| !offset.is_empty()).unwrap_or(name).parse::<Tz>().ok();
+    let zone =
+        |name: &str| name.strip_prefix("GMT").filter(|offset| !offset.is_empty()).unwrap_or(name).parse::<Tz>().ok();
     let local = DateTime::from_timestamp_micros(calendar::parse_timestamp(text)?)?.naive_utc();
     let from = zone(from)?;
     // A time that the clocks skipped has the offset from before the change.

@@ -75,7 +75,8 @@ pub(crate) fn stored(name: &str, mut arguments: Vec<Expr>, input: &[SqlType], fu
         [_, Expr::Literal(Value::Text(json), _)] => serde_json::from_str::<SqlType>(json).ok().filter(is_valid),
         _ => None,
     };
-    let ty = ty.ok_or_else(|| Error::new(ErrorKind::Invalid, "a cast has no type").with_remedy("write CAST(x AS type)"))?;
+    let ty =
+        ty.ok_or_else(|| Error::new(ErrorKind::Invalid, "a cast has no type").with_remedy("write CAST(x AS type)"))?;
     arguments.truncate(1);
     match name {
         "cast" => arguments.remove(0).cast(input, &ty),
@@ -108,9 +109,12 @@ pub(super) fn plan_error(error: Error) -> DataFusionError {
 
 impl Udf {
     fn evaluate(&self, call: &ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let constant = |argument| if let &ColumnarValue::Scalar(ref scalar) = argument { Some(scalar) } else { None };
+        let constants = call.args.iter().map(|argument| match argument {
+            ColumnarValue::Scalar(scalar) => Some(scalar),
+            ColumnarValue::Array(_) => None,
+        });
         let types = call.arg_fields.iter().map(|field| field.data_type());
-        let (arguments, input) = stand_ins(types.zip(call.args.iter().map(constant)))?;
+        let (arguments, input) = stand_ins(types.zip(constants))?;
         let expr = stored(&self.name, arguments, &input, &self.functions)?;
         let expr = expr.cast(&input, &SqlType::from_arrow(call.return_type())?)?;
         // Constants are not read from their columns.
@@ -130,7 +134,8 @@ impl Udf {
     /// The call as DataFusion's `CASE`, which unlike a function evaluates only the branch that a row takes.
     fn as_case(&self, arguments: Vec<DfExpr>, context: &SimplifyContext) -> DfResult<DfExpr> {
         let types = arguments.iter().map(|argument| context.get_data_type(argument)).collect::<DfResult<Vec<_>>>()?;
-        let (stand_ins, input) = stand_ins(types.iter().zip(arguments.iter().map(DfExpr::as_literal))).map_err(plan_error)?;
+        let (stand_ins, input) =
+            stand_ins(types.iter().zip(arguments.iter().map(DfExpr::as_literal))).map_err(plan_error)?;
         let bound = self.functions.signature(&self.name, &stand_ins, &input).map_err(plan_error)?;
         let typed = arguments.into_iter().zip(&types).zip(&bound.parameters);
         let mut parts = typed.map(|((argument, from), to)| Box::new(cast_to(argument, from, to, &self.functions)));

@@ -91,7 +91,8 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
                 Some(TrimWhereField::Trailing) => "rtrim",
                 Some(TrimWhereField::Both) | None => "btrim",
             };
-            let characters = trim_what.as_deref_mut().map(take).into_iter().chain(trim_characters.take().into_iter().flatten());
+            let characters =
+                trim_what.as_deref_mut().map(take).into_iter().chain(trim_characters.take().into_iter().flatten());
             call(name, [take(expr)].into_iter().chain(characters))
         }
         Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {

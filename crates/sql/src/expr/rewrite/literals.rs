@@ -23,7 +23,8 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
         Expr::TypedString(typed) => match (sql_type(&typed.data_type), typed.value.clone().into_string()) {
             (Ok(ty), Some(text)) => {
                 let has_no_precision = matches!(typed.data_type, DataType::Timestamp(None, _));
-                let digits = text.split_once('.').map_or(0, |(_, rest)| rest.bytes().take_while(u8::is_ascii_digit).count());
+                let digits =
+                    text.split_once('.').map_or(0, |(_, rest)| rest.bytes().take_while(u8::is_ascii_digit).count());
                 let ty = if has_no_precision { SqlType::Timestamp(digits.min(9) as u8) } else { ty };
                 Some((parse_text(&text, &ty).map_err(|error| invalid(error.cause()))?, ty))
             }

@@ -60,9 +60,10 @@ pub(crate) fn sql_type(name: &DataType) -> Result<SqlType> {
         Name::Date => SqlType::Date,
         Name::Time(..) => SqlType::Time,
         Name::Timestamp(precision, _) | Name::TimestampNtz(precision) => SqlType::Timestamp(precision.map_or(6, small)),
-        Name::Interval { fields: Some(IntervalFields::Year | IntervalFields::Month | IntervalFields::YearToMonth), .. } => {
-            SqlType::IntervalMonth
-        }
+        Name::Interval {
+            fields: Some(IntervalFields::Year | IntervalFields::Month | IntervalFields::YearToMonth),
+            ..
+        } => SqlType::IntervalMonth,
         Name::Interval { fields: Some(_), .. } => SqlType::IntervalDay,
         Name::Array(ArrayElemTypeDef::AngleBracket(element) | ArrayElemTypeDef::SquareBracket(element, None)) => {
             SqlType::Array(Box::new(sql_type(element)?))
@@ -83,7 +84,8 @@ pub(crate) fn sql_type(name: &DataType) -> Result<SqlType> {
     };
     match is_valid(&ty) {
         true => Ok(ty),
-        false => Err(invalid(format!("the precision or scale of {name} is out of range"))
-            .with_remedy("a DECIMAL has 1 to 38 digits and a scale up to that; a TIMESTAMP has 0 to 9 fractional digits")),
+        false => Err(invalid(format!("the precision or scale of {name} is out of range")).with_remedy(
+            "a DECIMAL has 1 to 38 digits and a scale up to that; a TIMESTAMP has 0 to 9 fractional digits",
+        )),
     }
 }

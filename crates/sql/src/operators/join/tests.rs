@@ -281,7 +281,14 @@ fn states_have_golden_bytes() {
     }
     temporal.send(1, Kind::Delete, 6, row(1, 3)).unwrap();
     let all = [stored(&mut regular, "rows"), stored(&mut temporal, "rows"), stored(&mut temporal, "versions")];
-    assert_eq!(all.concat(), ["GOLD"]);
+    let expected = [
+        "[0 85 f6 5a ca 71 9f 74 f3] [0 2 1 3 2 3 4 0]",
+        "[1 31 6c 27 92 4d 78 9d 11] [0 1 1 3 2 3 6 0]",
+        "[0 80 0 0 0 0 0 0 5 85 f6 5a ca 71 9f 74 f3] [0 2 0 3 2 3 4 0]",
+        "[1 7f ff ff ff ff ff ff f9] [0]",
+        "[1 7f ff ff ff ff ff ff fa] [1 3 2 3 6 0]",
+    ];
+    assert_eq!(all.concat(), expected);
 }
 
 #[test]

@@ -1,0 +1,67 @@
+//! Tests of the connectors, written in SQL and run in the pipeline harness.
+
+mod definitions;
+mod files;
+mod maps;
+mod servers;
+
+use crate::catalog::Catalog;
+use crate::data::text::to_text;
+use crate::dataflow::{self, testing};
+use crate::functions::Functions;
+use crate::plan::Plan;
+use crate::planner::{self, Settings};
+use crate::syntax::{self, Statement};
+use keystead_stream::Result;
+use keystead_stream::testing::{Harness, Setup};
+
+/// The plan of a script's last statement.
+fn plan(script: &str) -> Result<Plan> {
+    let (mut catalog, functions, mut statements) = (Catalog::default(), Functions::new(), syntax::parse(script)?);
+    let last = statements.pop().unwrap();
+    for statement in statements {
+        let Statement::Create(create) = statement else { panic!("only the last statement may be a query") };
+        let entry = planner::define(&create, &catalog, &functions)?;
+        catalog.entries.insert(create.name.text, entry);
+    }
+    planner::plan(&last, &catalog, &Settings::default(), &functions, &[])
+}
+
+fn start(plan: &Plan, setup: Setup) -> Result<Harness> {
+    setup.dataflow(dataflow::build(plan, &Functions::new())?)
+}
+
+/// The rows of a query's result so far, sorted, each as text with `|` between its values.
+fn result(harness: &mut Harness, plan: &Plan) -> Vec<String> {
+    let columns = &plan.nodes.last().unwrap().columns;
+    let line = |row: crate::data::Row| {
+        row.iter().zip(columns).map(|(value, column)| to_text(value, &column.ty)).collect::<Vec<_>>().join("|")
+    };
+    testing::apply(testing::take(harness, plan).unwrap()).into_iter().map(line).collect()
+}
+
+fn query_in(script: &str, setup: Setup) -> Result<Vec<String>> {
+    let plan = plan(script)?;
+    let mut harness = start(&plan, setup)?;
+    harness.run_to_end()?;
+    Ok(result(&mut harness, &plan))
+}
+
+/// The final rows of a query. They must be the same when the source is reopened after every row.
+fn query(script: &str) -> Result<Vec<String>> {
+    let [restoring, batched] = Setup::both().map(|setup| query_in(script, setup));
+    assert_eq!(restoring, batched);
+    batched
+}
+
+/// Runs an `INSERT` to its end.
+fn insert(script: &str) -> Harness {
+    let mut harness = start(&plan(script).unwrap(), Setup::batched().partitions(3)).unwrap();
+    harness.run_to_end().unwrap();
+    harness
+}
+
+/// A definition of a table with these changes, such as `+I,1,a; -D,1,a`.
+fn changelog(name: &str, columns: &str, data: &str) -> String {
+    format!("CREATE TABLE {name} ({columns}) WITH ('connector' = 'values', 'changelog' = 'true', 'data' = '{data}');")
+}

@@ -1,0 +1,127 @@
+//! Kafka and PostgreSQL in SQL, against real servers: `eval "$(.ci/servers start kafka postgres)"`.
+#![allow(clippy::disallowed_methods)]
+
+use super::{changelog, insert, query_in};
+use keystead_stream::testing::Setup;
+use std::io::Write;
+use std::process::Command;
+use std::time::SystemTime;
+
+/// The value of a variable that names a server. Without it the test is skipped, and says so.
+fn server(variable: &str) -> Option<String> {
+    let value = std::env::var(variable).ok();
+    if value.is_none() {
+        // Not `eprintln!`, whose output the test runner hides.
+        writeln!(std::io::stderr(), "skipped: {variable} is not set; see .ci/servers").unwrap();
+    }
+    value
+}
+
+/// A name that no earlier run has used. The harness's launch is always the same, so sinks need such names too.
+fn unique(name: &str) -> String {
+    format!("{name}_{}", SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros())
+}
+
+#[test]
+fn postgres_takes_upserts_of_every_type_and_gives_them_back_in_scans_and_lookups() {
+    let Some(url) = server("KEYSTEAD_TEST_POSTGRES") else { return };
+    let name = unique("types");
+    let create = format!(
+        "CREATE TABLE {name} (k int PRIMARY KEY, s varchar(9), d numeric(30, 4), ts timestamptz, x float8, b bytea, due date)"
+    );
+    assert!(Command::new("psql").args([&url, "-qc", &create]).status().unwrap().success());
+    let columns = "K INT, s STRING, d DECIMAL(30, 4), ts TIMESTAMP(6), x DOUBLE, b BYTES, due DATE";
+    let data = "+I,1,a,,,,,; +I,2,\"é\\,12345678901234567890.1234,1969-12-31 23:59:59.000001,NaN,AP8=,2024-02-29; \
+        +I,3,,,,,,; -U,1,a,,,,,; +U,1,b,,,0.1,,; -D,3,,,,,,";
+    let source = changelog("s", columns, data);
+    let table = format!(
+        "CREATE TABLE {name} ({columns}, PRIMARY KEY (K) NOT ENFORCED)
+        WITH ('connector' = 'jdbc', 'url' = 'jdbc:{url}', 'table-name' = '{name}', 'lookup.cache' = 'PARTIAL');"
+    );
+    insert(&format!("{source} {table} INSERT INTO {name} SELECT * FROM s"));
+    let expected = super::query(&format!("{source} SELECT * FROM s")).unwrap();
+    assert_eq!(super::query(&format!("{table} SELECT * FROM {name}")).unwrap(), expected);
+
+    let keys = changelog("k", "s STRING, p AS PROCTIME()", "+I,b; +I,b; +I,''); --x");
+    let join = format!("SELECT k.s, t.K FROM k LEFT JOIN {name} FOR SYSTEM_TIME AS OF k.p AS t ON k.s = t.s");
+    let rows = query_in(&format!("{keys} {table} {join}"), Setup::batched()).unwrap();
+    assert_eq!(rows, ["')|NULL", "--x|NULL", "b|1", "b|1"]);
+}
+
+#[cfg(feature = "kafka")]
+mod kafka {
+    use super::super::{plan, result, start};
+    use super::*;
+    use keystead_connectors::kafka::{Kafka, KafkaWriter};
+    use std::time::{Duration, Instant};
+
+    /// The name of a new topic, and a function that defines a table of that name on it.
+    fn topic() -> Option<(String, impl Fn(&str, &str) -> String)> {
+        let (servers, name) = (server("KEYSTEAD_TEST_KAFKA")?, unique("sql"));
+        while KafkaWriter::new(Kafka::new(&servers).property("allow.auto.create.topics", "true"), &name)
+            .check()
+            .is_err()
+        {}
+        Some((name.clone(), move |columns: &str, options: &str| {
+            let common = format!("'topic' = '{name}', 'properties.bootstrap.servers' = '{servers}'");
+            format!(
+                "CREATE TABLE {name} ({columns}) WITH ({common}, 'scan.bounded.mode' = 'latest-offset', {options});"
+            )
+        }))
+    }
+
+    /// Waits until a query gives these rows: a transaction becomes visible a moment after its commit.
+    fn expect(script: &str, topic: &str, expected: &[&str]) {
+        let (plan, deadline) = (plan(script).unwrap(), Instant::now() + Duration::from_secs(60));
+        loop {
+            let mut harness = start(&plan, Setup::batched()).unwrap();
+            while harness.watermark("result").is_ok_and(|watermark| watermark < keystead_stream::Timestamp::MAX) {
+                harness.read(&format!("scan-{topic}"), 100).unwrap();
+                assert!(Instant::now() < deadline, "the source does not end");
+            }
+            match result(&mut harness, &plan) {
+                rows if rows == expected => return,
+                rows => assert!(Instant::now() + Duration::from_secs(45) < deadline, "{rows:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn kafka_messages_carry_keys_timestamps_and_headers() {
+        let Some((name, table)) = topic() else { return };
+        let columns =
+            "k_id INT, s STRING, ts TIMESTAMP(3) METADATA FROM 'timestamp', headers MAP<STRING, STRING> METADATA";
+        let table = table(
+            &format!("{columns}, `offset` BIGINT METADATA VIRTUAL"),
+            "'connector' = 'kafka', 'format' = 'csv', 'key.format' = 'json', 'key.fields' = 'k_id',
+            'key.fields-prefix' = 'k_', 'value.fields-include' = 'EXCEPT_KEY'",
+        );
+        let source = "CREATE TABLE s (id INT, s STRING) WITH ('connector' = 'values', 'data' = '1,a; 1,b');";
+        insert(&format!(
+            "{source} {table} INSERT INTO {name} SELECT id, s, TIMESTAMP '2024-01-31 08:00:00.123', MAP['h', s] FROM s"
+        ));
+        let query = format!("{table} SELECT k_id, s, ts, headers['h'], `offset` FROM {name}");
+        expect(&query, &name, &["1|a|2024-01-31 08:00:00.123|a|0", "1|b|2024-01-31 08:00:00.123|b|1"]);
+    }
+
+    #[test]
+    fn kafka_carries_updates_as_upserts_and_as_debezium_events() {
+        for (key, options) in [
+            (
+                ", PRIMARY KEY (k) NOT ENFORCED",
+                "'connector' = 'upsert-kafka', 'key.format' = 'raw', 'value.format' = 'json'",
+            ),
+            ("", "'connector' = 'kafka', 'format' = 'debezium-json', 'key.format' = 'csv', 'key.fields' = 'k'"),
+        ] {
+            let Some((name, table)) = topic() else { return };
+            let table = table(&format!("k INT, v INT{key}"), options);
+            let source = changelog("s", "k INT, v INT", "+I,-1,1; +I,2,2; +I,3,3; -U,-1,1; +U,-1,10; -D,2,2");
+            let mut harness = start(
+                &plan(&format!("{source} {table} INSERT INTO {name} SELECT * FROM s")).unwrap(),
+                Setup::restoring(),
+            );
+            harness.as_mut().unwrap().run_to_end().unwrap();
+            expect(&format!("{table} SELECT * FROM {name}"), &name, &["-1|10", "3|3"]);
+        }
+    }
+}

@@ -208,8 +208,10 @@ impl Gossip for ChitchatGossip {
 
     async fn leave(&self) {
         self.handle.with_chitchat(|chitchat| chitchat.self_node_state().set(LEAVING, "1")).await;
-        // Two rounds reach the first peers, which then spread the update.
-        clock::sleep(2 * self.interval).await;
+        // Two rounds reach the first peers, which then spread the update. A grid of one has nobody to tell.
+        if self.handle.with_chitchat(|chitchat| chitchat.node_states().len() > 1).await {
+            clock::sleep(2 * self.interval).await;
+        }
         let stopped = self.handle.initiate_shutdown().is_ok()
             && clock::timeout(Duration::from_secs(1), self.handle.termination_watcher()).await.is_ok();
         if !stopped {

@@ -29,7 +29,8 @@ async fn psql_lists_describes_and_queries() {
         let output = Command::new("psql").args(["-X", "-A", "-t", "-c", command, &url]).output().await.expect("runs");
         String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
     };
-    let cases: [(&str, &[&str]); 8] = [
+    let cases: [(&str, &[&str]); 9] = [
+        ("SELECT version()", &["PostgreSQL 15"]),
         ("INSERT INTO stock VALUES ('mug', 3, 9.50, TIMESTAMP '2025-03-03 08:00:00.250')", &["INSERT 0 0\n"]),
         ("SELECT * FROM stock; SELECT \"__value\" FROM counts", &["mug|3|9.50|2025-03-03 08:00:00.25", "\n1\n"]),
         ("SELECT SUM(id), ARRAY[1, 2] FROM numbers", &["10|{1,2}\n"]),

@@ -110,15 +110,18 @@ async fn pipeline_state_is_a_table() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sorts_and_joins_larger_than_the_memory_limit_spill() {
-    const ROWS: u32 = 3_000;
+    const SIDE: u32 = 250;
+    const ROWS: u32 = SIDE * SIDE;
     let (grid, client) = one_peer(|builder| builder.sql_memory_limit(16 << 20)).await;
     run(
         &client,
-        &(numbers(ROWS) + "SET 'table.dml-sync' = 'true'; CREATE MATERIALIZED VIEW ids AS SELECT id FROM numbers"),
+        &(numbers(SIDE) + "SET 'table.dml-sync' = 'true'; CREATE MATERIALIZED VIEW ids AS SELECT id FROM numbers"),
     )
     .await;
-    // 36 MB of rows.
-    let wide = "(SELECT id, LPAD(CAST(id AS STRING), 12000, '0') AS padded FROM ids)";
+    // 25 MB of rows.
+    let wide = format!(
+        "(SELECT id, LPAD(CAST(id AS STRING), 400, '0') AS padded FROM (SELECT (x.id - 1) * {SIDE} + y.id AS id FROM ids x, ids y))"
+    );
     let sort = format!("SELECT id FROM {wide} ORDER BY padded DESC");
     assert!(rows::<(u32,)>(&client, &sort).await.into_iter().eq((1..=ROWS).rev().map(|id| (id,))));
     let join = format!("SELECT COUNT(*) FROM {wide} a JOIN {wide} b ON a.padded = b.padded");

@@ -174,8 +174,9 @@ mod tests {
     fn a_fragment_and_its_output_have_golden_bytes() {
         let fragment = r#"{"format":1,"table":{"name":"m","columns":[{"name":"k","ty":"string","nullable":false},
             {"name":"n","ty":"big_int","nullable":true}],"metadata":[],"primary_key":[0],"options":{"connector":"keystead"}},
-            "filters":[{"call":["<",[{"column":1},{"literal":[{"int":9},"big_int"]}],"boolean"]}],"columns":[],
-            "aggregates":[["count",{"column":1}],["sum",{"column":1}],["min",{"column":0}],["max",{"column":1}]],"limit":null}"#;
+            "filters":[[{"column":1},{"literal":[{"int":9},"big_int"]},{"call":["<",2,"boolean"]}]],"columns":[],
+            "aggregates":[["count",[{"column":1}]],["sum",[{"column":1}]],["min",[{"column":0}]],["max",[{"column":1}]]],
+            "limit":null}"#;
         let mut step = Step::decode(fragment.as_bytes(), &Functions::default()).expect("decodes");
         for (key, value) in [("b", r#"{"n":1}"#), ("a", r#"{"n":9}"#), ("c", r#"{"n":2}"#), ("d", "{}")] {
             step.add(key.as_bytes(), MapCodec::Json, value.as_bytes()).expect("read");

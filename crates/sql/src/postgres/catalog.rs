@@ -3,6 +3,7 @@
 //! They are in Postgres' dialect, so they run in a plain DataFusion session that knows our objects' names and columns
 //! but not their rows.
 
+use super::settings::VERSION;
 use super::values;
 use super::wire::{Failure, Result};
 use crate::batch;
@@ -10,12 +11,12 @@ use crate::data::{Column, arrow};
 use crate::planner::Parameter;
 use crate::session::{Session, Shared};
 use crate::syntax::ObjectKind;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::{MemorySchemaProvider, SchemaProvider, TableProvider};
 use datafusion::common::ParamValues;
 use datafusion::error::DataFusionError;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::{Expr, TableType};
+use datafusion::logical_expr::{ColumnarValue, Expr, TableType, Volatility, create_udf};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement as DfStatement;
@@ -98,6 +99,9 @@ impl PgCatalog {
         let (context, objects) = (SessionContext::new_with_state(state), Arc::new(MemorySchemaProvider::new()));
         context.catalog(DATABASE).map(|catalog| catalog.register_schema(SCHEMA, objects.clone())).transpose()?;
         setup_pg_catalog(&context, DATABASE, EmptyContextProvider).map_err(|error| *error)?;
+        // Drivers parse the server's version out of this.
+        let version = |_: &[ColumnarValue]| Ok(ColumnarValue::Scalar(format!("PostgreSQL {VERSION}").into()));
+        context.register_udf(create_udf("version", Vec::new(), DataType::Utf8, Volatility::Stable, Arc::new(version)));
         Ok(PgCatalog { context, objects })
     }
 

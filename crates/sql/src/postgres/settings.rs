@@ -3,9 +3,12 @@
 use super::wire::{Failure, Result};
 use std::collections::BTreeMap;
 
+/// The version of Postgres that clients are told.
+pub(super) const VERSION: &str = "15.0 (Keystead)";
+
 /// Each setting with its default, and the beginnings of the other values that mean the same here. `""` allows any.
 const KNOWN: [(&str, &str, &[&str]); 14] = [
-    ("server_version", "15.0 (Keystead)", &[]),
+    ("server_version", VERSION, &[]),
     ("server_encoding", "UTF8", &[]),
     ("client_encoding", "UTF8", &["utf-8", "unicode"]),
     ("DateStyle", "ISO, MDY", &["iso"]),

@@ -9,7 +9,7 @@ use arrow_pg::datatypes::df::deserialize_parameters;
 use arrow_pg::datatypes::{arrow_schema_to_pg_fields, into_pg_type};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
-use datafusion::common::ParamValues;
+use datafusion::common::{ParamValues, ScalarValue};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use keystead_stream::engine::Kind;
@@ -42,9 +42,14 @@ pub(super) fn parameters(bind: &Bind, types: &[Type]) -> Result<(Vec<Parameter>,
     if scalars.len() != given {
         return Err(Failure::new("0A000", "a parameter's type is not supported"));
     }
-    let parameters = scalars.iter().zip(placeholders(types)).map(|(scalar, (_, ty))| match scalar.value.is_null() {
-        true => Ok((Value::Null, ty)),
-        false => arrow::from_scalar(&scalar.value),
+    let parameters = scalars.iter().zip(placeholders(types)).map(|(scalar, (_, ty))| match &scalar.value {
+        null if null.is_null() => Ok((Value::Null, ty)),
+        // arrow-pg leaves the zeros of 0.05 out of its precision.
+        ScalarValue::Decimal128(Some(digits), _, scale) => {
+            let precision = digits.unsigned_abs().checked_ilog10().map_or(1, |log| log as u8 + 1);
+            Ok((Value::Decimal(*digits), SqlType::Decimal(precision.max(scale.unsigned_abs()), *scale)))
+        }
+        other => arrow::from_scalar(other),
     });
     Ok((parameters.collect::<Result<_, _>>()?, portal.result_column_format))
 }

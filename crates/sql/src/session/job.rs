@@ -1,7 +1,7 @@
 //! The pipeline kind `sql`. Its arguments hold a stored [`Plan`], from which every peer builds the same dataflow.
 //!
-//! The plan is MessagePack, deflated, in base64. As plain JSON a large one would exceed the size and the nesting that a
-//! pipeline's arguments may have.
+//! The plan is MessagePack, deflated, in base64. As plain JSON a large one would exceed the size that a pipeline's
+//! arguments may have.
 
 use super::engine::STACK_BYTES;
 use crate::dataflow;

@@ -86,7 +86,11 @@ mod tests {
     use crate::planner::{self, Settings};
 
     /// What `arguments` gave for `QUERY` when the format was introduced.
-    const GOLDEN: &str = "GOLDEN";
+    const GOLDEN: &str = "almWll+Um1jCuDQvPyW1eHLrovyCxmVliTmlqcWTJ05sXJ6TWZJalJgzqXFxZl4JI4ggUpQJpHZZZl5BaUnxhOXJ+TmluXnF\
+        E5uX5CXmpkK5hotKKkGqVuSV5uQkJuWkHl5RWpCSWJKZl35oVWleZmFpanx2auUBsKOWphfllxY0LclOrSyeyLAqMT29KDU9\
+        sSS1eGLrirTSvOSSzPy8pcn5pXklKxOL0ktzU/NKiiesSMksLsnMSwas5NCytMycktSiA4tKKpcnZabHZ+aVQB03kQHqnOJJ\
+        BFwHkYZYgmQOFucfRnL+RAaQ+0F25KQmwy1lBAmAggRq6cJEjMCAWLcwjxSr1hSXJJakxpeU5MTnFh9YkZ8Xn1pUlF+0pLgk\
+        vwAA";
     const QUERY: &str = "SELECT a, COUNT(*) AS n FROM (VALUES (1), (1), (2)) AS t (a) GROUP BY a";
 
     #[test]

@@ -199,7 +199,13 @@ mod tests {
     use super::*;
     use crate::functions::Functions;
 
-    const GOLDEN: &str = r#"GOLDEN"#;
+    const GOLDEN: &str = concat!(
+        r#"{"format":1,"entry":{"table":{"table":{"name":"t","columns":[{"name":"id","ty":"int","nullable":true"#,
+        r#"},{"name":"ts","ty":{"timestamp":3},"nullable":true}],"metadata":[],"primary_key":[],"options":{"con"#,
+        r#"nector":"datagen"}},"columns":[[{"name":"id","ty":"int","nullable":true},null],[{"name":"ts","ty":{""#,
+        r#"timestamp":3},"nullable":true},null],[{"name":"twice","ty":"int","nullable":true},"id * 2"]],"waterm"#,
+        r#"ark":["ts","ts"]}}}"#,
+    );
 
     #[test]
     fn a_stored_definition_has_golden_text() {

@@ -1,0 +1,194 @@
+//! What a command sees: the rows of one slot under the writes of its own unit, the time, and a budget.
+
+use crate::args::{DAMAGED, Fail, Result, WRONG_TYPE, ensure, fail};
+use crate::limits::MAX_STRING_BYTES;
+use crate::stored::{Header, Kind};
+use crate::tree::Tree;
+use crate::unit::Effect;
+use bytes::Bytes;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The entry of a key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Entry {
+    /// A string, or the [`Header`] of a collection.
+    pub data: Bytes,
+    /// Whether `data` is a header.
+    pub is_collection: bool,
+    /// When it expires, in Unix milliseconds; 0: never.
+    pub expires_ms: u64,
+    /// The revision of its last write. Ignored in writes.
+    pub revision: u64,
+}
+
+impl Entry {
+    /// The header, if it is a readable collection.
+    pub fn header(&self) -> Option<Header> {
+        self.is_collection.then(|| Header::decode(&self.data)).flatten()
+    }
+
+    /// The name that `TYPE` replies.
+    pub fn type_name(&self) -> &'static str {
+        self.header().map_or("string", |header| header.kind.name())
+    }
+}
+
+/// The stored rows of one slot. An error is the text for the client.
+pub trait Rows {
+    /// The entry of a key, unless it has expired.
+    fn entry(&self, key: &[u8]) -> std::result::Result<Option<Entry>, String>;
+
+    /// A page of a collection.
+    fn page(&self, id: u64, page: u64) -> std::result::Result<Option<Bytes>, String>;
+}
+
+/// What a unit needs besides rows.
+#[derive(Clone, Debug, Default)]
+pub struct Environment {
+    /// The partition's time, in Unix milliseconds.
+    pub now_ms: u64,
+    /// The partition's newest revision.
+    pub revision: u64,
+    /// Seeds the ids of collections and the choice of random members.
+    pub seed: u64,
+    /// How much work the unit may do, in bytes read.
+    pub budget: usize,
+    /// Set to stop the unit. Scripts run only if there is such a flag.
+    pub interrupt: Option<Arc<AtomicBool>>,
+}
+
+/// What a unit writes. `None` deletes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Writes {
+    /// Entries by key. Whoever replaces or deletes a collection's entry must delete its pages, unless another entry
+    /// written here has the same id.
+    pub entries: BTreeMap<Bytes, Option<Entry>>,
+    /// Pages by collection and number.
+    pub pages: BTreeMap<(u64, u64), Option<Bytes>>,
+}
+
+/// The state of a running unit.
+pub(crate) struct Context<'a> {
+    rows: &'a dyn Rows,
+    pub environment: &'a Environment,
+    pub now_ms: u64,
+    /// The slot of all keys; `None` for a script that has declared none.
+    pub slot: Option<u16>,
+    pub resp3: Cell<bool>,
+    pub writes: RefCell<Writes>,
+    pub effects: RefCell<Vec<Effect>>,
+    /// The ids issued by this unit.
+    created: RefCell<Vec<u64>>,
+    spent: Cell<usize>,
+    random: Cell<u64>,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn new(rows: &'a dyn Rows, environment: &'a Environment, slot: Option<u16>, resp3: bool) -> Self {
+        Context {
+            rows,
+            environment,
+            now_ms: environment.now_ms,
+            slot,
+            resp3: resp3.into(),
+            writes: RefCell::default(),
+            effects: RefCell::default(),
+            created: RefCell::default(),
+            spent: 0.into(),
+            random: environment.seed.into(),
+        }
+    }
+
+    /// Accounts for work that is comparable to reading so many bytes.
+    pub(crate) fn charge(&self, bytes: usize) -> Result<()> {
+        self.spent.set(self.spent.get().saturating_add(bytes));
+        let interrupted = self.environment.interrupt.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed));
+        ensure(self.spent.get() <= self.environment.budget && !interrupted, Fail::Aborted)
+    }
+
+    pub(crate) fn spent(&self) -> usize {
+        self.spent.get()
+    }
+
+    /// A random number (SplitMix64).
+    pub(crate) fn random(&self) -> u64 {
+        self.random.set(self.random.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
+        let mix = |number: u64, shift: u32, factor: u64| (number ^ (number >> shift)).wrapping_mul(factor);
+        mix(mix(mix(self.random.get(), 30, 0xbf58_476d_1ce4_e5b9), 27, 0x94d0_49bb_1331_11eb), 31, 1)
+    }
+
+    pub(crate) fn new_id(&self) -> u64 {
+        let id = self.random().max(1);
+        self.created.borrow_mut().push(id);
+        id
+    }
+
+    pub(crate) fn entry(&self, key: &[u8]) -> Result<Option<Entry>> {
+        let written = self.writes.borrow().entries.get(key).cloned();
+        let entry = written.map_or_else(|| self.rows.entry(key), Ok)?;
+        self.charge(64 + entry.as_ref().map_or(0, |entry| entry.data.len()))?;
+        Ok(entry)
+    }
+
+    pub(crate) fn page(&self, id: u64, page: u64) -> Result<Bytes> {
+        let written = self.writes.borrow().pages.get(&(id, page)).cloned();
+        let bytes = written.map_or_else(|| self.rows.page(id, page), Ok)?.ok_or(DAMAGED)?;
+        self.charge(256 + bytes.len())?;
+        Ok(bytes)
+    }
+
+    /// Writes an entry; one whose time has passed deletes the key.
+    pub(crate) fn put(&self, key: &Bytes, entry: Entry) {
+        let is_alive = entry.expires_ms == 0 || entry.expires_ms > self.now_ms;
+        self.writes.borrow_mut().entries.insert(key.clone(), is_alive.then_some(entry));
+    }
+
+    /// Deletes a key, and returns whether it existed.
+    pub(crate) fn delete(&self, key: &Bytes) -> Result<bool> {
+        let existed = self.entry(key)?.is_some();
+        if existed {
+            self.writes.borrow_mut().entries.insert(key.clone(), None);
+        }
+        Ok(existed)
+    }
+
+    /// The entry of a key that must be a string if it exists.
+    pub(crate) fn string(&self, key: &[u8]) -> Result<Option<Entry>> {
+        let entry = self.entry(key)?;
+        ensure(!entry.as_ref().is_some_and(|entry| entry.is_collection), WRONG_TYPE)?;
+        Ok(entry)
+    }
+
+    pub(crate) fn put_string(&self, key: &Bytes, data: impl Into<Bytes>, expires_ms: u64) {
+        self.put(key, Entry { data: data.into(), expires_ms, ..Entry::default() });
+    }
+
+    /// The collection of a key, which is empty if the key does not exist.
+    pub(crate) fn open(&self, key: &[u8], kind: Kind) -> Result<Tree<'_>> {
+        let Some(entry) = self.entry(key)? else { return Ok(Tree::new(self, kind)) };
+        let tree = Tree::of(self, &entry)?;
+        ensure(tree.kind == kind, WRONG_TYPE)?;
+        Ok(tree)
+    }
+
+    /// The unit's writes, without the pages of collections that it created and deleted again.
+    pub(crate) fn into_writes(self) -> Writes {
+        let (mut writes, created) = (self.writes.into_inner(), self.created.into_inner());
+        if !created.is_empty() {
+            let mut gone = std::collections::BTreeSet::from_iter(created);
+            for header in writes.entries.values().flatten().filter_map(Entry::header) {
+                gone.remove(&header.id);
+            }
+            writes.pages.retain(|(id, _), _| !gone.contains(id));
+        }
+        writes
+    }
+}
+
+/// Checks the length that a string is about to get.
+pub(crate) fn check_length(length: u64) -> Result<()> {
+    ensure(length <= MAX_STRING_BYTES as u64, fail("ERR string exceeds maximum allowed size (8 MiB)"))
+}

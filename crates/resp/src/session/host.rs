@@ -1,0 +1,94 @@
+//! What a session needs from the peer that serves its connection.
+
+use crate::hub::{Found, Hub, Query};
+use crate::unit::{Answer, Unit};
+use bytes::Bytes;
+
+/// A peer that serves the Redis protocol.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// Its node id.
+    pub id: u64,
+    /// The host of its Redis listener.
+    pub host: String,
+    /// The port of that listener.
+    pub port: u16,
+}
+
+/// Which peer serves which slots.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topology {
+    /// The live peers with a listener; the first is this one.
+    pub peers: Vec<Peer>,
+    /// The first slot, last slot and peer index of each range, in order and without gaps.
+    pub ranges: Vec<(u16, u16, usize)>,
+    /// The version of the placement.
+    pub epoch: u64,
+}
+
+/// Where a scan resumes: in a slot, and there after a key.
+pub type Position = (u16, Option<Bytes>);
+
+/// A page of keys in the order of slot and key, with the names of their types.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyPage {
+    /// The keys.
+    pub keys: Vec<(Bytes, &'static str)>,
+    /// Where the next page begins; `None` after the last slot.
+    pub next: Option<Position>,
+}
+
+/// The peer behind one connection. An error is the text for the client.
+pub trait Host: Send {
+    /// The state that the peer's connections share.
+    fn hub(&self) -> &Hub;
+
+    /// The time in Unix milliseconds.
+    fn now_ms(&self) -> u64;
+
+    /// A random number.
+    fn random(&self) -> u64;
+
+    /// The value of a `CONFIG GET` parameter or an `INFO` field that depends on the peer.
+    fn fact(&self, name: &str) -> u64;
+
+    /// Runs units, those of one slot in order, and returns an answer for each.
+    fn execute(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send;
+
+    /// Sends the replies so far and empties `out`. Returns false if the connection is closed.
+    fn send(&mut self, out: &mut Vec<u8>) -> impl Future<Output = bool> + Send;
+
+    /// Appends the messages that have arrived for this connection.
+    fn take_messages(&mut self, out: &mut Vec<u8>);
+
+    /// Waits until one of the keys may have been written after `revision`. With `queues`, the connections that wait
+    /// for the same keys take turns. Returns false at the deadline, or when the connection is closed.
+    fn wait(
+        &mut self,
+        keys: &[Bytes],
+        revision: u64,
+        deadline_ms: Option<u64>,
+        queues: bool,
+    ) -> impl Future<Output = bool> + Send;
+
+    /// Gives up the turn that [`Host::wait`] took.
+    fn stop_waiting(&mut self);
+
+    /// Reads about `count` keys.
+    fn scan(&mut self, from: Position, count: usize) -> impl Future<Output = Result<KeyPage, String>> + Send;
+
+    /// Counts all keys.
+    fn size(&mut self) -> impl Future<Output = Result<u64, String>> + Send;
+
+    /// Deletes all keys.
+    fn clear(&mut self) -> impl Future<Output = Result<(), String>> + Send;
+
+    /// Queries the hubs of the other live peers. Those that do not answer in time are left out.
+    fn ask_peers(&mut self, query: &Query) -> impl Future<Output = Found> + Send;
+
+    /// The current placement.
+    fn topology(&mut self) -> impl Future<Output = Result<Topology, String>> + Send;
+
+    /// The Redis address of a slot's leader, if that is another live peer with a listener.
+    fn leader_elsewhere(&self, slot: u16) -> Option<String>;
+}

@@ -1,0 +1,81 @@
+//! `MULTI`, `EXEC` and `WATCH`. The commands with keys become one unit; the others run after it.
+
+use super::{Host, Session, decoded};
+use crate::args::{CROSS_SLOT, Result, ensure, fail};
+use crate::limits::{MAX_UNIT_BYTES, MAX_WATCHED_BYTES};
+use crate::reply::{OK, Reply};
+use crate::slot_of;
+use crate::table::Spec;
+use crate::unit::{Unit, Work};
+use bytes::Bytes;
+
+#[derive(Default)]
+pub(super) struct Transaction {
+    commands: Vec<(&'static Spec, Vec<Bytes>)>,
+    bytes: usize,
+    /// A command was refused, so `EXEC` runs nothing.
+    pub has_failed: bool,
+}
+
+impl<H: Host> Session<H> {
+    pub(super) fn queue(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
+        ensure(spec.fits_transaction(), fail("ERR Command not allowed inside a transaction"))?;
+        if spec.is_data() {
+            self.route(spec, &args)?;
+        }
+        let Some(transaction) = &mut self.transaction else { return Ok(()) };
+        transaction.bytes += args.iter().map(|arg| arg.len() + 16).sum::<usize>();
+        ensure(transaction.bytes <= MAX_UNIT_BYTES, fail("ERR the transaction exceeds the limit of 12 MiB"))?;
+        // Copied, because a slice would keep its whole read buffer alive.
+        transaction.commands.push((spec, args.iter().map(|arg| Bytes::copy_from_slice(arg)).collect()));
+        Ok(())
+    }
+
+    pub(super) async fn watch(&mut self, spec: &Spec, args: &[Bytes]) -> Result<Reply> {
+        ensure(self.transaction.is_none(), fail("ERR WATCH inside MULTI is not allowed"))?;
+        let (slot, keys) = (self.route(spec, args)?, &args[1..]);
+        let bytes: usize = self.watched.keys().chain(keys).map(|key| key.len() + 64).sum();
+        ensure(bytes <= MAX_WATCHED_BYTES, fail("ERR the watched keys exceed the limit of 1 MiB"))?;
+        let unit = Unit { slot, resp3: false, writes: false, work: Work::Revisions(keys.to_vec()) };
+        for (key, revision) in keys.iter().zip(decoded(&self.execute_one(unit).await.reply)?.items()) {
+            if let Reply::Int(revision) = revision {
+                self.watched.entry(Bytes::copy_from_slice(key)).or_insert(*revision as u64);
+            }
+        }
+        Ok(OK)
+    }
+
+    pub(super) async fn exec(&mut self) -> Result<Reply> {
+        let Transaction { commands, has_failed, .. } = self.transaction.take().ok_or(fail("ERR EXEC without MULTI"))?;
+        let watched = Vec::from_iter(std::mem::take(&mut self.watched));
+        ensure(!has_failed, fail("EXECABORT Transaction discarded because of previous errors."))?;
+        let data = || commands.iter().filter(|(spec, _)| spec.is_data());
+        let keys = data().flat_map(|(spec, args)| spec.keys(args)).chain(watched.iter().map(|(key, _)| key));
+        let slots: Vec<u16> = keys.map(|key| slot_of(key)).collect();
+        ensure(slots.windows(2).all(|pair| pair[0] == pair[1]), CROSS_SLOT)?;
+        let mut results = Bytes::new();
+        if !slots.is_empty() || data().next().is_some() {
+            let writes = data().any(|(spec, _)| spec.writes());
+            let work = Work::Transaction(watched, data().map(|(_, args)| args.clone()).collect());
+            let unit = Unit { slot: slots.first().copied(), resp3: self.resp3, writes, work };
+            let kept = unit.slot.is_none().then(|| unit.clone());
+            let answer = self.execute_one(unit).await;
+            results = self.follow_up(kept, answer).await;
+            let has_run = matches!(results[..], [b'*', b'0'..=b'9', ..]);
+            if !has_run || commands.iter().all(|(spec, _)| spec.is_data()) {
+                return Ok(Reply::Encoded(results));
+            }
+            results = results.split_off(memchr::memchr(b'\n', &results).map_or(0, |end| end + 1));
+        }
+        let mut replies = Vec::new();
+        for (spec, args) in &commands {
+            replies.push(match spec.is_data() {
+                true => {
+                    Reply::Encoded(results.split_to(Reply::decode(&results).ok().flatten().map_or(0, |next| next.1)))
+                }
+                false => self.control(spec, args).await.unwrap_or_else(|error| Reply::Error(error.into_text())),
+            });
+        }
+        Ok(Reply::Array(replies))
+    }
+}

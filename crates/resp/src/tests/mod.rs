@@ -1,0 +1,214 @@
+//! Tests of whole sessions, on a host that keeps its rows in memory.
+
+mod cases;
+mod differential;
+mod formats;
+mod protocol;
+mod sessions;
+mod trees;
+
+use crate::hub::{Found, Hub, Mailbox, Query};
+use crate::parser::{Request, split_inline};
+use crate::reply::Reply;
+use crate::session::{Host, KeyPage, Peer, Position, Session, Topology};
+use crate::unit::{Answer, Unit};
+use crate::{Entry, Environment, Rows, execute, slot_of};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+#[derive(Default)]
+struct Store {
+    entries: BTreeMap<Bytes, Entry>,
+    pages: BTreeMap<(u64, u64), Bytes>,
+    revision: u64,
+    now_ms: u64,
+    /// What the last unit spent.
+    spent: usize,
+}
+
+impl Rows for Store {
+    fn entry(&self, key: &[u8]) -> Result<Option<Entry>, String> {
+        Ok(self.entries.get(key).filter(|entry| entry.expires_ms == 0 || entry.expires_ms > self.now_ms).cloned())
+    }
+
+    fn page(&self, id: u64, page: u64) -> Result<Option<Bytes>, String> {
+        Ok(self.pages.get(&(id, page)).cloned())
+    }
+}
+
+impl Store {
+    /// Runs a unit as the executor does, including its trips over the wire.
+    fn run(&mut self, unit: &Unit) -> Answer {
+        let mut wire = Vec::new();
+        unit.encode(&mut wire);
+        let unit = Unit::decode(&mut wire.into()).unwrap();
+        let (now_ms, revision, interrupt) = (self.now_ms, self.revision, Some(Arc::default()));
+        let environment = Environment { now_ms, revision, seed: revision << 32, budget: 1 << 30, interrupt };
+        let Some(outcome) = execute(self, &environment, &unit) else { return Answer::error("ERR aborted") };
+        assert!(unit.writes || outcome.writes == Default::default(), "{unit:?} wrote");
+        (self.revision, self.spent) = (revision + 1, outcome.spent);
+        for (at, page) in outcome.writes.pages {
+            match page {
+                Some(page) => self.pages.insert(at, page),
+                None => self.pages.remove(&at),
+            };
+        }
+        let id = |entry: &Entry| entry.header().map(|header| header.id);
+        let kept: Vec<u64> = outcome.writes.entries.values().flatten().filter_map(id).collect();
+        for (key, entry) in outcome.writes.entries {
+            assert_eq!(Some(slot_of(&key)), unit.slot, "{unit:?} wrote outside of its slot");
+            let old = match entry {
+                Some(entry) => self.entries.insert(key, Entry { revision: self.revision, ..entry }),
+                None => self.entries.remove(&key),
+            };
+            if let Some(gone) = old.as_ref().and_then(id).filter(|id| *id != 0 && !kept.contains(id)) {
+                self.pages.retain(|(id, _), _| *id != gone);
+            }
+        }
+        let mut wire = Vec::new();
+        outcome.answer.encode(&mut wire);
+        Answer::decode(&mut wire.into()).unwrap()
+    }
+}
+
+#[derive(Clone, Default)]
+struct MemoryHost {
+    store: Arc<Mutex<Store>>,
+    hub: Arc<Hub>,
+    sent: Vec<u8>,
+}
+
+#[derive(Default)]
+struct Inbox(Mutex<Vec<Bytes>>);
+
+impl Mailbox for Inbox {
+    fn push(&self, message: Bytes) {
+        self.0.lock().unwrap().push(message);
+    }
+
+    fn close(&self) {}
+}
+
+impl Host for MemoryHost {
+    fn hub(&self) -> &Hub {
+        &self.hub
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.store.lock().unwrap().now_ms
+    }
+
+    fn random(&self) -> u64 {
+        rand::random()
+    }
+
+    fn fact(&self, _: &str) -> u64 {
+        0
+    }
+
+    async fn execute(&mut self, units: Vec<Unit>) -> Vec<Answer> {
+        units.iter().map(|unit| self.store.lock().unwrap().run(unit)).collect()
+    }
+
+    async fn send(&mut self, out: &mut Vec<u8>) -> bool {
+        self.sent.append(out);
+        true
+    }
+
+    async fn wait(&mut self, _: &[Bytes], _: u64, _: Option<u64>, _: bool) -> bool {
+        false
+    }
+
+    fn stop_waiting(&mut self) {}
+
+    fn take_messages(&mut self, _: &mut Vec<u8>) {}
+
+    async fn scan(&mut self, (slot, after): Position, count: usize) -> Result<KeyPage, String> {
+        let store = self.store.lock().unwrap();
+        let mut keys: Vec<_> = store.entries.iter().map(|(key, entry)| (key.clone(), entry.type_name())).collect();
+        keys.retain(|(key, _)| (slot_of(key), Some(key)) > (slot, after.as_ref()));
+        keys.sort_by_key(|(key, _)| slot_of(key));
+        let next = (keys.len() > count).then(|| (slot_of(&keys[count - 1].0), Some(keys[count - 1].0.clone())));
+        keys.truncate(count);
+        Ok(KeyPage { keys, next })
+    }
+
+    async fn size(&mut self) -> Result<u64, String> {
+        Ok(self.store.lock().unwrap().entries.len() as u64)
+    }
+
+    async fn clear(&mut self) -> Result<(), String> {
+        let mut store = self.store.lock().unwrap();
+        (store.entries, store.pages) = Default::default();
+        Ok(())
+    }
+
+    async fn ask_peers(&mut self, _: &Query) -> Found {
+        Vec::new()
+    }
+
+    async fn topology(&mut self) -> Result<Topology, String> {
+        let peer = |id| Peer { id, host: "h".to_owned(), port: id as u16 };
+        Ok(Topology { peers: vec![peer(1), peer(2)], ranges: vec![(0, 8191, 0), (8192, 16383, 1)], epoch: 7 })
+    }
+
+    fn leader_elsewhere(&self, slot: u16) -> Option<String> {
+        (slot >= 8192).then(|| "h:2".to_owned())
+    }
+}
+
+/// A connection to a [`MemoryHost`].
+struct Client {
+    session: Session<MemoryHost>,
+    inbox: Arc<Inbox>,
+}
+
+impl Client {
+    fn new() -> Self {
+        let host = MemoryHost::default();
+        host.store.lock().unwrap().now_ms = 1_800_000_000_000;
+        Client::to(host)
+    }
+
+    fn to(host: MemoryHost) -> Self {
+        let inbox = Arc::<Inbox>::default();
+        Client { session: Session::new(host, "test".to_owned(), inbox.clone()), inbox }
+    }
+
+    fn another(&self) -> Self {
+        Client::to(self.session.host.clone())
+    }
+
+    fn store(&self) -> std::sync::MutexGuard<'_, Store> {
+        self.session.host.store.lock().unwrap()
+    }
+
+    fn pipeline(&mut self, commands: Vec<Vec<Bytes>>) -> Vec<u8> {
+        let mut running = Box::pin(self.session.run(commands.into_iter().map(Request::Command)));
+        assert_eq!(running.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(()));
+        drop(running);
+        [std::mem::take(&mut self.session.host.sent), std::mem::take(&mut self.session.out)].concat()
+    }
+
+    fn call(&mut self, args: Vec<Bytes>) -> Reply {
+        Reply::decode(&self.pipeline(vec![args])).unwrap().unwrap().0
+    }
+
+    fn ask(&mut self, line: &str) -> Reply {
+        self.call(words(line))
+    }
+
+    /// Pipelines the lines, and returns the replies with spaces for line breaks.
+    fn text(&mut self, lines: &str) -> String {
+        String::from_utf8_lossy(&self.pipeline(lines.lines().map(words).collect()))
+            .replace("\r\n", " ")
+            .trim()
+            .to_owned()
+    }
+}
+
+fn words(line: &str) -> Vec<Bytes> {
+    split_inline(line.as_bytes()).unwrap()
+}

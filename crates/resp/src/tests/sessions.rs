@@ -1,0 +1,140 @@
+//! Transactions, scripts, subscriptions, redirects and expiry.
+
+use super::*;
+use crate::unit::{Effect, Work};
+
+#[test]
+fn some_commands_are_split_across_slots_and_the_others_refused() {
+    let mut client = Client::new();
+    assert_eq!(client.text("mset a 1 b 2 {a}c 3\nmget b x {a}c a"), "+OK *4 $1 2 $-1 $1 3 $1 1");
+    assert!(client.text("rename a b").starts_with("-CROSSSLOT"));
+    assert_eq!(client.text("exists a b a\nping\ndel a b x\ndbsize"), ":3 +PONG :2 :1");
+    assert_eq!(client.text("nope a"), "-ERR unknown command 'nope', with args beginning with: 'a'");
+}
+
+#[test]
+fn only_a_client_that_asked_for_the_placement_is_redirected() {
+    let mut client = Client::new();
+    assert_eq!(client.text("get a"), "$-1");
+    assert!(client.text("cluster nodes").contains("h:1@0 myself,master - 0 0 7 connected 0-8191\n"));
+    assert_eq!(client.text("get a\nget b"), "-MOVED 15495 h:2 $-1");
+    assert_eq!(client.ask("cluster slots").items()[1].items()[..2], [Reply::Int(8192), Reply::Int(16383)]);
+}
+
+#[test]
+fn a_transaction_runs_whole_or_not_at_all() {
+    let mut client = Client::new();
+    let replies = client.text("multi\nincr a\nping\nlpop a\nblpop {a}l 0\nexec");
+    assert!(replies.ends_with("*4 :1 +PONG -WRONGTYPE Operation against a key holding the wrong kind of value *-1"));
+    assert!(client.text("multi\nincr a\nnope\nexec").contains("-EXECABORT"));
+    assert!(client.text("multi\nincr a\nincr b\nexec").contains("-CROSSSLOT"));
+    client.text("watch a");
+    client.another().text("incr a");
+    assert_eq!(client.text("multi\nincr a\nexec"), "+OK +QUEUED *-1");
+    assert_eq!(client.text("watch a {a}x\nmulti\nincr a\nexec"), "+OK +OK +QUEUED *1 :3");
+}
+
+#[test]
+fn keys_expire_by_the_partitions_time() {
+    let mut client = Client::new();
+    client.text("set a 1 px 1500\nincr a\nhset h f v\nexpire h 2\nhset h g v");
+    assert_eq!(client.text("pttl a\nttl h"), ":1500 :2");
+    client.store().now_ms += 1500;
+    assert_eq!(client.text("get a\nhlen h"), "$-1 :2");
+}
+
+#[test]
+fn subscribers_get_messages_in_their_protocol() {
+    let mut old = Client::new();
+    let (mut new, mut publisher) = (old.another(), old.another());
+    assert_eq!(old.text("subscribe news\nping"), "*3 $9 subscribe $4 news :1 *2 $4 pong $0");
+    assert!(old.text("get a").starts_with("-ERR Can't execute 'get'"));
+    assert!(new.text("hello 3\npsubscribe n*\nget a").ends_with(">3 $10 psubscribe $2 n* :1 _"));
+    assert_eq!(publisher.text("publish news hi\npubsub numsub news\npubsub numpat"), ":2 *2 $4 news :1 :1");
+    assert_eq!(old.inbox.0.lock().unwrap()[..], ["*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$2\r\nhi\r\n"]);
+    assert!(new.inbox.0.lock().unwrap()[0].starts_with(b">4\r\n$8\r\npmessage"));
+    publisher.text("eval \"redis.call('publish', 'news', 'again')\" 0");
+    assert_eq!(old.inbox.0.lock().unwrap().len(), 2);
+    drop((old, new));
+    assert_eq!(publisher.text("publish news hi"), ":0");
+}
+
+#[test]
+fn a_blocked_read_of_a_stream_fixes_its_position() {
+    let mut client = Client::new();
+    client.text("xadd s 5-1 f v");
+    let work = Work::Command(words("xread block 70 streams s $"));
+    let answer = client.store().run(&Unit { slot: Some(slot_of(b"s")), resp3: false, writes: false, work });
+    assert_eq!(
+        answer.effects,
+        [Effect::Block { timeout_ms: 70, revision: 1, retry: words("xread block 70 streams s 5-1") }]
+    );
+}
+
+fn eval(client: &mut Client, script: &str, rest: &str) -> String {
+    client.text(&format!("eval \"{script}\" {rest}"))
+}
+
+#[test]
+fn scripts_run_in_their_slot_and_are_cached() {
+    let mut client = Client::new();
+    assert_eq!(eval(&mut client, "return redis.call('incrby', KEYS[1], ARGV[1] * 2)", "1 a 4"), ":8");
+    assert_eq!(eval(&mut client, "return redis.call('incr', 'a')", "0"), ":9");
+    assert!(eval(&mut client, "return redis.call('incr', 'b')", "1 a").contains("non local key"));
+    assert!(client.text("eval_ro \"return redis.call('incr', 'a')\" 1 a").contains("read-only scripts"));
+    let digest = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    assert!(client.text(&format!("evalsha {digest} 0")).starts_with("-NOSCRIPT"));
+    assert_eq!(client.text(&format!("script load 'return 1'\nevalsha {digest} 0")), format!("$40 {digest} :1"));
+    assert!(client.text("script load 'return return'").starts_with("-ERR Error compiling script"));
+    assert!(eval(&mut client, "return redis.call('lpop', 'a')", "1 a").starts_with("-WRONGTYPE"));
+    let libraries =
+        "local t = cmsgpack.unpack(cmsgpack.pack(cjson.decode(ARGV[1]))) return {t.a[2], bit.tohex(255, 2)}";
+    assert_eq!(eval(&mut client, libraries, "0 '{\"a\":[1,\"x\"]}'"), "*2 $1 x $2 ff");
+}
+
+#[test]
+fn scripts_are_confined_and_limited() {
+    let mut client = Client::new();
+    for name in ["os", "io", "require", "loadstring", "dofile", "debug", "coroutine", "newproxy"] {
+        assert!(eval(&mut client, &format!("return {name}"), "0").contains("nonexistent global variable"), "{name}");
+    }
+    assert!(eval(&mut client, "x = 1", "0").contains("readonly table"));
+    assert!(client.text("eval \"\\x1bLua\" 0").starts_with("-ERR Error compiling"));
+    assert!(eval(&mut client, "local t = {} t[1] = t return t", "0").contains("stack limit"));
+    assert!(eval(&mut client, "local t = {} t[1] = t return cjson.encode(t)", "0").contains("too deep"));
+    assert!(eval(&mut client, "return ('a'):rep(3e5):find(('.?'):rep(3e5))", "0").contains("4096 bytes"));
+    assert!(eval(&mut client, "return unpack({1}, 0, 2147483647)", "0").contains("too many results"));
+    assert_eq!(
+        eval(&mut client, "return {('a.b'):gsub('%.', '-'), ('a.b'):find('.', 1, true), unpack({7})}", "0"),
+        "*3 $3 a-b :2 :7"
+    );
+    let hog = "redis.call('set', 'a', 1) pcall(string.rep, 'x', 1e8) return 1";
+    assert_eq!(eval(&mut client, hog, "1 a") + &client.text("exists a"), "-ERR aborted:0");
+    let endless = ["eval", "while true do pcall(function() while true do end end) end", "0"].map(Bytes::from);
+    let unit = Unit { slot: None, resp3: false, writes: true, work: Work::Command(endless.to_vec()) };
+    let environment = Environment { budget: 1 << 20, interrupt: Some(Arc::new(true.into())), ..Environment::default() };
+    assert_eq!(execute(&Store::default(), &environment, &unit), None);
+}
+
+#[test]
+fn oversized_strings_and_writes_are_refused_and_change_nothing() {
+    let mut client = Client::new();
+    assert_eq!(client.text("setrange a 8388607 x"), ":8388608");
+    assert!(client.text("append a x").contains("8 MiB"));
+    assert!(client.text("multi\ncopy a {a}1\ncopy a {a}2\nexec").contains("12 MiB; nothing was written"));
+    assert_eq!(client.text("dbsize"), ":1");
+    assert!(client.text(&format!("get {}", "k".repeat(65_537))).contains("64 KiB"));
+}
+
+#[test]
+fn dumps_restore_to_the_same_value() {
+    let mut client = Client::new();
+    for (write, read) in
+        [("set k 1", "get"), ("hset k a b", "hgetall"), ("sadd k a b", "smembers"), ("zadd k 1.5 a", "zpopmin")]
+    {
+        client.text(&format!("del k copy\n{write}"));
+        let payload = client.ask("dump k").bytes().unwrap().clone();
+        assert_eq!(client.call([words("restore copy 0"), vec![payload]].concat()), crate::reply::OK);
+        assert_eq!(client.text(&format!("{read} copy")), client.text(&format!("{read} k")));
+    }
+}

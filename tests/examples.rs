@@ -173,6 +173,7 @@ fn no_example_is_forgotten() {
             "grpc_client.rs",
             "own_peer.rs",
             "python",
+            "redis_features.rs",
             "spending.rs",
             "sql",
             "top_k.rs",
@@ -181,4 +182,9 @@ fn no_example_is_forgotten() {
         ],
         "run a new example here or in tests/python.rs"
     );
+}
+
+#[test]
+fn redis_features() {
+    assert!(run("redis_features").contains("\"cents\":1550"));
 }

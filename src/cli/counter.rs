@@ -18,7 +18,8 @@ pub(super) async fn increment(
     let send = |op: Op| client.write_with(op, Some(ValueCodec::Utf8), args.affinity.options());
     let add = Op::Increment { map: name.clone(), key: key.clone(), delta: args.delta };
     // The peer refuses an increment in any other map, but would accept the put below.
-    let holds_numbers = map.is_none_or(|map| matches!(map.value_codec, ValueCodec::Utf8 | ValueCodec::I64));
+    let holds_numbers =
+        map.is_none_or(|map| matches!(map.value_codec, ValueCodec::Utf8 | ValueCodec::I64) || map.takes_any_codec());
     let ttl_ms = ttl.map(whole_ms).filter(|_| holds_numbers);
     let Some(ttl) = ttl_ms else { return send(add).await };
     check_ttl(ttl)?;

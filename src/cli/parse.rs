@@ -95,7 +95,7 @@ pub(super) fn definition() -> clap::Command {
         .about("Write a map to standard output as JSON lines or CSV")
         .long_about(None);
     let import = ImportArgs::augment_args(clap::Command::new("import"))
-        .about("Read entries into a map from JSON lines or CSV")
+        .about("Read entries into a map from JSON lines, CSV or Redis")
         .long_about(None);
     let released = Cli::command()
         .mut_subcommand("put", |put| put.mut_arg("value", optional).arg(value_file))

@@ -150,7 +150,7 @@ impl<'a> TaskContext<'a> {
     /// As [`TaskContext::put_value`]; `ValueMismatch` if the value cannot be encoded; `WrongCodec` for a map of raw
     /// bytes.
     pub fn put<T: Serialize + ?Sized>(&mut self, map: &str, key: &[u8], value: &T) -> Result<()> {
-        let known = self.view.descriptor(map).map(|map| (map.schema, map.value_codec));
+        let known = self.view.descriptor(map).map(|map| (map.schema, map.typed_codec()));
         let (schema, codec) = known.unwrap_or((0, ValueCodec::Msgpack));
         let value = write_value(Schema::of(schema), codec, value).map_err(|error| error.at(place(map, key)))?;
         self.put_value(map, key, value)
@@ -161,7 +161,7 @@ impl<'a> TaskContext<'a> {
     /// # Errors
     /// As [`TaskContext::put`].
     pub fn put_as<T: Serialize + ?Sized>(&mut self, schema: Schema, map: &str, key: &[u8], value: &T) -> Result<()> {
-        let codec = self.view.descriptor(map).map_or(ValueCodec::Msgpack, |map| map.value_codec);
+        let codec = self.view.descriptor(map).map_or(ValueCodec::Msgpack, |map| map.typed_codec());
         let value = write_value(schema, codec, value).map_err(|error| error.at(place(map, key)))?;
         self.put_value(map, key, value)
     }

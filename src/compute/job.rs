@@ -192,7 +192,7 @@ impl JobContext {
     }
 
     fn written<T: Serialize + ?Sized>(&self, schema: Schema, map: &str, key: &[u8], value: &T) -> Result<Value> {
-        let codec = self.grid.descriptor(map).map_or(ValueCodec::Msgpack, |map| map.value_codec);
+        let codec = self.grid.descriptor(map).map_or(ValueCodec::Msgpack, |map| map.typed_codec());
         write_value(schema, codec, value).map_err(|error| error.at(place(map, key)))
     }
 

@@ -43,7 +43,7 @@ impl Grid {
         match protocol {
             Protocol::Postgres => self.sql.serve_postgres(listener, self.stop_listeners.clone()),
 
-            Protocol::Redis => drop(listener),
+            Protocol::Redis => crate::node::redis::serve(self.node.clone(), listener, self.stop_listeners.clone()),
         }
     }
 }

@@ -8,6 +8,7 @@ mod control;
 mod fuzz;
 mod leadership;
 mod lifecycle;
+pub(crate) mod redis;
 mod replicas;
 mod routing;
 mod service;

@@ -1,6 +1,6 @@
 //! Handles client calls: launches pipelines and changes their state in the metadata. Forwards queries to `query`.
 
-use super::host::map_codec;
+use super::host::value_codec;
 use super::layout::Layout;
 use super::report::{OutputPage, PipelineInfo, PipelineReport, StatePage};
 use super::runtime::Runtime;
@@ -10,7 +10,7 @@ use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
 use crate::meta::pipelines::{self, PipelineRow, PipelineState};
 use crate::meta::{self, MetaView, Versioned};
-use crate::types::{KeyCodec, MapSpec, ValueCodec};
+use crate::types::{KeyCodec, MapSpec, redis};
 use bytes::Bytes;
 use keystead_connectors::store::redact;
 use keystead_stream::KeyFormat;
@@ -190,10 +190,11 @@ impl Runtime {
                 KeyFormat::I64 => KeyCodec::I64,
                 _ => KeyCodec::Bytes,
             };
-            let value_codec =
-                (0..=u8::MAX).map_while(ValueCodec::from_number).find(|known| map_codec(*known) == *codec);
-            let spec = MapSpec::new(name, key_codec, value_codec.unwrap_or(ValueCodec::Bytes));
+            let spec = MapSpec::new(name, key_codec, value_codec(*codec));
             let create = |view: &MetaView| {
+                if spec.name == redis::MAP && key_codec != KeyCodec::I64 && view.map(redis::MAP).is_none() {
+                    return Ok(meta::new_map(view, &redis::map_spec())?.changes);
+                }
                 let spec = spec.clone().schema(view.map(&spec.name).map_or(0, |present| present.schema));
                 Ok(meta::new_map(view, &spec)?.changes)
             };

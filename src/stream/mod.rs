@@ -15,6 +15,7 @@ mod layout;
 mod metrics;
 mod pool;
 mod query;
+mod redis_stream;
 mod report;
 mod runtime;
 mod savepoint;
@@ -25,6 +26,7 @@ pub(crate) use cluster::{Call, Cluster, PlanChange};
 pub use keystead_connectors::*;
 pub use keystead_stream::*;
 pub(crate) use metrics::StageTotals;
+pub use redis_stream::{RedisEntry, RedisStream};
 pub use report::{Output, OutputPage, PipelineInfo, PipelineReport, PipelineState, StageReport, StateEntry, StatePage};
 pub(crate) use runtime::{Kinds, Runtime};
 #[allow(unused_imports, reason = "not every build has a caller inside the peer")]

@@ -258,7 +258,8 @@ impl MapSpec {
     /// Whether an existing map matches this specification.
     pub fn matches(&self, map: &MapDescriptor) -> bool {
         let options = self.options.as_ref().is_none_or(|options| *options == map.options);
-        options && (self.key_codec, self.value_codec, self.schema) == (map.key_codec, map.value_codec, map.schema)
+        let is_same = (self.key_codec, self.value_codec, self.schema) == (map.key_codec, map.value_codec, map.schema);
+        options && (is_same || (map.takes_any_codec() && self.key_codec != KeyCodec::I64))
     }
 
     /// The descriptor of the map, once it has its number.

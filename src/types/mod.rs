@@ -11,6 +11,7 @@ mod job;
 mod map;
 pub mod msgpack;
 mod numbers;
+pub(crate) mod redis;
 mod reply;
 mod request;
 mod schema;

@@ -337,7 +337,7 @@ impl Op {
 
     /// Whether it runs user code in the executor's turn.
     pub fn is_task(&self) -> bool {
-        matches!(self, Op::Task { .. } | Op::PartitionTask { .. })
+        matches!(self, Op::Task { .. } | Op::PartitionTask { .. }) && self.redis_batch().is_none()
     }
 
     /// The id for cancellation, if any.
@@ -355,9 +355,8 @@ impl Op {
             Op::PutMany { map, .. } | Op::Delete { map, .. } | Op::Increment { map, .. } => Some(map),
             Op::Touch { map, .. } => Some(map),
             Op::Transact { map, .. } | Op::Scan { map, .. } | Op::Size { map, .. } | Op::Clear { map, .. } => Some(map),
-            Op::Task { .. } | Op::PartitionTask { .. } | Op::Forget { .. } | Op::Barrier { .. } | Op::Job { .. } => {
-                None
-            }
+            Op::Task { .. } | Op::PartitionTask { .. } => self.redis_batch().map(|_| super::redis::MAP),
+            Op::Forget { .. } | Op::Barrier { .. } | Op::Job { .. } => None,
         }
     }
 
@@ -366,7 +365,7 @@ impl Op {
         match self {
             Op::Get { .. } | Op::GetMany { .. } | Op::Scan { .. } | Op::Size { .. } | Op::Barrier { .. } => true,
             Op::Job { step, .. } => matches!(step, JobStep::Get | JobStep::List),
-            _ => false,
+            _ => self.redis_batch().is_some_and(|(_, may_write)| !may_write),
         }
     }
 }

@@ -9,5 +9,6 @@ mod manual;
 mod output;
 mod power_cut;
 mod recover;
+mod redis;
 mod restart;
 mod transfer;

@@ -43,6 +43,7 @@ pub(crate) fn value_of(text: &str, map: Option<&MapDescriptor>) -> Result<Value>
     let parsed = || serde_json::from_str::<serde_json::Value>(text).map_err(|_| not_of_codec("value", text, "JSON"));
     let mut value = match map.value_codec {
         ValueCodec::Utf8 => Value::utf8(text),
+        ValueCodec::Bytes if map.takes_any_codec() => Value::utf8(text),
         ValueCodec::Bytes => Value::bytes(text.as_bytes().to_vec()),
         ValueCodec::I64 => Value::i64(text.parse().map_err(|_| not_of_codec("value", text, "a whole number"))?),
         ValueCodec::Json => {

@@ -80,7 +80,9 @@ pub(crate) fn value_json(value: &Value) -> serde_json::Value {
     let shown = match value.codec {
         ValueCodec::Utf8 => text().map(Into::into),
         ValueCodec::Json => serde_json::from_slice(&value.data).ok(),
-        ValueCodec::Msgpack => crate::types::msgpack::from_slice(&value.data).ok(),
+        ValueCodec::Msgpack => {
+            value.collection_summary().or_else(|| crate::types::msgpack::from_slice(&value.data).ok())
+        }
         ValueCodec::I64 => number(value).map(Into::into),
         ValueCodec::Bytes => text().map(Into::into),
     };
@@ -97,6 +99,9 @@ fn hex(bytes: &[u8]) -> String {
 
 /// The output of `get`: text with a trailing newline, a counter in decimal, bytes and MessagePack unchanged.
 pub(crate) fn raw(value: &Value) -> Vec<u8> {
+    if let Some(summary) = value.collection_summary() {
+        return format!("{summary}\n").into_bytes();
+    }
     match value.codec {
         ValueCodec::Bytes | ValueCodec::Msgpack => value.data.to_vec(),
         ValueCodec::I64 => {

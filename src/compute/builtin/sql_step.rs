@@ -4,7 +4,7 @@
 use crate::compute::context::Handled;
 use crate::compute::{Cursor, PartitionScan, ResultMap, Scatter};
 use crate::error::{Code, Error};
-use crate::types::{Slot, ValueCodec};
+use crate::types::{Slot, Value, ValueCodec};
 use bytes::Bytes;
 use keystead_sql::batch::Step;
 use keystead_sql::functions::Functions;
@@ -56,6 +56,7 @@ impl Scatter for SqlStep {
         let mut cursor = Cursor { after: input.cursor.as_ref().and_then(position), ended: false };
         while !cursor.ended() && !step.is_full() {
             for (key, value) in partition.page(step.map(), &mut cursor, PAGE)? {
+                let value = value.collection_summary().map_or(value, |summary| Value::utf8(summary.to_string()));
                 step.add(&key, map_codec(value.codec), &value.data).map_err(failed)?;
             }
         }

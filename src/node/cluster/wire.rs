@@ -49,6 +49,8 @@ pub mod kind {
     pub const PIPELINE_FRAME: u8 = 80;
     /// A client's requests to the leaders of a pipeline's partitions.
     pub const PIPELINE_QUERY: u8 = 81;
+    /// Messages, scripts, addresses and waits of Redis clients.
+    pub const REDIS: u8 = 110;
 }
 
 /// A forwarded request. Requests are forwarded at most once.

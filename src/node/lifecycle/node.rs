@@ -87,6 +87,7 @@ pub struct Node {
     pub(crate) elections: Arc<Elections>,
     pub(crate) parking: Arc<Parking>,
     pub(crate) pipelines: Arc<Runtime>,
+    pub(crate) redis: Arc<crate::node::redis::Peers>,
     /// Set by `GridBuilder::allow_small_map_limits`.
     pub(crate) allows_small_map_limits: std::sync::atomic::AtomicBool,
     /// A handle to this node, for background work that outlives the call that started it.
@@ -255,7 +256,9 @@ impl Node {
         });
         let pipelines =
             crate::node::tasks::pipelines::runtime(hosting.clone(), router.clone(), facts.clone(), (kinds, savepoints));
+        let redis = Arc::new(crate::node::redis::Peers::new(hosting.clone(), router.clone()));
         let node = Arc::new_cyclic(|myself| Node {
+            redis,
             directory,
             hosting,
             router,
@@ -319,6 +322,7 @@ impl Node {
             parking: self.parking.clone(),
             recover: self.recover.clone(),
             pipelines: self.pipelines.clone(),
+            redis: self.redis.clone(),
         };
         let services = grpc::Services { routes, raw: Some(self.transport.service(Arc::new(calls))) };
         let (config, stop) = (self.settings.peer.grpc.clone(), self.stop.clone());

@@ -51,6 +51,8 @@ pub struct PeerCalls {
     pub recover: Arc<Recover>,
     /// Pipeline frames and queries.
     pub pipelines: Arc<Runtime>,
+    /// Requests for Redis clients.
+    pub(crate) redis: Arc<crate::node::redis::Peers>,
 }
 
 #[async_trait::async_trait]
@@ -132,6 +134,7 @@ impl PeerCalls {
             kind::RECOVER => self.recover.recover(true).await.map(|_| Bytes::new()),
             kind::PIPELINE_FRAME => self.pipelines.receive_frame(from.node, &frame.payload).map(|()| Bytes::new()),
             kind::PIPELINE_QUERY => self.pipelines.answer_query(&frame.payload).await,
+            kind::REDIS => self.redis.answer(&frame.payload).await,
             kind::CANCEL => {
                 self.hosting.cancelled.insert(wire::decode(&frame.payload)?);
                 Ok(Bytes::new())

@@ -9,7 +9,8 @@ use crate::node::tasks::scatter;
 use crate::node::{GridService, Node, Scatter};
 use crate::stream::{KeyFormat, PipelineService, StateKey, StatePage};
 use crate::types::{
-    Cursor, KeyCodec, Op, PartitionId, ReplyBody, Request, SLOTS, Slot, StoredValue, TaskPayload, ValueCodec, msgpack,
+    Cursor, KeyCodec, Op, PartitionId, ReplyBody, Request, SLOTS, Slot, StoredValue, TaskPayload, Value, ValueCodec,
+    msgpack,
 };
 use bytes::Bytes;
 use keystead_sql::session::{Entries, Entry, Source};
@@ -28,7 +29,8 @@ fn unexpected() -> Error {
 }
 
 fn of_map(key: Bytes, stored: StoredValue) -> Entry {
-    Entry { key, codec: map_codec(stored.value.codec), value: stored.value.data }
+    let value = stored.value.collection_summary().map_or(stored.value, |summary| Value::utf8(summary.to_string()));
+    Entry { key, codec: map_codec(value.codec), value: value.data }
 }
 
 fn of_state(page: StatePage) -> Entries {

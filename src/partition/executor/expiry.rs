@@ -58,8 +58,11 @@ impl Run {
         expired
     }
 
-    /// How long until an entry expires; `None` when there is nothing to wake for.
+    /// How long until there is something to delete; `None` when there is nothing to wake for.
     pub(super) fn next_wake(&self) -> Option<Duration> {
+        if self.collections.has_garbage(self.effective) {
+            return Some(Duration::ZERO);
+        }
         if self.expiry_after > self.effective {
             // Wait for the in-flight batches, which update the index.
             return None;

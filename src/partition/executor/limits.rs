@@ -4,6 +4,7 @@
 use super::super::entry::{RemovalCause, RowWrite};
 use super::super::rows;
 use super::count;
+use super::redis::weight_of;
 use super::run::Run;
 use crate::error::{Code, Error, Result};
 use crate::partition::operations::eviction::{AccessStats, MAX_TRACKED_ENTRIES, Share};
@@ -32,11 +33,10 @@ impl Run {
     fn limited(&mut self, map: &MapDescriptor) -> bool {
         let known = || Share::of(&map.options, self.maps.partitions());
         let Some(share) = self.limits.get(&map.id).map(|limited| limited.share).or_else(known) else { return false };
-        self.limits.entry(map.id).or_insert_with(|| Limited {
-            map: map.clone(),
-            share,
-            size: self.view.map_size(map.id),
-            uses: AccessStats::default(),
+        self.limits.entry(map.id).or_insert_with(|| {
+            let mut size = self.view.map_size(map.id);
+            size.bytes += self.collections.bytes_in(map.id);
+            Limited { map: map.clone(), share, size, uses: AccessStats::default() }
         });
         true
     }
@@ -46,9 +46,10 @@ impl Run {
         if self.limits.is_empty() {
             return;
         }
-        let Some(limited) = rows::map_of(&write.row).and_then(|map| self.limits.get_mut(&map)) else { return };
-        let before = self.view.row_len(&write.row);
-        limited.size = limited.size.with(write.row.len(), before, write.value().map(Bytes::len));
+        let Some(map) = rows::map_of(&write.row).filter(|map| self.limits.contains_key(map)) else { return };
+        let before = self.weight(&write.row);
+        let Some(limited) = self.limits.get_mut(&map) else { return };
+        limited.size = limited.size.with(write.row.len(), before, weight_of(write));
         if limited.map.options.eviction == Eviction::None {
             return;
         }
@@ -67,12 +68,18 @@ impl Run {
             Op::GetMany { keys, .. } => &keys[..],
             _ => return,
         };
-        let Some(limited) = self.limits.get_mut(&map.id) else { return };
         for key in keys {
-            let row = rows::map_row(super::super::slot_in(request, key), map.id, key);
-            if self.view.row_len(&row).is_some() {
-                limited.uses.used(&row, self.view.now_ms(), &*self.random);
-            }
+            self.note_read(map, &rows::map_row(super::super::slot_in(request, key), map.id, key));
+        }
+    }
+
+    /// Records a read of one entry of a map with eviction.
+    pub(super) fn note_read(&mut self, map: &MapDescriptor, row: &Bytes) {
+        if self.limited(map)
+            && self.view.row_len(row).is_some()
+            && let Some(limited) = self.limits.get_mut(&map.id)
+        {
+            limited.uses.used(row, self.view.now_ms(), &*self.random);
         }
     }
 
@@ -107,7 +114,7 @@ impl Run {
         let last: BTreeMap<&Bytes, Option<usize>> = writes
             .iter()
             .filter(|write| rows::map_of(&write.row) == Some(map.id))
-            .map(|write| (&write.row, write.value().map(Bytes::len)))
+            .map(|write| (&write.row, weight_of(write)))
             .collect();
         let Some(limited) = self.limits.get(&map.id) else { return Ok(()) };
         let (before, mut share) = (limited.size, limited.share);
@@ -116,7 +123,7 @@ impl Run {
         }
         let mut after = before;
         for (row, len) in &last {
-            after = after.with(row.len(), self.view.row_len(row), *len);
+            after = after.with(row.len(), self.weight(row), *len);
         }
         let grows = after.entries > before.entries || after.bytes > before.bytes;
         if !share.is_exceeded_by(after) || !grows {
@@ -126,7 +133,7 @@ impl Run {
         while share.is_exceeded_by(after) {
             let victim = if victims.len() < MAX_VICTIMS { self.victim(map, &spared, victims) } else { None };
             let Some(victim) = victim else { return Err(full(map, share, before)) };
-            after = after.with(victim.len(), self.view.row_len(&victim), None);
+            after = after.with(victim.len(), self.weight(&victim), None);
             victims.push(victim);
         }
         Ok(())

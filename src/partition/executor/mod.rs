@@ -19,6 +19,7 @@ mod prefetch;
 mod read_bypass;
 mod reads;
 mod record;
+pub(crate) mod redis;
 mod reply;
 mod run;
 mod stamps;

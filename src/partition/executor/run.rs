@@ -97,6 +97,7 @@ pub(super) struct Run {
     /// The next expiry pass waits until this batch has taken effect.
     pub(super) expiry_after: u64,
     pub(super) limits: Limits,
+    pub(super) collections: super::redis::Collections,
     pub(super) random: Arc<dyn Random>,
     pub(super) view: View,
     pub(super) sessions: Sessions,
@@ -156,6 +157,7 @@ impl Run {
             effective: 0,
             expiry_after: 0,
             limits: Limits::default(),
+            collections: super::redis::Collections::rebuild(&replica)?,
             random: parts.random.clone(),
             view: View::new(replica.clone(), parts.maps.clone()),
             sessions,

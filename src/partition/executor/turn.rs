@@ -80,6 +80,7 @@ impl Run {
         self.view.set_now(self.time.ms());
         let mut turn = Turn::sized_for(&jobs);
         self.expire_due(&mut turn);
+        self.sweep_pages(&mut turn);
         for write in self.sessions.expire(self.time, EXPIRE_PER_TURN) {
             self.put(&mut turn, write);
         }
@@ -115,6 +116,8 @@ impl Run {
             }
             if is_task {
                 group.add(job)
+            } else if job.request.op.redis_batch().is_some() {
+                self.execute_redis(&mut turn, job, &mut jobs).await?
             } else {
                 self.execute(&mut turn, job)
             }
@@ -141,6 +144,7 @@ impl Run {
         match rows::is_map_row(&write.row) {
             true => {
                 self.direct.note_write(&write.row, self.next);
+                self.track_pages(turn, &write);
                 turn.entries.push(write);
             }
             false => {

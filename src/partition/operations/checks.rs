@@ -13,7 +13,10 @@ pub fn check_entry(map: &MapDescriptor, key: &[u8], value: &Value) -> Result<()>
         let error = Error::new(Code::WrongCodec, what).at(format!("map {:?}", map.name));
         Err(error)
     };
-    if value.codec != map.value_codec {
+    if map.name == crate::types::redis::MAP && value.paged_collection().is_some() {
+        return wrong("the value is only the root of a large Redis collection, and cannot be written alone".to_owned());
+    }
+    if value.codec != map.value_codec && !map.takes_any_codec() {
         return wrong(format!("the value is {}, the map holds {}", value.codec, map.value_codec));
     }
     match value.codec {

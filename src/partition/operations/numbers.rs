@@ -19,6 +19,7 @@ fn sum(map: &MapDescriptor, key: &[u8], present: Option<StoredValue>, delta: i64
     check_key(map, key)?;
     let place = || format!("map {:?}, key {:?}", map.name, String::from_utf8_lossy(key));
     let codec = present.as_ref().map_or(map.value_codec, |entry| entry.value.codec);
+    let codec = if codec == ValueCodec::Bytes && map.takes_any_codec() { ValueCodec::Utf8 } else { codec };
     let not_a_number = |what: &str| Error::new(Code::WrongCodec, what).at(place());
     let before = match (&present, codec) {
         (_, ValueCodec::Bytes | ValueCodec::Json | ValueCodec::Msgpack) => {

@@ -10,11 +10,13 @@ use crate::clock::Instant;
 use crate::partition::executor::{Commit, MapWrite};
 use crate::stream::errors::unavailable;
 use crate::stream::exchange::{Ack, PushRequest, Received};
+use crate::stream::host::value_codec;
 use crate::stream::host::{PartitionHost, slot_in};
 use crate::stream::layout::Layout;
 use crate::stream::pool::Heartbeat;
 use crate::stream::stored::{OutboxRow, ProgressRow};
-use crate::types::{MapDescriptor, Value};
+use crate::types::{MapDescriptor, Value, ValueCodec};
+use keystead_stream::engine::Role;
 use keystead_stream::engine::rows::Writes;
 use keystead_stream::engine::{
     Context, Cursor, ErrorPolicy, Kind, Operator, Output, Record, Section, Stage, StepIo, TimeDomain,
@@ -186,7 +188,12 @@ impl RunningStage {
         self.progress.metrics.clone_from(self.out.metrics());
         let mut sections = self.out.take();
         if let Some(map) = &self.map {
-            commit.maps.push((map.clone(), map_writes(map, host, std::mem::take(&mut sections))?));
+            // The map `redis` takes whichever codec the sink has.
+            let codec = match &self.layout.graph.nodes[self.node].role {
+                Role::MapSink { codec, .. } if map.takes_any_codec() => value_codec(*codec),
+                _ => map.value_codec,
+            };
+            commit.maps.push((map.clone(), map_writes(map, codec, host, std::mem::take(&mut sections))?));
         }
         let layout = &self.layout;
         let edges: Vec<usize> = layout.graph.outputs(self.node).collect();
@@ -244,7 +251,12 @@ impl Operator for MapSink {
     }
 }
 
-fn map_writes(map: &MapDescriptor, host: &PartitionHost, sections: Vec<Section>) -> Result<Vec<MapWrite>> {
+fn map_writes(
+    map: &MapDescriptor,
+    codec: ValueCodec,
+    host: &PartitionHost,
+    sections: Vec<Section>,
+) -> Result<Vec<MapWrite>> {
     let mut writes = Vec::new();
     for Section { records, .. } in sections {
         let mut cursor = Cursor::default();
@@ -254,8 +266,7 @@ fn map_writes(map: &MapDescriptor, host: &PartitionHost, sections: Vec<Section>)
                 let cause = format!("map {:?} was created again with another option `replicated`", map.name);
                 return Err(Error::new(ErrorKind::Fatal, cause).with_remedy("create the map as it was, and resume"));
             }
-            let value =
-                || Value { codec: map.value_codec, schema: map.schema, data: records.slice_ref(record.payload) };
+            let value = || Value { codec, schema: map.schema, data: records.slice_ref(record.payload) };
             let key = records.slice_ref(record.scope.key);
             writes.push(MapWrite { slot, key, value: (record.kind != Kind::Delete).then(value) });
         }

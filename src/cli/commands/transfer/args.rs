@@ -36,13 +36,19 @@ columns key, value and optionally ttl_ms. Creates the map if needed and overwrit
 
 Example:
   keystead import orders orders.jsonl
-  keystead import prices prices.csv --key-column sku --value-column price"#
+  keystead import prices prices.csv --key-column sku --value-column price
+  keystead import --from-redis redis://127.0.0.1:6379"#
 )]
 pub(crate) struct ImportArgs {
     /// The map
+    #[arg(required_unless_present = "from_redis", default_value = "redis", hide_default_value = true)]
     pub(super) map: String,
     /// The file, or - for standard input
+    #[arg(required_unless_present = "from_redis", default_value = "-", hide_default_value = true)]
     pub(super) file: PathBuf,
+    /// Copy all keys of a running Redis, with their types and times to live, into the map `redis`
+    #[arg(long, value_name = "URL", conflicts_with_all = ["map", "file", "format", "key_column", "value_column"])]
+    pub(super) from_redis: Option<String>,
     /// The format of the file [default: csv for *.csv and *.tsv or with a column option, else jsonl]
     #[arg(long, value_enum)]
     format: Option<Format>,

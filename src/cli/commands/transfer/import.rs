@@ -30,6 +30,9 @@ pub(super) trait Input {
 }
 
 pub(crate) async fn import(args: &ImportArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    if let Some(url) = &args.from_redis {
+        return super::redis::import(url, &args.connection, out).await;
+    }
     // Reads block, but only the main thread: the client runs on the runtime's workers.
     let mut input: Box<dyn Input> = match args.format() {
         Format::Csv => Box::new(table::Reader::open(args)?),

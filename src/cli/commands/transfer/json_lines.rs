@@ -112,7 +112,8 @@ fn parse(bytes: &[u8], map: &MapDescriptor) -> Result<Record> {
         _ => return Err(malformed("an entry needs exactly one of key and key_base64")),
     };
     let codec = line.codec.unwrap_or(map.value_codec);
-    let encoded = |text: &str| value_of(text, Some(&MapDescriptor { value_codec: codec, ..map.clone() }));
+    let encoded =
+        |text: &str| value_of(text, Some(&MapDescriptor { value_codec: codec, name: String::new(), ..map.clone() }));
     let data = match (&line.value, line.value_text, &line.value_base64) {
         (Some(value), None, None) => match codec {
             ValueCodec::Json => Bytes::copy_from_slice(value.get().as_bytes()),

@@ -5,6 +5,7 @@ mod export;
 mod import;
 mod json_lines;
 mod pages;
+mod redis;
 mod table;
 mod value_file;
 

@@ -41,7 +41,7 @@ impl Router {
         }
         let view = self.directory.view();
         let (map, key) = match &request.op {
-            Op::Task { key, .. } => (None, key),
+            Op::Task { key, .. } if request.op.is_task() => (None, key),
             Op::Get { map, key }
             | Op::Put { map, key, .. }
             | Op::Touch { map, key, .. }

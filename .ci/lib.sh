@@ -76,6 +76,12 @@ install_python_client() {
   fi
 }
 
+# The Redis tests compare with redis-server. Where it cannot be installed, they report that they were skipped.
+install_redis_server() {
+  command -v redis-server || { apt-get update -qq && apt-get install -y -qq redis-server; } ||
+    printf 'redis-server could not be installed: the comparisons with it are skipped.\n'
+}
+
 # Also generates the Go code; without it, the example's test is skipped. Run install_python_client first.
 check_go_example() {
   if ! command -v go >/dev/null || ! { command -v protoc >/dev/null || [[ -n ${KEYSTEAD_PYTHON-} ]]; }; then

@@ -30,6 +30,7 @@ pub mod nemesis;
 pub mod network;
 pub mod ports;
 pub mod processes;
+pub mod redis;
 pub mod runner;
 pub mod scenario;
 pub mod simulation;

@@ -65,6 +65,8 @@ enum Task {
     CrashPeer(chaos_tests::crashes::PeerArgs),
     /// Runs real peers under faults. Example: processes --minutes 30
     Processes(processes::cli::ProcessesArgs),
+    /// Checks that Redis commands on real peers are linearizable through kills. Example: redis
+    Redis,
     /// Runs as `keystead` itself.
     #[command(hide = true, name = processes::cli::AS_KEYSTEAD, disable_help_flag = true)]
     Keystead {
@@ -195,6 +197,10 @@ fn main() -> anyhow::Result<ExitCode> {
             let cores = std::thread::available_parallelism().map_or(1, usize::from);
             let options = Options { scenario, trace, twice, hung_after: Duration::from_secs(hung_after), minutes };
             simulate(seeds, jobs.unwrap_or(cores).max(1), &options)
+        }
+        Task::Redis => {
+            println!("{} operations are linearizable", chaos_tests::redis::run()?);
+            Ok(ExitCode::SUCCESS)
         }
         #[cfg(feature = "faults")]
         Task::Crashes { point, moving, keep } => crashes(point, moving, keep),

@@ -20,7 +20,7 @@ cp "$here"/client.* "$clients"
 
 data=$(mktemp -d)
 declare -A peers running
-trap 'kill -KILL "${peers[@]}" "${running[@]}" 2>/dev/null || true; wait; rm -rf "$data"' EXIT
+trap 'kill -KILL "${peers[@]}" "${running[@]}" 2>/dev/null || true; wait 2>/dev/null; rm -rf "$data"' EXIT
 port() { echo $((base + 10 + $1)); }
 start() {
   "$keystead" start --name "n$1" --listen "127.0.0.1:$((base + $1))" --http "127.0.0.1:$((base + 20 + $1))" \

@@ -263,6 +263,16 @@ impl v1::pipelines_server::Pipelines for PipelineEdge {
         self.savepoint(&id, allowed.map(|()| SavepointWork::Dispose { url })).await
     }
 
+    async fn backup(&self, request: Request<v1::BackupRequest>) -> Call<v1::BackupStatus> {
+        let request = request.into_inner();
+        answer(self.longest(), async {
+            authorize(&Principal::Anonymous, Action::Write, "")?;
+            let action = savepoints::backup_action_from_wire(request.action())?;
+            self.service.backup(&request.id, action, &request.url, SAVEPOINT_POLL).await.map(savepoints::backup_to_wire)
+        })
+        .await
+    }
+
     async fn list_savepoints(&self, request: Request<v1::ListSavepointsRequest>) -> Call<v1::ListSavepointsReply> {
         let directory = request.into_inner().directory;
         answer(self.longest(), async {

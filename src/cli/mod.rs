@@ -82,6 +82,7 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
         }
         Invocation::IncrWithTtl(args, ttl) => runtime.block_on(incr(&args, Some(ttl), out)).map(|()| 0),
         Invocation::Pipeline(command) => runtime.block_on(commands::pipeline::pipeline(&command, out)).map(|()| 0),
+        Invocation::Backup(command) => runtime.block_on(commands::pipeline::backup(&command, out)).map(|()| 0),
         Invocation::Savepoint(command) => runtime.block_on(commands::pipeline::savepoint(&command, out)).map(|()| 0),
         Invocation::BenchPipeline(args, load) => {
             runtime.block_on(commands::pipeline::bench(&args, &load, out)).map(|()| 0)

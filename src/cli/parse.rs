@@ -2,7 +2,7 @@
 //! options are added to their definition here.
 
 use super::args::{BenchArgs, Cli, Command, DemoArgs, IncrArgs, PutArgs, StartArgs};
-use super::commands::pipeline::{LoadArgs, PipelineCommand, SavepointCommand};
+use super::commands::pipeline::{BackupCommand, LoadArgs, PipelineCommand, SavepointCommand};
 #[cfg(feature = "sql")]
 use super::commands::sql::SqlArgs;
 use super::commands::start::MoreArgs;
@@ -34,6 +34,8 @@ pub(super) enum Invocation {
     Pipeline(Box<PipelineCommand>),
     /// `savepoint`.
     Savepoint(SavepointCommand),
+    /// `backup` and `restore`.
+    Backup(BackupCommand),
     /// `bench --load pipeline`.
     BenchPipeline(BenchArgs, LoadArgs),
     /// `bench --load task`, with the number of buckets.
@@ -101,6 +103,7 @@ pub(super) fn definition() -> clap::Command {
         .mut_subcommand("put", |put| put.mut_arg("value", optional).arg(value_file))
         .mut_subcommand("incr", |incr| incr.arg(ttl))
         .subcommands([export, import])
+        .subcommands(BackupCommand::augment_subcommands(clap::Command::new("")).get_subcommands().cloned())
         .mut_subcommand("start", |start| start.arg(log_limit).args(listeners))
         .mut_subcommand("demo", |demo| demo.arg(tasks));
     #[cfg(feature = "sql")]
@@ -158,6 +161,7 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
         }
         #[cfg(feature = "sql")]
         Some(("sql", sql)) => return Ok(Invocation::Sql(Box::new(SqlArgs::from_arg_matches(sql)?))),
+        Some(("backup" | "restore", _)) => return Ok(Invocation::Backup(BackupCommand::from_arg_matches(matches)?)),
         Some(("export", export)) => return Ok(Invocation::Export(ExportArgs::from_arg_matches(export)?)),
         Some(("import", import)) => return Ok(Invocation::Import(ImportArgs::from_arg_matches(import)?)),
         Some(("put", put)) => {

@@ -38,7 +38,9 @@ pub use compute::{OnProgress, Progress, SubmitOptions};
 pub use config::ClientConfig;
 pub use keys::{MapKey, shown_key};
 pub(crate) use pipelines::failure_of;
-pub use pipelines::{Pipelines, Pusher, RunningPipeline, StateQuery, StateScan, Subscriber, SubscriptionToken};
+pub use pipelines::{
+    Backups, Pipelines, Pusher, RunningPipeline, StateQuery, StateScan, Subscriber, SubscriptionToken,
+};
 pub use results::{
     CallOptions, Conditional, Deleted, Number, Page, Removed, Replaced, Size, TaskAnswer, Touched, Transacted, Written,
 };

@@ -34,7 +34,6 @@ impl Catalog {
     }
 }
 
-#[cfg(feature = "sql")]
 mod changes {
     use super::*;
     use crate::error::{Code, Error};
@@ -95,7 +94,6 @@ mod changes {
     }
 }
 
-#[cfg(feature = "sql")]
 pub(crate) use changes::replace;
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ pub use operations::user_code::{
 };
 pub use operations::{check_entry, check_key, read, rows_read, slot_in};
 pub use sessions::{Admission, SessionLimits, Sessions};
+pub(crate) use state::capture::Capture;
 pub use state::cold::{Pinned, SweepCursor};
 pub use state::feed::{Compacted, Feed, FeedChange, FeedLimits, FeedPage, FeedPool};
 pub use state::indexes::MapSize;

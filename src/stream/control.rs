@@ -5,7 +5,7 @@ use super::layout::Layout;
 use super::report::{OutputPage, PipelineInfo, PipelineReport, StatePage};
 use super::runtime::Runtime;
 use super::service::{PipelineService, Push, StateKey};
-use super::{Checkpoints, SavepointInfo, SavepointStatus, SavepointWork};
+use super::{BackupAction, BackupStatus, Checkpoints, SavepointInfo, SavepointStatus, SavepointWork};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
 use crate::meta::pipelines::{self, PipelineRow, PipelineState};
@@ -102,6 +102,10 @@ impl PipelineService for Runtime {
 
     async fn savepoint(&self, id: &str, work: SavepointWork, wait: Duration) -> Result<SavepointStatus> {
         self.operate(id, work, wait).await
+    }
+
+    async fn backup(&self, id: &str, action: BackupAction, url: &str, wait: Duration) -> Result<BackupStatus> {
+        self.operate_backup(id, action, url, wait).await
     }
 
     async fn savepoints(&self, directory: Option<&str>) -> Result<Vec<SavepointInfo>> {

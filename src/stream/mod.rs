@@ -3,6 +3,7 @@
 //! `docs/PIPELINES.md` is the guide. In the runtime, an *instance* is all of a pipeline's stages in one partition, and
 //! a *step* is one commit of an instance: state, timers, input positions and output in one log entry.
 
+mod backup;
 pub(crate) mod builtin;
 mod cleanup;
 mod cluster;
@@ -22,6 +23,8 @@ mod savepoint;
 mod service;
 mod stored;
 
+pub use backup::BackupInfo;
+pub(crate) use backup::{BackupAction, BackupStatus};
 pub(crate) use cluster::{Call, Cluster, PlanChange};
 pub use keystead_connectors::*;
 pub use keystead_stream::*;

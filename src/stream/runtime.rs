@@ -101,6 +101,7 @@ pub(crate) struct Runtime {
     pub(super) kinds: Kinds,
     pub(super) myself: Weak<Runtime>,
     pub(super) operations: Operations,
+    pub(super) backups: super::backup::Backups,
     /// By launch.
     running: Mutex<BTreeMap<u64, Running>>,
 }
@@ -112,10 +113,10 @@ impl Runtime {
         (clock, random, threads): (Arc<dyn WallClock>, Arc<dyn Random>, Arc<dyn Threads>),
     ) -> Arc<Self> {
         let (in_flight, transfers) = (Semaphore::new(IN_FLIGHT_BYTES), Semaphore::new(TRANSFERS));
-        let (gates, totals, writers, operations, running) = Default::default();
+        let (gates, totals, writers, operations, backups, running) = Default::default();
         let env =
             Arc::new(Env { cluster, clock, random, threads, savepoints, gates, transfers, in_flight, totals, writers });
-        Arc::new_cyclic(|myself| Runtime { env, kinds, myself: myself.clone(), operations, running })
+        Arc::new_cyclic(|myself| Runtime { env, kinds, myself: myself.clone(), operations, backups, running })
     }
 
     /// Follows the metadata and the leaderships until it is dropped.
@@ -293,6 +294,7 @@ impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         lock(&self.0.running).clear();
         self.0.operations.abort_all();
+        self.0.backups.abort_all();
         self.0.env.gates.clear();
     }
 }

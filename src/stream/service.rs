@@ -1,7 +1,7 @@
 //! What the gRPC service and the embedded API ask of a peer about pipelines. Any peer answers for the whole grid.
 
 use super::report::{OutputPage, PipelineInfo, PipelineReport, StatePage};
-use super::{Checkpoints, SavepointInfo, SavepointStatus, SavepointWork};
+use super::{BackupAction, BackupStatus, Checkpoints, SavepointInfo, SavepointStatus, SavepointWork};
 use crate::error::Result;
 use bytes::Bytes;
 use std::time::Duration;
@@ -87,6 +87,9 @@ pub(crate) trait PipelineService: Send + Sync + 'static {
 
     /// Begins work on a savepoint unless this peer knows its id, and waits at most `wait` for its end.
     async fn savepoint(&self, id: &str, work: SavepointWork, wait: Duration) -> Result<SavepointStatus>;
+
+    /// As [`PipelineService::savepoint`], for a backup of the whole grid.
+    async fn backup(&self, id: &str, action: BackupAction, url: &str, wait: Duration) -> Result<BackupStatus>;
 
     /// The savepoints and checkpoints in a directory, or in the default one.
     async fn savepoints(&self, directory: Option<&str>) -> Result<Vec<SavepointInfo>>;

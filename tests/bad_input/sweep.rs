@@ -55,6 +55,8 @@ const COMMANDS: &[&[&str]] = &[
     &["pipeline", "cancel"],
     &["pipeline", "stop"],
     &["pipeline", "checkpoints"],
+    &["backup"],
+    &["restore"],
     &["savepoint", "create"],
     &["savepoint", "list"],
     &["savepoint", "show"],

@@ -4,6 +4,7 @@
 mod common;
 
 mod backpressure;
+mod backups;
 mod errors;
 mod peers;
 mod placement;

@@ -1,7 +1,10 @@
-//! Savepoints and schedules of checkpoints, to and from their messages.
+//! Savepoints, backups and schedules of checkpoints, to and from their messages.
 
 use super::error_to_wire;
-use crate::stream::{Checkpoints, SavepointInfo, SavepointProgress, SavepointStatus};
+use crate::error::{Code, Error};
+use crate::stream::{
+    BackupAction, BackupInfo, BackupStatus, Checkpoints, SavepointInfo, SavepointProgress, SavepointStatus,
+};
 use grid_proto::keystead::v1;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,4 +38,23 @@ pub(crate) fn schedule_to_wire(Checkpoints { interval, directory, keep }: Checkp
 pub(crate) fn schedule_from_wire(schedule: v1::CheckpointSchedule) -> Checkpoints {
     let v1::CheckpointSchedule { interval_ms, directory, keep } = schedule;
     Checkpoints { interval: Duration::from_millis(interval_ms), directory, keep }
+}
+
+pub(crate) fn backup_action_from_wire(action: v1::BackupAction) -> Result<BackupAction, Error> {
+    match action {
+        v1::BackupAction::Create => Ok(BackupAction::Create),
+        v1::BackupAction::Verify => Ok(BackupAction::Verify),
+        v1::BackupAction::Restore => Ok(BackupAction::Restore),
+        v1::BackupAction::Unspecified => {
+            Err(Error::new(Code::InvalidRequest, "the request has no known action").remedy("set the field `action`"))
+        }
+    }
+}
+
+pub(crate) fn backup_to_wire(BackupStatus { activity, outcome }: BackupStatus) -> v1::BackupStatus {
+    let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err()).map(error_to_wire);
+    let backup = outcome.and_then(Result::ok).map(|BackupInfo { url, created_ms, bytes, maps, tables, pipelines }| {
+        v1::Backup { url, created_ms, bytes, maps, tables, pipelines }
+    });
+    v1::BackupStatus { backup, error, activity }
 }

@@ -2,6 +2,7 @@
 //!
 //! Every call is idempotent and is retried on other peers until the client's deadline.
 
+mod backups;
 mod calls;
 mod pusher;
 mod savepoints;
@@ -9,6 +10,7 @@ mod state;
 mod subscriber;
 mod token;
 
+pub use backups::Backups;
 pub use pusher::Pusher;
 pub use state::{StateQuery, StateScan};
 pub use subscriber::Subscriber;

@@ -6,6 +6,7 @@
 //! depends on has taken effect, except at acknowledgement level `accepted`.
 
 mod answers;
+pub(crate) mod backup;
 pub(crate) mod cancelled;
 mod direct;
 mod dropped;

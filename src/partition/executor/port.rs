@@ -26,6 +26,8 @@ pub(crate) struct Commit {
     pub writes: Writes,
     /// The writes of its map sinks. If a map refuses one, nothing is committed.
     pub maps: Vec<(MapDescriptor, Vec<MapWrite>)>,
+    /// Rows of a backup, in a commit of their own; `None` deletes a row.
+    pub restored: Vec<(Bytes, Option<Bytes>)>,
 }
 
 /// A put, or without a value a delete, of a map's entry.
@@ -103,7 +105,8 @@ impl Run {
         self.time = self.time.tick(self.clock.unix_ms());
         self.view.set_now(self.time.ms());
         let mut turn = Turn::default();
-        if let Err(error) = self.write_maps(&mut turn, &commit.maps) {
+        let written = self.write_maps(&mut turn, &commit.maps);
+        if let Err(error) = written.and_then(|()| self.restore_rows(&mut turn, commit.restored)) {
             drop(waiter.send(Err(error)));
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! A replica's rows, indexes, fence and applied index, which change together. `apply` only puts and deletes rows; it
 //! takes no locks and does no I/O.
 
+pub(crate) mod capture;
 pub(crate) mod cells;
 pub(crate) mod changed;
 pub(crate) mod checkpoint;
@@ -35,6 +36,7 @@ pub(super) struct State {
     pub(super) log_bytes: u64,
     /// Pin counts of rows that are being loaded or used. Pinned rows are not evicted.
     pub(super) pins: BTreeMap<RowKey, u32>,
+    pub(super) captures: capture::Captures,
     /// The memory use last reported: (total, dirty).
     pub(super) reported: (usize, usize),
 }
@@ -72,6 +74,7 @@ impl State {
     }
 
     fn put(&mut self, row: &[u8], value: &[u8], track: bool) {
+        self.captures.note(row, Some(value));
         let expires_ms = Indexes::expiry_of(row, value);
         let before = self.rows.put(row, value, expires_ms, if track { self.changed.generation() } else { 0 });
         if track {
@@ -97,6 +100,7 @@ impl State {
 
     fn delete(&mut self, row: &[u8], track: bool) {
         if let Some(before) = self.rows.delete(row) {
+            self.captures.note(row, None);
             if track {
                 self.changed.delete(row);
             }

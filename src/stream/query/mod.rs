@@ -162,6 +162,9 @@ impl Runtime {
 
     /// Answers another peer's query.
     pub(crate) async fn answer_query(&self, payload: &[u8]) -> Result<Bytes> {
+        if payload.first() == Some(&super::backup::MESSAGE_TAG) {
+            return self.answer_backup(payload).await;
+        }
         encode(&self.answer(decode(payload)?).await?)
     }
 

@@ -1,6 +1,7 @@
-//! `pipeline`, `savepoint` and `bench --load pipeline`.
+//! `pipeline`, `savepoint`, `backup`, `restore` and `bench --load pipeline`.
 
 mod args;
+mod backup;
 mod bench;
 mod follow;
 mod push;
@@ -10,6 +11,7 @@ mod savepoint;
 mod show;
 
 pub(crate) use args::{LoadArgs, PipelineCommand};
+pub(crate) use backup::{BackupCommand, backup};
 pub(crate) use bench::bench;
 pub(crate) use savepoint::{SavepointCommand, savepoint};
 

@@ -213,3 +213,28 @@ async fn import_copies_every_type_with_its_time_to_live() {
     let refused = cli(&peers[0], &format!("import --from-redis redis://:secret@127.0.0.1:{port}"));
     assert!(refused.contains("WRONGPASS") && !refused.contains("secret"), "{refused}");
 }
+
+#[tokio::test]
+async fn a_backup_holds_large_collections_and_strings() {
+    let [first, second, store] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let (mut old, mut new) =
+        (peers(1, first.path(), OPTIONS), peers(1, second.path(), &["--partitions", "3", "--redis", "127.0.0.1:0"]));
+    start(&mut old).await;
+    start(&mut new).await;
+    let (mut redis, page) = (connect(&old[0]), "p".repeat(8 << 20));
+    fill(&mut redis, "members", 3_000);
+    assert_eq!(redis.call(&["set", "page", &page, "exat", "4000000000"]).unwrap(), OK);
+    let members = ask(&mut redis, "smembers members");
+
+    let url = store.path().display();
+    for (peer, line, verb) in
+        [(&old[0], "backup", "Saved"), (&new[0], "backup --verify", "Verified"), (&new[0], "restore", "Restored")]
+    {
+        let output = cli(peer, &format!("{line} {url}"));
+        assert!(output.starts_with(verb), "{output}");
+    }
+    let mut redis = connect(&new[0]);
+    assert!(ask(&mut redis, "smembers members") == members);
+    assert!(redis.call(&["get", "page"]).unwrap() == redis.call(&["echo", &page]).unwrap());
+    assert_eq!(ask(&mut redis, "expiretime page"), Reply::Int(4_000_000_000));
+}

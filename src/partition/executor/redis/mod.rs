@@ -6,7 +6,7 @@
 
 mod pages;
 
-pub(super) use pages::{Collections, weight_of};
+pub(super) use pages::{Collections, ORPHANS, PAGE_TABLE, weight_of};
 
 use super::BoxedJob;
 use super::run::{Ended, Run};

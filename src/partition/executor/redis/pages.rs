@@ -20,9 +20,9 @@ use bytes::{Buf, Bytes};
 use keystead_resp::stored::COLLECTION_SCHEMA;
 use std::collections::{BTreeMap, VecDeque};
 
-const PAGE_TABLE: u8 = 11;
+pub(in crate::partition::executor) const PAGE_TABLE: u8 = 11;
 const OWNERS: &[u8] = &[0xff, 0xff, 12, 0, 0, 0, 0];
-const ORPHANS: &[u8] = &[0xff, 0xff, 13, 0, 0, 0, 0];
+pub(in crate::partition::executor) const ORPHANS: &[u8] = &[0xff, 0xff, 13, 0, 0, 0, 0];
 /// The most pages that one batch deletes.
 const SWEEP_ROWS: usize = 512;
 
@@ -116,10 +116,21 @@ impl Run {
         if let Some(id) = old.map(|old| old.id).filter(|id| !is_kept(id))
             && let Some((slot, map)) = rows::slot_of_row(&write.row).zip(rows::map_of(&write.row))
         {
-            let prefix = page_prefix(slot, map, id);
-            self.put(turn, RowWrite::put([ORPHANS, &prefix].concat().into(), Bytes::new()));
-            self.collections.orphans.push_back((prefix.into(), self.next));
+            self.orphan_pages(turn, page_prefix(slot, map, id).into());
         }
+    }
+
+    /// Notes that the pages with this prefix are to be deleted.
+    pub(in crate::partition::executor) fn orphan_pages(&mut self, turn: &mut Turn, prefix: Bytes) {
+        self.put(turn, RowWrite::put([ORPHANS, &prefix].concat().into(), Bytes::new()));
+        self.collections.orphans.push_back((prefix, self.next));
+    }
+
+    /// Writes an entry of a backup. The pages of the entry before it stay, since a rename may have passed them on.
+    pub(in crate::partition::executor) fn put_keeping_pages(&mut self, turn: &mut Turn, write: RowWrite) {
+        self.collections.kept.extend(self.collections.owners.get(&write.row).map(|paged| paged.id));
+        self.put(turn, write);
+        self.collections.kept.clear();
     }
 
     /// Deletes some orphaned pages. It reads the applied rows, so it waits for the batches that changed them.

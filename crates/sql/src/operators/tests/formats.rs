@@ -20,7 +20,7 @@ fn stored(case: &Case, more: impl FnOnce(&mut Bench)) -> Vec<String> {
 fn groups() {
     let aggregates = vec![count_rows(), call("sum"), distinct("count"), call("max"), call("last_value")];
     let expected = [
-        "FORMAT",
+        "sql-group/1:f71bc10a2c11d699",
         "0302  000001020002050a00020000000200",
         "0302 000000038000000000000005 000101",
         "0302 000001fc7ffffffffffffffa 000101030a",
@@ -45,7 +45,7 @@ fn windows() {
     let case = |windowing, aggregates| Case::new(Op::WindowGroup(WindowGroup { windowing, keys: vec![0], aggregates }));
     let tumble = case(Windowing::Assigned(Window::Tumble { size: 10, offset: 0 }), vec![count_rows(), distinct("sum")]);
     let expected = [
-        "FORMAT",
+        "sql-slices/1:5caa13222d09791d",
         "0302 0000800000000000000a 001401020200000008800000000000000a",
         "0302 0001800000000000000a00038000000000000005 010101030a",
     ];
@@ -60,14 +60,18 @@ fn sessions() {
     let group = WindowGroup { windowing: Windowing::Assigned(window), keys: vec![0], aggregates: vec![count_rows()] };
     assert_eq!(
         stored(&Case::new(Op::WindowGroup(group)), |_| ()),
-        ["FORMAT", "0302 00008000000000000003 061401010200"]
+        ["sql-sessions/1:0cb5e16e9de12732", "0302 00008000000000000003 061401010200"]
     );
 }
 
 #[test]
 fn rows_of_sessions() {
     let case = Case::new(Op::AssignWindows(AssignWindows { window: Window::Session { gap: 10 }, keys: vec![0] }));
-    let expected = ["FORMAT", "0302 00008000000000000003 06140100", "0302 0001800000000000000300 0302030a"];
+    let expected = [
+        "sql-session-rows/1:bac58d83ed611acc",
+        "0302 00008000000000000003 06140100",
+        "0302 0001800000000000000300 0302030a",
+    ];
     assert_eq!(stored(&case, |_| ()), expected);
 }
 
@@ -84,7 +88,7 @@ fn over() {
         bench.watermark(3).unwrap();
     });
     let expected = [
-        "FORMAT",
+        "sql-over/1:7afb09dc2b6a8625",
         "0302  00000102010102050a000600010001030a",
         "0302 000180000000000000070101 0302030c",
         "0302 0002800000000000000300 00030a",
@@ -98,7 +102,10 @@ fn rank(order: RankOrder, last: u64) -> Case {
 
 #[test]
 fn deduplication() {
-    assert_eq!(stored(&rank(RankOrder::LastByTime, 1), |_| ()), ["FORMAT", "0302  0000020880000000000000030302030a"]);
+    assert_eq!(
+        stored(&rank(RankOrder::LastByTime, 1), |_| ()),
+        ["sql-single/1:79915a69bce9639b", "0302  0000020880000000000000030302030a"]
+    );
     assert_eq!(stored(&rank(RankOrder::FirstByTime, 1), |_| ())[1..], ["0302  0000010880000000000000030302030a"]);
     assert_eq!(stored(&rank(RankOrder::FirstByArrival, 1), |_| ())[1..], ["0302  00000300"]);
 }
@@ -108,10 +115,10 @@ fn top() {
     let case = rank(RankOrder::Columns(by_value(false)), 3);
     let (plain, updating) = (stored(&case, |_| ()), stored(&case.clone().updating(), |_| ()));
     let expected = [
-        "FORMAT",
+        "sql-top/1:f396d7884e5ba5be",
         "0302  0000010100",
         "0302 0003800000000000000500 010302030a",
-        "0302 00038000000000000005HASH 010302030a",
+        "0302 0003800000000000000550105147a8b03db1154fadb1c7770cae 010302030a",
     ];
     assert_eq!([&plain[..], &updating[2..]].concat(), expected);
     assert_ne!(plain[0], updating[0]);
@@ -119,6 +126,10 @@ fn top() {
 
 #[test]
 fn sort() {
-    let expected = ["FORMAT", "  00000101ffffffffffffffffff01", " 0000800000000000000303800000000000000500 0302030a"];
+    let expected = [
+        "sql-sort/1:4591c1268f9a5bc6",
+        "  00000101ffffffffffffffffff01",
+        " 0000800000000000000303800000000000000500 0302030a",
+    ];
     assert_eq!(stored(&Case::new(Op::SortByTime(by_value(false))), |_| ()), expected);
 }

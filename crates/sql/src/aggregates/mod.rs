@@ -11,4 +11,6 @@ mod tests;
 pub(crate) use accumulator::Accumulator;
 pub(crate) use call::{Call, State};
 pub(crate) use declare::{declarations, declare};
-pub(crate) use function::{Function, is_built_in, result_type};
+#[cfg(test)]
+pub(crate) use function::result_type;
+pub(crate) use function::{Function, is_built_in};

@@ -7,7 +7,7 @@ use super::{Built, Change, Changes, Input, RowOperator, decode};
 use crate::data::Row;
 use crate::functions::Functions;
 use crate::plan::Group;
-use keystead_stream::engine::{Context, Scope, Timer, varint};
+use keystead_stream::engine::{Context, Kind, Scope, Timer, varint};
 use keystead_stream::{Result, Timestamp};
 use std::sync::Arc;
 
@@ -99,9 +99,13 @@ impl RowOperator for Grouping {
         self.groups.flush(calls, cx, |totals, cx, scope| {
             let Some(before) = totals.before.take() else { return Ok(()) };
             let after = totals.output(calls, cx, scope, width)?;
-            // An unchanged row is sent again to keep the state of later operators from expiring.
-            if before != after || has_ttl {
+            if before != after {
                 out.replace(totals.time, before, after);
+            } else if let Some((before, after)) = before.zip(after).filter(|_| has_ttl) {
+                // An unchanged row is sent again to keep the state of later operators from expiring. The times must
+                // differ, as the dataflow drops an update that changes neither the row nor its time.
+                out.push(Kind::UpdateBefore, Timestamp::MIN, before);
+                out.push(Kind::UpdateAfter, Timestamp(totals.time.0.max(i64::MIN + 1)), after);
             }
             Ok(())
         })

@@ -4,6 +4,8 @@
 mod cli;
 #[path = "../common/mod.rs"]
 mod common;
+#[cfg(all(feature = "kafka", feature = "sql"))]
+mod kafka;
 mod kill;
 mod manual;
 mod output;

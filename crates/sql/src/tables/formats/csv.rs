@@ -150,13 +150,19 @@ impl Decoder {
         Some(layout)
     }
 
-    /// The length of the empty line or comment that starts the text: 0 if there is none, `None` if it is incomplete.
+    /// The length of the blank line or comment that starts the text: 0 if there is none, `None` if it is incomplete.
     #[inline]
     pub(in crate::tables) fn ignored_line(&self, text: &[u8], at_end: bool) -> Option<usize> {
         match text.first() {
             Some(b'\r' | b'\n') => Some(1),
             Some(b'#') if self.dialect.comments => {
                 memchr::memchr2(b'\r', b'\n', text).map(|at| at + 1).or(at_end.then_some(text.len()))
+            }
+            Some(b' ') if self.fields.len() > 1 && self.dialect.delimiter != b' ' => {
+                match text.iter().position(|byte| *byte != b' ') {
+                    Some(end) => Some(if matches!(text[end], b'\r' | b'\n') { end + 1 } else { 0 }),
+                    None => at_end.then_some(text.len()),
+                }
             }
             _ => Some(0),
         }

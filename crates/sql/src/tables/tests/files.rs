@@ -13,7 +13,7 @@ fn table(columns: &str, path: &Path, options: &str) -> String {
 #[test]
 fn each_file_may_have_a_header_that_orders_its_cells() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("a.csv"), "1,one\r\n\r\n2,\"two\r\n\"\"lines\"\"\"").unwrap();
+    fs::write(dir.path().join("a.csv"), " 1,one\r\n\r\n  \r\n2,\"two\r\n\"\"lines\"\"\"").unwrap();
     fs::write(dir.path().join("b.csv"), "\u{feff}Name;extra;ID\nthree, too;x;3\n").unwrap();
     fs::write(dir.path().join("c.csv"), b"id,name\n4,caf\xe9\n,\n").unwrap();
     let table = table("id INT, name STRING, f STRING METADATA FROM 'file.name'", dir.path(), "'format' = 'csv'");

@@ -42,6 +42,7 @@ fn postgres_takes_upserts_of_every_type_and_gives_them_back_in_scans_and_lookups
     let expected = super::query(&format!("{source} SELECT * FROM s")).unwrap();
     assert_eq!(super::query(&format!("{table} SELECT * FROM {name}")).unwrap(), expected);
 
+    let table = table.replace(", PRIMARY KEY (K) NOT ENFORCED", "");
     let keys = changelog("k", "s STRING, p AS PROCTIME()", "+I,b; +I,b; +I,''); --x");
     let join = format!("SELECT k.s, t.K FROM k LEFT JOIN {name} FOR SYSTEM_TIME AS OF k.p AS t ON k.s = t.s");
     let rows = query_in(&format!("{keys} {table} {join}"), Setup::batched()).unwrap();
@@ -75,8 +76,10 @@ mod kafka {
         let (plan, deadline) = (plan(script).unwrap(), Instant::now() + Duration::from_secs(60));
         loop {
             let mut harness = start(&plan, Setup::batched()).unwrap();
-            while harness.watermark("result").is_ok_and(|watermark| watermark < keystead_stream::Timestamp::MAX) {
-                harness.read(&format!("scan-{topic}"), 100).unwrap();
+            let scan = format!("scan-{topic}");
+            while harness.watermark(&scan).unwrap() < keystead_stream::Timestamp::MAX {
+                harness.read(&scan, 100).unwrap();
+                std::thread::sleep(Duration::from_millis(10));
                 assert!(Instant::now() < deadline, "the source does not end");
             }
             match result(&mut harness, &plan) {

@@ -39,6 +39,8 @@ impl Environment {
     pub(super) fn streaming(functions: &Functions) -> Arc<Self> {
         let mut builder = functions.install(SessionStateBuilder::new().with_default_features());
         markers::install(&mut builder);
+        // `lower` knows the value of GROUPING() in each set, so it needs no bit arithmetic.
+        builder.analyzer().get_or_insert_default().rules.retain(|rule| rule.name() != "resolve_grouping_function");
         let types = builder.type_planner().clone();
         Arc::new(Environment { state: builder.build(), functions: functions.clone(), is_streaming: true, types })
     }
@@ -63,10 +65,15 @@ impl Environment {
         }
     }
 
-    pub(super) fn function_names(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn function_names(&self) -> Vec<String> {
         let state = &self.state;
-        let names = state.scalar_functions().keys().chain(state.aggregate_functions().keys());
-        names.chain(state.window_functions().keys()).map(String::as_str)
+        let mut names = self.functions.names();
+        names.extend(state.aggregate_functions().keys().chain(state.window_functions().keys()).cloned());
+        if !self.is_streaming {
+            names.extend(state.scalar_functions().keys().cloned());
+        }
+        names.iter_mut().for_each(|name| name.make_ascii_lowercase());
+        names
     }
 }
 

@@ -183,7 +183,7 @@ pub(super) fn suggest_function(environment: &Environment, error: Error) -> Error
     let Some(name) = error.cause().strip_prefix(NO_FUNCTION).and_then(|rest| rest.strip_suffix('`')) else {
         return error;
     };
-    unknown("function", name, environment.function_names()).at(error.location())
+    unknown("function", name, environment.function_names().iter().map(String::as_str)).at(error.location())
 }
 
 /// The names of a result's columns. As in Flink, a repeated name gets a number.

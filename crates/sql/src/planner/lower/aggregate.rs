@@ -12,6 +12,8 @@ use datafusion::logical_expr::{self as df, GroupingSet};
 use keystead_stream::Result;
 use std::collections::BTreeSet;
 
+const GROUPING: &str = "grouping";
+
 /// Each grouping set is an operator.
 const MAX_GROUPING_SETS: usize = 64;
 
@@ -142,16 +144,30 @@ impl Graph {
         let mut branches = Vec::new();
         for set in sets {
             let set_keys: Vec<usize> = set.iter().map(|key| keys[*key]).collect();
-            let grouped = self.group(input, &set_keys, aggregates.to_vec());
-            let (mut values, mut absent) = (Vec::new(), 0);
-            for (key, column) in columns.iter().enumerate().take(keys.len()) {
-                let position = set.iter().position(|grouped| *grouped == key);
-                absent = absent << 1 | i64::from(position.is_none());
-                values.push(position.map_or_else(|| Expr::Literal(Value::Null, column.ty.clone()), Expr::Column));
+            let grouped = self.group(
+                input,
+                &set_keys,
+                aggregates.iter().filter(|call| call.function != GROUPING).cloned().collect(),
+            );
+            let key = |(key, column): (usize, &Column)| match set.iter().position(|grouped| *grouped == key) {
+                Some(position) => Expr::Column(position),
+                None => Expr::Literal(Value::Null, column.ty.clone()),
+            };
+            // DataFusion has a column for the set's number behind the keys, which nothing reads.
+            let mut values: Vec<Expr> = columns[..=keys.len()].iter().enumerate().map(key).collect();
+            let mut next = set.len();
+            for call in aggregates {
+                if call.function != GROUPING {
+                    values.push(Expr::Column(next));
+                    next += 1;
+                } else if call.arguments.len() < 32 && call.arguments.iter().all(|argument| keys.contains(argument)) {
+                    let absent =
+                        call.arguments.iter().fold(0, |bits, key| (bits << 1) | i64::from(!set_keys.contains(key)));
+                    values.push(Expr::Literal(Value::Int(absent), call.ty.clone()));
+                } else {
+                    return Err(invalid("GROUPING takes up to 31 keys of GROUP BY"));
+                }
             }
-            // DataFusion computes GROUPING() from this column.
-            values.push(Expr::Literal(Value::Int(absent), columns[keys.len()].ty.clone()));
-            values.extend((set.len()..set.len() + aggregates.len()).map(Expr::Column));
             let mut branch = self.calc(&grouped, None, values);
             if branch.window(&(0..keys.len()).collect::<Vec<_>>()).is_none() {
                 branch.roles.fill(Role::Plain);
@@ -171,11 +187,8 @@ fn expand(sets: &GroupingSet, keys: &[&df::Expr]) -> Result<Vec<Vec<usize>>> {
         GroupingSet::Cube(all) => 1 << all.len().min(16),
         GroupingSet::GroupingSets(sets) => sets.len(),
     };
-    if count > MAX_GROUPING_SETS || keys.len() > 32 {
-        return Err(refuse(
-            format!("GROUP BY has more than {MAX_GROUPING_SETS} sets or 32 keys in sets"),
-            "split the query",
-        ));
+    if count > MAX_GROUPING_SETS {
+        return Err(refuse(format!("GROUP BY has more than {MAX_GROUPING_SETS} grouping sets"), "split the query"));
     }
     let set = |index: usize| -> Vec<usize> {
         match sets {

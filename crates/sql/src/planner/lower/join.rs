@@ -50,6 +50,10 @@ pub(super) fn equality(condition: &Expr, left_width: usize) -> Option<Equality> 
     Some(Equality { left: left.clone(), right, null_matches: name != "=" })
 }
 
+fn is_restrictive(condition: &Expr) -> bool {
+    !matches!(condition, Expr::Literal(Value::Bool(true), _))
+}
+
 pub(super) fn shifted(value: &Expr, by: usize) -> Expr {
     value.substitute(&|column| Expr::Column(column + by))
 }
@@ -77,7 +81,9 @@ impl Graph {
             Some((kind @ (Kind::Versioned(_) | Kind::Elements(_)), input)) => {
                 for filter in filters {
                     let filter = self.convert(&filter.predicate, filter.input.schema())?;
-                    condition.parts.extend(shifted(&filter, condition.left_width).conjuncts());
+                    condition
+                        .parts
+                        .extend(shifted(&filter, condition.left_width).conjuncts().into_iter().filter(is_restrictive));
                 }
                 self.correlated(&left, join.left.schema(), (kind, input.as_ref()), join_type, condition)
             }
@@ -116,7 +122,7 @@ impl Graph {
         if let Some(filter) = &join.filter {
             parts.extend(self.convert(filter, &left.join(right).map_err(explain_error)?)?.conjuncts());
         }
-        parts.retain(|part| !matches!(part, Expr::Literal(Value::Bool(true), _)));
+        parts.retain(is_restrictive);
         Ok(Condition { parts, left_width })
     }
 

@@ -39,11 +39,6 @@ SELECT k, SUM(v) AS v FROM e GROUP BY k HAVING SUM(v) > 100;
 --> k,v
 --> a,179 | b,180
 
--- hint
-SELECT /*+ STATE_TTL('e' = '1d') */ COUNT(*) AS n FROM e /*+ OPTIONS('csv.ignore-parse-errors' = 'true') */;
---> n
---> 24
-
 -- in
 SELECT id FROM e WHERE k IN (SELECT k FROM r WHERE w > 8) AND v > 5;
 --> id

@@ -31,7 +31,10 @@ fn statements_beyond_a_limit_are_refused() {
         (format!("SELECT id{} FROM e", "[1]".repeat(many)), "more than 500 operators"),
         (format!("SELECT {}", nested("(", "1", &format!("{})", " + 1".repeat(400)), 50)), "more than 500 operators"),
         (format!("SELECT 1, 2{}", " UNION SELECT 1, 2".repeat(many)), "more than 500 operators"),
-        (format!("SELECT {}'1'", "INTERVAL ".repeat(many)), "nested too deeply"),
+        (format!("SELECT {}'1'", "INTERVAL ".repeat(many)), "more than 500 operators"),
+        (format!("SELECT {})", "INTERVAL ".repeat(400)), "nested too deeply"),
+        (format!("SELECT 1::{}", "STRUCT<a INT, b ".repeat(many)), "more than 500 operators"),
+        (format!("SELECT 1{}", " + 1".repeat(101)), "more than 100 arithmetic operators"),
         (format!("SELECT {}", nested("CAST(", "1", ")", 60)), "nested too deeply"),
         (format!("SELECT 1 FROM e{}", ", e".repeat(many)), "more than 500 SELECTs and tables"),
         (format!("SELECT {}", nested("(", "TRUE", " BETWEEN FALSE AND TRUE)", 60)), "more than 200000 expressions"),
@@ -54,7 +57,7 @@ fn statements_at_the_limits_run() {
     let squares =
         chained_with(40, |from| format!("SELECT id * id AS id FROM {from}")).replace("FROM e", "FROM e WHERE id = 1");
     let statements = [
-        (format!("SELECT id{} FROM e WHERE id = 1", " + id".repeat(MAX_OPERATORS - 1)), "500"),
+        (format!("SELECT id{} FROM e WHERE id = 1", " + id".repeat(100)), "101"),
         (format!("SELECT id FROM e WHERE id = 1{}", " OR v + id = 999".repeat(MAX_OPERATORS / 3 - 1)), "1"),
         (format!("SELECT {} FROM e WHERE id = 1", nested("ABS(", "id", ")", MAX_NESTING)), "1"),
         (nested("SELECT id FROM (", "SELECT id FROM e WHERE id = 1", ")", MAX_NESTING), "1"),

@@ -8,9 +8,16 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicRe
 use rdkafka::client::DefaultClientContext;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const WAIT: Duration = Duration::from_secs(60);
+
+fn until(holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + WAIT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out");
+    }
+}
 
 struct Topic {
     servers: String,
@@ -22,7 +29,7 @@ impl Topic {
         let topic = Topic { servers: server("KEYSTEAD_TEST_KAFKA")?, name: unique(name) };
         let new = NewTopic::new(&topic.name, partitions, TopicReplication::Fixed(1));
         block_on(topic.admin().create_topics([&new], &AdminOptions::new())).unwrap().remove(0).unwrap();
-        while topic.writer().check().is_err() {}
+        until(|| topic.writer().check().is_ok());
         Some(topic)
     }
 
@@ -135,7 +142,7 @@ fn the_open_transaction_of_a_dead_writer_is_aborted_and_never_read() {
     retried(|| writer.publish(&batch(&topic.name, 0), &[KafkaRecord::new(None, Some(b"1".to_vec()))]));
     assert!(zombie.commit_transaction(WAIT).is_err());
     // The end of the topic is visible once the marker of the commit has been written.
-    while topic.read(topic.topics()).is_empty() {}
+    until(|| !topic.read(topic.topics()).is_empty());
     assert_eq!(topic.read(topic.topics()), [1]);
 }
 
@@ -148,8 +155,8 @@ fn the_watermark_follows_the_slowest_partition_until_it_is_idle() {
         pipeline.source("in", source).event_time(|time| Timestamp(*time), Disorder::none()).sink("out", Capture);
     };
     let mut harness = Setup::batched().pipeline(define).unwrap();
-    let mut read = 0;
-    while read < 3 {
+    let (mut read, deadline) = (0, Instant::now() + WAIT);
+    while read < 3 && Instant::now() < deadline {
         read += harness.read("in", 10).unwrap();
     }
     assert_eq!(harness.watermark("out:in").unwrap(), Timestamp(2_000));
@@ -166,7 +173,7 @@ fn a_new_partition_is_read_from_its_start() {
     let mut reader = FromKafka::<i64>::json(topics).open(0, None).unwrap();
     let more = NewPartitions::new(&topic.name, 2);
     block_on(topic.admin().create_partitions([&more], &AdminOptions::new())).unwrap().remove(0).unwrap();
-    while topic.topics().splits(2).check().is_err() {}
+    until(|| topic.topics().splits(2).check().is_ok());
     topic.send([(1, 2), (0, 3), (1, 4)]);
     assert_eq!(take(&mut *reader, 3).unwrap().iter().sum::<i64>(), 9);
 }
@@ -184,7 +191,7 @@ fn a_source_starts_at_a_time_an_offset_or_where_its_group_ended() {
     let mut first = source.open(0, None).unwrap();
     assert_eq!(take(&mut *first, 9).unwrap(), [1, 2]);
     topic.send([(0, 3)]);
-    while grouped(KafkaOffset::Group).check().is_err() {}
+    until(|| grouped(KafkaOffset::Group).check().is_ok());
     assert_eq!(topic.read(grouped(KafkaOffset::Group)), [3]);
     assert_eq!(topic.read(topic.topics().start_at(KafkaOffset::Time(between))), [3]);
     assert_eq!(topic.read(topic.topics().start_at(KafkaOffset::Specific([(0, 1)].into()))), [2, 3]);

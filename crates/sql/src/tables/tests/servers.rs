@@ -59,10 +59,11 @@ mod kafka {
     /// The name of a new topic, and a function that defines a table of that name on it.
     fn topic() -> Option<(String, impl Fn(&str, &str) -> String)> {
         let (servers, name) = (server("KEYSTEAD_TEST_KAFKA")?, unique("sql"));
-        while KafkaWriter::new(Kafka::new(&servers).property("allow.auto.create.topics", "true"), &name)
-            .check()
-            .is_err()
-        {}
+        let creating = KafkaWriter::new(Kafka::new(&servers).property("allow.auto.create.topics", "true"), &name);
+        assert!(
+            (0..600).any(|_| creating.check().inspect_err(|_| std::thread::sleep(Duration::from_millis(100))).is_ok()),
+            "the topic is not created"
+        );
         Some((name.clone(), move |columns: &str, options: &str| {
             let common = format!("'topic' = '{name}', 'properties.bootstrap.servers' = '{servers}'");
             format!(

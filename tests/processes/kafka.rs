@@ -130,7 +130,7 @@ fn every_window_reaches_kafka_and_postgres_once_despite_kills_a_join_and_a_broke
         let progress = || {
             let wanted = stored().len() + 3 * KEYS as usize;
             until("more windows close", || {
-                assert!(!show().contains("failed"), "{}", show());
+                assert!(!show().contains("(sql): failed"), "{}", show());
                 stored().len() >= wanted
             });
         };

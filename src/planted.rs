@@ -46,11 +46,13 @@ pub enum Bug {
     UngatedWatermark,
     /// A sink's batch is published before its content is committed.
     PublishEarly,
+    /// A restored split sends all records after its checkpoint, although the saved state has some of them.
+    ReplayAll,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 19] = [
+    pub const ALL: [Bug; 20] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -70,6 +72,7 @@ impl Bug {
         Bug::ForgetMarks,
         Bug::UngatedWatermark,
         Bug::PublishEarly,
+        Bug::ReplayAll,
     ];
 
     /// Its name on the command line.
@@ -94,6 +97,7 @@ impl Bug {
             Bug::ForgetMarks => "forget-marks",
             Bug::UngatedWatermark => "ungated-watermark",
             Bug::PublishEarly => "publish-early",
+            Bug::ReplayAll => "replay-all",
         }
     }
 

@@ -88,6 +88,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::ForgetMarks, scenario: "pipelines", checks: &["each event once"], known: 0 },
     Mutant { bug: Bug::UngatedWatermark, scenario: "pipelines", checks: &["watermarks are never early"], known: 0 },
     Mutant { bug: Bug::PublishEarly, scenario: "pipelines", checks: &["a batch never changes"], known: 0 },
+    Mutant { bug: Bug::ReplayAll, scenario: "pipelines", checks: &["savepoints are consistent cuts"], known: 0 },
 ];
 
 /// Number of seeds tried by default, starting at the known one, which should suffice.

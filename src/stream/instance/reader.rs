@@ -7,6 +7,7 @@ use super::{Instance, RETRY, Stop, chunk_of};
 use crate::clock::{self, Instant, WallClock};
 use crate::error::Result;
 use crate::partition::executor::Commit;
+use crate::planted::{Bug, planted};
 use crate::stream::errors::cut;
 use crate::stream::exchange::Outgoing;
 use crate::stream::stored::{ProgressRow, load_seen};
@@ -67,7 +68,9 @@ impl<'a> Split<'a> {
         instance.endpoint.shared().senders.insert((node, split), (outgoing, wake.clone()));
         let mut out = instance.output(node, split)?;
         out.reset(0, progress.watermark, progress.metrics.clone());
-        out.skip(load_seen(&instance.endpoint.port.rows, layout.progress(node), split)?);
+        if !planted(Bug::ReplayAll) {
+            out.skip(load_seen(&instance.endpoint.port.rows, layout.progress(node), split)?);
+        }
         let reading = Reading {
             code: instance.pipeline.dataflow.code()[node].clone(),
             split,

@@ -28,9 +28,12 @@ impl Runtime {
         let one = |name: String| {
             let folder = directory.child(&name);
             async move {
-                let (info, has_metadata) = describe(&folder?).await?;
+                let folder = folder?;
+                let (info, has_metadata) = describe(&folder).await?;
                 // An expired checkpoint's folder stays while later ones use its files.
-                Ok::<_, Error>(Some(info).filter(|_| has_metadata || !name.starts_with(PREFIX)))
+                let is_listed =
+                    has_metadata || !name.starts_with(PREFIX) && !folder.with(|store| store.list()).await?.is_empty();
+                Ok::<_, Error>(is_listed.then_some(info))
             }
         };
         let found: Vec<_> = stream::iter(names).map(one).buffered(READ_AHEAD).try_collect().await?;
@@ -71,7 +74,7 @@ impl Runtime {
             Some((directory, series)) => {
                 collect_garbage(&directory, series, |other| Some(other) == name.as_deref()).await?
             }
-            None => folder.with(move |store| files.iter().try_for_each(|object| store.delete(&object.name))).await?,
+            None => folder.sweep(Default::default()).await?,
         }
         Ok(info)
     }

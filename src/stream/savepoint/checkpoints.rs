@@ -15,7 +15,7 @@ use crate::partition::executor::RunPort;
 use crate::stream::control::find;
 use crate::stream::layout::Layout;
 use crate::stream::runtime::Runtime;
-use keystead_stream::engine::savepoint::{DATA_SUFFIX, METADATA, Metadata, Purpose};
+use keystead_stream::engine::savepoint::{METADATA, Metadata, Purpose};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -131,14 +131,7 @@ pub(super) async fn collect_garbage(directory: &Folder, series: &str, may_sweep:
             let files = metadata.iter().flat_map(Metadata::files);
             used.extend(files.filter(|it| it.folder.as_ref().unwrap_or(user) == name).map(|it| it.name.clone()));
         }
-        let sweep = directory.child(name)?;
-        sweep
-            .with(move |store| {
-                let mut unused = store.list()?;
-                unused.retain(|object| object.name.ends_with(DATA_SUFFIX) && !used.contains(&object.name));
-                unused.iter().try_for_each(|object| store.delete(&object.name))
-            })
-            .await?;
+        directory.child(name)?.sweep(used).await?;
     }
     Ok(())
 }

@@ -7,7 +7,8 @@ use crate::stream::runtime::{Env, Runtime};
 use bytes::Bytes;
 use keystead_connectors::store::{Store, is_url, redact};
 use keystead_stream::ErrorKind;
-use keystead_stream::engine::savepoint::{DataFile, METADATA, Metadata};
+use keystead_stream::engine::savepoint::{DATA_SUFFIX, DataFile, METADATA, Metadata};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A store's error as a coded one.
@@ -93,6 +94,21 @@ impl Folder {
     ) -> Result<T> {
         let store = self.store.clone();
         run_on(&self.threads, ThreadKind::Bulk, move || calls(&store)).await?.map_err(|error| store_error(&error))
+    }
+
+    /// Deletes the data files directly in this folder, except those that are `used`, and the folder if it is then empty.
+    pub async fn sweep(&self, used: BTreeSet<String>) -> Result<()> {
+        self.with(move |store| {
+            let is_unused = |name: &String| name.ends_with(DATA_SUFFIX) && !name.contains('/') && !used.contains(name);
+            let (unused, others): (Vec<_>, Vec<_>) = store.list()?.into_iter().map(|it| it.name).partition(is_unused);
+            unused.iter().try_for_each(|name| store.delete(name))?;
+            // Some stores keep empty folders. One that stays does no harm.
+            if let Some((parent, name)) = store.parent().filter(|_| others.is_empty()) {
+                drop(parent.delete(&name));
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// An error about the savepoint in this folder as a coded one.

@@ -72,7 +72,8 @@ async fn a_stopped_pipeline_continues_on_other_grids_through_a_kill_and_a_join()
     };
     let saved = tokio::join!(running.stop_with_savepoint(Some(text(&store))), kill).0.expect("stops");
     assert_eq!((pipelines.list().await, saved.purpose.as_str(), saved.partitions), (Ok(Vec::new()), "stop", 8));
-    assert!((150..EVENTS).contains(&saved.sources["ids"]), "{saved:?}");
+    // The position may be behind the state, if the reader was on the peer that died.
+    assert!(saved.sources["ids"] < EVENTS && saved.states.contains_key("balances/balance"), "{saved:?}");
     drop(first);
 
     let mut second = Peers::start(3, ledger(5)).await;
@@ -149,7 +150,7 @@ fn busy(partitions: u32) -> impl Fn(GridBuilder) -> GridBuilder {
                 let ids = Generator::new(Some(count), |id| id).splits(splits).rate(if is_slow { rate } else { 0 });
                 p.source(uid, ids).event_time(|id| Timestamp(*id as i64), Disorder::none()).into()
             };
-            let (ids, spread) = (source("ids", EVENTS, 1, 600), source("spread", EVENTS, 3, 600));
+            let (ids, spread) = (source("ids", EVENTS, 1, 200), source("spread", EVENTS, 3, 200));
             let postings = postings(&ids);
             postings.map(|(id, balance)| (id % ACCOUNTS, balance)).sink("map", ToMap::new(map));
             let windows = postings.key_by(|(id, _)| id % BRANCHES).window(Tumbling::of(Duration::from_millis(50)));
@@ -157,7 +158,7 @@ fn busy(partitions: u32) -> impl Fn(GridBuilder) -> GridBuilder {
             totals.key_by(|it| it.key).aggregate("totals", sum(|it: &Windowed<u64, u64>| it.value));
             let hoarded = spread.spread().process("hoard", |state| Hoard(state.list("ids")));
             hoarded.key_by(|id| id % BRANCHES).aggregate("hoarded", sum(|id: &u64| *id));
-            let rules = source("rules", RULES, 1, 30).broadcast();
+            let rules = source("rules", RULES, 1, 20).broadcast();
             let told = ids.key_by(|id| id % ACCOUNTS).connect(&rules).process("ruled", |it| Rules(it.broadcast("sum")));
             told.key_by(|(key, _)| *key).aggregate("told", sum(|(_, sum): &(u64, u64)| *sum));
         })
@@ -166,12 +167,13 @@ fn busy(partitions: u32) -> impl Fn(GridBuilder) -> GridBuilder {
 
 #[tokio::test]
 async fn savepoints_of_a_running_pipeline_are_consistent_cuts_for_any_number_of_partitions() {
-    let store = tempfile::tempdir().expect("a directory");
+    // The partitions that wait for their turn to upload go on changing their rows.
+    let stores = Arc::new(store::MemoryStores::slow(Duration::from_millis(100)));
     let with_store = |partitions| {
-        let store = text(store.path()).to_owned();
-        move |builder| busy(partitions)(builder).savepoint_dir(&store)
+        let stores = stores.clone();
+        move |builder| busy(partitions)(builder).savepoint_dir("/savepoints").stores(stores.clone())
     };
-    let mut first = Peers::start(3, with_store(6)).await;
+    let mut first = Peers::start(3, with_store(16)).await;
     let running = first.client().await.pipelines().launch("busy", &("original", true)).await.expect("launches");
     has_taken(&running, "balances", 200).await;
     let mut saved = vec![running.savepoint(None).await.expect("saves")];

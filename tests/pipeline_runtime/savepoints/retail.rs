@@ -65,6 +65,7 @@ async fn the_retail_job_moves_to_another_grid_through_s3() {
     let restore = Restore::from_savepoint(&saved.url).kind("retail", json!((&input, out.path(), false)));
     finished(&pipelines.restore(&restore).await.expect("restores")).await;
     pipelines.dispose_savepoint(&saved.url).await.expect("deletes");
+    assert!(pipelines.savepoints(None).await.expect("lists").iter().all(|other| other.url != saved.url));
 
     let reference = Command::new("python3").arg(shared.join("reference/rolling_total.py")).output().expect("runs");
     let reference = String::from_utf8(reference.stdout).expect("text");

@@ -1,4 +1,4 @@
-//! Stores in memory, for simulations and tests. They use no thread and no clock.
+//! Stores in memory, for simulations and tests.
 
 use super::address::Address;
 use super::{Backend, Object, Store, Stores};
@@ -8,15 +8,22 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// Serves every URL from one set of objects in memory; only the URL's path counts. Clones share the objects.
 #[derive(Clone, Default)]
 pub struct MemoryStores {
     objects: Arc<Mutex<BTreeMap<String, Bytes>>>,
     is_down: Arc<AtomicBool>,
+    write_time: Duration,
 }
 
 impl MemoryStores {
+    /// Stores whose writes block for this long in real time, so not for simulations.
+    pub fn slow(write_time: Duration) -> Self {
+        MemoryStores { write_time, ..MemoryStores::default() }
+    }
+
     /// While it is down, every call fails with the kind `Unavailable`.
     pub fn set_down(&self, is_down: bool) {
         self.is_down.store(is_down, Relaxed);
@@ -42,6 +49,9 @@ fn inside<'a>(folder: &str, path: &'a str) -> Option<&'a str> {
 
 impl Backend for MemoryStores {
     fn put(&self, path: &str, content: Bytes) -> Result<()> {
+        if !self.write_time.is_zero() {
+            std::thread::sleep(self.write_time);
+        }
         self.objects()?.insert(path.to_owned(), content);
         Ok(())
     }

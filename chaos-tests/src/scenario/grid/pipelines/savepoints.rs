@@ -47,7 +47,9 @@ pub(super) async fn save_and_restore(life: &Life, run: &Run) {
     let checkpoints = run.insist(life, "list", async || pipelines.savepoints(Some("/checkpoints")).await).await;
     let saved = match checkpoints.into_iter().next_back() {
         Some(checkpoint) => checkpoint,
-        None => run.insist(life, "savepoint", async || original.savepoint(Some("/savepoints")).await).await,
+        None => {
+            run.insist(life, "savepoint", async || inspect(run, original.savepoint(Some("/savepoints")).await)).await
+        }
     };
     // All that the original had published at the cut, and more.
     let before = Outputs::of(&run.folders);
@@ -64,6 +66,14 @@ pub(super) async fn save_and_restore(life: &Life, run: &Run) {
     push_all(life, run, &copy).await;
     check(life, run, &copy, &before).await;
     run.seen.borrow_mut().copy_is_checked = true;
+}
+
+/// The coordinator checks each cut itself, and reports an inconsistent one as an internal error.
+fn inspect<T>(run: &Run, saved: keystead::error::Result<T>) -> keystead::error::Result<T> {
+    if let Some(error) = saved.as_ref().err().filter(|error| error.code == Code::Internal) {
+        run.violation(CHECK, error.to_string());
+    }
+    saved
 }
 
 async fn restore(life: &Life, run: &Run, pipelines: &Pipelines, saved: &SavepointInfo) -> RunningPipeline {

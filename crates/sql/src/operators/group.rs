@@ -15,11 +15,13 @@ pub(super) fn build(group: &Group, input: &Input, functions: &Functions) -> Resu
     let calls = Arc::new(Calls::new(&group.aggregates, &input.types, functions, input.is_updating, false)?);
     let (signature, ttl_ms) = (calls.signature(), input.ttl_ms);
     let width = group.keys.len() + group.aggregates.len();
+    // The distinct rows of insert-only input are insert-only, so they must not be sent again as updates.
+    let refreshes = ttl_ms.is_some() && (input.is_updating || !group.aggregates.is_empty());
     input.built("group", &group.keys, &signature, move || Grouping {
         calls: calls.clone(),
         groups: Keyed::new(ttl_ms),
         width,
-        has_ttl: ttl_ms.is_some(),
+        refreshes,
         scratch: Vec::new(),
     })
 }
@@ -67,7 +69,7 @@ struct Grouping {
     calls: Arc<Calls>,
     groups: Keyed<Totals>,
     width: usize,
-    has_ttl: bool,
+    refreshes: bool,
     scratch: Vec<u8>,
 }
 
@@ -95,13 +97,13 @@ impl RowOperator for Grouping {
     }
 
     fn flush(&mut self, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
-        let (calls, width, has_ttl) = (&*self.calls, self.width, self.has_ttl);
+        let (calls, width, refreshes) = (&*self.calls, self.width, self.refreshes);
         self.groups.flush(calls, cx, |totals, cx, scope| {
             let Some(before) = totals.before.take() else { return Ok(()) };
             let after = totals.output(calls, cx, scope, width)?;
             if before != after {
                 out.replace(totals.time, before, after);
-            } else if let Some((before, after)) = before.zip(after).filter(|_| has_ttl) {
+            } else if let Some((before, after)) = before.zip(after).filter(|_| refreshes) {
                 // An unchanged row is sent again to keep the state of later operators from expiring. The times must
                 // differ, as the dataflow drops an update that changes neither the row nor its time.
                 out.push(Kind::UpdateBefore, Timestamp::MIN, before);

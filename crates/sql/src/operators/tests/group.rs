@@ -107,6 +107,16 @@ fn an_idle_group_expires_and_its_set_is_deleted_in_pieces() {
 }
 
 #[test]
+fn distinct_rows_with_a_time_to_live_are_not_updated() {
+    let mut bench = Case { ttl_ms: Some(10_000), ..group(Vec::new()) }.start(Mode::Batched);
+    set_time(&mut bench, 1_000);
+    bench.insert(0, 0, row([7, 0])).unwrap();
+    assert_eq!(bench.take().unwrap(), [(Kind::Insert, row([7]))]);
+    bench.insert(0, 0, row([7, 1])).unwrap();
+    assert_eq!(bench.take().unwrap(), []);
+}
+
+#[test]
 fn a_sweep_over_many_keys_continues_in_later_steps() {
     let mut bench = Case { ttl_ms: Some(1_000), ..group(vec![count_rows()]) }.start(Mode::Batched);
     (0..5_000).for_each(|key| bench.insert(0, 0, row([key, 0])).unwrap());

@@ -5,6 +5,7 @@
 use super::upserts::{self, Duplicates, Materializer};
 use super::{Table, connectors};
 use crate::data::Value;
+use crate::expr::Expr;
 use crate::plan::{Op, Plan};
 use keystead_stream::engine::{
     Code, Context, Kind, MapCodec, Node, Operator, Output, Publisher, Record, Role, Routing, StateSpec, StateView,
@@ -70,6 +71,12 @@ pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool) -> Result<Sink> {
     };
     let (uid, input) = (uid(plan, node, table), plan.nodes[node].inputs[0]);
     let materializes = plan.nodes[input].updating && !is_ordered_by_key(plan, input, table);
+    // The materializer finds a retracted row by all its columns, and a volatile one would have a new value.
+    if materializes && matches!(mode, Mode::Upserts(_)) && has_volatile_column(&plan.nodes[input].op) {
+        let cause = "NOW, PROCTIME, RAND and UUID cannot be written with these updates: deletes would miss their rows";
+        let remedy = "call the function before the join or top-N, or GROUP BY the table's primary key";
+        return Err(Error::new(ErrorKind::Invalid, cause).with_remedy(remedy));
+    }
     let pass = |routing| (routing, stage(&uid, "gathers the output", &[], || Box::new(Pass)));
     let front = match &mode {
         Mode::Multiset => {
@@ -123,6 +130,14 @@ fn emitter(mode: Mode, encode: Encode, materializes: bool) -> Emit {
         write(out, Kind::UpdateBefore, old)?;
         out.emit(port, Kind::UpdateAfter, time, &new_key, &payload)
     })
+}
+
+fn has_volatile_column(op: &Op) -> bool {
+    match op {
+        Op::Calc { projection, .. } => projection.iter().any(Expr::is_volatile),
+        Op::Scan(scan) => scan.projection.iter().any(Expr::is_volatile),
+        _ => false,
+    }
 }
 
 /// Whether each key of the table has at most one row, whose changes all come from one partition.

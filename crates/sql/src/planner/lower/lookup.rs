@@ -66,7 +66,7 @@ impl Graph {
         let is_timed = right.roles.iter().any(|role| matches!(role, Role::EventTime | Role::VersionTime));
         let mut missing = self.version_key(right.node).filter(|_| is_timed).ok_or_else(|| {
             let remedy =
-                "use a table with a PRIMARY KEY and a WATERMARK, or a view that keeps the last row of each key";
+                "use a table with a PRIMARY KEY and a WATERMARK, or a view of each key's last row; filter it in ON";
             refuse("the right side of a temporal join needs a primary key and an event time", remedy).at("SYSTEM_TIME")
         })?;
         let types = self.types(right.node);
@@ -93,11 +93,21 @@ impl Graph {
             }
             Op::Normalize(keys) => Some(keys.clone()),
             Op::Rank(rank) if rank.order == RankOrder::LastByTime => Some(rank.keys.clone()),
-            // A filter would hide that a newer version has replaced a row, unless that one is retracted.
-            Op::Calc { filter, projection } if filter.is_none() || node.updating => {
+            // A filter would hide that a newer version has replaced a row, unless that one is retracted at that time.
+            Op::Calc { filter, projection } if filter.is_none() || self.is_normalized(node.inputs[0]) => {
                 properties::follow(&self.version_key(node.inputs[0])?, projection)
             }
             _ => None,
+        }
+    }
+
+    /// Whether these are the rows of an upsert table. Only their retractions have the time of the newer version.
+    fn is_normalized(&self, node: usize) -> bool {
+        let node = &self.nodes[node];
+        match node.op {
+            Op::Calc { .. } => self.is_normalized(node.inputs[0]),
+            Op::Normalize(_) => true,
+            _ => false,
         }
     }
 

@@ -17,6 +17,11 @@ const PARTITION_KEYS: &str = "partition.keys";
 
 pub(super) fn entry(create: &Create, resolver: &mut Resolver<'_>) -> Result<Entry> {
     let mut view = |names: &[Name], query: &Query| -> Result<ViewEntry> {
+        // SHOW CREATE VIEW prints the query as it was written.
+        if query.all_options().any(|(name, value)| tables::holds_secret(name, value)) {
+            let error = refuse("a hint in a view cannot hold a secret", "put the option into the table's WITH clause");
+            return Err(query.locate(error));
+        }
         resolver.expanding.push(create.name.text.clone());
         Ok(ViewEntry { query: query.text.clone(), columns: rename(resolver.columns(query)?, names)? })
     };

@@ -105,6 +105,11 @@ impl Query {
         self.parsed.options.get(&table.span.start).map(Vec::as_slice).unwrap_or_default()
     }
 
+    /// The options of all its hints.
+    pub(crate) fn all_options(&self) -> impl Iterator<Item = &(String, String)> {
+        self.parsed.options.values().flatten()
+    }
+
     /// Gives an error a position. An error without one may have a word of the query as its location, or quote one.
     pub(crate) fn locate(&self, error: Error) -> Error {
         if error.location().starts_with("line ") && !error.location().starts_with("line 0") {

@@ -34,6 +34,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// Whether an option has a secret that listings must not show.
+pub(crate) fn holds_secret(name: &str, value: &str) -> bool {
+    options::redact(name, value) != value
+}
+
 /// What a connector knows of a table. Computed columns and watermarks are the planner's concern.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Table {

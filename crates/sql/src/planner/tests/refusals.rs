@@ -61,6 +61,7 @@ CREATE TABLE t (a INT) WITH ('connector' = 'blackhol') => blackhole
 CREATE TABLE t (WATERMARK FOR ts AS ts) LIKE e => already has a watermark
 CREATE VIEW a AS SELECT 1 AS x; CREATE OR REPLACE VIEW a AS SELECT * FROM a => reads itself
 CREATE VIEW a AS SELECT 1 AS x; CREATE VIEW b AS SELECT * FROM a; CREATE VIEW a AS SELECT 'x'; TABLE b => have changed
+CREATE VIEW s AS SELECT * FROM e /*+ OPTIONS('password' = 'x') */ => cannot hold a secret
 SET 'table.exec.state.tll' = '1 h' => did you mean `table.exec.state.ttl`?
 SET 'table.exec.state.ttl' = 'long' => write a duration
 SET 'table.local-time-zone' = 'Europe/Berlin' => the only time zone

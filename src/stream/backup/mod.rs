@@ -12,7 +12,8 @@ mod restore;
 pub(super) use partition::MESSAGE_TAG;
 
 use super::runtime::Runtime;
-use super::savepoint::Folder;
+use super::savepoint::{Folder, RETRY_FOR, RETRY_PAUSE, may_pass};
+use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
 use format::Manifest;
 use polled::Polled;
@@ -115,17 +116,33 @@ impl Runtime {
         let key = (id.to_owned(), action, url.to_owned());
         let (id, url) = (id.to_owned(), url.to_owned());
         let work = move |activity: Arc<Activity>| async move {
-            let manifest = match action {
-                BackupAction::Create => Box::pin(runtime.create_backup(&id, &url, &activity)).await,
-                BackupAction::Verify => Box::pin(runtime.verify_backup(&url, &activity)).await,
-                BackupAction::Restore => Box::pin(runtime.restore_backup(&url, &activity)).await,
-            };
-            Ok(BackupInfo::of(&folder, &manifest?))
+            let manifest = runtime.coordinate(&id, action, &url, &activity).await?;
+            Ok(BackupInfo::of(&folder, &manifest))
         };
         match self.backups.coordinated.poll(key, wait, work).await? {
             // The client then repeats its request on another peer.
             (_, Some(Err(error))) if error.code == Code::ShuttingDown => Err(error),
             (activity, outcome) => Ok(BackupStatus { activity, outcome }),
+        }
+    }
+
+    /// Does the work, and begins it again after an outage of the grid or the store.
+    async fn coordinate(&self, id: &str, action: BackupAction, url: &str, activity: &Activity) -> Result<Manifest> {
+        let mut until = None;
+        loop {
+            let outcome = match action {
+                BackupAction::Create => Box::pin(self.create_backup(id, url, activity)).await,
+                BackupAction::Verify => Box::pin(self.verify_backup(url, activity)).await,
+                BackupAction::Restore => Box::pin(self.restore_backup(url, activity)).await,
+            };
+            let until = *until.get_or_insert_with(|| Instant::now() + RETRY_FOR);
+            match outcome {
+                Err(error) if may_pass(&error) && Instant::now() < until => {
+                    activity.set(format!("trying again: {}", error.brief()));
+                    clock::sleep(RETRY_PAUSE).await;
+                }
+                outcome => return outcome,
+            }
         }
     }
 

@@ -12,7 +12,7 @@ use crate::ring::slot_range;
 use crate::stream::cluster::Call;
 use crate::stream::lock;
 use crate::stream::runtime::Runtime;
-use crate::stream::savepoint::Folder;
+use crate::stream::savepoint::{Folder, RETRY_FOR, RETRY_PAUSE};
 use crate::types::{MapDescriptor, MapId, PartitionId, Slot, StoredValue, Value};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -29,9 +29,6 @@ const COMMIT_BYTES: usize = 512 << 10;
 /// What a row adds to a log entry besides its bytes, at most.
 const ROW_OVERHEAD: usize = 64;
 const POLL: Duration = Duration::from_millis(500);
-/// A partition whose job keeps failing for this long fails the whole.
-const RETRY_FOR: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Job {

@@ -28,11 +28,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Work that meets an outage of the grid or the store is repeated for this long.
-const RETRY_FOR: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+pub(super) const RETRY_FOR: Duration = Duration::from_secs(60);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Whether trying again on this peer may help.
-fn may_pass(error: &Error) -> bool {
+pub(super) fn may_pass(error: &Error) -> bool {
     error.code.retry() != Retry::Never && error.code != Code::ShuttingDown
 }
 

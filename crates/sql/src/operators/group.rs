@@ -17,11 +17,13 @@ pub(super) fn build(group: &Group, input: &Input, functions: &Functions) -> Resu
     let width = group.keys.len() + group.aggregates.len();
     // The distinct rows of insert-only input are insert-only, so they must not be sent again as updates.
     let refreshes = ttl_ms.is_some() && (input.is_updating || !group.aggregates.is_empty());
+    let is_updating = input.is_updating;
     input.built("group", &group.keys, &signature, move || Grouping {
         calls: calls.clone(),
         groups: Keyed::new(ttl_ms),
         width,
         refreshes,
+        is_updating,
         scratch: Vec::new(),
     })
 }
@@ -70,6 +72,7 @@ struct Grouping {
     groups: Keyed<Totals>,
     width: usize,
     refreshes: bool,
+    is_updating: bool,
     scratch: Vec<u8>,
 }
 
@@ -89,7 +92,9 @@ impl RowOperator for Grouping {
         if totals.rows == 0 {
             return totals.running.clear(calls, cx);
         }
-        totals.running.update(calls, cx, delta, &mut self.scratch)
+        // If the row were set aside, its retraction would later be taken from the other rows.
+        let updated = totals.running.update(calls, cx, delta, &mut self.scratch);
+        updated.map_err(|error| if self.is_updating { super::fatal(error) } else { error })
     }
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {

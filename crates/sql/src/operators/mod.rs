@@ -22,6 +22,14 @@ use keystead_stream::engine::{Context, Kind, Scope, Timer};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::sync::Arc;
 
+/// Makes an error stop the pipeline under either error policy.
+fn fatal(error: Error) -> Error {
+    match error.is_about_one_event() {
+        true => Error::new(ErrorKind::Fatal, error.cause()).with_remedy(error.remedy()),
+        false => error,
+    }
+}
+
 /// One input record of an operator.
 pub(crate) struct Change<'a> {
     pub(crate) kind: Kind,

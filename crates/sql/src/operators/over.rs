@@ -8,7 +8,7 @@ use crate::data::{Row, Value, codec};
 use crate::functions::Functions;
 use crate::plan::{Aggregate, Frame, Over};
 use keystead_stream::engine::{Context, Kind, Scope, TimeDomain, Timer, varint};
-use keystead_stream::{Error, ErrorKind, Result, Timestamp};
+use keystead_stream::{Error, Result, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -331,10 +331,7 @@ impl RowOperator for Frames {
         let mut work = self.work(cx, timer.scope())?;
         let result = if timer.tag() == CLEANUP { work.clean_up(timer.time) } else { work.advance(out) };
         // Setting the timer aside would leave the key's rows waiting for ever.
-        result.map_err(|error| match error.is_about_one_event() {
-            true => Error::new(ErrorKind::Fatal, error.cause()).with_remedy(error.remedy()),
-            false => error,
-        })
+        result.map_err(super::fatal)
     }
 
     fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {

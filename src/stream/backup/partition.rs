@@ -122,7 +122,12 @@ impl Runtime {
             Job::CheckEmpty => Err(super::restore::not_empty("entries")),
             Job::Save { url, id } => {
                 let data = Folder::open(&self.env, &below(&url, DATA))?;
-                self.save_rows(&port, &data, &format!("{id}-{partition}-{attempt:016x}")).await
+                let saved = self.save_rows(&port, &data, &format!("{id}-{partition}-{attempt:016x}")).await;
+                // A replica that has moved away has lost its rows on disk, which is no reason to fail the backup.
+                if saved.is_err() && port.has_ended() {
+                    return Err(Error::new(Code::NoLeader, "the partition's leader has changed"));
+                }
+                saved
             }
             Job::Load(load) => self.load_rows(&port, partition, load).await.map(|()| Vec::new()),
         }

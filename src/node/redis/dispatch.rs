@@ -11,7 +11,7 @@ use crate::ring;
 use crate::types::{AckLevel, Op, PartitionId, ReadLevel, ReplyBody, Request, SessionId, SessionStamp, Slot, redis};
 use bytes::Bytes;
 use keystead_resp::reply::Reply;
-use keystead_resp::unit::{Answer, Unit, VERSION};
+use keystead_resp::unit::{Answer, Effect, Unit, VERSION};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
@@ -44,6 +44,11 @@ impl Round {
     fn deliver(&self, index: usize, answer: Answer) {
         let mut state = lock(&self.state);
         state.bytes += answer.reply.len();
+        for effect in &answer.effects {
+            if let Effect::Publish(args) = effect {
+                state.bytes += args.iter().map(Bytes::len).sum::<usize>();
+            }
+        }
         if state.bytes <= MAX_ROUND_BYTES {
             state.answers[index] = answer;
         }

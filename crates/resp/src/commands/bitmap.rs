@@ -27,8 +27,9 @@ fn set_bit(data: &mut [u8], at: u64, value: bool) {
 }
 
 /// A copy that is long enough for so many bits.
-fn grown(data: &[u8], bits: u64) -> Result<Vec<u8>> {
+fn grown(cx: &Context, data: &[u8], bits: u64) -> Result<Vec<u8>> {
     check_length(bits.div_ceil(8))?;
+    cx.charge((bits.div_ceil(8) as usize).saturating_sub(data.len()))?;
     let mut data = data.to_vec();
     data.resize(data.len().max(bits.div_ceil(8) as usize), 0);
     Ok(data)
@@ -43,7 +44,7 @@ pub(crate) fn setbit(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let at = offset(&args[2], None)?;
     ensure(matches!(&args[3][..], b"0" | b"1"), fail("ERR bit is not an integer or out of range"))?;
     let old = cx.string(&args[1])?.unwrap_or_default();
-    let mut data = grown(&old.data, at + 1)?;
+    let mut data = grown(cx, &old.data, at + 1)?;
     set_bit(&mut data, at, args[3][0] == b'1');
     cx.put_string(&args[1], data, old.expires_ms);
     Ok(bit(&old.data, at).into())
@@ -203,7 +204,7 @@ pub(crate) fn bitfield(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     ensure(end.is_none() || is(&args[0], "bitfield"), fail("ERR BITFIELD_RO only supports the GET subcommand"))?;
     cx.charge(64 * fields.len())?;
     let old = cx.string(&args[1])?.unwrap_or_default();
-    let mut data = grown(&old.data, end.unwrap_or(0))?;
+    let mut data = grown(cx, &old.data, end.unwrap_or(0))?;
     let replies = fields.iter().map(|field| field.run(&mut data)).collect();
     if end.is_some() {
         cx.put_string(&args[1], data, old.expires_ms);

@@ -162,6 +162,7 @@ pub(crate) fn setrange(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     check_length(offset + args[3].len() as u64)?;
     let (mut data, end) = (old.data.to_vec(), offset as usize + args[3].len());
     let length = data.len().max(end);
+    cx.charge(length - data.len())?;
     data.resize(length, 0);
     data[offset as usize..end].copy_from_slice(&args[3]);
     cx.put_string(&args[1], data, old.expires_ms);

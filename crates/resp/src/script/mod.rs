@@ -90,7 +90,11 @@ impl Run<'_> {
             Err(error) => return Ok(Err(error)),
         };
         for (name, list) in [("KEYS", keys), ("ARGV", arguments)] {
-            let strings = list.iter().map(|arg| lua.create_string(arg)).collect::<mlua::Result<Vec<_>>>()?;
+            // One at a time: Rust can hold only about 8,000 references into the interpreter.
+            let strings = lua.create_table_with_capacity(list.len(), 0)?;
+            for arg in list {
+                strings.raw_push(lua.create_string(arg)?)?;
+            }
             lua.globals().raw_set(name, strings)?;
         }
         libraries::install(lua)?;

@@ -111,6 +111,13 @@ impl<H: Host> Session<H> {
         {
             return self.queue(spec, args).map(|()| self.planned.push(Planned::Ready(Reply::status("QUEUED"))));
         }
+        if spec.is_script() && spec.keys(&args).is_empty() {
+            // Its slot is known only once it has run, so it runs alone to keep its place in the pipeline.
+            Box::pin(self.run_gathered()).await;
+            self.gather(spec, args)?;
+            Box::pin(self.run_gathered()).await;
+            return Ok(());
+        }
         if spec.is_data() && !spec.blocks() {
             return self.gather(spec, args);
         }

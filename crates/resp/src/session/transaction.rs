@@ -2,7 +2,7 @@
 
 use super::{Host, Session, decoded};
 use crate::args::{CROSS_SLOT, Result, ensure, fail};
-use crate::limits::{MAX_UNIT_BYTES, MAX_WATCHED_BYTES};
+use crate::limits::{MAX_GATHERED_BYTES, MAX_UNIT_BYTES, MAX_WATCHED_BYTES};
 use crate::reply::{OK, Reply};
 use crate::slot_of;
 use crate::table::Spec;
@@ -67,13 +67,19 @@ impl<H: Host> Session<H> {
             }
             results = results.split_off(memchr::memchr(b'\n', &results).map_or(0, |end| end + 1));
         }
-        let mut replies = Vec::new();
+        let (mut replies, mut bytes) = (Vec::new(), 0_usize);
         for (spec, args) in &commands {
             replies.push(match spec.is_data() {
                 true => {
                     Reply::Encoded(results.split_to(Reply::decode(&results).ok().flatten().map_or(0, |next| next.1)))
                 }
-                false => self.control(spec, args).await.unwrap_or_else(|error| Reply::Error(error.into_text())),
+                false if bytes > MAX_GATHERED_BYTES => Reply::Error("ERR not run: the reply exceeds 64 MiB".to_owned()),
+                false => {
+                    let reply = self.control(spec, args).await.unwrap_or_else(|error| Reply::Error(error.into_text()));
+                    let encoded = reply.to_bytes(self.resp3);
+                    bytes += encoded.len();
+                    Reply::Encoded(encoded)
+                }
             });
         }
         Ok(Reply::Array(replies))

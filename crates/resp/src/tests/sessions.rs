@@ -127,6 +127,26 @@ fn oversized_strings_and_writes_are_refused_and_change_nothing() {
 }
 
 #[test]
+fn padding_counts_towards_the_budget() {
+    let mut client = Client::new();
+    for command in ["setrange a 100000 x", "setbit b 800000 1", "bitfield c set u8 800000 1"] {
+        client.text(command);
+        assert!(client.store().spent >= 100_000, "{command}");
+    }
+}
+
+#[test]
+fn a_script_takes_more_arguments_than_the_lua_stack_holds() {
+    let arguments = vec![Bytes::from("x"); 10_000];
+    assert_eq!(Client::new().call([words("eval 'return #ARGV' 0"), arguments].concat()), Reply::Int(10_000));
+}
+
+#[test]
+fn a_script_without_keys_keeps_its_place_in_a_pipeline() {
+    assert_eq!(Client::new().text("incr a\neval \"return redis.call('incr', 'a')\" 0\nincr a"), ":1 :2 :3");
+}
+
+#[test]
 fn dumps_restore_to_the_same_value() {
     let mut client = Client::new();
     for (write, read) in

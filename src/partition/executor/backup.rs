@@ -43,7 +43,16 @@ pub(crate) fn in_map(row: &[u8], map: MapId) -> Bytes {
 
 impl Run {
     /// Writes rows of a backup. Entries get new revisions. No limit refuses them, so that a restore is whole.
-    pub(super) fn restore_rows(&mut self, turn: &mut Turn, restored: Vec<(Bytes, Option<Bytes>)>) -> Result<()> {
+    pub(super) fn restore_rows(
+        &mut self,
+        turn: &mut Turn,
+        restored: Vec<(Bytes, Option<Bytes>)>,
+        has_more: bool,
+    ) -> Result<()> {
+        // Expiry waits for the last rows: they may extend an entry's life, or be the pages of an expired one.
+        if !restored.is_empty() {
+            self.expiry_after = if has_more { u64::MAX } else { self.next };
+        }
         let decode = |(row, value): (Bytes, Option<Bytes>)| {
             let entry = value.as_ref().filter(|_| rows::is_map_row(&row)).map(StoredValue::decode).transpose()?;
             Ok((row, value, entry))

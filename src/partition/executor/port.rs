@@ -28,6 +28,8 @@ pub(crate) struct Commit {
     pub maps: Vec<(MapDescriptor, Vec<MapWrite>)>,
     /// Rows of a backup, in a commit of their own; `None` deletes a row.
     pub restored: Vec<(Bytes, Option<Bytes>)>,
+    /// Whether more rows of the backup follow.
+    pub is_restoring: bool,
 }
 
 /// A put, or without a value a delete, of a map's entry.
@@ -106,7 +108,7 @@ impl Run {
         self.view.set_now(self.time.ms());
         let mut turn = Turn::default();
         let written = self.write_maps(&mut turn, &commit.maps);
-        if let Err(error) = written.and_then(|()| self.restore_rows(&mut turn, commit.restored)) {
+        if let Err(error) = written.and_then(|()| self.restore_rows(&mut turn, commit.restored, commit.is_restoring)) {
             drop(waiter.send(Err(error)));
             return Ok(());
         }

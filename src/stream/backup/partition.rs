@@ -179,7 +179,7 @@ impl Runtime {
         // A coordinator that was thought dead may ask late, and must not overwrite what has been written since.
         let loading = lock(&self.backups.loading).entry(partition).or_default().clone();
         let _only_loader = loading.lock().await;
-        commit(port, Vec::new()).await?;
+        commit(port, Vec::new(), true).await?;
         let loaded = rows::map_row(Slot(*slots.start()), marker, b"loaded");
         let is_loaded = port.rows.row_len(&loaded).is_some();
         cluster.refresh().await?;
@@ -194,19 +194,19 @@ impl Runtime {
                 let Some(map) = map.filter(|_| slots.contains(&backed_up::slot_of(&row))) else { continue };
                 let size = ROW_OVERHEAD + row.len() + value.as_ref().map_or(0, Bytes::len);
                 if bytes + size > COMMIT_BYTES && bytes > 0 {
-                    commit(port, std::mem::take(&mut restored)).await?;
+                    commit(port, std::mem::take(&mut restored), true).await?;
                     bytes = 0;
                 }
                 bytes += size;
                 restored.push((backed_up::in_map(&row, map.id), value));
             }
-            commit(port, restored).await?;
+            commit(port, restored, true).await?;
         }
-        commit(port, vec![(loaded, Some(StoredValue::new(0, Value::utf8("")).encode()))]).await
+        commit(port, vec![(loaded, Some(StoredValue::new(0, Value::utf8("")).encode()))], false).await
     }
 }
 
-async fn commit(port: &RunPort, restored: Vec<Row>) -> Result<()> {
+async fn commit(port: &RunPort, restored: Vec<Row>, is_restoring: bool) -> Result<()> {
     let (memory, since) = (port.rows.memory(), Instant::now());
     while memory.is_exhausted() || memory.is_stalled() {
         if since.elapsed() > RETRY_FOR {
@@ -215,7 +215,7 @@ async fn commit(port: &RunPort, restored: Vec<Row>) -> Result<()> {
         }
         clock::sleep(RETRY_PAUSE).await;
     }
-    port.commit(Commit { restored, ..Commit::default() }).await
+    port.commit(Commit { restored, is_restoring, ..Commit::default() }).await
 }
 
 fn encode(message: &impl Serialize) -> Result<Bytes> {

@@ -25,5 +25,7 @@ pub const MAX_SCRIPT_INSTRUCTIONS: u64 = 2_000_000_000;
 pub const MAX_CACHED_SCRIPT_BYTES: usize = 32 << 20;
 /// Bytes of the names that one connection subscribes to, each counted with 64 bytes of overhead.
 pub const MAX_NAME_BYTES: usize = 8 << 20;
+/// Bytes of a subscribed pattern. Matching can take this many steps for each byte of a channel's name.
+pub const MAX_PATTERN_BYTES: usize = 256;
 /// Bytes of the keys that one connection watches, counted likewise.
 pub const MAX_WATCHED_BYTES: usize = 1 << 20;

@@ -41,6 +41,8 @@ impl<H: Host> Session<H> {
         let adds = !command.ends_with("unsubscribe");
         let wanted = self.subscribed_bytes + names.iter().map(|name| cost(name)).sum::<usize>();
         ensure(!adds || wanted <= MAX_NAME_BYTES, fail("ERR the subscriptions exceed the limit of 8 MiB"))?;
+        let is_long = command == "psubscribe" && names.iter().any(|name| name.len() > crate::limits::MAX_PATTERN_BYTES);
+        ensure(!is_long, fail("ERR the pattern exceeds the limit of 256 bytes"))?;
         let mut names: Vec<Option<Bytes>> = match names {
             [] => self.subscriptions[topic as usize].iter().cloned().map(Some).collect(),
             _ => names.iter().map(|name| Some(Bytes::copy_from_slice(name))).collect(),

@@ -1,1 +1,147 @@
-//! Tests of dataflows.
+//! Tests of what runs inside sources and behind stages.
+
+use super::{RESULT, build, testing, windows};
+use crate::catalog::Catalog;
+use crate::data::Value;
+use crate::functions::Functions;
+use crate::plan::{Plan, Window};
+use crate::planner::{self, Settings};
+use crate::syntax::{self, Statement};
+use keystead_stream::engine::Kind::{self, Delete, Insert, UpdateAfter, UpdateBefore};
+use keystead_stream::testing::Setup;
+use keystead_stream::{ErrorPolicy, Result, Timestamp};
+
+/// Plans a query over the table `t(k INT, v INT, ...)` with these rows.
+fn plan(more_columns: &str, data: &str, query: &str) -> Result<Plan> {
+    let table = format!(
+        "CREATE TABLE t (k INT, v INT{more_columns}) WITH ('connector' = 'values', 'changelog' = '{}', 'data' = '{data}')",
+        data.contains("-U")
+    );
+    let (mut catalog, functions) = (Catalog::default(), Functions::new());
+    let Statement::Create(create) = &syntax::parse(&table)?[0] else { panic!("{table}") };
+    catalog.entries.insert("t".into(), planner::define(create, &catalog, &functions)?);
+    planner::plan(&syntax::parse(query)?[0], &catalog, &Settings::default(), &functions, &[])
+}
+
+fn numbers(changes: Vec<(Kind, Vec<Value>)>) -> Vec<(Kind, Vec<i64>)> {
+    changes.into_iter().map(|(kind, row)| (kind, row.iter().map(|value| value.as_int().unwrap_or(-1)).collect())).collect()
+}
+
+/// The changes, which are the same when the source is reopened after every row.
+fn changes(plan: &Plan) -> Vec<(Kind, Vec<i64>)> {
+    let [replayed, batched] = Setup::both().map(|setup| numbers(testing::run(plan, &Functions::new(), setup).unwrap()));
+    assert_eq!(replayed, batched);
+    batched
+}
+
+fn uids(plan: &Plan) -> Vec<String> {
+    build(plan, &Functions::new()).unwrap().graph().nodes.iter().map(|node| node.uid.clone()).collect()
+}
+
+const TIMED: &str = ", ts AS TO_TIMESTAMP_LTZ(v, 3), WATERMARK FOR ts AS ts - INTERVAL '0.005' SECOND";
+
+#[test]
+fn a_filter_splits_update_pairs_and_unchanged_pairs_are_dropped() {
+    let data = "+I,1,5; -U,1,5; +U,1,20; -U,1,20; +U,1,21; -U,1,21; +U,1,30; -U,1,30; +U,1,2; -D,1,2";
+    let plan = plan("", data, "SELECT v / 10 FROM t WHERE v > 9").unwrap();
+    assert_eq!(changes(&plan), [(Insert, vec![2]), (UpdateBefore, vec![2]), (UpdateAfter, vec![3]), (Delete, vec![3])]);
+}
+
+#[test]
+fn a_row_that_fails_follows_the_error_policy_and_its_batch_is_kept() {
+    let mut plan = plan("", "1,2; 2,0; 3,4; 2147483647,1", "SELECT (k + 7) / v FROM t").unwrap();
+    for setup in Setup::both() {
+        plan.on_error = ErrorPolicy::Stop;
+        let mut harness = testing::start(&plan, &Functions::new(), setup).unwrap();
+        assert_eq!(harness.run_to_end().unwrap_err().cause(), "division by zero");
+        assert_eq!(numbers(testing::take(&mut harness, &plan).unwrap()), [(Insert, vec![4])]);
+
+        plan.on_error = ErrorPolicy::DeadLetter;
+        let mut harness = testing::start(&plan, &Functions::new(), setup).unwrap();
+        harness.run_to_end().unwrap();
+        assert_eq!(numbers(testing::take(&mut harness, &plan).unwrap()), [(Insert, vec![4]), (Insert, vec![2])]);
+        let letters: Vec<_> = harness.dead_letters().unwrap().into_iter().map(|letter| (letter.error, letter.input)).collect();
+        assert_eq!(letters[0], ("division by zero".into(), r#"{"k":2,"v":0}"#.into()));
+        assert_eq!((letters.len(), letters[1].0.as_str()), (2, "the result is out of the range of INT"));
+    }
+}
+
+#[test]
+fn a_result_that_fails_behind_a_stage_retracts_the_one_before_and_keeps_the_state() {
+    let mut plan = plan("", "1,2; 1,-2; 1,3", "SELECT 6 / SUM(v) FROM t GROUP BY k").unwrap();
+    plan.on_error = ErrorPolicy::DeadLetter;
+    let changes = numbers(testing::run(&plan, &Functions::new(), Setup::restoring()).unwrap());
+    assert_eq!(changes, [(Insert, vec![3]), (Delete, vec![3]), (Insert, vec![2])]);
+}
+
+#[test]
+fn every_row_advances_the_watermark_even_if_it_is_filtered_out() {
+    let query = "SELECT COUNT(*) FROM TABLE(TUMBLE(TABLE t, DESCRIPTOR(ts), INTERVAL '1' SECOND)) WHERE k = 1 \
+        GROUP BY window_start, window_end";
+    let plan = plan(TIMED, "1,10; 0,50; 1,20; 1,", query).unwrap();
+    let mut harness = testing::start(&plan, &Functions::new(), Setup::batched()).unwrap();
+    for expected in [5, 45, 45] {
+        harness.read("scan-t", 1).unwrap();
+        assert_eq!(harness.watermark("scan-t").unwrap(), Timestamp(expected));
+    }
+    assert_eq!(harness.run_to_end().unwrap_err().cause(), "the event time ts is NULL");
+}
+
+#[test]
+fn windows_are_those_that_contain_the_time() {
+    for (time, step, size, offset) in (-13..13).flat_map(|time| [(time, 2, 6, 0), (time, 3, 3, -1), (time, 4, 6, 9), (time, 5, 2, 1)]) {
+        let assigned = |window| windows::assign(window, Timestamp(time)).collect::<Vec<_>>();
+        let containing = |windows: Vec<(i64, i64)>| -> Vec<_> { windows.into_iter().filter(|(start, end)| (*start..*end).contains(&time)).collect() };
+        let hops = |slide: i64| containing((-20..20).map(|at| (at * slide + offset, at * slide + offset + size)).collect());
+        assert_eq!(assigned(Window::Hop { slide: step, size, offset }), hops(step));
+        assert_eq!(assigned(Window::Tumble { size, offset }), hops(size));
+        if size % step == 0 {
+            let start = hops(size)[0].0;
+            let growing = containing((1..=size / step).map(|at| (start, start + at * step)).collect());
+            assert_eq!(assigned(Window::Cumulate { step, size, offset }), growing);
+        }
+    }
+}
+
+#[test]
+fn unions_and_unnest_feed_the_right_input_of_a_stage() {
+    let query = "SELECT a.x, t.v FROM (SELECT k AS x FROM t UNION ALL SELECT e FROM t CROSS JOIN UNNEST(ARRAY[v, 9]) AS u(e)) AS a \
+        JOIN t ON a.x = t.k";
+    let rows = testing::apply(testing::run(&plan("", "1,2; 2,5", query).unwrap(), &Functions::new(), Setup::batched().partitions(3)).unwrap());
+    assert_eq!(rows, [[1, 2], [2, 5], [2, 5]].map(|row| row.map(Value::Int)));
+}
+
+#[test]
+fn a_source_never_filters_or_routes_by_a_volatile_value() {
+    let has_stage = |query: &str| uids(&plan(", seen AS NOW()", "1,2", query).unwrap()).contains(&"scan-t:rows".to_owned());
+    assert!(!has_stage("SELECT k, MAX(seen) FROM t GROUP BY k"));
+    assert!(has_stage("SELECT COUNT(*) FROM t GROUP BY seen"));
+    assert!(has_stage("SELECT k FROM t WHERE RAND() < 0.5"));
+
+    let clocked = plan("", "1,2", "SELECT NOW() FROM t WHERE SECOND(NOW()) = 7").unwrap();
+    let mut harness = testing::start(&clocked, &Functions::new(), Setup::restoring()).unwrap();
+    harness.set_time(Timestamp(7_001)).unwrap();
+    harness.run_to_end().unwrap();
+    assert_eq!(numbers(testing::take(&mut harness, &clocked).unwrap()), [(Insert, vec![7_001_000])]);
+
+    let over_updates = plan("", "1,2", "SELECT COUNT(*), NOW() FROM t GROUP BY k");
+    let error = over_updates.and_then(|plan| build(&plan, &Functions::new()).map(drop)).unwrap_err();
+    assert!(error.cause().contains("rows that are updated later"), "{error}");
+}
+
+#[test]
+fn a_stored_plan_of_format_1_runs_with_the_same_uids() {
+    let plan: Plan = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
+    assert_eq!(uids(&plan), ["scan-t", "window-1", "group-1", RESULT]);
+    let rows = testing::apply(testing::run(&plan, &Functions::new(), Setup::batched()).unwrap());
+    assert_eq!(rows, [[Value::Text("k1".into()), Value::Decimal(45)]]);
+    let stored: serde_json::Value = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
+    assert_eq!(serde_json::to_value(&plan).unwrap(), stored);
+    assert!(build(&Plan { format: 2, ..plan }, &Functions::new()).is_err());
+}
+
+#[test]
+fn zz_golden() {
+    let query = "SELECT name, MAX(total) AS most FROM (SELECT 'k' || CAST(k AS STRING) AS name, SUM(v * 1.5) AS total FROM TABLE(TUMBLE(TABLE t, DESCRIPTOR(ts), INTERVAL '1' SECOND)) WHERE k > 0 GROUP BY k, window_start, window_end) GROUP BY name";
+    std::fs::write("/tmp/ks/expr-oracle/golden.json", serde_json::to_string(&plan(TIMED, "1,1; 1,2; 0,3", query).unwrap()).unwrap()).unwrap();
+}

@@ -52,7 +52,7 @@ const LIBRARY: [(&str, Bind); 10] = [
 
 /// Names that only stand for syntax, and are not listed.
 const HIDDEN: &str = "and or not is_null is_not_null is_distinct_from is_not_distinct_from in case simple_case negate \
-    field item like ilike similar_to map_of json_object_of json_array_of";
+    field item like ilike similar_to is_json map_of json_object_of json_array_of";
 
 /// Functions that `expr::rewrite` turns into others, and the casts, whose type is not an argument.
 const REWRITTEN: &str = "cast try_cast current_date current_row_timestamp current_time current_timestamp localtime \
@@ -172,7 +172,7 @@ impl Functions {
             let value = contain(|| function(&arguments.values().cloned().collect::<Vec<_>>()))?;
             match conforms(&value, &ty) {
                 true => cast::cast_value(&value, &ty, &ty),
-                false => Err(Error::failed(format!("the function {shown} returned a value that is not a {ty}"))),
+                false => Err(Error::failed(format!("the function {shown} returned a value that does not fit {ty}"))),
             }
         };
         self.register(name, arguments, result, Code::Scalar(Arc::new(kernel)))

@@ -39,10 +39,14 @@ impl Dialect for Flink {
         letter.is_alphanumeric() || letter == '_' || letter == '$'
     }
 
-    fn parse_prefix(&self, _parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
         let Some(left) = self.fuel.get().checked_sub(1) else { return Some(Err(ParserError::RecursionLimitExceeded)) };
         self.fuel.set(left);
-        None
+        crate::expr::rewrite::parse_json_call(parser)
+    }
+
+    fn parse_infix(&self, parser: &mut Parser, operand: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
+        crate::expr::rewrite::parse_is_json(parser, operand)
     }
 
     enable! {

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use keystead_stream::Result;
 
-fn call(name: &str, arguments: impl IntoIterator<Item = Expr>) -> Expr {
+pub(super) fn call(name: &str, arguments: impl IntoIterator<Item = Expr>) -> Expr {
     let args = arguments.into_iter().map(|argument| FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))).collect();
     Expr::Function(Function {
         name: ObjectName::from(vec![Ident::new(name)]),
@@ -23,7 +23,7 @@ fn call(name: &str, arguments: impl IntoIterator<Item = Expr>) -> Expr {
     })
 }
 
-fn text(text: impl Into<String>) -> Expr {
+pub(super) fn text(text: impl Into<String>) -> Expr {
     Expr::value(ast::Value::SingleQuotedString(text.into()))
 }
 
@@ -31,7 +31,7 @@ fn take(expr: &mut Expr) -> Expr {
     std::mem::replace(expr, Expr::value(ast::Value::Null))
 }
 
-fn not(negated: bool, expr: Expr) -> Expr {
+pub(super) fn not(negated: bool, expr: Expr) -> Expr {
     if negated { Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(expr) } } else { expr }
 }
 
@@ -173,13 +173,6 @@ fn special_call(function: &mut Function) -> Result<Option<Expr>> {
             }
             Some(call(&format!("{name}_of"), all))
         }
-        ("json_value", _) => match list.clauses.pop() {
-            Some(FunctionArgumentClause::JsonReturningClause(clause)) => {
-                Some(cast("try_cast", call("json_value", arguments(list)?), &sql_type(&clause.data_type)?))
-            }
-            Some(clause) => return Err(invalid(format!("JSON_VALUE does not take {clause}"))),
-            None => None,
-        },
         _ => clock(&name),
     })
 }

@@ -4,9 +4,11 @@
 //! the typed value as JSON, and which `functions::planner` turns into a literal.
 
 mod calls;
+mod json_syntax;
 mod literals;
 mod types;
 
+pub(crate) use json_syntax::{parse_is_json, parse_json_call};
 pub(crate) use literals::{LITERAL, interval, literal, unit};
 pub(crate) use types::{is_valid, sql_type, type_marker};
 

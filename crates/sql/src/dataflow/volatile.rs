@@ -77,15 +77,21 @@ pub(super) fn is_replayable(plan: &Plan, source: usize, keys: &dyn Fn(usize, usi
 /// with a primary key does not mind, as long as the key and the filter are not volatile.
 pub(super) fn check_updates(plan: &Plan) -> Result<()> {
     for (at, node) in plan.nodes.iter().enumerate() {
-        let Op::Calc { filter, projection } = &node.op else { continue };
+        let (filter, projection, has_updates) = match &node.op {
+            Op::Calc { filter, projection } => (filter, projection, plan.nodes[node.inputs[0]].updating),
+            Op::Scan(scan) => (&None, &scan.projection, node.updating),
+            _ => continue,
+        };
         let is_volatile = |column: &usize| projection.get(*column).is_some_and(Expr::is_volatile);
-        let overwrites = |(consumer, _): (usize, usize)| {
-            matches!(&plan.nodes[consumer].op, Op::Insert(table) if matches!(table.connector(), "print" | "blackhole")
-                || (!table.primary_key.is_empty() && !table.primary_key.iter().any(is_volatile)))
+        let overwrites = |(consumer, _): (usize, usize)| match &plan.nodes[consumer].op {
+            Op::Insert(table) if table.primary_key.is_empty() => matches!(table.connector(), "print" | "blackhole"),
+            Op::Insert(table) => !table.primary_key.iter().any(is_volatile),
+            Op::Normalize(key) => !key.iter().any(is_volatile),
+            _ => false,
         };
         let is_wrong = filter.iter().any(Expr::is_volatile)
             || (projection.iter().any(Expr::is_volatile) && !consumers(plan, at).all(overwrites));
-        if is_wrong && node.inputs.iter().any(|input| plan.nodes[*input].updating) {
+        if is_wrong && has_updates {
             let cause = "NOW, PROCTIME, RAND and UUID cannot be applied to rows that are updated later";
             return Err(Error::new(ErrorKind::Invalid, cause).with_remedy(
                 "call the function before the aggregation or join, or insert the result into a table with a primary key",

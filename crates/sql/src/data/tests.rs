@@ -82,13 +82,13 @@ fn rows_and_keys_have_golden_bytes() {
 fn sortable_keys_compare_as_their_values() {
     let (mut random, types) = (StdRng::seed_from_u64(1), types());
     for _ in 0..20_000 {
-        let (ty, descending, nulls_first) = (types.choose(&mut random).unwrap(), random.random(), random.random());
+        let (ty, descending, nulls_first) = (types.choose(&mut random).unwrap(), random.random_bool(0.5), random.random_bool(0.5));
         let [a, b] = [(); 2].map(|()| [random_value(&mut random, ty), random_value(&mut random, &SqlType::String)]);
         let order = |a: &Value, b: &Value| {
             let is_reversed = if a.is_null() || b.is_null() { !nulls_first } else { descending };
             if is_reversed { b.cmp(a) } else { a.cmp(b) }
         };
-        let key = |row| encoded(row, |out, value| codec::put_sortable(out, value, descending, nulls_first));
+        let key = |row: &[Value]| encoded(row, |out, value| codec::put_sortable(out, value, descending, nulls_first));
         let expected = order(&a[0], &b[0]).then(order(&a[1], &b[1]));
         assert_eq!(key(&a).cmp(&key(&b)), expected, "{a:?} {b:?}, descending {descending}, NULL first {nulls_first}");
     }

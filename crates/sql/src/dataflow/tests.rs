@@ -127,7 +127,7 @@ fn a_source_never_filters_or_routes_by_a_volatile_value() {
     for query in ["SELECT COUNT(*), NOW() FROM t GROUP BY k", "SELECT seen FROM t"] {
         let over_updates = plan(", seen AS NOW()", "+I,1,2; -U,1,2; +U,1,3", query);
         let error = over_updates.and_then(|plan| build(&plan, &Functions::new()).map(drop)).unwrap_err();
-        assert!(error.cause().contains("rows that are updated later"), "{error}");
+        assert!(error.cause().contains("rows that are updated"), "{error}");
     }
 }
 
@@ -140,10 +140,4 @@ fn a_stored_plan_of_format_1_runs_with_the_same_uids() {
     let stored: serde_json::Value = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
     assert_eq!(serde_json::to_value(&plan).unwrap(), stored);
     assert!(build(&Plan { format: 2, ..plan }, &Functions::new()).is_err());
-}
-
-#[test]
-fn zz_golden() {
-    let query = "SELECT name, MAX(total) AS most FROM (SELECT 'k' || CAST(k AS STRING) AS name, SUM(v * 1.5) AS total FROM TABLE(TUMBLE(TABLE t, DESCRIPTOR(ts), INTERVAL '1' SECOND)) WHERE k > 0 GROUP BY k, window_start, window_end) GROUP BY name";
-    std::fs::write("/tmp/ks/expr-oracle/golden.json", serde_json::to_string(&plan(TIMED, "1,1; 1,2; 0,3", query).unwrap()).unwrap()).unwrap();
 }

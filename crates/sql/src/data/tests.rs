@@ -8,7 +8,8 @@ use rand::prelude::*;
 pub(crate) fn types() -> Vec<SqlType> {
     use SqlType::*;
     let row = Row(vec![Column::new("a", Int), Column::new("b", Array(Box::new(String)))]);
-    let nested = [Array(Box::new(Int)), Map(Box::new(String), Box::new(Double)), Map(Box::new(Int), Box::new(Bytes)), row];
+    let nested =
+        [Array(Box::new(Int)), Map(Box::new(String), Box::new(Double)), Map(Box::new(Int), Box::new(Bytes)), row];
     let numbers = [TinyInt, SmallInt, Int, BigInt, Float, Double, Decimal(5, 2), Decimal(38, 18), Decimal(38, 0)];
     let times = [Date, Time, Timestamp(0), Timestamp(3), Timestamp(6), IntervalDay, IntervalMonth];
     [&[Null, Boolean, Boolean, String, String, Bytes][..], &numbers, &times, &nested].concat()
@@ -63,7 +64,16 @@ fn encoded(values: &[Value], put: impl Fn(&mut Vec<u8>, &Value)) -> Vec<u8> {
 #[test]
 fn rows_and_keys_have_golden_bytes() {
     use Value::*;
-    let row = [Null, Bool(false), Bool(true), Int(-65), Decimal(-2), Text("a\0".into()), Bytes(vec![9]), List(vec![Float(-0.0)])];
+    let row = [
+        Null,
+        Bool(false),
+        Bool(true),
+        Int(-65),
+        Decimal(-2),
+        Text("a\0".into()),
+        Bytes(vec![9]),
+        List(vec![Float(-0.0)]),
+    ];
     let start = b"\x00\x01\x02\x03\x81\x01\x05\x03\x00\x06\x02a\x00\x07\x01\x09\x08\x01\x04\0\0\0\0\0\0\0";
     assert_eq!(encoded(&row, codec::put_value), [&start[..], b"\x80"].concat());
     assert_eq!(encoded(&row, codec::put_key), [&start[..], b"\x00"].concat());
@@ -82,7 +92,8 @@ fn rows_and_keys_have_golden_bytes() {
 fn sortable_keys_compare_as_their_values() {
     let (mut random, types) = (StdRng::seed_from_u64(1), types());
     for _ in 0..20_000 {
-        let (ty, descending, nulls_first) = (types.choose(&mut random).unwrap(), random.random_bool(0.5), random.random_bool(0.5));
+        let (ty, descending, nulls_first) =
+            (types.choose(&mut random).unwrap(), random.random_bool(0.5), random.random_bool(0.5));
         let [a, b] = [(); 2].map(|()| [random_value(&mut random, ty), random_value(&mut random, &SqlType::String)]);
         let order = |a: &Value, b: &Value| {
             let is_reversed = if a.is_null() || b.is_null() { !nulls_first } else { descending };
@@ -98,7 +109,8 @@ fn sortable_keys_compare_as_their_values() {
 fn values_come_back_from_the_codec_arrow_and_json() {
     let (mut random, mut reused) = (StdRng::seed_from_u64(2), Row::new());
     let columns: Vec<Column> = types().into_iter().map(|ty| Column::new("c", ty)).collect();
-    let rows: Vec<Row> = (0..300).map(|_| columns.iter().map(|column| random_value(&mut random, &column.ty)).collect()).collect();
+    let rows: Vec<Row> =
+        (0..300).map(|_| columns.iter().map(|column| random_value(&mut random, &column.ty)).collect()).collect();
     assert_eq!(arrow::to_rows(&arrow::to_batch(&columns, &rows).unwrap().slice(7, 293)).unwrap(), rows[7..]);
     for row in &rows {
         let part = &row[random.random_range(0..row.len())..];

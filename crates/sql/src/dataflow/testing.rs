@@ -127,10 +127,6 @@ impl Bench {
         self.harness.advance_watermark(Timestamp(time))
     }
 
-    pub(crate) fn watermark_of(&mut self, input: usize, time: i64) -> Result<()> {
-        self.harness.advance_watermark_of(&format!("in{input}"), Timestamp(time))
-    }
-
     pub(crate) fn end(&mut self) -> Result<()> {
         self.harness.end_input()
     }

@@ -24,7 +24,10 @@ fn plan(more_columns: &str, data: &str, query: &str) -> Result<Plan> {
 }
 
 fn numbers(changes: Vec<(Kind, Vec<Value>)>) -> Vec<(Kind, Vec<i64>)> {
-    changes.into_iter().map(|(kind, row)| (kind, row.iter().map(|value| value.as_int().unwrap_or(-1)).collect())).collect()
+    changes
+        .into_iter()
+        .map(|(kind, row)| (kind, row.iter().map(|value| value.as_int().unwrap_or(-1)).collect()))
+        .collect()
 }
 
 /// The changes, which are the same when the source is reopened after every row.
@@ -60,7 +63,8 @@ fn a_row_that_fails_follows_the_error_policy_and_its_batch_is_kept() {
         let mut harness = testing::start(&plan, &Functions::new(), setup).unwrap();
         harness.run_to_end().unwrap();
         assert_eq!(numbers(testing::take(&mut harness, &plan).unwrap()), [(Insert, vec![4]), (Insert, vec![2])]);
-        let letters: Vec<_> = harness.dead_letters().unwrap().into_iter().map(|letter| (letter.error, letter.input)).collect();
+        let letters: Vec<_> =
+            harness.dead_letters().unwrap().into_iter().map(|letter| (letter.error, letter.input)).collect();
         assert_eq!(letters[0], ("division by zero".into(), r#"{"k":2,"v":0}"#.into()));
         assert_eq!((letters.len(), letters[1].0.as_str()), (2, "the result is out of the range of INT"));
     }
@@ -89,10 +93,15 @@ fn every_row_advances_the_watermark_even_if_it_is_filtered_out() {
 
 #[test]
 fn windows_are_those_that_contain_the_time() {
-    for (time, step, size, offset) in (-13..13).flat_map(|time| [(time, 2, 6, 0), (time, 3, 3, -1), (time, 4, 6, 9), (time, 5, 2, 1)]) {
+    for (time, step, size, offset) in
+        (-13..13).flat_map(|time| [(time, 2, 6, 0), (time, 3, 3, -1), (time, 4, 6, 9), (time, 5, 2, 1)])
+    {
         let assigned = |window| windows::assign(window, Timestamp(time)).collect::<Vec<_>>();
-        let containing = |windows: Vec<(i64, i64)>| -> Vec<_> { windows.into_iter().filter(|(start, end)| (*start..*end).contains(&time)).collect() };
-        let hops = |slide: i64| containing((-20..20).map(|at| (at * slide + offset, at * slide + offset + size)).collect());
+        let containing = |windows: Vec<(i64, i64)>| -> Vec<_> {
+            windows.into_iter().filter(|(start, end)| (*start..*end).contains(&time)).collect()
+        };
+        let hops =
+            |slide: i64| containing((-20..20).map(|at| (at * slide + offset, at * slide + offset + size)).collect());
         assert_eq!(assigned(Window::Hop { slide: step, size, offset }), hops(step));
         assert_eq!(assigned(Window::Tumble { size, offset }), hops(size));
         if size % step == 0 {
@@ -107,13 +116,16 @@ fn windows_are_those_that_contain_the_time() {
 fn unions_and_unnest_feed_the_right_input_of_a_stage() {
     let query = "SELECT a.x, t.v FROM (SELECT k AS x FROM t UNION ALL SELECT e FROM t CROSS JOIN UNNEST(ARRAY[v, 9]) AS u(e)) AS a \
         JOIN t ON a.x = t.k";
-    let rows = testing::apply(testing::run(&plan("", "1,2; 2,5", query).unwrap(), &Functions::new(), Setup::batched().partitions(3)).unwrap());
+    let rows = testing::apply(
+        testing::run(&plan("", "1,2; 2,5", query).unwrap(), &Functions::new(), Setup::batched().partitions(3)).unwrap(),
+    );
     assert_eq!(rows, [[1, 2], [2, 5], [2, 5]].map(|row| row.map(Value::Int)));
 }
 
 #[test]
 fn a_source_never_filters_or_routes_by_a_volatile_value() {
-    let has_stage = |query: &str| uids(&plan(", seen AS NOW()", "1,2", query).unwrap()).contains(&"scan-t:rows".to_owned());
+    let has_stage =
+        |query: &str| uids(&plan(", seen AS NOW()", "1,2", query).unwrap()).contains(&"scan-t:rows".to_owned());
     assert!(!has_stage("SELECT k, MAX(seen) FROM t GROUP BY k"));
     assert!(has_stage("SELECT COUNT(*) FROM t GROUP BY seen"));
     assert!(has_stage("SELECT k FROM t WHERE RAND() < 0.5"));

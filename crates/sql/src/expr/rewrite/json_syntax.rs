@@ -28,7 +28,8 @@ pub(crate) fn parse_json_call(parser: &mut Parser<'_>) -> Option<Parsed> {
     let is_call = parser.peek_nth_token_ref(1).token == Token::LParen;
     let name = names.into_iter().find(|name| is_call && eat(parser, name))?;
     parser.advance_token();
-    let parsed = if matches!(name, "json_object" | "json_array") { constructor(parser, name) } else { query(parser, name) };
+    let parsed =
+        if matches!(name, "json_object" | "json_array") { constructor(parser, name) } else { query(parser, name) };
     Some(parsed.and_then(|expr| parser.expect_token(&Token::RParen).map(|_| expr)))
 }
 
@@ -46,7 +47,9 @@ pub(crate) fn parse_is_json(parser: &mut Parser<'_>, operand: &Expr) -> Option<P
 
 fn constructor(parser: &mut Parser<'_>, name: &str) -> Parsed {
     let mut arguments = Vec::new();
-    while parser.peek_token_ref().token != Token::RParen && (arguments.is_empty() || parser.consume_token(&Token::Comma)) {
+    while parser.peek_token_ref().token != Token::RParen
+        && (arguments.is_empty() || parser.consume_token(&Token::Comma))
+    {
         if name == "json_object" {
             eat(parser, "KEY");
             arguments.push(parser.parse_expr()?);

@@ -53,7 +53,8 @@ fn session(functions: &Functions) -> SessionState {
 #[test]
 fn expressions_give_what_flink_gives_whether_folded_or_not() {
     let lines = include_str!("flink.txt").lines().chain(include_str!("differences.txt").lines());
-    let cases: BTreeMap<&str, &str> = lines.filter(|line| !line.starts_with("--")).filter_map(|line| line.split_once(" => ")).collect();
+    let cases: BTreeMap<&str, &str> =
+        lines.filter(|line| !line.starts_with("--")).filter_map(|line| line.split_once(" => ")).collect();
     assert!(cases.len() > 400);
     let functions = Functions::new();
     let (state, mut wrong) = (session(&functions), Vec::new());
@@ -104,7 +105,8 @@ fn the_clock_of_a_batch_query_stands_still() {
 
 #[test]
 fn deep_expressions_are_stored_and_damaged_ones_refused() {
-    let deep = (0..200).fold(Expr::Column(0), |sum, _| Expr::Call("+".into(), vec![sum, Expr::Column(1)], SqlType::Int));
+    let deep =
+        (0..200).fold(Expr::Column(0), |sum, _| Expr::Call("+".into(), vec![sum, Expr::Column(1)], SqlType::Int));
     assert_eq!(serde_json::from_str::<Expr>(&serde_json::to_string(&deep).unwrap()).unwrap(), deep);
     for damaged in ["[]", r#"[{"column":0},{"column":0}]"#, r#"[{"call":["+",2,"int"]}]"#] {
         assert!(serde_json::from_str::<Expr>(damaged).is_err(), "{damaged}");

@@ -5,12 +5,14 @@
 
 mod infer;
 mod keys;
+mod memory;
 mod names;
 mod partial;
 mod step;
 mod table;
 
 pub(crate) use infer::KEY_COLUMN;
+pub(crate) use memory::resources;
 pub(crate) use names::columns_of;
 pub use step::Step;
 
@@ -45,11 +47,7 @@ pub(crate) struct Batch {
 
 /// A DataFusion session that shares the peer's memory for queries.
 pub(crate) fn state_builder(shared: &Shared, config: SessionConfig) -> Result<SessionStateBuilder> {
-    // Only the sort-merge join spills, and DataFusion chooses it only with several partitions.
-    let mut config = config.with_target_partitions(2).with_batch_size(1024);
-    config.options_mut().optimizer.prefer_hash_join = false;
-    config.options_mut().execution.sort_spill_reservation_bytes = shared.memory_bytes() / 32;
-    Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(shared.resources()?).with_default_features())
+    Ok(memory::state_builder(shared.resources()?, shared.memory_bytes(), config))
 }
 
 impl Batch {

@@ -7,9 +7,7 @@ use crate::data::{Column, Row, SqlType, Value};
 use crate::functions::Functions;
 use crate::planner::Parameter;
 use crate::syntax;
-use datafusion::execution::disk_manager::DiskManagerBuilder;
-use datafusion::execution::memory_pool::FairSpillPool;
-use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::execution::runtime_env::RuntimeEnv;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use keystead_stream::ErrorKind;
@@ -21,8 +19,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// The memory for the sorts, joins and aggregates of all queries on a peer, unless it is configured.
 pub const DEFAULT_MEMORY_BYTES: usize = 256 << 20;
-/// What those may spill to the temporary directory.
-const MAX_SPILL_BYTES: u64 = 16 << 30;
 /// Running scripts and Postgres connections, together.
 const MAX_SESSIONS: usize = 128;
 /// DataFusion recurses over plans and expressions, with large frames where it is not optimised.
@@ -136,12 +132,7 @@ impl Shared {
 
     /// The memory pool and the spill files of batch queries.
     pub(crate) fn resources(&self) -> Result<Arc<RuntimeEnv>> {
-        let build = || {
-            let disk = DiskManagerBuilder::default().with_max_temp_directory_size(MAX_SPILL_BYTES);
-            let builder = RuntimeEnvBuilder::new().with_memory_pool(Arc::new(FairSpillPool::new(self.memory_bytes)));
-            Ok(builder.with_disk_manager_builder(disk).build_arc()?)
-        };
-        self.resources.get_or_init(build).clone()
+        self.resources.get_or_init(|| Ok(crate::batch::resources(self.memory_bytes)?)).clone()
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -80,7 +80,9 @@ pub fn plan(
             _ => return Err(invalid("only a query, an INSERT or a materialized view has a plan")),
         };
         let plan = settings.plan(graph.finish().map_err(|error| first.locate(error))?);
-        crate::operators::check(&plan, functions).map_err(|error| first.locate(error))?;
+        // What the peers would refuse is refused here, with a position.
+        let built = crate::operators::check(&plan, functions).and_then(|()| crate::dataflow::build(&plan, functions));
+        built.map_err(|error| first.locate(error))?;
         Ok(plan)
     })
 }

@@ -139,9 +139,7 @@ impl Graph {
         let table_types: Vec<SqlType> = table.physical().iter().map(|column| column.ty.clone()).collect();
         for part in condition.parts.drain(..) {
             let found = lookup_key(&part.substitute(&|column| value(column, width)), width, &table_types);
-            let is_key = |key: &usize| table.primary_key.is_empty() || table.primary_key.contains(key);
-            let Some((from, key)) = found.filter(|(_, key)| is_key(key) && keys.iter().all(|known| known.1 != *key))
-            else {
+            let Some((from, key)) = found.filter(|(_, key)| keys.iter().all(|known| known.1 != *key)) else {
                 rest.push(part);
                 continue;
             };

@@ -2,6 +2,8 @@
 
 use super::{Script, assert_none, lines, result_columns};
 use crate::data::{SqlType, Value};
+use crate::dataflow::testing;
+use crate::functions::Functions;
 use keystead_stream::testing::Setup;
 
 #[test]
@@ -39,4 +41,40 @@ fn parameters_are_values() {
     assert_eq!(rows("SELECT id + $2 FROM e WHERE id < $1 AND id >= $2", &[text("4"), number(2)]), ["4", "5"]);
     assert_eq!(rows("SELECT id FROM e ORDER BY id DESC LIMIT ?", &[number(2)]), ["23", "24"]);
     assert!(rows("SELECT id FROM e WHERE k = ?", &[text("a' OR 'a' = 'a")]).is_empty());
+}
+
+#[test]
+fn processing_time_needs_no_watermark() {
+    let rows = |query: &str| {
+        let script = format!("CREATE VIEW p AS SELECT id, k, PROCTIME() AS arrival FROM e; {query}");
+        lines(&Script::with_tables().plan(&script).unwrap(), Setup::batched()).unwrap()
+    };
+    assert_eq!(rows("SELECT k, COUNT(*) FROM p GROUP BY k, TUMBLE(arrival, INTERVAL '1' DAY)"), ["a,12", "b,8", "c,4"]);
+    let within = "b.arrival BETWEEN a.arrival - INTERVAL '1' HOUR AND a.arrival + INTERVAL '1' HOUR";
+    assert_eq!(rows(&format!("SELECT b.id FROM p a JOIN p b ON a.id + 22 = b.id AND {within}")), ["23", "24"]);
+}
+
+#[test]
+fn upserts_are_turned_into_updates_before_they_are_filtered() {
+    let script = "CREATE TABLE u (note STRING, n INT, k STRING PRIMARY KEY)
+        WITH ('connector' = 'values', 'upserts' = 'true', 'data' = 'x,1,a; x,2,b; x,4,c; x,0,a; -D,,,b; x,8,d');
+        SELECT SUM(n) FROM u WHERE n > 0";
+    assert_eq!(lines(&Script::default().plan(script).unwrap(), Setup::batched()).unwrap(), ["12"]);
+}
+
+#[test]
+fn a_lookup_has_the_tables_computed_columns() {
+    let script =
+        "CREATE TABLE names (loud AS UPPER(name), id INT PRIMARY KEY, name STRING) WITH ('connector' = 'keystead');
+        SELECT loud FROM e LEFT JOIN names FOR SYSTEM_TIME AS OF PROCTIME() AS n
+          ON n.id = CAST(e.id AS BIGINT) + 1 AND loud <> 'BO'
+        WHERE e.id < 4";
+    let plan = Script::with_tables().plan(script).unwrap();
+    let mut harness = testing::start(&plan, &Functions::default(), Setup::batched()).unwrap();
+    for (id, name) in [(2_i64, "ann"), (3, "bo")] {
+        harness.put_as("names", keystead_stream::MapCodec::Json, &id, &serde_json::json!({ "name": name })).unwrap();
+    }
+    harness.run_to_end().unwrap();
+    let rows = testing::apply(testing::take(&mut harness, &plan).unwrap());
+    assert_eq!(rows, [[Value::Null], [Value::Null], [Value::Text("ANN".into())]]);
 }

@@ -42,6 +42,7 @@ SELECT * FROM m => FOR SYSTEM_TIME AS OF a processing time
 SELECT * FROM e JOIN r FOR SYSTEM_TIME AS OF e.ts ON e.k = r.k => needs a primary key and an event time
 CREATE VIEW l AS SELECT k, ts, w FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts DESC) AS n FROM r) WHERE n = 1 AND w > 8; SELECT * FROM e JOIN l FOR SYSTEM_TIME AS OF e.ts ON e.k = l.k => filter it in ON
 SELECT * FROM e JOIN r FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = r.k => supports lookups
+SELECT * FROM e JOIN m FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = label => whole primary key ... line 1
 SELECT * FROM e FULL JOIN m FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = m.k => inner or left join
 SELECT * FROM e MATCH_RECOGNIZE (ORDER BY ts MEASURES A.v AS v PATTERN (A | B) DEFINE A AS TRUE) => alternatives
 SELECT * FROM e MATCH_RECOGNIZE (ORDER BY ts MEASURES dwn.v AS v PATTERN (down) DEFINE down AS TRUE) => `down`?

@@ -3,10 +3,15 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
+mod blocking;
 mod decimal;
+#[cfg(feature = "elasticsearch")]
+pub mod elasticsearch;
 mod files;
 #[cfg(feature = "kafka")]
 pub mod kafka;
+#[cfg(feature = "kinesis")]
+pub mod kinesis;
 mod options;
 pub mod postgres;
 pub mod store;

@@ -1,5 +1,6 @@
 //! The errors of the file source that are about a whole file.
 
+use super::place::Carried;
 use crate::values::printable;
 use keystead_stream::{Error, ErrorKind};
 use std::io;
@@ -17,6 +18,9 @@ pub(super) fn fatal(cause: impl Into<String>, remedy: &str) -> Error {
 /// Only errors that may go away by themselves are retried.
 pub(super) fn io_error(path: &Path, error: &io::Error) -> Error {
     use io::ErrorKind::*;
+    if let Some(Carried(error)) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        return error.clone();
+    }
     let cause = format!("the file cannot be read: {error}");
     let error = match error.kind() {
         NotFound => fatal(

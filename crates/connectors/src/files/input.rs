@@ -3,13 +3,12 @@
 use super::decode::{self, Bytes};
 use super::limits::ROW_BYTES;
 use super::listing::Stamp;
+use super::place::Handle;
 use super::position::{Ending, Mark};
 use encoding_rs::Encoding;
-use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -34,37 +33,43 @@ pub(super) struct Input {
 
 /// The open file and how much of it has been read, shared with the decoders that own the reading end.
 struct Shared {
-    file: File,
+    file: Mutex<Handle>,
     read: AtomicU64,
+}
+
+impl Shared {
+    fn file(&self) -> MutexGuard<'_, Handle> {
+        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 struct Counted(Arc<Shared>);
 
 impl Read for Counted {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = (&self.0.file).read(buffer)?;
+        let count = self.0.file().read(buffer)?;
         self.0.read.fetch_add(count as u64, Ordering::Relaxed);
         Ok(count)
     }
 }
 
-fn ending(mut file: &File, size: u64) -> io::Result<Ending> {
+fn ending(file: &mut Handle, size: u64) -> io::Result<Ending> {
     let mut last = Vec::new();
     file.seek(SeekFrom::Start(size.saturating_sub(ENDING_BYTES)))?;
-    file.take(ENDING_BYTES).read_to_end(&mut last)?;
+    file.by_ref().take(ENDING_BYTES).read_to_end(&mut last)?;
     file.rewind()?;
     // A gzip file ends in a checksum, which differs after any correction and also proves that it is not truncated.
     let mut first = Vec::new();
-    file.take(2).read_to_end(&mut first)?;
+    file.by_ref().take(2).read_to_end(&mut first)?;
     file.rewind()?;
     Ok(Ending { size, digest: if first == decode::GZIP { 0 } else { xxh3_64(&last) } })
 }
 
 impl Input {
-    pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Result<Input> {
-        let file = Arc::new(Shared { file: File::open(path)?, read: AtomicU64::new(0) });
-        let opened = Stamp::of(&file.file.metadata()?);
-        let ending = ending(&file.file, opened.size)?;
+    pub(super) fn open(mut file: Handle, encoding: Option<&'static Encoding>) -> io::Result<Input> {
+        let opened = file.first_stamp()?;
+        let ending = ending(&mut file, opened.size)?;
+        let file = Arc::new(Shared { file: Mutex::new(file), read: AtomicU64::new(0) });
         let (text, known_encoding) = decode::text_of(Box::new(Counted(file.clone())), encoding)?;
         let (buffer, digest) = (Vec::new(), Xxh3::new());
         Ok(Input {
@@ -218,6 +223,6 @@ impl Input {
 
     /// The file's size and time, unless it has been written to since it was opened.
     pub(super) fn unchanged(&self) -> io::Result<Option<Stamp>> {
-        Ok((Stamp::of(&self.file.file.metadata()?) == self.opened).then_some(self.opened))
+        Ok((self.file.file().stamp()? == self.opened).then_some(self.opened))
     }
 }

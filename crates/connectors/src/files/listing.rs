@@ -2,8 +2,10 @@
 
 use super::errors::{io_error, shown};
 use super::limits::FILES;
+use super::place;
 use super::position::too_many_files;
 use crate::options::invalid;
+use crate::store::Store;
 use keystead_stream::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -67,6 +69,34 @@ pub(super) fn list(path: &Path) -> Result<BTreeMap<String, Stamp>> {
         Err(_) => found.add_matches()?,
     }
     Ok(found.files)
+}
+
+/// As [`list`], for a name in a bucket. Empty objects are left out, since many tools mark folders with them.
+pub(super) fn list_objects(bucket: &Store, name: &str, path: &Path) -> Result<BTreeMap<String, Stamp>> {
+    let single = if name.is_empty() { None } else { bucket.stat(name)?.filter(|object| object.bytes > 0) };
+    let objects = if let Some(object) = single {
+        vec![object]
+    } else {
+        let literal = name.split('/').take_while(|segment| !has_wildcard(Path::new(segment))).collect::<Vec<_>>();
+        let folder = literal.join("/");
+        let rest = Some(name[folder.len()..].trim_start_matches('/')).filter(|rest| !rest.is_empty()).unwrap_or("*");
+        let pattern = glob::Pattern::new(rest)
+            .map_err(|error| invalid(format!("the path is not a valid glob: {}", error.msg)).at(shown(path)))?;
+        let options = glob::MatchOptions { require_literal_separator: true, ..glob::MatchOptions::new() };
+        let mut objects = bucket.objects_in(&folder, rest.contains('/') || rest == "**")?;
+        objects.retain(|object| {
+            let inner = object.name.get(folder.len()..).unwrap_or_default().trim_start_matches('/');
+            let is_hidden = inner.split('/').any(|segment| is_ignored(OsStr::new(segment)));
+            object.bytes > 0 && !inner.is_empty() && !is_hidden && pattern.matches_with(inner, options)
+        });
+        objects
+    };
+    if objects.len() > FILES {
+        return Err(too_many_files(path));
+    }
+    let skipped = base(Path::new(name)).as_os_str().len();
+    let relative = |name: &str| name.get(skipped..).unwrap_or_default().trim_start_matches('/').to_owned();
+    Ok(objects.iter().map(|object| (relative(&object.name), place::stamp(object))).collect())
 }
 
 pub(super) fn no_match(path: &Path) -> Error {

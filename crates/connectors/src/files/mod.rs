@@ -10,6 +10,7 @@ mod limits;
 mod lines;
 mod listing;
 mod open_file;
+pub(crate) mod place;
 mod position;
 mod queue;
 pub(crate) mod raw;
@@ -31,7 +32,7 @@ use std::time::Duration;
 /// A source that reads events from a file, the files in a directory, or the matches of a glob, in name order.
 ///
 /// Compression with gzip, the encoding, the delimiter and the header row are detected. Every peer must see the same
-/// files under the same path. docs/FILES.md lists what is accepted.
+/// files under the same path, which may be a [store](crate::store)'s URL. docs/FILES.md lists what is accepted.
 ///
 /// ```
 /// use keystead_connectors::{Decimal, Files};
@@ -202,7 +203,7 @@ impl<T: DeserializeOwned + 'static> Source for Files<T> {
             None => "files",
         };
         let watched = self.options.watch_ms.map(|interval| format!(", watched every {interval} ms"));
-        format!("{format} {}{}", errors::shown(&self.path), watched.unwrap_or_default())
+        format!("{format} {}{}", place::redacted(&self.path), watched.unwrap_or_default())
     }
 
     fn open(&self, _split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
@@ -219,6 +220,6 @@ impl<T> Clone for Files<T> {
 
 impl<T> std::fmt::Debug for Files<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Files").field("path", &self.path).field("options", &self.options).finish()
+        f.debug_struct("Files").field("path", &place::redacted(&self.path)).field("options", &self.options).finish()
     }
 }

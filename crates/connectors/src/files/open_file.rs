@@ -5,6 +5,7 @@ use super::input::Input;
 use super::item::{Count, Item};
 use super::lines;
 use super::position::Mark;
+use super::queue::Queue;
 use super::table::Table;
 use crate::options::{FileFormat, FileOptions};
 use crate::values::Rules;
@@ -27,9 +28,8 @@ enum Parser {
 
 impl OpenFile {
     /// Opens a file at a mark. The text before the mark must be what it was; the rest may have been corrected.
-    pub(super) fn open(path: PathBuf, mark: Mark, fields: &[&str], options: &FileOptions) -> Result<OpenFile> {
-        let input = Input::open(&path, options.named_encoding()?);
-        let mut input = input.map_err(|error| Stop::Io(error).in_file(&path))?;
+    pub(super) fn open(path: PathBuf, mark: Mark, fields: &[&str], queue: &Queue) -> Result<OpenFile> {
+        let (mut input, options) = (queue.input(&path)?, &queue.options);
         let rules = Rules::new(options, input.known_encoding)?;
         let format = options.format.unwrap_or_else(|| format_by_name(&path));
         let parser = Parser::open(&mut input, format, fields, options, rules).map_err(|stop| stop.in_file(&path))?;

@@ -3,6 +3,7 @@
 use super::errors::{fatal, io_error, shown};
 use super::input::Input;
 use super::listing::{self, Stamp};
+use super::place::Place;
 use super::position::{Finished, Mark, Position};
 use super::watch::Watch;
 use crate::options::FileOptions;
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(super) struct Queue {
-    path: PathBuf,
+    place: Place,
     pub(super) options: FileOptions,
     pub(super) position: Position,
     total_bytes: u64,
@@ -22,13 +23,14 @@ pub(super) struct Queue {
 impl Queue {
     /// The queue at its start or at a checkpoint, and how far its first file has been read.
     pub(super) fn open(path: &Path, options: &FileOptions, checkpoint: Option<&[u8]>) -> Result<(Queue, Mark)> {
+        let place = Place::new(path)?;
         let watch = options.watch_ms.map(|interval| Watch::new(Duration::from_millis(interval)));
         let (position, mark) = match checkpoint {
             Some(bytes) => Position::decode(bytes)?,
-            None => (first_position(path, watch.is_some())?, Mark::default()),
+            None => (first_position(&place, watch.is_some())?, Mark::default()),
         };
         let queue = Queue {
-            path: path.to_owned(),
+            place,
             options: options.clone(),
             total_bytes: position.bytes + position.pending.iter().map(|(_, size)| size).sum::<u64>(),
             must_commit: checkpoint.is_none() && watch.is_none(),
@@ -45,13 +47,23 @@ impl Queue {
 
     /// The file to read.
     pub(super) fn current(&self) -> Option<PathBuf> {
-        self.position.pending.front().map(|(name, _)| listing::base(&self.path).join(name))
+        self.position.pending.front().map(|(name, _)| self.place.file(name))
+    }
+
+    pub(super) fn place(&self) -> &Place {
+        &self.place
+    }
+
+    /// Opens a file of the queue as text.
+    pub(super) fn input(&self, path: &Path) -> Result<Input> {
+        let encoding = self.options.named_encoding()?;
+        self.place.open(path).and_then(|file| Input::open(file, encoding)).map_err(|error| io_error(path, &error))
     }
 
     /// What a reader returns when the queue is empty.
     pub(super) fn refill<T>(&mut self, now: Timestamp) -> Result<Next<T>> {
         let Some(watch) = &mut self.watch else { return Ok(Next::End) };
-        let changed = watch.scan(now, &self.path, &self.options, &mut self.position)?;
+        let changed = watch.scan(now, &self.place, &self.options, &mut self.position)?;
         Ok(if changed { Next::Commit } else { Next::Pending })
     }
 
@@ -87,8 +99,8 @@ impl Queue {
 }
 
 /// A bounded source lists its files once. A watching one starts with none, but its directory must exist.
-fn first_position(path: &Path, watches: bool) -> Result<Position> {
-    let files = listing::list(path)?;
+fn first_position(place: &Place, watches: bool) -> Result<Position> {
+    let (files, path) = (place.list()?, &place.path);
     let mut position = Position::default();
     if !watches {
         if files.is_empty() {

@@ -6,6 +6,7 @@ use super::input::Input;
 use super::limits::ROW_BYTES;
 use super::listing::Stamp;
 use super::open_file::resume;
+use super::place::Handle;
 use super::position::Mark;
 use super::queue::Queue;
 use crate::options::FileOptions;
@@ -58,7 +59,7 @@ impl TextFiles {
             }
             let Some(path) = self.queue.current() else { return self.queue.refill(now) };
             let failed = |error| io_error(&path, &error);
-            let mut input = Input::open(&path, self.queue.options.named_encoding()?).map_err(failed)?;
+            let mut input = self.queue.input(&path)?;
             let preamble = begin(&path, input.sample().map_err(failed)?.0)?;
             match std::mem::take(&mut self.mark) {
                 mark if mark.offset > 0 => resume(&mut input, mark).map_err(|stop| stop.in_file(&path))?,
@@ -117,7 +118,7 @@ impl TextFiles {
 /// A list of files whose reader counts rows, such as Parquet files.
 pub struct BinaryFiles {
     queue: Queue,
-    file: Option<(PathBuf, File, Stamp)>,
+    file: Option<(PathBuf, Handle, Stamp)>,
     mark: Mark,
 }
 
@@ -134,19 +135,20 @@ impl BinaryFiles {
             return Ok(Next::Commit);
         }
         if let Some((path, file, opened)) = self.file.take() {
-            let stamp = Stamp::of(&file.metadata().map_err(|error| io_error(&path, &error))?);
+            let stamp = file.stamp().map_err(|error| io_error(&path, &error))?;
             self.queue.finish(&path, Some(stamp).filter(|stamp| *stamp == opened), self.mark.digest)?;
             self.mark = Mark::default();
         }
         let Some(path) = self.queue.current() else { return self.queue.refill(now) };
         let failed = |error| io_error(&path, &error);
-        let (file, stamp, digest) = open_binary(&path).map_err(failed)?;
+        let mut handle = self.queue.place().open(&path).map_err(failed)?;
+        let (file, stamp, digest) = open_binary(&mut handle).map_err(failed)?;
         if self.mark.offset > 0 && self.mark.digest != digest {
             let remedy = "restore the file and resume the pipeline, or launch it again to start over";
             return Err(fatal("the file has changed since a part of it was read", remedy).at(shown(&path)));
         }
         self.mark.digest = digest;
-        self.file = Some((path.clone(), file.try_clone().map_err(failed)?, stamp));
+        self.file = Some((path.clone(), handle, stamp));
         Ok(Next::Event((path, file, self.mark.offset)))
     }
 
@@ -166,9 +168,9 @@ impl BinaryFiles {
     }
 }
 
-fn open_binary(path: &Path) -> io::Result<(File, Stamp, u64)> {
-    let mut file = File::open(path)?;
-    let stamp = Stamp::of(&file.metadata()?);
+fn open_binary(handle: &mut Handle) -> io::Result<(File, Stamp, u64)> {
+    let stamp = handle.first_stamp()?;
+    let mut file = handle.local_file()?;
     let mut tail = stamp.size.to_le_bytes().to_vec();
     file.seek(SeekFrom::Start(stamp.size.saturating_sub(TAIL_BYTES)))?;
     (&file).take(TAIL_BYTES).read_to_end(&mut tail)?;

@@ -37,7 +37,7 @@ impl Reader {
     /// Opens the first file of the queue; `false` if there is none.
     fn open_file(&mut self, mark: Mark) -> Result<bool> {
         let Some(path) = self.queue.current() else { return Ok(false) };
-        self.file = Some(OpenFile::open(path, mark, self.fields, &self.queue.options)?);
+        self.file = Some(OpenFile::open(path, mark, self.fields, &self.queue)?);
         Ok(true)
     }
 

@@ -2,7 +2,8 @@
 
 use super::errors::{fatal, io_error, shown};
 use super::input::Input;
-use super::listing::{self, Stamp};
+use super::listing::Stamp;
+use super::place::Place;
 use super::position::Position;
 use crate::options::FileOptions;
 use keystead_stream::{Result, Timestamp};
@@ -27,7 +28,7 @@ impl Watch {
     pub(super) fn scan(
         &mut self,
         now: Timestamp,
-        path: &Path,
+        place: &Place,
         options: &FileOptions,
         position: &mut Position,
     ) -> Result<bool> {
@@ -35,7 +36,7 @@ impl Watch {
             return Ok(false);
         }
         self.last_scan = Some(now);
-        let found = listing::list(path)?;
+        let found = place.list()?;
         let mut changed = false;
         for (name, file) in &mut position.finished {
             changed |= !file.gone && !found.contains_key(name);
@@ -48,8 +49,9 @@ impl Watch {
                 continue;
             }
             if let Some(known) = position.finished.get_mut(name) {
-                let file = || listing::base(path).join(name);
-                if known.stamp == stamp || digest(&file(), options)?.is_none_or(|digest| digest == known.digest) {
+                let file = || place.file(name);
+                if known.stamp == stamp || digest(place, &file(), options)?.is_none_or(|digest| digest == known.digest)
+                {
                     changed |= known.gone;
                     (known.stamp, known.gone) = (stamp, false);
                     continue;
@@ -64,14 +66,16 @@ impl Watch {
             changed = true;
         }
         self.seen = found;
-        position.fit(path)?;
+        position.fit(&place.path)?;
         Ok(changed)
     }
 }
 
 /// The digest of a file's whole text; `None` if it has just been removed.
-fn digest(path: &Path, options: &FileOptions) -> Result<Option<u64>> {
-    let whole = Input::open(path, options.named_encoding()?).and_then(|mut input| {
+fn digest(place: &Place, path: &Path, options: &FileOptions) -> Result<Option<u64>> {
+    let encoding = options.named_encoding()?;
+    let whole = place.open(path).and_then(|file| {
+        let mut input = Input::open(file, encoding)?;
         input.skip_to(u64::MAX)?;
         Ok(input.digest())
     });

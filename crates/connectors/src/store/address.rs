@@ -33,6 +33,13 @@ pub fn redact(url: &str) -> String {
     }
 }
 
+/// Checks a URL's form and scheme. Its options and credentials are checked when it is opened.
+pub fn validate(url: &str) -> Result<()> {
+    let address = Address::parse(url, &[])?;
+    let is_known = ["file", "s3", "s3a", "gs", "az", "webhdfs", "swebhdfs"].contains(&address.scheme.as_str());
+    if is_known { Ok(()) } else { Err(address.unknown_scheme()) }
+}
+
 pub(super) fn is_secret(option: &str) -> bool {
     ["key", "secret", "token", "password", "delegation", "proxy"].iter().any(|part| option.contains(part))
 }
@@ -112,7 +119,7 @@ fn decode(text: &str) -> String {
     form_urlencoded::parse(escaped.as_bytes()).map(|(text, _)| text).collect()
 }
 
-fn encode(text: &str) -> String {
+pub(super) fn encode(text: &str) -> String {
     let encoded: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
     encoded.replace('+', "%20").replace("%2F", "/").replace("%3A", ":").replace("%3D", "=")
 }

@@ -30,18 +30,17 @@ struct Settings {
 
 pub(super) fn connect(address: &Address, variables: &Variables) -> Result<Arc<dyn Backend>> {
     let mut settings = Settings::of(address)?;
-    let (client, retries) = match address.scheme.as_str() {
+    let client = match address.scheme.as_str() {
         "file" if address.options.is_empty() => return Ok(Arc::new(Local)),
         "file" => return Err(invalid("a file URL has no options", "write ? in a path as %3F")),
-        "s3" | "s3a" => (s3(address, &mut settings, variables)?, 0),
-        "gs" => (gcs(address, &mut settings, variables)?, 0),
-        "az" => (azure(address, &mut settings, variables)?, 0),
-        // Unlike the others, this client does not retry by itself.
-        "webhdfs" | "swebhdfs" => (hdfs(address, &settings)?, settings.retries),
+        "s3" | "s3a" => s3(address, &mut settings, variables)?,
+        "gs" => gcs(address, &mut settings, variables)?,
+        "az" => azure(address, &mut settings, variables)?,
+        "webhdfs" | "swebhdfs" => return hdfs(address, &settings),
         "hdfs" => return Err(invalid("HDFS is reached through WebHDFS", "use webhdfs://namenode:9870/dir")),
         _ => return Err(address.unknown_scheme()),
     };
-    Ok(Arc::new(Remote { client, retries, secrets: settings.secrets }))
+    Ok(Arc::new(Remote { client, secrets: settings.secrets }))
 }
 
 impl Settings {
@@ -178,25 +177,15 @@ fn azure(_: &Address, _: &mut Settings, _: &Variables) -> Result<Arc<dyn ObjectS
 }
 
 #[cfg(feature = "hdfs")]
-fn hdfs(address: &Address, settings: &Settings) -> Result<Arc<dyn ObjectStore>> {
-    // OpenDAL's HTTP client uses the process's provider; one that is installed already stays.
-    #[allow(deprecated, reason = "the workspace is built with ring")]
-    let provider = rustls::crypto::ring::default_provider();
-    drop(provider.install_default());
-    let scheme = if address.scheme == "swebhdfs" { "https" } else { "http" };
-    let mut builder = opendal::services::Webhdfs::default().endpoint(&format!("{scheme}://{}", address.authority));
-    for (name, value) in &settings.options {
-        builder = match name.as_str() {
-            "user" => builder.user_name(value),
-            "delegation" => builder.delegation(value),
-            _ => return Err(unknown_option(name)),
-        };
+fn hdfs(address: &Address, settings: &Settings) -> Result<Arc<dyn Backend>> {
+    if let Some(name) = settings.options.keys().find(|name| !["user", "delegation"].contains(&name.as_str())) {
+        return Err(unknown_option(name));
     }
-    let operator = opendal::Operator::new(builder).map_err(|error| settings.refused(error))?.finish();
-    Ok(Arc::new(object_store_opendal::OpendalStore::new(operator)))
+    let [user, delegation] = ["user", "delegation"].map(|name| settings.options.get(name).map(String::as_str));
+    Ok(Arc::new(super::hdfs::Hdfs::new(address, user, delegation, settings.retries, settings.secrets.clone())?))
 }
 
 #[cfg(not(feature = "hdfs"))]
-fn hdfs(_: &Address, _: &Settings) -> Result<Arc<dyn ObjectStore>> {
+fn hdfs(_: &Address, _: &Settings) -> Result<Arc<dyn Backend>> {
     Err(missing_feature("HDFS", "hdfs"))
 }

@@ -5,14 +5,18 @@
 
 mod address;
 mod clients;
+#[cfg(feature = "hdfs")]
+mod hdfs;
 mod local;
 mod memory;
 mod remote;
 #[cfg(test)]
 mod tests;
 
-pub use address::{is_url, redact};
+pub use address::{is_url, redact, validate};
 pub use memory::MemoryStores;
+#[cfg(any(feature = "elasticsearch", feature = "kinesis"))]
+pub(crate) use remote::hide;
 
 use address::Address;
 use bytes::Bytes;
@@ -42,6 +46,16 @@ trait Backend: Send + Sync {
     fn list(&self, folder: &str) -> Result<Vec<Object>>;
     fn folders(&self, folder: &str) -> Result<Vec<String>>;
     fn delete(&self, path: &str) -> Result<()>;
+
+    /// One object. Its time is 0 where the backend does not tell it.
+    fn stat(&self, path: &str) -> Result<Option<Object>> {
+        Ok(self.size(path)?.map(|bytes| Object { name: path.to_owned(), bytes, modified_ms: 0 }))
+    }
+
+    /// The objects directly inside a folder, with their whole paths. It may give deeper ones too.
+    fn files(&self, folder: &str) -> Result<Vec<Object>> {
+        self.list(folder)
+    }
 }
 
 /// Opens stores. A simulation replaces [`SystemStores`] with [`MemoryStores`].
@@ -107,7 +121,7 @@ impl Store {
         (!name.is_empty()).then(|| (Store { backend: self.backend.clone(), address }, name.to_owned()))
     }
 
-    /// Writes or replaces an object, durably. Except on HDFS, readers see all of it or nothing.
+    /// Writes or replaces an object, durably. Readers see all of it or nothing.
     pub fn put(&self, name: &str, content: Bytes) -> Result<()> {
         self.on(name, |path| self.backend.put(path, content))
     }
@@ -152,6 +166,23 @@ impl Store {
         folders.sort();
         folders.dedup();
         Ok(folders)
+    }
+
+    /// The bucket that holds this folder, the start of its URL up to the path, and the folder's path.
+    pub(crate) fn into_bucket(mut self) -> (Store, String, String) {
+        let prefix = format!("{}://{}/", self.address.scheme, self.address.authority);
+        let path = std::mem::take(&mut self.address.path);
+        (self, prefix, path)
+    }
+
+    pub(crate) fn stat(&self, name: &str) -> Result<Option<Object>> {
+        self.on(name, |path| self.backend.stat(path))
+    }
+
+    /// The objects in a folder of a bucket, with their whole paths: at least those directly inside it, or all.
+    pub(crate) fn objects_in(&self, folder: &str, is_deep: bool) -> Result<Vec<Object>> {
+        let objects = if is_deep { self.backend.list(folder) } else { self.backend.files(folder) };
+        objects.map_err(|error| error.at(Address { path: folder.to_owned(), ..self.address.clone() }.shown()))
     }
 
     fn on<T>(&self, name: &str, work: impl FnOnce(&str) -> Result<T>) -> Result<T> {

@@ -1,41 +1,25 @@
-//! Runs an asynchronous object store client for blocking callers, on a small runtime of its own.
+//! Runs an asynchronous object store client for blocking callers.
 
 use super::{Backend, Object, invalid};
+use crate::blocking;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use keystead_stream::{Error, ErrorKind, Result};
 use object_store::path::Path;
-use object_store::{Error as StoreError, GetOptions, ObjectStore, ObjectStoreExt};
+use object_store::{Error as StoreError, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
 use std::ops::Range;
-use std::sync::{Arc, OnceLock, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::runtime::{Builder, Runtime};
 
 /// A call that takes longer, with its retries, is given up.
-const CALL_TIMEOUT: Duration = Duration::from_secs(180);
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(180);
 const MAX_CAUSE_CHARS: usize = 600;
 
 pub(super) struct Remote {
     pub client: Arc<dyn ObjectStore>,
-    /// Retries on top of the client's own.
-    pub retries: usize,
     /// Values that must not appear in errors.
     pub secrets: Vec<String>,
-}
-
-fn runtime() -> Result<&'static Runtime> {
-    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-    if let Some(runtime) = RUNTIME.get() {
-        return Ok(runtime);
-    }
-    let built = Builder::new_multi_thread().worker_threads(2).thread_name("keystead-store").enable_all().build();
-    let built = built.map_err(|error| Error::new(ErrorKind::Unavailable, format!("no thread can start: {error}")))?;
-    if let Err(second) = RUNTIME.set(built) {
-        second.shutdown_background();
-    }
-    runtime()
 }
 
 impl Remote {
@@ -46,30 +30,10 @@ impl Remote {
         request: impl Fn(Arc<dyn ObjectStore>, Path) -> BoxFuture<'static, Result<T, StoreError>>,
     ) -> Result<Option<T>> {
         let path = Path::parse(path).map_err(|error| invalid(error.to_string(), "use a plain name"))?;
-        let mut attempt = 0;
-        loop {
-            let (reply, answer) = mpsc::sync_channel(1);
-            let request = request(self.client.clone(), path.clone());
-            let task = runtime()?.spawn(async move { drop(reply.send(request.await)) });
-            let error = match answer.recv_timeout(CALL_TIMEOUT) {
-                Ok(Ok(value)) => return Ok(Some(value)),
-                Ok(Err(StoreError::NotFound { source, .. })) if !source.to_string().contains("NoSuchBucket") => {
-                    return Ok(None);
-                }
-                Ok(Err(error)) => self.explain(&error),
-                Err(mpsc::RecvTimeoutError::Disconnected) => {
-                    return Err(invalid("the store's client cannot form the request", "correct the URL's options"));
-                }
-                Err(mpsc::RecvTimeoutError::Timeout) => {
-                    task.abort();
-                    return Err(Error::new(ErrorKind::Unavailable, "the store does not answer"));
-                }
-            };
-            if error.kind() != ErrorKind::Unavailable || attempt == self.retries {
-                return Err(error);
-            }
-            std::thread::sleep(FIRST_PAUSE * (1 << attempt.min(5)));
-            attempt += 1;
+        match blocking::wait("the store", CALL_TIMEOUT, request(self.client.clone(), path))? {
+            Ok(value) => Ok(Some(value)),
+            Err(StoreError::NotFound { source, .. }) if !source.to_string().contains("NoSuchBucket") => Ok(None),
+            Err(error) => Err(self.explain(&error)),
         }
     }
 
@@ -96,14 +60,20 @@ impl Remote {
 }
 
 /// A library's message on one line, without secrets and without the queries of URLs, which may hold signatures.
-pub(super) fn hide(text: &str, secrets: &[String]) -> String {
-    let secrets = secrets.iter().filter(|secret| secret.len() > 3);
-    let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "***"));
+pub(crate) fn hide(text: &str, secrets: &[String]) -> String {
+    let mut secrets: Vec<&String> = secrets.iter().filter(|secret| secret.len() > 3).collect();
+    // The longest first, since one may contain another.
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    let text = secrets.into_iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"));
     let words = text.split_whitespace().map(|word| match word.split_once('?') {
         Some((url, _)) if url.contains("://") => url,
         _ => word,
     });
     words.collect::<Vec<_>>().join(" ").chars().take(MAX_CAUSE_CHARS).collect()
+}
+
+fn object(found: ObjectMeta) -> Object {
+    Object { name: found.location.into(), bytes: found.size, modified_ms: found.last_modified.timestamp_millis() }
 }
 
 impl Backend for Remote {
@@ -129,17 +99,19 @@ impl Backend for Remote {
 
     fn list(&self, folder: &str) -> Result<Vec<Object>> {
         let objects = self.call(folder, |client, path| {
-            let objects = async move {
-                let listing = client.list(Some(&path)).map_ok(|found| Object {
-                    name: found.location.into(),
-                    bytes: found.size,
-                    modified_ms: found.last_modified.timestamp_millis(),
-                });
-                listing.try_collect().await
-            };
-            objects.boxed()
+            async move { client.list(Some(&path)).map_ok(object).try_collect().await }.boxed()
         })?;
         Ok(objects.unwrap_or_default())
+    }
+
+    fn stat(&self, path: &str) -> Result<Option<Object>> {
+        self.call(path, |client, path| async move { client.head(&path).await.map(object) }.boxed())
+    }
+
+    fn files(&self, folder: &str) -> Result<Vec<Object>> {
+        let listed =
+            self.call(folder, |client, path| async move { client.list_with_delimiter(Some(&path)).await }.boxed())?;
+        Ok(listed.into_iter().flat_map(|listed| listed.objects).map(object).collect())
     }
 
     fn folders(&self, folder: &str) -> Result<Vec<String>> {

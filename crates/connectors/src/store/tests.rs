@@ -49,6 +49,40 @@ fn s3_keeps_the_contract_and_names_what_is_wrong() {
     assert!(missing.cause().contains("bucket does not exist"), "{missing}");
 }
 
+#[cfg(feature = "hdfs")]
+#[test]
+fn hdfs_keeps_the_contract_and_names_what_is_wrong() {
+    let Ok(url) = std::env::var("KEYSTEAD_TEST_HDFS") else {
+        use std::io::Write;
+        // Not `eprintln!`, whose output the test runner hides.
+        return writeln!(std::io::stderr(), "skipped: KEYSTEAD_TEST_HDFS is not set; see .ci/servers").expect("prints");
+    };
+    let folder = format!("contract-{}", std::process::id());
+    let store = Store::open(&url).and_then(|root| root.child(&folder)).expect("opens");
+    keeps_the_contract(&store);
+    store.put("p=a%2Fb&c;d/50% #1?", "x".into()).expect("stores");
+    assert_eq!(store.get("p=a%2Fb&c;d/50% #1?"), Ok(Some("x".into())));
+    assert!(store.list().expect("lists").iter().any(|it| it.name == "p=a%2Fb&c;d/50% #1?"));
+    assert_eq!(store.size("a b"), Ok(None));
+    store.put("empty", Bytes::new()).expect("stores");
+    assert_eq!(store.get("empty"), Ok(Some(Bytes::new())));
+    let below_a_file = store.put("empty/x", "x".into()).expect_err("refused");
+    assert_eq!(below_a_file.kind(), ErrorKind::Fatal, "{below_a_file}");
+    let denied = Store::open(&format!("{url}&user=guest")).expect("opens").put("x", "x".into()).expect_err("denied");
+    assert!(denied.kind() == ErrorKind::Fatal && denied.cause().contains("denies access"), "{denied}");
+
+    // An object that is being replaced is never missing or short.
+    let content = Bytes::from(vec![7; 3 << 20]);
+    store.put("large", content.clone()).expect("stores");
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (0..3).try_for_each(|_| store.put("large", content.clone())));
+        while !writer.is_finished() {
+            assert_eq!(store.size("large"), Ok(Some(3 << 20)));
+        }
+        writer.join().expect("ends").expect("stores");
+    });
+}
+
 #[test]
 fn a_server_that_hangs_up_is_unavailable_and_no_secret_is_shown() {
     let server = TcpListener::bind("127.0.0.1:0").expect("a port");

@@ -5,6 +5,7 @@ mod names;
 mod publish;
 
 use crate::files::errors::shown;
+use crate::files::place::{Place, redacted};
 use chrono::{DateTime, Datelike, Timelike};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -14,7 +15,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 const DEFAULT_LINGER: Duration = Duration::from_secs(5);
@@ -22,15 +23,27 @@ const DEFAULT_LINGER: Duration = Duration::from_secs(5);
 const SWEEP_EVERY: u64 = 256;
 
 /// A sink that writes events to files in a directory, exactly once. A file is complete when it appears and never
-/// changes. Every peer must see the same directory under the same path.
-#[derive(Debug)]
+/// changes. Every peer must see the same directory under the same path, which may be a
+/// [store](crate::store)'s URL.
 pub struct ToFiles {
     directory: PathBuf,
+    place: OnceLock<Result<Place>>,
     format: Format,
     layout: Layout,
     linger: Duration,
     /// For each partition, the launch and number of the batch that this peer published last.
     published: Mutex<BTreeMap<u32, (u64, u64)>>,
+}
+
+impl std::fmt::Debug for ToFiles {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ToFiles")
+            .field("directory", &redacted(&self.directory))
+            .field("format", &self.format)
+            .field("layout", &self.layout)
+            .field("linger", &self.linger)
+            .finish_non_exhaustive()
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -59,8 +72,8 @@ impl ToFiles {
     }
 
     fn new(directory: &Path, format: Format) -> Self {
-        let directory = directory.to_owned();
-        ToFiles { directory, format, layout: Layout::Flat, linger: DEFAULT_LINGER, published: Mutex::default() }
+        let (directory, place) = (directory.to_owned(), OnceLock::new());
+        ToFiles { directory, place, format, layout: Layout::Flat, linger: DEFAULT_LINGER, published: Mutex::default() }
     }
 
     /// Writes into a subdirectory for each day of event time (UTC), such as `date=2024-01-31`.
@@ -90,6 +103,7 @@ impl ToFiles {
         files: impl IntoIterator<Item = Result<(Vec<String>, Vec<u8>)>>,
     ) -> Result<()> {
         let name = BatchName::new(id, extension);
+        let place = self.place()?;
         let sweep = self.may_have_leftovers(id);
         for file in files {
             let (subdirectories, mut content) = file?;
@@ -98,14 +112,31 @@ impl ToFiles {
                 encoder.write_all(&content)?;
                 content = encoder.finish()?;
             }
-            let directory = publish::create_directories(&self.directory, &subdirectories)
-                .map_err(|error| write_error(&self.directory, &error))?;
+            if let Some((bucket, folder)) = place.in_bucket(&place.path) {
+                publish::put_once(bucket, folder, &subdirectories, &name, content)?;
+                continue;
+            }
+            let directory = publish::create_directories(&place.path, &subdirectories)
+                .map_err(|error| write_error(&place.path, &error))?;
             publish::write_once(&directory, &name, &content).map_err(|error| write_error(&directory, &error))?;
             if sweep {
                 publish::remove_leftovers(&directory, &name);
             }
         }
         Ok(())
+    }
+
+    /// If the directory is in a store, reports a wrong URL, wrong credentials or a missing bucket. Writes nothing.
+    /// Blocks.
+    pub fn check(&self) -> Result<()> {
+        let place = self.place()?;
+        let Some((bucket, folder)) = place.in_bucket(&place.path) else { return Ok(()) };
+        // Only a listing tells a missing bucket from a missing object. This one is empty, and so quick.
+        bucket.objects_in(format!("{folder}/_keystead-check").trim_start_matches('/'), false).map(drop)
+    }
+
+    fn place(&self) -> Result<&Place> {
+        self.place.get_or_init(|| Place::new(&self.directory)).as_ref().map_err(Error::clone)
     }
 
     /// A writer that crashed leaves its batch to be published again, by a peer that did not publish the one before.
@@ -162,7 +193,7 @@ impl<T: Serialize> Sink<T> for ToFiles {
             Layout::Days => ", by day",
             Layout::Hours => ", by hour",
         };
-        format!("{} files in {}{layout}", self.format.extension(), shown(&self.directory))
+        format!("{} files in {}{layout}", self.format.extension(), redacted(&self.directory))
     }
 
     fn linger(&self) -> Duration {
@@ -181,7 +212,7 @@ impl<T: Serialize> Sink<T> for ToFiles {
         let files = slots.into_iter().map(|(slot, events)| {
             let content = self.format.encode(&events).map_err(|error| {
                 Error::new(ErrorKind::Fatal, format!("an event cannot be written: {error}"))
-                    .at(shown(&self.directory))
+                    .at(redacted(&self.directory))
                     .with_remedy("map the events to a type that JSON can represent")
             })?;
             Ok((self.layout.subdirectories(slot), content.into_bytes()))

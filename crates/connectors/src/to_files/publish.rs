@@ -1,6 +1,7 @@
 //! Makes a file appear atomically and durably, also if another writer creates it at the same time.
 
 use super::names::{BatchName, TEMPORARY_SUFFIX};
+use crate::store::Store;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -34,6 +35,19 @@ pub(super) fn write_once(directory: &Path, name: &BatchName, content: &[u8]) -> 
         write_new(directory, name, &target, content).or_else(|error| target.is_file().then_some(()).ok_or(error))?;
     }
     File::open(directory)?.sync_all()
+}
+
+/// Writes the batch's object unless it exists. A put is atomic, and two writers that race put the same events.
+pub(super) fn put_once(
+    bucket: &Store,
+    folder: &str,
+    subdirectories: &[String],
+    name: &BatchName,
+    content: Vec<u8>,
+) -> keystead_stream::Result<()> {
+    let path = [&[folder.to_owned()][..], subdirectories, &[name.file()]].concat().join("/");
+    let path = path.trim_start_matches('/');
+    if bucket.size(path)?.is_some() { Ok(()) } else { bucket.put(path, content.into()) }
 }
 
 fn write_new(directory: &Path, name: &BatchName, target: &Path, content: &[u8]) -> io::Result<()> {

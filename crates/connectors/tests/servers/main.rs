@@ -1,9 +1,15 @@
-//! The Kafka and PostgreSQL connectors against real servers: `eval "$(.ci/servers start kafka postgres)"`.
+//! The connectors against real servers, started like this: `eval "$(.ci/servers start kafka postgres)"`.
 #![allow(missing_docs, clippy::disallowed_methods)]
 
+mod http;
 #[cfg(feature = "kafka")]
 mod kafka;
+#[cfg(feature = "kinesis")]
+mod kinesis;
+#[cfg(feature = "elasticsearch")]
+mod opensearch;
 mod postgres;
+mod stores;
 
 use keystead_stream::{BatchId, Next, Result, SplitReader, Timestamp};
 use std::io::Write;

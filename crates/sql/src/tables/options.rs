@@ -145,6 +145,8 @@ pub(super) fn printable(text: &str) -> String {
 pub(super) fn redact(name: &str, value: &str) -> String {
     if is_secret(name) {
         return HIDDEN.to_owned();
+    } else if name == "path" && value.contains(['?', '@']) && !value.starts_with("file:") {
+        return keystead_connectors::store::redact(value);
     }
     let Some((scheme, rest)) = value.split_once("://") else {
         // A connection string of `name=value` pairs.

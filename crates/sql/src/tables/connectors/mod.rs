@@ -2,11 +2,15 @@
 
 mod blackhole;
 mod datagen;
+#[cfg(feature = "elasticsearch")]
+mod elasticsearch;
 mod filesystem;
 mod jdbc;
 #[cfg(feature = "kafka")]
 mod kafka;
 pub(super) mod keystead;
+#[cfg(feature = "kinesis")]
+mod kinesis;
 mod print;
 #[cfg(test)]
 pub(super) mod values;
@@ -23,6 +27,16 @@ use keystead_stream::{Error, Result};
 const CONNECTORS: &[(&str, &dyn Connector)] = &[
     ("blackhole", &blackhole::Blackhole),
     ("datagen", &datagen::Datagen),
+    #[cfg(feature = "elasticsearch")]
+    ("elasticsearch", &elasticsearch::Elasticsearch),
+    #[cfg(feature = "elasticsearch")]
+    ("elasticsearch-7", &elasticsearch::Elasticsearch),
+    #[cfg(feature = "elasticsearch")]
+    ("elasticsearch-8", &elasticsearch::Elasticsearch),
+    #[cfg(feature = "elasticsearch")]
+    ("opensearch", &elasticsearch::Elasticsearch),
+    #[cfg(feature = "elasticsearch")]
+    ("opensearch-2", &elasticsearch::Elasticsearch),
     ("filesystem", &filesystem::Filesystem),
     ("jdbc", &jdbc::Jdbc),
     #[cfg(feature = "kafka")]
@@ -30,6 +44,8 @@ const CONNECTORS: &[(&str, &dyn Connector)] = &[
     #[cfg(feature = "kafka")]
     ("upsert-kafka", &kafka::Kafka),
     ("keystead", &keystead::Keystead),
+    #[cfg(feature = "kinesis")]
+    ("kinesis", &kinesis::Kinesis),
     ("print", &print::Print),
     #[cfg(test)]
     ("values", &values::Values),

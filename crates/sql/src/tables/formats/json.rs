@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 
-pub(super) const OPTIONS: [&str; 5] = [
+pub(in crate::tables) const OPTIONS: [&str; 5] = [
     "fail-on-missing-field",
     "ignore-parse-errors",
     "timestamp-format.standard",
@@ -35,7 +35,7 @@ pub(in crate::tables) struct Style {
 }
 
 impl Style {
-    pub(super) fn new(table: &Table, prefix: &str) -> Result<Style> {
+    pub(in crate::tables) fn new(table: &Table, prefix: &str) -> Result<Style> {
         let flag = |name: &str| table.flag(&format!("{prefix}{name}")).map(|flag| flag.unwrap_or(false));
         let standard = table.choice(&format!("{prefix}timestamp-format.standard"), &["SQL", "ISO-8601"])?;
         // Decimals are always written as plain numbers.

@@ -1,5 +1,6 @@
 //! Tests of the connectors, written in SQL and run in the pipeline harness.
 
+mod cloud;
 mod definitions;
 mod files;
 mod maps;

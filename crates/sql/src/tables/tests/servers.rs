@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::SystemTime;
 
 /// The value of a variable that names a server. Without it the test is skipped, and says so.
-fn server(variable: &str) -> Option<String> {
+pub(super) fn server(variable: &str) -> Option<String> {
     let value = std::env::var(variable).ok();
     if value.is_none() {
         // Not `eprintln!`, whose output the test runner hides.
@@ -18,7 +18,7 @@ fn server(variable: &str) -> Option<String> {
 }
 
 /// A name that no earlier run has used. The harness's launch is always the same, so sinks need such names too.
-fn unique(name: &str) -> String {
+pub(super) fn unique(name: &str) -> String {
     format!("{name}_{}", SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros())
 }
 

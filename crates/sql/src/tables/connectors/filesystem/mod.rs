@@ -12,7 +12,7 @@ use crate::tables::options::printable;
 use crate::tables::sink::Target;
 use crate::tables::source::Source;
 use crate::tables::{Capabilities, Table};
-use keystead_connectors::FileOptions;
+use keystead_connectors::{FileOptions, ToFiles, store};
 use keystead_stream::{Error, ErrorKind, Next, Result, Timestamp};
 use partitions::Partitions;
 use std::path::{Path, PathBuf};
@@ -44,9 +44,8 @@ impl Spec {
     fn new(table: &Table) -> Result<Spec> {
         let path = table.required("path")?;
         let path = path.strip_prefix("file://").or_else(|| path.strip_prefix("file:")).unwrap_or(path);
-        if let Some((scheme, _)) = path.split_once("://") {
-            let cause = format!("the connector 'filesystem' cannot use {}:// paths", printable(scheme));
-            return Err(table.invalid(cause).with_remedy("name a directory that every peer sees under the same path"));
+        if store::is_url(path) {
+            store::validate(path).map_err(|error| table.invalid(error.cause()).with_remedy(error.remedy()))?;
         }
         let partitions = Partitions::new(table)?;
         let stored: Vec<usize> = (0..table.physical().len()).filter(|at| !partitions.has(*at)).collect();
@@ -62,7 +61,8 @@ impl Spec {
     }
 
     fn label(&self, table: &Table) -> String {
-        format!("{} files {}", table.option("format").unwrap_or_default(), printable(&self.path.to_string_lossy()))
+        let path = printable(&store::redact(&self.path.to_string_lossy()));
+        format!("{} files {path}", table.option("format").unwrap_or_default())
     }
 }
 
@@ -75,7 +75,13 @@ struct Scan {
 
 impl Scan {
     fn path(&self) -> PathBuf {
-        self.spec.partitions.pattern(&self.spec.path)
+        let Some(url) = self.spec.path.to_str().filter(|path| store::is_url(path)) else {
+            return self.spec.partitions.pattern(&self.spec.path);
+        };
+        // The pattern goes in front of the options, and a URL's path is decoded once.
+        let (folder, options) = url.split_at(url.find('?').unwrap_or(url.len()));
+        let pattern = self.spec.partitions.pattern(Path::new("")).to_string_lossy().replace('%', "%25");
+        format!("{folder}/{pattern}{options}").into()
     }
 
     fn columns(&self) -> impl Iterator<Item = Column> {
@@ -144,10 +150,11 @@ impl Connector for Filesystem {
     }
 
     fn probe(&self, table: &Table, access: Access) -> Result<()> {
-        if access == Access::Read {
-            let mut reader = (self.source(table, &[])?.open)(0, None)?;
-            while matches!(reader.next(Timestamp::MAX)?, Next::Commit) {}
+        if access == Access::Write {
+            return ToFiles::json(Spec::new(table)?.path).check();
         }
+        let mut reader = (self.source(table, &[])?.open)(0, None)?;
+        while matches!(reader.next(Timestamp::MAX)?, Next::Commit) {}
         Ok(())
     }
 }

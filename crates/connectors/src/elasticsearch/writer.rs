@@ -1,0 +1,287 @@
+//! Writes batches as bulk requests. Every document has an id that is the same when its batch is published again, so
+//! a repeat overwrites it with the same content.
+
+use super::cluster::{Connection, Elasticsearch, invalid};
+use crate::values::quoted;
+use keystead_stream::{BatchId, Error, ErrorKind, Result};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::{BTreeMap, HashSet};
+use std::fmt;
+use std::sync::OnceLock;
+use std::time::Duration;
+use xxhash_rust::xxh3::xxh3_64;
+
+const MAX_ID_BYTES: usize = 512;
+const MAX_INDEX_BYTES: usize = 255;
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+
+/// A document to write or to delete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DocumentChange {
+    /// Its index, if that is not the writer's.
+    pub index: Option<String>,
+    /// Its id. Without one, the id follows from its batch and its position there.
+    pub id: Option<String>,
+    /// The whole document as a JSON object; `None` deletes it.
+    pub json: Option<Vec<u8>>,
+}
+
+impl DocumentChange {
+    /// Adds a new document.
+    pub fn append(json: Vec<u8>) -> Self {
+        DocumentChange { index: None, id: None, json: Some(json) }
+    }
+
+    /// Adds or replaces the document with this id.
+    pub fn upsert(id: impl Into<String>, json: Vec<u8>) -> Self {
+        DocumentChange { index: None, id: Some(id.into()), json: Some(json) }
+    }
+
+    /// Deletes the document with this id, if it exists.
+    pub fn delete(id: impl Into<String>) -> Self {
+        DocumentChange { index: None, id: Some(id.into()), json: None }
+    }
+}
+
+/// Refuses an id that no cluster takes, with an error about one event.
+pub fn check_id(id: &str) -> Result<()> {
+    if (1..=MAX_ID_BYTES).contains(&id.len()) {
+        return Ok(());
+    }
+    let cause = format!("a document's id has 1 to {MAX_ID_BYTES} bytes, not {}", id.len());
+    Err(Error::failed(cause).with_remedy("choose another key, or hash it"))
+}
+
+/// Refuses an index name that no cluster takes, with an error about one event.
+pub fn check_index(name: &str) -> Result<()> {
+    let is_barred = |c: char| c.is_uppercase() || c.is_control() || "\\/*?\"<>| ,#:".contains(c);
+    if matches!(name, "" | "." | "..")
+        || name.len() > MAX_INDEX_BYTES
+        || name.starts_with(['_', '-', '+'])
+        || name.contains(is_barred)
+    {
+        let remedy = "use up to 255 lower-case letters, digits, `.`, `_` and `-`, and start with a letter or digit";
+        return Err(Error::failed(format!("{} cannot name an index", quoted(name))).with_remedy(remedy));
+    }
+    Ok(())
+}
+
+/// Writes the batches of a sink to an index.
+pub struct IndexWriter {
+    cluster: Elasticsearch,
+    index: String,
+    max_actions: usize,
+    max_bytes: usize,
+    retries: u32,
+    first_pause: Duration,
+    skips_refused: bool,
+    connection: OnceLock<Result<Connection>>,
+}
+
+/// One action of a bulk request.
+struct Action<'a> {
+    index: &'a str,
+    id: String,
+    lines: Vec<u8>,
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    /// Each has one entry, named after its action.
+    items: Vec<BTreeMap<String, Item>>,
+}
+
+#[derive(Deserialize)]
+struct Item {
+    status: u16,
+    error: Option<Reason>,
+}
+
+#[derive(Default, Deserialize)]
+struct Reason {
+    #[serde(rename = "type")]
+    kind: String,
+    reason: Option<String>,
+}
+
+impl IndexWriter {
+    /// Writes to this index, which the cluster creates if its settings allow that.
+    pub fn new(cluster: Elasticsearch, index: impl Into<String>) -> Self {
+        IndexWriter {
+            cluster,
+            index: index.into(),
+            max_actions: 1_000,
+            max_bytes: 2 << 20,
+            retries: 8,
+            first_pause: Duration::from_millis(50),
+            skips_refused: false,
+            connection: OnceLock::new(),
+        }
+    }
+
+    /// Sets the most actions in a request. Default: 1,000.
+    #[must_use]
+    pub fn max_actions(self, actions: usize) -> Self {
+        IndexWriter { max_actions: actions, ..self }
+    }
+
+    /// Sets the most bytes in a request; a larger document is sent alone. Default: 2 MiB.
+    #[must_use]
+    pub fn max_bytes(self, bytes: usize) -> Self {
+        IndexWriter { max_bytes: bytes, ..self }
+    }
+
+    /// Sets how often a request is repeated before the pipeline reports that it waits, and the first pause, which
+    /// doubles up to 5 seconds. Default: 8 times, from 50 ms.
+    #[must_use]
+    pub fn backoff(self, retries: u32, first_pause: Duration) -> Self {
+        IndexWriter { retries, first_pause, ..self }
+    }
+
+    /// Logs and drops a document that is refused for its content, id or index name, instead of stopping the pipeline.
+    #[must_use]
+    pub fn skip_refused(self) -> Self {
+        IndexWriter { skips_refused: true, ..self }
+    }
+
+    /// Reports wrong hosts or credentials before a launch. Blocks.
+    pub fn check(&self) -> Result<()> {
+        let checked = self.connection().and_then(|connection| {
+            let mut answer = connection.send("/", None);
+            for _ in 1..connection.node_count() {
+                answer = answer.or_else(|_| connection.send("/", None));
+            }
+            match answer? {
+                // A user who may only write is not allowed to see the cluster's version.
+                (200 | 403, _) => Ok(()),
+                (status, body) => Err(connection.refusal(status, &body)),
+            }
+        });
+        checked.map_err(|error| error.at(self.to_string()))
+    }
+
+    /// Writes a batch. Of several changes to one document only the last is sent, so retries cannot reorder them.
+    pub fn publish(&self, id: &BatchId, changes: &[DocumentChange]) -> Result<()> {
+        self.write(id, changes).map_err(|error| error.at(self.to_string()))
+    }
+
+    fn connection(&self) -> Result<&Connection> {
+        self.connection.get_or_init(|| self.cluster.connect()).as_ref().map_err(Error::clone)
+    }
+
+    fn write(&self, id: &BatchId, changes: &[DocumentChange]) -> Result<()> {
+        let mut rest = self.actions(id, changes)?;
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fitting = rest.iter().take(self.max_actions).take_while(|action| {
+                bytes += action.lines.len();
+                bytes <= self.max_bytes
+            });
+            let count = fitting.count().max(1);
+            self.send_all(rest.drain(..count).collect())?;
+        }
+        Ok(())
+    }
+
+    fn actions<'a>(&'a self, batch: &BatchId, changes: &'a [DocumentChange]) -> Result<Vec<Action<'a>>> {
+        // The form of these ids must not change between releases, or a repeated batch would be duplicated.
+        let BatchId { pipeline, launch, sink, partition, number } = batch;
+        let series = xxh3_64(format!("{launch}:{}:{pipeline}{sink}", pipeline.len()).as_bytes());
+        let (mut actions, mut seen) = (Vec::new(), HashSet::new());
+        for (at, change) in changes.iter().enumerate().rev() {
+            let index = change.index.as_deref().unwrap_or(&self.index);
+            let id = change.id.clone().unwrap_or_else(|| format!("{series:016x}-{partition}-{number}-{at}"));
+            if change.index.is_none() {
+                check_index(index).map_err(|error| invalid(error.cause(), error.remedy()))?;
+            }
+            // A wrong id would make the cluster refuse the whole request.
+            if let Err(error) = check_index(index).and_then(|()| check_id(&id)) {
+                self.refused(index, &id, error.cause())?;
+            } else if change.id.as_ref().is_none_or(|id| seen.insert((index, id))) {
+                let verb = if change.json.is_some() { "index" } else { "delete" };
+                let mut lines = format!("{}\n", json!({ verb: { "_index": index, "_id": id } })).into_bytes();
+                if let Some(json) = &change.json {
+                    // In JSON a line break can only be white space. Here it would start another action.
+                    lines.extend(json.iter().map(|byte| if *byte == b'\n' { b' ' } else { *byte }));
+                    lines.push(b'\n');
+                }
+                actions.push(Action { index, id, lines });
+            }
+        }
+        actions.reverse();
+        Ok(actions)
+    }
+
+    /// Sends one request, and then again those of its actions that the cluster could not take.
+    fn send_all(&self, mut actions: Vec<Action<'_>>) -> Result<()> {
+        let (mut failures, mut pause) = (0, self.first_pause);
+        loop {
+            let before = actions.len();
+            match self.send(&mut actions) {
+                Err(error) if error.kind() == ErrorKind::Unavailable => {
+                    // A cluster that takes some each time must not be sent the batch from its start for ever.
+                    failures = if actions.len() < before { 0 } else { failures + 1 };
+                    if failures > self.retries {
+                        return Err(error);
+                    }
+                }
+                other => return other,
+            }
+            std::thread::sleep(pause.min(MAX_PAUSE));
+            pause = pause.saturating_mul(2);
+        }
+    }
+
+    /// Sends the actions, and leaves those that must be sent again.
+    fn send(&self, actions: &mut Vec<Action<'_>>) -> Result<()> {
+        let connection = self.connection()?;
+        let lines = actions.iter().map(|action| &action.lines[..]).collect::<Vec<_>>().concat();
+        let path = "_bulk?filter_path=items.*.status,items.*.error";
+        let (status, body) = connection.send(path, Some(lines.into()))?;
+        let answer = serde_json::from_slice::<Answer>(&body).ok().filter(|_| status == 200);
+        let items: Vec<(String, Item)> = answer.into_iter().flat_map(|answer| answer.items).flatten().collect();
+        if items.len() != actions.len() {
+            return Err(connection.refusal(status, &body));
+        }
+        let mut outcome = Ok(());
+        for (action, (verb, item)) in std::mem::take(actions).into_iter().zip(items) {
+            if item.status < 300 || (item.status == 404 && verb == "delete") {
+                continue;
+            }
+            let Reason { kind, reason } = item.error.unwrap_or_default();
+            let why = format!("{kind}: {}", reason.unwrap_or_default());
+            let why = format!("{} (status {})", connection.quote(&why), item.status);
+            // A block is what a full disk causes.
+            if matches!(item.status, 408 | 409 | 429 | 500..) || kind == "cluster_block_exception" {
+                let cause = format!("the cluster cannot take documents at the moment: {why}");
+                outcome = Err(Error::new(ErrorKind::Unavailable, cause));
+                actions.push(action);
+            } else if item.status == 400 && kind != "index_closed_exception" {
+                self.refused(action.index, &action.id, &why)?;
+            } else {
+                let cause = format!("the index {} cannot be written: {why}", quoted(action.index));
+                let remedy = "create or open the index, check the user's permissions, and resume the pipeline";
+                return Err(Error::new(ErrorKind::Fatal, cause).with_remedy(remedy));
+            }
+        }
+        outcome
+    }
+
+    fn refused(&self, index: &str, id: &str, why: &str) -> Result<()> {
+        let cause = format!("the document {} for the index {} is refused: {why}", quoted(id), quoted(index));
+        if self.skips_refused {
+            tracing::warn!("{cause}; it is skipped");
+            return Ok(());
+        }
+        let remedy = "correct the index's mapping and resume the pipeline, or have the sink skip refused documents";
+        Err(Error::new(ErrorKind::Fatal, cause).with_remedy(remedy))
+    }
+}
+
+impl fmt::Display for IndexWriter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "index {} at {}", quoted(&self.index), self.cluster)
+    }
+}

@@ -1,5 +1,5 @@
 //! The connectors against real servers, started like this: `eval "$(.ci/servers start kafka postgres)"`.
-#![allow(missing_docs, clippy::disallowed_methods)]
+#![allow(missing_docs, clippy::disallowed_methods, clippy::explicit_write)]
 
 mod http;
 #[cfg(feature = "kafka")]

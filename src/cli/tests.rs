@@ -41,6 +41,7 @@ fn the_commands_are_well_formed_and_each_help_has_an_example() {
         let named = help.contains(&format!("keystead {}", sub.get_name()))
             || help.contains(&format!("keystead job {}", sub.get_name()))
             || help.contains(&format!("keystead pipeline {}", sub.get_name()))
+            || help.contains(&format!("keystead savepoint {}", sub.get_name()))
             || help.contains(&format!("keystead rebalance {}", sub.get_name()));
         assert!(help.contains("Example") && named, "{help}");
         let job = help.contains("keystead job ");

@@ -15,7 +15,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(1);
@@ -43,12 +43,23 @@ pub struct KafkaWriter {
 }
 
 struct Session {
-    producer: Detached<BaseProducer<Events>>,
+    producer: Arc<Detached<BaseProducer<Events>>>,
     /// With transactions: the group that holds the number.
-    group: Option<ConsumerGroupMetadata>,
+    group: Option<Arc<ConsumerGroupMetadata>>,
     /// The number of the first batch that the topic does not have.
     next: u64,
     partitions: usize,
+}
+
+impl Session {
+    /// Makes a transactional call with a deadline of our own: after a broker's restart, librdkafka can wait for ever
+    /// despite its timeout. Such a call's thread is left behind, and the next session fences its producer.
+    fn call(&self, call: impl FnOnce(&BaseProducer<Events>) -> KafkaResult<()> + Send + 'static) -> KafkaResult<()> {
+        let (producer, (report, outcome)) = (self.producer.clone(), mpsc::channel());
+        let thread = std::thread::Builder::new().name("kafka-transaction".to_owned());
+        thread.spawn(move || drop(report.send(call(&producer)))).map_err(|_| KafkaError::Global(Code::Fail))?;
+        outcome.recv_timeout(TIMEOUT * 3 / 2).unwrap_or(Err(KafkaError::Global(Code::OperationTimedOut)))
+    }
 }
 
 impl KafkaWriter {
@@ -121,13 +132,13 @@ impl KafkaWriter {
         }
         let created = config.create_with_context(Events::new(&self.kafka));
         let producer = Detached::new(created.map_err(|error| consumer.context().error("be used", &error))?);
-        let mut session = Session { producer, group: None, next: 0, partitions };
+        let mut session = Session { producer: Arc::new(producer), group: None, next: 0, partitions };
         if self.delivery == Delivery::ExactlyOnce {
             let failed = |error| consumer.context().error("start transactions", &error);
-            session.producer.init_transactions(TIMEOUT).map_err(failed)?;
+            session.call(|producer| producer.init_transactions(TIMEOUT)).map_err(failed)?;
             session.next = self.committed(&consumer).map_err(failed)?;
             let no_group = || Error::new(ErrorKind::Unavailable, "the Kafka client has no consumer group");
-            session.group = Some(consumer.group_metadata().ok_or_else(no_group)?);
+            session.group = Some(Arc::new(consumer.group_metadata().ok_or_else(no_group)?));
         }
         Ok(session)
     }
@@ -144,7 +155,7 @@ impl KafkaWriter {
     }
 
     fn write(&self, session: &Session, id: &BatchId, records: &[KafkaRecord]) -> KafkaResult<()> {
-        let producer = &*session.producer;
+        let producer = &**session.producer;
         // What happened while this partition had nothing to write is over.
         producer.poll(POLL);
         *producer.context().seen() = Seen::default();
@@ -173,12 +184,12 @@ impl KafkaWriter {
                 await_delivery(producer)?;
             }
         }
-        if let Some(group) = &session.group {
+        if let Some(group) = session.group.clone() {
             let marker = self.marker(Offset::Offset((id.number + 1).cast_signed()))?;
-            producer.send_offsets_to_transaction(&marker, group, TIMEOUT)?;
+            session.call(move |producer| producer.send_offsets_to_transaction(&marker, &group, TIMEOUT))?;
         }
         await_delivery(producer)?;
-        if session.group.is_some() { producer.commit_transaction(TIMEOUT) } else { Ok(()) }
+        if session.group.is_some() { session.call(|producer| producer.commit_transaction(TIMEOUT)) } else { Ok(()) }
     }
 }
 

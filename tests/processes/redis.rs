@@ -77,7 +77,9 @@ async fn counters_are_exact_through_a_kill_and_a_join() {
         Reply::Bulk(text) => String::from_utf8_lossy(&text).lines().filter(|line| !line.ends_with("connected")).count(),
         other => panic!("{other:?}"),
     };
-    until("a move to the new peer", async || cli(&peers[0], "partitions").contains("n4") && leads(&peers[0]) > 2).await;
+    // Placement lets a peer lead 1.1 times its share, rounded up: here two of the four partitions.
+    until("a move to the new peer", async || cli(&peers[0], "partitions").contains("n4") && leads(&peers[0]) >= 2)
+        .await;
     progress(3).await;
     stop.store(true, Relaxed);
     let mut redis = connect(&peers[3]);

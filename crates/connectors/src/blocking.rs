@@ -5,8 +5,6 @@ use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-
 fn runtime() -> Result<&'static Runtime> {
     static RUNTIME: OnceLock<Runtime> = OnceLock::new();
     if let Some(runtime) = RUNTIME.get() {
@@ -41,8 +39,9 @@ pub(crate) fn wait<T: Send + 'static>(
 }
 
 /// Sleeps before a retry: 100 ms after attempt 0, doubling up to 3.2 s.
+#[cfg(any(feature = "kinesis", feature = "hdfs"))]
 pub(crate) fn back_off(attempt: usize) {
-    std::thread::sleep(FIRST_PAUSE * (1 << attempt.min(5)));
+    std::thread::sleep(Duration::from_millis(100 << attempt.min(5)));
 }
 
 /// An error with all its causes, on one line.

@@ -56,9 +56,7 @@ impl KafkaReader {
         let exists = |at: &&Position| partitions.iter().any(|p| p.topic == at.topic && p.id == at.partition);
         if let Some(gone) = positions.iter().find(|position| !exists(position)) {
             let cause = format!("{} is no longer among those that the source reads", place(gone));
-            return Err(
-                Error::new(ErrorKind::Fatal, cause).with_remedy("restore the topic, or launch the pipeline anew")
-            );
+            return Err(Error::new(ErrorKind::Fatal, cause).with_remedy("restore the topic, or launch a new pipeline"));
         }
         let mut reader = KafkaReader {
             topics,
@@ -319,7 +317,7 @@ impl KafkaReader {
             ),
             None => "a partition ends before the offset that the source has reached".to_owned(),
         };
-        let remedy = "launch the pipeline anew from an offset that exists, and give the topic a longer retention";
+        let remedy = "launch a new pipeline from an offset that exists, and give the topic a longer retention";
         Ok(Error::new(ErrorKind::Fatal, cause).at(self.topics.kafka.to_string()).with_remedy(remedy))
     }
 
@@ -361,5 +359,5 @@ fn compacted(position: &Position) -> Error {
     let cause =
         format!("messages between the offsets {offset} and {end} of {} vanished while being read", place(position));
     Error::new(ErrorKind::Fatal, cause)
-        .with_remedy("launch the pipeline anew; on a compacted topic, set min.compaction.lag.ms above the source's lag")
+        .with_remedy("launch a new pipeline; on a compacted topic, set min.compaction.lag.ms above the source's lag")
 }

@@ -129,7 +129,7 @@ impl fmt::Display for KinesisShards {
 
 fn replaced(api: &Api) -> Error {
     let error = Error::new(ErrorKind::Fatal, "the stream has been deleted and created again");
-    error.at(&api.place).with_remedy("launch the pipeline anew")
+    error.at(&api.place).with_remedy("launch a new pipeline")
 }
 
 /// The reader of [`KinesisShards`].

@@ -149,7 +149,7 @@ impl Shard {
     pub fn expired(&self, api: &Api) -> Error {
         let shard = quoted(&self.position.shard);
         let cause = format!("the position in the shard {shard} has expired, so records may have been deleted unread");
-        let remedy = "launch the pipeline anew from a position that exists, and give the stream a longer retention";
+        let remedy = "launch a new pipeline from a position that exists, and give the stream a longer retention";
         Error::new(ErrorKind::Fatal, cause).at(&api.place).with_remedy(remedy)
     }
 }

@@ -127,7 +127,7 @@ fn a_batch_is_written_once_by_competing_repeating_and_outdated_writers() {
     }
     assert_eq!(topic.read(topic.topics()), Vec::from_iter(0..60));
     publish(&sinks[0], &BatchId { launch: 8, ..batch(&topic.name, 0) });
-    assert_eq!(topic.read(topic.topics()).len(), 70, "another launch counts its batches anew");
+    assert_eq!(topic.read(topic.topics()).len(), 70, "another launch counts its batches from 0");
 }
 
 #[test]

@@ -63,8 +63,8 @@ pub struct Environment {
 /// What a unit writes. `None` deletes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Writes {
-    /// Entries by key. Whoever replaces or deletes a collection's entry must delete its pages, unless another entry
-    /// written here has the same id.
+    /// Entries by key. A write that replaces or deletes a collection's entry must delete its pages, unless another
+    /// entry written here has the same id.
     pub entries: BTreeMap<Bytes, Option<Entry>>,
     /// Pages by collection and number.
     pub pages: BTreeMap<(u64, u64), Option<Bytes>>,

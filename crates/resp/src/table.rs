@@ -25,7 +25,7 @@ pub(crate) enum Keys {
     Counted(usize),
     /// A destination, then a number and the keys.
     Stored,
-    /// The first half of what follows `STREAMS`.
+    /// The stream keys of `XREAD` and `XREADGROUP`: the first half of the arguments after the options.
     Streams,
     /// The first argument, and the one after a `STORE` or `STOREDIST` from this position on.
     Storing(usize),

@@ -19,7 +19,7 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Asks a partition how it stands.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(in crate::stream) struct Probe {
-    /// It first stops the writers of this revision of the pipeline for good.
+    /// It first permanently stops the writers of this revision of the pipeline.
     pub fence: Option<u64>,
     /// It holds its sources for a while.
     pub hold: bool,

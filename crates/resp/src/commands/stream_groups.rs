@@ -214,7 +214,7 @@ struct Read<'a> {
 }
 
 impl<'a> Read<'a> {
-    /// Stops after `STREAMS`.
+    /// Stops after the keyword that precedes the stream keys.
     fn parse(options: &mut Options<'a>, name: &str) -> Result<Self> {
         let mut read = Read { count: u64::MAX, timeout_ms: None, member: None, acknowledges: false };
         let only_for_groups = |option: &str| {

@@ -83,7 +83,7 @@ impl Running {
         Ok(())
     }
 
-    /// Begins anew after the last row was retracted. Sets have entries left only if rows were retracted that this
+    /// Resets after the last row was retracted. Sets have entries left only if rows were retracted that this
     /// state never held.
     pub(super) fn clear(&mut self, calls: &Calls, cx: &Context<'_>) -> Result<()> {
         self.states.iter_mut().zip(&calls.list).for_each(|(state, call)| *state = call.initial());

@@ -38,7 +38,7 @@ enum Stage {
     Waiting = 1,
     /// The row was emitted, and a better one replaces it.
     Shown = 2,
-    /// The row was emitted for good, and is not kept.
+    /// The row's output is final, so it is not kept.
     Final = 3,
 }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 const DAY_MILLIS: i64 = 86_400_000;
-/// The clock is read anew after a second's rows, or after this many.
+/// The clock is read again after a second's rows, or after this many.
 const ROUND_ROWS: u64 = 1 << 18;
 const MAX_LENGTH: u64 = 1 << 16;
 /// Bounds the values in one row, whose nested lengths multiply.

@@ -250,7 +250,7 @@ impl Restorer {
             }
             let sealed = sink.filter(|sink| sink.sealed.is_some_and(|end| position < end)).map(|sink| sink.batches);
             let origin = matches!(plan.graph.nodes[ends.to].role, Role::Sink { .. }).then_some((receiver, sealed));
-            // Inherited records were numbered anew in each partition, but their watermarks still tell their order.
+            // Inherited records were renumbered in each partition, but their watermarks still tell their order.
             let order = (is_outbox, sender, if is_outbox { position.into() } else { watermark.0.into() });
             let (key, payload) = (scope.key.to_vec(), payload.to_vec());
             let held = Held { order, kind, slot: scope.slot, time, watermark, key, payload };

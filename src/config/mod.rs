@@ -13,6 +13,7 @@ mod log_limit;
 mod nearest;
 mod node;
 mod savepoint_dir;
+mod settings;
 mod sources;
 mod units;
 
@@ -24,6 +25,7 @@ pub(crate) use log_limit::{check_log_limit, gather_log_limit};
 pub use node::{Backend, MAX_WEIGHT, NodeConfig};
 pub(crate) use node::{DEFAULT_PARTITIONS, MAX_PARTITIONS};
 pub(crate) use savepoint_dir::gather_savepoint_dir;
+pub(crate) use settings::{Setting, Settings};
 pub use sources::Options;
 pub use units::{parse_duration, parse_size};
 

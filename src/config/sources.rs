@@ -1,7 +1,7 @@
 //! The sources of options and their precedence: command line, then environment variables, then the file.
 
 use super::nearest::nearest;
-use super::{Backend, Limits};
+use super::{Backend, Limits, Setting};
 use crate::error::{Code, Error, Result};
 use serde::{Deserialize, Deserializer};
 use std::path::{Path, PathBuf};
@@ -97,7 +97,8 @@ impl Options {
             Error::new(Code::InvalidConfig, what).at(format!("{place}{line}"))
         };
         let table: toml::Table = toml::from_str(text).map_err(bad)?;
-        check_keys(table.keys(), "", &NAMES, place)?;
+        let names: Vec<&str> = NAMES.into_iter().chain(Setting::ALL.map(Setting::key)).collect();
+        check_keys(table.keys(), "", &names, place)?;
         if let Some(toml::Value::Table(limits)) = table.get("limits") {
             let names = Limits::names();
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -106,8 +107,8 @@ impl Options {
         toml::from_str(text).map_err(bad)
     }
 
-    /// Reads a TOML file. Its `log_limit`, `savepoint_dir`, `postgres` and `redis` are left out: pass those to
-    /// `GridBuilder`'s methods.
+    /// Reads a TOML file. Options that have no field here, such as `log_limit`, `redis` and `tls_cert`, are left out:
+    /// pass those to `GridBuilder`'s methods.
     ///
     /// # Errors
     /// `InvalidConfig` when it cannot be read, and as [`Options::from_toml`].

@@ -1,11 +1,15 @@
 //! `start`: loads the configuration and runs a peer until it receives a shutdown signal.
 
+mod flags;
+
+pub(crate) use flags::{given_settings, setting_arguments};
+
 use crate::cli::args::StartArgs;
 use crate::cli::local::exit_with_parent;
 use crate::cli::render::output;
 use crate::cli::signals::Signals;
 use crate::clock::{self, Instant, SystemThreads};
-use crate::config::{Listeners, NodeConfig, Options, gather_listeners, gather_log_limit};
+use crate::config::{Listeners, NodeConfig, Options, Setting, Settings, gather_listeners, gather_log_limit};
 use crate::error::Result;
 use crate::grid::Grid;
 use crate::net::TcpFrom;
@@ -20,6 +24,7 @@ use std::time::Duration;
 pub(crate) struct MoreArgs {
     pub(crate) log_limit: Option<String>,
     pub(crate) listeners: Listeners,
+    pub(crate) settings: Settings,
 }
 
 /// What the arguments, the variables and the file give together.
@@ -28,6 +33,7 @@ pub(crate) struct Configuration {
     log_limit: Option<u64>,
     listeners: Listeners,
     savepoint_dir: Option<String>,
+    settings: Settings,
     /// The partition count, if any of them names one.
     partitions: Option<u32>,
 }
@@ -57,11 +63,12 @@ pub(crate) fn configuration(
     };
     let (options, file) = options.gather_with_text(args.config, variable)?;
     let partitions = options.partitions;
+    let settings = more.settings.gather(&file, variable)?;
     let config = NodeConfig::from_options(options)?;
     let log_limit = gather_log_limit(more.log_limit, &file, variable)?;
     let listeners = gather_listeners(more.listeners, &file, variable)?;
     let savepoint_dir = crate::config::gather_savepoint_dir(&file, variable)?;
-    Ok(Configuration { config, log_limit, listeners, savepoint_dir, partitions })
+    Ok(Configuration { config, log_limit, listeners, savepoint_dir, settings, partitions })
 }
 
 /// Runs a peer.
@@ -104,7 +111,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
 async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()> {
-    let Configuration { config, log_limit, listeners, savepoint_dir, partitions } = configuration;
+    let Configuration { config, log_limit, listeners, savepoint_dir, settings, partitions } = configuration;
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
     if let Some(from) = from {
         ports.network = Arc::new(TcpFrom(from));

@@ -8,7 +8,7 @@ use super::exchange::Lane;
 use super::{DEADLINE_GRACE, Edge};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
-use crate::node::{Answer, Answered, StreamReply};
+use crate::node::{Answer, Answered, StreamReply, spans};
 use crate::types::{GroupId, Reply, Request};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tracing::{Instrument, Span};
 
 /// How often fast-path requests are checked for timeouts.
 const TIMEOUT_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,6 +28,7 @@ struct Open<T> {
     is_read: bool,
     group: GroupId,
     timeout: Instant,
+    span: Span,
 }
 
 /// A stream's in-flight requests.
@@ -92,28 +94,32 @@ impl<L: Lane> InFlight<L> {
     pub(super) fn begin(&mut self, tag: L::Tag, request: Result<Request>) {
         let request = match request {
             Ok(request) => request,
-            Err(error) => return self.route(tag, Err(error), false),
+            Err(error) => return self.route(tag, Err(error), false, Span::none()),
         };
         let ticket = self.next;
         self.next += 1;
         let is_read = request.op.is_read();
         let timeout = Instant::now() + Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
+        let span = spans::streamed(&request);
         match self.edge.submit_here(request, StreamReply::new(ticket, self.sender.clone())) {
-            Ok(group) => drop(self.fast_path.insert(ticket, Open { tag, is_read, group, timeout })),
-            Err(request) => self.route(tag, Ok(*request), false),
+            Ok(group) => {
+                spans::place(&span, group);
+                self.fast_path.insert(ticket, Open { tag, is_read, group, timeout, span });
+            }
+            Err(request) => self.route(tag, Ok(*request), false, span),
         }
     }
 
     /// Sends a request through the router. `unsure`: an earlier fast-path attempt of this write may have reached a log.
-    fn route(&mut self, tag: L::Tag, request: Result<Request>, unsure: bool) {
+    fn route(&mut self, tag: L::Tag, request: Result<Request>, unsure: bool, span: Span) {
         let edge = self.edge.clone();
         let mut going: BoxFuture<'static, (L::Item, usize)> = Box::pin(async move {
             let outcome = match request {
-                Ok(request) => edge.execute(request).await,
+                Ok(request) => edge.execute(request).instrument(span.clone()).await,
                 Err(error) => Err(error),
             };
             let outcome = outcome.map_err(|error| if unsure { error.of_unsure_write() } else { error });
-            item::<L>(&edge, &tag, outcome)
+            item::<L>(&edge, &tag, spans::finish(&span, outcome))
         });
         // Poll it once now so that it starts before later requests, which may take the fast path.
         self.routed.push(match (&mut going).now_or_never() {
@@ -164,14 +170,14 @@ impl<L: Lane> InFlight<L> {
                 let left = open.timeout.saturating_duration_since(Instant::now()).saturating_sub(DEADLINE_GRACE);
                 request.deadline_ms = (left.as_millis() as u32).max(1);
                 let unsure = !open.is_read && error.code == Code::OutcomeUnknown;
-                self.route(open.tag, Ok(*request), unsure);
+                self.route(open.tag, Ok(*request), unsure, open.span);
                 return None;
             }
             Answer::Dropped => {
                 Err(unanswered(&self.edge, &open, "the partition did not respond: it stopped or the deadline passed"))
             }
         };
-        Some(item::<L>(&self.edge, &open.tag, outcome))
+        Some(item::<L>(&self.edge, &open.tag, spans::finish(&open.span, outcome)))
     }
 
     /// Times out one overdue request.
@@ -182,6 +188,6 @@ impl<L: Lane> InFlight<L> {
         self.timeout_poll = Box::pin(clock::sleep(Duration::ZERO));
         let open = self.fast_path.remove(&ticket)?;
         let error = unanswered(&self.edge, &open, "no answer within the deadline");
-        Some(item::<L>(&self.edge, &open.tag, Err(error)))
+        Some(item::<L>(&self.edge, &open.tag, spans::finish(&open.span, Err(error))))
     }
 }

@@ -139,6 +139,8 @@ pub struct Pipelines {
     ids: Option<Versioned<IdsRow>>,
     /// The tables and views of SQL.
     pub(crate) catalog: Catalog,
+    /// The users. They are here because [`MetaView`] is released and cannot gain a field.
+    pub(super) access: super::access::AccessRow,
 }
 
 impl Pipelines {
@@ -149,6 +151,7 @@ impl Pipelines {
         } else if key == IDS {
             self.ids = read(key, revision, bytes)?;
         }
+        self.access.set(key, revision, bytes);
         self.catalog.set(key, revision, bytes)
     }
 
@@ -181,6 +184,14 @@ impl MetaView {
         unfinished.all(|each| can_run(member, &each.row.kind) || !others().any(|other| can_run(other, &each.row.kind)))
     }
 
+    /// Whether a member's current incarnation has reported that it knows this format version.
+    pub(crate) fn has_version(&self, node: NodeId, version: u32) -> bool {
+        self.member(node).is_some_and(|member| {
+            let reported = Capabilities::of(member);
+            reported.version >= version && reported.incarnation == member.incarnation.0
+        })
+    }
+
     /// The oldest format version that a peer of this grid may have.
     pub(crate) fn active_version(&self) -> u32 {
         self.grid.as_ref().map_or(1, |grid| grid.row.active_version)
@@ -201,10 +212,7 @@ pub(crate) fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> 
     if grid.row.active_version >= version {
         return Ok(Vec::new());
     }
-    let is_older = |member: &&MemberRow| {
-        let reported = Capabilities::of(member);
-        reported.version < version || reported.incarnation != member.incarnation.0
-    };
+    let is_older = |member: &&MemberRow| !view.has_version(member.node, version);
     let older: Vec<&str> = view.members.values().map(|each| &each.row).filter(is_older).map(|row| &*row.name).collect();
     if !older.is_empty() {
         let what = format!("these members have not reported a release that supports pipelines: {}", older.join(", "));

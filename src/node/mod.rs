@@ -29,6 +29,7 @@ pub use leadership::parking::ParkingConfig;
 pub use lifecycle::housekeeping::HousekeepingConfig;
 pub use lifecycle::node::{Ended, Node};
 pub use lifecycle::settings::NodeSettings;
+pub(crate) use routing::spans;
 pub use service::compute::{
     Broadcast, CancelReport, ComputeService, MapCall, MapReply, PartitionAnswer, Scatter, ScatterAnswer, ScatterEvent,
     StartJob,

@@ -24,6 +24,8 @@ pub mod kind {
     pub const STATUS: u8 = 36;
     /// Requests a peer's health report for `doctor`.
     pub const DOCTOR: u8 = 56;
+    /// Requests a peer's counters for the console. A peer of release 0.1.0 answers `ProtocolMismatch`.
+    pub const STATS: u8 = 57;
     /// A long poll for the changes after the given positions.
     pub const WATCH: u8 = 44;
     /// The id of a cancelled task.
@@ -60,6 +62,19 @@ pub struct Forward {
     pub request: Request,
     /// Number of peers that it has passed through, including the sender.
     pub hops: u32,
+}
+
+/// The format version from which a peer is sent [`TracedForward::traceparent`].
+pub(crate) const TRACE_VERSION: u32 = 2;
+
+/// A [`Forward`] that may belong to a trace. Without one, both have the same bytes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TracedForward {
+    pub(crate) request: Request,
+    pub(crate) hops: u32,
+    /// The sender's span, in the W3C form.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) traceparent: Option<String>,
 }
 
 /// A node's bootstrap settings and state.
@@ -248,6 +263,14 @@ mod tests {
         assert_eq!(&bytes[..], expected);
         assert_eq!(decode::<Forward>(&bytes).expect("decodes").request, request);
         assert_eq!(decode::<Forward>(b"\x02").expect_err("foreign").code, Code::ProtocolMismatch);
+
+        let untraced: TracedForward = decode(expected).expect("decodes");
+        assert_eq!(encode(&untraced).expect("encodes"), expected);
+        let traced = encode(&TracedForward { traceparent: Some("00-t".into()), ..untraced }).expect("encodes");
+        assert_eq!(traced, [b"\x01\x83", &expected[2..], b"\xabtraceparent\xa400-t"].concat());
+        assert_eq!(decode::<TracedForward>(&traced).expect("decodes").traceparent.as_deref(), Some("00-t"));
+        // A peer that was downgraded a moment ago may still get one.
+        assert_eq!(decode::<Forward>(&traced).expect("decodes").request, request);
     }
 
     #[test]

@@ -8,13 +8,14 @@ use crate::node::admin::doctor::Doctor;
 use crate::node::admin::status::Status;
 use crate::node::cluster::bootstrap::Bootstrap;
 use crate::node::cluster::wire;
-use crate::node::cluster::wire::{Join, Welcome, kind};
+use crate::node::cluster::wire::{Forward, Join, TracedForward, Welcome, kind};
 use crate::node::control::meta_store::MetaStore;
 use crate::node::control::recovery::Recover;
 use crate::node::leadership::parking::Parking;
 use crate::node::replicas::hosting::Hosting;
 use crate::node::replicas::rollback;
 use crate::node::routing::router::{Router, removal_as_shutdown};
+use crate::node::routing::spans;
 use crate::node::tasks::scatter_step::Mapper;
 use crate::node::watch::Watching;
 use crate::raft::{answer_questions, network};
@@ -23,6 +24,7 @@ use crate::types::{GroupId, Incarnation};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
+use tracing::Instrument;
 
 /// How long a join request waits for the new member's meta group replica id.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -51,6 +53,8 @@ pub struct PeerCalls {
     pub recover: Arc<Recover>,
     /// Pipeline frames and queries.
     pub pipelines: Arc<Runtime>,
+    /// Counters for the console.
+    pub(crate) stats: Arc<crate::node::admin::stats::Stats>,
     /// Requests for Redis clients.
     pub(crate) redis: Arc<crate::node::redis::Peers>,
 }
@@ -118,14 +122,17 @@ impl PeerCalls {
             }
             kind::JOIN => wire::encode(&self.admit(wire::decode(&frame.payload)?).await?),
             kind::FORWARD | kind::FORWARD_READ => {
-                let reply = self.router.execute_forwarded(frame.group, wire::decode(&frame.payload)?).await?;
-                wire::encode(&reply)
+                let TracedForward { request, hops, traceparent } = wire::decode(&frame.payload)?;
+                let span = keystead_telemetry::spans::forwarded("forwarded", traceparent.as_deref());
+                let executed = self.router.execute_forwarded(frame.group, Forward { request, hops });
+                wire::encode(&spans::finish(&span, executed.instrument(span.clone()).await)?)
             }
             kind::WATCH => wire::encode(&self.watching.pulls().pull(wire::decode(&frame.payload)?).await?),
             kind::PARK => wire::encode(&self.parking.park_request(from, &wire::decode::<Vec<_>>(&frame.payload)?)),
             kind::LEADER_PROBE => wire::encode(&self.parking.answer(&wire::decode::<Vec<_>>(&frame.payload)?)),
             kind::STATUS => wire::encode(&self.status.own_report(frame.payload.is_empty())),
             kind::DOCTOR => wire::encode(&self.doctor.report().await),
+            kind::STATS => wire::encode(&self.stats.report()),
             kind::MAP => wire::encode(&self.mapper.map(wire::decode(&frame.payload)?).await),
             kind::INVENTORY => wire::encode(&self.recover.inventory().await?),
             kind::WITNESS => wire::encode(&rollback::inventory(&self.hosting, from.node).await?),

@@ -4,3 +4,4 @@ pub(crate) mod availability;
 pub(crate) mod quorum;
 pub(crate) mod router;
 pub(crate) mod scans;
+pub(crate) mod spans;

@@ -7,17 +7,20 @@ use crate::error::{Code, Error, Result};
 use crate::flow::Backoff;
 use crate::net::peer::Lane;
 use crate::node::cluster::wire;
-use crate::node::cluster::wire::{Forward, kind};
+use crate::node::cluster::wire::{TRACE_VERSION, TracedForward, kind};
 use crate::node::replicas::hosting::Hosted;
 use crate::node::routing::availability;
 use crate::node::routing::availability::group_name;
+use crate::node::routing::spans;
 use crate::partition::executor::{Job, ReplyTo};
 use crate::partition::{View, read, rows_read};
 use crate::types::{AckLevel, GroupId, MapDescriptor, NodeId, Reply, Request, Served};
+use keystead_telemetry::spans::{Kind, traceparent};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
+use tracing::Span;
 
 /// Timeout for the first attempt on a peer, so that a stuck connection costs one retry instead of the whole deadline.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -112,17 +115,22 @@ impl Router {
                     Some(full) => Err(full),
                     // Use the whole remaining time: a local response cannot be lost, so a retry would only lengthen the
                     // queue.
-                    None => self.execute_here(&hosted, request, map, hops, left).await,
+                    None => {
+                        let span = spans::attempt("execute", Kind::Internal, group, request);
+                        spans::finish(&span, self.execute_here(&hosted, request, map, hops, left).await)
+                    }
                 }
             }
             Route::There(node) if hops == 0 => {
-                tokio::select! {
+                let span = spans::attempt("forward", Kind::Client, group, request);
+                let answer = tokio::select! {
                     biased;
-                    answer = self.forward(node, group, request, left.min(tries.time())) => answer,
+                    answer = self.forward(node, group, request, left.min(tries.time()), &span) => answer,
                     () = self.leader_changed(group, node) => {
                         Err(Error::new(Code::OutcomeUnknown, "leadership changed during the request").at(group_name(group)))
                     }
-                }
+                };
+                spans::finish(&span, answer)
             }
             Route::There(node) => {
                 // The sender has not found the leader or has not looked for it, so the leader may have failed.
@@ -189,12 +197,27 @@ impl Router {
         }
     }
 
-    async fn forward(&self, node: NodeId, group: GroupId, request: &Request, time: Duration) -> Result<Reply> {
+    /// Names the receiver in the span, and returns the span's context if the receiver knows that field.
+    fn trace_context(&self, node: NodeId, span: &Span) -> Option<String> {
+        let context = traceparent(span)?;
+        let view = self.directory.view();
+        span.record("keystead.peer", view.member(node).map(|member| &*member.name));
+        view.has_version(node, TRACE_VERSION).then_some(context)
+    }
+
+    async fn forward(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        request: &Request,
+        time: Duration,
+        span: &Span,
+    ) -> Result<Reply> {
         self.forwarded.fetch_add(1, Ordering::Relaxed);
         let mut request = request.clone();
         request.deadline_ms = time.as_millis() as u32;
         let kind = if request.op.is_read() && group != GroupId::META { kind::FORWARD_READ } else { kind::FORWARD };
-        let payload = wire::encode(&Forward { request, hops: 1 })?;
+        let payload = wire::encode(&TracedForward { request, hops: 1, traceparent: self.trace_context(node, span) })?;
         let transport = &self.hosting.parts.transport;
         let answer = transport.call(node, Lane::Request, group, kind, payload, time).await;
         if answer.is_err() {

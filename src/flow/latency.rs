@@ -1,8 +1,9 @@
-//! Latency histograms: commit times between two samples, and a sliding window of about a minute.
+//! Latency histograms: of commits between two samples, of about the last minute, and since the start.
 
 use super::lock;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -90,6 +91,29 @@ impl LatencyWindow {
     }
 }
 
+/// The inclusive upper bounds of [`LatencyCounts`]' buckets, in microseconds. Peers exchange the counts without the
+/// bounds, so these must not change.
+pub(crate) const LATENCY_BOUNDS_US: [u64; 31] = [
+    100, 150, 200, 300, 500, 700, 1_000, 1_500, 2_000, 3_000, 5_000, 7_000, 10_000, 15_000, 20_000, 30_000, 50_000,
+    70_000, 100_000, 150_000, 200_000, 300_000, 500_000, 700_000, 1_000_000, 1_500_000, 2_000_000, 3_000_000,
+    5_000_000, 7_000_000, 10_000_000,
+];
+
+/// A histogram that is never reset, so that any number of readers can subtract their own samples. The last bucket has
+/// no upper bound.
+#[derive(Debug, Default)]
+pub(crate) struct LatencyCounts([AtomicU64; LATENCY_BOUNDS_US.len() + 1]);
+
+impl LatencyCounts {
+    pub(super) fn record(&self, time: Duration) {
+        self.0[LATENCY_BOUNDS_US.partition_point(|bound| u128::from(*bound) < time.as_micros())].fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn read(&self) -> Vec<u64> {
+        self.0.iter().map(|count| count.load(Relaxed)).collect()
+    }
+}
+
 /// The commit latencies since the last sample.
 #[derive(Debug, Default)]
 pub struct CommitTimes(Arc<Mutex<Latencies>>);
@@ -139,6 +163,14 @@ mod tests {
         let mut latencies = Latencies::default();
         latencies.record(Duration::MAX);
         assert!(latencies.summary().max_us >= MAX_MICROS);
+    }
+
+    #[test]
+    fn a_time_is_counted_in_the_first_bucket_that_holds_it() {
+        let counts = LatencyCounts::default();
+        [0, 100, 101, u64::MAX].into_iter().for_each(|micros| counts.record(Duration::from_micros(micros)));
+        let read = counts.read();
+        assert_eq!((read[0], read[1], read[LATENCY_BOUNDS_US.len()], read.iter().sum::<u64>()), (2, 1, 1, 4));
     }
 
     #[test]

@@ -20,6 +20,7 @@ mod throttle;
 mod window;
 
 pub(crate) use backoff::{Backoff, BackoffLevel};
+pub(crate) use latency::LATENCY_BOUNDS_US;
 pub use latency::{CommitSummary, CommitTimes, LatencySummary, LatencyWindow};
 pub(crate) use monitor::{LoadMonitor, LoadSample, RunQueueProbe, WorkSlice};
 pub use pacer::Pacer;

@@ -3,7 +3,7 @@
 //! All estimates that the policies use are made here, as are the thresholds for an overloaded runtime, a quiet log
 //! and contended CPUs.
 
-use super::latency::CommitTimes;
+use super::latency::{CommitTimes, LatencyCounts};
 use super::lock;
 use crate::clock::Instant;
 use std::fs::File;
@@ -58,6 +58,7 @@ pub(crate) struct LoadSample {
 pub(crate) struct LoadMonitor {
     commit_latency: Mutex<CommitLatency>,
     pub(super) commit_times: CommitTimes,
+    pub(crate) commit_counts: LatencyCounts,
     /// The time and the log's entry count at the last sample.
     sampled: Mutex<(Instant, u64)>,
 }
@@ -65,7 +66,8 @@ pub(crate) struct LoadMonitor {
 impl Default for LoadMonitor {
     fn default() -> Self {
         let sampled = Mutex::new((Instant::now(), 0));
-        LoadMonitor { commit_latency: Mutex::default(), commit_times: CommitTimes::default(), sampled }
+        let (commit_latency, commit_times, commit_counts) = Default::default();
+        LoadMonitor { commit_latency, commit_times, commit_counts, sampled }
     }
 }
 
@@ -73,6 +75,7 @@ impl LoadMonitor {
     /// Records a commit and returns the updated estimates.
     pub(super) fn record_commit(&self, time: Duration) -> CommitLatency {
         self.commit_times.record(time);
+        self.commit_counts.record(time);
         let mut latency = lock(&self.commit_latency);
         latency.record(time);
         *latency

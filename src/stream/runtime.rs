@@ -264,6 +264,22 @@ impl Runtime {
         Ok(())
     }
 
+    /// The events that the sources of the existing pipelines have read on this peer.
+    pub(crate) fn source_events(&self) -> u64 {
+        let view = self.env.cluster.view();
+        let totals = lock(&self.env.totals);
+        let read = |row: &PipelineRow| -> u64 {
+            let sources = (0..row.graph.nodes.len()).filter(|node| row.graph.inputs(*node).next().is_none());
+            sources.filter_map(|node| totals.get(&(row.launch, node))).map(|totals| totals.events_in).sum()
+        };
+        view.pipelines.all().map(|each| read(&each.row)).sum()
+    }
+
+    /// Whether a savepoint can be requested without naming a directory.
+    pub(crate) fn has_savepoint_dir(&self) -> bool {
+        self.env.savepoints.directory.is_some()
+    }
+
     /// For `/metrics`: (pipeline, stage, totals).
     pub(crate) fn totals(&self) -> Vec<(String, String, StageTotals)> {
         let view = self.env.cluster.view();

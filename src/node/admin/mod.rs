@@ -6,4 +6,5 @@ pub(crate) mod metrics;
 pub(crate) mod pipeline_metrics;
 pub(crate) mod preview;
 pub(crate) mod rebalance;
+pub(crate) mod stats;
 pub(crate) mod status;

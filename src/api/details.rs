@@ -11,7 +11,7 @@ use prost::Message;
 use tonic::Status;
 
 /// Request metadata that overrides the choice: `status` or `bare`.
-const FORM_METADATA: &str = "keystead-error-details";
+pub(super) const FORM_METADATA: &str = "keystead-error-details";
 const DETAILS_HEADER: &str = "grpc-status-details-bin";
 /// Most gRPC libraries replace an error whose metadata exceeds 8 KiB with one of their own.
 const MAX_STATUS_BYTES: usize = 7000;

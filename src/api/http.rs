@@ -1,7 +1,7 @@
-//! The read-only `--http` endpoints for probes and Prometheus.
+//! The endpoints for probes and Prometheus, for a program that assembles a peer itself.
 //!
 //! They are `/healthz` (liveness), `/readyz` (readiness; 503 with the reason if the peer is not ready) and `/metrics`.
-//! All respond with text.
+//! All respond with text. This server has no TLS and no login; the one behind `--http` has both, and the REST API.
 
 use crate::net::{BoxIo, Listener};
 use crate::node::GridService;
@@ -15,7 +15,7 @@ use std::io;
 use std::sync::Arc;
 
 /// The format that `prometheus_client` writes.
-const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+pub(super) const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Serves the endpoints until `shutdown`.
 ///

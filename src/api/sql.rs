@@ -1,11 +1,11 @@
 //! The `Sql` service: passes scripts to the SQL engine and its replies back.
 
-use super::authorize::{Action, Principal, authorize};
 use super::wire;
+use crate::access::{Access, Caller, Resource, Role};
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::node::GridService;
-use crate::node::sql::coded;
+use crate::node::sql::{coded, sql_caller};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use grid_proto::keystead::v1::{self, sql_reply::Part};
@@ -16,23 +16,28 @@ use tonic::{Request, Response, Status};
 
 struct SqlEdge {
     service: Arc<dyn GridService>,
+    access: Arc<Access>,
     engine: Engine,
 }
 
-pub(crate) fn routes(service: Arc<dyn GridService>, engine: Engine, limits: &Limits) -> Routes {
-    let server = v1::sql_server::SqlServer::new(SqlEdge { service, engine });
+pub(crate) fn routes(service: Arc<dyn GridService>, access: Arc<Access>, engine: Engine, limits: &Limits) -> Routes {
+    let server = v1::sql_server::SqlServer::new(SqlEdge { service, access, engine });
     Routes::new(server.max_decoding_message_size(limits.max_message_bytes).max_encoding_message_size(usize::MAX))
 }
 
 impl SqlEdge {
     /// An error from here means that nothing has run, so the client may try another peer.
-    fn start(&self, request: v1::SqlRequest) -> Result<BoxStream<'static, session::Result<Reply>>> {
-        authorize(&Principal::Anonymous, Action::Write, "")?;
+    async fn start(&self, request: Request<v1::SqlRequest>) -> Result<BoxStream<'static, session::Result<Reply>>> {
+        let (_, mut extensions, request) = request.into_parts();
+        let caller = extensions.remove::<Caller>().ok_or_else(|| Error::internal("a call has not passed the guard"))?;
+        // The engine checks each statement.
+        self.access.permit(&caller, Role::Read, Resource::Any).await?;
         if self.service.stopping().is_cancelled() {
             return Err(Error::new(Code::ShuttingDown, "the peer is shutting down"));
         }
         let v1::SqlRequest { script, parameters_json: parameters, session } = request;
-        self.engine.run(session::Request { script, parameters, session }).map_err(coded)
+        let caller = sql_caller(self.access.clone(), caller);
+        self.engine.run(session::Request { script, parameters, session }, caller).map_err(coded)
     }
 }
 
@@ -41,7 +46,7 @@ impl v1::sql_server::Sql for SqlEdge {
     type ExecuteStream = BoxStream<'static, Result<v1::SqlReply, Status>>;
 
     async fn execute(&self, request: Request<v1::SqlRequest>) -> Result<Response<Self::ExecuteStream>, Status> {
-        let replies = self.start(request.into_inner()).map_err(|error| wire::status(&error))?;
+        let replies = self.start(request).await.map_err(|error| wire::status(&error))?;
         let to_wire = |reply: session::Result<Reply>| reply.map(to_wire).map_err(|error| wire::status(&coded(error)));
         Ok(Response::new(replies.map(to_wire).boxed()))
     }

@@ -12,7 +12,7 @@ use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::net::Listener;
 use crate::net::grpc::Routes;
-use crate::node::sql::PeerHost;
+use crate::node::sql::{PeerHost, PostgresLogin};
 use crate::node::{Node, Ports};
 use crate::stream::{self, Kinds};
 use crate::{api, clock};
@@ -104,15 +104,18 @@ impl Sql {
     /// Connects the engine to its node, and returns its gRPC service.
     pub(super) fn attach(&self, node: &Arc<Node>, limits: &Limits) -> Routes {
         self.host.attach(node.clone());
-        api::sql::routes(node.clone(), self.engine.clone(), limits)
+        api::sql::routes(node.clone(), node.access.clone(), self.engine.clone(), limits)
     }
 
     pub(super) fn serve_postgres(&self, mut listener: Box<dyn Listener>, stop: CancellationToken) {
-        let server = Server::new(self.engine.clone());
+        let Ok(node) = self.host.node() else { return };
+        let (server, access, acceptor) = (Server::new(self.engine.clone()), node.access.clone(), node.acceptor());
         clock::spawn(async move {
             while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
-                let served = accepted.map_err(|error| error.to_string()).and_then(|(socket, _)| {
-                    server.accept(socket, stop.clone().cancelled_owned()).map_err(|error| error.to_string())
+                let served = accepted.map_err(|error| error.to_string()).and_then(|(socket, from)| {
+                    let login = Box::new(PostgresLogin::new(access.clone(), acceptor.clone(), from));
+                    let stop = stop.clone().cancelled_owned();
+                    server.accept(Box::new(socket), login, stop).map_err(|error| error.to_string())
                 });
                 if let Err(error) = served {
                     tracing::warn!(error, "a Postgres connection could not be accepted");

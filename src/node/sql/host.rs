@@ -71,7 +71,7 @@ impl PeerHost {
         clock::spawn(async move { node.stop.run_until_cancelled(leases.cancel_orphans(&node)).await });
     }
 
-    fn node(&self) -> Result<Arc<Node>> {
+    pub(crate) fn node(&self) -> Result<Arc<Node>> {
         self.node.get().and_then(Weak::upgrade).ok_or_else(stopped)
     }
 
@@ -121,7 +121,10 @@ impl Host for PeerHost {
     async fn objects(&self) -> session::Result<BTreeMap<String, String>> {
         self.call(|node| async move {
             node.facts.catch_up().await.map_err(|error| node.router.for_clients(error))?;
-            Ok(node.directory.view().pipelines.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect())
+            let view = node.directory.view();
+            // The statement is checked next, so it sees a grant that was just given on another peer.
+            node.access.follow(&view);
+            Ok(view.pipelines.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect())
         })
         .await
     }

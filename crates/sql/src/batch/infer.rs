@@ -2,7 +2,7 @@
 
 use super::MAP_CONNECTOR;
 use crate::data::{Column, SqlType};
-use crate::session::{Entry, Host, Result, Source};
+use crate::session::{Entry, Guard, Result, Source};
 use crate::tables::Table;
 use keystead_stream::KeyFormat;
 use keystead_stream::engine::MapCodec;
@@ -19,7 +19,7 @@ const MAX_DEPTH: usize = 8;
 const MAX_FIELDS: usize = 256;
 
 /// A table that reads a source whose values have this codec.
-pub(super) async fn table(host: &dyn Host, source: &Source, codec: MapCodec) -> Result<Table> {
+pub(super) async fn table(host: &Guard, source: &Source, codec: MapCodec) -> Result<Table> {
     let (mut sample, mut bytes, mut cursor) = (Vec::new(), 0, None);
     let key_format = loop {
         let page = host.scan(source, cursor, SAMPLE_ENTRIES - sample.len()).await?;

@@ -38,6 +38,7 @@ pub(super) async fn resolve(
     let (mut tables, mut is_complete) = (Tables::new(), true);
     let declared = |table: &Table| -> Result<Arc<dyn TableProvider>> {
         let map = MapFormat::new(table)?.map().to_owned();
+        shared.host.check_source(&Source::Map(map.clone()))?;
         // The first INSERT creates a table's map.
         if !maps.iter().any(|present| present.name == map) {
             return Ok(Arc::new(EmptyTable::new(arrow::schema(table.physical()))));
@@ -98,11 +99,12 @@ async fn undeclared(
         ["state", pipeline, state] => (Source::State(pipeline.to_owned(), state.to_owned()), MapCodec::Msgpack),
         [name] | ["maps" | "public", name] => match maps.iter().find(|map| map.name == name) {
             Some(map) => (Source::Map(map.name.clone()), map.codec),
-            None => return Ok(None),
+            // The list has only the caller's maps. The refusal does not say whether another exists.
+            None => return shared.host.check_source(&Source::Map(name.to_owned())).map(|()| None),
         },
         _ => return Ok(None),
     };
-    let table = infer::table(&*shared.host, &source, codec).await?;
+    let table = infer::table(&shared.host, &source, codec).await?;
     Ok(Some(Arc::new(GridTable::new(shared, functions, source, table))))
 }
 

@@ -5,7 +5,7 @@ use super::step::{self, FORMAT, Fold, Fragment, Step};
 use crate::data::{Column, arrow};
 use crate::expr::Expr;
 use crate::functions::Functions;
-use crate::session::{Entry, Error, Host, Result, Shared, Source};
+use crate::session::{Entry, Error, Guard, Result, Shared, Source};
 use crate::tables::Table;
 use bytes::Bytes;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -38,7 +38,7 @@ const MAX_NODES: usize = 4_096;
 
 #[derive(Clone)]
 pub(super) struct GridTable {
-    host: Arc<dyn Host>,
+    host: Guard,
     pub(super) functions: Functions,
     source: Source,
     pub(super) table: Table,
@@ -217,7 +217,7 @@ impl Scan {
             let (output, next) = match partition {
                 Some(partition) => {
                     let fragment = serde_json::to_vec(&scan.fragment).map_err(keystead_stream::Error::from)?;
-                    host.step(partition, fragment.into(), cursor).await?
+                    host.step(&scan.fragment.table, partition, fragment.into(), cursor).await?
                 }
                 None => {
                     let page = host.scan(source, cursor, STATE_PAGE_ENTRIES).await?;

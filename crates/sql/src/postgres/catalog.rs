@@ -127,7 +127,7 @@ impl PgCatalog {
     /// Lists the session's objects and the maps. A map's columns take a sample, so they are found only if needed.
     async fn refresh(&self, session: &Session, with_columns: bool) -> Result<()> {
         let mut tables = BTreeMap::new();
-        for (name, entry) in session.objects().await?.catalog.entries {
+        for (name, entry) in session.visible().await? {
             let kind = if entry.kind() == ObjectKind::Table { TableType::Base } else { TableType::View };
             tables.insert(name, (kind, entry.columns()));
         }

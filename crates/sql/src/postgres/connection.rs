@@ -1,9 +1,10 @@
-//! One connection: its startup, and the messages of simple and extended queries.
+//! One connection: its session, and the messages of simple and extended queries.
 
 use super::Server;
+use super::login::{self, Login, Started};
 use super::statements::{Command, Context, Running};
 use super::values;
-use super::wire::{Failure, Reader, Result, Writer};
+use super::wire::{Failure, Phase, Reader, Result, Socket, Writer};
 use crate::planner::Parameter;
 use crate::session::Session;
 use futures::FutureExt;
@@ -11,11 +12,9 @@ use pgwire::api::Type;
 use pgwire::api::portal::Format;
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{self as extended, Bind, Describe, Execute, Parse, TARGET_TYPE_BYTE_STATEMENT};
-use pgwire::messages::response::{EmptyQueryResponse, GssEncResponse, ReadyForQuery, SslResponse, TransactionStatus};
-use pgwire::messages::startup::{
-    Authentication, BackendKeyData, NegotiateProtocolVersion, ParameterStatus, SecretKey, Startup,
-};
-use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend, SslNegotiationMetaMessage};
+use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionStatus};
+use pgwire::messages::startup::{BackendKeyData, ParameterStatus, SecretKey};
+use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -23,7 +22,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
+/// For the TLS handshake and the login together.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// For the last error of a connection, whose client may have stopped reading.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_STATEMENTS: usize = 1_024;
 const MAX_PORTALS: usize = 16;
 
@@ -39,7 +41,7 @@ impl Cancellers {
         cancelled
     }
 
-    fn cancel(&self, key: (i32, i32)) {
+    pub(super) fn cancel(&self, key: (i32, i32)) {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.get(&key).and_then(Weak::upgrade).inspect(|cancelled| cancelled.notify_waiters());
     }
@@ -68,47 +70,37 @@ struct Connection {
     portals: BTreeMap<String, Portal>,
 }
 
+#[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
 pub(super) async fn serve(
     server: Server,
-    (mut reader, mut writer): (Reader, Writer),
+    socket: Socket,
+    login: Box<dyn Login>,
     starting: OwnedSemaphorePermit,
 ) -> io::Result<()> {
-    #[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
-    let startup = tokio::time::timeout(STARTUP_TIMEOUT, startup(&server, &mut reader, &mut writer)).await?;
+    let Started { mut reader, writer, caller } =
+        tokio::time::timeout(STARTUP_TIMEOUT, login::start(&server, socket, login)).await??;
     drop(starting);
-    let shared = &server.engine.0;
-    let (served, mut writer) = match startup.and_then(|startup| Ok((startup, shared.admit()?))) {
-        Ok((Some(startup), _permit)) => {
-            let context = Context::new(Session::open(shared.clone()));
+    let Some(caller) = caller.transpose() else { return Ok(()) };
+    let (served, mut writer) = match caller.and_then(|caller| Ok((server.engine.admit(caller.clone())?, caller))) {
+        Ok((shared, caller)) => {
+            let context = Context::new(Session::open(shared));
             let mut connection = Connection { writer, context, statements: BTreeMap::new(), portals: BTreeMap::new() };
-            (connection.run(&server, &startup, &mut reader).await, connection.writer)
+            // A connection cannot log in again, so it ends with its credentials, and a pool then opens another.
+            let served = tokio::select! {
+                biased;
+                error = caller.revoked() => Err(Failure::with_state("28000", error)),
+                served = connection.run(&server, &mut reader) => served,
+            };
+            let Connection { writer, context, portals, .. } = connection;
+            drop((context, portals));
+            (served, writer)
         }
-        Ok((None, _)) => return Ok(()),
         Err(failure) => (Err(failure), writer),
     };
     if served.is_err_and(|failure| writer.error(failure.fatal()).is_ok()) {
-        writer.flush().await?;
+        tokio::time::timeout(CLOSE_TIMEOUT, writer.close()).await??;
     }
     Ok(())
-}
-
-/// Declines encryption and returns the startup message. `None` if the connection only carried a cancellation.
-async fn startup(server: &Server, reader: &mut Reader, writer: &mut Writer) -> Result<Option<Startup>> {
-    loop {
-        writer.push(match reader.next(true).await? {
-            Some(Frontend::Startup(startup)) => return Ok(Some(startup)),
-            Some(Frontend::SslNegotiation(SslNegotiationMetaMessage::PostgresGss(_))) => {
-                Backend::GssEncResponse(GssEncResponse::Refuse)
-            }
-            Some(Frontend::SslNegotiation(_)) => Backend::SslResponse(SslResponse::Refuse),
-            Some(Frontend::CancelRequest(request)) => {
-                request.secret_key.as_i32().inspect(|secret| server.cancellers.cancel((request.pid, *secret)));
-                return Ok(None);
-            }
-            _ => return Ok(None),
-        })?;
-        writer.flush().await?;
-    }
 }
 
 fn unknown(sqlstate: &str, what: &str, name: &str) -> Failure {
@@ -128,14 +120,15 @@ fn insert<T>(all: &mut BTreeMap<String, T>, name: Option<String>, new: T, what: 
 }
 
 impl Connection {
-    async fn run(&mut self, server: &Server, startup: &Startup, reader: &mut Reader) -> Result<()> {
-        let random = server.engine.0.host.random();
+    async fn run(&mut self, server: &Server, reader: &mut Reader) -> Result<()> {
+        // The key is all that a cancellation needs, so it comes from a cryptographic generator.
+        let random: u64 = rand::random();
         let key = ((random >> 33) as i32, random as i32);
         let cancelled = server.cancellers.register(key);
-        self.greet(startup, key).await?;
+        self.greet(key).await?;
         // After an error in an extended query, messages are skipped up to the next Sync.
         let mut is_skipping = false;
-        while let Some(message) = reader.next(false).await? {
+        while let Some(message) = reader.next(Phase::Session).await? {
             match message {
                 Frontend::Terminate(_) => break,
                 Frontend::Sync(_) => is_skipping = false,
@@ -165,15 +158,7 @@ impl Connection {
         Ok(())
     }
 
-    async fn greet(&mut self, startup: &Startup, (pid, secret): (i32, i32)) -> Result<()> {
-        if startup.protocol_number_major != 3 {
-            return Err(Failure::new("0A000", "only version 3 of the protocol is supported"));
-        }
-        let options: Vec<String> = startup.parameters.keys().filter(|key| key.starts_with("_pq_.")).cloned().collect();
-        if startup.protocol_number_minor > 0 || !options.is_empty() {
-            self.writer.push(Backend::NegotiateProtocolVersion(NegotiateProtocolVersion::new(3 << 16, options)))?;
-        }
-        self.writer.push(Backend::Authentication(Authentication::Ok))?;
+    async fn greet(&mut self, (pid, secret): (i32, i32)) -> Result<()> {
         for (name, value) in super::settings::reported() {
             self.writer.push(Backend::ParameterStatus(ParameterStatus::new(name.to_owned(), value.to_owned())))?;
         }
@@ -208,7 +193,7 @@ impl Connection {
             }
             Frontend::Flush(_) => Ok(self.writer.flush().await?),
             Frontend::Sync(_) => Ok(()),
-            _ => Err(Failure::protocol("COPY and passwords are not supported")),
+            _ => Err(Failure::protocol("COPY is not supported, and the login is over")),
         }
     }
 

@@ -1,23 +1,26 @@
-//! The Postgres wire protocol, version 3.0: simple and extended queries, cancellation, and `pg_catalog`.
+//! The Postgres wire protocol, version 3.0: TLS, login, simple and extended queries, cancellation, and `pg_catalog`.
 //!
 //! pgwire encodes and decodes the messages. The connection loop is our own, because a result may never end: its rows
 //! are flushed as they come, and a cancellation or a closed socket must be noticed in between.
 
 mod catalog;
 mod connection;
+mod login;
 mod settings;
 mod statements;
 mod values;
 mod wire;
 
+pub use login::{Login, Method, Refusal};
+pub use wire::{Io, Socket};
+
 use crate::session::{Engine, Result};
 use connection::Cancellers;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 
-/// Connections that have not sent their startup message yet. Further ones are closed.
-const MAX_STARTING: usize = 64;
+/// Connections that have not logged in yet. Further ones are closed.
+const MAX_STARTING: usize = 256;
 
 /// Serves Postgres clients with an engine's sessions.
 #[derive(Clone)]
@@ -36,12 +39,13 @@ impl Server {
     /// Serves a connection on the engine's threads, until it closes or `stop` completes.
     pub fn accept(
         &self,
-        socket: impl AsyncRead + AsyncWrite + Send + 'static,
+        socket: Socket,
+        login: Box<dyn Login>,
         stop: impl Future<Output = ()> + Send + 'static,
     ) -> Result<()> {
         let Ok(starting) = self.starting.clone().try_acquire_owned() else { return Ok(()) };
-        let serving = Box::pin(connection::serve(self.clone(), wire::split(socket), starting));
-        self.engine.0.spawn(async move {
+        let serving = Box::pin(connection::serve(self.clone(), socket, login, starting));
+        self.engine.spawn(async move {
             tokio::select! {
                 () = stop => {}
                 served = serving => if let Err(error) = served {

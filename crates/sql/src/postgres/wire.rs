@@ -1,6 +1,6 @@
 //! Reads and writes the protocol's messages, and gives errors their SQLSTATE.
 
-use crate::session::Error;
+use crate::session::{ACCESS_DENIED, Error};
 use bytes::BytesMut;
 use datafusion::error::DataFusionError;
 use keystead_stream::ErrorKind;
@@ -11,12 +11,31 @@ use pgwire::messages::{
     DecodeContext, PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend, ProtocolVersion,
 };
 use std::io;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
 /// A statement with its parameters.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
+/// A message of a client that has not logged in.
+const MAX_LOGIN_MESSAGE_BYTES: usize = 10_000;
 /// The first words of the requests for SSL and for GSS encryption.
 const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
+
+/// A stream of bytes in both directions.
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+/// A client's connection, with or without TLS.
+pub type Socket = Box<dyn Io>;
+
+/// How far a connection has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// Up to the startup message. Messages have no type byte.
+    Startup,
+    Login,
+    Session,
+}
 
 /// An error for the client.
 #[derive(Debug)]
@@ -35,6 +54,13 @@ impl Failure {
         Failure::new("08P01", message)
     }
 
+    pub(super) fn with_state(sqlstate: &str, error: Error) -> Self {
+        let code = error.code.map(|code| format!("KS{code}: ")).unwrap_or_default();
+        let mut failure = Failure::new(sqlstate, format!("{code}{error}"));
+        failure.0.hint = Some(error.remedy.replace('\0', " ")).filter(|remedy| !remedy.is_empty());
+        failure
+    }
+
     /// The error that ends a connection.
     pub(super) fn fatal(mut self) -> Self {
         self.0.severity = "FATAL".to_owned();
@@ -45,16 +71,14 @@ impl Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let sqlstate = match error.kind {
+            _ if error.code == Some(ACCESS_DENIED) => "42501",
             ErrorKind::Invalid => "42000",
             ErrorKind::BadInput | ErrorKind::Failed => "22000",
             ErrorKind::TooLarge => "54000",
             ErrorKind::Unavailable => "53000",
             _ => "XX000",
         };
-        let code = error.code.map(|code| format!("KS{code}: ")).unwrap_or_default();
-        let mut failure = Failure::new(sqlstate, format!("{code}{error}"));
-        failure.0.hint = Some(error.remedy.replace('\0', " ")).filter(|remedy| !remedy.is_empty());
-        failure
+        Failure::with_state(sqlstate, error)
     }
 }
 
@@ -84,33 +108,37 @@ impl From<io::Error> for Failure {
 }
 
 pub(super) struct Reader {
-    socket: Box<dyn AsyncRead + Send + Unpin>,
+    socket: ReadHalf<Socket>,
     buffer: BytesMut,
 }
 
 pub(super) struct Writer {
-    socket: Box<dyn AsyncWrite + Send + Unpin>,
+    socket: WriteHalf<Socket>,
     buffer: BytesMut,
 }
 
-pub(super) fn split(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> (Reader, Writer) {
+pub(super) fn split(socket: Socket) -> (Reader, Writer) {
     let (read, write) = tokio::io::split(socket);
-    (
-        Reader { socket: Box::new(read), buffer: BytesMut::new() },
-        Writer { socket: Box::new(write), buffer: BytesMut::new() },
-    )
+    (Reader { socket: read, buffer: BytesMut::new() }, Writer { socket: write, buffer: BytesMut::new() })
+}
+
+/// Undoes [`split`]. What the two have buffered is lost.
+pub(super) fn unsplit(reader: Reader, writer: Writer) -> Socket {
+    reader.socket.unsplit(writer.socket)
 }
 
 fn word(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-/// Takes a message off a buffer if all of it is there. Those before the end of the startup have no type byte.
-pub(super) fn decode(buffer: &mut BytesMut, is_starting: bool) -> Result<Option<Frontend>> {
+/// Takes a message off a buffer if all of it is there.
+pub(super) fn decode(buffer: &mut BytesMut, phase: Phase) -> Result<Option<Frontend>> {
+    let is_starting = phase == Phase::Startup;
     let offset = usize::from(!is_starting);
     let Some(length) = word(buffer, offset).map(|length| length as usize) else { return Ok(None) };
-    if !(4..=MAX_MESSAGE_BYTES).contains(&length) {
-        return Err(Failure::protocol(format!("a message claims {length} bytes; the limit is {MAX_MESSAGE_BYTES}")));
+    let limit = if phase == Phase::Session { MAX_MESSAGE_BYTES } else { MAX_LOGIN_MESSAGE_BYTES };
+    if !(4..=limit).contains(&length) {
+        return Err(Failure::protocol(format!("a message claims {length} bytes; the limit is {limit}")));
     }
     if buffer.len() < offset + length {
         return Ok(None);
@@ -130,15 +158,19 @@ pub(super) fn decode(buffer: &mut BytesMut, is_starting: bool) -> Result<Option<
 
 impl Reader {
     /// The next message; `None` if the client has closed the connection.
-    pub(super) async fn next(&mut self, is_starting: bool) -> Result<Option<Frontend>> {
+    pub(super) async fn next(&mut self, phase: Phase) -> Result<Option<Frontend>> {
         loop {
-            if let Some(message) = decode(&mut self.buffer, is_starting)? {
+            if let Some(message) = decode(&mut self.buffer, phase)? {
                 return Ok(Some(message));
             }
             if !self.fill().await {
                 return Ok(None);
             }
         }
+    }
+
+    pub(super) fn has_unread(&self) -> bool {
+        !self.buffer.is_empty()
     }
 
     async fn fill(&mut self) -> bool {
@@ -178,6 +210,12 @@ impl Writer {
         self.socket.flush().await
     }
 
+    /// Sends what has been pushed and ends the stream, which over TLS takes a message.
+    pub(super) async fn close(&mut self) -> io::Result<()> {
+        self.flush().await?;
+        self.socket.shutdown().await
+    }
+
     /// Flushes if much is waiting.
     pub(super) async fn relieve(&mut self) -> io::Result<()> {
         if self.buffer.len() >= 64 << 10 { self.flush().await } else { Ok(()) }
@@ -198,10 +236,10 @@ mod tests {
             let kind = b"QPBDECSx"[random.random_range(0..8)];
             let bytes = [&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), &body, b"S\0\0\0\x04"].concat();
             let mut buffer = BytesMut::from(&bytes[..]);
-            *if decode(&mut buffer, false).is_ok() { &mut decoded } else { &mut refused } += 1;
-            assert!(matches!(decode(&mut buffer, false), Ok(Some(Frontend::Sync(_)))));
+            *if decode(&mut buffer, Phase::Session).is_ok() { &mut decoded } else { &mut refused } += 1;
+            assert!(matches!(decode(&mut buffer, Phase::Session), Ok(Some(Frontend::Sync(_)))));
         }
         assert!(decoded > 0 && refused > 0);
-        assert!(decode(&mut BytesMut::from(&b"Q\x7f\0\0\0"[..]), false).is_err(), "refused before it is read");
+        assert!(decode(&mut BytesMut::from(&b"Q\x7f\0\0\0"[..]), Phase::Session).is_err(), "refused before it is read");
     }
 }

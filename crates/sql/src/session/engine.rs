@@ -1,7 +1,7 @@
 //! The SQL engine of one peer: the threads and the memory that its sessions share.
 
 use super::state::State;
-use super::{Error, Host, Result, Session};
+use super::{Caller, Error, Guard, Host, Result, Session};
 use crate::data::json::write_json;
 use crate::data::{Column, Row, SqlType, Value};
 use crate::functions::Functions;
@@ -28,15 +28,24 @@ const REPLY_BYTES: usize = 256 << 10;
 
 /// Runs SQL on threads of its own, which start with the first statement.
 #[derive(Clone)]
-pub struct Engine(pub(crate) Arc<Shared>);
+pub struct Engine(Arc<Pool>);
 
-pub(crate) struct Shared {
-    pub(crate) host: Arc<dyn Host>,
-    pub(crate) functions: Functions,
+/// What the sessions of a peer share.
+struct Pool {
+    host: Arc<dyn Host>,
+    functions: Functions,
     memory_bytes: usize,
     resources: OnceLock<Result<Arc<RuntimeEnv>>>,
     runtime: OnceLock<Result<Runtime>>,
     sessions: Arc<Semaphore>,
+}
+
+/// The engine as one session has it.
+pub(crate) struct Shared {
+    pub(crate) host: Guard,
+    pub(crate) functions: Functions,
+    pool: Arc<Pool>,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// A script to run.
@@ -84,18 +93,18 @@ impl Engine {
     /// An engine whose queries share `memory_bytes`.
     pub fn new(host: Arc<dyn Host>, functions: Functions, memory_bytes: usize) -> Self {
         let (resources, runtime, sessions) = (OnceLock::new(), OnceLock::new(), Arc::new(Semaphore::new(MAX_SESSIONS)));
-        Engine(Arc::new(Shared { host, functions, memory_bytes, resources, runtime, sessions }))
+        Engine(Arc::new(Pool { host, functions, memory_bytes, resources, runtime, sessions }))
     }
 
     /// Runs a script up to its first error. Dropping the stream cancels the statement that is running.
-    pub fn run(&self, request: Request) -> Result<BoxStream<'static, Result<Reply>>> {
-        let (permit, shared) = (self.0.admit()?, self.0.clone());
+    pub fn run(&self, request: Request, caller: Arc<dyn Caller>) -> Result<BoxStream<'static, Result<Reply>>> {
+        let shared = self.admit(caller.clone())?;
         let (replies, mut receiver) = mpsc::channel(2);
-        self.0.spawn(async move {
-            let _permit = permit;
+        self.spawn(async move {
             let script = AssertUnwindSafe(Box::pin(run_script(shared, request, &replies))).catch_unwind();
             let error = tokio::select! {
                 () = replies.closed() => return,
+                error = caller.revoked() => error,
                 ran = script => match ran {
                     Ok(Ok(())) => return,
                     Ok(Err(error)) => error,
@@ -106,19 +115,20 @@ impl Engine {
         })?;
         Ok(futures::stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
     }
-}
 
-impl Shared {
-    /// Counts a session until the permit is dropped.
-    pub(crate) fn admit(&self) -> Result<OwnedSemaphorePermit> {
-        self.sessions.clone().try_acquire_owned().map_err(|_| {
+    /// Opens a session for a caller that has some role. It counts towards the limit until it is dropped.
+    pub(crate) fn admit(&self, caller: Arc<dyn Caller>) -> Result<Arc<Shared>> {
+        let (pool, host) = (self.0.clone(), Guard::new(self.0.host.clone(), caller));
+        host.check_session()?;
+        let permit = pool.sessions.clone().try_acquire_owned().map_err(|_| {
             let cause = format!("this peer runs {MAX_SESSIONS} SQL sessions, its limit");
             Error::new(ErrorKind::Unavailable, cause, "close some, or use another peer")
-        })
+        })?;
+        Ok(Arc::new(Shared { host, functions: pool.functions.clone(), pool, _permit: permit }))
     }
 
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Result<()> {
-        let runtime = self.runtime.get_or_init(|| {
+        let runtime = self.0.runtime.get_or_init(|| {
             // Planning blocks its thread, so one is not enough.
             let threads = std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
             let mut builder = Builder::new_multi_thread();
@@ -129,18 +139,20 @@ impl Shared {
         runtime.as_ref().map_err(Error::clone)?.spawn(work);
         Ok(())
     }
+}
 
+impl Shared {
     /// The memory pool and the spill files of batch queries.
     pub(crate) fn resources(&self) -> Result<Arc<RuntimeEnv>> {
-        self.resources.get_or_init(|| Ok(crate::batch::resources(self.memory_bytes)?)).clone()
+        self.pool.resources.get_or_init(|| Ok(crate::batch::resources(self.memory_bytes())?)).clone()
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.memory_bytes
+        self.pool.memory_bytes
     }
 }
 
-impl Drop for Shared {
+impl Drop for Pool {
     fn drop(&mut self) {
         // A plain drop would block, which panics in an asynchronous context.
         if let Some(Ok(runtime)) = self.runtime.take() {

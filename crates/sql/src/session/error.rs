@@ -5,6 +5,9 @@ use datafusion::error::DataFusionError;
 use keystead_stream::ErrorKind;
 use std::fmt;
 
+/// The [`Error::code`] of a refusal by a [`Caller`](super::Caller).
+pub const ACCESS_DENIED: u16 = 6004;
+
 /// Why a statement failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {

@@ -1,8 +1,9 @@
 //! Statements that launch and stop pipelines: `INSERT`, streaming `SELECT`, `STOP JOB` and savepoints.
 
+use super::guard::Permitted;
 use super::state::{IGNORE_UNCLAIMED, RECOVERY_PATH, SAVEPOINT_DIRECTORY, WAIT};
-use super::{Error, Lease, Outcome, Result, Rows, Session, job};
-use crate::dataflow::{RESULT, decode_change};
+use super::{Error, Outcome, Resource, Result, Role, Rows, Session};
+use crate::dataflow::decode_change;
 use crate::plan::{Op, Plan};
 use crate::{syntax, tables};
 use bytes::Bytes;
@@ -47,25 +48,14 @@ pub(super) fn result_of(plan: &Plan) -> Result<Rows> {
 
 impl Session {
     /// Checks that the plan's files, topics and databases can be reached.
-    pub(super) async fn probed(&self, plan: Plan) -> Result<Plan> {
+    pub(super) async fn probed(&self, plan: Permitted) -> Result<Permitted> {
         let probing = tokio::task::spawn_blocking(move || tables::probe(&plan).map(|()| plan));
         Ok(probing.await.map_err(|error| Error::new(ErrorKind::Panicked, error.to_string(), ""))??)
     }
 
-    pub(super) async fn launch(&self, name: &str, plan: &Plan) -> Result<()> {
-        let (host, arguments) = (&self.shared.host, job::arguments(plan, None)?);
-        match self.state.get(RECOVERY_PATH) {
-            Some(path) => host.restore(name, arguments, path, self.state.get(IGNORE_UNCLAIMED) == Some("true")).await,
-            None => host.launch(name, arguments).await,
-        }
-    }
-
-    async fn launch_temporary(&self, plan: &Plan) -> Result<(String, Lease)> {
-        let host = &self.shared.host;
-        let name = format!("query-{:016x}", host.random());
-        let lease = host.lease(&name)?;
-        host.launch(&name, job::arguments(plan, Some(&lease.owner))?).await?;
-        Ok((name, lease))
+    pub(super) async fn launch(&self, name: &str, plan: &Permitted) -> Result<()> {
+        let is_lenient = self.state.get(IGNORE_UNCLAIMED) == Some("true");
+        self.shared.host.launch(name, plan, self.state.get(RECOVERY_PATH).map(|path| (path, is_lenient))).await
     }
 
     /// Waits for a job's end if the session asks for that. Otherwise returns the job, which is still running.
@@ -78,13 +68,11 @@ impl Session {
         self.shared.host.finished(&job).await.map(|()| None)
     }
 
-    pub(super) async fn insert(&self, plan: Plan) -> Result<Outcome> {
+    pub(super) async fn insert(&self, plan: Permitted) -> Result<Outcome> {
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
         if !plan.nodes.iter().any(|node| matches!(node.op, Op::Scan(_))) {
-            let (name, _lease) = self.launch_temporary(&plan).await?;
-            host.finished(&name).await?;
-            return host.cancel(&name).await.map(|()| done);
+            return host.launch_temporary(&plan).await?.complete().await.map(|()| done);
         }
         let name = self.state.planning()?.name.as_deref().map(plain).unwrap_or_else(|| {
             let mut tables =
@@ -100,20 +88,15 @@ impl Session {
     }
 
     /// Runs a query as a pipeline that lives as long as its result.
-    pub(super) async fn stream(&self, plan: Plan) -> Result<Rows> {
+    pub(super) async fn stream(&self, plan: Permitted) -> Result<Rows> {
         let plan = self.probed(plan).await?;
-        let (rows, (name, lease)) = (result_of(&plan)?, self.launch_temporary(&plan).await?);
-        let reader = (self.shared.host.clone(), name, rows.columns.clone(), lease);
+        let rows = result_of(&plan)?;
+        let reader = (self.shared.host.launch_temporary(&plan).await?, rows.columns.clone());
         let limit = row_limit(&plan).unwrap_or(usize::MAX);
         let pages = futures::stream::try_unfold(Some((reader, None::<Bytes>, limit)), |reading| async move {
             let Some((reader, token, left)) = reading else { return Ok(None) };
-            let (host, name, columns, _) = &reader;
-            // A page is acknowledged when the next is asked for, so a slow client slows the pipeline down.
-            let acknowledge = async {
-                let Some(token) = token.clone() else { return Ok(()) };
-                host.acknowledge(name, RESULT, token).await
-            };
-            let (page, ()) = futures::try_join!(host.poll(name, RESULT, token.clone()), acknowledge)?;
+            let (pipeline, columns) = &reader;
+            let page = pipeline.next(token).await?;
             let changes = page.payloads.iter().map(|payload| decode_change(payload, columns));
             let changes = changes.collect::<Result<Vec<_>, _>>()?;
             let left = left.saturating_sub(changes.len());
@@ -122,7 +105,9 @@ impl Session {
         Ok(Rows { changes: pages.boxed(), ..rows })
     }
 
+    /// Checks that a job may be administered, and then that it exists.
     async fn check_job(&self, name: &str) -> Result<()> {
+        self.shared.host.check(Role::Admin, &Resource::Pipeline(name.to_owned()))?;
         let jobs = self.shared.host.jobs().await?;
         if jobs.iter().any(|job| job.name == name) {
             return Ok(());

@@ -1,7 +1,10 @@
-//! Sessions: they run statements against a grid, which they reach through the trait [`Host`].
+//! Sessions: they run statements against a grid, which they reach through the trait [`Host`], with the roles of a
+//! [`Caller`].
 
+mod access;
 mod engine;
 mod error;
+mod guard;
 mod host;
 pub mod job;
 mod jobs;
@@ -11,9 +14,11 @@ mod show;
 mod state;
 mod statements;
 
+pub use access::{Caller, Resource, Role};
 pub(crate) use engine::Shared;
 pub use engine::{DEFAULT_MEMORY_BYTES, Engine, Reply, Request, Start};
-pub use error::{Error, Result};
+pub use error::{ACCESS_DENIED, Error, Result};
+pub(crate) use guard::Guard;
 pub use host::{Entries, Entry, Host, Job, Lease, MapInfo, Outputs, SYSTEM_TABLES, Source};
 pub(crate) use outcome::{Outcome, Rows};
 pub(crate) use statements::{Session, is_streamed};

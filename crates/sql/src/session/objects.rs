@@ -1,7 +1,8 @@
 //! The catalogue: its stored form, `CREATE` and `DROP`.
 
+use super::access::{self, is_external};
 use super::statements::is_streaming;
-use super::{Error, Outcome, Result, Session};
+use super::{Error, Outcome, Resource, Result, Role, Session};
 use crate::batch::MAP_CONNECTOR;
 use crate::catalog::{Catalog, Entry};
 use crate::plan::{Op, Plan};
@@ -54,6 +55,12 @@ impl Objects {
         self.definitions.get(name).map(|text| Stored::decode(name, text)).transpose()
     }
 
+    /// Whether a plan's table is a stored one, unchanged. A temporary table comes from the client and proves nothing.
+    pub(super) fn is_stored(&self, table: &Table) -> bool {
+        matches!(self.stored(&table.name), Ok(Some(Stored { entry: Entry::Table(stored), .. }))
+            if access::is_unchanged(table, &stored.table))
+    }
+
     fn definition(&self, name: &str) -> Option<&str> {
         self.definitions.get(name).map(String::as_str)
     }
@@ -81,7 +88,45 @@ impl Session {
         Ok(Objects { catalog, results, definitions })
     }
 
+    /// The objects that listings show: the temporary ones, and those that the caller could query.
+    pub(crate) async fn visible(&self) -> Result<BTreeMap<String, Entry>> {
+        let (catalog, host) = (self.objects().await?.catalog, &self.shared.host);
+        if host.allows(Role::Read, &Resource::Grid) {
+            return Ok(catalog.entries);
+        }
+        let is_visible = |(name, entry): &(&String, &Entry)| {
+            self.state.temporary.contains_key(*name)
+                || access::of_object(name, entry, &catalog)
+                    .is_ok_and(|needs| needs.iter().all(|(role, resource)| host.allows(*role, resource)))
+        };
+        Ok(catalog.entries.iter().filter(is_visible).map(|(name, entry)| (name.clone(), entry.clone())).collect())
+    }
+
+    /// Checks that an object's columns may be shown.
+    pub(super) fn check_visible(&self, name: &str, entry: &Entry, catalog: &Catalog) -> Result<()> {
+        if self.state.temporary.contains_key(name) {
+            return Ok(());
+        }
+        self.shared.host.check_all(&access::of_object(name, entry, catalog)?)
+    }
+
+    /// Checks that an object's whole definition may be shown or copied.
+    pub(super) fn check_definition(&self, name: &str, entry: &Entry, catalog: &Catalog) -> Result<()> {
+        match entry {
+            Entry::Table(entry) if is_external(&entry.table) => self.check_administrator(),
+            _ => self.check_visible(name, entry, catalog),
+        }
+    }
+
+    /// Every user resolves names in the one catalogue, so a changed definition redirects other users' statements.
+    fn check_administrator(&self) -> Result<()> {
+        self.shared.host.check(Role::Admin, &Resource::Grid)
+    }
+
     pub(super) async fn create(&mut self, statement: &Statement, create: &Create) -> Result<Outcome> {
+        if !create.temporary {
+            self.check_administrator()?;
+        }
         let (objects, name, kind) = (self.objects().await?, &create.name.text, create.kind());
         let done = Outcome::done(format!("CREATE {}", keyword(kind)));
         let present = match create.temporary {
@@ -96,6 +141,12 @@ impl Session {
             }
             _ => {}
         }
+        // `LIKE` copies options, passwords included, into a session that the client carries.
+        if let Definition::Table(syntax) = &create.definition
+            && let Some((like, _)) = &syntax.like
+        {
+            self.check_definition(&like.text, objects.catalog.find(like)?, &objects.catalog)?;
+        }
         let entry = match &create.definition {
             Definition::View { query, .. } if !is_streaming(query, &objects.catalog)? => {
                 self.batch(query, &objects).await?.define(create)?
@@ -103,8 +154,11 @@ impl Session {
             _ => planner::define(create, &objects.catalog, &self.shared.functions)?,
         };
         if kind == ObjectKind::MaterializedView {
-            let plan = self.plan(statement, &objects.catalog, &[])?;
+            let plan = Plan::clone(&*self.plan(statement, &objects, &[])?);
             return Ok(Outcome { job: self.materialize(create, entry, plan).await?, ..done });
+        }
+        if matches!(&entry, Entry::Table(entry) if is_external(&entry.table)) {
+            self.check_administrator()?;
         }
         if create.temporary {
             self.state.change(|state| drop(state.temporary.insert(name.clone(), entry)))?;
@@ -145,7 +199,7 @@ impl Session {
         tables::check(&table)?;
         last.op = Op::Insert(table.clone());
         let definition = Stored { format: FORMAT, entry, result: Some(table) }.encode()?;
-        let plan = self.probed(plan).await?;
+        let plan = self.probed(host.permit(plan, |_| false)?).await?;
         // The definition comes first, so that DROP can clean up after a failure at any later point.
         host.replace_object(name, None, Some(&definition)).await?;
         if let Err(error) = self.launch(&job, &plan).await {
@@ -169,6 +223,9 @@ impl Session {
         if_exists: bool,
         temporary: bool,
     ) -> Result<Outcome> {
+        if !temporary {
+            self.check_administrator()?;
+        }
         let (objects, key) = (self.objects().await?, &name.text);
         let done = Ok(Outcome::done(format!("DROP {}", keyword(kind))));
         let is_temporary = self.state.temporary.contains_key(key);

@@ -12,13 +12,13 @@ impl Session {
     pub(super) async fn show(&self, show: &Show) -> Result<Outcome> {
         Ok(match show {
             Show::Tables => {
-                let entries = self.objects().await?.catalog.entries;
+                let entries = self.visible().await?;
                 let mut names: std::collections::BTreeSet<String> = entries.into_keys().collect();
                 names.extend(self.shared.host.maps().await?.into_iter().map(|map| map.name));
                 Outcome::text(TAG, ["table name"], names.into_iter().map(|name| [name]))
             }
             Show::Views => {
-                let entries = self.objects().await?.catalog.entries.into_iter();
+                let entries = self.visible().await?.into_iter();
                 let views = entries.filter(|(_, entry)| entry.kind() != ObjectKind::Table);
                 Outcome::text(TAG, ["view name"], views.map(|(name, _)| [name]))
             }
@@ -27,7 +27,10 @@ impl Session {
             }
             Show::Jobs => self.show_jobs().await?,
             Show::Create(name) => {
-                Outcome::text(TAG, ["result"], [[self.objects().await?.catalog.find(name)?.to_sql(&name.text)]])
+                let catalog = self.objects().await?.catalog;
+                let entry = catalog.find(name)?;
+                self.check_definition(&name.text, entry, &catalog)?;
+                Outcome::text(TAG, ["result"], [[entry.to_sql(&name.text)]])
             }
             Show::Setting(key) => {
                 let value = self.state.list()?.remove(key).ok_or_else(|| {
@@ -56,8 +59,9 @@ impl Session {
     }
 
     pub(super) async fn describe(&self, name: &Name) -> Result<Outcome> {
-        let rows = match self.objects().await?.catalog.find(name) {
-            Ok(entry) => entry.describe(),
+        let catalog = self.objects().await?.catalog;
+        let rows = match catalog.find(name) {
+            Ok(entry) => self.check_visible(&name.text, entry, &catalog).map(|()| entry.describe())?,
             Err(unknown) => {
                 let columns = batch::columns_of(&self.shared, &name.text).await?.ok_or(unknown)?;
                 let row = |column: Column| {

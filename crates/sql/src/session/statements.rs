@@ -1,5 +1,6 @@
 //! Runs a session's statements, and decides whether a query is a pipeline or a batch query.
 
+use super::guard::Permitted;
 use super::jobs::{SAVEPOINT_COLUMN, result_of};
 use super::objects::Objects;
 use super::state::State;
@@ -7,7 +8,6 @@ use super::{Error, Outcome, Result, Rows, Shared};
 use crate::batch::{self, Batch};
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, SqlType};
-use crate::plan::Plan;
 use crate::planner::{self, Parameter};
 use crate::syntax::{Query, Statement};
 use std::collections::BTreeMap;
@@ -41,25 +41,24 @@ impl Session {
     }
 
     pub(crate) async fn execute(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
+        self.shared.host.check_session()?;
         match statement {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
                 let rows = match is_streaming(query, &objects.catalog)? {
-                    true => self.stream(self.plan(statement, &objects.catalog, parameters)?).await?,
+                    true => self.stream(self.plan(statement, &objects, parameters)?).await?,
                     false => self.batch(query, &objects).await?.run(query, parameters).await?,
                 };
                 Ok(Outcome::with_rows("SELECT", rows))
             }
-            Statement::Insert(_) => {
-                self.insert(self.plan(statement, &self.objects().await?.catalog, parameters)?).await
-            }
+            Statement::Insert(_) => self.insert(self.plan(statement, &self.objects().await?, parameters)?).await,
             Statement::Explain(explained) => {
                 let objects = self.objects().await?;
                 let text = match &**explained {
                     Statement::Query(query) if !is_streaming(query, &objects.catalog)? => {
                         self.batch(query, &objects).await?.explain(query, parameters)?
                     }
-                    _ => planner::explain(&self.plan(statement, &objects.catalog, parameters)?),
+                    _ => planner::explain(&*self.plan(statement, &objects, parameters)?),
                 };
                 Ok(Outcome::text("EXPLAIN", ["plan"], text.lines().map(|line| [line.to_owned()])))
             }
@@ -99,7 +98,7 @@ impl Session {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
                 Some(match is_streaming(query, &objects.catalog)? {
-                    true => result_of(&self.plan(statement, &objects.catalog, parameters)?)?,
+                    true => result_of(&*self.plan(statement, &objects, parameters)?)?,
                     false => Rows::of(self.batch(query, &objects).await?.columns(query, parameters)?, Vec::new()),
                 })
             }
@@ -122,8 +121,11 @@ impl Session {
         Ok(self.batch(query, &objects).await?.parameter_types(query).unwrap_or_default())
     }
 
-    pub(super) fn plan(&self, statement: &Statement, catalog: &Catalog, parameters: &[Parameter]) -> Result<Plan> {
-        Ok(planner::plan(statement, catalog, &self.state.planning()?, &self.shared.functions, parameters)?)
+    /// Plans a streaming statement, and checks the roles that its tables need.
+    pub(super) fn plan(&self, statement: &Statement, objects: &Objects, parameters: &[Parameter]) -> Result<Permitted> {
+        let (settings, functions) = (self.state.planning()?, &self.shared.functions);
+        let plan = planner::plan(statement, &objects.catalog, &settings, functions, parameters)?;
+        self.shared.host.permit(plan, |table| objects.is_stored(table))
     }
 
     pub(super) async fn batch(&self, query: &Query, objects: &Objects) -> Result<Batch> {

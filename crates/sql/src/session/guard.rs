@@ -1,0 +1,249 @@
+//! The grid as one caller may use it. Sessions have no other way to the [`Host`], so every call is checked.
+
+use super::access::{self, Caller, Need, Resource, Role};
+use super::{Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Result, Source, job};
+use crate::data::{Column, Row, Value};
+use crate::dataflow::RESULT;
+use crate::plan::Plan;
+use crate::tables::Table;
+use bytes::Bytes;
+use keystead_stream::ErrorKind;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Clone)]
+pub(crate) struct Guard {
+    host: Arc<dyn Host>,
+    caller: Arc<dyn Caller>,
+}
+
+/// A plan whose tables the caller may use.
+pub(super) struct Permitted {
+    plan: Plan,
+    needs: Vec<Need>,
+}
+
+/// The pipeline of one statement. It needs no role on its name, and is cancelled when this is dropped.
+pub(super) struct Temporary {
+    guard: Guard,
+    name: String,
+    needs: Vec<Need>,
+    _lease: Lease,
+}
+
+/// An entry of the audit log, written when it is dropped.
+struct Record<'a> {
+    caller: &'a dyn Caller,
+    action: &'a str,
+    resource: &'a str,
+    outcome: Result<()>,
+}
+
+impl Drop for Record<'_> {
+    fn drop(&mut self) {
+        self.caller.audit(self.action, self.resource, self.outcome.as_ref().copied());
+    }
+}
+
+impl std::ops::Deref for Permitted {
+    type Target = Plan;
+
+    fn deref(&self) -> &Plan {
+        &self.plan
+    }
+}
+
+fn pipeline(name: &str) -> Resource {
+    Resource::Pipeline(name.to_owned())
+}
+
+impl Guard {
+    pub(super) fn new(host: Arc<dyn Host>, caller: Arc<dyn Caller>) -> Self {
+        Guard { host, caller }
+    }
+
+    pub(crate) fn check(&self, role: Role, resource: &Resource) -> Result<()> {
+        self.caller.check(role, resource)
+    }
+
+    pub(super) fn check_all(&self, needs: &[Need]) -> Result<()> {
+        needs.iter().try_for_each(|(role, resource)| self.check(*role, resource))
+    }
+
+    pub(super) fn allows(&self, role: Role, resource: &Resource) -> bool {
+        self.caller.allows(role, resource)
+    }
+
+    /// Checks that a source may be read.
+    pub(crate) fn check_source(&self, source: &Source) -> Result<()> {
+        match source {
+            Source::Map(name) => self.check(Role::Read, &Resource::Map(name.clone())),
+            Source::State(name, _) => self.check(Role::Read, &pipeline(name)),
+        }
+    }
+
+    /// Checks that the caller has some role, which is enough for what names no map or pipeline.
+    pub(crate) fn check_session(&self) -> Result<()> {
+        self.check(Role::Read, &Resource::Any)
+    }
+
+    /// `is_stored` says whether an external table is one of the catalogue's, unchanged.
+    pub(super) fn permit(&self, plan: Plan, is_stored: impl Fn(&Table) -> bool) -> Result<Permitted> {
+        let needs = access::of_plan(&plan, is_stored)?;
+        self.check_all(&needs).map(|()| Permitted { plan, needs })
+    }
+
+    /// Runs an administrative action and records it, also if its statement is cancelled.
+    async fn audited<T>(&self, action: &str, resource: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let cause = "the statement was cancelled; the action may have taken effect";
+        let outcome = Err(Error::new(ErrorKind::Unavailable, cause, ""));
+        let mut record = Record { caller: &*self.caller, action, resource, outcome };
+        let result = work.await;
+        record.outcome = result.as_ref().map(drop).map_err(Error::clone);
+        result
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.host.now_ms()
+    }
+
+    pub(super) fn random(&self) -> u64 {
+        self.host.random()
+    }
+
+    pub(crate) fn partitions(&self) -> Result<u32> {
+        self.host.partitions()
+    }
+
+    /// The whole catalogue, with its secrets. Planning needs it; what a statement shows of it is checked there.
+    pub(super) async fn objects(&self) -> Result<BTreeMap<String, String>> {
+        self.check_session()?;
+        self.host.objects().await
+    }
+
+    pub(super) async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> Result<()> {
+        self.check(Role::Admin, &Resource::Grid)?;
+        let action = if new.is_some() { "sql.create" } else { "sql.drop" };
+        self.audited(action, &format!("table:{name}"), self.host.replace_object(name, old, new)).await
+    }
+
+    /// Launches a job, with empty state or from a savepoint and with the leniency of [`Host::restore`].
+    pub(super) async fn launch(&self, name: &str, plan: &Permitted, savepoint: Option<(&str, bool)>) -> Result<()> {
+        self.check_all(&plan.needs)?;
+        self.check(Role::Admin, &pipeline(name))?;
+        let arguments = job::arguments(plan, None)?;
+        let (action, launch) = match savepoint {
+            Some((path, is_lenient)) => {
+                // The path may hold the state of any pipeline.
+                self.check(Role::Admin, &Resource::Grid)?;
+                ("savepoint.restore", self.host.restore(name, arguments, path, is_lenient))
+            }
+            None => ("pipeline.launch", self.host.launch(name, arguments)),
+        };
+        self.audited(action, &format!("pipeline:{name}"), launch).await
+    }
+
+    pub(super) async fn launch_temporary(&self, plan: &Permitted) -> Result<Temporary> {
+        self.check_all(&plan.needs)?;
+        let name = format!("query-{:016x}", self.host.random());
+        let lease = self.host.lease(&name)?;
+        self.host.launch(&name, job::arguments(plan, Some(&lease.owner))?).await?;
+        Ok(Temporary { guard: self.clone(), name, needs: plan.needs.clone(), _lease: lease })
+    }
+
+    /// The jobs that the caller may read.
+    pub(super) async fn jobs(&self) -> Result<Vec<Job>> {
+        self.check_session()?;
+        let mut jobs = self.host.jobs().await?;
+        jobs.retain(|job| self.allows(Role::Read, &pipeline(&job.name)));
+        Ok(jobs)
+    }
+
+    pub(super) async fn finished(&self, name: &str) -> Result<()> {
+        self.check(Role::Read, &pipeline(name))?;
+        self.host.finished(name).await
+    }
+
+    pub(super) async fn cancel(&self, name: &str) -> Result<()> {
+        self.check(Role::Admin, &pipeline(name))?;
+        self.audited("pipeline.cancel", &format!("pipeline:{name}"), self.host.cancel(name)).await
+    }
+
+    pub(super) async fn savepoint(&self, name: &str, directory: Option<&str>, stop: bool) -> Result<String> {
+        self.check(Role::Admin, &if directory.is_some() { Resource::Grid } else { pipeline(name) })?;
+        let action = if stop { "pipeline.stop" } else { "savepoint.create" };
+        self.audited(action, &format!("pipeline:{name}"), self.host.savepoint(name, directory, stop)).await
+    }
+
+    /// The maps that the caller may read.
+    pub(crate) async fn maps(&self) -> Result<Vec<MapInfo>> {
+        self.check_session()?;
+        let mut maps = self.host.maps().await?;
+        maps.retain(|map| self.allows(Role::Read, &Resource::Map(map.name.clone())));
+        Ok(maps)
+    }
+
+    pub(super) async fn drop_map(&self, name: &str) -> Result<()> {
+        self.check(Role::Admin, &Resource::Map(name.to_owned()))?;
+        self.audited("map.drop", &format!("map:{name}"), self.host.drop_map(name)).await
+    }
+
+    pub(crate) async fn get(&self, source: &Source, key: Bytes) -> Result<Option<Entry>> {
+        self.check_source(source)?;
+        self.host.get(source, key).await
+    }
+
+    pub(crate) async fn scan(&self, source: &Source, cursor: Option<Bytes>, limit: usize) -> Result<Entries> {
+        self.check_source(source)?;
+        self.host.scan(source, cursor, limit).await
+    }
+
+    /// Runs a step of a fragment that reads `table`.
+    pub(crate) async fn step(
+        &self,
+        table: &Table,
+        partition: u32,
+        fragment: Bytes,
+        cursor: Option<Bytes>,
+    ) -> Result<(Bytes, Option<Bytes>)> {
+        self.check(Role::Read, &Resource::Map(crate::tables::MapFormat::new(table)?.map().to_owned()))?;
+        self.host.step(partition, fragment, cursor).await
+    }
+
+    /// A system table, without the rows of maps and pipelines that the caller may not read.
+    pub(crate) async fn system_table(&self, name: &str) -> Result<(Vec<Column>, Vec<Row>)> {
+        self.check_session()?;
+        let resource_of: fn(String) -> Resource = match name {
+            "maps" => Resource::Map,
+            "pipelines" => Resource::Pipeline,
+            "members" | "partitions" => return self.host.system_table(name).await,
+            _ => |_| Resource::Grid,
+        };
+        let (columns, mut rows) = self.host.system_table(name).await?;
+        rows.retain(|row| match row.first() {
+            Some(Value::Text(name)) => self.allows(Role::Read, &resource_of(name.clone())),
+            _ => self.allows(Role::Read, &Resource::Grid),
+        });
+        Ok((columns, rows))
+    }
+}
+
+impl Temporary {
+    /// Waits for its end, and removes it.
+    pub(super) async fn complete(self) -> Result<()> {
+        self.guard.host.finished(&self.name).await?;
+        self.guard.host.cancel(&self.name).await
+    }
+
+    /// Acknowledges the results up to a token and returns the next, so a slow client slows the pipeline down. A page
+    /// comes after a short wait even if it is empty, so a revocation also ends an idle query.
+    pub(super) async fn next(&self, token: Option<Bytes>) -> Result<Outputs> {
+        let (host, name) = (&self.guard.host, &self.name);
+        let acknowledge = async {
+            let Some(token) = token.clone() else { return Ok(()) };
+            host.acknowledge(name, RESULT, token).await
+        };
+        let (page, ()) = futures::try_join!(host.poll(name, RESULT, token.clone()), acknowledge)?;
+        self.guard.check_all(&self.needs).map(|()| page)
+    }
+}

@@ -56,6 +56,7 @@ pub(crate) struct Client {
     pub mailbox: Arc<dyn Mailbox>,
     pub address: String,
     pub name: String,
+    pub user: String,
     /// The client library's name and version.
     pub library: [String; 2],
     pub resp3: bool,

@@ -8,6 +8,10 @@ use bytes::{Buf, Bytes, BytesMut};
 /// Redis's own limit. A longer argument is taken for garbage and ends the connection.
 const MAX_SKIPPED_BYTES: i64 = 512 << 20;
 
+/// Redis's limits for a connection that has not logged in.
+const MAX_ANONYMOUS_ARGUMENTS: i64 = 10;
+const MAX_ANONYMOUS_ARGUMENT_BYTES: i64 = 16 << 10;
+
 /// A parsed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
@@ -20,6 +24,8 @@ pub enum Request {
 /// The state between two reads of a connection.
 #[derive(Debug, Default)]
 pub struct Parser {
+    /// The connection has yet to log in, so only small commands are read.
+    pub needs_login: bool,
     args: Vec<Bytes>,
     /// Arguments that the current command still lacks.
     missing: usize,
@@ -46,6 +52,9 @@ impl Parser {
                 None => return Ok(None),
                 Some(b'*') => {
                     let Some(count) = header(input, "multibulk")? else { return Ok(None) };
+                    if self.needs_login && count > MAX_ANONYMOUS_ARGUMENTS {
+                        return Err(protocol_error("unauthenticated multibulk length"));
+                    }
                     if count > MAX_ARGUMENTS as i64 {
                         let what = format!("invalid multibulk length: the limit is {MAX_ARGUMENTS} arguments");
                         return Err(protocol_error(&what));
@@ -88,6 +97,9 @@ impl Parser {
             let Some(length) = header(input, "bulk")? else { return Ok(false) };
             if !(0..=MAX_SKIPPED_BYTES).contains(&length) {
                 return Err(protocol_error("invalid bulk length"));
+            }
+            if self.needs_login && length > MAX_ANONYMOUS_ARGUMENT_BYTES {
+                return Err(protocol_error("unauthenticated bulk length"));
             }
             let length = length as usize;
             self.bytes = self.bytes.saturating_add(length + 4);

@@ -188,7 +188,7 @@ const CONNECTION: &[(&str, i32, u8, Keys)] = &[
     ("ping info command quit readonly readwrite", -1, READ, NONE),
     ("time role asking multi exec discard unwatch reset", 1, READ, NONE),
     ("echo select", 2, READ, NONE),
-    ("auth client cluster config pubsub script slowlog", -2, READ, NONE),
+    ("acl auth client cluster config pubsub script slowlog", -2, READ, NONE),
     ("wait publish swapdb", 3, READ, NONE),
     ("waitaof", 4, READ, NONE),
     ("move", 3, WRITE, ONE),

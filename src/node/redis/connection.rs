@@ -1,10 +1,11 @@
 //! One Redis connection: its socket and buffers, and the peer as its session sees it.
 
-use super::Server;
 use super::dispatch::{Round, lock, request, unexpected};
-use crate::clock;
+use super::login::Login;
+use super::{DEADLINE, Server};
+use crate::clock::{self, Instant};
 use crate::error::Error;
-use crate::net::BoxIo;
+use crate::net::{BoxIo, Remote};
 use crate::partition::executor::redis::error_text;
 use crate::types::{Cursor, Op, ReplyBody, SLOTS, Slot, redis};
 use bytes::{Bytes, BytesMut};
@@ -12,19 +13,26 @@ use futures::future::{AbortHandle, Abortable};
 use keystead_resp::hub::{Found, Hub, Mailbox, Query};
 use keystead_resp::parser::Parser;
 use keystead_resp::reply::Reply;
-use keystead_resp::session::{Host, KeyPage, Position, Session, Topology};
+use keystead_resp::session::{Denied, Host, KeyPage, Position, Role, Session, Topology};
 use keystead_resp::unit::{Answer, Unit};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio_util::sync::CancellationToken;
 
 const READ_BYTES: usize = 16 << 10;
 /// The most commands of a pipeline that run together.
 const ROUND_COMMANDS: usize = 1024;
 /// Bytes of commands that are read ahead while the client does not read its replies, or is blocked.
 const MAX_INPUT_BYTES: usize = 64 << 20;
+/// The same before the login.
+const MAX_ANONYMOUS_INPUT_BYTES: usize = 64 << 10;
+/// A connection that needs a login and has none for this long is closed.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a refused client's input is discarded, so that it gets the error and not a reset.
+const LINGER: Duration = Duration::from_secs(1);
 /// A subscriber with more bytes of undelivered messages is disconnected.
 const MAX_MESSAGE_BYTES: usize = 32 << 20;
 /// A client that reads nothing for this long, while replies wait, is disconnected.
@@ -62,6 +70,7 @@ struct Input {
     reader: ReadHalf<BoxIo>,
     buffer: BytesMut,
     has_ended: bool,
+    read_ahead_bytes: usize,
 }
 
 impl Input {
@@ -71,12 +80,13 @@ impl Input {
     }
 
     fn may_read_ahead(&self) -> bool {
-        !self.has_ended && self.buffer.len() < MAX_INPUT_BYTES
+        !self.has_ended && self.buffer.len() < self.read_ahead_bytes
     }
 }
 
 struct Connection {
-    server: Arc<Server>,
+    server: Counted,
+    login: Login,
     input: Input,
     writer: WriteHalf<BoxIo>,
     inbox: Arc<Inbox>,
@@ -86,43 +96,103 @@ struct Connection {
     is_broken: bool,
 }
 
-impl Drop for Connection {
+/// The server, which counts a connection for as long as this exists.
+struct Counted(Arc<Server>);
+
+impl Counted {
+    fn new(server: &Arc<Server>) -> Self {
+        server.connections.fetch_add(1, Ordering::Relaxed);
+        Counted(server.clone())
+    }
+}
+
+impl std::ops::Deref for Counted {
+    type Target = Arc<Server>;
+
+    fn deref(&self) -> &Arc<Server> {
+        &self.0
+    }
+}
+
+impl Drop for Counted {
     fn drop(&mut self) {
-        self.server.connections.fetch_sub(1, Ordering::Relaxed);
+        self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// Serves a connection in the background.
-pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String) {
-    let ((reader, writer), (connection, registration)) = (tokio::io::split(io), AbortHandle::new_pair());
-    let inbox = Arc::new(Inbox { messages: Mutex::default(), arrived: Notify::new(), connection });
-    let input = Input { reader, buffer: BytesMut::new(), has_ended: false };
-    server.connections.fetch_add(1, Ordering::Relaxed);
-    let (server, round) = (server.clone(), Arc::default());
-    let host = Connection { server, input, writer, inbox: inbox.clone(), round, turn: None, is_broken: false };
-    clock::spawn(Abortable::new(serve(Session::new(host, from, inbox)), registration));
+pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String, stop: CancellationToken) {
+    let server = Counted::new(server);
+    clock::spawn(async move {
+        // From its session on, a connection is closed through the hub.
+        let Some(Some((io, remote))) = stop.run_until_cancelled(Box::pin(open(&server, io, from))).await else {
+            return;
+        };
+        let ((reader, writer), (connection, registration)) = (tokio::io::split(io), AbortHandle::new_pair());
+        let inbox = Arc::new(Inbox { messages: Mutex::default(), arrived: Notify::new(), connection });
+        let input = Input { reader, buffer: BytesMut::new(), has_ended: false, read_ahead_bytes: 0 };
+        let (from, login, round) =
+            (remote.address.clone(), Login::new(server.node.access.clone(), remote), Arc::default());
+        let host =
+            Connection { server, login, input, writer, inbox: inbox.clone(), round, turn: None, is_broken: false };
+        let session = Session::new(host, from, inbox);
+        if !stop.is_cancelled() {
+            let _ = Abortable::new(serve(session), registration).await;
+        }
+    });
+}
+
+/// Applies the peer's TLS mode, and waits until the peer knows its users. `None` if the connection is refused.
+async fn open(server: &Server, io: BoxIo, from: String) -> Option<(BoxIo, Remote)> {
+    let (acceptor, access) = (server.node.acceptor(), &server.node.access);
+    let (mut io, remote) = acceptor.accept(io, from).await.ok()?;
+    let refusal: &[u8] = if acceptor.requires_tls() && !remote.tls {
+        b"-ERR this peer requires TLS; connect with rediss:// or redis-cli --tls\r\n"
+    } else if !access.is_known_within(DEADLINE).await {
+        b"-LOADING this peer is starting, and does not know the users yet\r\n"
+    } else {
+        return Some((io, remote));
+    };
+    let refuse = async {
+        io.write_all(refusal).await?;
+        io.shutdown().await?;
+        tokio::io::copy(&mut io.take(MAX_ANONYMOUS_INPUT_BYTES as u64), &mut tokio::io::sink()).await
+    };
+    drop(clock::timeout(LINGER, refuse).await);
+    None
 }
 
 async fn serve(mut session: Session<Connection>) {
-    let (mut parser, mut requests) = (Parser::default(), Vec::new());
+    let (mut parser, mut requests, mut login_deadline) = (Parser::default(), Vec::new(), None);
     loop {
+        parser.needs_login = session.host.login.is_needed();
+        // Before the login commands run one by one, so that the limits end with the `AUTH` of a pipeline.
+        let (most, read_ahead_bytes) =
+            if parser.needs_login { (1, MAX_ANONYMOUS_INPUT_BYTES) } else { (ROUND_COMMANDS, MAX_INPUT_BYTES) };
+        session.host.input.read_ahead_bytes = read_ahead_bytes;
+        login_deadline = parser.needs_login.then(|| login_deadline.unwrap_or_else(|| Instant::now() + LOGIN_TIMEOUT));
+        if login_deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            return;
+        }
         let is_large = session.host.input.buffer.len() > KEPT_BUFFER_BYTES;
         let failure = loop {
             match parser.next(&mut session.host.input.buffer) {
                 Ok(Some(request)) => requests.push(request),
                 other => break other.err(),
             }
-            if requests.len() == ROUND_COMMANDS {
+            if requests.len() == most {
                 break None;
             }
         };
         // What is left is an incomplete command, unless the round is full.
-        let incomplete = (requests.len() < ROUND_COMMANDS).then_some(session.host.input.buffer.len());
+        let incomplete = (requests.len() < most).then_some(session.host.input.buffer.len());
         session.run(requests.drain(..)).await;
         if let Some(text) = failure {
             Reply::Error(text).encode(false, &mut session.out);
             session.is_closing = true;
         }
+        session.check_subscriber();
+        let is_subscriber = session.has_subscriptions();
         let host = &mut session.host;
         host.take_messages(&mut session.out);
         if !host.send(&mut session.out).await || session.is_closing {
@@ -139,6 +209,9 @@ async fn serve(mut session: Session<Connection>) {
                 biased;
                 () = host.input.read() => {}
                 () = host.inbox.arrived.notified() => {}
+                () = async { Box::pin(host.login.revoked(Role::Read)).await }, if is_subscriber => {}
+                () = async { clock::sleep_until(login_deadline.unwrap_or_else(Instant::now)).await },
+                    if login_deadline.is_some() => {}
             }
         }
     }
@@ -182,6 +255,34 @@ impl Host for Connection {
         }
     }
 
+    fn check(&self, role: Role) -> Result<(), Denied> {
+        self.login.check(role)
+    }
+
+    fn allows(&self, role: Role) -> bool {
+        self.login.allows(role)
+    }
+
+    fn needs_login(&self) -> bool {
+        self.login.is_needed()
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.login.user()
+    }
+
+    async fn log_in(&mut self, user: &str, secret: &str) -> Result<(), Denied> {
+        self.login.log_in(user, secret).await
+    }
+
+    fn log_out(&mut self) {
+        self.login.log_out();
+    }
+
+    fn audit(&self, command: &str) {
+        self.login.audit(&format!("redis.{command}"));
+    }
+
     async fn execute(&mut self, units: Vec<Unit>) -> Vec<Answer> {
         let answers = if self.is_broken { None } else { self.server.execute(&self.round, units).await };
         self.is_broken = answers.is_none();
@@ -189,13 +290,19 @@ impl Host for Connection {
     }
 
     async fn send(&mut self, out: &mut Vec<u8>) -> bool {
-        let mut rest = &out[..];
-        while !rest.is_empty() && !self.is_broken {
+        let (mut rest, mut is_flushed) = (&out[..], out.is_empty());
+        while !is_flushed && !self.is_broken {
+            // TLS keeps what the socket did not take, until it is flushed.
+            let writer = &mut self.writer;
+            let write = async move {
+                if rest.is_empty() { writer.flush().await.map(|()| 0) } else { writer.write(rest).await }
+            };
             // Many clients write a whole pipeline before they read, so reading must go on.
             tokio::select! {
                 biased;
-                written = self.writer.write(rest) => match written {
+                written = write => match written {
                     Ok(count @ 1..) => rest = &rest[count..],
+                    Ok(0) if rest.is_empty() => is_flushed = true,
                     _ => self.is_broken = true,
                 },
                 () = self.input.read(), if self.input.may_read_ahead() => {}
@@ -209,10 +316,19 @@ impl Host for Connection {
 
     fn take_messages(&mut self, out: &mut Vec<u8>) {
         let (messages, _) = std::mem::take(&mut *lock(&self.inbox.messages));
-        messages.iter().for_each(|message| out.extend_from_slice(message));
+        if !messages.is_empty() && self.login.allows(Role::Read) {
+            messages.iter().for_each(|message| out.extend_from_slice(message));
+        }
     }
 
-    async fn wait(&mut self, keys: &[Bytes], revision: u64, deadline_ms: Option<u64>, queues: bool) -> bool {
+    async fn wait(
+        &mut self,
+        keys: &[Bytes],
+        revision: u64,
+        deadline_ms: Option<u64>,
+        queues: bool,
+        role: Role,
+    ) -> bool {
         const YEAR_MS: u64 = 365 * 24 * 3_600_000;
         let left_ms = deadline_ms.map_or(YEAR_MS, |deadline_ms| deadline_ms.saturating_sub(self.now_ms()).min(YEAR_MS));
         let (peers, turn, input) = (&self.server.node.redis, &mut self.turn, &mut self.input);
@@ -233,6 +349,7 @@ impl Host for Connection {
             () = closed => None,
             () = clock::sleep(Duration::from_millis(left_ms)) => Some(false),
             () = Box::pin(changed) => Some(true),
+            () = Box::pin(self.login.revoked(role)) => Some(true),
         };
         self.is_broken |= has_changed.is_none();
         has_changed == Some(true)
@@ -261,6 +378,8 @@ impl Host for Connection {
     }
 
     async fn clear(&mut self) -> Result<(), String> {
+        // Recorded first, because a flush that fails midway has deleted keys too.
+        self.login.audit("map.clear");
         let mut from = None;
         loop {
             match self.call(Op::Clear { map: redis::MAP.to_owned(), from, until: Slot(SLOTS - 1), limit: 4096 }).await?

@@ -3,6 +3,7 @@
 
 mod connection;
 mod dispatch;
+mod login;
 mod peers;
 
 pub(crate) use dispatch::decode_answers;
@@ -49,7 +50,7 @@ pub(crate) fn serve(node: Arc<Node>, mut listener: Box<dyn Listener>, stop: Canc
                     let refusal = io.write_all(b"-ERR max number of clients reached\r\n");
                     let _ = clock::timeout(Duration::from_millis(10), refusal).await;
                 }
-                Ok((io, from)) => connection::start(&server, io, from),
+                Ok((io, from)) => connection::start(&server, io, from, stop.clone()),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a Redis connection");
                     clock::sleep(Duration::from_millis(100)).await;

@@ -17,6 +17,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 const INSTRUCTIONS_PER_CHECK: u32 = 10_000;
+const READ_ONLY: Fail = fail("ERR Write commands are not allowed from read-only scripts.");
 
 /// The SHA-1 digest in hexadecimal, which names a script.
 pub(crate) fn digest(source: &[u8]) -> String {
@@ -164,12 +165,13 @@ impl Run<'_> {
             "time" => return Ok(Reply::bulks([cx.now_ms / 1000, cx.now_ms % 1000 * 1000].map(|n| n.to_string()))),
             "select" if is(&args[1], "0") => return Ok(crate::reply::OK),
             "publish" | "spublish" => {
+                ensure(self.may_write, READ_ONLY)?;
                 cx.effects.borrow_mut().push(Effect::Publish(args));
                 return Ok(Reply::Int(0));
             }
             _ => ensure(!spec.is_script(), fail("ERR This Redis command is not allowed from script"))?,
         }
-        ensure(self.may_write || !spec.writes(), fail("ERR Write commands are not allowed from read-only scripts."))?;
+        ensure(self.may_write || !spec.writes(), READ_ONLY)?;
         match (spec.slot(&args)?, cx.slot) {
             (Some(slot), None) => {
                 cx.effects.borrow_mut().push(Effect::Redirect(slot));

@@ -1,5 +1,6 @@
 //! What a session needs from the peer that serves its connection.
 
+use super::{Denied, Role};
 use crate::hub::{Found, Hub, Query};
 use crate::unit::{Answer, Unit};
 use bytes::Bytes;
@@ -52,6 +53,27 @@ pub trait Host: Send {
     /// The value of a `CONFIG GET` parameter or an `INFO` field that depends on the peer.
     fn fact(&self, name: &str) -> u64;
 
+    /// Fails, and records the refusal, unless the connection's user has the role now.
+    fn check(&self, role: Role) -> Result<(), Denied>;
+
+    /// As [`Host::check`], without the record.
+    fn allows(&self, role: Role) -> bool;
+
+    /// Whether the connection must log in before it can do anything.
+    fn needs_login(&self) -> bool;
+
+    /// The user that has logged in.
+    fn user(&self) -> Option<&str>;
+
+    /// Logs in with a password or a token.
+    fn log_in(&mut self, user: &str, secret: &str) -> impl Future<Output = Result<(), Denied>> + Send;
+
+    /// Forgets the login.
+    fn log_out(&mut self);
+
+    /// Records an administrative command that has run.
+    fn audit(&self, command: &str);
+
     /// Runs units, those of one slot in order, and returns an answer for each.
     fn execute(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send;
 
@@ -61,14 +83,16 @@ pub trait Host: Send {
     /// Appends the messages that have arrived for this connection.
     fn take_messages(&mut self, out: &mut Vec<u8>);
 
-    /// Waits until one of the keys may have been written after `revision`. With `queues`, the connections that wait
-    /// for the same keys take turns. Returns false at the deadline, or when the connection is closed.
+    /// Waits until one of the keys may have been written after `revision`, or `role` is revoked. With `queues`, the
+    /// connections that wait for the same keys take turns. Returns false at the deadline, or when the connection is
+    /// closed.
     fn wait(
         &mut self,
         keys: &[Bytes],
         revision: u64,
         deadline_ms: Option<u64>,
         queues: bool,
+        role: Role,
     ) -> impl Future<Output = bool> + Send;
 
     /// Gives up the turn that [`Host::wait`] took.

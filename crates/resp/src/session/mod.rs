@@ -1,6 +1,7 @@
 //! A connection's state machine. Consecutive commands with keys are gathered and run together, so that a pipeline costs
 //! one round trip to each partition. Any other command waits for those before it.
 
+mod access;
 mod cluster;
 mod host;
 mod keyspace;
@@ -8,6 +9,7 @@ mod pubsub;
 mod server;
 mod transaction;
 
+pub use access::{DEFAULT_USER, Denied, Role};
 pub use host::{Host, KeyPage, Peer, Position, Topology};
 
 use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, word, wrong_arity};
@@ -48,6 +50,8 @@ pub struct Session<H: Host> {
     pub is_closing: bool,
     id: u64,
     resp3: bool,
+    /// The highest role that the host has confirmed since the session last waited.
+    granted: Option<Role>,
     /// The client has asked for the placement, so it understands `MOVED`.
     follows_redirects: bool,
     transaction: Option<Transaction>,
@@ -62,7 +66,8 @@ pub struct Session<H: Host> {
 impl<H: Host> Session<H> {
     /// The session of a new connection from `address`.
     pub fn new(host: H, address: String, mailbox: Arc<dyn Mailbox>) -> Self {
-        let client = Client { mailbox, address, name: String::new(), library: Default::default(), resp3: false };
+        let user = DEFAULT_USER.to_owned();
+        let client = Client { mailbox, address, name: String::new(), user, library: Default::default(), resp3: false };
         let id = host.hub().state().register(client);
         Session {
             host,
@@ -70,6 +75,7 @@ impl<H: Host> Session<H> {
             is_closing: false,
             id,
             resp3: false,
+            granted: None,
             follows_redirects: false,
             transaction: None,
             watched: BTreeMap::new(),
@@ -102,7 +108,18 @@ impl<H: Host> Session<H> {
 
     /// Gathers, queues or runs a command. An error means that it was refused, which also fails a transaction.
     async fn accept(&mut self, mut args: Vec<Bytes>) -> Result<()> {
-        let spec = table::find(&args).inspect_err(|_| self.is_closing |= is_http(&args[0]))?;
+        let mut spec = table::find(&args).inspect_err(|_| self.is_closing |= is_http(&args[0]))?;
+        if spec.is_script() {
+            spec = self.restrict_script(spec, &mut args);
+        }
+        if let Err(refusal) = self.permit(spec, &args) {
+            // Inside a transaction `AUTH` would only be queued.
+            if matches!(spec.name, "exec" | "discard") {
+                self.transaction = None;
+                self.watched.clear();
+            }
+            return Err(refusal);
+        }
         self.check_subscribed(spec)?;
         if spec.is_script() {
             Box::pin(self.resolve_script(spec, &mut args)).await?;
@@ -130,6 +147,7 @@ impl<H: Host> Session<H> {
                 _ => self.control(spec, &args).await,
             };
             self.reply(&reply.unwrap_or_else(|error| Reply::Error(error.into_text()))).await;
+            self.granted = None;
         })
         .await;
         Ok(())
@@ -206,7 +224,7 @@ impl<H: Host> Session<H> {
                 if answer.effects.is_empty() { answer.reply } else { Box::pin(self.follow_up(script, answer)).await };
             self.reply(&Reply::Encoded(reply)).await;
         }
-        self.planned = planned;
+        (self.planned, self.granted) = (planned, None);
     }
 
     async fn execute_one(&mut self, unit: Unit) -> Answer {
@@ -235,8 +253,15 @@ impl<H: Host> Session<H> {
             let deadline_ms = (timeout_ms > 0).then(|| began_ms.saturating_add(timeout_ms));
             // Every reader of a stream may want the same entry, so readers do not queue.
             let queues = !spec.name.starts_with('x');
-            if !self.host.send(&mut self.out).await || !self.host.wait(&keys, revision, deadline_ms, queues).await {
+            let role = if spec.writes() { Role::Write } else { Role::Read };
+            if !self.host.send(&mut self.out).await || !self.host.wait(&keys, revision, deadline_ms, queues, role).await
+            {
                 answer.reply = Reply::NilArray.to_bytes(self.resp3);
+                break;
+            }
+            self.granted = None;
+            if let Err(refusal) = self.permit(spec, &retry) {
+                answer = Answer::error(refusal.into_text());
                 break;
             }
             answer = self.execute_one(self.unit(spec, slot, retry)).await;

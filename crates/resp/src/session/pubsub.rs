@@ -18,9 +18,14 @@ fn cost(name: &[u8]) -> usize {
 }
 
 impl<H: Host> Session<H> {
+    /// Whether messages can arrive for this connection.
+    pub fn has_subscriptions(&self) -> bool {
+        self.subscribed_bytes > 0
+    }
+
     /// Whether replies could be taken for messages.
     pub(super) fn is_subscriber(&self) -> bool {
-        !self.resp3 && self.subscribed_bytes > 0
+        !self.resp3 && self.has_subscriptions()
     }
 
     pub(super) fn check_subscribed(&self, spec: &Spec) -> Result<()> {

@@ -1,5 +1,6 @@
 //! The commands that a connection runs itself, among them those that clients and tools send on connecting.
 
+use super::access::HELLO_NEEDS_LOGIN;
 use super::transaction::Transaction;
 use super::{Host, Session};
 use crate::args::{Options, Result, SYNTAX, ensure, fail, int, is, shown, unknown_subcommand, word, wrong_arity};
@@ -13,8 +14,6 @@ use bytes::Bytes;
 
 /// The version of Redis whose replies are given.
 const VERSION: &str = "7.2.0";
-const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you \
-                           sure your configuration is correct?";
 
 impl<H: Host> Session<H> {
     pub(super) async fn control(&mut self, spec: &Spec, args: &[Bytes]) -> Result<Reply> {
@@ -28,7 +27,8 @@ impl<H: Host> Session<H> {
             "time" => Ok(Reply::bulks([now_ms / 1000, now_ms % 1000 * 1000].map(|number| number.to_string()))),
             "select" => ensure(int(&args[1])? == 0, fail("ERR SELECT is not allowed in cluster mode")).map(|()| OK),
             "move" | "swapdb" => Err(format!("ERR {} is not allowed in cluster mode", spec.name.to_uppercase()).into()),
-            "auth" => Err(fail(NO_PASSWORD)),
+            "auth" => self.auth(args).await,
+            "acl" => self.acl(args),
             "role" => Ok(Reply::Array(vec![Reply::bulk("master"), Reply::Int(0), Reply::Array(Vec::new())])),
             // Every write has reached the disks of a quorum before its reply.
             "wait" => int(&args[1]).and(int(&args[2])).map(|_| self.host.fact("quorum_followers").into()),
@@ -36,7 +36,7 @@ impl<H: Host> Session<H> {
             "slowlog" if is(&args[1], "get") => Ok(Reply::Array(Vec::new())),
             "slowlog" if is(&args[1], "len") => Ok(Reply::Int(0)),
             "slowlog" => ensure(is(&args[1], "reset"), unknown_subcommand(args)).map(|()| OK),
-            "hello" => self.hello(args),
+            "hello" => self.hello(args).await,
             "client" => self.client(args),
             "command" => command(args),
             "config" => self.config(args),
@@ -78,6 +78,8 @@ impl<H: Host> Session<H> {
                 self.unsubscribe_all();
                 self.host.take_messages(&mut self.out);
                 self.update(|client| (client.resp3, client.name) = (false, String::new()));
+                self.host.log_out();
+                self.note_user();
                 return Ok(Reply::status("RESET"));
             }
             // `ASKING`, `READONLY` and `READWRITE` change nothing, since any peer serves any key.
@@ -86,11 +88,11 @@ impl<H: Host> Session<H> {
         Ok(OK)
     }
 
-    fn update<T>(&self, change: impl FnOnce(&mut Client) -> T) -> Option<T> {
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Client) -> T) -> Option<T> {
         self.host.hub().state().clients.get_mut(&self.id).map(change)
     }
 
-    fn hello(&mut self, args: &[Bytes]) -> Result<Reply> {
+    async fn hello(&mut self, args: &[Bytes]) -> Result<Reply> {
         let mut options = Options(&args[1..]);
         let resp3 = match options.value().ok().map(|version| parse_int(version)) {
             None => self.resp3,
@@ -98,15 +100,20 @@ impl<H: Host> Session<H> {
             Some(Some(_)) => return Err(fail("NOPROTO unsupported protocol version")),
             Some(None) => return Err(fail("ERR Protocol version is not an integer or out of range")),
         };
+        let (mut login, mut name) = (None, None);
         while let Ok(option) = options.value() {
             match (word(option).as_str(), options.0.len()) {
-                ("auth", 2..) => return Err(fail(NO_PASSWORD)),
-                ("setname", 1..) => {
-                    let name = label(options.value()?, "Client names")?;
-                    self.update(|client| client.name = name);
-                }
+                ("auth", 2..) => login = Some((options.value()?, options.value()?)),
+                ("setname", 1..) => name = Some(label(options.value()?, "Client names")?),
                 _ => return Err(format!("ERR Syntax error in HELLO option '{}'", shown(option)).into()),
             }
+        }
+        match login {
+            Some((user, secret)) => self.log_in(user, secret).await?,
+            None => ensure(!self.host.needs_login(), fail(HELLO_NEEDS_LOGIN))?,
+        }
+        if let Some(name) = name {
+            self.update(|client| client.name = name);
         }
         self.resp3 = resp3;
         self.update(|client| client.resp3 = resp3);
@@ -149,7 +156,10 @@ impl<H: Host> Session<H> {
                 let state = self.host.hub().state();
                 let others = state.clients.iter().filter(|(id, _)| **id != self.id);
                 let named = others.filter(|(id, client)| *value == id.to_string() || *value == client.address);
-                return Ok(named.inspect(|(_, client)| client.mailbox.close()).count().into());
+                let closed = named.inspect(|(_, client)| client.mailbox.close()).count();
+                drop(state);
+                self.host.audit("client-kill");
+                return Ok(closed.into());
             }
             _ => return Err(unknown_subcommand(args)),
         }
@@ -222,6 +232,7 @@ impl<H: Host> Session<H> {
             }
             ("flush", [] | [_]) => {
                 self.ask_all(Query::FlushScripts).await;
+                self.host.audit("script-flush");
                 Ok(OK)
             }
             ("kill", []) => Err(fail("NOTBUSY No scripts in execution right now.")),
@@ -239,10 +250,10 @@ fn label(text: &[u8], what: &str) -> Result<String> {
 }
 
 fn describe_client(id: u64, client: &Client) -> String {
-    let Client { address, name, library: [library, version], resp3, .. } = client;
+    let Client { address, name, user, library: [library, version], resp3, .. } = client;
     let protocol = 2 + u8::from(*resp3);
     format!(
-        "id={id} addr={address} name={name} db=0 user=default resp={protocol} lib-name={library} lib-ver={version}\n"
+        "id={id} addr={address} name={name} db=0 user={user} resp={protocol} lib-name={library} lib-ver={version}\n"
     )
 }
 

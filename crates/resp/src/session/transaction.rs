@@ -49,6 +49,8 @@ impl<H: Host> Session<H> {
         let Transaction { commands, has_failed, .. } = self.transaction.take().ok_or(fail("ERR EXEC without MULTI"))?;
         let watched = Vec::from_iter(std::mem::take(&mut self.watched));
         ensure(!has_failed, fail("EXECABORT Transaction discarded because of previous errors."))?;
+        // A role may have been revoked since the commands were queued.
+        commands.iter().try_for_each(|(spec, args)| self.permit(spec, args))?;
         let data = || commands.iter().filter(|(spec, _)| spec.is_data());
         let keys = data().flat_map(|(spec, args)| spec.keys(args)).chain(watched.iter().map(|(key, _)| key));
         let slots: Vec<u16> = keys.map(|key| slot_of(key)).collect();

@@ -1,5 +1,6 @@
 //! Tests of whole sessions, on a host that keeps its rows in memory.
 
+mod access;
 mod cases;
 mod differential;
 mod formats;
@@ -10,7 +11,7 @@ mod trees;
 use crate::hub::{Found, Hub, Mailbox, Query};
 use crate::parser::{Request, split_inline};
 use crate::reply::Reply;
-use crate::session::{Host, KeyPage, Peer, Position, Session, Topology};
+use crate::session::{Denied, Host, KeyPage, Peer, Position, Role, Session, Topology};
 use crate::unit::{Answer, Unit};
 use crate::{Entry, Environment, Rows, execute, slot_of};
 use bytes::Bytes;
@@ -78,6 +79,9 @@ struct MemoryHost {
     store: Arc<Mutex<Store>>,
     hub: Arc<Hub>,
     sent: Vec<u8>,
+    /// Each user's role. Its password is its name in upper case.
+    users: Arc<Mutex<BTreeMap<String, Role>>>,
+    user: Option<String>,
 }
 
 #[derive(Default)]
@@ -108,6 +112,45 @@ impl Host for MemoryHost {
         0
     }
 
+    fn check(&self, role: Role) -> Result<(), Denied> {
+        let users = self.users.lock().unwrap();
+        match self.user.as_ref().and_then(|user| users.get(user)) {
+            _ if users.is_empty() => Ok(()),
+            Some(held) if *held >= role => Ok(()),
+            Some(_) => Err(Denied::Role),
+            None => Err(Denied::Credentials),
+        }
+    }
+
+    fn allows(&self, role: Role) -> bool {
+        self.check(role).is_ok()
+    }
+
+    fn needs_login(&self) -> bool {
+        !self.allows(Role::Read)
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
+    async fn log_in(&mut self, user: &str, secret: &str) -> Result<(), Denied> {
+        let users = self.users.lock().unwrap();
+        if users.is_empty() {
+            return Err(Denied::NoUsers);
+        } else if !users.contains_key(user) || secret != user.to_uppercase() {
+            return Err(Denied::Credentials);
+        }
+        self.user = Some(user.to_owned());
+        Ok(())
+    }
+
+    fn log_out(&mut self) {
+        self.user = None;
+    }
+
+    fn audit(&self, _: &str) {}
+
     async fn execute(&mut self, units: Vec<Unit>) -> Vec<Answer> {
         units.iter().map(|unit| self.store.lock().unwrap().run(unit)).collect()
     }
@@ -117,7 +160,7 @@ impl Host for MemoryHost {
         true
     }
 
-    async fn wait(&mut self, _: &[Bytes], _: u64, _: Option<u64>, _: bool) -> bool {
+    async fn wait(&mut self, _: &[Bytes], _: u64, _: Option<u64>, _: bool, _: Role) -> bool {
         false
     }
 

@@ -1,0 +1,74 @@
+"""A client for the Keystead data grid: maps, tasks, watches, pipelines and SQL. Start with `connect`."""
+
+import pkgutil
+
+from keystead.client import Client, connect
+from keystead.encoding import BYTES, INT, JSON, MSGPACK, TEXT, Codec
+from keystead.errors import (
+    AuthenticationError,
+    ConditionFailedError,
+    ConflictError,
+    DeadlineExceededError,
+    DeniedError,
+    ExhaustedError,
+    InvalidRequestError,
+    KeysteadError,
+    NotFoundError,
+    OutcomeUnknownError,
+    TaskError,
+    UnavailableError,
+)
+from keystead.maps import ABSENT, PRESENT, Condition, Entry, HasRevision, HasValue, Map
+from keystead.pipelines import Pipeline, PipelineInfo, Stage, State
+from keystead.pusher import Pusher
+from keystead.security import Tls
+from keystead.sql import Column, Row, SqlResult, SqlSession
+from keystead.subscriptions import Output, Subscription
+from keystead.watches import Change, Watch
+
+# Without this, the package would hide the modules `keystead.v1.*` that protoc generates elsewhere on the path.
+__path__ = pkgutil.extend_path(__path__, __name__)
+
+__all__ = [
+    "ABSENT",
+    "BYTES",
+    "INT",
+    "JSON",
+    "MSGPACK",
+    "PRESENT",
+    "TEXT",
+    "AuthenticationError",
+    "Change",
+    "Client",
+    "Codec",
+    "Column",
+    "Condition",
+    "ConditionFailedError",
+    "ConflictError",
+    "DeadlineExceededError",
+    "DeniedError",
+    "Entry",
+    "ExhaustedError",
+    "HasRevision",
+    "HasValue",
+    "InvalidRequestError",
+    "KeysteadError",
+    "Map",
+    "NotFoundError",
+    "OutcomeUnknownError",
+    "Output",
+    "Pipeline",
+    "PipelineInfo",
+    "Pusher",
+    "Row",
+    "SqlResult",
+    "SqlSession",
+    "Stage",
+    "State",
+    "Subscription",
+    "TaskError",
+    "Tls",
+    "UnavailableError",
+    "Watch",
+    "connect",
+]

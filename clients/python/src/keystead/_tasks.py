@@ -1,0 +1,95 @@
+"""Tasks, broadcasts and scatters."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Generator
+from contextlib import closing
+from typing import Any
+
+from google.protobuf.message import Message
+
+from keystead import _pb as pb
+from keystead._channels import Reply
+from keystead._failure import from_message, lost
+from keystead._routes import slot_of
+from keystead._transport import GRACE_SECONDS, Transport, milliseconds
+from keystead.encoding import BYTES, INT, TEXT, VALUE_CODECS, Codec, codec_of, encode_key, wire_codec
+
+
+def submit(transport: Transport, name: str, key: str | bytes | int, payload: object, codec: Codec[Any]) -> Any:
+    keys: Codec[Any] = TEXT if isinstance(key, str) else INT if isinstance(key, int) else BYTES
+    data = encode_key(keys, key)
+    request = pb.SubmitRequest(name=name, key=data, payload=_payload(payload, codec))
+    return _answer(transport.write("Tasks/Submit", request, pb.SubmitReply, slot_of(data)).answer)
+
+
+def broadcast(transport: Transport, name: str, payload: object, codec: Codec[Any]) -> dict[int, Any]:
+    request = pb.BroadcastRequest(name=name, payload=_payload(payload, codec))
+    deadline = transport.deadline()
+    answers: dict[int, pb.Payload] = {}
+
+    def attempt(address: str, _: float) -> None:
+        seconds = deadline - time.monotonic()
+        request.options.deadline_ms = milliseconds(seconds)
+        errors, partitions = [], None
+        with closing(_replies(transport, address, "Tasks/Broadcast", request, pb.BroadcastReply, seconds)) as replies:
+            for reply in replies:
+                partitions = reply.of
+                if reply.HasField("answer"):
+                    answers[reply.partition] = reply.answer
+                elif reply.partition not in answers:
+                    errors.append(from_message(reply.error))
+        if errors:
+            failure = min(errors, key=lambda error: error.retry)
+            # Partitions that are done stay done, so giving up later must not claim that nothing was written.
+            failure.in_doubt = bool(answers) or any(error.in_doubt for error in errors)
+            raise failure
+        if len(answers) != partitions:
+            raise lost("the peer ended the broadcast before all partitions had answered", address)
+
+    with transport.stamps(1, deadline) as stamps:
+        request.options.stamp.CopyFrom(stamps[0])
+        transport.retry(attempt, changes=True, deadline=deadline)
+    return {partition: _answer(answers[partition]) for partition in sorted(answers)}
+
+
+def scatter(transport: Transport, name: str, payload: object, codec: Codec[Any]) -> Any:
+    request = pb.ScatterRequest(name=name, payload=_payload(payload, codec))
+    deadline = transport.deadline()
+
+    def attempt(address: str, _: float) -> Any:
+        # A retry starts from the beginning, so one attempt gets all the time.
+        seconds = deadline - time.monotonic()
+        request.deadline_ms = milliseconds(seconds)
+        with closing(_replies(transport, address, "Tasks/Scatter", request, pb.ScatterReply, seconds)) as replies:
+            for reply in replies:
+                if reply.HasField("error"):
+                    raise from_message(reply.error)
+                if reply.HasField("answer"):
+                    return _answer(reply.answer.answer)
+        raise lost("the peer ended the scatter without a result", address)
+
+    return transport.retry(attempt, deadline=deadline)
+
+
+def _replies(
+    transport: Transport, address: str, method: str, request: Message, reply: type[Reply], seconds: float
+) -> Generator[Reply, None, None]:
+    until = time.monotonic() + seconds + GRACE_SECONDS
+    stream = transport.channels.open(address, method, request, reply)
+    try:
+        while (message := stream.receive(until - time.monotonic())) is not None:
+            yield message
+    except TimeoutError:
+        raise lost("no answer in time", address) from None
+    finally:
+        stream.cancel()
+
+
+def _payload(payload: object, codec: Codec[Any]) -> pb.Payload:
+    return pb.Payload(codec=wire_codec(codec, VALUE_CODECS), data=codec.encode(payload))
+
+
+def _answer(payload: pb.Payload) -> Any:
+    return codec_of(payload.codec, VALUE_CODECS).decode(payload.data)

@@ -1,0 +1,197 @@
+"""Calls with routing, deadlines and retries."""
+
+from __future__ import annotations
+
+import copy
+import math
+import random
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, suppress
+from typing import TypeVar
+
+from google.protobuf.message import Message
+
+from keystead import _pb as pb
+from keystead._channels import Channels, Reply
+from keystead._failure import DEADLINE_EXCEEDED, SESSION_ENDED, UNREACHABLE, AttemptError, unknown_outcome
+from keystead._routes import Routes
+from keystead._sessions import GridClock, Sessions
+from keystead.errors import InvalidRequestError, KeysteadError, OutcomeUnknownError
+
+T = TypeVar("T")
+U = TypeVar("U")
+
+ATTEMPT_SECONDS = 3.0
+"""The time for a first attempt. It doubles after each attempt that uses it up."""
+MAX_ATTEMPT_SECONDS = 48.0
+GRACE_SECONDS = 0.5
+"""How much longer than the peer the client waits, because the peer's own error says more than a timeout."""
+MIN_BACKOFF_SECONDS = 0.01
+MAX_BACKOFF_SECONDS = 0.3
+REFRESH_SECONDS = 0.25
+"""The least time between two requests for the placement."""
+PARALLEL_REQUESTS = 8
+MAX_TIMEOUT_SECONDS = 86_400
+
+
+def milliseconds(seconds: float) -> int:
+    """A deadline for the wire, where 0 would mean the peer's default."""
+    return max(1, math.ceil(seconds * 1000))
+
+
+def check_timeout(timeout: float) -> float:
+    if not 0 < timeout <= MAX_TIMEOUT_SECONDS:
+        raise InvalidRequestError(
+            "KS1007", f"the timeout is {timeout}", "pass a positive number of seconds, up to a day"
+        )
+    return timeout
+
+
+class Transport:
+    """Everything that the handles of one client share, and a timeout."""
+
+    def __init__(self, channels: Channels, routes: Routes, timeout: float) -> None:
+        self.channels = channels
+        self.routes = routes
+        self.timeout = check_timeout(timeout)
+        self._clock = GridClock()
+        self._sessions = Sessions()
+        self._refresh = _RateLimit()
+
+    def connect(self) -> None:
+        placement = self.call("Cluster/Placement", pb.PlacementRequest(), pb.PlacementReply)
+        self.channels.bind(placement.grid)
+        self.routes.update(placement)
+
+    def with_timeout(self, timeout: float) -> Transport:
+        view = copy.copy(self)
+        view.timeout = check_timeout(timeout)
+        return view
+
+    def deadline(self) -> float:
+        return time.monotonic() + self.timeout
+
+    def stamps(self, count: int, deadline: float) -> AbstractContextManager[list[pb.SessionStamp]]:
+        self.channels.check_usable()
+        if self._clock.is_stale():
+            self._clock.observe(self.call("Cluster/Time", pb.TimeRequest(), pb.TimeReply, deadline=deadline).time)
+        return self._sessions.stamps(count, self._clock.now())
+
+    def call(
+        self,
+        method: str,
+        request: Message,
+        reply: type[Reply],
+        *,
+        slot: int | None = None,
+        changes: bool = False,
+        deadline: float | None = None,
+    ) -> Reply:
+        """Sends a request that is safe to repeat until it is answered. `changes`: it is not a read."""
+
+        def attempt(address: str, seconds: float) -> Reply:
+            limited = getattr(request, "options", None)
+            limited = limited if isinstance(limited, pb.RequestOptions) else request
+            if hasattr(limited, "deadline_ms"):
+                limited.deadline_ms = milliseconds(seconds)
+            answer = self.channels.call(address, method, request, reply, seconds + GRACE_SECONDS)
+            if served := getattr(answer, "served", None):
+                self._clock.observe(served.time)
+                if slot is not None and served.hops:
+                    self._refresh_routes(address)
+            return answer
+
+        return self.retry(attempt, slot=slot, changes=changes, deadline=deadline)
+
+    def write(self, method: str, request: Message, reply: type[Reply], slot: int | None) -> Reply:
+        """Sends a request under a session stamp, so that it is applied at most once."""
+        return self.write_all(method, [(request, slot)], reply)[0]
+
+    def write_all(self, method: str, requests: Sequence[tuple[Message, int | None]], reply: type[Reply]) -> list[Reply]:
+        """As `write`, concurrently, for requests that have no slot in common."""
+        deadline = self.deadline()
+        with self.stamps(len(requests), deadline) as stamps:
+            for (request, _), stamp in zip(requests, stamps, strict=True):
+                request.options.stamp.CopyFrom(stamp)  # type: ignore[attr-defined]
+            return in_parallel(
+                lambda each: self.call(method, each[0], reply, slot=each[1], changes=True, deadline=deadline), requests
+            )
+
+    def retry(
+        self,
+        attempt: Callable[[str, float], T],
+        *,
+        slot: int | None = None,
+        changes: bool = False,
+        deadline: float | None = None,
+    ) -> T:
+        """Calls `attempt(address, seconds)` until it succeeds, its error is final or the deadline has passed."""
+        deadline = self.deadline() if deadline is None else deadline
+        allowed, backoff = ATTEMPT_SECONDS, MIN_BACKOFF_SECONDS
+        hint = avoid = ""
+        in_doubt = False
+        untrusted: set[str] = set()
+        best: KeysteadError | None = None
+        while True:
+            self.channels.check_usable()
+            address, started = self.routes.choose(slot, hint=hint, avoid=avoid), time.monotonic()
+            try:
+                return attempt(address, max(min(allowed, deadline - started), MIN_BACKOFF_SECONDS))
+            except AttemptError as error:
+                failure = error
+            in_doubt |= changes and failure.in_doubt
+            if not failure.retry:
+                raise unknown_outcome(failure.error) if in_doubt and not failure.is_verdict else failure.error
+            # A peer's explanation is more useful than the news that another peer is down or slow.
+            vague = failure.error.code in (UNREACHABLE, DEADLINE_EXCEEDED)
+            best = best if vague and best and best.code != UNREACHABLE else failure.error
+            if vague:
+                self.routes.mark_failed(address)
+            if failure.untrusted:
+                untrusted.add(address)
+            if time.monotonic() - started >= allowed:
+                allowed = min(allowed * 2, MAX_ATTEMPT_SECONDS)
+            pause = random.uniform(backoff / 2, backoff)
+            if time.monotonic() + pause >= deadline or untrusted.issuperset(self.routes.peers):
+                raise unknown_outcome(best) if in_doubt else best
+            hint, avoid = (failure.leader, address) if failure.move else (address, "")
+            time.sleep(pause)
+            backoff = min(backoff * 2, MAX_BACKOFF_SECONDS)
+            if failure.move and slot is not None:
+                self._refresh_routes(self.routes.choose(avoid=address))
+
+    def _refresh_routes(self, address: str) -> None:
+        if self._refresh.is_due():
+            # Stale routes only cost a hop.
+            with suppress(AttemptError, InvalidRequestError):
+                request = pb.PlacementRequest()
+                placement = self.channels.call(address, "Cluster/Placement", request, pb.PlacementReply, GRACE_SECONDS)
+                self.routes.update(placement)
+
+
+class _RateLimit:
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._next = 0.0
+
+    def is_due(self) -> bool:
+        with self._lock:
+            due = time.monotonic() >= self._next
+            if due:
+                self._next = time.monotonic() + REFRESH_SECONDS
+            return due
+
+
+def in_parallel(function: Callable[[T], U], items: Sequence[T]) -> list[U]:
+    """Applies `function` to all items. Of several errors it raises the one that leaves the most in doubt."""
+    if len(items) <= 1:
+        return [function(item) for item in items]
+    with ThreadPoolExecutor(PARALLEL_REQUESTS, "keystead-request") as pool:
+        futures = [pool.submit(function, item) for item in items]
+    errors = [error for future in futures if (error := future.exception())]
+    if errors:
+        raise max(errors, key=lambda error: (isinstance(error, OutcomeUnknownError), SESSION_ENDED in error.args))
+    return [future.result() for future in futures]

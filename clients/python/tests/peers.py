@@ -1,0 +1,134 @@
+"""Real peers as child processes, and a proxy that loses replies."""
+
+import os
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import TypeVar
+
+T = TypeVar("T")
+
+TIMEOUT = 120.0
+PARTITIONS = 4
+BINARY = os.path.abspath(os.environ.get("KEYSTEAD") or Path(__file__).parents[3] / "target/debug/keystead")
+
+
+def eventually(probe: Callable[[], T]) -> T:
+    """Polls until the probe's result is true."""
+    until = time.monotonic() + TIMEOUT
+    while not (result := probe()):
+        assert time.monotonic() < until, "the condition never held"
+        time.sleep(0.02)
+    return result
+
+
+def free_addresses(count: int) -> list[str]:
+    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    addresses = [f"127.0.0.1:{each.getsockname()[1]}" for each in sockets]
+    for each in sockets:
+        each.close()
+    return addresses
+
+
+def run(*arguments: str | Path, stdin: str = "") -> str:
+    """Runs a `keystead` command and returns its output."""
+    done = subprocess.run([BINARY, *arguments], input=stdin, capture_output=True, text=True, timeout=2 * TIMEOUT)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+class Peers:
+    """A grid of three peers, numbered from 0. `tls` holds the options that both peers and commands need."""
+
+    def __init__(self, directory: Path, tls: tuple[str, ...] = ()) -> None:
+        self.directory = directory
+        self.tls = tls
+        self.addresses = free_addresses(3)
+        self.endpoints = ",".join(self.addresses)
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def __enter__(self) -> "Peers":
+        try:
+            for number in range(3):
+                self.start(number)
+            self.command("members", "--wait", str(int(TIMEOUT)))
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for number in list(self.processes):
+            self.kill(number)
+
+    def start(self, number: int) -> None:
+        name = f"n{number}"
+        arguments = ["--name", name, "--listen", self.addresses[number], "--seeds", self.endpoints, *self.tls]
+        arguments += ["--data", str(self.directory / name), "--partitions", str(PARTITIONS), "--exit-with-parent"]
+        with (self.directory / f"{name}.log").open("ab") as log:
+            self.processes[number] = subprocess.Popen(
+                [BINARY, "start", *arguments], stdin=subprocess.PIPE, stdout=log, stderr=log
+            )
+
+    def add(self) -> int:
+        self.addresses += free_addresses(1)
+        self.start(len(self.addresses) - 1)
+        return len(self.addresses) - 1
+
+    def kill(self, number: int) -> None:
+        process = self.processes.pop(number)
+        process.kill()
+        process.communicate()
+
+    def command(self, *arguments: str, stdin: str = "") -> str:
+        endpoints = ",".join(self.addresses[number] for number in self.processes)
+        return run(*arguments, *self.tls, "--endpoint", endpoints, "--timeout", str(int(TIMEOUT)), stdin=stdin)
+
+
+class Proxy:
+    """Forwards connections to a peer. While `is_muted`, requests arrive and replies are lost."""
+
+    def __init__(self, target: str) -> None:
+        host, port = target.rsplit(":", 1)
+        self._target = (host, int(port))
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self._sockets: list[socket.socket] = []
+        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        self.is_muted = False
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def cut(self) -> None:
+        """Breaks the open connections. New ones get their replies."""
+        sockets, self._sockets = self._sockets, []
+        for each in sockets:
+            with suppress(OSError):
+                each.shutdown(socket.SHUT_RDWR)
+        self.is_muted = False
+
+    def close(self) -> None:
+        with suppress(OSError):
+            self._listener.shutdown(socket.SHUT_RDWR)
+        self._listener.close()
+        self.cut()
+
+    def _accept(self) -> None:
+        with suppress(OSError):
+            while True:
+                client, _ = self._listener.accept()
+                peer = socket.create_connection(self._target)
+                self._sockets += [client, peer]
+                threading.Thread(target=self._copy, args=(client, peer, False), daemon=True).start()
+                threading.Thread(target=self._copy, args=(peer, client, True), daemon=True).start()
+
+    def _copy(self, source: socket.socket, sink: socket.socket, is_reply: bool) -> None:
+        with source, suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(1 << 16):
+                if not (is_reply and self.is_muted):
+                    sink.sendall(data)
+        with suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)

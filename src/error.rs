@@ -80,7 +80,7 @@ codes! {
     /// The configuration is not usable.
     InvalidConfig = 1007, BadRequest, Never, "correct the named option";
     /// An option sets an address that would be exposed to the network.
-    PublicAddress = 1008, Denied, Never, "listen on loopback, or pass --insecure if the network is trusted";
+    PublicAddress = 1008, Denied, Never, "listen on loopback, use TLS (--tls-cert) in mode required, or pass --insecure if the network is trusted";
     /// Another process listens at the address.
     AddressInUse = 1009, Conflict, Never, "choose another address, or stop the process that uses it";
 

@@ -7,14 +7,14 @@ use crate::net::{Listener, Network};
 
 impl GridBuilder {
     /// Serves SQL over the Postgres wire protocol at this address; port 0 picks a free one. An address that is open to
-    /// the network needs [`insecure`](crate::config::NodeConfig::insecure).
+    /// the network needs [`GridBuilder::tls`] or [`insecure`](crate::config::NodeConfig::insecure).
     #[must_use]
     pub fn postgres(self, address: &str) -> Self {
         self.listener(Protocol::Postgres, address)
     }
 
     /// Serves the Redis protocol at this address; port 0 picks a free one. An address that is open to the network needs
-    /// [`insecure`](crate::config::NodeConfig::insecure).
+    /// [`GridBuilder::tls`] or [`insecure`](crate::config::NodeConfig::insecure).
     #[must_use]
     pub fn redis(self, address: &str) -> Self {
         self.listener(Protocol::Redis, address)

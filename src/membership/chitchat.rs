@@ -1,12 +1,16 @@
 //! Gossip using chitchat; the only module that depends on that crate.
 //!
-//! It publishes this peer's entry over a transport (UDP, or the simulator's) and exposes the live peers as a watch.
-//! Peers of all grids are listed, so callers must check the grid id. It makes no decisions about members or data.
+//! It publishes this peer's entry over a transport (UDP, TLS links, or the simulator's) and exposes the live peers as a
+//! watch. Peers of all grids are listed, so callers must check the grid id. It makes no decisions about members or
+//! data.
 //!
 //! chitchat has its own tasks and clock. Inside a [`Gate`], its datagrams wait while the gate is shut, which pauses it
 //! with the rest of the node.
 
-use super::{Gossip, GossipConfig, LivePeers, Membership, PeerGossip};
+mod codec;
+mod links;
+
+use super::{Datagrams, Gossip, GossipConfig, Links, LivePeers, Membership, PeerGossip};
 use crate::clock::{self, Gate, JoinHandle};
 use crate::error::{Code, Error, Result};
 use crate::types::{Incarnation, NodeId};
@@ -66,6 +70,11 @@ impl ChitchatMembership {
     /// Gossip over any transport.
     pub fn new(transport: Arc<dyn Transport>, options: ChitchatOptions) -> Self {
         ChitchatMembership { transport, options }
+    }
+
+    /// Gossip over authenticated links.
+    pub(crate) fn over_links(links: Arc<dyn Links>, datagrams: Datagrams) -> Self {
+        ChitchatMembership::new(Arc::new(links::LinkTransport { links, datagrams }), ChitchatOptions::default())
     }
 
     /// Starts gossip. Listen port 0 picks a free port, which is also advertised if the advertised port is 0.

@@ -7,7 +7,9 @@ pub use chitchat::{ChitchatGossip, ChitchatMembership, ChitchatOptions};
 
 use crate::error::Result;
 use crate::types::{GridId, Incarnation, NodeId};
+use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -63,6 +65,33 @@ pub trait Gossip: Send + Sync + 'static {
 
     /// Notifies the other peers and stops.
     async fn leave(&self);
+}
+
+/// Authenticated connections that carry gossip. Sending never waits, and a message may be lost.
+#[async_trait::async_trait]
+pub(crate) trait Links: Send + Sync + 'static {
+    /// Whether there is a link to this address.
+    fn reaches(&self, to: SocketAddr) -> bool;
+
+    /// Sends a message. A request expects an answer, and dials if there is no link.
+    fn send(&self, to: SocketAddr, message: &[u8], is_request: bool);
+
+    /// The next message, with the address to answer to. Cancel-safe.
+    async fn receive(&self) -> Option<(SocketAddr, Bytes)>;
+
+    /// Closes all links and refuses new ones.
+    fn close(&self);
+}
+
+/// The use of UDP beside [`Links`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Datagrams {
+    /// Exchanges start by UDP; those that arrive on a link are answered.
+    SendAndReceive,
+    /// Exchanges start on links; those that arrive by UDP are answered.
+    Receive,
+    /// The peer's UDP port is not opened.
+    Off,
 }
 
 /// Starts gossip: chitchat in production and, over simulated datagrams, in `chaos-tests`.

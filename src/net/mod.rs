@@ -6,8 +6,10 @@ pub mod grpc;
 pub(crate) mod memory;
 pub mod peer;
 mod tcp;
+mod tls;
 
 pub use tcp::{TcpFrom, TcpNetwork, open_files_limit};
+pub use tls::{Acceptor, ClientTls, Remote, TlsError, TlsMode, TlsNetwork};
 
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -53,5 +55,10 @@ pub trait Network: Send + Sync + 'static {
     /// The resolver's.
     async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
         Ok(vec![address.to_owned()])
+    }
+
+    /// What servers apply to the connections that this network's listeners accept. By default there is no TLS.
+    fn acceptor(&self) -> Acceptor {
+        Acceptor::default()
     }
 }

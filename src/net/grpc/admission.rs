@@ -1,7 +1,8 @@
-//! Per-connection admission control. Records whether a request has arrived, and rejects all calls with an error code on
-//! a connection that exceeds the connection limit.
+//! Per-connection admission control. Records whether a request has arrived, adds the caller's [`Remote`] to each
+//! request, and rejects all calls with an error code on a connection that exceeds the connection limit or lacks TLS.
 
 use crate::error::{Code, Error};
+use crate::net::Remote;
 use futures::future::{Either, Ready, ready};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,15 +20,17 @@ pub const CODE_METADATA: &str = "keystead-code";
 #[derive(Clone)]
 pub(super) struct Admission {
     routes: Routes,
-    /// The connection limit, if this connection exceeds it; all calls are then rejected.
-    exceeded_limit: Option<usize>,
+    remote: Arc<Remote>,
+    /// If set, the answer to every call.
+    refusal: Option<Arc<Error>>,
     admitted: Arc<AtomicBool>,
     refused: Arc<Notify>,
 }
 
 impl Admission {
-    pub(super) fn new(routes: Routes, exceeded_limit: Option<usize>) -> Self {
-        Admission { routes, exceeded_limit, admitted: Arc::default(), refused: Arc::default() }
+    pub(super) fn new(routes: Routes, remote: Remote, refusal: Option<Error>) -> Self {
+        let (remote, refusal) = (Arc::new(remote), refusal.map(Arc::new));
+        Admission { routes, remote, refusal, admitted: Arc::default(), refused: Arc::default() }
     }
 
     /// Whether any request was admitted.
@@ -56,19 +59,24 @@ where
         tower::Service::<http::Request<B>>::poll_ready(&mut self.routes, context)
     }
 
-    fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        if let Some(most) = self.exceeded_limit {
+    fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
+        if let Some(error) = &self.refusal {
             self.refused.notify_one();
-            return Either::Right(ready(Ok(refusal(most))));
+            return Either::Right(ready(Ok(refusal(error))));
         }
         self.admitted.store(true, Ordering::Relaxed);
+        request.extensions_mut().insert(Remote::clone(&self.remote));
         Either::Left(self.routes.call(request))
     }
 }
 
-fn refusal(most: usize) -> HttpResponse {
-    let error = Error::new(Code::Overloaded, format!("this peer serves {most} connections, its limit"))
-        .remedy("use one connection for many calls, ask another peer, or raise max_connections in the [limits] table");
+/// The refusal of a connection beyond the limit.
+pub(super) fn over_limit(most: usize) -> Error {
+    Error::new(Code::Overloaded, format!("this peer serves {most} connections, its limit"))
+        .remedy("use one connection for many calls, ask another peer, or raise max_connections in the [limits] table")
+}
+
+fn refusal(error: &Error) -> HttpResponse {
     let mut status = Status::new(tonic::Code::from_i32(error.code.grpc()), error.to_string());
     if let Ok(code) = MetadataValue::try_from(error.code.to_string()) {
         status.metadata_mut().insert(CODE_METADATA, code);

@@ -15,6 +15,7 @@ pub use admission::CODE_METADATA;
 pub use channel::channel;
 pub use gated::GatedIo;
 pub use raw::RawService;
+pub(crate) use server::serve_with;
 pub use server::{Services, serve};
 pub use tonic::service::Routes;
 

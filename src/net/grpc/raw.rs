@@ -1,7 +1,8 @@
-//! Serves two protocols on one address. A connection that starts with the preamble of a [`RawService`] goes to that
+//! Serves several protocols on one address. A connection that starts with the preamble of a [`RawService`] goes to that
 //! service, without the preamble; any other is HTTP/2.
 
 use super::GatedIo;
+use crate::error::Error;
 use std::io;
 use std::sync::Arc;
 use tokio::io::AsyncReadExt;
@@ -14,6 +15,9 @@ pub trait RawService: Send + Sync + 'static {
 
     /// Serves one connection, whose preamble has been read, until it closes.
     async fn serve(&self, io: GatedIo);
+
+    /// Tells a caller, whose preamble has been read, why it is not served. By default the connection is just closed.
+    async fn refuse(&self, _io: GatedIo, _error: Error) {}
 }
 
 /// Detects the protocol: returns the raw service, or `None` for HTTP/2.
@@ -22,21 +26,22 @@ pub trait RawService: Send + Sync + 'static {
 /// Any I/O error; `UnexpectedEof` if the connection closes before the protocol is known.
 pub(super) async fn recognized(
     io: &mut GatedIo,
-    raw: Option<Arc<dyn RawService>>,
+    mut candidates: Vec<Arc<dyn RawService>>,
 ) -> io::Result<Option<Arc<dyn RawService>>> {
-    let Some(raw) = raw else { return Ok(None) };
-    let opening = raw.opening();
-    let (mut head, mut length) = (vec![0; opening.len()], 0);
-    while length < opening.len() {
+    let mut head = Vec::new();
+    // Never reads past the end of a preamble, because the rest belongs to its service.
+    while let Some(shortest) = candidates.iter().min_by_key(|raw| raw.opening().len()) {
+        let (length, wanted) = (head.len(), shortest.opening().len());
+        if length == wanted {
+            return Ok(Some(shortest.clone()));
+        }
+        head.resize(wanted, 0);
         match io.read(&mut head[length..]).await? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            count => length += count,
+            count => head.truncate(length + count),
         }
-        if head[..length] != opening[..length] {
-            head.truncate(length);
-            io.put_back(head);
-            return Ok(None);
-        }
+        candidates.retain(|raw| raw.opening().starts_with(&head));
     }
-    Ok(Some(raw))
+    io.put_back(head);
+    Ok(None)
 }

@@ -1,15 +1,16 @@
 //! The accept loop. It is written here rather than taken from tonic because tonic spawns each
 //! connection with `tokio::spawn`, outside the node's gate.
 
-use super::admission::Admission;
+use super::admission::{Admission, over_limit};
 use super::raw::{RawService, recognized};
 use super::{GatedIo, GrpcConfig, NodeExecutor};
 use crate::clock;
-use crate::net::{BoxIo, Listener};
+use crate::net::{Acceptor, BoxIo, Listener};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use std::future::Future;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -42,7 +43,18 @@ impl From<Routes> for Services {
 /// Serves connections until `shutdown`, then gives in-flight requests the configured grace period. A long-lived stream
 /// uses the whole period unless its service ends it.
 pub async fn serve(
+    listener: Box<dyn Listener>,
+    services: impl Into<Services>,
+    config: GrpcConfig,
+    shutdown: impl Future<Output = ()> + Send,
+) {
+    serve_with(listener, Acceptor::default(), services, config, shutdown).await;
+}
+
+/// As [`serve`], with the acceptor's TLS. A connection counts towards the limit during its handshake too.
+pub(crate) async fn serve_with(
     mut listener: Box<dyn Listener>,
+    acceptor: Acceptor,
     services: impl Into<Services>,
     config: GrpcConfig,
     shutdown: impl Future<Output = ()> + Send,
@@ -60,13 +72,14 @@ pub async fn serve(
             () = &mut shutdown => break,
             accepted = accept(&mut listener) => accepted,
         };
-        let Some(io) = accepted else { continue };
+        let Some(accepted) = accepted else { continue };
         let Some(slot) = limiter.slot() else {
             tracing::debug!("closed a connection: the connection limit is reached");
             continue;
         };
         let beyond = slot.is_reserved.then_some(config.max_connections);
-        let connection = serve_connection(GatedIo::new(io), services.clone(), beyond, config.clone(), stopping.clone());
+        let connection =
+            serve_connection(accepted, acceptor.clone(), services.clone(), beyond, config.clone(), stopping.clone());
         let alive = alive.clone();
         clock::spawn(async move {
             connection.await;
@@ -107,11 +120,11 @@ impl ConnectionLimiter {
     }
 }
 
-async fn accept(listener: &mut Box<dyn Listener>) -> Option<BoxIo> {
+async fn accept(listener: &mut Box<dyn Listener>) -> Option<(BoxIo, String)> {
     match listener.accept().await {
         Ok((io, from)) => {
             tracing::trace!(from, "connection accepted");
-            Some(io)
+            Some((io, from))
         }
         Err(error) => {
             tracing::warn!(%error, "no connection could be accepted");
@@ -136,30 +149,48 @@ async fn idle_or_refused(admission: Admission, within: Duration) {
     }
 }
 
-/// Serves a connection of either protocol. If `beyond` holds the exceeded limit, only a raw one is served.
+/// Serves a connection of any protocol. If `beyond` holds the exceeded limit, only a raw one is served.
 async fn serve_connection(
-    mut io: GatedIo,
+    (io, from): (BoxIo, String),
+    acceptor: Acceptor,
     services: Services,
     beyond: Option<usize>,
     config: GrpcConfig,
     stopping: CancellationToken,
 ) {
     let first_call = if beyond.is_some() { config.first_call.min(FIRST_CALL_OVER_LIMIT) } else { config.first_call };
+    let opening = async {
+        let connection = acceptor.accept_grpc(io, from).await?;
+        let (mut io, remote) = (GatedIo::new(connection.io), connection.remote);
+        // A client that chose HTTP/2 in the handshake may wait for the server's settings before it sends anything.
+        let candidates = match connection.is_http2 {
+            true => Vec::new(),
+            false => services.raw.into_iter().chain(acceptor.gossip(&remote)).collect(),
+        };
+        let raw = recognized(&mut io, candidates).await?;
+        io::Result::Ok((io, remote, raw))
+    };
     let recognized = tokio::select! {
         biased;
         () = stopping.cancelled() => return,
-        recognized = clock::timeout(first_call, recognized(&mut io, services.raw)) => recognized,
+        recognized = clock::timeout(first_call, opening) => recognized,
     };
     match recognized {
-        Ok(Ok(Some(raw))) => {
-            let mut served = raw.serve(io);
+        Ok(Ok((io, remote, Some(raw)))) => {
+            let mut served = match acceptor.refuse_peer(&remote) {
+                Some(error) => raw.refuse(io, error),
+                None => raw.serve(io),
+            };
             tokio::select! {
                 biased;
                 () = stopping.cancelled() => drop(clock::timeout(config.shutdown_grace, served).await),
                 () = &mut served => {}
             }
         }
-        Ok(Ok(None)) => serve_http(io, Admission::new(services.routes, beyond), first_call, config, stopping).await,
+        Ok(Ok((io, remote, None))) => {
+            let refusal = acceptor.refuse_client(&remote).or_else(|| beyond.map(over_limit));
+            serve_http(io, Admission::new(services.routes, remote, refusal), first_call, config, stopping).await;
+        }
         Ok(Err(error)) => tracing::trace!(%error, "a connection closed before its first request"),
         Err(clock::Elapsed) => tracing::trace!("closing a connection that sent no request"),
     }

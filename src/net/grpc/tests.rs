@@ -117,7 +117,7 @@ async fn a_preamble_may_be_split_and_other_bytes_are_pushed_back() {
         let (mut there, here) = tokio::io::duplex(2);
         let mut io = GatedIo::new(Box::new(here));
         let reading = async {
-            let raw = raw::recognized(&mut io, Some(Arc::new(Echo))).await.expect("is clear");
+            let raw = raw::recognized(&mut io, vec![Arc::new(Echo)]).await.expect("is clear");
             let mut read = vec![0; rest.len()];
             io.read_exact(&mut read).await.expect("comes");
             (raw.is_some(), read)

@@ -8,6 +8,7 @@ use super::wire::{Incoming, OPENING, Outgoing, halves};
 use super::{PeerConfig, PeerIdentity};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
+use crate::net::TlsError;
 use crate::net::grpc::GatedIo;
 use bytes::Bytes;
 use grid_proto::keystead::peer::v1::response_frame::Outcome;
@@ -78,7 +79,11 @@ impl Connection {
         let greeting = ToCallee { content: Some(to_callee::Content::Greeting(me.greeting())) };
         let failed = |error| Error::new(Code::PeerUnreachable, format!("could not send the handshake: {error}"));
         outbound.send(&greeting).await.map_err(failed)?;
-        let peer = match inbound.next().await.map(|first| first.content) {
+        let first = inbound.read().await;
+        if let Some(failure) = first.as_ref().and_then(|first| TlsError::within(first.as_ref().err()?)) {
+            return Err(Error::new(Code::PeerUnreachable, failure.what.clone()));
+        }
+        let peer = match first.and_then(io::Result::ok).map(|first| first.content) {
             Some(Some(to_caller::Content::Greeting(greeting))) => me.accept_from(&greeting, oldest)?,
             Some(Some(to_caller::Content::Refused(error))) => return Err(decode_error(&error)),
             Some(_) => return Err(Error::new(Code::ProtocolMismatch, "the peer sent no handshake")),

@@ -97,6 +97,20 @@ impl RawService for PeerService {
             tracing::trace!("the caller did not close a finished connection");
         }
     }
+
+    async fn refuse(&self, io: GatedIo, error: Error) {
+        let (mut inbound, mut outbound) = halves::<ToCallee>(io, b"");
+        let refusal = ToCaller { content: Some(to_caller::Content::Refused(encode_error(&error))) };
+        let telling = async {
+            if outbound.send(&refusal).await.is_ok() {
+                outbound.close().await;
+                inbound.drain().await;
+            }
+        };
+        if clock::timeout(self.context.config.connect_timeout, telling).await.is_err() {
+            tracing::trace!("the caller did not close a refused connection");
+        }
+    }
 }
 
 /// Sends responses until the queue closes or a write fails.

@@ -60,18 +60,20 @@ impl<M: Message + Default> Incoming<M> {
 
     /// The next message; `None` when the connection has closed or the data is malformed. Cancel-safe.
     pub(super) async fn next(&mut self) -> Option<M> {
-        let decoded = match self.frames.next().await? {
-            Ok(frame) => {
-                if let (Some(heard), Some([POSITION_KEY, position @ ..])) =
-                    (&self.position, frame.first_chunk::<POSITION_BYTES>())
-                {
-                    heard.fetch_max(u64::from_le_bytes(*position), Ordering::Relaxed);
-                }
-                M::decode(frame.freeze()).map_err(io::Error::from)
-            }
-            Err(error) => Err(error),
-        };
+        let decoded = self.read().await?;
         decoded.inspect_err(|error| tracing::debug!(%error, "closing a peer connection after a read error")).ok()
+    }
+
+    /// As [`Incoming::next`], with the cause of a failure.
+    pub(super) async fn read(&mut self) -> Option<io::Result<M>> {
+        Some(self.frames.next().await?.and_then(|frame| {
+            if let (Some(heard), Some([POSITION_KEY, position @ ..])) =
+                (&self.position, frame.first_chunk::<POSITION_BYTES>())
+            {
+                heard.fetch_max(u64::from_le_bytes(*position), Ordering::Relaxed);
+            }
+            M::decode(frame.freeze()).map_err(io::Error::from)
+        }))
     }
 
     /// Reads until the other side closes too. Closing with unread data resets the connection, which can discard sent
@@ -105,7 +107,8 @@ impl Outgoing {
         if self.buffer.capacity() > KEPT_BUFFER {
             self.buffer = BytesMut::new();
         }
-        Ok(())
+        // TLS keeps what the socket did not take at once.
+        self.io.flush().await
     }
 
     /// Sends a message that ends with a payload, without copying the payload; the bytes equal those of
@@ -129,7 +132,7 @@ impl Outgoing {
         self.begin_field(field, payload.len())?;
         self.io.write_all_buf(&mut (&self.buffer[..]).chain(payload)).await?;
         self.buffer.clear();
-        Ok(())
+        self.io.flush().await
     }
 
     /// Encodes the protobuf tag and length of a length-delimited field.
@@ -205,6 +208,19 @@ mod tests {
             there.read_to_end(&mut bytes).await.expect("came");
             assert!(bytes == wanted, "{length} bytes");
         }
+    }
+
+    #[tokio::test]
+    async fn messages_do_not_stay_in_a_buffering_connection() {
+        use futures::FutureExt;
+        let (here, there) = duplex(1 << 20);
+        let (_incoming, mut outgoing) =
+            halves::<ToCallee>(GatedIo::new(Box::new(tokio::io::BufWriter::new(here))), b"");
+        let (mut incoming, _outgoing) = halves::<ToCallee>(GatedIo::new(Box::new(there)), b"");
+        outgoing.send(&ToCallee::default()).await.expect("sent");
+        assert!(incoming.next().now_or_never().flatten().is_some());
+        outgoing.send_long(AROUND_FRAME, &RequestFrame::default(), PAYLOAD, "long".into()).await.expect("sent");
+        assert!(incoming.next().now_or_never().flatten().is_some());
     }
 
     #[tokio::test]

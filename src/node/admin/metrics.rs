@@ -235,6 +235,18 @@ fn readings(node: &Node) -> Vec<Reading> {
             node.clock_watch.offset_ms().unsigned_abs(),
             false,
         ),
+        (
+            "tls_certificate_expiry_timestamp_seconds",
+            "When this peer's certificate expires, in seconds since 1970; 0 without TLS",
+            node.acceptor().expires_at().unwrap_or(0),
+            false,
+        ),
+        (
+            "tls_handshake_failures",
+            "Failed TLS handshakes, and gRPC or peer connections refused for lack of TLS or a peer certificate",
+            node.acceptor().failures(),
+            true,
+        ),
         ("log_ok", "1 when the log is writable", u64::from(healthy), false),
         ("log_disk_bytes", "Bytes of the log's segments", log.disk_bytes, false),
         ("log_live_bytes", "Bytes of entries still needed", log.live_bytes, false),

@@ -1,0 +1,20 @@
+//! TLS on top of the network port. [`TlsNetwork`] dials, [`Acceptor`] accepts, and `gossip` carries gossip between
+//! peers that have authenticated each other. `docs/TLS.md` describes the modes.
+
+mod acceptor;
+mod gossip;
+mod network;
+mod state;
+
+pub use acceptor::{Acceptor, Remote};
+pub use keystead_security::tls::{ClientTls, Error as TlsError, Mode as TlsMode};
+pub use network::TlsNetwork;
+
+use crate::error::{Code, Error};
+
+impl Error {
+    /// An unusable certificate, key or TLS option. An `impl From` would break type inference in callers' code.
+    pub(crate) fn invalid_tls(error: TlsError) -> Self {
+        Error::new(Code::InvalidConfig, error.what).at(error.place).remedy(error.remedy)
+    }
+}

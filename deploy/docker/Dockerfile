@@ -1,0 +1,23 @@
+# From the root of the repository: docker build -f deploy/docker/Dockerfile -t keystead:0.1.0 .
+FROM rust:1.95-bookworm AS build
+# For example "kafka,fjall".
+ARG FEATURES=""
+ENV CARGO_PROFILE_RELEASE_DEBUG=false
+WORKDIR /src
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
+    cargo build --release --locked --bin keystead --features "$FEATURES" && cp target/release/keystead /keystead
+
+FROM debian:bookworm-slim
+# The chart's stop hook and the compose file's health check use curl. A new volume inherits its directory's owner.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl && rm -rf /var/lib/apt/lists/* \
+    && groupadd --gid 10001 keystead && useradd --uid 10001 --gid 10001 --home-dir /var/lib/keystead keystead \
+    && install -d -o keystead -g keystead /var/lib/keystead /etc/keystead/tls /etc/keystead/ca
+COPY --from=build /keystead /usr/local/bin/keystead
+# By number, so that Kubernetes can verify runAsNonRoot.
+USER 10001:10001
+ENV KEYSTEAD_DATA=/var/lib/keystead/data
+# gRPC and peers; the console, REST, probes and metrics.
+EXPOSE 7401 7481
+ENTRYPOINT ["keystead"]
+CMD ["--help"]

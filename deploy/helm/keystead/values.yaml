@@ -1,0 +1,55 @@
+image:
+  # Required: an image built from deploy/docker/Dockerfile.
+  repository: ""
+  # By default the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+tls:
+  # Required: a Secret with ca.crt, tls.crt and tls.key. docs/DEPLOY.md lists the names that the certificate needs.
+  secretName: ""
+
+admin:
+  # The first user, who is created once, after the installation.
+  name: admin
+  # Required: a Secret with the key `password`.
+  secretName: ""
+
+# Peers. Those that a lower number leaves out are drained and removed from the grid; 0 only stops the grid.
+replicas: 3
+# Fixed when the grid is created. Choose about four for each peer that it will have.
+partitions: 12
+# How long a peer may take to move its replicas away when the grid is scaled down.
+drainSeconds: 3600
+
+storage:
+  size: 20Gi
+  # By default the cluster's default class.
+  className: ""
+
+# The RAM for state. Allow twice as much in `resources`.
+memoryLimit: 1GiB
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# Serve Redis clients on port 6379, and Postgres clients on port 5432.
+redis: false
+postgres: false
+# text or json.
+logFormat: json
+# An OTLP/gRPC collector, as http://collector.monitoring:4317.
+otlpEndpoint: ""
+
+clusterDomain: cluster.local
+# Further options of `keystead start`, as ["--allow-urls", "s3://backups"].
+extraArgs: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# By default peers prefer different nodes.
+affinity: {}

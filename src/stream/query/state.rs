@@ -15,9 +15,10 @@ use crate::stream::service::StateKey;
 use crate::types::Slot;
 use bytes::Bytes;
 use keystead_stream::engine::rows::{self, Table};
-use keystead_stream::engine::{Code as NodeCode, Host, Scope, StateView, contain};
+use keystead_stream::engine::{Code as NodeCode, Host, JsonKeys, Scope, StateView, contain};
 use keystead_stream::{KeyFormat, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The most that a query returns for one key, with an allowance for each row.
 const KEY_BYTES: usize = 3 << 20;
@@ -40,6 +41,8 @@ struct Queried {
     id: u32,
     format: KeyFormat,
     view: StateView,
+    /// With it, callers see keys as JSON instead of their stored form.
+    json_keys: Option<Arc<dyn JsonKeys>>,
 }
 
 impl Runtime {
@@ -51,12 +54,13 @@ impl Runtime {
         until: Instant,
     ) -> Result<StatePage> {
         let state = self.queried(row, state)?;
-        let key = match key {
-            StateKey::Bytes(key) => key,
-            StateKey::Text(text) => {
-                state.format.parse(&text).map_err(|error| coded(&error).remedy("correct the key"))?.into()
-            }
+        let key = match (key, &state.json_keys) {
+            (StateKey::Bytes(key), None) => Ok(key),
+            (StateKey::Text(text), None) => state.format.parse(&text).map(Bytes::from),
+            (StateKey::Bytes(key), Some(keys)) => keys.to_stored(&String::from_utf8_lossy(&key)).map(Bytes::from),
+            (StateKey::Text(text), Some(keys)) => keys.to_stored(&text).map(Bytes::from),
         };
+        let key = key.map_err(|error| coded(&error).remedy("correct the key"))?;
         let partition = partition_of(Slot(Scope::of(&key).slot), self.env.cluster.view().partitions()).0;
         let answer = self.ask_one(row, partition, Request::Get { id: state.id, key }, until).await?;
         let Answer::Rows { keys, .. } = answer else { return Err(unexpected()) };
@@ -116,11 +120,19 @@ impl Runtime {
             let known = keyed.iter().map(|(.., uid, name)| format!("{uid}/{name}")).collect();
             return Err(not_found(row, "single keyed state", wanted, known));
         };
-        let view = match self.dataflow_of(row)?.code().get(node) {
+        let dataflow = self.dataflow_of(row)?;
+        let json_keys = dataflow.json_keys(node).cloned();
+        let format = if json_keys.is_some() { KeyFormat::Json } else { format };
+        let view = match dataflow.code().get(node) {
             Some(NodeCode::Operator { views, .. }) => views.get(index).cloned(),
             _ => None,
         };
-        Ok(Queried { id: Layout::new(row, 1).state(node, index), format, view: view.ok_or_else(unexpected)? })
+        Ok(Queried {
+            id: Layout::new(row, 1).state(node, index),
+            format,
+            view: view.ok_or_else(unexpected)?,
+            json_keys,
+        })
     }
 }
 
@@ -129,6 +141,10 @@ impl Queried {
         let mut entries = Vec::new();
         for KeyRows { key, rows, now } in keys.into_iter().filter(|key| !key.rows.is_empty()) {
             let value = contain(|| (self.view)(&rows, now)).map_err(|error| coded(&error))?;
+            let key = match &self.json_keys {
+                Some(keys) => keys.to_json(&key).map_err(|error| coded(&error))?.into(),
+                None => key,
+            };
             entries.extend(value.map(|value| StateEntry { key, value: value.into() }));
         }
         Ok(entries)

@@ -1,6 +1,7 @@
 //! Lays out the nodes and edges of a plan's pipeline.
 
 use super::collect::RESULT;
+use super::keys;
 use super::source::{self, Program, Timing};
 use super::stage::{self, Inputs};
 use super::steps::{Calc, Edge, Key, Step};
@@ -31,8 +32,13 @@ pub fn build(plan: &Plan, functions: &Functions) -> Result<Dataflow> {
     let graph = Graph { on_error: plan.on_error, ..Graph::default() };
     let mut builder = Builder { plan, functions, graph, code: Vec::new(), places: BTreeMap::new(), steps: 0 };
     builder.add_nodes()?;
+    let key_columns = builder.key_columns();
     builder.connect()?;
-    Dataflow::new(builder.graph, builder.code)
+    let mut dataflow = Dataflow::new(builder.graph, builder.code)?;
+    for (at, columns) in key_columns {
+        dataflow.set_json_keys(at, Arc::new(columns));
+    }
+    Ok(dataflow)
 }
 
 fn invalid(cause: impl Into<String>) -> Error {
@@ -238,6 +244,18 @@ impl Builder<'_> {
         Place::Sink(Some((first, Routing::Forward, Step::Collect(0, types(columns).into()))))
     }
 
+    /// The stages that are keyed by columns, with the types of those.
+    fn key_columns(&self) -> Vec<(usize, keys::Columns)> {
+        let of_place = |(index, place): (&usize, &Place)| {
+            let Place::Stage { at, keys, .. } = place else { return None };
+            let Key::Columns(key) = keys.first()? else { return None };
+            let input = &self.plan.nodes[*self.plan.nodes[*index].inputs.first()?].columns;
+            let types = key.iter().map(|column| Some(input.get(*column)?.ty.clone()));
+            Some((*at, keys::Columns(types.collect::<Option<_>>()?)))
+        };
+        self.places.iter().filter_map(of_place).collect()
+    }
+
     /// Adds the edges, and the code of sources and stages. A stage comes after all that sends to it.
     fn connect(&mut self) -> Result<()> {
         for (index, node) in self.plan.nodes.iter().enumerate() {
@@ -261,6 +279,9 @@ impl Builder<'_> {
                 Some(Place::Stage { at, built, inputs, .. }) => {
                     let steps = self.steps_behind(index, at)?;
                     self.code[at] = stage::code(&built, inputs, steps);
+                    if let (Op::Group(group), Code::Operator { views, .. }) = (&node.op, &mut self.code[at]) {
+                        views[0] = operators::group_view(group, self.plan, index, self.functions)?;
+                    }
                 }
                 Some(Place::Sink(_)) | None => {}
             }

@@ -5,6 +5,7 @@
 
 mod collect;
 mod graph;
+mod keys;
 mod source;
 mod stage;
 mod steps;

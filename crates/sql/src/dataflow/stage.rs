@@ -22,7 +22,7 @@ pub(super) fn code(built: &Built, inputs: Inputs, steps: Vec<Step>) -> Code {
     Code::Operator { create: Arc::new(create), views: built.states.iter().map(|_| size_view()).collect() }
 }
 
-/// The state of SQL operators is internal, so a query gets only its size.
+/// Except for the results of `GROUP BY`, the state of SQL operators is internal, so a query gets only its size.
 fn size_view() -> StateView {
     #[derive(Serialize)]
     struct Size {

@@ -44,6 +44,25 @@ fn uids(plan: &Plan) -> Vec<String> {
 const TIMED: &str = ", ts AS TO_TIMESTAMP_LTZ(v, 3), WATERMARK FOR ts AS ts - INTERVAL '0.005' SECOND";
 
 #[test]
+fn a_query_of_a_groups_state_gets_its_aggregates() {
+    let query = "SELECT k, SUM(v), SUM(v * 2), COUNT(DISTINCT v), MIN(v) FROM t GROUP BY k";
+    let state = |data: &str, key: &str| {
+        let plan = plan("", data, query).unwrap();
+        let dataflow = build(&plan, &Functions::new()).unwrap();
+        let key = dataflow.json_keys(dataflow.graph().find("group-1").unwrap()).unwrap().to_stored(key).unwrap();
+        let [setup, _] = Setup::both();
+        let mut harness = testing::start(&plan, &Functions::new(), setup).unwrap();
+        harness.run_to_end().unwrap();
+        harness.state::<serde_json::Value>("group-1", "keys", &key).unwrap()
+    };
+    let inserted = serde_json::json!({"rows": 3, "sum": 17, "sum0": 34, "count": 2, "min": 5});
+    assert_eq!(state("1,5; 2,9; 1,7; 1,5", "1"), Some(inserted));
+    assert_eq!(state("1,5", "2"), None);
+    let updated = serde_json::json!({"rows": 1, "sum": 7, "sum0": 14, "count": 1});
+    assert_eq!(state("+I,1,5; -U,1,5; +U,1,7", "1"), Some(updated));
+}
+
+#[test]
 fn a_filter_splits_update_pairs_and_unchanged_pairs_are_dropped() {
     let data = "+I,1,5; -U,1,5; +U,1,20; -U,1,20; +U,1,21; -U,1,21; +U,1,30; -U,1,30; +U,1,2; -D,1,2";
     let plan = plan("", data, "SELECT v / 10 FROM t WHERE v > 9").unwrap();

@@ -1,13 +1,14 @@
 //! `GROUP BY` without a window. It emits at most one change per key and step.
 
-use super::calls::{Calls, Delta};
+use super::calls::{Calls, Delta, Purpose};
 use super::running::Running;
-use super::state::{KeyState, Keyed, Place, take_count};
+use super::state::{KeyState, Keyed, Place, live_header, take_count};
 use super::{Built, Change, Changes, Input, RowOperator, decode};
-use crate::data::Row;
+use crate::aggregates::State;
+use crate::data::{Row, json};
 use crate::functions::Functions;
-use crate::plan::Group;
-use keystead_stream::engine::{Context, Kind, Scope, Timer, varint};
+use crate::plan::{Group, Plan};
+use keystead_stream::engine::{Context, Kind, Scope, StateView, Timer, varint};
 use keystead_stream::{Result, Timestamp};
 use std::sync::Arc;
 
@@ -26,6 +27,33 @@ pub(super) fn build(group: &Group, input: &Input, functions: &Functions) -> Resu
         is_updating,
         scratch: Vec::new(),
     })
+}
+
+/// Presents a group's header to a query: `rows`, and each aggregate under its function's name. Aggregates whose result
+/// is in a set, such as `MIN` over updating input, are left out.
+pub(crate) fn view(group: &Group, plan: &Plan, node: usize, functions: &Functions) -> Result<StateView> {
+    let input = Input::of(plan, node)?;
+    let calls = Calls::new(&group.aggregates, &input.types, functions, input.is_updating, false)?;
+    let (aggregates, ttl_ms) = (group.aggregates.clone(), input.ttl_ms);
+    Ok(Arc::new(move |rows, now| {
+        let Some((_, stored)) = rows.first() else { return Ok(None) };
+        let Some(mut header) = live_header(stored, ttl_ms, now)? else { return Ok(None) };
+        let mut fields = serde_json::Map::from_iter([("rows".to_owned(), take_count(&mut header)?.into())]);
+        for (at, (call, aggregate)) in calls.list.iter().zip(&aggregates).enumerate() {
+            let state = State::take(&mut header)?;
+            if calls.sets.iter().any(|set| set.purpose != Purpose::Distinct && set.members.contains(&at)) {
+                continue;
+            }
+            let mut value = Vec::new();
+            json::write_json(&mut value, &call.result(&state)?, &aggregate.ty);
+            let (mut name, mut number) = (aggregate.function.clone(), 0);
+            while fields.contains_key(&name) {
+                (name, number) = (format!("{}{number}", aggregate.function), number + 1);
+            }
+            fields.insert(name, serde_json::from_slice(&value)?);
+        }
+        Ok(Some(rmp_serde::to_vec_named(&fields)?))
+    }))
 }
 
 /// The header is the number of rows (varint), then the accumulators.

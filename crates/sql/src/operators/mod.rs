@@ -17,6 +17,7 @@ mod window;
 use crate::data::{Row, Value};
 use crate::functions::Functions;
 use crate::plan::{AssignWindows, Op, Plan, Window};
+pub(crate) use group::view as group_view;
 use input::{Input, adds, decode, put_order, reject, unsupported, window_bound};
 use keystead_stream::engine::{Context, Kind, Scope, Timer};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};

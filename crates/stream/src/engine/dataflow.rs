@@ -18,6 +18,15 @@ pub type Factory = Arc<dyn Fn(&serde_json::Value) -> Result<Dataflow> + Send + S
 /// and returns MessagePack with field names, or `None` if the state is empty or has expired.
 pub type StateView = Arc<dyn Fn(&[(Bytes, Bytes)], Timestamp) -> Result<Option<Vec<u8>>> + Send + Sync>;
 
+/// Converts a stage's keys for queries, if they are stored in an encoding that people cannot read or type.
+pub trait JsonKeys: Send + Sync {
+    /// The stored form of a key that is given as JSON.
+    fn to_stored(&self, key: &str) -> Result<Vec<u8>>;
+
+    /// A stored key as compact JSON.
+    fn to_json(&self, stored: &[u8]) -> Result<Vec<u8>>;
+}
+
 type OpenReader = dyn Fn(u32, Option<&[u8]>) -> Result<Box<dyn Reader>> + Send + Sync;
 
 /// The code of one node.
@@ -44,6 +53,7 @@ pub enum Code {
 pub struct Dataflow {
     graph: Graph,
     code: Vec<Code>,
+    json_keys: BTreeMap<usize, Arc<dyn JsonKeys>>,
     pub(crate) schemas: Schemas,
 }
 
@@ -65,7 +75,17 @@ impl Dataflow {
         if graph.nodes.len() != code.len() || !graph.nodes.iter().zip(&code).all(fits) {
             return Err(Error::new(ErrorKind::Invalid, "the code does not match the nodes of the graph"));
         }
-        Ok(Dataflow { graph, code, schemas: Schemas::default() })
+        Ok(Dataflow { graph, code, json_keys: BTreeMap::new(), schemas: Schemas::default() })
+    }
+
+    /// Makes queries of a node's states take and return keys as JSON.
+    pub fn set_json_keys(&mut self, node: usize, keys: Arc<dyn JsonKeys>) {
+        self.json_keys.insert(node, keys);
+    }
+
+    /// What [`Dataflow::set_json_keys`] has set for a node.
+    pub fn json_keys(&self, node: usize) -> Option<&Arc<dyn JsonKeys>> {
+        self.json_keys.get(&node)
     }
 
     /// The graph. Its `Display` is the plan.

@@ -26,7 +26,7 @@ pub use crate::pattern::untyped as pattern;
 pub use budget::Budget;
 pub use cache::{Cache, Named, StateCodec};
 pub use context::{Context, Host, MapValue, StateId, StoredRow};
-pub use dataflow::{Code, Dataflow, Factory, StateView};
+pub use dataflow::{Code, Dataflow, Factory, JsonKeys, StateView};
 pub use graph::{DEAD_LETTERS, Edge, ErrorPolicy, Graph, MapCodec, Node, Role, Routing, StateSpec};
 pub use memory::MemoryHost;
 pub use metrics::Metrics;

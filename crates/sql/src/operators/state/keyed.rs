@@ -247,6 +247,12 @@ impl<S: KeyState> Keyed<S> {
     }
 }
 
+/// The operator's part of a stored header; `None` if the key has expired.
+pub(crate) fn live_header(mut stored: &[u8], ttl_ms: Option<u64>, now: Timestamp) -> Result<Option<&[u8]>> {
+    let (stamp, _age) = (take_signed(&mut stored)?, take_signed(&mut stored)?);
+    Ok(Expiry::new(HEADERS, ttl_ms).is_live(stamp, now).then_some(stored))
+}
+
 /// Deletes the committed rows with any of these [`Place::prefix`]es, which are never used again. If there are many, it
 /// continues in later steps; at the end of the input it leaves the rest to be deleted with the pipeline.
 pub(crate) fn purge(cx: &mut Context<'_>, prefixes: impl IntoIterator<Item = RowKey>) -> Result<()> {

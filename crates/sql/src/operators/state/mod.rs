@@ -10,7 +10,7 @@ mod sorted;
 
 pub(crate) use buffer::{Buffer, Piece, put_counter, time_key, time_of};
 pub(crate) use expiry::Expiry;
-pub(crate) use keyed::{KeyState, Keyed, Place, purge};
+pub(crate) use keyed::{KeyState, Keyed, Place, live_header, purge};
 pub(crate) use sorted::{Key, Sorted, Stored};
 
 use keystead_stream::engine::{StateId, varint};

@@ -35,6 +35,7 @@ pub struct DemoArgs {
 /// `dev`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
+It prints the address of the web console, and launches a sample pipeline.
 While it runs, type: kill N, start N, add, load RATE, quit.
 
 Example:

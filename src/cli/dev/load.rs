@@ -21,11 +21,10 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Starts the load at the given rate.
-    pub(super) fn new(client: Client, rate: u32) -> Self {
-        let (sender, receiver) = watch::channel(rate);
-        clock::spawn(work(client, receiver));
-        Load { rate: sender }
+    /// Starts the load at the rate in the channel.
+    pub(super) fn new(client: Client, rate: watch::Sender<u32>) -> Self {
+        clock::spawn(work(client, rate.subscribe()));
+        Load { rate }
     }
 
     /// Changes the rate.

@@ -49,6 +49,8 @@ pub(super) struct Sample {
     pub(super) moving: usize,
     /// Requests per second of the built-in load.
     pub(super) load: u32,
+    /// The URL of the web console.
+    pub(super) console: String,
     /// The partitions themselves, for the picture.
     #[serde(skip)]
     pub(super) partitions: Vec<PartitionInfo>,

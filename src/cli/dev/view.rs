@@ -66,8 +66,8 @@ fn leaders(sample: &Sample) -> String {
     signs.chunks(RING_WIDTH).map(|signs| signs.iter().collect::<String>() + "\n").collect()
 }
 
-/// Lines below the ring: the command list and the input line.
-const BELOW: usize = 2;
+/// Lines below the ring: the console's URL, the command list and the input line.
+const BELOW: usize = 3;
 /// Number of events shown on a short terminal.
 const LOW: usize = 3;
 /// Maximum number of lines inside the ring.
@@ -88,7 +88,7 @@ pub(super) fn screen(sample: &Sample, events: &[&str], paint: Paint, height: usi
         }
         _ => table + &picture(sample, events, paint, room.min(MIDDLE)),
     };
-    text += &format!("commands: {HELP}\n");
+    text += &format!("console: {}\ncommands: {HELP}\n", sample.console);
     let lines: String = text.lines().map(|line| format!("{line}{REST_OF_LINE}\r\n")).collect();
     let row = text.lines().count() + 1;
     format!("{KEEP_CURSOR}{HOME}{lines}{CURSOR_BACK}\x1b[{row}d")

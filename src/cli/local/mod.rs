@@ -131,6 +131,7 @@ impl Peers {
             .args(["--http", &peer.http, "--seeds", &self.seeds.join(",")])
             .arg("--data")
             .arg(directory.join(&peer.name))
+            .env("KEYSTEAD_SAVEPOINT_DIR", directory.join("savepoints"))
             .env("RUST_LOG", "warn")
             .stdin(Stdio::piped())
             .stdout(log)

@@ -3,6 +3,8 @@
 pub(crate) mod bench;
 pub(crate) mod demo;
 mod rolling_total;
+pub(crate) mod sample;
+mod tally;
 mod word_count;
 
 use keystead_connectors::FileOptions;
@@ -16,6 +18,8 @@ pub(crate) fn kinds() -> Vec<(&'static str, Factory)> {
         ("bench", factory(bench::define)),
         (demo::KIND, factory(demo::define)),
         ("rolling-total", factory(rolling_total::define)),
+        (sample::KIND, factory(sample::define)),
+        ("tally", factory(tally::define)),
         ("word-count", factory(word_count::define)),
     ]
 }

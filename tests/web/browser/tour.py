@@ -1,0 +1,335 @@
+"""Uses the console of `keystead dev` in headless Chromium, finding everything by its visible label.
+
+Usage: tour.py CHROMIUM KEYSTEAD CONSOLE_URL ENDPOINTS
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from playwright.sync_api import ConsoleMessage, Locator, Page, Request, expect, sync_playwright
+
+TIMEOUT_S = 90
+FLAGS = [
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+]
+MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"
+PASSWORD = "correct horse battery"
+
+
+class Tour:
+    """One tab, and everything unwanted that has happened in it."""
+
+    def __init__(self, page: Page, keystead: str, url: str, endpoints: str) -> None:
+        self.page, self.program, self.url, self.endpoints = page, keystead, url, endpoints
+        self.faults: list[str] = []
+        self.requests: list[str] = []
+        self.statuses: tuple[int, ...] = ()
+        page.set_default_timeout(TIMEOUT_S * 1000)
+        page.on("console", self.on_console)
+        page.on("request", self.on_request)
+        page.on("pageerror", lambda error: self.faults.append(f"uncaught: {error}"))
+        page.on("dialog", lambda dialog: self.faults.append(f"stored text ran: {dialog.message}"))
+
+    def on_console(self, message: ConsoleMessage) -> None:
+        # Chromium logs each failed request as an error. On a busy machine any request may meet an election.
+        is_expected = any(f"status of {status}" in message.text for status in (503, 504, *self.statuses))
+        if message.type in ("error", "warning") and not is_expected:
+            self.faults.append(f"console: {message.text} at {message.location['url']}")
+
+    def on_request(self, request: Request) -> None:
+        self.requests.append(request.url)
+        if not request.url.startswith(self.url + "/"):
+            self.faults.append(f"a request to another origin: {request.url}")
+
+    @contextmanager
+    def expecting(self, *statuses: int) -> Iterator[None]:
+        self.statuses = statuses
+        yield
+        self.statuses = ()
+
+    def until(self, what: str, holds: Callable[[], object]) -> None:
+        deadline = time.monotonic() + TIMEOUT_S
+        while not holds():
+            assert time.monotonic() < deadline, f"timed out waiting for {what}"
+            self.page.wait_for_timeout(100)
+
+    def button(self, name: str) -> Locator:
+        return self.page.get_by_role("button", name=name, exact=True)
+
+    def link(self, name: str) -> Locator:
+        return self.page.get_by_role("link", name=name, exact=True)
+
+    def rows(self, table: str) -> Locator:
+        return self.page.get_by_role("table", name=table, exact=True).locator("tbody tr")
+
+    def sees(self, text: str | re.Pattern[str]) -> None:
+        expect(self.page.locator("body")).to_contain_text(text)
+
+    def look_up(self, key: str) -> None:
+        self.page.get_by_role("textbox", name="Key").fill(key)
+        self.button("Look up").click()
+
+    def run(self, script: str) -> None:
+        self.page.get_by_label("SQL script").fill(script)
+        self.page.keyboard.press("Control+Enter")
+
+    def tab_to(self, target: Locator) -> None:
+        expect(target).to_be_visible()
+        for _ in range(60):
+            self.page.keyboard.press("Tab")
+            if target.evaluate("element => element === document.activeElement"):
+                return
+        raise AssertionError(f"Tab does not reach {target}")
+
+    def api(self, method: str, path: str, body: object = None, **query: str) -> Any:
+        response = self.page.request.fetch(f"{self.url}/api/v1{path}", method=method, data=body, params=dict(query))
+        assert response.ok, response.text()
+        return response.json()
+
+    def keystead(self, *arguments: str, login: bool = True) -> str:
+        environment = {**os.environ, "KEYSTEAD_ENDPOINT": self.endpoints, "KEYSTEAD_PASSWORD": PASSWORD}
+        command = [self.program, *arguments, "--timeout", f"{TIMEOUT_S}s", *(["--user", "root"] if login else [])]
+        run = subprocess.run(command, env=environment, input=PASSWORD, capture_output=True, text=True, check=False)
+        assert run.returncode == 0, run.stderr
+        return run.stdout.strip()
+
+
+def the_overview_shows_the_grid(t: Tour) -> None:
+    t.page.goto(t.url)
+    t.sees("3 of 3")
+    expect(t.rows("Members")).to_have_count(3)
+    expect(t.page.get_by_role("img", name="12 partitions, fully replicated")).to_be_visible()
+    expect(t.page.get_by_role("region", name="Throughput")).to_contain_text(re.compile(r"Pipeline events[1-9]"))
+    t.button("Start load").click()
+    expect(t.page.get_by_role("region", name="Write latency")).to_contain_text(re.compile(r"Median[\d.]+ m?s"))
+    t.button("Stop load").click()
+    t.sees("Checked at")
+
+
+def a_sql_pipeline_survives_a_kill_and_a_join(t: Tour) -> None:
+    t.link("Create a pipeline in SQL").click()
+    t.button("Run").click()
+    t.link("Open pipeline").click()
+    expect(t.page.get_by_role("img", name=re.compile("clicks to group-1"))).to_be_visible()
+    t.link("State").click()
+    expect(t.page.get_by_role("textbox", name="Key")).to_be_visible()
+    t.page.get_by_label("Live").check()
+    expect(t.rows("Entries")).to_have_count(10)
+    t.look_up("7")
+    expect(t.rows("Entries")).to_have_count(1)
+
+    def clicks() -> int:
+        return int(json.loads(t.rows("Entries").locator("td").nth(1).inner_text())["count"])
+
+    # This is the peer that serves the page.
+    t.sees("Peer n1")
+    t.button("Kill n1").click()
+    expect(t.button("Restart n1")).to_be_visible()
+    t.sees("Peer n2")
+    before = clicks()
+    t.until("the count to rise without n1", lambda: clicks() > before)
+    t.button("Add a peer").click()
+    t.link("Overview").click()
+    t.sees("3 of 4")
+    expect(t.rows("Members").filter(has_text="n1").first).to_contain_text(re.compile("unreachable|not answering"))
+    expect(t.page.get_by_role("region", name="Doctor")).to_contain_text("n1")
+    t.button("Restart n1").click()
+    t.sees("4 of 4")
+    expect(t.page.get_by_role("img", name=re.compile("12 partitions"))).to_contain_text("Leader: n4")
+    t.page.go_back()
+    t.look_up("7")
+    expect(t.rows("Entries")).to_have_count(1)
+    assert clicks() > before
+    with t.expecting(404):
+        t.look_up("11")
+        t.sees("Nothing is stored under the key 11")
+
+
+def live_results_apply_retractions(t: Tour) -> None:
+    t.link("SQL").click()
+    t.page.get_by_role("button", name="Watch live totals").click()
+    t.button("Run").click()
+    t.sees(re.compile(r"10 rows after ([3-9]\d|\d{3}) changes"))
+    assert sorted(int(row.split()[0]) for row in t.rows("Result").all_inner_texts()) == list(range(1, 11))
+    t.button("Stop").click()
+    t.sees("Stopped.")
+    t.until("the query's pipeline to be cancelled", lambda: len(t.api("GET", "/pipelines")["pipelines"]) == 2)
+
+    t.page.get_by_role("button", name="Query the grid").click()
+    t.button("Run").click()
+    expect(t.rows("Result 2")).to_have_count(4)
+    t.run("CREATE TEMPORARY TABLE fast (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '1000'); TABLE fast")
+    t.sees("Newest 500 of")
+    expect(t.rows("Result")).to_have_count(500)
+
+    with t.expecting(400):
+        t.run("SELECT 1;\nSELECT * FORM clicks")
+        t.button("Go to the error").click()
+    selected = t.page.get_by_label("SQL script").evaluate("e => e.value.slice(e.selectionStart, e.selectionEnd)")
+    assert selected == "FORM", selected
+
+
+def stored_text_stays_text(t: Tour) -> None:
+    t.run(f"SELECT '{MARKUP}' AS `<b>name</b>`, 9007199254740993 AS big")
+    expect(t.rows("Result").locator("td")).to_have_text([MARKUP, "9007199254740993"])
+    t.sees("<b>name</b>")
+
+    t.api("PUT", "/maps/~..", {})
+    entries = {MARKUP: {"html": MARKUP}, "gpj\u202e.exe\n\x1b": 1, "a+b&c=#d": 2**63 - 1}
+    for key, value in {**entries, **{f"k{number}": number for number in range(57)}}.items():
+        t.api("PUT", "/maps/~../entry", {"value": value}, key=key)
+    t.link("Maps").click()
+    t.link("..").click()
+    expect(t.rows("Entries")).to_have_count(50)
+    keys = t.rows("Entries").locator("td:first-child").all_inner_texts()
+    t.button("Next").click()
+    expect(t.rows("Entries")).to_have_count(10)
+    keys += t.rows("Entries").locator("td:first-child").all_inner_texts()
+    assert len(set(keys)) == 60 and "gpjU+202E.exeU+000AU+001B" in keys, keys
+    t.look_up(MARKUP)
+    expect(t.rows("Entries").locator("td")).to_have_text([MARKUP, f'{{"html":"{MARKUP}"}}'])
+    expect(t.page.locator("main img, main script, main b")).to_have_count(0)
+    t.look_up("a+b&c=#d")
+    expect(t.rows("Entries").locator("td")).to_have_text(["a+b&c=#d", "9223372036854775807"])
+
+
+def the_keyboard_controls_a_pipeline(t: Tour) -> None:
+    def press(target: Locator) -> None:
+        t.tab_to(target)
+        t.page.keyboard.press("Enter")
+
+    press(t.link("Pipelines"))
+    press(t.link("count-visits"))
+    t.tab_to(t.button("Pause"))
+    figure = t.rows("Stages").first.locator("td").nth(2)
+    figure.evaluate("element => getSelection().selectAllChildren(element)")
+    selected, note = t.page.evaluate("String(getSelection())"), t.page.get_by_text("events read")
+    expect(note).not_to_have_text(note.inner_text())
+    assert selected and t.page.evaluate("String(getSelection())") == selected, "polling changed the selection"
+    expect(t.button("Pause")).to_be_focused()
+    t.page.keyboard.press("Enter")
+    expect(t.button("Resume")).to_be_focused()
+
+    press(t.button("Savepoint…"))
+    t.page.keyboard.press("Enter")
+    t.sees("The savepoint is at")
+    press(t.link("Savepoints"))
+    expect(t.rows("Savepoints")).to_have_count(1)
+
+    press(t.button("Cancel…"))
+    t.page.keyboard.press("Escape")
+    expect(t.button("Cancel…")).to_be_focused()
+    assert t.api("GET", "/pipelines/count-visits")["state"] == "paused"
+    t.page.keyboard.press("Enter")
+    with t.expecting(404):
+        press(t.button("Cancel pipeline"))
+        expect(t.rows("Pipelines")).to_have_count(1)
+
+    press(t.button("Dark theme"))
+    t.page.reload()
+    expect(t.page.locator("html")).to_have_css("color-scheme", "dark")
+
+
+def stale_data_is_marked_and_a_hidden_tab_is_silent(t: Tour) -> None:
+    expect(t.rows("Pipelines")).to_have_count(1)
+    t.page.route("**/api/**", lambda route: route.fulfill(status=503, body="{}"))
+    t.sees("Showing data from")
+    expect(t.rows("Pipelines")).to_have_count(1)
+    t.page.unroute("**/api/**")
+    expect(t.page.locator("body")).not_to_contain_text("Showing data from")
+
+    # A headless tab is never hidden, so the test says that it is.
+    hide = """hidden => {
+        Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
+        document.dispatchEvent(new Event("visibilitychange"));
+    }"""
+    t.page.evaluate(hide, True)
+    t.page.wait_for_timeout(300)
+    t.requests.clear()
+    t.page.wait_for_timeout(2500)
+    assert not t.requests, t.requests
+    t.page.evaluate(hide, False)
+    t.until("polling to resume", lambda: t.requests)
+
+
+def users_log_in_and_see_what_they_may(t: Tour) -> None:
+    def log_in(user: str, secret: str) -> None:
+        t.page.get_by_label("User").fill(user)
+        t.page.get_by_label("Password or token").fill(secret)
+        t.page.keyboard.press("Enter")
+
+    def status_of_kill() -> int:
+        return t.page.request.post(f"{t.url}/api/v1/dev/peers/n9/kill", data={}).status
+
+    with t.expecting(401):
+        t.keystead("user", "create", "root", "--grant", "admin", "--password-stdin", login=False)
+        expect(t.page.get_by_role("heading", name="Log in")).to_be_visible()
+        assert status_of_kill() == 401
+        grants = ["--grant", "read:map:sales*", "--grant", "read:pipeline:sample"]
+        t.keystead("user", "create", "ada", *grants, "--no-password")
+        token = t.keystead("token", "create", "ada")
+        log_in("root", "wrong")
+        t.sees("Login failed")
+        log_in("root", PASSWORD)
+        t.sees("Logged in as root")
+        expect(t.page.get_by_role("heading", name="Pipelines")).to_be_visible()
+        expect(t.button("Add a peer")).to_be_visible()
+        assert status_of_kill() == 409
+        t.button("Log out").click()
+        log_in("", token)
+        t.sees("Logged in as ada")
+
+    t.sees("Doctor's findings need the grant read")
+    expect(t.rows("Members")).to_have_count(4)
+    expect(t.button("Add a peer")).to_have_count(0)
+    assert status_of_kill() == 403
+    t.link("Maps").click()
+    expect(t.rows("Maps")).to_have_text([re.compile("sales_by_product")])
+    t.link("Pipelines").click()
+    t.link("sample").click()
+    expect(t.rows("Stages")).to_have_count(5)
+    expect(t.button("Pause")).to_have_count(0)
+
+
+STEPS = [
+    the_overview_shows_the_grid,
+    a_sql_pipeline_survives_a_kill_and_a_join,
+    live_results_apply_retractions,
+    stored_text_stays_text,
+    the_keyboard_controls_a_pipeline,
+    stale_data_is_marked_and_a_hidden_tab_is_silent,
+    users_log_in_and_see_what_they_may,
+]
+
+
+def main(chromium: str, keystead: str, url: str, endpoints: str) -> None:
+    expect.set_options(timeout=TIMEOUT_S * 1000)
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=shutil.which(chromium) or chromium, args=FLAGS)
+        tour = Tour(browser.new_page(color_scheme="light"), keystead, url, endpoints)
+        for step in STEPS:
+            began = time.monotonic()
+            try:
+                step(tour)
+            except Exception:
+                print(step.__name__, "failed on this page:", tour.page.inner_text("body"), *tour.faults, sep="\n")
+                raise
+            assert not tour.faults, f"{step.__name__}: {tour.faults}"
+            print(f"{step.__name__}: {time.monotonic() - began:.1f} s", flush=True)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

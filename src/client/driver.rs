@@ -8,6 +8,7 @@ use super::core::{Call, Core, Effect, LaneKey};
 use super::lane::{self, Outgoing, Requests};
 use super::local::PendingWrite;
 use super::peers::{CALL_TIMEOUT, Peers};
+use super::security::is_refusal;
 use crate::clock::{self, Instant, JoinHandle};
 use crate::error::{Code, Error, Result};
 use crate::node::PlacementTable;
@@ -32,6 +33,8 @@ pub(super) enum Input {
     LaneDown { lane: LaneKey, epoch: u64, error: Error, connected: bool },
     /// A placement refresh finished; `None` if it failed.
     Placement { table: Option<PlacementTable> },
+    /// A placement refresh failed because the credentials were refused.
+    PlacementRefused,
     /// The grid's time as reported by a peer.
     Time(HybridTime),
 }
@@ -215,6 +218,7 @@ impl Driver {
             Input::LaneDown { lane, epoch, error, connected } => {
                 self.core.lane_down(&lane, epoch, &error, connected, now);
             }
+            Input::PlacementRefused => self.core.on_placement_refused(now),
             Input::Time(time) => self.core.on_time(time, now),
             Input::Placement { table } => {
                 self.core.on_placement(table, now);
@@ -242,8 +246,10 @@ impl Driver {
                 Effect::Refresh { peer, within } => {
                     let (peers, inputs) = (self.peers.clone(), self.inputs.clone());
                     clock::spawn(async move {
-                        let table = peers.placement(&peer, within).await.ok();
-                        drop(inputs.send(Input::Placement { table }));
+                        drop(inputs.send(match peers.placement(&peer, within).await {
+                            Err(error) if is_refusal(&error) => Input::PlacementRefused,
+                            table => Input::Placement { table: table.ok() },
+                        }));
                     });
                 }
                 Effect::AskTime { peer } => {

@@ -2,7 +2,8 @@
 
 use super::Client;
 use super::compute::{decode, encode};
-use super::peers::GridChannel;
+use super::peers::{GridChannel, error_of};
+use super::security::{is_refusal, is_uncertain};
 use crate::api::wire;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use grid_proto::keystead::v1;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use v1::tasks_client::TasksClient;
 
@@ -44,11 +46,24 @@ impl Client {
             random: self.shared.random.next_u64().max(1),
             time_ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         });
+        let unanswered = AtomicU32::new(0);
         let ask = |mut tasks: TasksClient<GridChannel>| {
-            let request = request.clone();
-            async move { tasks.start_job(request).await }
+            let (request, unanswered) = (request.clone(), &unanswered);
+            async move {
+                unanswered.fetch_add(1, Ordering::Relaxed);
+                let answer = tasks.start_job(request).await;
+                if answer.as_ref().is_err_and(|status| !is_uncertain(&error_of(status))) {
+                    unanswered.fetch_sub(1, Ordering::Relaxed);
+                }
+                answer
+            }
         };
-        self.ask_tasks(Instant::now() + self.shared.config.deadline, ask).await.and_then(job)
+        match self.ask_tasks(Instant::now() + self.shared.config.deadline, ask).await {
+            Err(error) if is_refusal(&error) && unanswered.load(Ordering::Relaxed) > 0 => {
+                Err(error.of_unsure_write().remedy("`keystead jobs` shows whether the job has started"))
+            }
+            answer => answer.and_then(job),
+        }
     }
 
     /// Returns the current state of a job task.

@@ -2,7 +2,7 @@
 
 use super::core::{LaneKey, LaneKind};
 use super::driver::Input;
-use super::peers::{Peers, error_of, is_foreign};
+use super::peers::{Peers, error_of, is_rejected};
 use crate::api::wire;
 use crate::error::{Code, Error, Result};
 use crate::types::{Reply, Request};
@@ -99,13 +99,13 @@ async fn run(
     match batches {
         Batches::Kv(receiver) => {
             let opened = peers.kv(&lane.0).await?.exchange(UnboundedReceiverStream::new(receiver)).await;
-            *connected = !opened.as_ref().is_err_and(is_foreign);
+            *connected = !opened.as_ref().is_err_and(is_rejected);
             let stream = opened.map_err(|status| error_of(&status))?.into_inner();
             receive(stream, lane, epoch, inputs, kv_replies).await
         }
         Batches::Tasks(receiver) => {
             let opened = peers.tasks(&lane.0).await?.exchange(UnboundedReceiverStream::new(receiver)).await;
-            *connected = !opened.as_ref().is_err_and(is_foreign);
+            *connected = !opened.as_ref().is_err_and(is_rejected);
             let stream = opened.map_err(|status| error_of(&status))?.into_inner();
             receive(stream, lane, epoch, inputs, task_replies).await
         }

@@ -25,6 +25,7 @@ mod pipelines;
 mod recovery;
 mod results;
 mod scans;
+mod security;
 mod sql;
 mod transaction;
 mod typed;
@@ -44,6 +45,7 @@ pub use pipelines::{
 pub use results::{
     CallOptions, Conditional, Deleted, Number, Page, Removed, Replaced, Size, TaskAnswer, Touched, Transacted, Written,
 };
+pub use security::{ConnectOptions, Identity, NewToken, TokenInfo, UserInfo, Users};
 #[cfg(feature = "sql")]
 pub(crate) use sql::FinalRows;
 pub use sql::{SqlColumn, SqlResult, SqlRow, SqlSession};
@@ -62,6 +64,7 @@ use driver::{Driver, Input, RoutingView, Waiter};
 use futures::future::BoxFuture;
 use local::Local;
 use peers::{Peers, share};
+use security::{Dialer, is_refusal};
 use std::sync::{Arc, RwLock};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -86,11 +89,12 @@ pub struct Client {
     shared: Arc<Shared>,
 }
 
-/// Builds a [`Client`] with custom ports, such as the simulator's.
+/// Builds a [`Client`] with TLS and credentials, or with custom ports such as the simulator's.
 pub struct ClientBuilder {
     network: Arc<dyn Network>,
     random: Arc<dyn Random>,
     config: ClientConfig,
+    options: ConnectOptions,
     in_process: Option<Arc<InProcess>>,
 }
 
@@ -123,10 +127,19 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets TLS and credentials, which then apply to every call of the client.
+    #[must_use]
+    pub fn options(mut self, options: ConnectOptions) -> Self {
+        self.options = options;
+        self
+    }
+
     /// Connects to the first of these peers that responds.
     ///
     /// # Errors
-    /// `InvalidRequest` without endpoints; `PeerUnreachable` when none responds in time.
+    /// `InvalidRequest` without endpoints; `PeerUnreachable` when none responds in time; `InvalidConfig` for unusable
+    /// options; `Unauthorized` when credentials or certificates are refused; `PublicAddress` when credentials would
+    /// leave this machine without TLS.
     pub fn connect(self, endpoints: Vec<String>) -> BoxFuture<'static, Result<Client>> {
         // Boxed rather than `async`, so that the client is compiled once in this crate and not again in every caller.
         Box::pin(self.connected(endpoints))
@@ -137,7 +150,9 @@ impl ClientBuilder {
             return Err(Error::new(Code::InvalidRequest, "no endpoint is named"));
         }
         let endpoints: Vec<Peer> = endpoints.into_iter().map(Peer::from).collect();
-        let peers = Arc::new(Peers::new(self.network, &self.config, self.in_process.clone()));
+        let routing_view = Arc::new(RwLock::new(RoutingView { boundaries: Vec::new(), peers: endpoints.clone() }));
+        let dialer = Dialer::new(self.network, &self.options, &self.config, routing_view.clone())?;
+        let peers = Arc::new(Peers::new(dialer, self.options.authorization()?, &self.config, self.in_process.clone()));
         let (routes, time) = find_peer(&peers, &endpoints, &self.config).await?;
         let timing = Timing {
             attempt: self.config.attempt_timeout,
@@ -147,7 +162,6 @@ impl ClientBuilder {
         let submissions = Stamper::new(&*self.random);
         let core = Core::new(timing, self.random.clone(), routes, time);
         let (inputs, receiver) = mpsc::unbounded_channel();
-        let routing_view = Arc::new(RwLock::new(RoutingView::default()));
         let stop = CancellationToken::new();
         let driver = Driver::new(self.config.clone(), core, peers.clone(), routing_view.clone(), inputs.clone());
         clock::spawn(driver.run(receiver, stop.clone()));
@@ -181,6 +195,7 @@ async fn find_peer(peers: &Peers, endpoints: &[Peer], config: &ClientConfig) -> 
                     let time = GridTime::new(time, Instant::now());
                     return Ok((Routes::new(endpoints.to_vec(), table), time));
                 }
+                Err(error) if is_refusal(&error) => return Err(error),
                 Err(error) => last = error,
             }
         }
@@ -195,7 +210,7 @@ async fn find_peer(peers: &Peers, endpoints: &[Peer], config: &ClientConfig) -> 
 }
 
 impl Client {
-    /// Connects over TCP to the first of these peers that responds.
+    /// Connects over TCP to the first of these peers that responds. For TLS and credentials, see [`ConnectOptions`].
     ///
     /// # Errors
     /// As [`ClientBuilder::connect`].
@@ -209,6 +224,7 @@ impl Client {
             network: Arc::new(TcpNetwork),
             random: Arc::new(SystemRandom),
             config: ClientConfig::default(),
+            options: ConnectOptions::default(),
             in_process: None,
         }
     }

@@ -2,11 +2,10 @@
 
 use super::config::ClientConfig;
 use super::core::Peer;
+use super::security::{Dialer, is_refusal};
 use crate::api::{GRID_METADATA, InProcess};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
-use crate::net::Network;
-use crate::net::grpc::{self, GrpcConfig};
 use crate::node::PlacementTable;
 use crate::types::{GridId, HybridTime};
 use grid_proto::keystead::v1;
@@ -29,22 +28,29 @@ pub(super) fn share(deadline: Instant, further: usize) -> Duration {
     if further == 0 { left } else { left / 2 }
 }
 
-/// Adds the client's grid id, once known, to each request. A dead peer's address may since have been reused by another
-/// grid, whose peer then rejects the request instead of executing it.
-#[derive(Clone, Debug, Default)]
-pub(super) struct GridIdInterceptor(Arc<OnceLock<MetadataValue<Ascii>>>);
+/// The metadata of each request.
+#[derive(Clone, Debug)]
+pub(super) struct CallMetadata {
+    /// The client's grid id, once known. A dead peer's address may since have been reused by another grid, whose peer
+    /// then rejects the request instead of executing it.
+    grid: Arc<OnceLock<MetadataValue<Ascii>>>,
+    authorization: Option<MetadataValue<Ascii>>,
+}
 
-impl Interceptor for GridIdInterceptor {
+impl Interceptor for CallMetadata {
     fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
-        if let Some(grid) = self.0.get() {
+        if let Some(grid) = self.grid.get() {
             request.metadata_mut().insert(GRID_METADATA, grid.clone());
+        }
+        if let Some(authorization) = &self.authorization {
+            request.metadata_mut().insert("authorization", authorization.clone());
         }
         Ok(request)
     }
 }
 
-/// A connection that adds the grid id to each request.
-pub(super) type GridChannel = InterceptedService<Channel, GridIdInterceptor>;
+/// A connection that adds the grid id and the credentials to each request.
+pub(super) type GridChannel = InterceptedService<Channel, CallMetadata>;
 
 /// Converts a status to an error. A peer of another grid counts as unreachable.
 pub(super) fn error_of(status: &tonic::Status) -> Error {
@@ -55,32 +61,35 @@ pub(super) fn error_of(status: &tonic::Status) -> Error {
     error
 }
 
-/// Whether a peer of another grid rejected the call, in which case nothing was executed.
-pub(super) fn is_foreign(status: &tonic::Status) -> bool {
-    crate::api::wire::error_from_status(status).code == Code::ForeignGrid
+/// Whether a stream was rejected for its grid id or its credentials, in which case nothing on it was executed.
+pub(super) fn is_rejected(status: &tonic::Status) -> bool {
+    let error = crate::api::wire::error_from_status(status);
+    error.code == Code::ForeignGrid || is_refusal(&error)
 }
 
 /// Connections by address, opened on first use.
 pub(super) struct Peers {
-    network: Arc<dyn Network>,
-    grpc: GrpcConfig,
+    dialer: Dialer,
     max_message_bytes: usize,
     channels: Mutex<BTreeMap<Peer, Channel>>,
-    grid_id: GridIdInterceptor,
+    metadata: CallMetadata,
     /// The peer in this process, if the client is its embedded one.
     in_process: Option<Arc<InProcess>>,
 }
 
 impl Peers {
-    pub(super) fn new(network: Arc<dyn Network>, config: &ClientConfig, in_process: Option<Arc<InProcess>>) -> Self {
-        let grpc = GrpcConfig { keepalive: config.keepalive, ..GrpcConfig::default() };
+    pub(super) fn new(
+        dialer: Dialer,
+        authorization: Option<MetadataValue<Ascii>>,
+        config: &ClientConfig,
+        in_process: Option<Arc<InProcess>>,
+    ) -> Self {
         let channels = Mutex::new(BTreeMap::new());
         Peers {
-            network,
-            grpc,
+            dialer,
             max_message_bytes: config.max_message_bytes,
             channels,
-            grid_id: GridIdInterceptor::default(),
+            metadata: CallMetadata { grid: Arc::default(), authorization },
             in_process,
         }
     }
@@ -96,7 +105,7 @@ impl Peers {
             && let Ok(name) = grid.to_string().parse()
         {
             // A client never changes its grid.
-            drop(self.grid_id.0.set(name));
+            drop(self.metadata.grid.set(name));
         }
     }
 
@@ -109,12 +118,17 @@ impl Peers {
         if let Some(channel) = self.channels().get(peer) {
             return Ok(channel.clone());
         }
-        let channel = grpc::channel(self.network.clone(), peer, &self.grpc).await?;
+        let channel = self.dialer.channel(peer, self.metadata.authorization.is_some()).await?;
         Ok(self.channels().entry(peer.clone()).or_insert(channel).clone())
     }
 
     async fn line(&self, peer: &Peer) -> Result<GridChannel> {
-        Ok(InterceptedService::new(self.channel(peer).await?, self.grid_id.clone()))
+        Ok(InterceptedService::new(self.channel(peer).await?, self.metadata.clone()))
+    }
+
+    /// Refuses a peer to which a password or token would travel over the network in plaintext.
+    pub(super) fn check_confidential(&self, peer: &Peer) -> Result<()> {
+        self.dialer.check_confidential(peer)
     }
 
     /// Drops the cached connection to a peer; the next request reconnects.
@@ -146,6 +160,11 @@ impl Peers {
     pub(super) async fn sql(&self, peer: &Peer) -> Result<v1::sql_client::SqlClient<GridChannel>> {
         let client = v1::sql_client::SqlClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
+    }
+
+    pub(super) async fn access(&self, peer: &Peer) -> Result<v1::access_client::AccessClient<GridChannel>> {
+        let client = v1::access_client::AccessClient::new(self.line(peer).await?);
+        Ok(client.max_decoding_message_size(self.max_message_bytes))
     }
 
     /// One call to a peer's `Cluster` service, within this time and [`CALL_TIMEOUT`].

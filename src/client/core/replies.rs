@@ -1,6 +1,7 @@
 //! Handles replies, broken streams and placement updates.
 
 use super::{ATTEMPT_BITS, Core, Effect, LaneKey, Peer, Pending, State};
+use crate::client::security::is_refusal;
 use crate::clock::Instant;
 use crate::error::{Code, Error, Result, Retry};
 use crate::flow::Backoff;
@@ -185,7 +186,8 @@ impl Core {
         }
     }
 
-    /// Handles a stream that broke or could not be opened. If it never connected, nothing was sent on it.
+    /// Handles a stream that broke or could not be opened. If it never connected, nothing was sent on it. If the
+    /// credentials were refused, its calls fail instead of being retried.
     pub(in crate::client) fn lane_down(
         &mut self,
         lane: &LaneKey,
@@ -214,7 +216,13 @@ impl Core {
             let still = self.pending.get(&id).is_some_and(
                 |pending| matches!(&pending.state, State::Sent { lane: of, epoch: then, .. } if of == lane && *then == epoch),
             );
-            if still {
+            if still && is_refusal(error) {
+                // Credentials that were revoked while the stream was open may have been good for this write.
+                if let Some(pending) = self.pending.get_mut(&id) {
+                    pending.unsure |= connected;
+                }
+                self.failed(id, lane, error.clone(), now);
+            } else if still {
                 let error = Error { code: Code::PeerUnreachable, ..error.clone() };
                 let unsure = self.pending.get(&id).is_some_and(|pending| pending.unsure);
                 self.failed(id, lane, error, now);
@@ -224,8 +232,15 @@ impl Core {
                 }
             }
         }
-        self.routes.want_refresh();
-        self.refresh_if_due(now);
+        if !is_refusal(error) {
+            self.routes.want_refresh();
+            self.refresh_if_due(now);
+        }
+    }
+
+    /// Handles a placement refresh whose credentials were refused.
+    pub(in crate::client) fn on_placement_refused(&mut self, now: Instant) {
+        self.routes.refresh_refused(now);
     }
 
     pub(super) fn refresh_if_due(&mut self, now: Instant) {

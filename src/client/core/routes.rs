@@ -218,6 +218,12 @@ impl Routes {
         }
     }
 
+    /// Ends a refresh whose credentials were refused. It is not repeated, because each attempt is a failed login.
+    pub(super) fn refresh_refused(&mut self, now: Instant) {
+        self.refreshed(None, now);
+        self.wanted = false;
+    }
+
     /// Merges a placement. The higher term wins for each partition, since a peer may be lagging.
     fn merge(&mut self, table: PlacementTable, now: Option<Instant>) -> Vec<(u16, u16)> {
         let same_shape = self.grid == table.grid

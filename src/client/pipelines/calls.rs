@@ -3,6 +3,7 @@
 use super::Pipelines;
 use crate::client::core::Peer;
 use crate::client::peers::{GridChannel, error_of};
+use crate::client::security::{is_refusal, is_uncertain};
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
 use crate::flow::Backoff;
@@ -30,8 +31,31 @@ impl Pipelines {
         Box::pin(async move { Ok(self.call_any(&request, send).await?.1) })
     }
 
+    /// As [`Pipelines::call`], for a write: if the credentials are refused after an attempt that may have been applied,
+    /// the outcome is unknown.
+    pub(super) fn write<R, T>(&self, request: R, send: Attempt<R, T>) -> BoxFuture<'_, Result<T>>
+    where
+        R: Clone + Send + Sync + 'static,
+        T: Send + 'static,
+    {
+        Box::pin(async move {
+            let mut unsure = false;
+            match self.attempts(&request, send, &mut unsure).await {
+                Err(error) if unsure && is_refusal(&error) => {
+                    Err(error.of_unsure_write().remedy("repeat the call with valid credentials"))
+                }
+                answer => Ok(answer?.1),
+            }
+        })
+    }
+
     /// As [`Pipelines::call`], and names the peer that answered.
     pub(super) async fn call_any<R: Clone, T>(&self, request: &R, send: Attempt<R, T>) -> Result<(Peer, T)> {
+        self.attempts(request, send, &mut false).await
+    }
+
+    /// Sets `unsure` when an attempt may have been executed.
+    async fn attempts<R: Clone, T>(&self, request: &R, send: Attempt<R, T>, unsure: &mut bool) -> Result<(Peer, T)> {
         let shared = &self.client.shared;
         let expires = Instant::now() + shared.config.deadline;
         let (mut attempt_timeout, mut backoff) =
@@ -59,10 +83,15 @@ impl Pipelines {
                 }
                 Ok(Ok(Err(status))) => match error_of(&status) {
                     error if is_final(&error) => return Err(error),
-                    error => error,
+                    error => {
+                        *unsure |= is_uncertain(&error);
+                        error
+                    }
                 },
+                Ok(Err(error)) if is_refusal(&error) => return Err(error),
                 Ok(Err(error)) => error,
                 Err(clock::Elapsed) => {
+                    *unsure = true;
                     attempt_timeout = attempt_timeout.saturating_mul(2);
                     Error::new(Code::PeerUnreachable, "no answer in time").at(&*peer)
                 }

@@ -75,7 +75,7 @@ impl Pipelines {
                 .remedy("use a type that serializes to JSON")
         })?;
         let request = v1::LaunchPipelineRequest { name: name.to_owned(), kind: kind.to_owned(), arguments_json };
-        let reply = self.call(request, |mut stub, request, _| Box::pin(async move { stub.launch(request).await }));
+        let reply = self.write(request, |mut stub, request, _| Box::pin(async move { stub.launch(request).await }));
         Ok(self.get(&convert::info_from_wire(reply.await?.pipeline)?.name))
     }
 

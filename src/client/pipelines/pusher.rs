@@ -144,7 +144,7 @@ impl Pusher {
     async fn push(&self, first: u64, events_json: Vec<String>, finish: bool) -> Result<u64> {
         let (pipeline, source, producer) = (self.pipeline.name.clone(), self.source.clone(), self.producer.clone());
         let request = v1::PushRequest { pipeline, source, producer, first, events_json, finish, deadline_ms: 0 };
-        let reply = self.pipeline.pipelines.call(request, |mut stub, request, deadline_ms| {
+        let reply = self.pipeline.pipelines.write(request, |mut stub, request, deadline_ms| {
             Box::pin(async move { stub.push(v1::PushRequest { deadline_ms, ..request }).await })
         });
         Ok(reply.await?.next)

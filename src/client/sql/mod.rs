@@ -9,6 +9,7 @@ pub use row::SqlRow;
 
 use super::Client;
 use super::peers::error_of;
+use super::security::is_refusal;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
 use crate::flow::Backoff;
@@ -101,7 +102,8 @@ impl SqlSession {
             if error.code == Code::PeerUnreachable {
                 shared.peers.forget(peer);
             }
-            if Instant::now() >= expires || error.code.retry() == Retry::Never && turn >= known.len() {
+            let is_final = is_refusal(&error) || error.code.retry() == Retry::Never && turn >= known.len();
+            if is_final || Instant::now() >= expires {
                 return Err(error);
             }
             clock::sleep(backoff.next_delay()).await;

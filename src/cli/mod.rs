@@ -6,6 +6,7 @@
 
 pub mod args;
 mod commands;
+mod completions;
 mod counter;
 mod demo;
 mod dev;
@@ -14,6 +15,7 @@ mod fuzz;
 mod local;
 mod parse;
 mod render;
+mod security;
 mod signals;
 
 #[cfg(test)]
@@ -41,8 +43,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
 fn run_all(arguments: Vec<OsString>) -> u8 {
     // Detected by hand so that it also applies if parsing fails. Arguments after `--` are not options.
     let json = arguments.iter().take_while(|argument| *argument != "--").any(|argument| argument == "--json");
-    let invocation = match parse::parse(arguments) {
-        Ok(invocation) => invocation,
+    let (invocation, security) = match parse::parse(arguments) {
+        Ok(parsed) => parsed,
         Err(error) => {
             // Help and version are "errors" that go to standard output.
             if !error.use_stderr() {
@@ -69,8 +71,14 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
         Ok(runtime) => runtime,
         Err(error) => return failed(&Error::internal(format!("could not start the runtime: {error}")), json),
     };
+    security.apply(|| dispatch(&runtime, invocation)).unwrap_or_else(|error| failed(&error, json))
+}
+
+fn dispatch(runtime: &tokio::runtime::Runtime, invocation: Invocation) -> Result<u8> {
     let out = &mut std::io::stdout();
-    let status = match invocation {
+    match invocation {
+        Invocation::Security(command) => runtime.block_on(commands::security::run(&command, out)).map(|()| 0),
+        Invocation::Completions(args) => completions::completions(&args, out).map(|()| 0),
         Invocation::Command(command) => runtime.block_on(execute(*command, out)),
         Invocation::Start(args, more) => runtime.block_on(commands::start::run(*args, more)).map(|()| 0),
         #[cfg(feature = "sql")]
@@ -91,8 +99,7 @@ fn run_all(arguments: Vec<OsString>) -> u8 {
             runtime.block_on(commands::bench::tasks(&args, buckets, out)).map(|()| 0)
         }
         Invocation::DemoTasks(args) => runtime.block_on(demo::demo(&args, demo::Mode::Tasks, out)).map(|()| 0),
-    };
-    status.unwrap_or_else(|error| failed(&error, json))
+    }
 }
 
 /// Builds a runtime that leaves one core for the log thread, which is almost always busy under write load.
@@ -118,7 +125,7 @@ fn failed(error: &Error, json: bool) -> u8 {
         true => render::escape::json(&render::output::error(error).to_string()),
         false => format!("keystead: {}", render::escape::text(&error.to_string().replace(['\n', '\r'], " "))),
     };
-    drop(writeln!(std::io::stderr(), "{line}"));
+    drop(writeln!(std::io::stderr(), "{}", commands::start::fatal_line(error).unwrap_or(line)));
     error.code.exit_status()
 }
 
@@ -146,7 +153,7 @@ async fn connect_with(connection: &Connection, config: ClientConfig) -> Result<C
     let deadline = Duration::from_secs(connection.timeout);
     let connect_deadline = config.connect_deadline.min(deadline);
     let config = ClientConfig { create_maps: true, deadline, connect_deadline, ..config };
-    Client::connect(endpoints, config).await
+    Client::builder().config(config).options(security::connect_options()?).connect(endpoints).await
 }
 
 async fn incr(args: &args::IncrArgs, ttl: Option<Duration>, out: &mut (dyn Write + Send)) -> Result<()> {

@@ -3,10 +3,13 @@
 
 use super::args::{BenchArgs, Cli, Command, DemoArgs, IncrArgs, PutArgs, StartArgs};
 use super::commands::pipeline::{BackupCommand, LoadArgs, PipelineCommand, SavepointCommand};
+use super::commands::security::SecurityCommand;
 #[cfg(feature = "sql")]
 use super::commands::sql::SqlArgs;
-use super::commands::start::MoreArgs;
+use super::commands::start::{MoreArgs, given_settings, setting_arguments};
 use super::commands::transfer::{ExportArgs, ImportArgs};
+use super::completions::CompletionsArgs;
+use super::security::{self, SecurityArgs};
 use crate::config::Protocol;
 use clap::builder::ArgPredicate;
 use clap::error::ErrorKind;
@@ -45,6 +48,10 @@ pub(super) enum Invocation {
     Sql(Box<SqlArgs>),
     /// `demo --tasks`.
     DemoTasks(DemoArgs),
+    /// `cert`, `user` and `token`.
+    Security(Box<SecurityCommand>),
+    /// `completions`.
+    Completions(CompletionsArgs),
 }
 
 /// All commands with their options.
@@ -99,12 +106,16 @@ pub(super) fn definition() -> clap::Command {
     let import = ImportArgs::augment_args(clap::Command::new("import"))
         .about("Read entries into a map from JSON lines, CSV or Redis")
         .long_about(None);
+    let completions = CompletionsArgs::augment_args(clap::Command::new("completions"))
+        .about("Print the completion script for a shell")
+        .long_about(None);
     let released = Cli::command()
         .mut_subcommand("put", |put| put.mut_arg("value", optional).arg(value_file))
         .mut_subcommand("incr", |incr| incr.arg(ttl))
-        .subcommands([export, import])
+        .subcommands([export, import, completions])
+        .subcommands(SecurityCommand::augment_subcommands(clap::Command::new("")).get_subcommands().cloned())
         .subcommands(BackupCommand::augment_subcommands(clap::Command::new("")).get_subcommands().cloned())
-        .mut_subcommand("start", |start| start.arg(log_limit).args(listeners))
+        .mut_subcommand("start", |start| start.arg(log_limit).args(listeners).args(setting_arguments()))
         .mut_subcommand("demo", |demo| demo.arg(tasks));
     #[cfg(feature = "sql")]
     let released = released.subcommand(
@@ -113,31 +124,34 @@ pub(super) fn definition() -> clap::Command {
             .long_about(None)
             .display_order(0),
     );
-    released.subcommand(pipeline).subcommand(savepoint).mut_subcommand("bench", |bench| {
+    let all = released.subcommand(pipeline).subcommand(savepoint).mut_subcommand("bench", |bench| {
         LoadArgs::augment_args(bench).about("Measure the throughput and latency of map operations, tasks or a pipeline")
-    })
+    });
+    security::with_options(all)
 }
 
-pub(super) fn parse(arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
+pub(super) fn parse(arguments: Vec<OsString>) -> Result<(Invocation, SecurityArgs), clap::Error> {
     let mut definition = definition();
     let arguments = with_options_after_command(&definition, arguments);
     let matches = definition.try_get_matches_from_mut(arguments)?;
-    invocation(&matches).map_err(|error| error.format(&mut definition))
+    let security = SecurityArgs::from_matches(&definition, &matches);
+    Ok((invocation(&matches).map_err(|error| error.format(&mut definition))?, security))
 }
 
-/// Moves `--endpoint`, `--timeout` and `--json` from before the command's name to after it. They cannot be global
+/// Moves the connection options and `--json` from before the command's name to after it. They cannot be global
 /// options, because not every command has them.
 fn with_options_after_command(definition: &clap::Command, arguments: Vec<OsString>) -> Vec<OsString> {
     let mut command = definition;
     let mut rest = arguments.iter();
     let mut names: Vec<&OsString> = rest.next().into_iter().collect();
     let mut options = Vec::new();
+    let takes_value = |name: &str| ["--endpoint", "--timeout"].contains(&name) || security::WITH_VALUE.contains(&name);
     while command.has_subcommands() {
         let Some(word) = rest.next() else { return arguments };
         match word.to_str().unwrap_or_default() {
-            "--json" => options.push(word),
-            "--endpoint" | "--timeout" => options.extend(std::iter::once(word).chain(rest.next())),
-            text if text.starts_with("--endpoint=") || text.starts_with("--timeout=") => options.push(word),
+            text if text == "--json" || security::FLAGS.contains(&text) => options.push(word),
+            text if takes_value(text) => options.extend(std::iter::once(word).chain(rest.next())),
+            text if text.split_once('=').is_some_and(|(name, _)| takes_value(name)) => options.push(word),
             name => {
                 names.push(word);
                 match command.find_subcommand(name) {
@@ -162,6 +176,10 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
         #[cfg(feature = "sql")]
         Some(("sql", sql)) => return Ok(Invocation::Sql(Box::new(SqlArgs::from_arg_matches(sql)?))),
         Some(("backup" | "restore", _)) => return Ok(Invocation::Backup(BackupCommand::from_arg_matches(matches)?)),
+        Some(("cert" | "user" | "token", _)) => {
+            return Ok(Invocation::Security(Box::new(SecurityCommand::from_arg_matches(matches)?)));
+        }
+        Some(("completions", args)) => return Ok(Invocation::Completions(CompletionsArgs::from_arg_matches(args)?)),
         Some(("export", export)) => return Ok(Invocation::Export(ExportArgs::from_arg_matches(export)?)),
         Some(("import", import)) => return Ok(Invocation::Import(ImportArgs::from_arg_matches(import)?)),
         Some(("put", put)) => {
@@ -178,7 +196,11 @@ fn invocation(matches: &ArgMatches) -> Result<Invocation, clap::Error> {
             let given = |option: &str| start.get_one::<String>(option).cloned();
             let listeners =
                 Protocol::ALL.into_iter().filter_map(|protocol| Some((protocol, given(protocol.option())?)));
-            let more = MoreArgs { log_limit: given("log_limit"), listeners: listeners.collect() };
+            let more = MoreArgs {
+                log_limit: given("log_limit"),
+                listeners: listeners.collect(),
+                settings: given_settings(start),
+            };
             return Ok(Invocation::Start(Box::new(StartArgs::from_arg_matches(start)?), more));
         }
         Some(("bench", bench)) => {
@@ -223,6 +245,7 @@ mod tests {
         for (given, moved) in [
             ("k --json --endpoint a:1 get m -- --json", "k get --json --endpoint a:1 m -- --json"),
             ("k --endpoint=a:1 pipeline --json list", "k pipeline list --endpoint=a:1 --json"),
+            ("k --tls --user user --tls-ca=c user list", "k user list --tls --user user --tls-ca=c"),
             ("k --json --help", "k --help"),
             ("k --endpoint", "k --endpoint"),
         ] {

@@ -30,24 +30,22 @@ fn the_commands_are_well_formed_and_each_help_has_an_example() {
     command.build();
     command.clone().debug_assert();
     let mut leaves = Vec::new();
-    for sub in command.get_subcommands().filter(|sub| sub.get_name() != "help") {
-        match sub.has_subcommands() {
-            true => leaves.extend(sub.get_subcommands().filter(|sub| sub.get_name() != "help").cloned()),
-            false => leaves.push(sub.clone()),
+    for top in command.get_subcommands().filter(|sub| sub.get_name() != "help") {
+        let name = top.get_name();
+        let inner = top.get_subcommands().filter(|sub| sub.get_name() != "help");
+        match top.has_subcommands() {
+            true => leaves.extend(inner.map(|sub| (name, format!("{name} {}", sub.get_name()), sub.clone()))),
+            false => leaves.push((name, name.to_owned(), top.clone())),
         }
     }
-    for sub in &mut leaves {
+    for (top, name, sub) in &mut leaves {
         let help = sub.render_long_help().to_string();
-        let named = help.contains(&format!("keystead {}", sub.get_name()))
-            || help.contains(&format!("keystead job {}", sub.get_name()))
-            || help.contains(&format!("keystead pipeline {}", sub.get_name()))
-            || help.contains(&format!("keystead savepoint {}", sub.get_name()))
-            || help.contains(&format!("keystead rebalance {}", sub.get_name()));
-        assert!(help.contains("Example") && named, "{help}");
-        let job = help.contains("keystead job ");
-        let client_command = job || !["start", "demo", "dev"].contains(&sub.get_name());
-        assert_eq!(help.contains("--endpoint"), client_command, "{help}");
-        assert_eq!(help.contains("--json"), job || sub.get_name() != "start", "{help}");
+        assert!(help.contains("Example") && help.contains(&format!("keystead {name}")), "{help}");
+        let client_command = !["start", "demo", "dev", "cert", "completions"].contains(top);
+        for option in ["--endpoint", "--token-file", "--allow-plaintext"] {
+            assert_eq!(help.contains(option), client_command, "{option} in {help}");
+        }
+        assert_eq!(help.contains("--json"), *top != "start", "{help}");
     }
 }
 

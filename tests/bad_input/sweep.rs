@@ -64,10 +64,28 @@ const COMMANDS: &[&[&str]] = &[
     &["pipeline", "state"],
     &["pipeline", "push"],
     &["pipeline", "subscribe"],
+    // The first user must be an admin, so none is created and the other commands stay allowed.
+    &["user", "create", "--no-password", "--grant", "read"],
+    &["user", "list"],
+    &["user", "delete"],
+    &["user", "password"],
+    &["user", "grant"],
+    &["user", "revoke"],
+    &["user", "whoami"],
+    &["token", "create"],
+    &["token", "list"],
+    &["token", "revoke"],
 ];
+/// Commands without a grid, whose bad input is tested in `tests/security/commands.rs`.
+const LOCAL: [&str; 2] = ["cert", "completions"];
 /// Commands that start peers; these tests must not let them start any.
 const STARTERS: [&str; 3] = ["start", "demo", "dev"];
-const OPTIONS: [&str; 24] = [
+const OPTIONS: [&str; 29] = [
+    "--user",
+    "--token-file",
+    "--tls-ca",
+    "--tls-cert",
+    "--expires",
     "--json",
     "--timeout",
     "--read",
@@ -177,7 +195,7 @@ fn the_sweep_names_every_command() {
     let commands = |line: &str| line.strip_prefix("  ").filter(|line| !line.starts_with(' ')).map(str::to_owned);
     let all = listed.lines().filter_map(commands).filter_map(|line| line.split(' ').next().map(str::to_owned));
     let swept: std::collections::BTreeSet<&str> =
-        COMMANDS.iter().map(|command| command[0]).chain(STARTERS).chain(["help"]).collect();
+        COMMANDS.iter().map(|command| command[0]).chain(STARTERS).chain(LOCAL).chain(["help"]).collect();
     let all: Vec<String> = all.collect();
     assert_eq!(all.iter().map(String::as_str).collect::<std::collections::BTreeSet<_>>(), swept);
 }

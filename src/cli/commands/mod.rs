@@ -14,6 +14,7 @@ pub(crate) mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod scan;
 pub(crate) mod scan_args;
+pub(crate) mod security;
 #[cfg(feature = "sql")]
 pub(crate) mod sql;
 pub(crate) mod start;

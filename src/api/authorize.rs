@@ -1,12 +1,11 @@
-//! The single authorization check for all calls. Currently every caller that can reach the listen address may do
-//! everything; a policy can be added here without changes elsewhere.
+//! Names of release 0.1.0, which had no users. Nothing here is used any more: `crate::access` has the check.
 
 use crate::error::Result;
 
 /// The identity of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Principal {
-    /// An unauthenticated caller; currently all of them.
+    /// An unauthenticated caller.
     Anonymous,
 }
 
@@ -29,10 +28,10 @@ pub enum Action {
     PauseMovement,
 }
 
-/// Whether `principal` may do `action` to `resource` (the name of a map or pipeline, or empty).
+/// Allows everything, as a grid without users does. It knows no grid, so it cannot apply one's users.
 ///
 /// # Errors
-/// `Unauthorized`; never, as long as there is no policy.
+/// None.
 pub fn authorize(principal: &Principal, action: Action, resource: &str) -> Result<()> {
     let _ = (principal, action, resource);
     Ok(())

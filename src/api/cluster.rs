@@ -1,8 +1,9 @@
-//! The `Cluster` service.
+//! The `Cluster` service. The guard has applied the rules that name no map.
 
-use super::authorize::{Action, Principal, authorize};
+use super::access::Requester;
 use super::{Edge, wire};
-use crate::error::{Error, Result};
+use crate::access::{Resource, Role};
+use crate::error::{Code, Error, Result};
 use crate::meta::MemberIntent;
 use crate::node::PauseInfo;
 use crate::types::MapId;
@@ -15,13 +16,8 @@ fn answer<T>(outcome: Result<T>) -> Call<T> {
     outcome.map(Response::new).map_err(|error: Error| wire::status(&error))
 }
 
-fn may_inspect() -> Result<()> {
-    authorize(&Principal::Anonymous, Action::Inspect, "")
-}
-
 impl Edge {
     async fn explain_key(&self, request: v1::ExplainRequest) -> Result<v1::ExplainReply> {
-        may_inspect()?;
         wire::check_key("key", &request.key, &self.limits)?;
         if let Some(affinity) = &request.affinity {
             wire::check_key("affinity", affinity, &self.limits)?;
@@ -29,58 +25,73 @@ impl Edge {
         self.service.explain(request.key, request.affinity).await.map(wire::explanation_to_wire)
     }
 
-    async fn ensure_map(&self, request: v1::CreateMapRequest) -> Result<v1::CreateMapReply> {
+    async fn ensure_map(&self, who: Requester, request: v1::CreateMapRequest) -> Result<v1::CreateMapReply> {
         wire::check_name("map", &request.name)?;
-        authorize(&Principal::Anonymous, Action::CreateMap, &request.name)?;
-        let map = self.service.ensure_map(wire::map_spec_from_wire(request)?).await?;
+        let name = request.name.clone();
+        let resource = Resource::Map(&name);
+        who.require(Role::Read, resource).await?;
+        let wanted = wire::map_spec_from_wire(request)?;
+        // Clients open a map by creating it, so a reader gets one that exists.
+        if !who.allows(Role::Write, resource)
+            && let Some(map) = self.service.fresh_maps().await?.into_iter().find(|map| map.name == name)
+        {
+            if !wanted.matches(&map) {
+                let what = format!("map {name:?} has other codecs or options than the request");
+                return Err(Error::new(Code::MapExists, what));
+            }
+            return Ok(v1::CreateMapReply { map: Some(wire::map_to_wire(map)) });
+        }
+        who.require(Role::Write, resource).await?;
+        let map = match self.service.maps().iter().any(|map| map.name == name) {
+            true => self.service.ensure_map(wanted).await?,
+            false => who.audited(&resource.to_string(), self.service.ensure_map(wanted)).await?,
+        };
         Ok(v1::CreateMapReply { map: Some(wire::map_to_wire(map)) })
     }
 
-    async fn drop_named(&self, request: v1::DropMapRequest) -> Result<v1::DropMapReply> {
+    async fn drop_named(&self, who: Requester, request: v1::DropMapRequest) -> Result<v1::DropMapReply> {
         wire::check_name("map", &request.name)?;
-        authorize(&Principal::Anonymous, Action::DropMap, &request.name)?;
-        let (map, pending_partitions) = self.service.drop_map(&request.name, request.id.map(MapId)).await?;
+        let resource = Resource::Map(&request.name);
+        who.require(Role::Admin, resource).await?;
+        let dropped = self.service.drop_map(&request.name, request.id.map(MapId));
+        let (map, pending_partitions) = who.audited(&resource.to_string(), dropped).await?;
         Ok(v1::DropMapReply { map: Some(wire::map_to_wire(map)), pending_partitions })
     }
 
-    async fn all_maps(&self, fresh: bool) -> Result<v1::MapsReply> {
-        may_inspect()?;
+    async fn all_maps(&self, who: Requester, fresh: bool) -> Result<v1::MapsReply> {
         let maps = if fresh { self.service.fresh_maps().await? } else { self.service.maps() };
-        Ok(v1::MapsReply { maps: maps.into_iter().map(wire::map_to_wire).collect() })
+        let readable = maps.into_iter().filter(|map| who.allows(Role::Read, Resource::Map(&map.name)));
+        Ok(v1::MapsReply { maps: readable.map(wire::map_to_wire).collect() })
     }
 
     async fn all_members(&self) -> Result<v1::MembersReply> {
-        may_inspect()?;
         let members = self.service.members().await?;
         Ok(v1::MembersReply { members: members.into_iter().map(wire::member_to_wire).collect() })
     }
 
-    async fn intend(&self, member: &str, intent: MemberIntent) -> Result<String> {
-        authorize(&Principal::Anonymous, Action::ChangeMember, member)?;
-        self.service.intend(member, intent).await.map(|node| node.to_string())
+    async fn intend(&self, who: Requester, member: &str, intent: MemberIntent) -> Result<String> {
+        let who = if intent == MemberIntent::Active { who.doing("member.undrain") } else { who };
+        who.audited(&format!("member:{member}"), self.service.intend(member, intent)).await.map(|node| node.to_string())
     }
 
     async fn examine(&self) -> Result<v1::DoctorReply> {
-        may_inspect()?;
         Ok(wire::checkup_to_wire(self.service.doctor().await))
     }
 
     async fn plan(&self, request: v1::PlanRebalanceRequest) -> Result<v1::PlanRebalanceReply> {
-        may_inspect()?;
         self.service.preview(wire::what_if_from_wire(request)?).await.map(wire::preview_to_wire)
     }
 
-    async fn pause(&self, request: v1::PauseRebalanceRequest) -> Result<Option<PauseInfo>> {
-        authorize(&Principal::Anonymous, Action::PauseMovement, "")?;
+    async fn pause(&self, who: Requester, request: v1::PauseRebalanceRequest) -> Result<Option<PauseInfo>> {
         let v1::PauseRebalanceRequest { resume, by, repairs_too } = request;
         if !resume {
             wire::check_name("person", &by)?;
         }
-        self.service.pause((!resume).then_some((by, repairs_too))).await
+        let who = if resume { who.doing("rebalance.resume") } else { who };
+        who.audited("grid", self.service.pause((!resume).then_some((by, repairs_too)))).await
     }
 
     async fn all_partitions(&self) -> Result<v1::PartitionsReply> {
-        may_inspect()?;
         let partitions = self.service.partitions().await?;
         Ok(v1::PartitionsReply { partitions: partitions.into_iter().map(wire::partition_to_wire).collect() })
     }
@@ -105,30 +116,31 @@ impl v1::cluster_server::Cluster for Edge {
     }
 
     async fn placement(&self, _request: Request<v1::PlacementRequest>) -> Call<v1::PlacementReply> {
-        answer(may_inspect().map(|()| wire::placement_to_wire(self.service.placement())))
+        Ok(Response::new(wire::placement_to_wire(self.service.placement())))
     }
 
     async fn maps(&self, request: Request<v1::MapsRequest>) -> Call<v1::MapsReply> {
-        answer(self.all_maps(request.into_inner().fresh).await)
+        answer(self.all_maps(Requester::of(&request)?, request.into_inner().fresh).await)
     }
 
     async fn create_map(&self, request: Request<v1::CreateMapRequest>) -> Call<v1::CreateMapReply> {
-        answer(self.ensure_map(request.into_inner()).await)
+        answer(self.ensure_map(Requester::of(&request)?, request.into_inner()).await)
     }
 
     async fn drop_map(&self, request: Request<v1::DropMapRequest>) -> Call<v1::DropMapReply> {
-        answer(self.drop_named(request.into_inner()).await)
+        answer(self.drop_named(Requester::of(&request)?, request.into_inner()).await)
     }
 
     async fn remove_member(&self, request: Request<v1::RemoveMemberRequest>) -> Call<v1::RemoveMemberReply> {
-        let id = self.intend(&request.into_inner().member, MemberIntent::Removing).await;
+        let id = self.intend(Requester::of(&request)?, &request.into_inner().member, MemberIntent::Removing).await;
         answer(id.map(|id| v1::RemoveMemberReply { id }))
     }
 
     async fn drain_member(&self, request: Request<v1::DrainMemberRequest>) -> Call<v1::DrainMemberReply> {
+        let who = Requester::of(&request)?;
         let v1::DrainMemberRequest { member, undo } = request.into_inner();
         let intent = if undo { MemberIntent::Active } else { MemberIntent::Draining };
-        answer(self.intend(&member, intent).await.map(|id| v1::DrainMemberReply { id }))
+        answer(self.intend(who, &member, intent).await.map(|id| v1::DrainMemberReply { id }))
     }
 
     async fn plan_rebalance(&self, request: Request<v1::PlanRebalanceRequest>) -> Call<v1::PlanRebalanceReply> {
@@ -136,24 +148,18 @@ impl v1::cluster_server::Cluster for Edge {
     }
 
     async fn rebalance(&self, _request: Request<v1::RebalanceRequest>) -> Call<v1::RebalanceReply> {
-        let info = async {
-            may_inspect()?;
-            self.service.rebalance().await
-        };
-        answer(info.await.map(wire::rebalance_to_wire))
+        answer(self.service.rebalance().await.map(wire::rebalance_to_wire))
     }
 
     async fn pause_rebalance(&self, request: Request<v1::PauseRebalanceRequest>) -> Call<v1::PauseRebalanceReply> {
-        let pause = self.pause(request.into_inner()).await;
+        let pause = self.pause(Requester::of(&request)?, request.into_inner()).await;
         answer(pause.map(|pause| v1::PauseRebalanceReply { pause: pause.map(wire::pause_to_wire) }))
     }
 
     async fn recover(&self, request: Request<v1::RecoverRequest>) -> Call<v1::RecoverReply> {
-        let accept = request.into_inner().accept_data_loss;
-        let action = if accept { Action::ChangeMember } else { Action::Inspect };
-        let report = match authorize(&Principal::Anonymous, action, "") {
-            Ok(()) => self.service.recover(accept).await,
-            Err(error) => Err(error),
+        let report = match request.get_ref().accept_data_loss {
+            true => Requester::of(&request)?.audited("grid", self.service.recover(true)).await,
+            false => self.service.recover(false).await,
         };
         answer(report.map(wire::recovery_to_wire))
     }

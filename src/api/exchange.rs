@@ -4,8 +4,8 @@
 //! run concurrently; the rest stay unread in the network. Each outgoing message batches the replies that are ready.
 //!
 //! The stream ends when the client closes it and every request has a reply, when the client disconnects, or when the
-//! client reads no reply for too long, which discards its buffered replies. On shutdown the peer stops reading, replies
-//! to the requests it has read, and ends the stream.
+//! client reads no reply for too long, which discards its buffered replies. On shutdown, and when the client's
+//! credentials are revoked, the peer stops reading, replies to the requests it has read, and ends the stream.
 
 use super::Edge;
 use super::guard::{overloaded, transport_error};
@@ -135,6 +135,9 @@ async fn run<L: Lane>(
     let limits = edge.limits.clone();
     let service = edge.service.clone();
     let stopping = service.stopping();
+    let requester = edge.requester.clone();
+    let mut logged_out = std::pin::pin!(requester.logged_out());
+    let mut refusal = None;
     let mut running = InFlight::<L>::new(edge);
     let mut backlog = VecDeque::new();
     let mut open = true;
@@ -151,6 +154,7 @@ async fn run<L: Lane>(
             biased;
             () = sender.closed() => return Ended::Done,
             () = stopping.cancelled(), if open => open = false,
+            error = &mut logged_out, if open => (open, refusal) = (false, Some(error)),
             (first, mut bytes) = running.next(), if !running.is_empty() => {
                 let mut items = vec![first];
                 while items.len() < limits.stream_reply_batch
@@ -185,6 +189,11 @@ async fn run<L: Lane>(
                 }
             }
         }
+    }
+    if let Some(error) = refusal
+        && clock::timeout(slow, sender.send(Err(wire::status(&error)))).await.is_err()
+    {
+        return Ended::ClientStalled;
     }
     Ended::Done
 }

@@ -1,10 +1,11 @@
-//! Admission control for gRPC calls: checks the grid id and limits the calls in flight.
+//! Admission control for gRPC calls: checks the grid id, limits the calls in flight, and applies access control.
 //!
 //! Also gives error codes to the failures that tonic raises itself (an oversized or undecodable message). A call counts
 //! until its last reply is sent, so a stream counts while it is open. Message contents are never inspected.
 
 use super::details::Form;
-use super::wire;
+use super::{access, wire};
+use crate::access::Access;
 use crate::config::Limits;
 use crate::error::{Code, Error};
 use crate::node::GridService;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
+use tracing::Instrument;
 
 /// The metadata key under which a client sends its grid id, if known: 32 hex digits.
 pub const GRID_METADATA: &str = "keystead-grid";
@@ -27,13 +29,19 @@ pub const GRID_METADATA: &str = "keystead-grid";
 #[derive(Clone)]
 pub(super) struct Guard {
     service: Arc<dyn GridService>,
+    access: Option<Arc<Access>>,
     permits: Arc<Semaphore>,
     most: usize,
 }
 
 impl Guard {
     pub(super) fn new(service: Arc<dyn GridService>, limits: &Limits) -> Self {
-        Guard { service, permits: Arc::new(Semaphore::new(limits.max_calls)), most: limits.max_calls }
+        Guard {
+            access: service.access(),
+            service,
+            permits: Arc::new(Semaphore::new(limits.max_calls)),
+            most: limits.max_calls,
+        }
     }
 }
 
@@ -58,9 +66,10 @@ pub(super) fn overloaded(most: usize, what: &str) -> Error {
 /// Admits or rejects a call.
 pub(super) async fn admit(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let form = Form::of_request(request.headers());
-    let mut response = respond(guard, form, request, next).await;
+    let span = super::trace::grpc_span(&request);
+    let mut response = respond(guard, form, request, next).instrument(span.clone()).await;
     form.convert(response.headers_mut());
-    response
+    super::trace::finish(span, response)
 }
 
 async fn respond(guard: Guard, form: Form, request: Request, next: Next) -> Response {
@@ -70,7 +79,11 @@ async fn respond(guard: Guard, form: Form, request: Request, next: Next) -> Resp
     let Ok(permit) = guard.permits.clone().try_acquire_owned() else {
         return wire::status(&overloaded(guard.most, "calls in flight")).into_http();
     };
-    let response = next.run(request).await;
+    let (mut head, body) = request.into_parts();
+    if let Err(error) = access::admit(guard.access.as_ref(), &mut head).await {
+        return wire::status(&error).into_http();
+    }
+    let response = next.run(Request::from_parts(head, body)).await;
     let refused = Status::from_header_map(response.headers()).and_then(|status| transport_error(&status));
     match refused {
         Some(error) => wire::status(&error).into_http(),

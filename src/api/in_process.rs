@@ -3,7 +3,7 @@
 //! Messages pass through channels instead of HTTP/2 and are never serialized. The same code serves them as a
 //! network stream, so limits, ordering, timeouts and shutdown are the same.
 
-use super::authorize::{Action, Principal, authorize};
+use super::access::Requester;
 use super::exchange::{self, Lane};
 use super::kv::KvLane;
 use super::tasks::TaskLane;
@@ -86,7 +86,12 @@ impl InProcess {
 
     fn open<L: Lane>(&self, batches: mpsc::UnboundedReceiver<L::In>) -> Result<exchange::Replies<L::Out>> {
         let service = self.service().ok_or_else(|| Error::new(Code::PeerUnreachable, "the peer has stopped"))?;
-        let edge = Edge { service, limits: self.limits.clone(), streams: self.streams.clone() };
+        let edge = Edge {
+            service,
+            limits: self.limits.clone(),
+            streams: self.streams.clone(),
+            requester: Requester::internal(),
+        };
         let _on_peer_runtime = self.runtime.enter();
         exchange::serve::<L>(UnboundedReceiverStream::new(batches).map(Ok), edge)
             .map_err(|status| wire::error_from_status(&status))
@@ -95,7 +100,6 @@ impl InProcess {
     /// Answers a linearizable get on the caller's thread if the peer can do so without waiting. A request that
     /// would fail returns `None` too, and gets its error from the stream.
     pub(crate) fn get_now(&self, request: &Request) -> Option<Reply> {
-        authorize(&Principal::Anonymous, Action::Read, request.op.map()?).ok()?;
         let (_, checked) = wire::kv_request_from_wire(wire::kv_request_to_wire(request.clone()), &self.limits).ok()?;
         let reply = self.service()?.get_now(&checked)?;
         let ReplyBody::Entry(entry) = &reply.body else { return None };

@@ -62,50 +62,51 @@ impl v1::kv_server::Kv for Edge {
     type ExchangeStream = Replies<v1::KvBatchReply>;
 
     async fn exchange(&self, request: tonic::Request<Streaming<v1::KvBatch>>) -> Call<Self::ExchangeStream> {
-        exchange::serve::<KvLane>(request.into_inner(), self.clone()).map(Response::new)
+        let edge = self.serving(&request)?;
+        exchange::serve::<KvLane>(request.into_inner(), edge).map(Response::new)
     }
 
     async fn get(&self, request: tonic::Request<v1::GetRequest>) -> Call<v1::GetReply> {
-        self.unary(Op::Get(request.into_inner()), wire::get_reply).await
+        self.serving(&request)?.unary(Op::Get(request.into_inner()), wire::get_reply).await
     }
 
     async fn put(&self, request: tonic::Request<v1::PutRequest>) -> Call<v1::PutReply> {
-        self.unary(Op::Put(request.into_inner()), wire::put_reply).await
+        self.serving(&request)?.unary(Op::Put(request.into_inner()), wire::put_reply).await
     }
 
     async fn delete(&self, request: tonic::Request<v1::DeleteRequest>) -> Call<v1::DeleteReply> {
-        self.unary(Op::Delete(request.into_inner()), wire::delete_reply).await
+        self.serving(&request)?.unary(Op::Delete(request.into_inner()), wire::delete_reply).await
     }
 
     async fn touch(&self, request: tonic::Request<v1::TouchRequest>) -> Call<v1::TouchReply> {
-        self.unary(Op::Touch(request.into_inner()), wire::touch_reply).await
+        self.serving(&request)?.unary(Op::Touch(request.into_inner()), wire::touch_reply).await
     }
 
     async fn increment(&self, request: tonic::Request<v1::IncrementRequest>) -> Call<v1::IncrementReply> {
-        self.unary(Op::Increment(request.into_inner()), wire::increment_reply).await
+        self.serving(&request)?.unary(Op::Increment(request.into_inner()), wire::increment_reply).await
     }
 
     async fn get_many(&self, request: tonic::Request<v1::GetManyRequest>) -> Call<v1::GetManyReply> {
-        self.unary(Op::GetMany(request.into_inner()), wire::get_many_reply).await
+        self.serving(&request)?.unary(Op::GetMany(request.into_inner()), wire::get_many_reply).await
     }
 
     async fn put_many(&self, request: tonic::Request<v1::PutManyRequest>) -> Call<v1::PutManyReply> {
-        self.unary(Op::PutMany(request.into_inner()), wire::put_many_reply).await
+        self.serving(&request)?.unary(Op::PutMany(request.into_inner()), wire::put_many_reply).await
     }
 
     async fn transact(&self, request: tonic::Request<v1::TransactRequest>) -> Call<v1::TransactReply> {
-        self.unary(Op::Transact(request.into_inner()), wire::transact_reply).await
+        self.serving(&request)?.unary(Op::Transact(request.into_inner()), wire::transact_reply).await
     }
 
     async fn scan(&self, request: tonic::Request<v1::ScanRequest>) -> Call<v1::ScanReply> {
-        self.unary(Op::Scan(request.into_inner()), wire::scan_reply).await
+        self.serving(&request)?.unary(Op::Scan(request.into_inner()), wire::scan_reply).await
     }
 
     async fn size(&self, request: tonic::Request<v1::SizeRequest>) -> Call<v1::SizeReply> {
-        self.unary(Op::Size(request.into_inner()), wire::size_reply).await
+        self.serving(&request)?.unary(Op::Size(request.into_inner()), wire::size_reply).await
     }
 
     async fn clear(&self, request: tonic::Request<v1::ClearRequest>) -> Call<v1::ClearReply> {
-        self.unary(Op::Clear(request.into_inner()), wire::clear_reply).await
+        self.serving(&request)?.unary(Op::Clear(request.into_inner()), wire::clear_reply).await
     }
 }

@@ -4,9 +4,11 @@
 //! They translate client calls and streams to grid requests, and replies and errors back. They do no routing and keep
 //! no state, and they bound the requests in flight per stream ([`Limits`]).
 
+mod access;
 pub mod authorize;
 mod cluster;
 mod details;
+pub(crate) mod dev;
 mod exchange;
 mod guard;
 mod health;
@@ -15,9 +17,11 @@ mod in_flight;
 mod in_process;
 mod kv;
 mod pipelines;
+pub(crate) mod rest;
 #[cfg(feature = "sql")]
 pub(crate) mod sql;
 mod tasks;
+mod trace;
 mod watch;
 pub mod wire;
 
@@ -30,13 +34,14 @@ mod testing_world;
 #[cfg(test)]
 mod tests;
 
-use crate::clock;
+use crate::access::{Resource, Role};
+use crate::clock::{self, Instant};
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::node::{GridService, StreamReply};
 use crate::stream::PipelineService;
-use crate::types::{GroupId, Reply, Request};
-use authorize::{Action, Principal, authorize};
+use crate::types::{GroupId, Op, Reply, Request};
+use access::{Requester, UserEdge};
 use axum::middleware::from_fn_with_state;
 use grid_proto::keystead::v1;
 pub use guard::GRID_METADATA;
@@ -47,6 +52,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tonic::service::Routes;
+use v1::access_server::AccessServer;
 use v1::cluster_server::ClusterServer;
 use v1::kv_server::KvServer;
 use v1::pipelines_server::PipelinesServer;
@@ -57,6 +63,9 @@ use v1::watch_server::WatchServer;
 /// capacity forever.
 const DEADLINE_GRACE: Duration = Duration::from_millis(200);
 
+/// Room for the most grants that one user can have, twice over.
+const MAX_ACCESS_MESSAGE_BYTES: usize = 64 << 10;
+
 /// State shared by the services: the grid and the limits.
 #[derive(Clone)]
 struct Edge {
@@ -64,14 +73,35 @@ struct Edge {
     limits: Arc<Limits>,
     /// Permits for open streams, across all connections.
     streams: Arc<Semaphore>,
+    /// On whose behalf [`Edge::execute`] and [`Edge::submit_here`] run.
+    requester: Requester,
+}
+
+/// The role that an operation needs. A task may touch any map, except that Redis commands stay in theirs.
+fn needs(op: &Op) -> (Role, Resource<'_>) {
+    let role = if op.is_read() && op.redis_batch().is_none() { Role::Read } else { Role::Write };
+    (role, op.map().map_or(Resource::Grid, Resource::Map))
 }
 
 impl Edge {
+    /// This edge on behalf of a call's caller.
+    fn serving<T>(&self, call: &tonic::Request<T>) -> Result<Edge, tonic::Status> {
+        let (service, limits, streams) = (self.service.clone(), self.limits.clone(), self.streams.clone());
+        Ok(Edge { service, limits, streams, requester: Requester::of(call)? })
+    }
+
     /// Executes a request that came from a client.
-    async fn execute(&self, request: Request) -> Result<Reply> {
-        let resource = request.op.map().unwrap_or_default();
-        let action = if request.op.is_read() { Action::Read } else { Action::Write };
-        authorize(&Principal::Anonymous, action, resource)?;
+    async fn execute(&self, mut request: Request) -> Result<Reply> {
+        let (role, resource) = needs(&request.op);
+        if !self.requester.allows(role, resource) {
+            // The time that it takes to learn of a new grant counts against the deadline.
+            let (began, most) = (Instant::now(), Duration::from_millis(request.deadline_ms.into()));
+            let late = || Err(Error::new(Code::NotReady, "this peer could not check the caller's grants in time"));
+            clock::timeout(most, self.requester.require(role, resource))
+                .await
+                .unwrap_or_else(|clock::Elapsed| late())?;
+            request.deadline_ms = (most.saturating_sub(began.elapsed()).as_millis() as u32).max(1);
+        }
         let is_read = request.op.is_read();
         let deadline = Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
         match clock::timeout(deadline, self.service.execute(request, 0)).await {
@@ -86,14 +116,13 @@ impl Edge {
     /// # Errors
     /// Returns the request if it cannot take the fast path.
     fn submit_here(&self, request: Request, reply: StreamReply) -> std::result::Result<GroupId, Box<Request>> {
-        let resource = request.op.map().unwrap_or_default();
-        let action = if request.op.is_read() { Action::Read } else { Action::Write };
-        let refused = match authorize(&Principal::Anonymous, action, resource) {
-            Ok(()) => match self.service.submit_here(request, reply) {
+        let (role, resource) = needs(&request.op);
+        let refused = match self.requester.allows(role, resource) {
+            true => match self.service.submit_here(request, reply) {
                 Ok(group) => return Ok(group),
                 Err(refused) => refused,
             },
-            Err(_) => Box::new((request, reply)),
+            false => Box::new((request, reply)),
         };
         let (request, reply) = *refused;
         reply.withdraw();
@@ -137,7 +166,8 @@ fn assemble(
     limits: &Limits,
 ) -> Result<Routes> {
     let streams = Arc::new(Semaphore::new(limits.max_streams));
-    let edge = Edge { service: service.clone(), limits: Arc::new(limits.clone()), streams };
+    let requester = Requester::nobody(service.access());
+    let edge = Edge { service: service.clone(), limits: Arc::new(limits.clone()), streams, requester };
     let bytes = limits.max_message_bytes;
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -152,7 +182,7 @@ fn assemble(
     let kv = KvServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let tasks = TasksServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let watch = WatchServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
-    let pipelines = pipelines.map(|service| PipelinesServer::new(PipelineEdge { edge: edge.clone(), service }));
+    let pipelines = pipelines.map(|service| PipelinesServer::new(PipelineEdge::new(edge.clone(), service)));
     let cluster = ClusterServer::new(edge).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let mut all = more
         .add_service(kv)
@@ -164,6 +194,9 @@ fn assemble(
         .add_service(older);
     if let Some(pipelines) = pipelines {
         all = all.add_service(pipelines.max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX));
+    }
+    if let Some(access) = service.access() {
+        all = all.add_service(AccessServer::new(UserEdge(access)).max_decoding_message_size(MAX_ACCESS_MESSAGE_BYTES));
     }
     let guarded = from_fn_with_state(Guard::new(service, limits), guard::admit);
     Ok(all.into_axum_router().layer(guarded).into())

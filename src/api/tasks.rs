@@ -1,12 +1,14 @@
 //! The `Tasks` service.
 
-use super::authorize::{Action, Principal, authorize};
+use super::access::Requester;
 use super::exchange::{self, Lane, Replies};
 use super::{Edge, wire};
+use crate::access::{Resource, Role};
 use crate::clock;
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::types::{JobId, JobInfo, Reply, Request};
+use futures::stream::BoxStream;
 use grid_proto::keystead::v1;
 use prost::Message;
 use tokio::sync::mpsc;
@@ -44,9 +46,10 @@ const WAITING: usize = 16;
 
 /// Forwards a channel as a message stream. Dropping the stream drops the channel.
 fn stream<T: Send + 'static, M: Send + 'static>(
+    requester: Requester,
     mut from: mpsc::Receiver<T>,
     message: impl Fn(T) -> Result<M, Status> + Send + 'static,
-) -> ReceiverStream<Result<M, Status>> {
+) -> BoxStream<'static, Result<M, Status>> {
     let (sender, receiver) = mpsc::channel(WAITING);
     clock::spawn(async move {
         loop {
@@ -61,7 +64,7 @@ fn stream<T: Send + 'static, M: Send + 'static>(
             }
         }
     });
-    ReceiverStream::new(receiver)
+    requester.until_revoked((Role::Write, |_| Resource::Grid, String::new()), ReceiverStream::new(receiver))
 }
 
 fn job_reply(outcome: Result<JobInfo>) -> Call<v1::JobReply> {
@@ -76,39 +79,40 @@ impl v1::tasks_server::Tasks for Edge {
     type ExchangeStream = Replies<v1::TaskBatchReply>;
 
     async fn exchange(&self, request: tonic::Request<Streaming<v1::TaskBatch>>) -> Call<Self::ExchangeStream> {
-        exchange::serve::<TaskLane>(request.into_inner(), self.clone()).map(Response::new)
+        let edge = self.serving(&request)?;
+        exchange::serve::<TaskLane>(request.into_inner(), edge).map(Response::new)
     }
 
     async fn submit(&self, request: tonic::Request<v1::SubmitRequest>) -> Call<v1::SubmitReply> {
+        let edge = self.serving(&request)?;
         let outcome = match wire::task_request_from_wire(Some(request.into_inner()), &self.limits) {
-            Ok(request) => self.execute(request).await,
+            Ok(request) => edge.execute(request).await,
             Err(error) => Err(error),
         };
         outcome.and_then(wire::submit_reply).map(Response::new).map_err(|error| wire::status(&error))
     }
 
-    type BroadcastStream = ReceiverStream<Result<v1::BroadcastReply, Status>>;
+    type BroadcastStream = BoxStream<'static, Result<v1::BroadcastReply, Status>>;
 
     async fn broadcast(&self, request: tonic::Request<v1::BroadcastRequest>) -> Call<Self::BroadcastStream> {
-        authorize(&Principal::Anonymous, Action::Write, "").map_err(|error| wire::status(&error))?;
+        let requester = Requester::of(&request)?;
         let asked = wire::broadcast_from_wire(request.into_inner(), &self.limits);
         let answers = async { self.service.broadcast(asked?).await };
         let answers = answers.await.map_err(|error| wire::status(&error))?;
-        Ok(Response::new(stream(answers, |answer| Ok(wire::partition_answer_to_wire(answer)))))
+        Ok(Response::new(stream(requester, answers, |answer| Ok(wire::partition_answer_to_wire(answer)))))
     }
 
-    type ScatterStream = ReceiverStream<Result<v1::ScatterReply, Status>>;
+    type ScatterStream = BoxStream<'static, Result<v1::ScatterReply, Status>>;
 
     async fn scatter(&self, request: tonic::Request<v1::ScatterRequest>) -> Call<Self::ScatterStream> {
-        authorize(&Principal::Anonymous, Action::Write, "").map_err(|error| wire::status(&error))?;
+        let requester = Requester::of(&request)?;
         let asked = wire::scatter_from_wire(request.into_inner(), &self.limits);
         let events = async { self.service.scatter(asked?).await };
         let events = events.await.map_err(|error| wire::status(&error))?;
-        Ok(Response::new(stream(events, |event| Ok(wire::scatter_event_to_wire(event)))))
+        Ok(Response::new(stream(requester, events, |event| Ok(wire::scatter_event_to_wire(event)))))
     }
 
     async fn start_job(&self, request: tonic::Request<v1::StartJobRequest>) -> Call<v1::JobReply> {
-        authorize(&Principal::Anonymous, Action::Write, "").map_err(|error| wire::status(&error))?;
         let asked = wire::start_job_from_wire(request.into_inner(), &self.limits);
         job_reply(async { self.service.start_job(asked?).await }.await)
     }
@@ -118,7 +122,6 @@ impl v1::tasks_server::Tasks for Edge {
     }
 
     async fn cancel_job(&self, request: tonic::Request<v1::JobRequest>) -> Call<v1::JobReply> {
-        authorize(&Principal::Anonymous, Action::Write, "").map_err(|error| wire::status(&error))?;
         job_reply(self.service.cancel_job(JobId(request.into_inner().id)).await)
     }
 
@@ -136,7 +139,6 @@ impl v1::tasks_server::Tasks for Edge {
             );
             return Err(wire::status(&error));
         }
-        authorize(&Principal::Anonymous, Action::Write, "").map_err(|error| wire::status(&error))?;
         let report = self.service.cancel(id).await;
         Ok(Response::new(v1::CancelReply { told: report.told, unreachable: report.unreachable }))
     }

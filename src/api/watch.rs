@@ -1,7 +1,8 @@
 //! The `Watch` service. Messages are pulled from the grid only when the client's connection can accept them.
 
-use super::authorize::{Action, Principal, authorize};
+use super::access::Requester;
 use super::{Edge, wire};
+use crate::access::{Resource, Role};
 use crate::error::Result;
 use crate::types::BIND_TOKENS;
 use futures::StreamExt;
@@ -16,9 +17,10 @@ impl v1::watch_server::Watch for Edge {
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let binder = request.metadata().contains_key(BIND_TOKENS).then(|| self.service.clone());
+        let (requester, map) = (Requester::of(&request)?, request.get_ref().map.clone());
         let begun = async {
             let request = wire::watch_request_from_wire(request.into_inner(), &self.limits)?;
-            authorize(&Principal::Anonymous, Action::Read, &request.map)?;
+            requester.require(Role::Read, Resource::Map(&request.map)).await?;
             self.service.watch(request).await
         };
         let messages = begun.await.map_err(|error| wire::status(&error))?;
@@ -31,15 +33,15 @@ impl v1::watch_server::Watch for Edge {
             }
             Err(error) => Err(wire::status(&error)),
         });
-        Ok(Response::new(messages.boxed()))
+        Ok(Response::new(requester.until_revoked((Role::Read, |map| Resource::Map(map), map), messages)))
     }
 
     async fn get_local(&self, request: Request<v1::GetLocalRequest>) -> Result<Response<v1::GetLocalReply>, Status> {
-        let request = request.into_inner();
+        let (requester, request) = (Requester::of(&request)?, request.into_inner());
         let asked = async {
             wire::check_name("map", &request.map)?;
             wire::check_key("key", &request.key, &self.limits)?;
-            authorize(&Principal::Anonymous, Action::Read, &request.map)?;
+            requester.require(Role::Read, Resource::Map(&request.map)).await?;
             let deadline = match request.deadline_ms {
                 0 => self.limits.default_deadline_ms,
                 asked => asked.min(self.limits.max_deadline_ms),

@@ -8,6 +8,7 @@
 //! external inputs such as a bootstrap record, a lost replica or a committed membership. It is pure: it writes no rows,
 //! contacts no peers and reads no clock.
 
+pub(crate) mod access;
 mod bootstrap;
 pub(crate) mod catalog;
 mod codec;

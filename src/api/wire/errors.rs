@@ -1,5 +1,6 @@
 //! Converts errors: to messages on streams, and to a status with details in unary calls.
 
+use crate::access::is_unauthenticated;
 use crate::error::{Code, Error, Retry};
 use grid_proto::keystead::v1;
 use prost::Message;
@@ -74,7 +75,8 @@ pub fn status(error: &Error) -> Status {
         metadata.insert(CODE_METADATA, code);
     }
     let details = error_to_wire(error).encode_to_vec().into();
-    Status::with_details_and_metadata(tonic::Code::from(error.code.grpc()), error.to_string(), details, metadata)
+    let code = if is_unauthenticated(error) { tonic::Code::Unauthenticated } else { error.code.grpc().into() };
+    Status::with_details_and_metadata(code, error.to_string(), details, metadata)
 }
 
 /// The error of a status: the one in its details, else the nearest to its gRPC code.

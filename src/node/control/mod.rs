@@ -1,4 +1,4 @@
-//! The control plane: cluster metadata, partition moves, map drops and recovery.
+//! The control plane: cluster metadata, partition moves, map drops, recovery and users.
 
 pub(crate) mod drops;
 pub(crate) mod meta_store;
@@ -6,3 +6,4 @@ pub(crate) mod movement;
 pub(crate) mod reconcile;
 pub(crate) mod recovery;
 pub(crate) mod throttle;
+pub(crate) mod users;

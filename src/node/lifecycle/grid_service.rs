@@ -1,11 +1,12 @@
 //! Implements [`GridService`], the interface that the API layers use, for a running node.
 
 use super::node::Node;
+use crate::access::Access;
 use crate::clock::{self, Instant};
 use crate::compute::ResultMap;
 use crate::error::{Code, Error, Result};
 use crate::meta::{self, MemberIntent, Preview, WhatIf};
-use crate::node::admin::doctor::Checkup;
+use crate::node::admin::doctor::{Checkup, Finding, Severity};
 use crate::node::admin::metrics;
 use crate::node::admin::preview;
 use crate::node::admin::rebalance::{PauseInfo, RebalanceInfo, pause_of};
@@ -26,6 +27,7 @@ use crate::types::{
     Request, WatchRequest, affinity_of, slot_of,
 };
 use bytes::Bytes;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -43,6 +45,17 @@ impl Node {
             *id = self.hosting.parts.ports.random.next_u64();
         }
         Some(CancelOnDrop::new(self.canceller.clone(), *id))
+    }
+
+    fn users_without_tls(&self) -> Finding {
+        let address = self.settings.listen.parse::<std::net::SocketAddr>();
+        let is_local = address.map_or(self.settings.listen.starts_with("localhost:"), |at| at.ip().is_loopback());
+        let what = format!(
+            "the grid has users, but {} does not require TLS: anyone who reaches its port can act as a peer",
+            self.settings.name
+        );
+        let severity = if is_local { Severity::Note } else { Severity::Warning };
+        Finding::new(severity, "users_without_tls", what, "run every peer with --tls-cert, in the mode required")
     }
 
     /// The output map of a result; created if it does not exist.
@@ -142,6 +155,10 @@ impl GridService for Node {
         self.watching.watch(request).await
     }
 
+    fn access(&self) -> Option<Arc<Access>> {
+        Some(self.access.clone())
+    }
+
     fn bind_token(&self, token: &mut crate::types::WatchToken) {
         token.set_origin(self.watching.origin());
     }
@@ -233,7 +250,12 @@ impl GridService for Node {
     }
 
     async fn doctor(&self) -> Checkup {
-        self.doctor.examine(self.ready().err()).await
+        let mut checkup = self.doctor.examine(self.ready().err()).await;
+        if self.access.can_be_bypassed() {
+            checkup.findings.push(self.users_without_tls());
+            checkup.findings.sort_by_key(|finding| finding.severity);
+        }
+        checkup
     }
 
     async fn partitions(&self) -> Result<Vec<PartitionInfo>> {
@@ -291,7 +313,10 @@ impl GridService for Node {
         if !view.held_by(self.id()).any(|(group, _)| group == GroupId::META) {
             return Err("this peer has no meta group replica yet".to_owned());
         }
-        self.directory.reason_not_to_lead().map_or(Ok(()), Err)
+        if let Some(why) = self.directory.reason_not_to_lead() {
+            return Err(why);
+        }
+        if self.access.is_known() { Ok(()) } else { Err("this peer does not know the users yet".to_owned()) }
     }
 
     fn stopping(&self) -> CancellationToken {

@@ -4,6 +4,7 @@ use super::housekeeping::{Housekeeper, HousekeepingConfig};
 use super::opening::{backend_is_recorded, listen, open_backend, open_identity, open_log, open_spool, prepare_dir};
 use super::peer_calls::PeerCalls;
 use super::settings::NodeSettings;
+use crate::access::{self, Access};
 use crate::clock::{self, ThreadKind, run_on};
 use crate::compute::Registry;
 use crate::config::DEFAULT_PARTITIONS;
@@ -13,6 +14,7 @@ use crate::net::grpc::{self, Routes};
 use crate::net::peer::PeerTransport;
 use crate::node::admin::clock_watch::ClockWatch;
 use crate::node::admin::doctor::Doctor;
+use crate::node::admin::stats::Stats;
 use crate::node::admin::status::Status;
 use crate::node::cluster::bootstrap::{Bootstrap, BootstrapSettings};
 use crate::node::cluster::directory::Directory;
@@ -21,6 +23,7 @@ use crate::node::control::meta_store::MetaStore;
 use crate::node::control::movement::{Movement, MovementStats};
 use crate::node::control::recovery::{Absence, Recover};
 use crate::node::control::throttle::Throttle;
+use crate::node::control::users::{COPY_FILE, UserFollower, UserMetadata};
 use crate::node::leadership::elections::Elections;
 use crate::node::leadership::parking::Parking;
 use crate::node::replicas::hosting::{Hosting, HostingParts};
@@ -65,6 +68,7 @@ pub type ReplicaRows = (ReplicaId, u64, Vec<(bytes::Bytes, bytes::Bytes)>);
 
 /// A running peer.
 pub struct Node {
+    pub(crate) access: Arc<Access>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) hosting: Arc<Hosting>,
     pub(crate) router: Arc<Router>,
@@ -78,6 +82,7 @@ pub struct Node {
     pub(crate) clock_watch: Arc<ClockWatch>,
     pub(crate) movement: Arc<Movement>,
     pub(crate) doctor: Arc<Doctor>,
+    pub(crate) stats: Arc<Stats>,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) recover: Arc<Recover>,
     pub(crate) canceller: Arc<Canceller>,
@@ -257,7 +262,20 @@ impl Node {
         let pipelines =
             crate::node::tasks::pipelines::runtime(hosting.clone(), router.clone(), facts.clone(), (kinds, savepoints));
         let redis = Arc::new(crate::node::redis::Peers::new(hosting.clone(), router.clone()));
+        let stats = Arc::new(Stats::new(hosting.clone(), pipelines.clone()));
+        let access = Arc::new(Access::new(access::Parts {
+            metadata: Arc::new(UserMetadata { store: facts.clone(), router: router.clone() }),
+            clock: ports.clock.clone(),
+            threads: ports.threads.clone(),
+            node: directory.me(),
+            data: settings.data.clone(),
+            requires_tls: ports.network.acceptor().requires_tls(),
+        })?);
+        let copy = settings.data.join(COPY_FILE);
+        let users = UserFollower { access: access.clone(), store: facts.clone(), ports: ports.clone(), copy };
         let node = Arc::new_cyclic(|myself| Node {
+            access,
+            stats,
             redis,
             directory,
             hosting,
@@ -293,6 +311,7 @@ impl Node {
             lock: Mutex::new(Some(lock)),
         });
         node.serve(listener, routes(node.clone())?);
+        node.keep(clock::spawn(async move { users.work().await }));
         let jobs = node.jobs.clone();
         node.keep(clock::spawn(async move { jobs.work().await }));
         let throttle = node.throttle.clone();
@@ -319,6 +338,7 @@ impl Node {
             status: self.status.clone(),
             mapper: self.mapper.clone(),
             doctor: self.doctor.clone(),
+            stats: self.stats.clone(),
             parking: self.parking.clone(),
             recover: self.recover.clone(),
             pipelines: self.pipelines.clone(),
@@ -326,7 +346,12 @@ impl Node {
         };
         let services = grpc::Services { routes, raw: Some(self.transport.service(Arc::new(calls))) };
         let (config, stop) = (self.settings.peer.grpc.clone(), self.stop.clone());
-        self.keep(clock::spawn(grpc::serve(listener, services, config, stop.cancelled_owned())));
+        self.keep(clock::spawn(grpc::serve_with(listener, self.acceptor(), services, config, stop.cancelled_owned())));
+    }
+
+    /// Applies this peer's TLS mode to accepted connections.
+    pub(crate) fn acceptor(&self) -> crate::net::Acceptor {
+        self.hosting.parts.ports.network.acceptor()
     }
 
     /// The address at which clients and peers reach this peer.
@@ -392,6 +417,7 @@ impl Node {
         if let Some(server) = server {
             let _ = clock::timeout(Duration::from_secs(3), server).await;
         }
+        self.access.flush_audit_log().await;
         self.log.shutdown().await;
         self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
     }

@@ -185,7 +185,13 @@ impl Node {
             since: self.router.time().ms(),
             intent: Default::default(),
             tasks: self.settings.tasks.clone(),
-            extra: self.pipelines.capabilities(incarnation.0).to_extra(),
+            extra: self
+                .pipelines
+                .capabilities(incarnation.0)
+                .to_extra()
+                .into_iter()
+                .chain(self.access.member_fields())
+                .collect(),
         };
         let report = |view: &meta::MetaView| {
             // The row may be the last evidence of a start that this directory does not know.

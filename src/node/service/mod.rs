@@ -8,6 +8,7 @@ use super::admin::rebalance::{PauseInfo, RebalanceInfo};
 use super::control::recovery::RecoveryReport;
 use super::watch::WatchStream;
 use super::watch::replicated_maps::LocalEntry;
+use crate::access::Access;
 use crate::error::{Error, Result};
 use crate::meta::{MemberIntent, Preview, WhatIf};
 use crate::partition::executor::StreamReply;
@@ -18,6 +19,7 @@ use crate::types::{
 use bytes::Bytes;
 use compute::ComputeService;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -178,6 +180,11 @@ pub trait GridService: ComputeService {
     /// # Errors
     /// `NoSuchMap`, `WrongCodec`, `InvalidToken`, `TooManyWatches`, `NotReady`.
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream>;
+
+    /// The access control that judges callers; `None` allows everything.
+    fn access(&self) -> Option<Arc<Access>> {
+        None
+    }
 
     /// Adds the identity of the grid's history to a token, so that it is refused after a restore or by another grid.
     fn bind_token(&self, _token: &mut crate::types::WatchToken) {}

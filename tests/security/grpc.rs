@@ -1,0 +1,8 @@
+//! Users, tokens and roles over gRPC.
+#![allow(clippy::disallowed_methods)]
+
+mod embedded;
+mod faults;
+mod harness;
+mod users;
+mod walk;

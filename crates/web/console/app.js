@@ -23,6 +23,7 @@ const SECTIONS = [
   ["sql", "SQL", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
 
+const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 /** @type {{id: string, page: Page, stop: AbortController} | undefined} */
 let current;
 
@@ -88,7 +89,7 @@ function staleness() {
 function themeButton() {
   const root = document.documentElement;
   const theme = root.dataset.theme;
-  const isDark = theme ? theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  const isDark = theme ? theme === "dark" : prefersDark.matches;
   return button("button.small", isDark ? "Light theme" : "Dark theme", () => {
     root.dataset.theme = isDark ? "light" : "dark";
     try {
@@ -150,8 +151,10 @@ const draw = mount(/** @type {HTMLElement} */ (document.getElementById("app")), 
 ]);
 
 addEventListener("hashchange", () => {
+  document.querySelector("dialog")?.close();
   draw();
   main().focus({ preventScroll: true });
   scrollTo(0, 0);
 });
 document.addEventListener("selectionchange", redraw);
+prefersDark.addEventListener("change", redraw);

@@ -101,7 +101,7 @@ class Tour:
 
     def keystead(self, *arguments: str, login: bool = True) -> str:
         environment = {**os.environ, "KEYSTEAD_ENDPOINT": self.endpoints, "KEYSTEAD_PASSWORD": PASSWORD}
-        command = [self.program, *arguments, "--timeout", f"{TIMEOUT_S}s", *(["--user", "root"] if login else [])]
+        command = [self.program, *arguments, "--timeout", str(TIMEOUT_S), *(["--user", "root"] if login else [])]
         run = subprocess.run(command, env=environment, input=PASSWORD, capture_output=True, text=True, check=False)
         assert run.returncode == 0, run.stderr
         return run.stdout.strip()

@@ -41,7 +41,7 @@ export class Poll {
     this.#signal = signal;
     active.add(this);
     signal.addEventListener("abort", () => active.delete(this));
-    const resume = () => this.#isLoading || period() === Infinity || this.refresh();
+    const resume = () => this.#isLoading || (period() === Infinity && !this.isUnavailable) || this.refresh();
     document.addEventListener("visibilitychange", resume, { signal });
     void this.#ask();
   }

@@ -2,12 +2,12 @@
 
 import { get, server } from "../lib/api.js";
 import { control, h } from "../lib/dom.js";
-import { bytes, clock, count, counted, duration, rate, sentence } from "../lib/format.js";
+import { bytes, clock, count, counted, duration, rate } from "../lib/format.js";
 import { PERIOD_MS, Poll } from "../lib/poll.js";
 import { history, record } from "../lib/rates.js";
 import { may, session } from "../lib/session.js";
 import { chart } from "../views/chart.js";
-import { badge, card, empty, heading, loaded, notice, route, table, tiles } from "../views/parts.js";
+import { badge, card, empty, heading, loaded, notice, prose, route, table, tiles } from "../views/parts.js";
 import { colorOf, describeReplicas, ring } from "../views/ring.js";
 
 /** For answers that cost more, or that change rarely. */
@@ -79,11 +79,13 @@ export function overview(signal) {
         silent.length ? `The charts leave out ${silent.join(", ")}.` : "Peers, partitions and load of the whole grid.",
         start && h("a.button.primary", { href: route("sql") }, "Create a pipeline in SQL"),
       ),
-      headlines(members.value?.members, all, pipelines.value?.pipelines, down),
+      h("div", { class: [stats, members, partitions, pipelines].some((poll) => poll.isStale) && "stale" }, [
+        headlines(members.value?.members, all, pipelines.value?.pipelines, down),
+      ]),
       h(
         "div.columns",
         null,
-        card("Ring", null, placement, rebalance.value && moves(rebalance.value)),
+        card("Ring", null, placement, rebalance.value && !rebalance.isStale && moves(rebalance.value)),
         h("div.stack", null, [
           chart("Throughput", history, THROUGHPUT, rate),
           chart("Write latency", history, LATENCY, duration, server.isDev ? `${IDLE} Try “Start load”.` : IDLE),
@@ -144,7 +146,12 @@ function headlines(members, partitions, pipelines, down) {
       note: h("a", { href: route("pipelines") }, others.join(", ") || "show pipelines"),
       tone: number("failed") > 0 && "bad",
     },
-    { label: "Stored", value: partitions ? bytes(sum("bytes")) : "–", note: partitions && counted(sum("rows"), "row") },
+    {
+      label: "Stored",
+      // A partition's size comes from its leader.
+      value: partitions && state?.tone !== "bad" ? bytes(sum("bytes")) : "–",
+      note: partitions && (state?.tone === "bad" ? "unknown without all leaders" : counted(sum("rows"), "row")),
+    },
   ]);
 }
 
@@ -229,9 +236,9 @@ function findings({ findings }) {
     h(
       "div",
       null,
-      h("p", null, h("strong", null, sentence(what))),
+      h("p", null, h("strong", null, prose(what))),
       evidence.map((line) => h("p.hint", null, line)),
-      h("p", null, sentence(remedy)),
+      h("p", null, prose(remedy)),
       command && h("p", null, h("code", null, command)),
     ),
   );

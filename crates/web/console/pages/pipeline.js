@@ -231,7 +231,9 @@ function actions({ name, state }) {
   };
   const verb = state === "running" || state === "finished" ? "pause" : "resume";
   const toggle = () => run(verb === "pause" ? "Pausing…" : "Resuming…", async () => {
-    return `${name} is ${/** @type {Pipeline} */ (await send("POST", `${pathOf(name)}/${verb}`)).state}`;
+    /** @type {Pipeline} */
+    const after = await send("POST", `${pathOf(name)}/${verb}`);
+    return `the pipeline ${name} is ${after.state}`;
   });
   const save = async () => {
     const fields = await ask(`Take a savepoint of ${name}`, savepointFields(), "Take savepoint", "primary");

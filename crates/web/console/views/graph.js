@@ -60,7 +60,7 @@ function arrow({ routing }, from, to) {
     null,
     h("path", { d: `M${x1},${y1}${path}` }),
     h("path.head", { d: `M${x2},${y2}l-8,-4.5v9z` }),
-    routing !== "forward" && h("text", { x: x2 - 6, y: y2 - 9 }, routing),
+    routing !== "forward" && h("text", { x: x2 - 6, y: y2 > y1 || last > x1 ? y2 + 17 : y2 - 9 }, routing),
   );
 }
 

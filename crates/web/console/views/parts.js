@@ -52,6 +52,14 @@ export function notice(tone, ...content) {
 }
 
 /**
+ * A message of the server as a sentence, with the parts in backticks as code.
+ * @param {string} text
+ */
+export function prose(text) {
+  return sentence(text).split(/`([^`]+)`/).map((part, at) => (at % 2 ? h("code", null, part) : part));
+}
+
+/**
  * An error with its code, place and remedy.
  * @param {Failure} failure
  * @param {Child} [more]
@@ -59,9 +67,9 @@ export function notice(tone, ...content) {
 export function problem({ code, what, place, remedy }, more) {
   return notice(
     "bad",
-    h("p", null, h("strong", null, sentence(what)), " ", code && h("code", null, code)),
+    h("p", null, h("strong", null, prose(what)), " ", code && h("span.mark", null, code)),
     place && h("p", null, `Where: ${place}`),
-    remedy && h("p", null, sentence(remedy)),
+    remedy && h("p", null, prose(remedy)),
     more,
   );
 }

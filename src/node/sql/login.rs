@@ -15,8 +15,8 @@ use std::time::Duration;
 /// The user name that announces a token as the password. The server chooses the method before it sees the password, and
 /// a token's hash cannot answer SCRAM. No user can have this name.
 const TOKEN_USER: &str = "+token";
-/// How long a login waits for a starting peer to learn the users. The whole login may take 10 s.
-const STARTUP_WAIT: Duration = Duration::from_secs(8);
+/// How long a login waits for a starting peer to learn the users.
+const STARTUP_WAIT: Duration = Duration::from_secs(15);
 
 pub(crate) struct PostgresLogin {
     access: Arc<Access>,

@@ -22,8 +22,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-/// For the TLS handshake and the login together.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// For the TLS handshake and the login together. A JVM that has just started on a busy machine needs over 10 s.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// For the last error of a connection, whose client may have stopped reading.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_STATEMENTS: usize = 1_024;

@@ -134,6 +134,9 @@ def test_creating_and_dropping(grid: Client, name: str) -> None:
     with pytest.raises(keystead.NotFoundError) as failed:
         eventually(lambda: full.get("a") and False)
     assert failed.value.code == "KS2001" and name in failed.value.cause and failed.value.remedy
+    grid.create_map(name, TEXT, INT)["a"] = 65
+    with pytest.raises(keystead.ConflictError, match="is i64, not utf8"):
+        full["a"]
 
 
 def test_wrong_arguments_are_refused(grid: Client, name: str) -> None:

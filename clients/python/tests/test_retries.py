@@ -74,6 +74,25 @@ def test_a_push_whose_reply_is_lost_counts_once(proxied: Client, proxy: Proxy, t
     assert [output.value["total"] for output in tally.subscribe("changes")] == [1, 11]
 
 
+def test_streams_leave_a_silent_peer(
+    peers: Peers, proxy: Proxy, tally: Pipeline, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with keystead.connect(peers.addresses[1], timeout=TIMEOUT) as direct:
+        numbers = direct.create_map(name, TEXT, INT)
+        with keystead.connect([proxy.address, peers.addresses[1]], timeout=TIMEOUT, discover=False) as grid:
+            watch, changes = grid.map(name).watch(), grid.pipeline(tally.name).subscribe("changes")
+            pusher = tally.pusher("events", "p")
+            for round_ in (1, 2):
+                numbers.increment("a")
+                pusher.send({"key": "a", "amount": 1})
+                pusher.flush()
+                assert [change.value for change in watch.poll(TIMEOUT)] == [round_]
+                assert [output.value["total"] for output in changes.poll(TIMEOUT)] == [round_]
+                proxy.is_muted = True
+                monkeypatch.setattr("keystead._resuming.SILENCE_SECONDS", 2.5)
+            assert watch._stream._stream.address == peers.addresses[1]
+
+
 def test_a_script_is_not_sent_twice(proxied: Client, proxy: Proxy) -> None:
     result = proxied.sql("CREATE TEMPORARY TABLE t (n INT) WITH ('connector' = 'datagen'); SELECT * FROM t")
     next(result)

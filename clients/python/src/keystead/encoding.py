@@ -103,6 +103,14 @@ def codec_of(number: T, table: dict[T, Codec[Any]]) -> Codec[Any]:
     return table[number]
 
 
+def decode_value(codec: Codec[T], value: pb.Value) -> T:
+    stored = codec_of(value.codec, VALUE_CODECS)
+    if stored.name != codec.name:
+        remedy = "the map was dropped and created with other codecs: open it again"
+        raise ConflictError("KS2012", f"the value is {stored.name}, not {codec.name}", remedy)
+    return codec.decode(value.data)
+
+
 def encode_key(codec: Codec[T], key: T) -> bytes:
     data = codec.encode(key)
     # Unlike a value, an integer key is big-endian with its sign flipped, so that the bytes sort as the numbers do.

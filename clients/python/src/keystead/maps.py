@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar, overload
 from keystead import _pb as pb
 from keystead._routes import slot_of
 from keystead._transport import Transport, in_parallel, milliseconds
-from keystead.encoding import INT, Codec, decode_key, encode_key
+from keystead.encoding import INT, Codec, decode_key, decode_value, encode_key
 from keystead.errors import ConditionFailedError, InvalidRequestError
 from keystead.watches import Watch
 
@@ -172,7 +172,7 @@ class Map(Generic[K, V]):
             request, slot = pb.GetManyRequest(map=self.name, keys=group), self._route(group[0])
             reply = self._transport.call("Kv/GetMany", request, pb.GetManyReply, slot=slot, deadline=deadline)
             found = zip(group, reply.entries, strict=True)
-            return {key: self._values.decode(it.entry.value.data) for key, it in found if it.HasField("entry")}
+            return {key: decode_value(self._values, it.entry.value) for key, it in found if it.HasField("entry")}
 
         groups = self._groups({key: len(key) for key in wanted})
         values = {key: value for part in in_parallel(read, groups) for key, value in part.items()}
@@ -292,7 +292,7 @@ class Map(Generic[K, V]):
         return pb.Value(codec=descriptor.value_codec, schema=descriptor.schema, data=self._values.encode(value))
 
     def _entry(self, key: K, stored: pb.StoredValue) -> Entry[K, V]:
-        return Entry(key, self._values.decode(stored.value.data), stored.revision, stored.expires_ms or None)
+        return Entry(key, decode_value(self._values, stored.value), stored.revision, stored.expires_ms or None)
 
     def _condition(self, when: Condition[V]) -> dict[str, Any]:
         """The field that `Condition` and `Check` have for it."""

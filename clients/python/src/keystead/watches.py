@@ -10,7 +10,7 @@ from typing import Generic, Literal, TypeVar
 from keystead import _pb as pb
 from keystead._resuming import ResumingStream
 from keystead._transport import Transport
-from keystead.encoding import Codec, decode_key
+from keystead.encoding import Codec, decode_key, decode_value
 from keystead.errors import InvalidRequestError
 
 K = TypeVar("K")
@@ -127,7 +127,7 @@ class Watch(Generic[K, V]):
             return Change("reset", None, None, *position)
         key = decode_key(self._keys, event.key)
         if event.HasField("entry"):
-            return Change("entry", key, self._values.decode(event.entry.data), *position)
+            return Change("entry", key, decode_value(self._values, event.entry), *position)
         if event.HasField("put"):
-            return Change("put", key, self._values.decode(event.put.data), *position)
+            return Change("put", key, decode_value(self._values, event.put), *position)
         return Change(_REMOVALS.get(event.removed, "deleted"), key, None, *position)

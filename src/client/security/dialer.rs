@@ -51,7 +51,7 @@ impl Dialer {
     /// Connects to a peer.
     ///
     /// A bad certificate or an unprotected address concerns one peer, and any other can serve its requests. Such a
-    /// refusal is therefore reported as `PeerUnreachable` until every other known peer has failed too; then it is final.
+    /// refusal is therefore reported as `PeerUnreachable`, and is final only once every known peer has failed.
     pub(in crate::client) async fn channel(&self, peer: &Peer, has_credentials: bool) -> Result<Channel> {
         let opened = self.open(peer, has_credentials).await;
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);

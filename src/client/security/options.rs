@@ -132,9 +132,9 @@ impl ConnectOptions {
             Some(Credentials::Password { user, password }) => {
                 if !fits(user) || user.contains(':') || !fits(password) {
                     let what = format!(
-                        "a user's name and password have 1 to {MAX_CREDENTIAL_BYTES} bytes each, and the name has no ':'"
+                        "a name and a password have 1 to {MAX_CREDENTIAL_BYTES} bytes each, and a name has no ':'"
                     );
-                    return Err(Error::new(Code::InvalidConfig, what).remedy("give the name and the password apart"));
+                    return Err(Error::new(Code::InvalidConfig, what).remedy("check the name and the password"));
                 }
                 format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
             }

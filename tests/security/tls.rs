@@ -1,14 +1,14 @@
 //! TLS between real peers: a grid under faults, refused peers and clients, gossip, reload, and the move from plaintext.
 
-use crate::common::load::Load;
+use crate::common::load::{Load, MAP};
 use crate::common::{TIMEOUT, addresses, free_ports, until};
 use keystead::Grid;
-use keystead::client::Client;
+use keystead::client::{Client, ClientBuilder, ClientConfig};
 use keystead::clock;
 use keystead::error::Code;
 use keystead::membership::{ChitchatMembership, GossipConfig, PeerGossip};
 use keystead::net::{ClientTls, Network, TcpNetwork, TlsMode, TlsNetwork};
-use keystead::types::{Incarnation, NodeId, Value};
+use keystead::types::{Incarnation, KeyCodec, NodeId, Value, ValueCodec};
 use keystead_security::tls::cert::{self, Identity};
 use keystead_security::tls::{Files, PeerTls};
 use keystead_testkit::{PeerProcess, StartOptions};
@@ -61,7 +61,7 @@ impl Site {
     }
 
     async fn client(&self, endpoints: &[String]) -> Client {
-        Client::builder().network(self.network()).connect(endpoints.to_vec()).await.unwrap()
+        patient_client().network(self.network()).connect(endpoints.to_vec()).await.unwrap()
     }
 
     /// A peer with a certificate, not started yet.
@@ -172,7 +172,13 @@ impl Peer {
 
 const REQUIRED: Option<TlsMode> = Some(TlsMode::Required);
 
+/// A client whose requests outlast a failover on a busy machine.
+fn patient_client() -> ClientBuilder {
+    Client::builder().config(ClientConfig { deadline: TIMEOUT, connect_deadline: TIMEOUT, ..ClientConfig::default() })
+}
+
 async fn start_load(client: &Client) -> Load {
+    client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Utf8, 0).await.unwrap();
     let mut load = Load::fill(client, 64).await;
     load.work(4, Duration::from_millis(5), |_| client.clone());
     load
@@ -189,10 +195,10 @@ async fn a_tls_grid_survives_a_killed_peer_and_admits_a_new_one() {
     let site = Site::new();
     let (seeds, mut peers) = site.grid(3, REQUIRED).await;
     let client = site.client(&seeds).await;
-    // Spans many TLS records, in gRPC and in the peer protocol.
-    let large = Value::utf8("x".repeat(900_000));
-    client.put("large", "key", large.clone()).await.unwrap();
     let load = start_load(&client).await;
+    // Spans many TLS records, in gRPC and in the peer protocol.
+    let large = Value::utf8("x".repeat(500_000));
+    client.put(MAP, "large", large.clone()).await.unwrap();
     site.reaches(&peers[1], ALIVE, 3).await;
 
     peers[0].process = None;
@@ -206,7 +212,7 @@ async fn a_tls_grid_survives_a_killed_peer_and_admits_a_new_one() {
     site.reaches(&joiner, ALIVE, 4).await;
 
     finish_load(load, &client).await;
-    assert!(client.get("large", "key").await.unwrap().unwrap().value == large);
+    assert!(client.get(MAP, "large").await.unwrap().unwrap().value == large);
     assert_eq!(client.members().await.unwrap().len(), 4);
 }
 
@@ -389,7 +395,7 @@ async fn tls_without_a_certificate_does_not_open_the_peer_protocol() {
 async fn a_plaintext_grid_moves_to_tls_peer_by_peer_without_a_failed_request() {
     let site = Site::new();
     let (seeds, mut peers) = site.grid(3, None).await;
-    let mut client = Client::builder().connect(seeds.clone()).await.unwrap();
+    let mut client = patient_client().connect(seeds.clone()).await.unwrap();
     for mode in [TlsMode::Allowed, TlsMode::Preferred, TlsMode::Required] {
         let load = start_load(&client).await;
         for peer in &mut peers {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// A datagram that has not crossed loopback by then is lost, or chitchat could not decode it.
 const TIMEOUT: Duration = Duration::from_millis(250);
-/// The most stale datagrams that are discarded before one message is decoded.
+/// The most stale datagrams that are discarded at a time.
 const MAX_STALE: usize = 256;
 
 pub(super) struct Codec {
@@ -22,6 +22,9 @@ pub(super) struct Codec {
     buffer: Vec<u8>,
     /// The sender of the message that is being decoded, and when to give up on it.
     decoding: Option<(SocketAddr, Instant)>,
+    /// Whether a datagram missed its timeout, and could be taken for the next one. The sockets are drained only then:
+    /// after finding one empty, tokio waits a turn of the runtime before it reads again, which is slow on a busy peer.
+    is_stale: bool,
 }
 
 impl Codec {
@@ -34,25 +37,21 @@ impl Codec {
         let typed = UdpSocket::open(SocketAddr::new(plain_address.ip(), 0)).await?;
         plain.connect(typed.local_addr()?).await?;
         plain.writable().await?;
-        Ok(Codec { typed, plain, plain_address, buffer: vec![0; 1 << 16], decoding: None })
+        Ok(Codec { typed, plain, plain_address, buffer: vec![0; 1 << 16], decoding: None, is_stale: false })
     }
 
     pub(super) async fn encode(&mut self, envelope: ChitchatEnvelope) -> anyhow::Result<&[u8]> {
-        // One that arrived after its timeout would be taken for this one.
-        while self.plain.try_recv(&mut self.buffer).is_ok() {}
+        self.discard_stale();
         self.typed.send(self.plain_address, envelope).await?;
         let received = clock::timeout(TIMEOUT, self.plain.recv(&mut self.buffer)).await;
+        self.is_stale = received.is_err();
         let length = received.map_err(|clock::Elapsed| anyhow::anyhow!("a datagram was lost on loopback"))??;
         Ok(&self.buffer[..length])
     }
 
     /// Starts to decode a message; [`Codec::decoded`] returns it.
     pub(super) fn decode(&mut self, from: SocketAddr, message: &[u8]) {
-        for _ in 0..MAX_STALE {
-            if self.typed.recv().now_or_never().is_none() {
-                break;
-            }
-        }
+        self.discard_stale();
         self.decoding = self.plain.try_send(message).ok().map(|_| (from, Instant::now() + TIMEOUT));
     }
 
@@ -70,7 +69,20 @@ impl Codec {
             }
         };
         self.decoding = None;
+        self.is_stale |= decoded.is_none();
         decoded
+    }
+
+    fn discard_stale(&mut self) {
+        if !std::mem::take(&mut self.is_stale) {
+            return;
+        }
+        while self.plain.try_recv(&mut self.buffer).is_ok() {}
+        for _ in 0..MAX_STALE {
+            if self.typed.recv().now_or_never().is_none() {
+                break;
+            }
+        }
     }
 }
 

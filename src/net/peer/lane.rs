@@ -16,6 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
+/// Multiplies the connect timeout. TLS adds a round trip and signatures, which take long between overloaded peers.
+const TLS_TIMEOUT_FACTOR: u32 = 3;
+
 /// The destination of a lane.
 #[derive(Clone, Debug)]
 pub(super) enum Target {
@@ -348,7 +351,8 @@ impl Drop for AttemptEnding {
 /// Runs as its own task, so that a caller's short deadline does not cancel an attempt that the next caller needs.
 async fn connect(mut ending: AttemptEnding, me: PeerIdentity) {
     let slot = ending.slot.clone();
-    let attempt = clock::timeout(slot.context.config.connect_timeout, slot.try_connect(me)).await;
+    let factor = if slot.context.network.acceptor().has_tls() { TLS_TIMEOUT_FACTOR } else { 1 };
+    let attempt = clock::timeout(slot.context.config.connect_timeout * factor, slot.try_connect(me)).await;
     ending.result =
         Some(attempt.unwrap_or_else(|clock::Elapsed| {
             Err(slot.error(Code::PeerUnreachable, "connection and handshake timed out"))

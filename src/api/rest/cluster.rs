@@ -53,7 +53,14 @@ pub(super) async fn drain_member(call: &Call) -> Reply {
 }
 
 fn partition_json(partition: PartitionInfo) -> Value {
-    let replica = |ReplicaInfo { replica, node, name, state }: &ReplicaInfo| json!({ "replica": replica, "node": node.to_string(), "name": name, "state": state });
+    let replica = |replica: &ReplicaInfo| {
+        json!({
+            "replica": replica.replica,
+            "node": replica.node.to_string(),
+            "name": replica.name,
+            "state": replica.state,
+        })
+    };
     json!({
         "id": partition.id.0,
         "first_slot": partition.first_slot,

@@ -92,12 +92,12 @@ class Peers:
 class Proxy:
     """Forwards connections to a peer. While `is_muted`, requests arrive and replies are lost."""
 
-    def __init__(self, target: str) -> None:
+    def __init__(self, target: str, listen: str = "127.0.0.1") -> None:
         host, port = target.rsplit(":", 1)
         self._target = (host, int(port))
-        self._listener = socket.create_server(("127.0.0.1", 0))
+        self._listener = socket.create_server((listen, 0))
         self._sockets: list[socket.socket] = []
-        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        self.address = f"{listen}:{self._listener.getsockname()[1]}"
         self.is_muted = False
         threading.Thread(target=self._accept, daemon=True).start()
 

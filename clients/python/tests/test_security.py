@@ -1,12 +1,14 @@
 """TLS, tokens and passwords."""
 
 import json
+import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
-from peers import TIMEOUT, Peers, eventually, run
+from peers import TIMEOUT, Peers, Proxy, eventually, run
 
 import keystead
 from keystead import INT, TEXT, Tls
@@ -111,6 +113,15 @@ def test_the_peers_certificate_is_verified(secured: Peers, tmp_path: Path) -> No
     for foreign in (Tls(ca=tmp_path / "ca.crt"), Tls()):
         with pytest.raises(keystead.UnavailableError, match="pass the grid's CA"):
             connect(secured, tls=foreign)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs the loopback address 127.0.0.2")
+def test_the_peers_host_name_is_verified(secured: Peers, tls: Tls) -> None:
+    with (
+        closing(Proxy(secured.addresses[0], listen="127.0.0.2")) as unlisted,
+        pytest.raises(keystead.UnavailableError, match="host name that the peer's certificate lists"),
+    ):
+        keystead.connect(unlisted.address, tls=tls, user="admin", password=PASSWORD, timeout=TIMEOUT)
 
 
 def test_a_mismatch_of_tls_and_plaintext_is_explained(secured: Peers, peers: Peers, tls: Tls) -> None:

@@ -35,7 +35,9 @@ _BY_STATUS = {
     grpc.StatusCode.UNAUTHENTICATED: ("KS6004", "pass a valid token or password"),
     grpc.StatusCode.PERMISSION_DENIED: ("KS6004", "ask the grid's operator"),
 }
-_BAD_CERTIFICATE = re.compile(r"CERTIFICATE_VERIFY_FAILED|verification check failed|Hostname Verification", re.I)
+_BAD_CERTIFICATE = re.compile(
+    r"CERTIFICATE_VERIFY_FAILED|verification check failed|Hostname Verification|is not in peer certificate", re.I
+)
 
 
 class AttemptError(Exception):

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
+mod allowlist;
 mod blocking;
 mod decimal;
 #[cfg(feature = "elasticsearch")]
@@ -18,6 +19,7 @@ pub mod store;
 mod to_files;
 mod values;
 
+pub use allowlist::Allowlist;
 pub use decimal::{Decimal, ParseDecimalError};
 pub use files::Files;
 pub use files::raw::{BinaryFiles, TextFiles};

@@ -152,6 +152,7 @@ impl<T: Into<Event>> SplitReader<Event> for GatedReader<T> {
     fn next(&mut self, now: Timestamp) -> Result<Next<Event>> {
         if self.read >= self.allowed {
             let unreadable = |error| Error::new(ErrorKind::Fatal, format!("the demo's gate cannot be read: {error}"));
+            keystead_connectors::Allowlist::installed().check_file(self.gate.as_ref())?;
             self.allowed = std::fs::metadata(&self.gate).map_err(unreadable)?.len();
             if self.read >= self.allowed {
                 return Ok(Next::Pending);

@@ -82,6 +82,9 @@ impl Elasticsearch {
 
     pub(super) fn connect(&self) -> Result<Connection> {
         self.validate()?;
+        let list = crate::Allowlist::installed();
+        self.hosts.iter().try_for_each(|host| list.check_url(host))?;
+        self.ca_file.iter().try_for_each(|path| list.check_file(path))?;
         let unusable = |error: String| invalid(format!("the client cannot be set up: {error}"), "check the CA file");
         let pem = self.ca_file.as_ref().map(std::fs::read).transpose().map_err(|error| unusable(error.to_string()))?;
         let transport = |url: Url| {

@@ -3,6 +3,7 @@
 
 use super::errors::shown;
 use super::listing::{self, Stamp};
+use crate::Allowlist;
 use crate::store::{self, Object, Store};
 use bytes::Bytes;
 use keystead_stream::{Error, Result};
@@ -33,9 +34,12 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Does no I/O.
+    /// Opens nothing.
     pub(crate) fn new(path: &Path) -> Result<Place> {
-        let Some(url) = url_in(path) else { return Ok(Place { path: path.to_owned(), bucket: None }) };
+        let Some(url) = url_in(path) else {
+            Allowlist::installed().check_file(path)?;
+            return Ok(Place { path: path.to_owned(), bucket: None });
+        };
         let (bucket, prefix, name) = Store::open(url)?.into_bucket();
         Ok(match prefix.as_str() {
             "file:///" => Place { path: format!("/{name}").into(), bucket: None },
@@ -68,7 +72,10 @@ impl Place {
     }
 
     pub(super) fn open(&self, file: &Path) -> io::Result<Handle> {
-        let Some((bucket, name)) = self.in_bucket(file) else { return File::open(file).map(Handle::Local) };
+        let Some((bucket, name)) = self.in_bucket(file) else {
+            Allowlist::installed().check_file(file).map_err(carry)?;
+            return File::open(file).map(Handle::Local);
+        };
         let stamp = stamp(&bucket.stat(name).map_err(carry)?.ok_or(io::ErrorKind::NotFound)?);
         let (bucket, name) = (bucket.clone(), name.to_owned());
         Ok(Handle::Object(OpenObject { bucket, name, stamp, position: 0, part: None }))

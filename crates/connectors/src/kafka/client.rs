@@ -144,6 +144,7 @@ pub(super) fn connect(kafka: &Kafka, adjust: impl FnOnce(&mut ClientConfig), top
     // By default a full queue stops the fetching for a second.
     let defaults = [("group.id", "keystead"), ("fetch.queue.backoff.ms", "10"), ("fetch.wait.max.ms", "100")];
     let mut config = kafka.config(&defaults)?;
+    kafka.check_allowed(crate::Allowlist::installed())?;
     config.set("enable.auto.commit", "false").set("enable.auto.offset.store", "false");
     config.set("auto.offset.reset", "error").set("enable.partition.eof", "false");
     adjust(&mut config);

@@ -1,5 +1,6 @@
 //! A cluster's address and client properties. The Java client's names for TLS and SASL are translated to librdkafka's.
 
+use crate::Allowlist;
 use crate::options::invalid;
 use crate::values::{printable, quoted};
 use keystead_stream::Result;
@@ -82,6 +83,26 @@ impl Kafka {
     /// Checks the properties, without I/O.
     pub fn validate(&self) -> Result<()> {
         self.config(&[]).map(drop)
+    }
+
+    /// Checks the bootstrap servers, and the files and URLs in the properties.
+    pub(crate) fn check_allowed(&self, list: &Allowlist) -> Result<()> {
+        // librdkafka takes its alias in place of `bootstrap.servers`.
+        let servers = [&self.servers].into_iter().chain(self.properties.get("metadata.broker.list"));
+        for server in servers.flat_map(|servers| servers.split([',', ';', ' '])).filter(|server| !server.is_empty()) {
+            let address = server.split_once("://").map_or(server, |(_, address)| address);
+            // librdkafka would not read these as a URL does.
+            let address = address.replace('/', "%2F").replace('?', "%3F");
+            list.check_url(&format!("kafka://{address}"))?;
+        }
+        for (name, value) in &self.properties {
+            if name.ends_with(".url") {
+                list.check_url(value)?;
+            } else if [".location", ".keytab", ".file"].iter().any(|end| name.ends_with(end)) && value != "probe" {
+                list.check_file(value.as_ref())?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {

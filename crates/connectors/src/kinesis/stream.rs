@@ -99,6 +99,9 @@ impl Kinesis {
         let region = region.or_else(|| variable("AWS_REGION")).or_else(|| variable("AWS_DEFAULT_REGION"));
         let region =
             region.ok_or_else(|| invalid("no region is given", "name it, or set AWS_REGION for every peer"))?;
+        let (list, stream) = (crate::Allowlist::installed(), self.arn().map_or(self.stream.as_str(), |(_, name)| name));
+        list.check_url(&format!("kinesis://{region}/{stream}"))?;
+        self.endpoint.iter().try_for_each(|url| list.check_url(url))?;
         let (keys, token) = match &self.keys {
             Some(keys) => (Some(keys.clone()), self.token.clone()),
             None => {

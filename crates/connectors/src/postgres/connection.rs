@@ -1,6 +1,7 @@
 //! A database's address, a small pool of connections to it, and which of its errors are retried.
 
 use super::tls;
+use crate::Allowlist;
 use crate::options::invalid;
 use crate::values::printable;
 use keystead_stream::{Error, ErrorKind, Result};
@@ -92,7 +93,30 @@ impl Postgres {
         self
     }
 
+    /// Checks every server that the configuration names, and its file of certificates.
+    pub(crate) fn check_allowed(&self, list: &Allowlist) -> Result<()> {
+        let (ports, addresses) = (self.config.get_ports(), self.config.get_hostaddrs());
+        let database = self.config.get_dbname().unwrap_or_default();
+        let database: String = url::form_urlencoded::byte_serialize(database.as_bytes()).collect();
+        for (index, host) in self.config.get_hosts().iter().enumerate() {
+            let port = ports.get(index).or(ports.first()).unwrap_or(&5432);
+            // `hostaddr` replaces the host.
+            let host = match (addresses.get(index), host) {
+                (Some(address), _) => address.to_string(),
+                (None, Host::Tcp(host)) => host.clone(),
+                (None, Host::Unix(directory)) => {
+                    list.check_file(directory)?;
+                    continue;
+                }
+            };
+            list.check_url(&format!("postgresql://{}:{port}/{database}", crate::allowlist::host_in_url(&host)))?;
+        }
+        let mut file = self.authorities.iter().filter(|path| *path != "system");
+        file.try_for_each(|path| list.check_file(path.as_ref()))
+    }
+
     async fn connect(&self) -> Result<Client> {
+        self.check_allowed(Allowlist::installed())?;
         let tls = tls::connector(self.verifies, self.authorities.as_deref())?;
         let (client, connection) = self.config.connect(tls).await.map_err(failed)?;
         runtime()?.spawn(connection);

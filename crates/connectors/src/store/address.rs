@@ -10,7 +10,7 @@ const FORMS: &str = "use a path, file:///dir, s3://bucket/dir, gs://bucket/dir, 
     webhdfs://host:port/dir";
 
 #[derive(Clone)]
-pub(super) struct Address {
+pub(crate) struct Address {
     pub scheme: String,
     /// The bucket, or host and port; empty for local files.
     pub authority: String,

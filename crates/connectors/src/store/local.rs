@@ -1,6 +1,7 @@
 //! A directory as a store. The local store of `object_store` never syncs, so its objects would not survive a power loss.
 
 use super::{Backend, Object};
+use crate::Allowlist;
 use bytes::Bytes;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::fs::{self, File};
@@ -14,8 +15,14 @@ const TEMPORARY_SUFFIX: &str = ".keystead.tmp";
 
 pub(super) struct Local;
 
-fn file(path: &str) -> PathBuf {
+pub(super) fn file(path: &str) -> PathBuf {
     Path::new("/").join(path)
+}
+
+/// Each path is checked, since a link or a protected directory may lie below an allowed one.
+fn allowed(path: &str) -> Result<PathBuf> {
+    let file = file(path);
+    Allowlist::installed().check_file(&file).map(|()| file)
 }
 
 fn explain(error: &io::Error) -> Error {
@@ -66,7 +73,7 @@ fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Vec<u8>> {
 /// A directory's entries with UTF-8 names. Links are not followed.
 fn entries(folder: &str) -> Result<Vec<(String, fs::Metadata)>> {
     let mut found = Vec::new();
-    for entry in optional(fs::read_dir(file(folder)))?.into_iter().flatten() {
+    for entry in optional(fs::read_dir(allowed(folder)?))?.into_iter().flatten() {
         let entry = entry.map_err(|error| explain(&error))?;
         let name = entry.file_name().into_string().ok().filter(|name| !name.ends_with(TEMPORARY_SUFFIX));
         found.extend(name.zip(optional(entry.metadata())?));
@@ -76,20 +83,21 @@ fn entries(folder: &str) -> Result<Vec<(String, fs::Metadata)>> {
 
 impl Backend for Local {
     fn put(&self, path: &str, content: Bytes) -> Result<()> {
+        let target = allowed(path)?;
         // A concurrent delete may remove the directory while it is still empty.
-        let written = write(&file(path), &content).or_else(|error| match error.kind() {
-            io::ErrorKind::NotFound => write(&file(path), &content),
+        let written = write(&target, &content).or_else(|error| match error.kind() {
+            io::ErrorKind::NotFound => write(&target, &content),
             _ => Err(error),
         });
         written.map_err(|error| explain(&error))
     }
 
     fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
-        Ok(optional(read(&file(path), range))?.map(Bytes::from))
+        Ok(optional(read(&allowed(path)?, range))?.map(Bytes::from))
     }
 
     fn size(&self, path: &str) -> Result<Option<u64>> {
-        Ok(optional(fs::metadata(file(path)))?.filter(fs::Metadata::is_file).map(|metadata| metadata.len()))
+        Ok(optional(fs::metadata(allowed(path)?))?.filter(fs::Metadata::is_file).map(|metadata| metadata.len()))
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Object>> {
@@ -114,7 +122,7 @@ impl Backend for Local {
     }
 
     fn delete(&self, path: &str) -> Result<()> {
-        let target = file(path);
+        let target = allowed(path)?;
         if optional(fs::remove_file(&target))?.is_some() {
             // As in an object store, a folder disappears with its last object. This fails while it has others.
             drop(target.parent().map(fs::remove_dir));

@@ -18,7 +18,9 @@ pub use memory::MemoryStores;
 #[cfg(any(feature = "elasticsearch", feature = "kinesis"))]
 pub(crate) use remote::hide;
 
-use address::Address;
+pub(crate) use address::Address;
+
+use crate::Allowlist;
 use bytes::Bytes;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::fmt;
@@ -96,6 +98,13 @@ impl Store {
     /// As [`Store::open`], with further options. Those in the URL take precedence.
     pub fn open_with(url: &str, options: &[(&str, &str)]) -> Result<Store> {
         let address = Address::parse(url, options)?;
+        if address.scheme == "file" {
+            Allowlist::installed().check_file(&local::file(&address.path))?;
+        } else {
+            validate(url)?;
+            let location = Address { options: Default::default(), ..address.clone() }.shown();
+            Allowlist::installed().check_store(&location, &address.options)?;
+        }
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect();

@@ -116,6 +116,8 @@ impl ToFiles {
                 publish::put_once(bucket, folder, &subdirectories, &name, content)?;
                 continue;
             }
+            let inside: PathBuf = subdirectories.iter().collect();
+            crate::Allowlist::installed().check_file(&place.path.join(inside))?;
             let directory = publish::create_directories(&place.path, &subdirectories)
                 .map_err(|error| write_error(&place.path, &error))?;
             publish::write_once(&directory, &name, &content).map_err(|error| write_error(&directory, &error))?;

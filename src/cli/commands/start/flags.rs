@@ -30,7 +30,7 @@ fn describe(setting: Setting) -> [&'static str; 4] {
             "allow-files",
             "DIRS",
             SECURITY,
-            "Directories that SQL, pipelines and backups may use [default: any until a user exists, then none]",
+            "Directories that SQL, pipelines and backups may use [default: none with TLS, else any]",
         ],
         Setting::AllowUrls => [
             "allow-urls",

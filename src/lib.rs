@@ -37,6 +37,8 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
 #[doc(hidden)]
+pub mod access;
+#[doc(hidden)]
 pub mod api;
 #[doc(hidden)]
 pub mod cli;

@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["stream"],
     &["compute"],
     &["partition"],
+    &["access"],
     &["meta"],
     &["raft"],
     &["storage", "net"],

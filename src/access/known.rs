@@ -101,6 +101,12 @@ impl Access {
         metadata.is_outside_a_grid() || (known.is_cut_off && !known.is_damaged && metadata.view().grid.is_none())
     }
 
+    /// Whether users are known to exist, even if this peer cannot read them.
+    pub(crate) fn has_sign_of_users(&self) -> bool {
+        let known = self.known.borrow();
+        known.accounts.is_some() || known.is_damaged
+    }
+
     /// Whether this peer knows which users there are.
     pub(crate) fn is_known(&self) -> bool {
         self.is_open.load(Ordering::Acquire) || self.known.borrow().is_complete()

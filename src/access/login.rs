@@ -96,7 +96,7 @@ impl Access {
                 return Ok(Caller::new(Identity::Peer(token.clone()), origin));
             }
         }
-        if self.is_known() && self.accounts().is_none() {
+        if self.is_known() && self.accounts().is_none() && (token.is_some() || password.is_some()) {
             // The first user may just have been created on another peer.
             self.refresh().await;
         }

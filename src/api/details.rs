@@ -61,7 +61,7 @@ impl Form {
     }
 
     fn status(self, error: &Error) -> Status {
-        let (code, message) = (tonic::Code::from(error.code.grpc()), error.to_string());
+        let (code, message) = (wire::status(error).code(), error.to_string());
         let inner = wire::error_to_wire(error);
         let mut details = RpcStatus { code: code.into(), message: message.clone(), details: Vec::new() };
         let bytes = if self == Form::Both {

@@ -31,6 +31,8 @@ pub(super) struct Guard {
     service: Arc<dyn GridService>,
     access: Option<Arc<Access>>,
     permits: Arc<Semaphore>,
+    /// Once users exist, health checks count apart, so that callers without a login cannot use up `permits`.
+    health_permits: Arc<Semaphore>,
     most: usize,
 }
 
@@ -40,6 +42,7 @@ impl Guard {
             access: service.access(),
             service,
             permits: Arc::new(Semaphore::new(limits.max_calls)),
+            health_permits: Arc::new(Semaphore::new(limits.max_calls)),
             most: limits.max_calls,
         }
     }
@@ -76,7 +79,10 @@ async fn respond(guard: Guard, form: Form, request: Request, next: Next) -> Resp
     if let Err(error) = check_grid(&*guard.service, &request) {
         return wire::status(&error).into_http();
     }
-    let Ok(permit) = guard.permits.clone().try_acquire_owned() else {
+    let is_health = request.uri().path().starts_with("/grpc.health.v1.");
+    let counts_apart = is_health && guard.access.as_ref().is_some_and(|access| access.has_sign_of_users());
+    let permits = if counts_apart { &guard.health_permits } else { &guard.permits };
+    let Ok(permit) = permits.clone().try_acquire_owned() else {
         return wire::status(&overloaded(guard.most, "calls in flight")).into_http();
     };
     let (mut head, body) = request.into_parts();

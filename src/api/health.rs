@@ -23,7 +23,8 @@ pub(super) struct ReadyHealth {
 }
 
 pub(super) fn server(service: Arc<dyn GridService>, has_pipelines: bool) -> HealthServer<ReadyHealth> {
-    HealthServer::new(ReadyHealth { service, has_pipelines })
+    // Anyone may call it, and a request holds only a service's name.
+    HealthServer::new(ReadyHealth { service, has_pipelines }).max_decoding_message_size(4 << 10)
 }
 
 fn current(service: &Arc<dyn GridService>) -> HealthCheckResponse {

@@ -68,7 +68,7 @@ pub(crate) fn check_listeners(listeners: &Listeners, insecure: bool) -> Result<(
             return Err(error.at(place).remedy("build it with the feature sql"));
         }
         if !is_loopback(address) && !insecure {
-            let what = format!("{address} is open to the network, and nothing is encrypted or authenticated");
+            let what = format!("{address} is open to the network, and TLS is not required");
             return Err(Error::new(Code::PublicAddress, what).at(place));
         }
     }

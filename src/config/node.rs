@@ -64,7 +64,7 @@ pub struct NodeConfig {
     pub zone: Option<String>,
     /// The node's share of partitions, relative to the others'. Default 1.
     pub weight: u32,
-    /// Allows an address that is open to the network although nothing is encrypted.
+    /// Allows an address that is open to the network although TLS is not required.
     pub insecure: bool,
     /// The node's limits.
     pub limits: Limits,
@@ -200,7 +200,7 @@ impl NodeConfig {
         for (option, address) in open {
             let Some(address) = address else { continue };
             if !is_loopback(address) && !self.insecure {
-                let what = format!("{address} is open to the network, and nothing is encrypted or authenticated");
+                let what = format!("{address} is open to the network, and TLS is not required");
                 return Err(Error::new(Code::PublicAddress, what).at(format!("option {option}")));
             }
         }

@@ -2,7 +2,6 @@
 
 use super::Grid;
 use crate::api;
-use crate::clock;
 use crate::compute::{
     JobContext, PartitionContext, Registry, RunnerConfig, Scatter, TaskContext, TaskError, ThreadPoolRunner,
 };
@@ -44,6 +43,9 @@ pub struct GridBuilder {
     log_limit: Option<u64>,
     listeners: Listeners,
     pub(super) sql: super::sql::Setup,
+    pub(super) tls: super::tls::Setup,
+    pub(super) http_hosts: Vec<String>,
+    pub(super) audit_log: Option<PathBuf>,
 }
 
 impl Default for GridBuilder {
@@ -63,6 +65,9 @@ impl Default for GridBuilder {
             log_limit: None,
             listeners: Listeners::new(),
             sql: super::sql::Setup::default(),
+            tls: super::tls::Setup::default(),
+            http_hosts: Vec::new(),
+            audit_log: None,
         }
     }
 }
@@ -304,13 +309,16 @@ impl GridBuilder {
         if !self.name_given && self.config.name == NodeConfig::default().name && !address.ends_with(":0") {
             self.config.name = default_name(address);
         }
-        self.config.check()?;
+        let may_be_public = self.config.insecure || self.tls.is_required();
+        NodeConfig { insecure: may_be_public, ..self.config.clone() }.check()?;
         self.savepoints.check()?;
-        check_listeners(&self.listeners, self.config.insecure)?;
+        check_listeners(&self.listeners, may_be_public)?;
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
+        let ports = self.tls.install(ports)?;
         let sql = self.sql.install(&ports, &mut registry, &mut kinds)?;
         let registry = Arc::new(registry);
         let bound = super::listeners::bind(&*ports.network, &self.listeners).await?;
+        let http = super::http::bind(&*ports.network, &self.config, self.http_hosts).await?;
         let mut settings = NodeSettings::from(&self.config);
         if let Some(bytes) = self.log_limit {
             settings.log.limit_to(crate::config::check_log_limit(bytes)?);
@@ -331,9 +339,15 @@ impl GridBuilder {
         }
         let tasks = Arc::new(ThreadPoolRunner::new(registry.clone(), ports.threads.clone(), RunnerConfig::default()));
         let limits = self.config.limits.clone();
+        let audit_log = super::audit::open(self.audit_log, &ports).await?;
+        let access = crate::access::Options { insecure: self.config.insecure, audit_log };
+        // The REST API calls the same services as gRPC clients do.
+        let mut services = crate::net::grpc::Routes::default();
         let routes = |node: Arc<Node>| {
+            node.access.configure(access);
             node.allows_small_map_limits.store(self.small_map_limits, std::sync::atomic::Ordering::Relaxed);
             api::routes_with_pipelines(node.clone(), node.pipelines.clone(), sql.attach(&node, &limits), &limits)
+                .inspect(|routes| services = routes.clone())
         };
         let node = Node::start_with_pipelines(
             settings,
@@ -345,16 +359,7 @@ impl GridBuilder {
         )
         .await?;
         let stop_listeners = CancellationToken::new();
-        let http = match &self.config.http {
-            Some(address) => match serve_http(&ports, address, node.clone(), stop_listeners.clone()).await {
-                Ok(address) => Some(address),
-                Err(error) => {
-                    node.shutdown().await;
-                    return Err(error);
-                }
-            },
-            None => None,
-        };
+        let http = http.map(|bound| bound.serve(&node, services, &node.acceptor(), stop_listeners.clone()));
         let in_process = Arc::new(api::InProcess::new(node.clone(), node.address(), &limits));
         let mut grid = Grid {
             node,
@@ -388,19 +393,4 @@ fn pipeline_kinds(registered: Vec<(String, Factory)>) -> Result<Kinds> {
         kinds.entry(kind.to_owned()).or_insert(factory);
     }
     Ok(kinds)
-}
-
-async fn serve_http(ports: &Ports, address: &str, node: Arc<Node>, stop: CancellationToken) -> Result<String> {
-    let listener = ports
-        .network
-        .listen(address)
-        .await
-        .map_err(|error| Error::cannot_listen("TCP", &error).at(format!("option http, {address}")))?;
-    let bound = listener.local_addr();
-    clock::spawn(async move {
-        if let Err(error) = api::http::serve(listener, node, stop.cancelled_owned()).await {
-            tracing::error!(%error, "the HTTP endpoints have stopped");
-        }
-    });
-    Ok(bound)
 }

@@ -1,12 +1,15 @@
 //! The embedding API: a peer inside the user's process. [`Grid::builder`] collects settings and tasks, wires up the
 //! node, its services and HTTP, and returns a handle for creating clients and shutting down.
 
+mod audit;
 mod builder;
+mod http;
 mod listeners;
 #[cfg(not(feature = "sql"))]
 mod no_sql;
 #[cfg(feature = "sql")]
 pub mod sql;
+mod tls;
 
 pub use builder::GridBuilder;
 #[cfg(not(feature = "sql"))]
@@ -80,7 +83,7 @@ impl Grid {
         self.node.wait_ready(at_most).await
     }
 
-    /// Connects a client to this grid, using this peer as its first endpoint.
+    /// Connects a client to this grid, using this peer as its first endpoint. It has the role admin.
     ///
     /// # Errors
     /// `RemoteCallInTask` inside a task handler; any connection error.
@@ -90,7 +93,10 @@ impl Grid {
     }
 
     fn client_builder(&self) -> ClientBuilder {
+        // The peer's own token keeps the embedding program's rights once the grid has users.
+        let options = crate::client::ConnectOptions::new().allow_plaintext();
         Client::builder()
+            .options(self.node.access.own_token().into_iter().fold(options, |options, token| options.token(token)))
             .config(ClientConfig::default())
             .network(self.ports.network.clone())
             .random(self.ports.random.clone())

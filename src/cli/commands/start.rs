@@ -1,8 +1,12 @@
 //! `start`: loads the configuration and runs a peer until it receives a shutdown signal.
 
+mod allowlist;
 mod flags;
+mod telemetry;
+mod tls;
 
 pub(crate) use flags::{given_settings, setting_arguments};
+pub(crate) use telemetry::fatal_line;
 
 use crate::cli::args::StartArgs;
 use crate::cli::local::exit_with_parent;
@@ -14,10 +18,10 @@ use crate::error::Result;
 use crate::grid::Grid;
 use crate::net::TcpFrom;
 use crate::node::{Ended, GridService, Ports};
-use std::io::IsTerminal;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use telemetry::Telemetry;
 
 /// The options of `start` that [`StartArgs`], whose fields are fixed, lacks.
 #[derive(Default)]
@@ -64,7 +68,7 @@ pub(crate) fn configuration(
     let (options, file) = options.gather_with_text(args.config, variable)?;
     let partitions = options.partitions;
     let settings = more.settings.gather(&file, variable)?;
-    let config = NodeConfig::from_options(options)?;
+    let config = tls::node_config(options, &settings)?;
     let log_limit = gather_log_limit(more.log_limit, &file, variable)?;
     let listeners = gather_listeners(more.listeners, &file, variable)?;
     let savepoint_dir = crate::config::gather_savepoint_dir(&file, variable)?;
@@ -75,32 +79,17 @@ pub(crate) fn configuration(
 pub(crate) async fn run(args: StartArgs, more: MoreArgs) -> Result<()> {
     let (with_parent, from) = (args.exit_with_parent, args.connect_from);
     let variable = |name: &str| std::env::var(name).ok();
+    telemetry::choose_format(&more.settings, &variable);
     let configuration = configuration(args, more, &variable)?;
-    log_to_stderr();
+    let telemetry = Telemetry::start(&configuration.settings, &variable)?;
     #[cfg(feature = "failpoints")]
     crate::failpoint::arm_from_environment()?;
     if with_parent {
         exit_with_parent(&SystemThreads);
     }
-    serve(configuration, from).await
-}
-
-/// Logs to standard error at the level set by `RUST_LOG`, `info` by default.
-fn log_to_stderr() {
-    let asked = std::env::var("RUST_LOG").ok().filter(|asked| !asked.is_empty());
-    // The last directive for a target wins, so `RUST_LOG` can re-enable openraft's logs.
-    let filter = format!("openraft=off,chitchat=error,{}", asked.as_deref().unwrap_or("info"));
-    let filter = tracing_subscriber::EnvFilter::builder().parse_lossy(filter);
-    // Keeps a subscriber that an embedding program has already installed.
-    drop(
-        tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_writer(std::io::stderr)
-            .with_ansi(std::io::stderr().is_terminal())
-            // It would report a closed standard error with `eprintln!`, which panics.
-            .log_internal_errors(false)
-            .try_init(),
-    );
+    let outcome = serve(configuration, from, &telemetry).await;
+    telemetry.shutdown().await;
+    outcome
 }
 
 /// How long a starting peer waits before it reports why it is not ready.
@@ -110,8 +99,10 @@ const REPORT_AFTER: Duration = Duration::from_secs(10);
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
-async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()> {
+async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &Telemetry) -> Result<()> {
     let Configuration { config, log_limit, listeners, savepoint_dir, settings, partitions } = configuration;
+    let allowed = allowlist::allowlist(&config, &settings, savepoint_dir.as_deref())?;
+    allowed.install().map_err(allowlist::invalid("allow_files"))?;
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
     if let Some(from) = from {
         ports.network = Arc::new(TcpFrom(from));
@@ -129,8 +120,15 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()>
     for (protocol, address) in &listeners {
         builder = builder.listener(*protocol, address);
     }
+    if let Some(file) = settings.get(crate::config::Setting::AuditLog) {
+        builder = builder.audit_log(file);
+    }
+    builder = builder.http_hosts(settings.list(Setting::HttpHosts));
+    let builder = tls::configure(builder, &settings)?;
     let grid = builder.start().await?;
-    let http = grid.http_address().map_or_else(String::new, |http| format!(", http://{http}"));
+    telemetry.observe(&grid, &config);
+    let scheme = if grid.node().acceptor().requires_tls() { "https" } else { "http" };
+    let http = grid.http_address().map_or_else(String::new, |http| format!(", {scheme}://{http}"));
     let others = grid.listeners().iter().map(|(protocol, address)| format!(", {}://{address}", protocol.option()));
     let others: String = others.collect();
     let address = match &config.advertise {
@@ -158,7 +156,7 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>) -> Result<()>
 
 /// Prints a status line. A peer keeps serving when its output is closed.
 fn announce(text: &str) {
-    drop(output::line(&mut std::io::stdout(), text));
+    drop(output::line(&mut std::io::stdout(), &telemetry::status_line(text)));
 }
 
 /// Says so if a partition count was given and the grid has another.

@@ -142,7 +142,14 @@ impl UserFollower {
             // it joined.
             let stale = directory.view();
             let was_member = stale.member(me).is_some() || (stale.grid.is_none() && incarnation.0 > 1);
-            if !was_member || directory.greeting().grid.is_none() {
+            if directory.greeting().grid.is_none() {
+                continue;
+            }
+            if !was_member {
+                // `doctor` must be able to say why a peer that has joined gets no metadata.
+                if stale.grid.is_none() && self.store.catch_up().await.is_err() {
+                    self.access.cut_off();
+                }
                 continue;
             }
             if self.store.catch_up().await.is_ok() {

@@ -249,16 +249,6 @@ impl Node {
             config: settings.budget.clone(),
             p99: Default::default(),
         });
-        let recover = Arc::new(Recover {
-            directory: directory.clone(),
-            hosting: hosting.clone(),
-            facts: facts.clone(),
-            bootstrap: bootstrap.clone(),
-            transport: transport.clone(),
-            absence: Absence::new(directory.clone(), hosting.clone(), settings.movement.replace_after),
-            one: tokio::sync::Mutex::new(()),
-            failed: Mutex::default(),
-        });
         let pipelines =
             crate::node::tasks::pipelines::runtime(hosting.clone(), router.clone(), facts.clone(), (kinds, savepoints));
         let redis = Arc::new(crate::node::redis::Peers::new(hosting.clone(), router.clone()));
@@ -272,6 +262,17 @@ impl Node {
             requires_tls: ports.network.acceptor().requires_tls(),
         })?);
         let copy = settings.data.join(COPY_FILE);
+        let recover = Arc::new(Recover {
+            directory: directory.clone(),
+            access: access.clone(),
+            hosting: hosting.clone(),
+            facts: facts.clone(),
+            bootstrap: bootstrap.clone(),
+            transport: transport.clone(),
+            absence: Absence::new(directory.clone(), hosting.clone(), settings.movement.replace_after),
+            one: tokio::sync::Mutex::new(()),
+            failed: Mutex::default(),
+        });
         let users = UserFollower { access: access.clone(), store: facts.clone(), ports: ports.clone(), copy };
         let node = Arc::new_cyclic(|myself| Node {
             access,

@@ -17,6 +17,9 @@ pub(crate) struct ReplicaInventory {
     /// Its replicas that cannot vote because its directory is an older copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) fenced: Vec<ReplicaId>,
+    /// Whether it knows that the grid has users.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_users: bool,
 }
 
 /// A request that the receiver keeps its meta group replica stopped.
@@ -96,7 +99,7 @@ mod tests {
             voters: vec![[(3, NodeId(2))].into()],
             whole: true,
         };
-        let inventory = ReplicaInventory { remains: vec![remains], highest: 6, starts: false, fenced: Vec::new() };
+        let inventory = ReplicaInventory { remains: vec![remains], highest: 6, ..ReplicaInventory::default() };
         let bytes = wire::encode(&inventory).expect("encodes");
         let expected: &[u8] =
             b"\x01\x83\xa7remains\x91\x86\xa5group\x01\xa4node\x02\xa7replica\x03\xa4last\x92\x04\x05\

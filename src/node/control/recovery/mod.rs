@@ -17,6 +17,7 @@ pub(crate) use absence::Absence;
 pub use messages::{LostMember, LostPartition, RecoveryReport};
 
 use super::meta_store::MetaStore;
+use crate::access::Access;
 use crate::clock;
 use crate::error::{Code, Error, Result};
 use crate::meta::{self, Loss};
@@ -42,6 +43,8 @@ const PARTITIONS_PER_WRITE: usize = 256;
 pub struct Recover {
     /// This node's view of the grid.
     pub(crate) directory: Arc<Directory>,
+    /// What this node knows of the users.
+    pub(crate) access: Arc<Access>,
     /// The node's replicas.
     pub(crate) hosting: Arc<Hosting>,
     /// The cluster metadata.

@@ -41,7 +41,8 @@ impl Recover {
         let mut held = view.held_by(node).filter(|held| !is_fenced(held));
         let missing = held.any(|(group, _)| self.hosting.get(group).is_none() && !(waits && group == GroupId::META));
         let starts = missing || !waits && !self.directory.has_tried_meta();
-        Ok(ReplicaInventory { highest: known.max().unwrap_or(0), starts, remains, fenced })
+        let has_users = self.access.has_sign_of_users();
+        Ok(ReplicaInventory { highest: known.max().unwrap_or(0), starts, remains, fenced, has_users })
     }
 
     /// Collects the inventories of all live peers. All must respond, because any of them may hold data that appears to
@@ -69,6 +70,15 @@ impl Recover {
         });
         let mut inventories: BTreeMap<NodeId, ReplicaInventory> =
             futures::future::try_join_all(asked).await?.into_iter().collect();
+        // A peer without metadata admits anyone to `recover`, which only a grid without users may do.
+        if let Some((node, _)) = inventories.iter().find(|(_, inventory)| inventory.has_users)
+            && !self.access.has_sign_of_users()
+        {
+            let remedy = format!("run the command against {}", self.directory.name_of(*node));
+            return Err(
+                Error::new(Code::NotReady, "the grid has users, and this peer does not know them").remedy(remedy)
+            );
+        }
         inventories.insert(me, self.inventory().await?);
         Ok(inventories)
     }

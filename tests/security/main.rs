@@ -1,0 +1,12 @@
+//! TLS, users and tokens, and the limits on files and URLs, against real peers.
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod allowlist;
+mod commands;
+mod grpc;
+mod listeners;
+mod postgres;
+mod redis;
+mod tls;

@@ -73,7 +73,7 @@ class Tour:
         return self.page.get_by_role("link", name=name, exact=True)
 
     def rows(self, table: str) -> Locator:
-        return self.page.get_by_role("table", name=table, exact=True).locator("tbody tr")
+        return self.page.locator(f'table[aria-label="{table}"] tbody tr')
 
     def sees(self, text: str | re.Pattern[str]) -> None:
         expect(self.page.locator("body")).to_contain_text(text)
@@ -158,54 +158,6 @@ def a_sql_pipeline_survives_a_kill_and_a_join(t: Tour) -> None:
         t.sees("Nothing is stored under the key 11")
 
 
-def live_results_apply_retractions(t: Tour) -> None:
-    t.link("SQL").click()
-    t.page.get_by_role("button", name="Watch live totals").click()
-    t.button("Run").click()
-    t.sees(re.compile(r"10 rows after ([3-9]\d|\d{3}) changes"))
-    assert sorted(int(row.split()[0]) for row in t.rows("Result").all_inner_texts()) == list(range(1, 11))
-    t.button("Stop").click()
-    t.sees("Stopped.")
-    t.until("the query's pipeline to be cancelled", lambda: len(t.api("GET", "/pipelines")["pipelines"]) == 2)
-
-    t.page.get_by_role("button", name="Query the grid").click()
-    t.button("Run").click()
-    expect(t.rows("Result 2")).to_have_count(4)
-    t.run("CREATE TEMPORARY TABLE fast (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '1000'); TABLE fast")
-    t.sees("Newest 500 of")
-    expect(t.rows("Result")).to_have_count(500)
-
-    with t.expecting(400):
-        t.run("SELECT 1;\nSELECT * FORM clicks")
-        t.button("Go to the error").click()
-    selected = t.page.get_by_label("SQL script").evaluate("e => e.value.slice(e.selectionStart, e.selectionEnd)")
-    assert selected == "FORM", selected
-
-
-def stored_text_stays_text(t: Tour) -> None:
-    t.run(f"SELECT '{MARKUP}' AS `<b>name</b>`, 9007199254740993 AS big")
-    expect(t.rows("Result").locator("td")).to_have_text([MARKUP, "9007199254740993"])
-    t.sees("<b>name</b>")
-
-    t.api("PUT", "/maps/~..", {})
-    entries = {MARKUP: {"html": MARKUP}, "gpj\u202e.exe\n\x1b": 1, "a+b&c=#d": 2**63 - 1}
-    for key, value in {**entries, **{f"k{number}": number for number in range(57)}}.items():
-        t.api("PUT", "/maps/~../entry", {"value": value}, key=key)
-    t.link("Maps").click()
-    t.link("..").click()
-    expect(t.rows("Entries")).to_have_count(50)
-    keys = t.rows("Entries").locator("td:first-child").all_inner_texts()
-    t.button("Next").click()
-    expect(t.rows("Entries")).to_have_count(10)
-    keys += t.rows("Entries").locator("td:first-child").all_inner_texts()
-    assert len(set(keys)) == 60 and "gpjU+202E.exeU+000AU+001B" in keys, keys
-    t.look_up(MARKUP)
-    expect(t.rows("Entries").locator("td")).to_have_text([MARKUP, f'{{"html":"{MARKUP}"}}'])
-    expect(t.page.locator("main img, main script, main b")).to_have_count(0)
-    t.look_up("a+b&c=#d")
-    expect(t.rows("Entries").locator("td")).to_have_text(["a+b&c=#d", "9223372036854775807"])
-
-
 def the_keyboard_controls_a_pipeline(t: Tour) -> None:
     def press(target: Locator) -> None:
         t.tab_to(target)
@@ -243,7 +195,57 @@ def the_keyboard_controls_a_pipeline(t: Tour) -> None:
     expect(t.page.locator("html")).to_have_css("color-scheme", "dark")
 
 
+def live_results_apply_retractions(t: Tour) -> None:
+    t.link("SQL").click()
+    t.page.get_by_role("button", name="Watch live totals").click()
+    t.button("Run").click()
+    t.sees(re.compile(r"10 rows after ([3-9]\d|\d{3}) changes"))
+    assert sorted(int(row.split()[0]) for row in t.rows("Result").all_inner_texts()) == list(range(1, 11))
+    t.button("Stop").click()
+    t.sees("Stopped.")
+    t.until("the query's pipeline to be cancelled", lambda: len(t.api("GET", "/pipelines")["pipelines"]) == 1)
+
+    t.page.get_by_role("button", name="Query the grid").click()
+    t.button("Run").click()
+    expect(t.rows("Result 2")).to_have_count(4)
+    t.run("CREATE TEMPORARY TABLE fast (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '1000'); TABLE fast")
+    t.sees("Newest 500 of")
+    t.button("Stop").click()
+    expect(t.rows("Result")).to_have_count(500)
+
+    with t.expecting(400):
+        t.run("SELECT 1;\nSELECT * FORM clicks")
+        t.button("Go to the error").click()
+    selected = t.page.get_by_label("SQL script").evaluate("e => e.value.slice(e.selectionStart, e.selectionEnd)")
+    assert selected == "FORM", selected
+
+
+def stored_text_stays_text(t: Tour) -> None:
+    t.run(f"SELECT '{MARKUP}' AS `<b>name</b>`, 9007199254740993 AS big")
+    expect(t.rows("Result").locator("td")).to_have_text([MARKUP, "9007199254740993"])
+    t.sees("<b>name</b>")
+
+    t.api("PUT", "/maps/~..", {})
+    entries = {MARKUP: {"html": MARKUP}, "gpj\u202e.exe\n\x1b": 1, "a+b&c=#d": 2**63 - 1}
+    for key, value in {**entries, **{f"k{number}": number for number in range(57)}}.items():
+        t.api("PUT", "/maps/~../entry", {"value": value}, key=key)
+    t.link("Maps").click()
+    t.link("..").click()
+    expect(t.rows("Entries")).to_have_count(50)
+    keys = t.rows("Entries").locator("td:first-child").all_inner_texts()
+    t.button("Next").click()
+    expect(t.rows("Entries")).to_have_count(10)
+    keys += t.rows("Entries").locator("td:first-child").all_inner_texts()
+    assert len(set(keys)) == 60 and "gpjU+202E.exeU+000AU+001B" in keys, keys
+    t.look_up(MARKUP)
+    expect(t.rows("Entries").locator("td")).to_have_text([MARKUP, f'{{"html":"{MARKUP}"}}'])
+    expect(t.page.locator("main img, main script, main b")).to_have_count(0)
+    t.look_up("a+b&c=#d")
+    expect(t.rows("Entries").locator("td")).to_have_text(["a+b&c=#d", "9223372036854775807"])
+
+
 def stale_data_is_marked_and_a_hidden_tab_is_silent(t: Tour) -> None:
+    t.link("Pipelines").click()
     expect(t.rows("Pipelines")).to_have_count(1)
     t.page.route("**/api/**", lambda route: route.fulfill(status=503, body="{}"))
     t.sees("Showing data from")
@@ -292,6 +294,7 @@ def users_log_in_and_see_what_they_may(t: Tour) -> None:
         log_in("", token)
         t.sees("Logged in as ada")
 
+    t.link("Overview").click()
     t.sees("Doctor's findings need the grant read")
     expect(t.rows("Members")).to_have_count(4)
     expect(t.button("Add a peer")).to_have_count(0)
@@ -307,9 +310,9 @@ def users_log_in_and_see_what_they_may(t: Tour) -> None:
 STEPS = [
     the_overview_shows_the_grid,
     a_sql_pipeline_survives_a_kill_and_a_join,
+    the_keyboard_controls_a_pipeline,
     live_results_apply_retractions,
     stored_text_stays_text,
-    the_keyboard_controls_a_pipeline,
     stale_data_is_marked_and_a_hidden_tab_is_silent,
     users_log_in_and_see_what_they_may,
 ]

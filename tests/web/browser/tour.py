@@ -70,7 +70,7 @@ class Tour:
         return self.page.get_by_role("button", name=name, exact=True)
 
     def link(self, name: str) -> Locator:
-        return self.page.get_by_role("link", name=name, exact=True)
+        return self.page.get_by_role("link", name=name, exact=True).first
 
     def rows(self, table: str) -> Locator:
         return self.page.locator(f'table[aria-label="{table}"] tbody tr')
@@ -227,8 +227,12 @@ def stored_text_stays_text(t: Tour) -> None:
 
     t.api("PUT", "/maps/~..", {})
     entries = {MARKUP: {"html": MARKUP}, "gpj\u202e.exe\n\x1b": 1, "a+b&c=#d": 2**63 - 1}
-    for key, value in {**entries, **{f"k{number}": number for number in range(57)}}.items():
+    for key, value in entries.items():
         t.api("PUT", "/maps/~../entry", {"value": value}, key=key)
+    table = "f (k STRING PRIMARY KEY NOT ENFORCED, v INT) WITH ('connector' = 'keystead', 'map' = '..')"
+    filler = ", ".join(f"('k{number}', {number})" for number in range(57))
+    t.run(f"CREATE TEMPORARY TABLE {table}; INSERT INTO f VALUES {filler}")
+    t.sees("2 statements completed in")
     t.link("Maps").click()
     t.link("..").click()
     expect(t.rows("Entries")).to_have_count(50)

@@ -164,8 +164,11 @@ class Pod:
         env = {"KUBERNETES_SERVICE_HOST": GATEWAY, "KUBERNETES_SERVICE_PORT": "6443"}
         fields = {"metadata.name": self._name, "status.podIP": self.host.address}
         for variable in self._container["env"]:
-            if "valueFrom" in variable:
-                env[variable["name"]] = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+            source = variable.get("valueFrom", {})
+            if "fieldRef" in source:
+                env[variable["name"]] = fields[source["fieldRef"]["fieldPath"]]
+            elif reference := source.get("configMapKeyRef"):
+                env[variable["name"]] = self._files({"configMap": reference})[reference["key"]]
             else:
                 env[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], variable["value"])
         return env

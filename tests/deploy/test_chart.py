@@ -132,7 +132,9 @@ class Grid(unittest.TestCase):
         self.upgrade(0)
         self.upgrade(4)
         self.assertEqual(self.members(), four, "scaling to 0 must only stop the grid")
+        survivor = self.cluster.pods["keystead-0"]
         self.upgrade(1)
+        self.assertIs(self.cluster.pods["keystead-0"], survivor, "scaling must not restart the other peers")
         self.assertEqual(self.members(), {"keystead-0": founders["keystead-0"]})
 
         run("helm", "uninstall", "keystead")

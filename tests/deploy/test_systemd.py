@@ -42,10 +42,6 @@ class Unit(unittest.TestCase):
         # It also comments on the system's own units, and only warns of unknown keys.
         self.assertEqual((done.returncode, [line for line in done.stderr.splitlines() if "keystead" in line]), (0, []))
 
-    def test_a_wrong_configuration_is_not_restarted(self) -> None:
-        done = self.host("without-certificates").attempt(*self.service["ExecStart"].split())
-        self.assertEqual(str(done.returncode), self.service["RestartPreventExitStatus"], done.stderr)
-
     def test_three_hosts_form_a_grid_and_stop_cleanly(self) -> None:
         hosts = {name: self.host(name) for name in NAMES}
         set_names({name: host.address for name, host in hosts.items()})

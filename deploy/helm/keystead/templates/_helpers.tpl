@@ -20,8 +20,7 @@ app.kubernetes.io/component: peer
 
 {{/*
 The first three pods in the headless Service. Its own name lists only the pods that exist at the moment, so a pod that
-starts early would find itself alone and create a grid of one. Scaling above three changes nothing here, and so restarts
-no peer.
+starts early would find itself alone and create a grid of one.
 */}}
 {{- define "keystead.seeds" -}}
 {{- range $at := until (int (min (.Values.replicas | default 3) 3)) -}}

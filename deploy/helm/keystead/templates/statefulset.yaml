@@ -43,7 +43,7 @@ spec:
             - {name: DRAIN_SECONDS, value: "{{ .Values.drainSeconds }}"}
             - {name: KEYSTEAD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: KEYSTEAD_ADVERTISE, value: "$(KEYSTEAD_NAME).{{ include "keystead.domain" . }}:7401"}
-            - {name: KEYSTEAD_SEEDS, value: "{{ include "keystead.seeds" . }}"}
+            - {name: KEYSTEAD_SEEDS, valueFrom: {configMapKeyRef: {name: {{ $name }}, key: seeds}}}
             - {name: KEYSTEAD_LISTEN, value: "0.0.0.0:7401"}
             - {name: KEYSTEAD_HTTP, value: "0.0.0.0:7481"}
             - name: KEYSTEAD_HTTP_HOSTS

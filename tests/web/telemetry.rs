@@ -13,7 +13,10 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -232,4 +235,30 @@ async fn the_dashboard_and_the_alerts_name_only_metrics_that_a_peer_serves() {
         assert!(named.contains("keystead_ready"));
         assert_eq!(named.difference(&served).collect::<Vec<_>>(), Vec::<&String>::new(), "no peer serves these");
     }
+}
+
+/// Collects the fields of request spans, as an embedding program's layer would.
+struct Fields(Arc<Mutex<Vec<String>>>);
+
+impl<S: tracing::Subscriber> Layer<S> for Fields {
+    fn on_new_span(&self, span: &tracing::span::Attributes<'_>, _: &tracing::Id, _: Context<'_, S>) {
+        self.0.lock().expect("not poisoned").push(span.values().to_string());
+    }
+}
+
+#[tokio::test]
+async fn an_embedding_program_gets_the_spans_through_tracing() {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let filter = Targets::new().with_target("keystead::request", tracing::Level::DEBUG);
+    // With only one subscriber, `tracing` lets the first thread that reaches a span decide for all, and other tests'
+    // threads have none.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+    let _guard =
+        tracing::subscriber::set_default(tracing_subscriber::registry().with(filter).with(Fields(seen.clone())));
+    let grid = keystead::Grid::builder().listen("127.0.0.1:0").memory().start().await.expect("a peer starts");
+    grid.wait_ready(TIMEOUT).await.expect("ready");
+    grid.map::<str, u64>("orders").await.expect("a map").put("key", &1).await.expect("written");
+    grid.shutdown().await;
+    let seen = seen.lock().expect("not poisoned");
+    assert!(seen.iter().any(|fields| fields.contains("exchange put")), "{seen:?}");
 }

@@ -1,5 +1,7 @@
 //! `--allow-files` and `--allow-urls`, through pipelines, SQL and backups.
 
+#![allow(clippy::disallowed_methods)]
+
 use keystead_testkit::{PeerProcess, StartOptions, free_ports, loopback};
 use std::fs;
 use std::net::TcpListener;

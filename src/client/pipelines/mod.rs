@@ -176,7 +176,7 @@ impl RunningPipeline {
     pub async fn pause(&self) -> Result<PipelineInfo> {
         let reply = self
             .pipelines
-            .call(self.request(), |mut stub, request, _| Box::pin(async move { stub.pause(request).await }));
+            .write(self.request(), |mut stub, request, _| Box::pin(async move { stub.pause(request).await }));
         convert::info_from_wire(reply.await?.pipeline)
     }
 
@@ -187,7 +187,7 @@ impl RunningPipeline {
     pub async fn resume(&self) -> Result<PipelineInfo> {
         let reply = self
             .pipelines
-            .call(self.request(), |mut stub, request, _| Box::pin(async move { stub.resume(request).await }));
+            .write(self.request(), |mut stub, request, _| Box::pin(async move { stub.resume(request).await }));
         convert::info_from_wire(reply.await?.pipeline)
     }
 
@@ -200,7 +200,7 @@ impl RunningPipeline {
         let before = self.info().await?;
         let reply = self
             .pipelines
-            .call(self.request(), |mut stub, request, _| Box::pin(async move { stub.cancel(request).await }));
+            .write(self.request(), |mut stub, request, _| Box::pin(async move { stub.cancel(request).await }));
         match reply.await {
             Err(error) if error.code == Code::NoSuchJob => Ok(before),
             reply => convert::info_from_wire(reply?.pipeline),

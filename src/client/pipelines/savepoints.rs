@@ -114,7 +114,7 @@ impl RunningPipeline {
         let schedule = checkpoints.map(convert::schedule_to_wire);
         let request = v1::SetCheckpointsRequest { pipeline: self.name.clone(), schedule };
         let reply =
-            self.pipelines.call(request, |mut stub, it, _| Box::pin(async move { stub.set_checkpoints(it).await }));
+            self.pipelines.write(request, |mut stub, it, _| Box::pin(async move { stub.set_checkpoints(it).await }));
         info_from_wire(reply.await?.pipeline)
     }
 }

@@ -122,7 +122,7 @@ fn keys_and_values(http: &Http) {
     assert_eq!(http.send("POST", &format!("maps/counters/entry/increment{query}"), "").ok()["value"], i64::MAX);
     http.post(&format!("maps/counters/entry/increment{query}"), json!({ "by": 1 })).fails(400, "KS1005");
     let entry = &pages(http, "maps/counters/entries?as_text=true")[0];
-    assert!(entry["key"] == i64::MIN.to_string() && entry["value"] == i64::MAX.to_string(), "{entry}");
+    assert!(entry["key"] == "-9223372036854775808" && entry["value"] == "9223372036854775807", "{entry}");
     http.get("maps/counters/entry?key=x").fails(400, "not an integer");
     http.put("maps/counters/entry?key=1", json!({ "value": "1" })).fails(400, "KS1004");
 

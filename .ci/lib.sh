@@ -64,15 +64,15 @@ install_rust_components() {
   if ! cargo fmt --version || ! cargo clippy --version; then rustup component add rustfmt clippy; fi
 }
 
-# tests/python.rs needs grpcio, and the test of the Postgres protocol psycopg. Without them those report that they were
-# skipped.
+# tests/python.rs needs grpcio, the tests of the Postgres protocol psycopg, and the console's test playwright. Without
+# them those report that they were skipped.
 install_python_client() {
   local venv=target/ci-python
   if python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --timeout 20 --retries 1 \
-    grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]'; then
+    grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]' playwright; then
     export KEYSTEAD_PYTHON="$PWD/$venv/bin/python"
   else
-    printf 'grpcio and psycopg could not be installed: the tests of the Python clients are skipped.\n'
+    printf 'grpcio, psycopg and playwright could not be installed: the tests of the Python clients are skipped.\n'
   fi
 }
 
@@ -80,6 +80,12 @@ install_python_client() {
 install_redis_server() {
   command -v redis-server || { apt-get update -qq && apt-get install -y -qq redis-server; } ||
     printf 'redis-server could not be installed: the comparisons with it are skipped.\n'
+}
+
+# Where it cannot be installed, the console's test reports that it was skipped.
+install_chromium() {
+  command -v chromium || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; } ||
+    printf 'Chromium could not be installed: the test of the console in a browser is skipped.\n'
 }
 
 # Also generates the Go code; without it, the example's test is skipped. Run install_python_client first.

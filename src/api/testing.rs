@@ -16,7 +16,7 @@ use crate::partition::executor::ReplyTo;
 use crate::types::*;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -40,6 +40,8 @@ pub(crate) struct FakePeer {
     pub(crate) script: Mutex<VecDeque<Option<Fault>>>,
     /// Why it is not ready, if it is not.
     pub(crate) not_ready: Mutex<Option<String>>,
+    /// Whether it reports no partitions, like a peer that has not bootstrapped its grid yet.
+    pub(crate) bootstrapping: AtomicBool,
     /// Whether a non-leader forwards requests instead of redirecting them to the leader.
     pub(crate) forwards: bool,
     /// The number of requests received.
@@ -73,6 +75,7 @@ impl FakePeer {
             address: Mutex::default(),
             script: Mutex::default(),
             not_ready: Mutex::default(),
+            bootstrapping: AtomicBool::new(false),
             forwards,
             asked: AtomicUsize::new(0),
             gate: tokio::sync::Semaphore::new(1 << 20),
@@ -344,6 +347,9 @@ impl GridService for FakePeer {
     }
 
     fn placement(&self) -> PlacementTable {
+        if self.bootstrapping.load(Ordering::SeqCst) {
+            return PlacementTable { grid: GridId::default(), version: 0, partitions: Vec::new() };
+        }
         let state = self.world.state.lock().expect("lock");
         let leader = || state.leader.clone();
         PlacementTable {

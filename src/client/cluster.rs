@@ -11,7 +11,11 @@ use crate::node::{Checkup, Explanation, MemberInfo, PartitionInfo, PauseInfo, Pl
 use crate::types::{HybridTime, KeyCodec, MapDescriptor, MapSpec, NodeId, ValueCodec};
 use bytes::Bytes;
 use grid_proto::keystead::v1;
+use std::time::Duration;
 use v1::cluster_client::ClusterClient;
+
+/// How often a call checks whether the driver has learnt the partitions.
+const PARTITIONS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Client {
     /// Tries the known peers in turn, retrying as the error codes advise, until one responds or the deadline passes.
@@ -210,7 +214,17 @@ impl Client {
                 async move { client.create_map(request).await }
             })
             .await?;
+        self.wait_for_partitions().await;
         reply.map.map(wire::map_from_wire).unwrap_or_else(|| Err(Error::internal("a reply without the map")))
+    }
+
+    /// Waits briefly for the partitions if the client connected before the grid was bootstrapped. Without them, a
+    /// multi-entry operation takes one request per slot. It cannot wait itself, since later writes would overtake it.
+    async fn wait_for_partitions(&self) {
+        let until = Instant::now() + self.shared.config.attempt_timeout;
+        while self.boundaries().is_empty() && Instant::now() < until {
+            clock::sleep(PARTITIONS_POLL_INTERVAL).await;
+        }
     }
 
     /// Returns the grid's time at a peer.

@@ -122,6 +122,9 @@ impl Driver {
     /// Runs until the client is dropped.
     pub(super) async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Input>, stop: CancellationToken) {
         let mut taken = Vec::with_capacity(INPUT_BATCH_SIZE);
+        // Starts a placement refresh if the first placement was empty.
+        self.core.tick(Instant::now());
+        self.execute();
         loop {
             let wakeup = [self.core.next_wakeup(), self.flush_at, self.queue_deadline].into_iter().flatten().min();
             tokio::select! {
@@ -246,7 +249,12 @@ impl Driver {
                 Effect::Refresh { peer, within } => {
                     let (peers, inputs) = (self.peers.clone(), self.inputs.clone());
                     clock::spawn(async move {
-                        drop(inputs.send(match peers.placement(&peer, within).await {
+                        let table = peers.placement(&peer, within).await;
+                        if let Ok(table) = &table {
+                            // A client that connected before the bootstrap learns its grid only now.
+                            peers.bind_to_grid(table.grid);
+                        }
+                        drop(inputs.send(match table {
                             Err(error) if is_refusal(&error) => Input::PlacementRefused,
                             table => Input::Placement { table: table.ok() },
                         }));

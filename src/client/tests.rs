@@ -118,6 +118,20 @@ async fn another_grid_at_a_known_address_executes_nothing() {
 }
 
 #[tokio::test]
+async fn a_client_that_connects_before_the_bootstrap_is_bound_to_the_grid() {
+    let peer = FakePeer::new(&World::new());
+    peer.bootstrapping.store(true, Ordering::SeqCst);
+    let (address, _stop) = peer.serve().await;
+    let config = ClientConfig { deadline: Duration::from_secs(1), ..ClientConfig::default() };
+    let client = Client::connect(vec![address], config).await.expect("connects");
+    peer.bootstrapping.store(false, Ordering::SeqCst);
+    client.create_map("new", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("the map");
+    peer.grid.store(2, Ordering::SeqCst);
+    client.put("new", "k", Value::utf8("1")).await.expect_err("the other grid refuses it");
+    assert_eq!(peer.asked.load(Ordering::SeqCst), 0);
+}
+
+#[tokio::test]
 async fn a_scan_reads_every_page() {
     let (address, _stop) = FakePeer::new(&World::new()).serve().await;
     let client = client(&[&address]).await;
@@ -323,6 +337,18 @@ async fn no_peer_is_an_error_that_says_so() {
     let error = Client::connect(vec![address.clone()], quick()).await.err().expect("no peer is listening");
     assert_eq!(error.code, Code::PeerUnreachable);
     assert!(error.to_string().contains(&address) && error.to_string().contains("keystead start"), "{error}");
+}
+
+#[tokio::test]
+async fn a_client_that_connects_before_the_bootstrap_sends_one_request_per_partition() {
+    let peer = FakePeer::new(&World::new());
+    peer.bootstrapping.store(true, Ordering::SeqCst);
+    let (address, _stop) = peer.serve().await;
+    let client = Client::connect(vec![address], ClientConfig::default()).await.expect("connects");
+    peer.bootstrapping.store(false, Ordering::SeqCst);
+    client.create_map("new", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("the map");
+    client.put_many("new", (0..500).map(|at| (format!("k{at}"), Value::utf8("v")))).await.expect("put many");
+    assert_eq!(peer.asked.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test]

@@ -63,7 +63,8 @@ impl Routes {
             down: BTreeMap::new(),
             silent: BTreeMap::new(),
             turn: 0,
-            wanted: false,
+            // A peer reports no partitions until it has bootstrapped or joined its grid.
+            wanted: table.partitions.is_empty(),
             refresh_in_flight: false,
             not_before: None,
             failed: 0,
@@ -209,7 +210,8 @@ impl Routes {
         self.failed = if table.is_some() { 0 } else { self.failed.saturating_add(1) };
         let pause = Backoff::new(REFRESH_PAUSE, REFRESH_PAUSE_MAX).delay(self.failed);
         self.not_before = Some(now + pause);
-        match table {
+        // A peer that does not know the partitions yet must not erase them here, so another one is asked.
+        match table.filter(|table| !table.partitions.is_empty()) {
             Some(table) => self.merge(table, Some(now)),
             None => {
                 self.wanted = true;
@@ -256,5 +258,26 @@ impl Routes {
             }
         }
         changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_placement_is_asked_for_again_and_erases_nothing() {
+        let empty = || PlacementTable { grid: GridId::default(), version: 0, partitions: Vec::new() };
+        let full = PlacementTable { grid: GridId(1), version: 1, partitions: vec![(0, "a".into(), 1)] };
+        let begin = Instant::now();
+        let at = |seconds| begin + Duration::from_secs(seconds);
+        let mut routes = Routes::new(vec![Peer::from("a")], empty());
+        for (second, table) in [(0, empty()), (1, full)] {
+            assert!(routes.due_refresh(at(second)).is_some());
+            routes.refreshed(Some(table), at(second));
+        }
+        assert!(routes.due_refresh(at(2)).is_none());
+        routes.refreshed(Some(empty()), at(2));
+        assert_eq!(routes.boundaries(), [0]);
     }
 }

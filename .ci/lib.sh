@@ -8,10 +8,11 @@ export CARGO_TERM_COLOR=never
 durations=$(mktemp)
 failures=()
 servers=()
+background='' background_output='' label_suffix=''
 
 # record SECONDS LABEL: adds a row to the table.
 record() {
-  printf '%6d s  %s\n' "$1" "$2" >>"$durations"
+  printf '%6d s  %s\n' "$1" "$2$label_suffix" >>"$durations"
 }
 
 # step COMMAND...: runs and times a command. A failure ends the script.
@@ -28,6 +29,33 @@ step() {
 # check COMMAND...: a step whose failure fails the script at its end, so that one run shows every failure.
 check() {
   step "$@" || true
+}
+
+# start_background FUNCTION: runs the function's checks at the lowest priority, so that they use only idle CPU time.
+# They must tolerate long pauses. One function can run at a time.
+start_background() {
+  background_output=$(mktemp)
+  # Job control gives the job a process group, through which `report` can end it.
+  set -m
+  run_at_low_priority "$1" </dev/null >"$background_output" 2>&1 &
+  background=$!
+  set +m
+}
+
+run_at_low_priority() {
+  renice -n 19 -p "$BASHPID" >/dev/null
+  failures=() label_suffix=' (in the background)'
+  "$1"
+  if ((${#failures[@]} > 0)); then printf 'FAILED: %s\n' "${failures[@]}" && return 1; fi
+}
+
+# Waits for the checks in the background and prints their output. Fails if one of them did.
+finish_background() {
+  local status=0
+  wait "$background" || status=$?
+  background=''
+  cat "$background_output"
+  return "$status"
 }
 
 # Copies the output of `cargo test` and records the duration of each test executable. A result that took long to
@@ -54,10 +82,11 @@ cargo_test() {
   cargo test --no-fail-fast "$@" 2>&1 | time_executables
 }
 
-# For clean builds, which are faster without incremental state and debug information. Panics still name
-# their file and line; backtraces name only functions.
+# For clean builds, which are faster without incremental state, debug information and symbols, which are half of each
+# 600 MB executable. Panics still name their file and line, but backtraces are empty.
 use_clean_build_settings() {
   export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_RELEASE_DEBUG=false
+  export CARGO_PROFILE_DEV_STRIP=symbols
 }
 
 install_rust_components() {
@@ -113,11 +142,12 @@ stop_servers() {
 
 report() {
   local status=$?
+  if [[ -n $background ]]; then kill -- "-$background" 2>/dev/null || true; fi
   stop_servers
   printf '\n== Durations (test executables are indented, above their step)\n'
   record "$SECONDS" total
   cat "$durations"
-  rm -f "$durations"
+  rm -f "$durations" "$background_output"
   if ((${#failures[@]} > 0)); then
     printf '\n'
     printf 'FAILED: %s\n' "${failures[@]}"

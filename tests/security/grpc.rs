@@ -4,5 +4,6 @@
 mod embedded;
 mod faults;
 mod harness;
+mod health;
 mod users;
 mod walk;

@@ -4,6 +4,7 @@ use super::harness::{PASSWORD, Peer, assert_refused, bearer, get, token_for, unt
 use grid_proto::keystead::v1;
 use keystead::client::ConnectOptions;
 use keystead::types::{KeyCodec, Value, ValueCodec};
+use keystead_testkit::http_get;
 use prost::Message;
 use std::process::Command;
 use tonic::Code;
@@ -134,4 +135,35 @@ async fn a_meta_group_from_before_the_first_user_does_not_open_the_grid() {
     std::fs::write(data.join("users"), "damaged").expect("written");
     start_closed(&mut peer).await;
     peer.connect().call("Access/WhoAmI", &bearer(&root), ()).await.expect("the token works");
+}
+
+/// Restarts a peer of a grid without users. No metadata replaces the damaged copy, so the peer stays in that state.
+fn restart_with_damaged_users(peer: &mut Peer) {
+    peer.kill();
+    std::fs::write(peer.data().join("users"), "damaged").expect("written");
+    peer.start();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_with_damaged_users_refuses_metrics() {
+    let [mut peer] = Peer::grid().await;
+    let open = http_get(&peer.http, "/metrics").expect("an answer");
+    assert!(open.lines().next().is_some_and(|status| status.contains(" 200 ")), "{open}");
+    restart_with_damaged_users(&mut peer);
+    until("the metrics are refused", async || {
+        http_get(&peer.http, "/metrics").ok().filter(|answer| answer.contains("does not know the users yet"))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_refuses_to_recover_if_only_another_has_a_sign_of_users() {
+    let [first, mut second] = Peer::grid().await;
+    restart_with_damaged_users(&mut second);
+    let (connection, recover) = (first.connect(), v1::RecoverRequest { accept_data_loss: false });
+    until("the recovery is refused", async || {
+        let refusal = connection.call("Cluster/Recover", &None, recover).await.err();
+        refusal.filter(|status| status.message().contains("the grid has users, and this peer does not know them"))
+    })
+    .await;
 }

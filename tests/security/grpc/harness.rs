@@ -32,8 +32,10 @@ pub async fn until<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -
 pub struct Peer {
     process: Option<PeerProcess>,
     pub address: String,
-    http: String,
+    pub http: String,
     seeds: Vec<String>,
+    /// Further lines of the `[limits]` table.
+    pub limits: &'static str,
     directory: tempfile::TempDir,
 }
 
@@ -41,7 +43,8 @@ impl Peer {
     /// A peer that is not running yet.
     pub fn new(seeds: &[String]) -> Peer {
         let (ports, directory) = (free_ports(2).expect("ports"), tempfile::tempdir().expect("a directory"));
-        Peer { process: None, address: loopback(ports[0]), http: loopback(ports[1]), seeds: seeds.to_vec(), directory }
+        let (address, http) = (loopback(ports[0]), loopback(ports[1]));
+        Peer { process: None, address, http, seeds: seeds.to_vec(), limits: "", directory }
     }
 
     /// A ready grid without users.
@@ -63,7 +66,7 @@ impl Peer {
         StartOptions { name: None, listen: &self.address, http: Some(&self.http), seeds: &self.seeds, data: &data }
             .apply(&mut command);
         let config = self.directory.path().join("config.toml");
-        std::fs::write(&config, "[limits]\nmove_replace_after_ms = 3000\n").expect("written");
+        std::fs::write(&config, format!("[limits]\nmove_replace_after_ms = 3000\n{}", self.limits)).expect("written");
         command.args(["--partitions", "2", "--config"]).arg(config);
         self.process = Some(PeerProcess::spawn(&mut command, &self.root().join("log")).expect("starts"));
     }

@@ -104,10 +104,15 @@ impl FakePeer {
     }
 
     pub(crate) async fn serve_with(self: &Arc<Self>, limits: &Limits) -> (String, CancellationToken) {
+        let routes = super::routes(self.clone(), limits).expect("routes");
+        self.serve_routes(routes).await
+    }
+
+    /// For a test that adds methods to the peer's own routes.
+    pub(crate) async fn serve_routes(&self, routes: grpc::Routes) -> (String, CancellationToken) {
         let listener = TcpNetwork.listen("127.0.0.1:0").await.expect("listens");
         let address = listener.local_addr();
         *self.address.lock().expect("lock") = address.clone();
-        let routes = super::routes(self.clone(), limits).expect("routes");
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         let config = GrpcConfig { shutdown_grace: Duration::ZERO, ..GrpcConfig::default() };

@@ -8,6 +8,8 @@ mod pusher;
 mod savepoints;
 mod state;
 mod subscriber;
+#[cfg(test)]
+mod tests;
 mod token;
 
 pub use backups::Backups;

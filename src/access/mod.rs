@@ -7,6 +7,8 @@
 mod audit;
 mod caller;
 mod changes;
+#[cfg(test)]
+mod fuzz;
 mod known;
 mod login;
 mod refusal;

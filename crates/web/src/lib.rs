@@ -2,6 +2,8 @@
 //! sessions and the console's files.
 
 pub mod assets;
+#[cfg(test)]
+mod fuzz;
 pub mod guard;
 pub mod input;
 pub mod routes;

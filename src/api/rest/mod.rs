@@ -7,6 +7,8 @@
 mod call;
 mod cluster;
 mod front;
+#[cfg(test)]
+mod fuzz;
 mod maps;
 mod pipelines;
 mod reply;

@@ -3,6 +3,8 @@
 //! The checks are made where a file is opened or a connection is set up, so they hold for SQL, for every kind of
 //! pipeline and for backups alike.
 
+#[cfg(test)]
+mod fuzz;
 mod paths;
 #[cfg(test)]
 mod tests;

@@ -56,6 +56,8 @@ impl TokenText {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     #[test]
     fn a_token_reads_back_and_differs_from_the_next() {
@@ -73,6 +75,21 @@ mod tests {
         assert!(TokenText::parse(&good).is_some());
         for bad in ["", "ks__", &good[..good.len() - 1], &good[1..], &good.to_uppercase(), &format!("{good}\n")] {
             assert_eq!(TokenText::parse(bad), None, "{bad:?}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_text_is_a_token_only_if_each_part_is_well_formed(
+            prefix in "ksp?|[ksp_]{0,4}",
+            id in "[0-9a-f]{16}|[0-9a-f]{15}[0aAgé_]{0,2}",
+            secret in "[0-9a-f]{64}|[0-9a-f]{63}[0aAgé_]{0,2}"
+        ) {
+            let is_token = (prefix == "ks" || prefix == "ksp") && is_hex(&id, 16) && is_hex(&secret, 64);
+            let parsed = TokenText::parse(&format!("{prefix}_{id}_{secret}")).map(|token| token.id);
+            prop_assert_eq!(parsed, is_token.then_some(id));
         }
     }
 }

@@ -66,6 +66,21 @@ fn the_stored_form_has_golden_bytes() {
 }
 
 #[test]
+fn a_changed_byte_is_refused_or_read_consistently() {
+    let stored = after([create("ann", &["admin", "read:map:a*"]), token(7, "ann", Some(10))]).encode().unwrap();
+    for at in 0..stored.len() {
+        for byte in *b"\0\"\\{]:*0g\xff" {
+            let mut changed = stored.clone();
+            changed[at] = byte;
+            match Accounts::decode(&changed) {
+                Ok(accounts) => assert_eq!(Accounts::decode(&accounts.encode().unwrap()).unwrap(), accounts),
+                Err(problem) => assert!(!problem.cause.contains("0202"), "it quotes a hash: {problem}"),
+            }
+        }
+    }
+}
+
+#[test]
 fn there_is_always_an_admin() {
     let delete = || Change::DeleteUser { user: "ann".to_owned() };
     assert_eq!(refusal(&after([]), create("ann", &["write", "admin:map:*"])), ProblemKind::Conflict);

@@ -221,7 +221,7 @@ impl Client {
     /// Waits briefly for the partitions if the client connected before the grid was bootstrapped. Without them, a
     /// multi-entry operation takes one request per slot. It cannot wait itself, since later writes would overtake it.
     async fn wait_for_partitions(&self) {
-        let until = Instant::now() + self.shared.config.attempt_timeout;
+        let until = Instant::now() + self.shared.config.attempt_timeout.min(self.shared.config.deadline);
         while self.boundaries().is_empty() && Instant::now() < until {
             clock::sleep(PARTITIONS_POLL_INTERVAL).await;
         }

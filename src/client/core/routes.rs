@@ -12,6 +12,8 @@ use std::time::Duration;
 const REFRESH_PAUSE: Duration = Duration::from_millis(50);
 /// The longest time between them, after failures.
 const REFRESH_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The time between them while the peers know no partitions.
+const REFRESH_PAUSE_EMPTY: Duration = Duration::from_millis(200);
 /// The timeout of a placement request; doubles after each failure.
 const REFRESH_WITHIN: Duration = Duration::from_millis(400);
 /// How long a silent peer is avoided for partitions that it does not lead.
@@ -208,10 +210,11 @@ impl Routes {
     pub(super) fn refreshed(&mut self, table: Option<PlacementTable>, now: Instant) -> Vec<(u16, u16)> {
         self.refresh_in_flight = false;
         self.failed = if table.is_some() { 0 } else { self.failed.saturating_add(1) };
+        let is_empty = table.as_ref().is_some_and(|table| table.partitions.is_empty());
         let pause = Backoff::new(REFRESH_PAUSE, REFRESH_PAUSE_MAX).delay(self.failed);
-        self.not_before = Some(now + pause);
+        self.not_before = Some(now + if is_empty && self.ranges.is_empty() { REFRESH_PAUSE_EMPTY } else { pause });
         // A peer that does not know the partitions yet must not erase them here, so another one is asked.
-        match table.filter(|table| !table.partitions.is_empty()) {
+        match table.filter(|_| !is_empty) {
             Some(table) => self.merge(table, Some(now)),
             None => {
                 self.wanted = true;

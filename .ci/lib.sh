@@ -82,11 +82,10 @@ cargo_test() {
   cargo test --no-fail-fast "$@" 2>&1 | time_executables
 }
 
-# For clean builds, which are faster without incremental state, debug information and symbols, which are half of each
-# 600 MB executable. Panics still name their file and line, but backtraces are empty.
+# For clean builds, which are faster without incremental state and debug information. Panics still name
+# their file and line; backtraces name only functions.
 use_clean_build_settings() {
   export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_RELEASE_DEBUG=false
-  export CARGO_PROFILE_DEV_STRIP=symbols
 }
 
 install_rust_components() {
@@ -142,7 +141,10 @@ stop_servers() {
 
 report() {
   local status=$?
-  if [[ -n $background ]]; then kill -- "-$background" 2>/dev/null || true; fi
+  if [[ -n $background ]]; then
+    kill -- "-$background" 2>/dev/null || true
+    cat "$background_output"
+  fi
   stop_servers
   printf '\n== Durations (test executables are indented, above their step)\n'
   record "$SECONDS" total

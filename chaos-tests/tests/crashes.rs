@@ -3,6 +3,7 @@
 use std::process::Command;
 
 #[test]
+#[ignore = "slow: run by .ci/nightly"]
 fn peers_that_die_at_a_step_lose_nothing_that_was_acknowledged() {
     let points = ["log-half-written", "roll-before-sync-dir", "sled-before-meta", "install-before-swap", "log-full"];
     let named = points.iter().flat_map(|point| ["--point", point]);

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 #[test]
+#[ignore = "slow: run by .ci/nightly"]
 fn planted_bugs_are_caught() {
     let output =
         Command::new(env!("CARGO_BIN_EXE_chaos-tests")).args(["mutants", "--quick"]).output().expect("it starts");

@@ -14,22 +14,19 @@ fn assert_passes(arguments: &[&str], seeds: u32) {
 }
 
 #[test]
-fn four_grids_keep_their_promises() {
-    assert_passes(&["--seeds", "0..4"], 4);
-}
-
-#[test]
 #[ignore = "slow: run by .ci/nightly"]
 fn twenty_grids_keep_their_promises() {
     assert_passes(&["--seeds", "0..20"], 20);
 }
 
 #[test]
+#[ignore = "slow: run by .ci/nightly"]
 fn a_grid_replays_from_its_seed() {
     assert_passes(&["--seeds", "20..23", "--twice"], 3);
 }
 
 #[test]
+#[ignore = "slow: run by .ci/nightly"]
 fn pipelines_pass_and_replay_from_their_seeds() {
     assert_passes(&["--scenario", "pipelines", "--seeds", "4..7", "--twice"], 3);
 }
@@ -53,6 +50,7 @@ fn another_seed_gives_another_trace() {
 }
 
 #[test]
+#[ignore = "slow: run by .ci/nightly"]
 fn disks_that_lie_are_found_out() {
     let output = simulate(&["--scenario", "lying-disks", "--seeds", "0..6"]);
     let printed = String::from_utf8_lossy(&output.stdout);

@@ -1,0 +1,10 @@
+//! Small mechanisms that several Keystead crates share. They use no clock, runtime or source of randomness.
+
+#![forbid(unsafe_code)]
+#![deny(clippy::unwrap_used, clippy::expect_used)]
+
+mod backoff;
+mod spelling;
+
+pub use backoff::Backoff;
+pub use spelling::nearest;

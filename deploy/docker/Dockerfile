@@ -1,12 +1,12 @@
-# From the root of the repository: docker build -f deploy/docker/Dockerfile -t keystead:0.1.0 .
+# From the root of the repository: docker build -f deploy/docker/Dockerfile -t keystead:0.1.2 .
 FROM rust:1.95-bookworm AS build
 # For example "kafka,fjall".
 ARG FEATURES=""
-ENV CARGO_PROFILE_RELEASE_DEBUG=false
 WORKDIR /src
 COPY . .
+# `release` would leave the joins and sorts of batch queries unoptimised.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --release --locked --bin keystead --features "$FEATURES" && cp target/release/keystead /keystead
+    cargo build --profile dist --locked --bin keystead --features "$FEATURES" && cp target/dist/keystead /keystead
 
 FROM debian:bookworm-slim
 # The chart's stop hook and the compose file's health check use curl. A new volume inherits its directory's owner.

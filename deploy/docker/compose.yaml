@@ -2,7 +2,7 @@
 name: keystead
 
 x-container: &container
-  image: keystead:0.1.0
+  image: keystead:0.1.2
   pull_policy: never
   read_only: true
   tmpfs: [/tmp]

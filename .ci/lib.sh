@@ -92,7 +92,7 @@ install_rust_components() {
   if ! cargo fmt --version || ! cargo clippy --version; then rustup component add rustfmt clippy; fi
 }
 
-# tests/python.rs needs grpcio, the tests of the Postgres protocol psycopg, and the console's test playwright. Without
+# tests/integration/python.rs needs grpcio, the tests of the Postgres protocol psycopg, and the console's test playwright. Without
 # them those report that they were skipped.
 install_python_client() {
   local venv=target/ci-python

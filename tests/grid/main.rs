@@ -1,7 +1,7 @@
 //! Grids whose peers all run in the test's own process.
 //!
-//! Tests that spawn a process belong in `tests/processes`: until it calls `exec`, a child holds this process's
-//! file locks and ports, so a peer that restarts at that moment could find them taken.
+//! They have their own executable because the tests in `tests/integration` spawn processes. Until it calls `exec`, a
+//! child holds this process's file locks and ports, so a peer that restarts at that moment could find them taken.
 #![allow(missing_docs)]
 
 mod bootstrap;

@@ -1,4 +1,4 @@
-//! An OTLP receiver on loopback that keeps what it is sent. `tests/web/telemetry.rs` of the main crate uses it too.
+//! An OTLP receiver on loopback that keeps what it is sent. The main crate's telemetry tests use it too.
 #![allow(dead_code, clippy::disallowed_methods)]
 
 use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_server::{

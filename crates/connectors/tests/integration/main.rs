@@ -1,0 +1,4 @@
+//! The connectors, tested through their public interface.
+
+mod files;
+mod servers;

@@ -1,0 +1,242 @@
+//! Kafka: replay, transactions, watermarks, new partitions, lost offsets and credentials.
+
+use crate::servers::{batch, block_on, closed_port, next, now, retried, server, take, unique};
+use keystead_connectors::kafka::{FromKafka, Kafka, KafkaOffset, KafkaRecord, KafkaTopics, KafkaWriter, ToKafka};
+use keystead_stream::testing::{Capture, Setup};
+use keystead_stream::{BatchId, Disorder, ErrorKind, Next, SECOND, Sink, Source, Timestamp};
+use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+use std::time::{Duration, Instant};
+
+const WAIT: Duration = Duration::from_secs(60);
+
+fn until(holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + WAIT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out");
+    }
+}
+
+struct Topic {
+    servers: String,
+    name: String,
+}
+
+impl Topic {
+    fn new(name: &str, partitions: i32) -> Option<Topic> {
+        let topic = Topic { servers: server("KEYSTEAD_TEST_KAFKA")?, name: unique(name) };
+        let new = NewTopic::new(&topic.name, partitions, TopicReplication::Fixed(1));
+        block_on(topic.admin().create_topics([&new], &AdminOptions::new())).unwrap().remove(0).unwrap();
+        until(|| topic.writer().check().is_ok());
+        Some(topic)
+    }
+
+    fn config(&self) -> ClientConfig {
+        ClientConfig::new().set("bootstrap.servers", &self.servers).set("enable.idempotence", "true").clone()
+    }
+
+    fn admin(&self) -> AdminClient<DefaultClientContext> {
+        self.config().create().unwrap()
+    }
+
+    fn topics(&self) -> KafkaTopics {
+        KafkaTopics::new(Kafka::new(&self.servers), [&self.name])
+    }
+
+    fn writer(&self) -> KafkaWriter {
+        KafkaWriter::new(Kafka::new(&self.servers), &self.name)
+    }
+
+    /// Writes numbers to partitions.
+    fn send_with(&self, producer: &BaseProducer, messages: impl IntoIterator<Item = (i32, i64)>) {
+        for (partition, number) in messages {
+            let text = number.to_string();
+            producer.send(BaseRecord::<(), _>::to(&self.name).partition(partition).payload(&text)).unwrap();
+        }
+        producer.flush(WAIT).unwrap();
+    }
+
+    fn send(&self, messages: impl IntoIterator<Item = (i32, i64)>) {
+        self.send_with(&self.config().create().unwrap(), messages);
+    }
+
+    /// All committed numbers, sorted.
+    fn read(&self, topics: KafkaTopics) -> Vec<i64> {
+        let source = FromKafka::json(topics.end_at(KafkaOffset::Latest));
+        let mut all = retried(|| take(&mut *source.open(0, None)?, usize::MAX));
+        all.sort_unstable();
+        all
+    }
+}
+
+#[test]
+fn a_replay_repeats_the_order_of_a_round_whatever_has_arrived_since() {
+    let Some(topic) = Topic::new("replay", 3) else { return };
+    topic.send((0..300).map(|n| ((n % 3) as i32, n)));
+    let source = FromKafka::<i64>::json(topic.topics());
+    let mut reader = source.open(0, None).unwrap();
+    // Each checkpoint, with the events that followed it before the next commit.
+    let mut rounds: Vec<(Vec<u8>, Vec<i64>)> = Vec::new();
+    let (mut all, mut open) = (Vec::new(), 0);
+    while all.len() < 300 {
+        match next(&mut *reader).unwrap() {
+            Next::Event(number) => {
+                all.push(number);
+                rounds[open..].iter_mut().for_each(|(_, after)| after.push(number));
+                if all.len() % 70 != 0 {
+                    continue;
+                }
+            }
+            _ => open = rounds.len(),
+        }
+        rounds.push((reader.checkpoint().unwrap(), Vec::new()));
+    }
+    topic.send((300..330).map(|n| ((n % 3) as i32, n)));
+    for (checkpoint, after) in rounds.iter().filter(|(_, after)| !after.is_empty()) {
+        let mut replay = source.open(0, Some(checkpoint)).unwrap();
+        assert_eq!(&take(&mut *replay, after.len()).unwrap(), after);
+    }
+    let (checkpoint, after) = rounds.last().unwrap();
+    let mut rest =
+        take(&mut *source.open(0, Some(checkpoint)).unwrap(), after.len() + 30).unwrap().split_off(after.len());
+    rest.sort_unstable();
+    assert_eq!(rest, Vec::from_iter(300..330));
+}
+
+#[test]
+fn a_batch_is_written_once_by_competing_repeating_and_outdated_writers() {
+    let Some(topic) = Topic::new("once", 2) else { return };
+    let sinks = [(); 2].map(|()| ToKafka::json(topic.writer()).key(|number: &i64| number.to_string()));
+    let publish = |sink: &ToKafka<i64>, id: &BatchId| {
+        let first = id.number as i64 * 10;
+        retried(|| sink.publish(id, (first..first + 10).map(|n| (Timestamp(0), n)).collect()));
+    };
+    for number in 0..3 {
+        std::thread::scope(|scope| {
+            for sink in &sinks {
+                let id = batch(&topic.name, number);
+                scope.spawn(move || publish(sink, &id));
+            }
+        });
+    }
+    // Each takes over from the other, and then repeats a batch that the other has written.
+    for (sink, number) in [(0, 3), (1, 4), (0, 4), (0, 5), (1, 5), (1, 2)] {
+        publish(&sinks[sink], &batch(&topic.name, number));
+    }
+    assert_eq!(topic.read(topic.topics()), Vec::from_iter(0..60));
+    publish(&sinks[0], &BatchId { launch: 8, ..batch(&topic.name, 0) });
+    assert_eq!(topic.read(topic.topics()).len(), 70, "another launch counts its batches from 0");
+}
+
+#[test]
+fn the_open_transaction_of_a_dead_writer_is_aborted_and_never_read() {
+    let Some(topic) = Topic::new("zombie", 1) else { return };
+    let id = format!("keystead-{}-out-0000000000000007-0", topic.name);
+    let zombie: BaseProducer = topic.config().set("transactional.id", id).create().unwrap();
+    zombie.init_transactions(WAIT).unwrap();
+    zombie.begin_transaction().unwrap();
+    topic.send_with(&zombie, [(0, -1), (0, -2)]);
+    let writer = topic.writer();
+    retried(|| writer.publish(&batch(&topic.name, 0), &[KafkaRecord::new(None, Some(b"1".to_vec()))]));
+    assert!(zombie.commit_transaction(WAIT).is_err());
+    // The end of the topic is visible once the marker of the commit has been written.
+    until(|| !topic.read(topic.topics()).is_empty());
+    assert_eq!(topic.read(topic.topics()), [1]);
+}
+
+#[test]
+fn the_watermark_follows_the_slowest_partition_until_it_is_idle() {
+    let Some(topic) = Topic::new("watermarks", 2) else { return };
+    topic.send([(0, 1_000), (0, 9_000), (1, 2_000)]);
+    let source = FromKafka::<i64>::json(topic.topics().idle_after(60 * SECOND));
+    let define = |pipeline: &keystead_stream::Pipeline| {
+        pipeline.source("in", source).event_time(|time| Timestamp(*time), Disorder::none()).sink("out", Capture);
+    };
+    let mut harness = Setup::batched().pipeline(define).unwrap();
+    let (mut read, deadline) = (0, Instant::now() + WAIT);
+    while read < 3 && Instant::now() < deadline {
+        read += harness.read("in", 10).unwrap();
+    }
+    assert_eq!(harness.watermark("out:in").unwrap(), Timestamp(2_000));
+    harness.advance_time(61 * SECOND).unwrap();
+    assert_eq!(harness.read("in", 10).unwrap(), 0);
+    assert_eq!(harness.watermark("out:in").unwrap(), Timestamp(9_000));
+}
+
+#[test]
+fn a_new_partition_is_read_from_its_start() {
+    let Some(topic) = Topic::new("grows", 1) else { return };
+    topic.send([(0, 1)]);
+    let topics = topic.topics().start_at(KafkaOffset::Latest).discover_every(Duration::from_millis(200));
+    let mut reader = FromKafka::<i64>::json(topics).open(0, None).unwrap();
+    let more = NewPartitions::new(&topic.name, 2);
+    block_on(topic.admin().create_partitions([&more], &AdminOptions::new())).unwrap().remove(0).unwrap();
+    until(|| topic.topics().splits(2).check().is_ok());
+    topic.send([(1, 2), (0, 3), (1, 4)]);
+    assert_eq!(take(&mut *reader, 3).unwrap().iter().sum::<i64>(), 9);
+}
+
+#[test]
+fn a_source_starts_at_a_time_an_offset_or_where_its_group_ended() {
+    let Some(topic) = Topic::new("starts", 1) else { return };
+    topic.send([(0, 1), (0, 2)]);
+    let between = now() + Duration::from_millis(1);
+    let grouped = |start| {
+        KafkaTopics::new(Kafka::new(&topic.servers).property("group.id", &topic.name), [&topic.name]).start_at(start)
+    };
+    assert!(grouped(KafkaOffset::Group).check().unwrap_err().remedy().contains("auto.offset.reset"));
+    let source = FromKafka::<i64>::json(grouped(KafkaOffset::Earliest).end_at(KafkaOffset::Latest));
+    let mut first = source.open(0, None).unwrap();
+    assert_eq!(take(&mut *first, 9).unwrap(), [1, 2]);
+    topic.send([(0, 3)]);
+    until(|| grouped(KafkaOffset::Group).check().is_ok());
+    assert_eq!(topic.read(grouped(KafkaOffset::Group)), [3]);
+    assert_eq!(topic.read(topic.topics().start_at(KafkaOffset::Time(between))), [3]);
+    assert_eq!(topic.read(topic.topics().start_at(KafkaOffset::Specific([(0, 1)].into()))), [2, 3]);
+    assert_eq!(topic.read(topic.topics().start_at(KafkaOffset::Time(between + WAIT * 60))), [0; 0]);
+}
+
+#[test]
+fn offsets_that_were_deleted_unread_stop_the_source() {
+    let Some(topic) = Topic::new("retention", 1) else { return };
+    topic.send((0..10).map(|n| (0, n)));
+    let source = FromKafka::<i64>::json(topic.topics());
+    let mut reader = source.open(0, None).unwrap();
+    take(&mut *reader, 2).unwrap();
+    let mut deleted = TopicPartitionList::new();
+    deleted.add_partition_offset(&topic.name, 0, Offset::Offset(5)).unwrap();
+    block_on(topic.admin().delete_records(&deleted, &AdminOptions::new())).unwrap();
+    let reopened = source.open(0, Some(&reader.checkpoint().unwrap()));
+    let error = reopened.and_then(|mut reader| take(&mut *reader, 1)).unwrap_err();
+    assert!(error.kind() == ErrorKind::Fatal && error.cause().contains("offsets 2 to 4 of the partition 0"), "{error}");
+}
+
+#[test]
+fn tls_and_sasl_work_and_each_mistake_is_named_without_the_password() {
+    let Some(topic) = Topic::new("secure", 1) else { return };
+    topic.send([(0, 5)]);
+    let cluster = |password: &str| {
+        let login = format!("a.PlainLoginModule required username=\"keystead\" password=\"{password}\";");
+        Kafka::new(server("KEYSTEAD_TEST_KAFKA_TLS").unwrap())
+            .property("security.protocol", "SASL_SSL")
+            .property("sasl.mechanism", "PLAIN")
+            .property("sasl.jaas.config", login)
+    };
+    let trusting = |password| cluster(password).property("ssl.ca.location", server("KEYSTEAD_TEST_KAFKA_CA").unwrap());
+    assert_eq!(topic.read(KafkaTopics::new(trusting("keystead-test-password"), [&topic.name])), [5]);
+    for (kafka, name, kind, said) in [
+        (trusting("hunter2"), &*topic.name, ErrorKind::Fatal, "Invalid username or password"),
+        (cluster("hunter2"), &topic.name, ErrorKind::Fatal, "certificate verify failed"),
+        (Kafka::new(&topic.servers), "absent", ErrorKind::Fatal, "no topic \"absent\""),
+        (Kafka::new(closed_port()), "any", ErrorKind::Unavailable, "Connection refused"),
+    ] {
+        let read = KafkaTopics::new(kafka.clone(), [name]).check().unwrap_err();
+        let written = KafkaWriter::new(kafka, name).publish(&batch("p", 0), &[]).unwrap_err();
+        for error in [read, written] {
+            assert!(error.kind() == kind && error.cause().contains(said), "{error}");
+            assert!(!error.to_string().contains("hunter2"), "{error}");
+        }
+    }
+}

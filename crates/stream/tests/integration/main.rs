@@ -1,0 +1,4 @@
+//! The crate, tested through its public interface.
+
+mod api;
+mod windows;

@@ -1,0 +1,12 @@
+//! Pipelines with code of their own on embedded peers: failover, rebalancing, errors, backpressure and upgrades.
+
+mod backpressure;
+mod backups;
+mod errors;
+mod peers;
+mod placement;
+mod reviews;
+mod savepoints;
+#[cfg(feature = "sql")]
+mod sql;
+mod time;

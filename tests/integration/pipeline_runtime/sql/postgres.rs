@@ -1,0 +1,70 @@
+//! The Postgres wire protocol, with real psql and psycopg. A test is skipped with a message if its client is missing.
+
+use super::{TICKS, numbers, one_peer, pipelines, run};
+use crate::common::until;
+use keystead::Grid;
+use keystead::error::Code;
+use tokio::process::Command;
+
+const STOCK: &str =
+    "CREATE TABLE stock (item STRING PRIMARY KEY NOT ENFORCED, pieces INT, price DECIMAL(8, 2), seen TIMESTAMP(3))
+    WITH ('connector' = 'keystead');";
+
+/// A peer with a few tables, and its URL.
+async fn server() -> (Grid, keystead::Client, String) {
+    let (grid, client) = one_peer(|builder| builder.postgres("127.0.0.1:0")).await;
+    run(&client, &format!("{}{TICKS}{STOCK}", numbers(4))).await;
+    let url = format!("postgres://anyone@{}/keystead", grid.postgres_address().expect("enabled"));
+    (grid, client, url)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn psql_lists_describes_and_queries() {
+    if Command::new("psql").arg("--version").output().await.is_err() {
+        return eprintln!("skipped: psql is missing");
+    }
+    let (grid, _, url) = server().await;
+    grid.map::<str, i64>("counts").await.expect("a map").put("a", &1).await.expect("written");
+    let psql = async |command: &str| {
+        let output = Command::new("psql").args(["-X", "-A", "-t", "-c", command, &url]).output().await.expect("runs");
+        String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
+    };
+    let cases: [(&str, &[&str]); 9] = [
+        ("SELECT version()", &["PostgreSQL 15"]),
+        ("INSERT INTO stock VALUES ('mug', 3, 9.50, TIMESTAMP '2025-03-03 08:00:00.250')", &["INSERT 0 0\n"]),
+        ("SELECT * FROM stock; SELECT \"__value\" FROM counts", &["mug|3|9.50|2025-03-03 08:00:00.25", "\n1\n"]),
+        ("SELECT SUM(id), ARRAY[1, 2] FROM numbers", &["10|{1,2}\n"]),
+        ("CREATE VIEW cheap AS SELECT item FROM stock", &["CREATE VIEW\n"]),
+        ("\\dt", &["public|counts|table|", "public|stock|table|"]),
+        ("\\d", &["public|cheap|view|", "public|ticks|table|"]),
+        ("\\d stock", &["item|text||not null|", "pieces|integer|||", "price|numeric", "seen|timestamp"]),
+        ("SELECT peices FROM stock", &["ERROR:", "line 1", "pieces"]),
+    ];
+    for (command, parts) in cases {
+        let said = psql(command).await;
+        assert!(parts.iter().all(|part| said.contains(part)), "{command}: {said}");
+        assert_eq!(said.contains("ERROR"), parts[0] == "ERROR:", "{command}: {said}");
+    }
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn psycopg_binds_prepares_streams_and_cancels() {
+    let python = std::env::var("KEYSTEAD_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    if !Command::new(&python).args(["-c", "import psycopg"]).output().await.is_ok_and(|asked| asked.status.success()) {
+        return eprintln!("skipped: {python} has no psycopg; set KEYSTEAD_PYTHON");
+    }
+    let (grid, client, url) = server().await;
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/pipeline_runtime/sql/psycopg_client.py");
+    let output = Command::new(python).args([script, &url]).output().await.expect("runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    until("the abandoned queries are cancelled", async || pipelines(&client).await.is_empty()).await;
+    grid.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_listener_off_loopback_needs_insecure() {
+    let refused =
+        Grid::builder().listen("127.0.0.1:0").memory().postgres("0.0.0.0:0").start().await.err().expect("refused");
+    assert_eq!((refused.code, refused.place.as_str()), (Code::PublicAddress, "option postgres"));
+}

@@ -1,0 +1,130 @@
+//! Batch queries over maps, pipeline state and system tables.
+
+use super::{numbers, one_peer, refusal, rows, run, sorted, text};
+use crate::common::until;
+use crate::pipeline_runtime::peers::Peers;
+use keystead::client::{Json, TypedOptions};
+use keystead::stream::count;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Order {
+    item: String,
+    pieces: i64,
+    price: Option<f64>,
+}
+
+fn order(id: i64) -> Order {
+    Order { item: format!("item-{}", id % 5), pieces: id % 11 - 3, price: (id % 4 > 0).then_some(id as f64 / 4.0) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn maps_are_tables_on_three_peers_and_through_a_failover() {
+    let mut peers = Peers::start(3, |builder| builder).await;
+    let client = peers.client().await;
+    let packed = peers.grid(0).map::<i64, Order>("packed").await.expect("a map");
+    let plain = peers.grid(0).map_with::<str, Order, Json>("plain", TypedOptions::default()).await.expect("a map");
+    let put = async |id: i64| {
+        packed.put(&id, &order(id)).await.expect("written");
+        plain.put(&format!("k{id}"), &order(id)).await.expect("written");
+    };
+    futures::future::join_all((0..200).map(put)).await;
+
+    for map in ["packed", "maps.plain"] {
+        let query = format!(
+            "SELECT item, COUNT(*), COUNT(price), SUM(pieces), AVG(pieces), AVG(price), MIN(price), MAX(pieces * 2),
+                   AVG(CAST(price AS DECIMAL(8, 2))) FROM {map} WHERE pieces <> 0 GROUP BY item"
+        );
+        // DISTINCT keeps all aggregates on the coordinating peer.
+        let central = format!("{query} HAVING COUNT(DISTINCT pieces) + COUNT(DISTINCT price) > 0");
+        assert!(text(&client, &format!("EXPLAIN {query}")).await.contains("filters there, aggregates there"));
+        assert!(!text(&client, &format!("EXPLAIN {central}")).await.contains("aggregates there"));
+        type Line = (String, i64, i64, i64, i64, f64, f64, i64, String);
+        let split: Vec<Line> = rows(&client, &format!("{query} ORDER BY item")).await;
+        assert_eq!(split, rows::<Line>(&client, &format!("{central} ORDER BY item")).await);
+        let first: Vec<Order> = (0..200).step_by(5).map(order).filter(|order| order.pieces != 0).collect();
+        assert_eq!(
+            (split.len(), split[0].1, split[0].3),
+            (5, first.len() as i64, first.iter().map(|order| order.pieces).sum())
+        );
+    }
+    let nothing = "SELECT COUNT(*), SUM(pieces), MAX(item) FROM packed WHERE pieces > 99";
+    assert_eq!(rows::<(i64, Option<i64>, Option<String>)>(&client, nothing).await, [(0, None, None)]);
+
+    let by_key = "SELECT item, pieces, price FROM packed WHERE __key IN (7, 9, 1000) AND pieces < 5";
+    assert!(text(&client, &format!("EXPLAIN {by_key}")).await.contains("reads 3 keys"));
+    assert_eq!(rows::<Order>(&client, by_key).await, [order(7)]);
+    assert!(refusal(&client, "SELECT * FROM pakced").await.contains("packed"));
+    let members = "SELECT m.name, COUNT(*) > 0 FROM system.members m JOIN system.partitions p ON p.under_replicated >= 0 GROUP BY m.name";
+    assert_eq!(
+        sorted::<(String, bool)>(&client, members).await,
+        ["n1", "n2", "n3"].map(|name| (name.to_owned(), true))
+    );
+
+    drop((packed, plain));
+    peers.kill(2);
+    let join =
+        "SELECT COUNT(*) FROM packed a JOIN plain b ON b.__key = 'k' || CAST(a.__key AS STRING) AND a.item = b.item";
+    assert_eq!(rows::<(i64,)>(&client, join).await, [(200,)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_declared_table_gives_types_and_a_misfit_names_its_entry() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let table = "CREATE TABLE stock (item STRING PRIMARY KEY NOT ENFORCED, pieces TINYINT, dozens AS pieces / 12)
+        WITH ('connector' = 'keystead'); SELECT COUNT(*) FROM stock";
+    assert_eq!(rows::<(i64,)>(&client, table).await, [(0,)]);
+    let insert = "INSERT INTO stock VALUES ('mug', CAST(120 AS TINYINT)), ('pen', CAST(30 AS TINYINT));
+        CREATE VIEW plenty AS SELECT item, dozens FROM stock WHERE dozens > 5; SELECT * FROM plenty";
+    assert_eq!(rows::<(String, i32)>(&client, insert).await, [("mug".to_owned(), 10)]);
+    assert!(refusal(&client, "SELECT SUM(pieces) FROM stock").await.contains("overflow"));
+    let map = grid.map_with::<str, serde_json::Value, Json>("stock", TypedOptions::default()).await.expect("opens");
+    map.put("odd", &json!({ "pieces": "many" })).await.expect("written");
+    let said = refusal(&client, "SELECT * FROM stock").await;
+    assert!(said.contains("odd") && said.contains("pieces"), "{said}");
+    assert_eq!(rows::<(i8,)>(&client, "SELECT pieces FROM stock WHERE item = 'pen'").await, [(30,)], "no scan");
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pipeline_state_is_a_table() {
+    let (grid, client) = one_peer(|builder| {
+        builder.pipeline("visits", |p, (): ()| {
+            p.push::<String>("pages").key_by(String::clone).aggregate("seen", count());
+        })
+    })
+    .await;
+    let mut pusher = grid.launch("visits", &()).await.expect("launches").pusher("pages", "test");
+    for page in ["home", "cart", "home"] {
+        pusher.send(&page).await.expect("taken");
+    }
+    pusher.flush().await.expect("committed");
+    let total = "SELECT SUM(CAST(__value AS INT)) FROM state.visits.seen";
+    until("the events are counted", async || rows::<(Option<i32>,)>(&client, total).await == [(Some(3),)]).await;
+    assert_eq!(rows::<(i64,)>(&client, "SELECT __value FROM state.visits.seen WHERE __key = 'home'").await, [(2,)]);
+    assert_eq!(text(&client, "SELECT kind || ' ' || state FROM system.pipelines").await, "visits running\n");
+    assert!(refusal(&client, "SELECT * FROM state.visits.other").await.contains("use one of: seen/"));
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sorts_and_joins_larger_than_the_memory_limit_spill() {
+    const SIDE: u32 = 250;
+    const ROWS: u32 = SIDE * SIDE;
+    let (grid, client) = one_peer(|builder| builder.sql_memory_limit(16 << 20)).await;
+    run(
+        &client,
+        &(numbers(SIDE) + "SET 'table.dml-sync' = 'true'; CREATE MATERIALIZED VIEW ids AS SELECT id FROM numbers"),
+    )
+    .await;
+    // 25 MB of rows.
+    let wide = format!(
+        "(SELECT id, LPAD(CAST(id AS STRING), 400, '0') AS padded FROM (SELECT (x.id - 1) * {SIDE} + y.id AS id FROM ids x, ids y))"
+    );
+    let sort = format!("SELECT id FROM {wide} ORDER BY padded DESC");
+    assert!(rows::<(u32,)>(&client, &sort).await.into_iter().eq((1..=ROWS).rev().map(|id| (id,))));
+    let join = format!("SELECT COUNT(*) FROM {wide} a JOIN {wide} b ON a.padded = b.padded");
+    assert_eq!(rows::<(u32,)>(&client, &join).await, [(ROWS,)]);
+    grid.shutdown().await;
+}

@@ -1,0 +1,57 @@
+//! Watermarks and timers when nothing else happens: idle sources, and partitions that are parked.
+
+use crate::common::TIMEOUT;
+use crate::pipeline_runtime::peers::Peers;
+use keystead::clock::timeout;
+use keystead::stream::*;
+use std::time::Duration;
+
+#[tokio::test]
+async fn an_idle_source_stops_holding_windows_back() {
+    let define = |p: &Pipeline, (): ()| {
+        let times = |uid| p.push::<i64>(uid).event_time(|time| Timestamp(*time), Disorder::none());
+        let both = times("busy").union(&times("quiet").idle_after(Duration::from_millis(200)));
+        both.key_by(|_| 1_u64)
+            .window(Tumbling::of(SECOND))
+            .aggregate("count", count())
+            .sink("out", Subscription::new());
+    };
+    let peers = Peers::start(1, |builder| builder.pipeline("both", define)).await;
+    let running = peers.grid(0).launch("both", &()).await.expect("launches");
+    let mut busy = running.pusher("busy", "test");
+    for time in [10, 20, 1_500] {
+        busy.send(&time).await.expect("takes");
+    }
+    busy.flush().await.expect("commits");
+    let mut windows = running.subscribe::<Windowed<u64, u64>>("out");
+    let first = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
+    assert_eq!((first.start, first.value), (Timestamp(0), 2));
+}
+
+#[tokio::test]
+async fn windows_on_the_clock_fire_without_further_events_and_after_their_leader_died() {
+    let define = |p: &Pipeline, (): ()| {
+        let keys = p.push::<u64>("keys").ingestion_time().key_by(|key| *key);
+        keys.window(Sessions::with_gap(3 * SECOND)).aggregate("ingested", count()).sink("a", Subscription::new());
+        keys.window(Sessions::with_gap(3 * SECOND).processing_time())
+            .aggregate("processed", count())
+            .sink("b", Subscription::new());
+    };
+    let mut peers = Peers::start(3, |builder| builder.pipeline("clock", define)).await;
+    let running = peers.client().await.pipelines().launch("clock", &()).await.expect("launches");
+    let mut keys = running.pusher("keys", "test");
+    for key in 0..40_u64 {
+        keys.send(&key).await.expect("takes");
+    }
+    keys.flush().await.expect("commits");
+    peers.kill(2);
+    for sink in ["a", "b"] {
+        let (mut windows, mut fired) = (running.subscribe::<Windowed<u64, u64>>(sink), Vec::new());
+        while fired.len() < 40 {
+            let window = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
+            fired.push((window.key, window.value));
+        }
+        fired.sort_unstable();
+        assert_eq!(fired, (0..40).map(|key| (key, 1)).collect::<Vec<_>>(), "{sink}");
+    }
+}

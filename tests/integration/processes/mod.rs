@@ -1,0 +1,13 @@
+//! The `keystead` binary as child processes: its commands, and peers that are killed, restarted or lost.
+
+mod cli;
+#[cfg(all(feature = "kafka", feature = "sql"))]
+mod kafka;
+mod kill;
+mod manual;
+mod output;
+mod power_cut;
+mod recover;
+mod redis;
+mod restart;
+mod transfer;

@@ -1,0 +1,9 @@
+//! User code on a three-peer grid: tasks, broadcasts, scatters and jobs, including peer loss and cancellation.
+
+mod grid;
+mod jobs;
+mod processes;
+mod rolling_total;
+mod scatters;
+mod turns;
+mod versions;

@@ -1,0 +1,6 @@
+//! Checks of the sources and the documents.
+
+mod architecture;
+mod error_table;
+mod metrics_table;
+mod targets;

@@ -4,6 +4,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::alone;
+use keystead_testkit::require;
 use serde_json::Value;
 use std::io::Write;
 use std::path::Path;
@@ -82,12 +83,11 @@ fn every_output_of_the_pipeline_agrees_through_a_kill_and_a_join() {
 fn the_pipeline_over_real_invoices_equals_the_reference_program() {
     let shared = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared");
     let (input, program) = (shared.join("data/retail.csv"), shared.join("reference/rolling_total.py"));
-    if !input.exists() || !program.exists() {
-        return eprintln!("skipped: ../shared has no data/retail.csv or no reference/rolling_total.py");
+    let reference = Command::new("python3").arg(&program).arg(&input).output();
+    if !require("shared", input.exists() && program.exists()) || !require("python", reference.is_ok()) {
+        return;
     }
-    let Ok(reference) = Command::new("python3").arg(&program).arg(&input).output() else {
-        return eprintln!("skipped: python3 cannot be run");
-    };
+    let reference = reference.expect("python3 runs");
     assert!(reference.status.success(), "{}", String::from_utf8_lossy(&reference.stderr));
     let _alone = alone();
     let temporary = tempfile::tempdir().expect("a directory");

@@ -204,11 +204,11 @@ fn one_life(task: &str, cut: Cut, acknowledged: &mut BTreeMap<u64, u64>) {
 fn survives(backend: &str, limit: Option<u64>, points: &[&'static str]) {
     let _alone = crate::alone();
     let dir = tempfile::tempdir().expect("a directory");
-    let image = match Image::create(dir.path()) {
-        Ok(image) => image,
-        // Written directly, since the test harness hides `eprintln!` of a test that passes.
-        Err(why) => return drop(writeln!(std::io::stderr(), "skipped: cannot mount a loop device: {why}")),
-    };
+    let image = Image::create(dir.path()).inspect_err(|why| eprintln!("cannot mount a loop device: {why}"));
+    if !keystead_testkit::require("loop-device", image.is_ok()) {
+        return;
+    }
+    let image = image.expect("mounted");
     let mut random = StdRng::seed_from_u64(1);
     let mut cuts = vec![Cut::AfterWrites(KEYS)];
     cuts.extend((0..ARBITRARY_CUTS).map(|_| Cut::AfterWrites(random.random_range(50..KEYS / 2))));

@@ -1,10 +1,11 @@
 //! Runs the walkthrough of docs/GRPC.md: a Python client, generated through server reflection, exercises every service
-//! while one peer is killed and another joins. Skipped with a message if Python or its packages are missing.
+//! while one peer is killed and another joins.
 
 use crate::common::{self, TIMEOUT, addresses, free_ports};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock;
 use keystead::types::{KeyCodec, ValueCodec};
+use keystead_testkit::require;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -30,8 +31,8 @@ impl Drop for Process {
 /// A Python interpreter that has the required packages.
 fn python() -> Option<String> {
     let python = std::env::var("KEYSTEAD_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let asked = Command::new(&python).args(["-c", "import grpc, grpc_tools, grpc_reflection"]).output();
-    asked.is_ok_and(|asked| asked.status.success()).then_some(python)
+    let asked = Command::new(&python).args(["-c", "import grpc, grpc_tools, grpc_reflection, grpc_status"]).output();
+    require("grpcio", asked.is_ok_and(|asked| asked.status.success())).then_some(python)
 }
 
 fn script(name: &str) -> PathBuf {
@@ -117,11 +118,7 @@ for name, call in calls:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_reads_errors_both_as_rich_status_and_bare() {
-    let has_status = |python: &String| Command::new(python).args(["-c", "import grpc_status"]).output();
-    let Some(python) = python().filter(|python| has_status(python).is_ok_and(|asked| asked.status.success())) else {
-        eprintln!("skipped: there is no python3 with grpcio, grpcio-tools, grpcio-reflection and grpcio-status");
-        return;
-    };
+    let Some(python) = python() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let peer = common::start_peer(&addresses(&free_ports(1)), 0, dir.path(), 2).await;
     peer.wait_ready(TIMEOUT).await.expect("serves");
@@ -134,8 +131,7 @@ async fn python_reads_errors_both_as_rich_status_and_bare() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_go_example_writes_once_and_reads_errors() {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/go");
-    if !example.join("v1").exists() || Command::new("go").arg("version").output().is_err() {
-        eprintln!("skipped: it needs Go and the code that examples/go/generate.sh writes");
+    if !require("go", example.join("v1").exists() && Command::new("go").arg("version").output().is_ok()) {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");
@@ -148,10 +144,7 @@ async fn the_go_example_writes_once_and_reads_errors() {
 #[allow(clippy::disallowed_methods)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_generated_client_does_everything_while_a_peer_is_killed_and_another_joins() {
-    let Some(python) = python() else {
-        eprintln!("skipped: no python3 with grpcio, grpcio-tools and grpcio-reflection");
-        return;
-    };
+    let Some(python) = python() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let addresses = addresses(&free_ports(4));
     let mut peers: Vec<Process> = (0..3).map(|at| start(&addresses, at, dir.path())).collect();

@@ -1,11 +1,13 @@
-//! Starts and inspects peer processes, for the integration tests, the chaos tests and the benchmarks.
+//! Starts and inspects peer processes, and checks the prerequisites of tests. For tests and benchmarks only.
 //!
 //! The kit treats `keystead` as a program and does not depend on the library.
 
 mod command;
 mod ports;
 mod process;
+mod require;
 
 pub use command::StartOptions;
 pub use ports::{free_ports, loopback};
 pub use process::{PeerProcess, http_get};
+pub use require::{require, require_server};

@@ -193,8 +193,8 @@ async fn windows_over_shuffled_reviews_are_exact_through_a_kill_and_a_join() {
 
 async fn check_real(shuffled: bool) {
     let real = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/data/reviews.csv.gz");
-    if !real.exists() {
-        return eprintln!("skipped: {} is not there", real.display());
+    if !keystead_testkit::require("shared", real.exists()) {
+        return;
     }
     let text = std::process::Command::new("gzip").arg("-dc").arg(&real).output().expect("gzip runs").stdout;
     let lines: Vec<&str> = std::str::from_utf8(&text).expect("text").lines().skip(1).collect();

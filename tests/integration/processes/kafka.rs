@@ -5,7 +5,7 @@
 use crate::common::process::{Peer, keystead, peers};
 use keystead_connectors::kafka::{FromKafka, Kafka, KafkaOffset, KafkaRecord, KafkaTopics, KafkaWriter};
 use keystead_stream::{BatchId, ErrorKind, Next, Source, Timestamp};
-use std::io::Write;
+use keystead_testkit::require_server;
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -94,10 +94,8 @@ fn job(name: &str, servers: &str, url: &str) -> String {
 
 #[test]
 fn every_window_reaches_kafka_and_postgres_once_despite_kills_a_join_and_a_broker_restart() {
-    let (Ok(servers), Ok(url)) = (std::env::var("KEYSTEAD_TEST_KAFKA"), std::env::var("KEYSTEAD_TEST_POSTGRES")) else {
-        // Not `eprintln!`, whose output the test runner hides.
-        return writeln!(std::io::stderr(), "skipped: Kafka and PostgreSQL are not running; see .ci/servers").unwrap();
-    };
+    let Some(servers) = require_server("KEYSTEAD_TEST_KAFKA") else { return };
+    let Some(url) = require_server("KEYSTEAD_TEST_POSTGRES") else { return };
     let (kafka, name) =
         (Kafka::new(&servers), format!("faults_{}", SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros()));
     let (input, output) = (format!("{name}_in"), format!("{name}_out"));

@@ -190,9 +190,10 @@ async fn import_copies_every_type_with_its_time_to_live() {
     command
         .args(["--bind", "127.0.0.1", "--port", &port, "--save", "", "--requirepass", "p@ss"])
         .current_dir(dir.path());
-    let Ok(_server) = command.stdout(std::process::Stdio::null()).spawn().map(Server) else {
-        return eprintln!("skipped: redis-server is not installed");
-    };
+    let server = command.stdout(std::process::Stdio::null()).spawn().map(Server);
+    if !keystead_testkit::require("redis", server.is_ok()) {
+        return;
+    }
     let mut peers = peers(1, dir.path(), OPTIONS);
     start(&mut peers).await;
     let url = format!("redis://:p%40ss@127.0.0.1:{port}");

@@ -45,13 +45,10 @@ pub fn said(command: &mut Command, input: &str) -> (bool, String) {
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-/// Whether a client is installed. A test is skipped with a message if it is not.
-pub fn has(program: &str, arguments: &[&str]) -> bool {
-    let is_there = Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success());
-    if !is_there {
-        eprintln!("skipped: `{program} {}` fails", arguments.join(" "));
-    }
-    is_there
+/// Whether a prerequisite is installed, judged by a command. The test is skipped if it is not.
+pub fn has(prerequisite: &str, program: &str, arguments: &[&str]) -> bool {
+    let runs = Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success());
+    keystead_testkit::require(prerequisite, runs)
 }
 
 impl Peer {

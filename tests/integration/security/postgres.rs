@@ -365,7 +365,7 @@ fn psql_logs_in_over_tls_and_plaintext_is_refused() {
     let mut injected = Client::open(&peer);
     injected.0.write_all(&[&SSL_REQUEST[..], b"early"].concat()).expect("sent");
     assert_eq!(injected.receive().unwrap_err().0, "08P01");
-    if !has("psql", &["--version"]) {
+    if !has("psql", "psql", &["--version"]) {
         return;
     }
     let psql = |user: &str, password: &str| {
@@ -385,7 +385,7 @@ fn psql_logs_in_over_tls_and_plaintext_is_refused() {
 #[test]
 fn psycopg_loses_a_prepared_statement_and_a_stream_with_its_grant() {
     let python = std::env::var("KEYSTEAD_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    if !has(&python, &["-c", "import psycopg"]) {
+    if !has("psycopg", &python, &["-c", "import psycopg"]) {
         return;
     }
     let peer = Peer::start(Some("required"));

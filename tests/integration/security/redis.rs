@@ -188,7 +188,7 @@ fn a_revocation_reaches_open_connections() {
 
 #[test]
 fn import_needs_write_on_the_map() {
-    if !has("redis-server", &["--version"]) {
+    if !has("redis", "redis-server", &["--version"]) {
         return;
     }
     let (target, port) = (Peer::start(None), free_ports(1).expect("a port")[0].to_string());
@@ -213,7 +213,7 @@ fn redis_cli_uses_tls_and_plaintext_is_refused() {
     let peer = Peer::start(Some("required"));
     let token = peer.secure();
     assert!(exchange(&peer, format!("auth {token}\r\nping\r\n").as_bytes()).starts_with("-ERR this peer requires TLS"));
-    if !has("redis-cli", &["--tls", "--version"]) {
+    if !has("redis", "redis-cli", &["--tls", "--version"]) {
         return;
     }
     let cli = |secret: Option<&str>, args: &[&str], input: &str| {

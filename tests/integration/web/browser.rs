@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods)]
 
+use keystead_testkit::require;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -113,10 +114,10 @@ fn a_newcomer_uses_the_console_in_a_browser() {
     let named = std::env::var("KEYSTEAD_CHROMIUM").ok();
     let usual = ["chromium", "chromium-browser", "google-chrome"].into_iter().map(str::to_owned);
     let chromium = named.or_else(|| usual.into_iter().find(|name| runs(name, &["--version"])));
-    let Some(chromium) = chromium.filter(|_| runs(&python, &["-c", "import playwright"])) else {
-        eprintln!("skipped: it needs Python with playwright, and Chromium on PATH or in KEYSTEAD_CHROMIUM");
+    if !require("chromium", chromium.is_some()) || !require("playwright", runs(&python, &["-c", "import playwright"])) {
         return;
-    };
+    }
+    let chromium = chromium.expect("required");
     let dev = Dev::start();
     let mut script = Command::new(python);
     script.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/web/browser/tour.py"));

@@ -36,9 +36,7 @@ fn directories_and_memory_keep_the_contract() {
 
 #[test]
 fn s3_keeps_the_contract_and_names_what_is_wrong() {
-    let Ok(url) = std::env::var("KEYSTEAD_TEST_S3") else {
-        return eprintln!("skipped: no S3 server; start one with `.ci/servers start s3`");
-    };
+    let Some(url) = keystead_testkit::require_server("KEYSTEAD_TEST_S3") else { return };
     let folder = format!("contract-{}", std::process::id());
     keeps_the_contract(&Store::open(&url).and_then(|bucket| bucket.child(&folder)).expect("opens"));
     let wrong = Store::open(&format!("{url}&secret_access_key=not-the-secret")).expect("opens");
@@ -52,11 +50,7 @@ fn s3_keeps_the_contract_and_names_what_is_wrong() {
 #[cfg(feature = "hdfs")]
 #[test]
 fn hdfs_keeps_the_contract_and_names_what_is_wrong() {
-    let Ok(url) = std::env::var("KEYSTEAD_TEST_HDFS") else {
-        use std::io::Write;
-        // Not `eprintln!`, whose output the test runner hides.
-        return writeln!(std::io::stderr(), "skipped: KEYSTEAD_TEST_HDFS is not set; see .ci/servers").expect("prints");
-    };
+    let Some(url) = keystead_testkit::require_server("KEYSTEAD_TEST_HDFS") else { return };
     let folder = format!("contract-{}", std::process::id());
     let store = Store::open(&url).and_then(|root| root.child(&folder)).expect("opens");
     keeps_the_contract(&store);

@@ -31,10 +31,11 @@ fn normalized(value: &Value, case: &Value) -> Value {
 
 #[test]
 fn the_public_cases_pass() {
-    let Ok(text) = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/resp/cts.json"))
-    else {
-        return eprintln!("skipped: ../shared/resp/cts.json is missing");
-    };
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/resp/cts.json");
+    if !keystead_testkit::require("shared", path.exists()) {
+        return;
+    }
+    let text = std::fs::read_to_string(path).unwrap();
     let mut cases: Vec<Value> = serde_json::from_str(&text).unwrap();
     cases.retain(|case| case["tags"] != "standalone" && case["skipped"] != true);
     let mut failures = Vec::new();

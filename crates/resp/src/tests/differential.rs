@@ -162,9 +162,10 @@ fn replies_agree_with_redis_server() {
     let socket = dir.path().join("redis.sock");
     let mut command = Command::new("redis-server");
     command.args(["--port", "0", "--save", "", "--hz", "500", "--unixsocket"]).arg(&socket).current_dir(dir.path());
-    let Ok(_server) = command.stdout(Stdio::null()).spawn().map(Server) else {
-        return eprintln!("skipped: redis-server is not installed");
-    };
+    let server = command.stdout(Stdio::null()).spawn().map(Server);
+    if !keystead_testkit::require("redis", server.is_ok()) {
+        return;
+    }
     let connect =
         |_| UnixStream::connect(&socket).inspect_err(|_| std::thread::sleep(std::time::Duration::from_millis(20)));
     let mut redis = (0..1000).map(connect).find_map(Result::ok).expect("redis-server starts");

@@ -3,6 +3,7 @@
 
 use crate::cli::demo::retail::InputFile;
 use crate::cli::demo::{Mode, expected, output};
+use keystead_testkit::require;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -10,18 +11,13 @@ use std::process::Command;
 fn the_computation_equals_the_reference_program() {
     let shared = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../shared");
     let (input, program) = (shared.join("data/retail.csv"), shared.join("reference/rolling_total.py"));
-    if !input.exists() || !program.exists() {
-        eprintln!("skipped: ../shared has no data/retail.csv or no reference/rolling_total.py");
+    let reference = Command::new("python3").arg(&program).arg(&input).output();
+    if !require("shared", input.exists() && program.exists()) || !require("python", reference.is_ok()) {
         return;
     }
-    let reference = match Command::new("python3").arg(&program).arg(&input).output() {
-        Ok(run) if run.status.success() => run.stdout,
-        Ok(run) => panic!("the reference program failed: {}", String::from_utf8_lossy(&run.stderr)),
-        Err(error) => {
-            eprintln!("skipped: python3 cannot be run: {error}");
-            return;
-        }
-    };
+    let reference = reference.expect("python3 runs");
+    assert!(reference.status.success(), "the reference program failed: {}", String::from_utf8_lossy(&reference.stderr));
+    let reference = reference.stdout;
     let events = InputFile::open(&input).and_then(|file| file.read(false, Mode::Tasks)).expect("readable").events;
     assert_eq!(events.len(), 28_000);
     let ours = output::to_bytes(&events, &expected::totals(&events));

@@ -47,9 +47,10 @@ fn retail(builder: GridBuilder, url: &str) -> GridBuilder {
 async fn the_retail_job_moves_to_another_grid_through_s3() {
     let shared = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared");
     let (input, out) = (shared.join("data/retail.csv"), tempfile::tempdir().expect("a directory"));
-    let Some(url) = std::env::var("KEYSTEAD_TEST_S3").ok().filter(|_| input.exists()) else {
-        return eprintln!("skipped: it needs {} and `.ci/servers start s3`", input.display());
-    };
+    let Some(url) = keystead_testkit::require_server("KEYSTEAD_TEST_S3") else { return };
+    if !keystead_testkit::require("shared", input.exists()) {
+        return;
+    }
     let url = url.replacen('?', "/retail?", 1);
     let first = Peers::start(1, |builder| retail(builder, &url).partitions(8)).await;
     let running = first.client().await.pipelines().launch("retail", &(&input, out.path(), true)).await;

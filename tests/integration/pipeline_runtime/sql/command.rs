@@ -90,9 +90,10 @@ fn the_shell_edits_shows_live_results_and_keeps_history() {
     let home = tempfile::tempdir().expect("a directory");
     let mut command = Command::new("python3");
     command.arg(format!("{ROOT}/tests/integration/pipeline_runtime/sql/shell.py")).arg(env!("CARGO_BIN_EXE_keystead"));
-    let Ok(output) = command.env("HOME", home.path()).env("XDG_DATA_HOME", home.path()).env("TERM", "xterm").output()
-    else {
-        return eprintln!("skipped: python3 is missing");
-    };
+    let output = command.env("HOME", home.path()).env("XDG_DATA_HOME", home.path()).env("TERM", "xterm").output();
+    if !keystead_testkit::require("python", output.is_ok()) {
+        return;
+    }
+    let output = output.expect("python3 runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

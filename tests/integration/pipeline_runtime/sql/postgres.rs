@@ -20,8 +20,8 @@ async fn server() -> (Grid, keystead::Client, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn psql_lists_describes_and_queries() {
-    if Command::new("psql").arg("--version").output().await.is_err() {
-        return eprintln!("skipped: psql is missing");
+    if !keystead_testkit::require("psql", Command::new("psql").arg("--version").output().await.is_ok()) {
+        return;
     }
     let (grid, _, url) = server().await;
     grid.map::<str, i64>("counts").await.expect("a map").put("a", &1).await.expect("written");
@@ -51,8 +51,9 @@ async fn psql_lists_describes_and_queries() {
 #[tokio::test(flavor = "multi_thread")]
 async fn psycopg_binds_prepares_streams_and_cancels() {
     let python = std::env::var("KEYSTEAD_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    if !Command::new(&python).args(["-c", "import psycopg"]).output().await.is_ok_and(|asked| asked.status.success()) {
-        return eprintln!("skipped: {python} has no psycopg; set KEYSTEAD_PYTHON");
+    let import = Command::new(&python).args(["-c", "import psycopg"]).output().await;
+    if !keystead_testkit::require("psycopg", import.is_ok_and(|import| import.status.success())) {
+        return;
     }
     let (grid, client, url) = server().await;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/pipeline_runtime/sql/psycopg_client.py");

@@ -8,10 +8,7 @@ use std::path::{Path, PathBuf};
 
 fn data(name: &str) -> Option<PathBuf> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/data").join(name);
-    if !path.exists() {
-        eprintln!("skipped: {} is not there", path.display());
-    }
-    path.exists().then_some(path)
+    keystead_testkit::require("shared", path.exists()).then_some(path)
 }
 
 /// The number of rows and the sum of each column.

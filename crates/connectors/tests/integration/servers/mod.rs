@@ -1,5 +1,5 @@
 //! The connectors against real servers, started like this: `eval "$(.ci/servers start kafka postgres)"`.
-#![allow(missing_docs, clippy::disallowed_methods, clippy::explicit_write)]
+#![allow(missing_docs, clippy::disallowed_methods)]
 
 mod http;
 #[cfg(feature = "kafka")]
@@ -12,18 +12,8 @@ mod postgres;
 mod stores;
 
 use keystead_stream::{BatchId, Next, Result, SplitReader, Timestamp};
-use std::io::Write;
+use keystead_testkit::require_server as server;
 use std::time::{Duration, Instant, SystemTime};
-
-/// The value of a variable that names a server. Without it the test is skipped, and says so.
-fn server(variable: &str) -> Option<String> {
-    let value = std::env::var(variable).ok();
-    if value.is_none() {
-        // Not `eprintln!`, whose output the test runner hides.
-        writeln!(std::io::stderr(), "skipped: {variable} is not set; see .ci/servers").unwrap();
-    }
-    value
-}
 
 /// A name that no earlier run has used.
 fn unique(name: &str) -> String {

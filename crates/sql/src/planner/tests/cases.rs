@@ -26,7 +26,10 @@ fn check_cases(reads_data: bool, setups: &[Setup]) {
     let shared = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared");
     let folder = |variable, default| std::env::var_os(variable).map_or_else(|| shared.join(default), PathBuf::from);
     let (cases, data) = (folder("KEYSTEAD_SQL_CASES", "streams/cases"), folder("KEYSTEAD_SQL_DATA", "data"));
-    let Ok(entries) = cases.read_dir() else { return eprintln!("skipped: {} is missing", cases.display()) };
+    if !keystead_testkit::require("shared", cases.is_dir()) {
+        return;
+    }
+    let entries = cases.read_dir().unwrap();
     let mut cases: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path().canonicalize().unwrap()).collect();
     cases.sort();
     let (only, mut problems) = (std::env::var("KEYSTEAD_SQL_CASE").ok(), Vec::new());

@@ -3,19 +3,9 @@
 
 use super::{changelog, insert, query_in};
 use keystead_stream::testing::Setup;
-use std::io::Write;
+pub(super) use keystead_testkit::require_server as server;
 use std::process::Command;
 use std::time::SystemTime;
-
-/// The value of a variable that names a server. Without it the test is skipped, and says so.
-pub(super) fn server(variable: &str) -> Option<String> {
-    let value = std::env::var(variable).ok();
-    if value.is_none() {
-        // Not `eprintln!`, whose output the test runner hides.
-        writeln!(std::io::stderr(), "skipped: {variable} is not set; see .ci/servers").unwrap();
-    }
-    value
-}
 
 /// A name that no earlier run has used. The harness's launch is always the same, so sinks need such names too.
 pub(super) fn unique(name: &str) -> String {

@@ -13,11 +13,10 @@ mod clients;
 mod copies;
 mod elastic;
 mod expiring;
-mod further;
-mod harsher;
 mod jobs;
 mod local;
 mod movement;
+mod optional_clients;
 mod peer;
 mod pipelined;
 mod pipelines;
@@ -25,6 +24,7 @@ mod scarce;
 mod shape;
 mod survey;
 mod transfers;
+mod variants;
 mod walks;
 mod watchers;
 mod workload;
@@ -35,7 +35,6 @@ use crate::history::{History, Outcome};
 use crate::nemesis::{Fault, Insight, Kinds, Plan, Planned, Profile};
 use crate::simulation::Simulation;
 use crate::{tally, trace};
-use harsher::Kind;
 use keystead::node::Node;
 use shape::Shape;
 use std::cell::RefCell;
@@ -43,6 +42,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Weak;
 use std::time::Duration;
+use variants::Kind;
 
 /// When all faults are healed.
 const QUIET_FROM: Duration = Duration::from_secs(14);
@@ -243,7 +243,7 @@ fn add_clients(simulation: &mut Simulation, seed: u64, shape: &Shape, addresses:
     *records.working.borrow_mut() = shape.clients;
     if records.kind != Kind::Idle {
         // Jobs and the enforcement of map limits keep partitions from parking.
-        further::start(simulation, seed, shape, addresses, records);
+        optional_clients::start(simulation, seed, shape, addresses, records);
     }
     for number in 0..shape.clients {
         let ((seeds, records), shape) = (given(), shape.clone());

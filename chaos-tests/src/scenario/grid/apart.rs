@@ -6,8 +6,8 @@
 //! lead.
 
 use super::clients::{check_error, connect, is_unknown};
-use super::harsher::Kind;
 use super::shape::{self, COPIES};
+use super::variants::Kind;
 use super::workload::MAP;
 use super::{Records, peer};
 use crate::actions::perform;

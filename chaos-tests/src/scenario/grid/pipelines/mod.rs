@@ -11,8 +11,8 @@ mod ledger;
 mod savepoints;
 mod workload;
 
-use super::harsher::Kind;
 use super::shape::{self, COPIES, Shape};
+use super::variants::Kind;
 use super::{FAR_MS, GridInsight, Records, movement, peer};
 use crate::checks::{Violation, Witnessed};
 use crate::dice::Dice;

@@ -1,4 +1,4 @@
-//! A: when a response may be sent (`a-bug-answer-before-commit`, `a-bug-no-request-ids`). A retry that finds its
+//! When a response may be sent (`a-bug-answer-before-commit`, `a-bug-no-request-ids`). A retry that finds its
 //! deduplication record in the overlay waits for that entry's verdict, and records are only discarded together with a
 //! low-water mark.
 //!

@@ -1,4 +1,4 @@
-//! a read waits until everything that it saw has taken effect (`a-bug-read-before-commit`).
+//! A read waits until everything that it saw has taken effect (`a-bug-read-before-commit`).
 //!
 //! Schedule: leader 1 has a put in its own log alone, while the questions that confirm reads get
 //! through; a read comes, sees the put in the overlay, and its round succeeds, or needs none, since a lease holds.

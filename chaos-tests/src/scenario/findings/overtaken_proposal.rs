@@ -1,4 +1,4 @@
-//! a proposal is overtaken between the executor and the Raft core (`a-term-reorder`).
+//! A proposal is overtaken between the executor and the Raft core (`a-term-reorder`).
 //!
 //! Schedule: another batch with the executor's next number reaches the log first, and the executor computes its own
 //! batch without it. Both commit.

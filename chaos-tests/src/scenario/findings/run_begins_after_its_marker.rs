@@ -1,4 +1,4 @@
-//! A, confirmed: a run begins only when the first entry of its term is applied (`a-bug-start-early`).
+//! A run begins only when the first entry of its term is applied (`a-bug-start-early`).
 //!
 //! Schedule: leader 1 acknowledges an increment that 2 has stored without learning of the commit. 1 loses power, 2 is
 //! elected, and 3 receives no entry of the new term. 2 gets another increment before it has applied the first.

@@ -1,4 +1,4 @@
-//! A, on complete peers: power loss at each of a leader's disk changes during increments (`a-bug-no-request-ids`,
+//! On complete peers: power loss at each of a leader's disk changes during increments (`a-bug-no-request-ids`,
 //! `a-bug-answer-before-commit`, A-2), and reads from a leader that is cut off from peers but not from clients.
 //!
 //! Schedules: the leader loses power during an increment, at the disk change that the seed selects, and the client

@@ -1,4 +1,4 @@
-//! a deposed leader serves no read, explicit or implicit (`a-bug-read-unconfirmed`).
+//! A deposed leader serves no read, explicit or implicit (`a-bug-read-unconfirmed`).
 //!
 //! Schedules: leader 1 is cut off, or paused with its clock. A new leader acknowledges a write, and a read then reaches
 //! 1, which still believes that it leads. A variant uses a failing conditional write without a session, which writes

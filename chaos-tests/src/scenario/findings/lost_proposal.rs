@@ -1,4 +1,4 @@
-//! a proposal is lost between the executor and the Raft core while the node stays leader
+//! A proposal is lost between the executor and the Raft core while the node stays leader
 //! (`a-term-drop`).
 //!
 //! Schedule: leader 1 has had batch n of its run take effect; of its run's next two batches only the

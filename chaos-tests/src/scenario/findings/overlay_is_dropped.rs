@@ -1,4 +1,4 @@
-//! A, confirmed: a run begins with an empty overlay (`a-bug-keep-overlay`).
+//! A run begins with an empty overlay (`a-bug-keep-overlay`).
 //!
 //! Schedule: leader 1 puts 5 into its own log alone and is cut off; another replica is elected and
 //! writes 7; 1 comes back, its entry is overwritten, and it leads again in a third term. Must hold:

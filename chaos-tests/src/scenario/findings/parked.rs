@@ -1,4 +1,4 @@
-//! E, on complete peers: a parked partition sends no heartbeats, so it must detect a dead leader or a lagging replica
+//! On complete peers: a parked partition sends no heartbeats, so it must detect a dead leader or a lagging replica
 //! in another way.
 //!
 //! Schedules: the partition is written to and left idle until all replicas are parked. A fault then hits one peer. No

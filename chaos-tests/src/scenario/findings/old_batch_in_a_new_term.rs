@@ -1,4 +1,4 @@
-//! A, confirmed: the fence is necessary (`a-no-fence`).
+//! The fence is necessary (`a-no-fence`).
 //!
 //! Schedule: leader 1 computes a batch that reaches no follower, is deposed, and leads again in a later term. The same
 //! bytes then reach the Raft core just when that batch number is next.

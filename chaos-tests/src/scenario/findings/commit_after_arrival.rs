@@ -1,4 +1,4 @@
-//! A-3, exactly as in the model (`a-read-any-commit`, 15 steps).
+//! A read that any later commit confirms, exactly as in the model (`a-read-any-commit`, 15 steps).
 //!
 //! Schedule: leader 1 of term 1 sends entry e to 2, which stores it; the acknowledgement is delayed. 2 is elected by 3,
 //! commits a second write and acknowledges it. A read reaches 1, followed by the old acknowledgement, so 1 commits e in

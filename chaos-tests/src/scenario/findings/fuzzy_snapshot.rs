@@ -1,4 +1,4 @@
-//! S: a snapshot is a scan that runs while entries are applied (`s-bug-serves-at-once`, `s-fence-row-scanned`, S-2).
+//! A snapshot is a scan that runs while entries are applied (`s-bug-serves-at-once`, `s-fence-row-scanned`, S-2).
 //!
 //! Schedule: replica 3 is unreachable while the log is purged, then returns. Partway through its snapshot, leader 1
 //! commits entries, one of them fenced, that overwrite, add and delete both scanned and unscanned rows. The rest of the

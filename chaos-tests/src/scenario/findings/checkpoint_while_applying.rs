@@ -1,4 +1,4 @@
-//! S: a replica's own checkpoint is a fuzzy scan too (`s-holds-replica`, `s-bug-serves-at-once`).
+//! A replica's own checkpoint is a fuzzy scan too (`s-holds-replica`, `s-bug-serves-at-once`).
 //!
 //! Schedule: while the backend reads a checkpoint's rows, entries change rows on both sides of the scan position. With
 //! every second seed, power fails at a random disk change during the checkpoint. The replica is then reloaded and its

@@ -1,4 +1,4 @@
-//! an index is overwritten, or a snapshot is installed over it: the outcome is unknown.
+//! An index is overwritten, or a snapshot is installed over it: the outcome is unknown.
 //!
 //! Schedule: leader 1 has a put in its own log alone and is cut off; a new leader writes on, in the
 //! second scenario so much, with a checkpoint, that 1 needs a snapshot; 1 comes back. Must hold: the

@@ -1,4 +1,4 @@
-//! only a confirmation round that starts after a read arrives may confirm it (`a-read-any-commit`, for rounds).
+//! Only a confirmation round that starts after a read arrives may confirm it (`a-read-any-commit`, for rounds).
 //!
 //! Schedule: leader 1 starts a round for one read, and the confirmations are delayed. A new leader is elected and
 //! writes. A second read reaches 1, and then the old confirmations arrive.

@@ -1,4 +1,4 @@
-//! a fenced entry commits too (`a-bug-answer-on-commit`).
+//! A fenced entry commits too (`a-bug-answer-on-commit`).
 //!
 //! Schedule: a put's batch is fenced by another that took its number, and both are committed and applied. The leader is
 //! cut off permanently before the executor can retry the put.

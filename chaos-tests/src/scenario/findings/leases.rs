@@ -1,4 +1,4 @@
-//! the conditions for a safe read lease, under which a leader that a quorum has just acknowledged reads without
+//! The conditions for a safe read lease, under which a leader that a quorum has just acknowledged reads without
 //! confirmation.
 //!
 //! Schedules: leader 1 has lost contact with 3 and has just been acknowledged by 2. Then either 2 restarts and forgets

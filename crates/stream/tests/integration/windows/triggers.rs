@@ -1,7 +1,7 @@
 //! Early firing, purging, and triggers that users write.
 
-use crate::windows::support::*;
 use crate::windows::kinds::fired;
+use crate::windows::support::*;
 use keystead_stream::testing::{OperatorHarness, Setup};
 use keystead_stream::*;
 

@@ -8,3 +8,4 @@ mod methods;
 mod paths;
 mod program;
 mod shapes;
+mod v0_1_1;

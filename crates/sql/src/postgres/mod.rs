@@ -16,6 +16,7 @@ pub use wire::{Io, Socket};
 
 use crate::session::{Engine, Result};
 use connection::Cancellers;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -43,6 +44,11 @@ impl Server {
         login: Box<dyn Login>,
         stop: impl Future<Output = ()> + Send + 'static,
     ) -> Result<()> {
+        self.accept_boxed(socket, login, Box::pin(stop))
+    }
+
+    /// Not generic, so that the caller's crate does not compile the whole front end again.
+    fn accept_boxed(&self, socket: Socket, login: Box<dyn Login>, stop: BoxFuture<'static, ()>) -> Result<()> {
         let Ok(starting) = self.starting.clone().try_acquire_owned() else { return Ok(()) };
         let serving = Box::pin(connection::serve(self.clone(), socket, login, starting));
         self.engine.spawn(async move {

@@ -3,7 +3,7 @@
 use super::Parameter;
 use crate::data::{SqlType, Value};
 use crate::expr::rewrite;
-use crate::syntax::{Name, invalid, refuse};
+use crate::syntax::{Name, invalid, refuse, visit};
 use datafusion::sql::sqlparser::ast::{
     self, Expr, FunctionArguments, GroupByExpr, Ident, JoinConstraint, JoinOperator, LimitClause, NamedWindowExpr,
     ObjectName, SelectItem, SetExpr, SetOperator, SetQuantifier, TableFactor, TableWithJoins, VisitMut, VisitorMut,
@@ -15,10 +15,8 @@ use std::ops::ControlFlow;
 
 /// Without `parameters`, placeholders remain.
 pub(super) fn normalize<T: VisitMut>(tree: &mut T, is_streaming: bool, parameters: Option<&[Parameter]>) -> Result<()> {
-    match tree.visit(&mut Normalizer { is_streaming, parameters, relations: BTreeSet::new() }) {
-        ControlFlow::Break(error) => Err(error),
-        ControlFlow::Continue(()) => rewrite::rewrite(tree),
-    }
+    visit(tree, &mut Normalizer { is_streaming, parameters, relations: BTreeSet::new() })?;
+    rewrite::rewrite(tree)
 }
 
 /// `name`, or `name0`, `name1`, ... if that is taken.

@@ -12,13 +12,12 @@ use super::relations::{Scope, milliseconds};
 use crate::data::{Column, SqlType, Value, arrow};
 use crate::expr::Expr;
 use crate::plan::{Match, Reference, Skip, SortKey, Variable};
-use crate::syntax::{Name, WITHIN, invalid, refuse, unknown};
+use crate::syntax::{Name, WITHIN, invalid, refuse, unknown, visit, visit_expressions};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{self as df, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{
     self, AfterMatchSkip, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, MatchRecognizePattern,
-    MatchRecognizeSymbol, ObjectName, RepetitionQuantifier, RowsPerMatch, TableFactor, VisitMut, VisitorMut,
-    visit_expressions_mut,
+    MatchRecognizeSymbol, ObjectName, RepetitionQuantifier, RowsPerMatch, TableFactor, VisitorMut,
 };
 use keystead_stream::{Error, Result};
 use std::ops::ControlFlow;
@@ -191,9 +190,7 @@ impl References<'_, '_> {
 
     /// Plans a condition or measure over the references.
     fn expression(&mut self, mut expr: ast::Expr) -> Result<(Expr, SqlType)> {
-        if let ControlFlow::Break(error) = expr.visit(self) {
-            return Err(error);
-        }
+        visit(&mut expr, self)?;
         let types: Vec<SqlType> = self.found.iter().map(|(_, ty)| ty.clone()).collect();
         let columns: Vec<Column> =
             types.iter().enumerate().map(|(index, ty)| Column::new(format!("${index}"), ty.clone())).collect();
@@ -279,7 +276,7 @@ impl References<'_, '_> {
     /// Removes the variable before each column of an expression over one row, and returns it.
     fn strip_variable(&self, expr: &mut ast::Expr, named: Option<usize>) -> Result<Option<usize>> {
         let mut found = named.map(Some);
-        let visited = visit_expressions_mut(expr, |expr| {
+        visit_expressions(expr, &mut |expr| {
             let (variable, rest) = match expr {
                 ast::Expr::Identifier(_) => (None, None),
                 ast::Expr::CompoundIdentifier(parts) => match self.variable(&parts[0]) {
@@ -299,8 +296,8 @@ impl References<'_, '_> {
             }
             let cause = "an aggregate, FIRST or LAST takes the rows of only one pattern variable";
             ControlFlow::Break(invalid(cause).at("MATCH_RECOGNIZE"))
-        });
-        visited.break_value().map_or(Ok(found.flatten()), Err)
+        })?;
+        Ok(found.flatten())
     }
 
     /// The column that has this value of each input row.

@@ -13,6 +13,7 @@ mod table;
 mod tests;
 mod translate;
 mod types;
+mod visit;
 
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
 pub(crate) use limits::{MAX_VIEW_DEPTH, on_large_stack};
@@ -24,6 +25,7 @@ pub use script::{is_complete, split};
 pub use table::TableSyntax;
 pub(crate) use table::{ColumnKind, Feature, Inherit};
 pub(crate) use translate::{INPUT, KEYS, WITHIN};
+pub(crate) use visit::{visit, visit_expressions};
 
 use keystead_stream::Result;
 use std::fmt;

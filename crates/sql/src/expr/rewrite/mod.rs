@@ -12,6 +12,7 @@ pub(crate) use json_syntax::{parse_is_json, parse_json_call};
 pub(crate) use literals::{LITERAL, interval, literal, unit};
 pub(crate) use types::{is_valid, sql_type, type_marker};
 
+use crate::syntax::visit;
 use datafusion::sql::sqlparser::ast::{
     Expr, Fetch, GroupByExpr, LimitClause, NamedWindowExpr, OrderByKind, Query, Select, Spanned, TableFactor, Value,
     VisitMut, VisitorMut, WindowFrame, WindowSpec, WindowType,
@@ -21,7 +22,7 @@ use std::ops::ControlFlow;
 
 /// Rewrites all expressions. Column positions, limits, window frames and the arguments of table functions stay.
 pub(crate) fn rewrite<T: VisitMut>(node: &mut T) -> Result<()> {
-    node.visit(&mut Rewriter::default()).break_value().map_or(Ok(()), Err)
+    visit(node, &mut Rewriter::default())
 }
 
 fn invalid(cause: impl Into<String>) -> Error {

@@ -2,6 +2,9 @@
 //!
 //! Apache DataFusion resolves and optimises a statement. The planner turns the result into a [`plan::Plan`], which is
 //! plain data that the grid stores. Every peer builds the same dataflow from it, so an upgrade never plans again.
+//!
+//! The release profile does not optimise this crate. Work that is done for each row belongs in `keystead-sql-exec`,
+//! behind a function that is not generic.
 
 mod aggregates;
 pub mod batch;
@@ -10,10 +13,13 @@ pub mod data;
 pub mod dataflow;
 pub mod expr;
 pub mod functions;
-mod operators;
-pub mod plan;
 pub mod planner;
 pub mod postgres;
 pub mod session;
 pub mod syntax;
 pub mod tables;
+
+#[doc(inline)]
+pub use keystead_sql_exec::plan;
+
+use keystead_sql_exec::{operators, results};

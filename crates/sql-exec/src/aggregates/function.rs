@@ -9,8 +9,23 @@ use std::sync::Arc;
 const MAX_PRECISION: u8 = 38;
 const AVERAGE_SCALE: i8 = 6;
 
+/// The functions that DataFusion lacks, or whose types, overflow or treatment of `NULL` differ there, with aliases.
+pub const DECLARED: [(&str, &[&str]); 11] = [
+    ("sum", &[]),
+    ("avg", &["mean"]),
+    ("var_pop", &["var_population"]),
+    ("var_samp", &["variance", "var", "var_sample"]),
+    ("stddev_pop", &[]),
+    ("stddev_samp", &["stddev"]),
+    ("first_value", &[]),
+    ("last_value", &[]),
+    ("listagg", &[]),
+    ("single_value", &[]),
+    ("every", &[]),
+];
+
 #[derive(Clone)]
-pub(crate) enum Function {
+pub enum Function {
     Count,
     Sum,
     Avg,
@@ -32,7 +47,7 @@ pub(crate) enum Function {
 }
 
 impl Function {
-    pub(super) fn built_in(name: &str) -> Option<Function> {
+    pub fn built_in(name: &str) -> Option<Function> {
         Some(match name {
             "count" => Function::Count,
             "sum" => Function::Sum,
@@ -61,7 +76,7 @@ pub(crate) fn is_built_in(name: &str) -> bool {
 }
 
 /// The type of a built-in function's result.
-pub(crate) fn result_type(name: &str, arguments: &[SqlType]) -> Result<SqlType> {
+pub fn result_type(name: &str, arguments: &[SqlType]) -> Result<SqlType> {
     let function = Function::built_in(name).ok_or_else(|| unknown(name))?;
     let is_number = |ty: &SqlType| ty.is_numeric() || *ty == SqlType::Null;
     let is_text = |ty: &SqlType| matches!(ty, SqlType::String | SqlType::Null);

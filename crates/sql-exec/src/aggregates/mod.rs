@@ -2,15 +2,14 @@
 
 mod accumulator;
 mod call;
-mod declare;
 mod function;
+mod groups;
 mod numbers;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use accumulator::Accumulator;
 pub(crate) use call::{Call, State};
-pub(crate) use declare::{declarations, declare};
-#[cfg(test)]
-pub(crate) use function::result_type;
-pub(crate) use function::{Function, is_built_in};
+pub(crate) use function::is_built_in;
+pub use function::{DECLARED, Function, result_type};
+pub use groups::Groups;

@@ -6,7 +6,7 @@
 
 use super::call::State;
 use crate::data::{SqlType, Value, decimal};
-use datafusion::arrow::datatypes::i256;
+use arrow::datatypes::i256;
 
 /// Adds a number to a sum, or subtracts it.
 #[inline]

@@ -1,37 +1,40 @@
 //! The part of a query that runs beside the data: it decodes entries, filters them, and projects or aggregates them.
 
+use crate::data::arrow::to_batch;
 use crate::data::codec::{put_value, read_row};
-use crate::data::{Row, SqlType, Value};
+use crate::data::{Column, Row, SqlType, Value};
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
 use crate::tables::{MapFormat, Table};
+use arrow::array::RecordBatch;
 use keystead_stream::engine::MapCodec;
 use keystead_stream::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 
-pub(super) const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 1;
 /// A step ends at this many entries or bytes of output, so that it takes a fraction of a second and little memory.
 const MAX_ENTRIES: usize = 20_000;
 const MAX_BYTES: usize = 1 << 20;
+const BATCH_ROWS: usize = 1_024;
 
 /// What the steps of one scan do. Expressions refer to the table's columns.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Fragment {
-    pub(super) format: u32,
-    pub(super) table: Table,
-    pub(super) filters: Vec<Expr>,
+pub struct Fragment {
+    pub format: u32,
+    pub table: Table,
+    pub filters: Vec<Expr>,
     /// The output's columns; with `aggregates`, the grouping columns in front of those.
-    pub(super) columns: Vec<Expr>,
-    pub(super) aggregates: Option<Vec<(Fold, Expr)>>,
+    pub columns: Vec<Expr>,
+    pub aggregates: Option<Vec<(Fold, Expr)>>,
     /// The query needs no more rows than this.
-    pub(super) limit: Option<usize>,
+    pub limit: Option<usize>,
 }
 
 /// A partial aggregate. All skip `NULL`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Fold {
+pub enum Fold {
     Count,
     /// Integers are summed as decimals, so that only the final result can overflow.
     Sum,
@@ -81,7 +84,8 @@ impl Step {
         Step::new(&fragment.ok_or_else(unknown)?, functions)
     }
 
-    pub(super) fn new(fragment: &Fragment, functions: &Functions) -> Result<Step> {
+    #[doc(hidden)]
+    pub fn new(fragment: &Fragment, functions: &Functions) -> Result<Step> {
         let types: Vec<SqlType> = fragment.table.physical().iter().map(|column| column.ty.clone()).collect();
         let compile = |expr: &Expr| RowEvaluator::new(expr, &types, functions);
         let aggregates = |all: &Vec<(Fold, Expr)>| {
@@ -158,8 +162,12 @@ impl Step {
     }
 }
 
-/// Decodes a step's output.
-pub(super) fn rows(output: &[u8]) -> Result<Vec<Row>> {
+/// Decodes a step's output, which has these columns.
+pub fn batches(output: &[u8], columns: &[Column]) -> Result<Vec<Result<RecordBatch>>> {
+    Ok(rows(output)?.chunks(BATCH_ROWS).map(|rows| to_batch(columns, rows)).collect())
+}
+
+fn rows(output: &[u8]) -> Result<Vec<Row>> {
     let mut lists = Vec::new();
     read_row(output, &mut lists)?;
     let damaged = || Error::new(ErrorKind::Fatal, "a partition's result is damaged");

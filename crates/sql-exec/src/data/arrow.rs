@@ -3,10 +3,9 @@
 use super::calendar::{MILLISECOND, SECOND};
 use super::cells::Cells;
 use super::{Column, Row, SqlType, Value};
-use datafusion::arrow::array::*;
-use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
-use datafusion::arrow::datatypes::*;
-use datafusion::common::ScalarValue;
+use arrow::array::*;
+use arrow::buffer::{NullBuffer, OffsetBuffer};
+use arrow::datatypes::*;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::sync::Arc;
 
@@ -139,23 +138,6 @@ pub fn to_rows(batch: &RecordBatch) -> Result<Vec<Row>> {
 pub fn to_values(array: &ArrayRef) -> Result<Vec<Value>> {
     let cells = Cells::new(array)?;
     Ok((0..array.len()).map(|row| cells.get(row)).collect())
-}
-
-/// A value as a DataFusion scalar.
-pub fn to_scalar(value: &Value, ty: &SqlType) -> Result<ScalarValue> {
-    Ok(ScalarValue::try_from_array(&build(ty, &[value])?, 0)?)
-}
-
-/// The value and type of a DataFusion scalar.
-pub fn from_scalar(scalar: &ScalarValue) -> Result<(Value, SqlType)> {
-    match scalar {
-        ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano { months, days: 0, nanoseconds: 0 }))
-            if *months != 0 =>
-        {
-            Ok((Value::Int((*months).into()), SqlType::IntervalMonth))
-        }
-        _ => Ok((Cells::new(&scalar.to_array()?)?.get(0), SqlType::from_arrow(&scalar.data_type())?)),
-    }
 }
 
 /// Values of one type as an array.

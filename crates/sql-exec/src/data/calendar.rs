@@ -1,12 +1,13 @@
 //! Dates and times as numbers since 1970, in the proleptic Gregorian calendar and without time zones.
 
+use super::SqlType;
 use chrono::{Datelike, Months, NaiveDate};
 
-pub(crate) const MILLISECOND: i64 = 1_000;
-pub(crate) const SECOND: i64 = 1_000_000;
-pub(crate) const MINUTE: i64 = 60 * SECOND;
-pub(crate) const HOUR: i64 = 60 * MINUTE;
-pub(crate) const DAY: i64 = 24 * HOUR;
+pub const MILLISECOND: i64 = 1_000;
+pub const SECOND: i64 = 1_000_000;
+pub const MINUTE: i64 = 60 * SECOND;
+pub const HOUR: i64 = 60 * MINUTE;
+pub const DAY: i64 = 24 * HOUR;
 
 /// The days from the common era's day 0 to 1970-01-01.
 const EPOCH: i64 = 719_163;
@@ -102,7 +103,7 @@ pub(crate) fn number(text: &str) -> Option<u32> {
 }
 
 /// The microseconds of the digits after a decimal point.
-pub(crate) fn fraction(text: &str) -> Option<i64> {
+pub fn fraction(text: &str) -> Option<i64> {
     Some(i64::from(number(text)?) * 10_i64.pow(9 - text.len() as u32) / 1_000)
 }
 
@@ -142,4 +143,23 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
         None => (time, 0),
     };
     Some(parse_date(date)? * DAY + parse_time(time)? - offset)
+}
+
+/// The size of a unit of time, in months or microseconds as the type says.
+pub fn unit(name: &str) -> Option<(i64, SqlType)> {
+    let name = name.to_uppercase();
+    let name = name.strip_prefix("SQL_TSI_").unwrap_or(&name);
+    Some(match name.strip_suffix('S').unwrap_or(name) {
+        "YEAR" => (12, SqlType::IntervalMonth),
+        "QUARTER" => (3, SqlType::IntervalMonth),
+        "MONTH" => (1, SqlType::IntervalMonth),
+        "WEEK" => (7 * DAY, SqlType::IntervalDay),
+        "DAY" => (DAY, SqlType::IntervalDay),
+        "HOUR" => (HOUR, SqlType::IntervalDay),
+        "MINUTE" => (MINUTE, SqlType::IntervalDay),
+        "SECOND" => (SECOND, SqlType::IntervalDay),
+        "MILLISECOND" => (MILLISECOND, SqlType::IntervalDay),
+        "MICROSECOND" => (1, SqlType::IntervalDay),
+        _ => return None,
+    })
 }

@@ -2,10 +2,10 @@
 
 use super::calendar::{MILLISECOND, SECOND};
 use super::{SqlType, Value, codec};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryArray, StringArray};
-use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer, OffsetBuffer, ScalarBuffer};
-use datafusion::arrow::compute::{CastOptions, cast_with_options};
-use datafusion::arrow::datatypes::*;
+use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, StringArray};
+use arrow::buffer::{BooleanBuffer, NullBuffer, OffsetBuffer, ScalarBuffer};
+use arrow::compute::{CastOptions, cast_with_options};
+use arrow::datatypes::*;
 use keystead_stream::{Error, Result};
 
 /// The values of one array.
@@ -30,7 +30,7 @@ enum Data {
 }
 
 /// Converts an array to another Arrow type. A value that does not fit is an error.
-pub(crate) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
+pub fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     if array.data_type() == to {
         return Ok(array.clone());
     }

@@ -1,10 +1,10 @@
 //! Exact arithmetic on the digits of decimals. Halves round away from zero, and `None` is an overflow.
 
-use datafusion::arrow::datatypes::i256;
+use arrow::datatypes::i256;
 use std::fmt::Write;
 
 /// The most digits of a `DECIMAL`.
-pub(crate) const MAX_PRECISION: u8 = 38;
+pub const MAX_PRECISION: u8 = 38;
 
 const POWERS: [i128; 39] = {
     let (mut powers, mut at) = ([1; 39], 1);
@@ -128,7 +128,7 @@ pub(crate) fn write(out: &mut String, digits: i128, scale: i8) {
 }
 
 /// Reads a number such as `-1.25` or `1e2`.
-pub(crate) fn parse(text: &str, precision: u8, scale: i8) -> Option<i128> {
+pub fn parse(text: &str, precision: u8, scale: i8) -> Option<i128> {
     let (number, exponent) = match text.split_once(['e', 'E']) {
         Some((number, exponent)) => (number, i64::from(exponent.parse::<i32>().ok()?)),
         None => (text, 0),

@@ -1,13 +1,19 @@
 //! SQL types and values, and their encodings.
 
 pub mod arrow;
-pub(crate) mod calendar;
-pub(crate) mod cells;
+#[doc(hidden)]
+pub mod calendar;
+#[doc(hidden)]
+pub mod cells;
 pub(crate) mod codec;
-pub(crate) mod decimal;
+#[doc(hidden)]
+pub mod decimal;
 pub mod json;
+#[cfg(any(test, feature = "test-util"))]
+#[doc(hidden)]
+pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 pub mod text;
 mod types;
 mod value;

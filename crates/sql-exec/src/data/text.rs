@@ -89,7 +89,8 @@ pub fn parse_text(text: &str, ty: &SqlType) -> Result<Value> {
 }
 
 /// The start of a user's text, escaped, for an error message.
-pub(crate) fn quoted(text: &str) -> String {
+#[doc(hidden)]
+pub fn quoted(text: &str) -> String {
     match text.char_indices().nth(QUOTED) {
         Some((end, _)) => format!("{:?}...", &text[..end]),
         None => format!("{text:?}"),

@@ -60,11 +60,28 @@ impl SqlType {
         self.digits().is_some() || self.is_float()
     }
 
-    pub(crate) fn is_float(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_float(&self) -> bool {
         matches!(self, SqlType::Float | SqlType::Double)
     }
 
-    pub(crate) fn is_nested(&self) -> bool {
+    /// Whether all its precisions and scales are in range.
+    #[doc(hidden)]
+    pub fn is_valid(&self) -> bool {
+        match self {
+            SqlType::Decimal(precision, scale) => {
+                (1..=decimal::MAX_PRECISION).contains(precision) && (0..=precision.cast_signed()).contains(scale)
+            }
+            SqlType::Timestamp(precision) => *precision <= 9,
+            SqlType::Array(element) => element.is_valid(),
+            SqlType::Map(key, value) => key.is_valid() && value.is_valid(),
+            SqlType::Row(fields) => fields.iter().all(|field| field.ty.is_valid()),
+            _ => true,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn is_nested(&self) -> bool {
         matches!(self, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_))
     }
 
@@ -80,7 +97,8 @@ impl SqlType {
 
     /// Whether an integer type has this number.
     #[inline]
-    pub(crate) fn holds(&self, number: i64) -> bool {
+    #[doc(hidden)]
+    pub fn holds(&self, number: i64) -> bool {
         match self {
             SqlType::TinyInt => i8::try_from(number).is_ok(),
             SqlType::SmallInt => i16::try_from(number).is_ok(),

@@ -3,16 +3,17 @@
 //! Sources and stateful operators become nodes of the graph. The stateless operators behind such a node run inside it,
 //! as a tree of steps whose leaves are its outgoing edges.
 
+#[cfg(test)]
+mod bench;
 mod collect;
 mod graph;
 mod keys;
 mod source;
 mod stage;
 mod steps;
-#[cfg(test)]
-pub(crate) mod testing;
-#[cfg(test)]
-mod tests;
+#[cfg(any(test, feature = "test-util"))]
+#[doc(hidden)]
+pub mod testing;
 mod vectorized;
 mod volatile;
 mod windows;

@@ -10,7 +10,7 @@ use crate::data::{Row, Value};
 use crate::expr::RowEvaluator;
 use crate::functions::clock;
 use crate::tables::{Batch, BatchReader};
-use datafusion::arrow::buffer::BooleanBuffer;
+use arrow::buffer::BooleanBuffer;
 use keystead_stream::engine::{Code, Kind, Output, Read, Reader, varint};
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Timestamp};
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::steps::{Key, Step, Target};
 use crate::data::Row;
 use crate::data::cells::{Cells, load_row};
-use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::buffer::BooleanBuffer;
+use arrow::array::ArrayRef;
+use arrow::buffer::BooleanBuffer;
 use keystead_stream::engine::Kind;
 use keystead_stream::{Result, Timestamp};
 

@@ -51,3 +51,30 @@ pub(super) fn assign(window: Window, time: Timestamp) -> impl Iterator<Item = (i
     };
     (0..count).map(move |at| (start + at * moves.0, end + at * moves.1))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn windows_are_those_that_contain_the_time() {
+        for (time, step, size, offset) in
+            (-13..13).flat_map(|time| [(time, 2, 6, 0), (time, 3, 3, -1), (time, 4, 6, 9), (time, 5, 2, 1)])
+        {
+            let assigned = |window| assign(window, Timestamp(time)).collect::<Vec<_>>();
+            let containing = |windows: Vec<(i64, i64)>| -> Vec<_> {
+                windows.into_iter().filter(|(start, end)| (*start..*end).contains(&time)).collect()
+            };
+            let hops = |slide: i64| {
+                containing((-20..20).map(|at| (at * slide + offset, at * slide + offset + size)).collect())
+            };
+            assert_eq!(assigned(Window::Hop { slide: step, size, offset }), hops(step));
+            assert_eq!(assigned(Window::Tumble { size, offset }), hops(size));
+            if size % step == 0 {
+                let start = hops(size)[0].0;
+                let growing = containing((1..=size / step).map(|at| (start, start + at * step)).collect());
+                assert_eq!(assigned(Window::Cumulate { step, size, offset }), growing);
+            }
+        }
+    }
+}

@@ -9,17 +9,18 @@ use crate::data::arrow::to_array;
 use crate::data::cells::{Cells, convert};
 use crate::data::{SqlType, Value};
 use crate::functions::arithmetic::Arithmetic;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum, Scalar, new_null_array};
-use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer};
-use datafusion::arrow::compute::kernels::{cmp, numeric};
-use datafusion::arrow::compute::{interleave, is_not_null, is_null, nullif};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum, Scalar, new_null_array};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
+use arrow::compute::kernels::{cmp, numeric};
+use arrow::compute::{interleave, is_not_null, is_null, nullif};
 use keystead_stream::{Error, ErrorKind, Result};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
 impl RowEvaluator {
     /// The values for the rows of `mask`. It fails if [`RowEvaluator::eval`] fails for any of them.
-    pub(crate) fn eval_batch(&self, columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<ArrayRef> {
+    #[doc(hidden)]
+    pub fn eval_batch(&self, columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<ArrayRef> {
         self.0.array(columns, mask)
     }
 

@@ -1,9 +1,7 @@
-//! Scalar expressions: their stored form, their way through DataFusion, and evaluation.
+//! Scalar expressions: their stored form and their evaluation.
 
 pub(crate) mod batch;
-mod convert;
 pub(crate) mod node;
-pub(crate) mod rewrite;
 mod row;
 mod stored;
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Random expressions over extreme values: the evaluators agree, keep to their types and never panic.
 
 use crate::data::arrow::{to_batch, to_values};
-use crate::data::tests::{random_value, types};
+use crate::data::testing::{random_value, types};
 use crate::data::{Column, Row, SqlType, Value};
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
-use datafusion::arrow::buffer::BooleanBuffer;
+use arrow::buffer::BooleanBuffer;
 use keystead_stream::Result;
 use rand::prelude::*;
 

@@ -20,7 +20,8 @@ pub enum Expr {
 
 impl Expr {
     /// Types a call of a function or operator, and casts its arguments to what it takes.
-    pub(crate) fn call(name: &str, arguments: Vec<Expr>, input: &[SqlType], functions: &Functions) -> Result<Expr> {
+    #[doc(hidden)]
+    pub fn call(name: &str, arguments: Vec<Expr>, input: &[SqlType], functions: &Functions) -> Result<Expr> {
         let bound = functions.signature(name, &arguments, input)?;
         let cast = |(argument, ty): (Expr, &SqlType)| argument.cast(input, ty);
         let arguments = arguments.into_iter().zip(&bound.parameters).map(cast).collect::<Result<_>>()?;
@@ -28,7 +29,8 @@ impl Expr {
     }
 
     /// Casts it, unless it has that type.
-    pub(crate) fn cast(self, input: &[SqlType], to: &SqlType) -> Result<Expr> {
+    #[doc(hidden)]
+    pub fn cast(self, input: &[SqlType], to: &SqlType) -> Result<Expr> {
         let from = self.ty(input);
         if from == *to {
             return Ok(self);
@@ -41,12 +43,14 @@ impl Expr {
     }
 
     /// Both conditions.
-    pub(crate) fn and(self, other: Expr) -> Expr {
+    #[doc(hidden)]
+    pub fn and(self, other: Expr) -> Expr {
         Expr::Call("and".to_owned(), [self.conjuncts(), other.conjuncts()].concat(), SqlType::Boolean)
     }
 
     /// The conditions that `AND` joins.
-    pub(crate) fn conjuncts(self) -> Vec<Expr> {
+    #[doc(hidden)]
+    pub fn conjuncts(self) -> Vec<Expr> {
         match self {
             Expr::Call(name, arguments, _) if name == "and" => {
                 arguments.into_iter().flat_map(Expr::conjuncts).collect()
@@ -55,7 +59,8 @@ impl Expr {
         }
     }
 
-    pub(crate) fn constant(&self) -> Option<&Value> {
+    #[doc(hidden)]
+    pub fn constant(&self) -> Option<&Value> {
         if let Expr::Literal(value, _) = self { Some(value) } else { None }
     }
 

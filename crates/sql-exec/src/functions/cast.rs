@@ -22,7 +22,7 @@ fn is_allowed(from: &SqlType, to: &SqlType) -> bool {
 }
 
 /// Refuses a cast that no value could pass.
-pub(crate) fn check(from: &SqlType, to: &SqlType) -> Result<()> {
+pub fn check(from: &SqlType, to: &SqlType) -> Result<()> {
     let remedy = match (from, to) {
         _ if is_allowed(from, to) => return Ok(()),
         (SqlType::Timestamp(_), _) if to.is_numeric() => "use EXTRACT(EPOCH FROM ...)",

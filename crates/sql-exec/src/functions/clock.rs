@@ -13,7 +13,7 @@ thread_local! {
 
 /// Sets the processing time for the expressions that this thread evaluates next.
 #[inline]
-pub(crate) fn set(now: Timestamp) {
+pub fn set(now: Timestamp) {
     NOW.set(now);
 }
 

@@ -3,8 +3,10 @@
 //! Each function has one implementation, over [`Value`]s. Constant folding, batch queries and pipelines all run it.
 
 pub(crate) mod arithmetic;
-pub(crate) mod cast;
-pub(crate) mod clock;
+#[doc(hidden)]
+pub mod cast;
+#[doc(hidden)]
+pub mod clock;
 mod collections;
 mod encodings;
 mod java_time;
@@ -13,11 +15,9 @@ mod json_path;
 mod logic;
 mod math;
 mod patterns;
-mod planner;
 mod site;
 mod strings;
 mod temporal;
-pub(crate) mod udf;
 
 pub(crate) use site::{Args, Kernel};
 
@@ -25,8 +25,6 @@ use crate::aggregates;
 use crate::data::text::{part_type, quoted};
 use crate::data::{SqlType, Value};
 use crate::expr::Expr;
-use crate::expr::rewrite::is_valid;
-use datafusion::execution::SessionStateBuilder;
 use keystead_stream::engine::contain;
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use site::{Bound, Site};
@@ -54,7 +52,7 @@ const LIBRARY: [(&str, Bind); 10] = [
 const HIDDEN: &str = "and or not is_null is_not_null is_distinct_from is_not_distinct_from in case simple_case negate \
     field item like ilike similar_to is_json map_of json_object_of json_array_of";
 
-/// Functions that `expr::rewrite` turns into others, and the casts, whose type is not an argument.
+/// Functions that the planner turns into others, and the casts, whose type is not an argument.
 const REWRITTEN: &str = "cast try_cast current_date current_row_timestamp current_time current_timestamp localtime \
     localtimestamp json_array json_object map position trim";
 
@@ -101,6 +99,7 @@ enum Code {
 /// The functions that statements can call. A clone is cheap. Every peer must register the same functions.
 ///
 /// ```
+/// # extern crate keystead_sql_exec as keystead_sql;
 /// use keystead_sql::data::{SqlType, Value};
 /// use keystead_sql::functions::Functions;
 ///
@@ -134,15 +133,18 @@ fn built_in_names() -> impl Iterator<Item = &'static str> {
     LIBRARY.iter().flat_map(|(names, _)| names.split_ascii_whitespace())
 }
 
-pub(crate) fn is_volatile(name: &str) -> bool {
+#[doc(hidden)]
+pub fn is_volatile(name: &str) -> bool {
     lists(clock::NAMES, name)
 }
 
-pub(crate) fn is_clock(name: &str) -> bool {
+#[doc(hidden)]
+pub fn is_clock(name: &str) -> bool {
     matches!(name, "now" | "proctime")
 }
 
-pub(crate) fn is_infix(name: &str) -> bool {
+#[doc(hidden)]
+pub fn is_infix(name: &str) -> bool {
     matches!(name, "and" | "or") || !name.starts_with(|first: char| first.is_ascii_alphabetic())
 }
 
@@ -202,7 +204,7 @@ impl Functions {
         if is_reserved || self.has_scalar(&name) || aggregates::is_built_in(&name) || self.aggregate(&name).is_some() {
             return refuse("exists already", "choose another name");
         }
-        if !arguments.iter().chain([&result]).all(is_valid) {
+        if !arguments.iter().chain([&result]).all(SqlType::is_valid) {
             return refuse("has a precision or scale that is out of range", "see docs/SQL-FUNCTIONS.md");
         }
         Arc::make_mut(&mut self.registered).insert(name, Registered { arguments: arguments.to_vec(), result, code });
@@ -214,7 +216,7 @@ impl Functions {
         let scalars = built_in_names().filter(|name| !is_infix(name) && !lists(HIDDEN, name));
         let others = REWRITTEN.split_ascii_whitespace().chain(["count", "lag", "max", "min", "row_number"]);
         let mut names: Vec<String> = scalars.chain(others).map(str::to_owned).collect();
-        names.extend(aggregates::declarations().iter().map(|aggregate| aggregate.name().to_owned()));
+        names.extend(aggregates::DECLARED.map(|(name, _)| name.to_owned()));
         names.extend(self.registered.keys().cloned());
         names.sort();
         names.dedup();
@@ -227,11 +229,28 @@ impl Functions {
     }
 
     /// The functions for a batch query, in which the clock stands still.
-    pub(crate) fn at(&self, now: Timestamp) -> Functions {
+    #[doc(hidden)]
+    pub fn at(&self, now: Timestamp) -> Functions {
         Functions { now: Some(now), ..self.clone() }
     }
 
-    fn scalar_names(&self) -> impl Iterator<Item = &str> {
+    /// Whether the clock stands still.
+    #[doc(hidden)]
+    pub fn has_fixed_clock(&self) -> bool {
+        self.now.is_some()
+    }
+
+    /// The embedders' aggregate functions, each with its name and the types of its arguments and its result.
+    #[doc(hidden)]
+    pub fn aggregates(&self) -> impl Iterator<Item = (&str, &[SqlType], &SqlType, &Arc<dyn AggregateFunction>)> {
+        self.registered.iter().filter_map(|(name, Registered { arguments, result, code })| match code {
+            Code::Aggregate(function) => Some((name.as_str(), &arguments[..], result, function)),
+            Code::Scalar(_) => None,
+        })
+    }
+
+    #[doc(hidden)]
+    pub fn scalar_names(&self) -> impl Iterator<Item = &str> {
         let registered = self.registered.iter().filter(|(_, function)| matches!(function.code, Code::Scalar(_)));
         registered
             .map(|(name, _)| name.as_str())
@@ -239,24 +258,9 @@ impl Functions {
             .chain(["cast", "try_cast"])
     }
 
-    pub(crate) fn has_scalar(&self, name: &str) -> bool {
+    #[doc(hidden)]
+    pub fn has_scalar(&self, name: &str) -> bool {
         self.scalar_names().any(|known| known == name)
-    }
-
-    /// Adds the functions and Flink's typing to a session that has DataFusion's defaults.
-    pub(crate) fn install(&self, mut builder: SessionStateBuilder) -> SessionStateBuilder {
-        builder.scalar_functions().get_or_insert_default().extend(self.scalar_names().map(|name| udf::new(name, self)));
-        let declared = builder.aggregate_functions().get_or_insert_default();
-        declared.extend(aggregates::declarations());
-        for (name, Registered { arguments, result, code }) in self.registered.iter() {
-            if let Code::Aggregate(function) = code {
-                declared.push(aggregates::declare(name, arguments, result.clone(), function.clone()));
-            }
-        }
-        let typing = Arc::new(planner::Typing(self.clone()));
-        builder.expr_planners().get_or_insert_default().insert(0, typing.clone());
-        builder.analyzer().get_or_insert_default().add_function_rewrite(typing);
-        builder
     }
 
     /// Resolves a call, to evaluate it.
@@ -267,6 +271,12 @@ impl Functions {
     /// Resolves a call for its types only.
     pub(crate) fn signature(&self, name: &str, arguments: &[Expr], input: &[SqlType]) -> Result<Bound> {
         self.resolve(&Site::new(name, arguments, input, self.now, false))
+    }
+
+    /// The types that a call casts its arguments to.
+    #[doc(hidden)]
+    pub fn parameters(&self, name: &str, arguments: &[Expr], input: &[SqlType]) -> Result<Vec<SqlType>> {
+        Ok(self.signature(name, arguments, input)?.parameters)
     }
 
     fn resolve(&self, site: &Site<'_>) -> Result<Bound> {

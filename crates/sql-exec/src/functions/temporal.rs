@@ -3,11 +3,11 @@
 use super::java_time::Pattern;
 use super::site::{Bound, Site, overflow, text};
 use crate::data::SqlType::{BigInt, Date, IntervalDay, IntervalMonth, String as Text, Time, Timestamp};
+use crate::data::calendar::unit;
 use crate::data::calendar::{self, DAY, HOUR, MILLISECOND, MINUTE, SECOND};
 use crate::data::{SqlType, Value};
-use crate::expr::rewrite::unit;
+use arrow::array::timezone::Tz;
 use chrono::{DateTime, Datelike, NaiveDate, Offset, TimeZone};
-use datafusion::arrow::array::timezone::Tz;
 use keystead_stream::Result;
 
 pub(super) const NAMES: &str = "extract year quarter month week dayofyear dayofmonth dayofweek hour minute second \

@@ -104,7 +104,7 @@ pub(crate) fn build(plan: &Plan, node: usize, functions: &Functions) -> Result<B
 }
 
 /// Refuses a plan with a stateful operator that cannot be built.
-pub(crate) fn check(plan: &Plan, functions: &Functions) -> Result<()> {
+pub fn check(plan: &Plan, functions: &Functions) -> Result<()> {
     (0..plan.nodes.len()).try_for_each(|node| try_build(plan, node, functions).map(drop))
 }
 

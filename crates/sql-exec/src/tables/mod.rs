@@ -9,13 +9,12 @@ mod normalize;
 mod options;
 mod sink;
 mod source;
-#[cfg(test)]
-mod tests;
 mod upserts;
 
 pub use connectors::keystead::MapFormat;
-#[cfg(test)]
-pub(crate) use connectors::values::values;
+#[cfg(any(test, feature = "test-util"))]
+#[doc(hidden)]
+pub use connectors::values::values;
 pub use formats::json::read_json;
 pub(crate) use lookup::lookup;
 pub(crate) use normalize::normalize;
@@ -35,7 +34,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// Whether an option has a secret that listings must not show.
-pub(crate) fn holds_secret(name: &str, value: &str) -> bool {
+#[doc(hidden)]
+pub fn holds_secret(name: &str, value: &str) -> bool {
     options::redact(name, value) != value
 }
 

@@ -2,7 +2,7 @@
 
 use super::{connectors, options};
 use crate::plan::Scan;
-use datafusion::arrow::array::RecordBatch;
+use arrow::array::RecordBatch;
 use keystead_stream::engine::Kind;
 use keystead_stream::{Next, Progress, Result, Timestamp};
 use std::sync::Arc;

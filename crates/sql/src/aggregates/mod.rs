@@ -1,36 +1,21 @@
 //! The aggregate functions as DataFusion sees them: their types for planning, and their execution in batch queries.
 
-use super::Accumulator;
-use super::call::Call;
-use super::function::{Function, result_type};
-use crate::data::arrow::{to_array, to_scalar, to_values};
-use crate::data::{Row, SqlType, Value};
+#[cfg(test)]
+mod tests;
+
+use crate::data::SqlType;
 use crate::functions::AggregateFunction;
 use crate::plan::Aggregate;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, LargeBinaryBuilder};
+use datafusion::arrow::array::{ArrayRef, BooleanArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{DataFusionError, Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
+use keystead_sql_exec::aggregates::{DECLARED, Function, Groups, result_type};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-
-/// The functions that DataFusion lacks, or whose types, overflow or treatment of `NULL` differ there, with aliases.
-const DECLARED: [(&str, &[&str]); 11] = [
-    ("sum", &[]),
-    ("avg", &["mean"]),
-    ("var_pop", &["var_population"]),
-    ("var_samp", &["variance", "var", "var_sample"]),
-    ("stddev_pop", &[]),
-    ("stddev_samp", &["stddev"]),
-    ("first_value", &[]),
-    ("last_value", &[]),
-    ("listagg", &[]),
-    ("single_value", &[]),
-    ("every", &[]),
-];
 
 /// The built-in functions that replace or add to DataFusion's own.
 pub(crate) fn declarations() -> Vec<Arc<AggregateUDF>> {
@@ -115,8 +100,7 @@ impl Declared {
             filter: None,
             ty: SqlType::from_arrow(args.return_type()).map_err(planning)?,
         };
-        let call = Call::of(self.function.clone(), &aggregate, &input).map_err(planning)?;
-        Ok(Batch { call: Arc::new(call), groups: Vec::new(), bytes: 0 })
+        Groups::new(self.function.clone(), &aggregate, &input).map(Batch).map_err(planning)
     }
 }
 
@@ -168,7 +152,7 @@ impl AggregateUDFImpl for Declared {
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn datafusion::logical_expr::Accumulator>> {
         let mut batch = self.batch(&args)?;
-        batch.grow(1);
+        batch.0.grow(1);
         Ok(Box::new(batch))
     }
 
@@ -181,117 +165,46 @@ impl AggregateUDFImpl for Declared {
     }
 }
 
-/// The accumulators of a batch query's groups. A query without `GROUP BY` has one.
-struct Batch {
-    call: Arc<Call>,
-    groups: Vec<Accumulator>,
-    bytes: usize,
-}
-
-impl fmt::Debug for Batch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} groups", self.call.name, self.groups.len())
-    }
-}
+/// A call in a batch query. Without `GROUP BY` it has one group.
+#[derive(Debug)]
+struct Batch(Groups);
 
 impl Batch {
-    fn grow(&mut self, groups: usize) {
-        while self.groups.len() < groups {
-            let group = Accumulator::of(self.call.clone());
-            self.bytes += group.bytes();
-            self.groups.push(group);
-        }
+    fn take(&mut self, emit_to: EmitTo) -> Groups {
+        self.0.take(match emit_to {
+            EmitTo::All => None,
+            EmitTo::First(count) => Some(count),
+        })
     }
-
-    fn change(
-        &mut self,
-        group: usize,
-        work: impl FnOnce(&mut Accumulator) -> keystead_stream::Result<()>,
-    ) -> Result<()> {
-        let group = &mut self.groups[group];
-        let before = group.bytes();
-        work(group).map_err(execution)?;
-        self.bytes = self.bytes + group.bytes() - before;
-        Ok(())
-    }
-
-    /// Applies each row to the group that `group_of` gives for its index, if any.
-    fn update(&mut self, arrays: &[ArrayRef], adds: bool, group_of: impl Fn(usize) -> Option<usize>) -> Result<()> {
-        let columns: keystead_stream::Result<Vec<Vec<Value>>> = arrays.iter().map(to_values).collect();
-        let (mut columns, mut row) = (columns.map_err(execution)?, Row::new());
-        for at in 0..arrays.first().map_or(0, |array| array.len()) {
-            let Some(group) = group_of(at) else { continue };
-            row.clear();
-            row.extend(columns.iter_mut().map(|column| std::mem::take(&mut column[at])));
-            self.change(group, |group| group.update(&row, adds))?;
-        }
-        Ok(())
-    }
-
-    fn merge(&mut self, states: &[ArrayRef], group_of: impl Fn(usize) -> usize) -> Result<()> {
-        let states = states.first().and_then(|states| states.as_binary_opt::<i64>());
-        let states = states.ok_or_else(|| execution(super::call::damaged()))?;
-        for (at, state) in states.iter().enumerate() {
-            if let Some(state) = state {
-                self.change(group_of(at), |group| group.merge_encoded(state))?;
-            }
-        }
-        Ok(())
-    }
-
-    fn take(&mut self, emit_to: EmitTo) -> Vec<Accumulator> {
-        let taken = emit_to.take_needed(&mut self.groups);
-        self.bytes -= taken.iter().map(Accumulator::bytes).sum::<usize>();
-        taken
-    }
-}
-
-fn passes(filter: Option<&BooleanArray>, at: usize) -> bool {
-    filter.is_none_or(|filter| filter.is_valid(at) && filter.value(at))
-}
-
-fn encode_all(groups: &[Accumulator]) -> Vec<ArrayRef> {
-    let (mut states, mut bytes) = (LargeBinaryBuilder::new(), Vec::new());
-    for group in groups {
-        bytes.clear();
-        group.encode(&mut bytes);
-        states.append_value(&bytes);
-    }
-    vec![Arc::new(states.finish())]
 }
 
 impl datafusion::logical_expr::Accumulator for Batch {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.update(values, true, |_| Some(0))
+        self.0.update_first(values, true).map_err(execution)
     }
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.update(values, false, |_| Some(0))
+        self.0.update_first(values, false).map_err(execution)
     }
 
     fn supports_retract_batch(&self) -> bool {
-        match &self.call.function {
-            Function::Custom(function) => function.can_retract(),
-            function => !matches!(function, Function::Min | Function::Max | Function::First | Function::Last),
-        }
+        self.0.can_retract()
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.merge(states, |_| 0)
+        self.0.merge(states, None).map_err(execution)
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let mut bytes = Vec::new();
-        self.groups[0].encode(&mut bytes);
-        Ok(vec![ScalarValue::LargeBinary(Some(bytes))])
+        Ok(vec![ScalarValue::try_from_array(&self.0.states(), 0)?])
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        self.groups[0].result().and_then(|value| to_scalar(&value, &self.call.ty)).map_err(execution)
+        ScalarValue::try_from_array(&self.0.results().map_err(execution)?, 0)
     }
 
     fn size(&self) -> usize {
-        size_of::<Self>() + self.bytes
+        self.0.bytes()
     }
 }
 
@@ -303,32 +216,28 @@ impl GroupsAccumulator for Batch {
         filter: Option<&BooleanArray>,
         total: usize,
     ) -> Result<()> {
-        self.grow(total);
-        self.update(values, true, |at| passes(filter, at).then(|| groups[at]))
+        self.0.grow(total);
+        self.0.add(values, groups, filter).map_err(execution)
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
-        self.grow(total);
-        self.merge(states, |at| groups[at])
+        self.0.grow(total);
+        self.0.merge(states, Some(groups)).map_err(execution)
     }
 
     fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
-        Ok(encode_all(&self.take(emit_to)))
+        Ok(vec![self.take(emit_to).states()])
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        let mut rows = Batch { call: self.call.clone(), groups: Vec::new(), bytes: 0 };
-        rows.grow(values.first().map_or(0, |array| array.len()));
-        rows.update(values, true, |at| passes(filter, at).then_some(at))?;
-        Ok(encode_all(&rows.groups))
+        Ok(vec![self.0.states_of_rows(values, filter).map_err(execution)?])
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
-        let results: keystead_stream::Result<Vec<Value>> = self.take(emit_to).iter().map(Accumulator::result).collect();
-        results.and_then(|results| to_array(&self.call.ty, results.iter())).map_err(execution)
+        self.take(emit_to).results().map_err(execution)
     }
 
     fn size(&self) -> usize {
-        size_of::<Self>() + self.bytes
+        self.0.bytes()
     }
 }

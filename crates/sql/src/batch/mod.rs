@@ -8,18 +8,18 @@ mod keys;
 mod memory;
 mod names;
 mod partial;
-mod step;
 mod table;
 
 pub(crate) use infer::KEY_COLUMN;
+pub use keystead_sql_exec::batch::Step;
 pub(crate) use memory::resources;
 pub(crate) use names::columns_of;
-pub use step::Step;
 
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, SqlType, arrow};
-use crate::functions::Functions;
+use crate::functions::{Functions, install};
 use crate::planner::{self, Parameter, Tables};
+use crate::results::inserts;
 use crate::session::{Error, Result, Rows, Shared};
 use crate::syntax::{Create, Query};
 use crate::tables::Table;
@@ -30,7 +30,6 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
-use keystead_stream::engine::Kind;
 use keystead_stream::{ErrorKind, Timestamp};
 use std::collections::BTreeMap;
 
@@ -61,7 +60,7 @@ impl Batch {
         let functions = shared.functions.at(Timestamp(shared.host.now_ms().cast_signed()));
         let mut catalog = catalog.clone();
         let tables = names::resolve(shared, &functions, query, &mut catalog, results).await?;
-        let mut state = functions.install(state_builder(shared, SessionConfig::new())?).build();
+        let mut state = install(&functions, state_builder(shared, SessionConfig::new())?).build();
         state.mark_start_execution();
         Ok(Batch { state, functions, catalog, tables })
     }
@@ -109,9 +108,8 @@ impl Batch {
     pub(crate) async fn run(self, query: &Query, parameters: &[Parameter]) -> Result<Rows> {
         let (columns, plan) = self.plan(query, parameters)?;
         let physical = self.state.query_planner().create_physical_plan(&plan, &self.state).await?;
-        let changes = execute_stream(physical, self.state.task_ctx())?.map(|batch| {
-            Ok(arrow::to_rows(&batch.map_err(at_run_time)?)?.into_iter().map(|row| (Kind::Insert, row)).collect())
-        });
+        let changes = execute_stream(physical, self.state.task_ctx())?
+            .map(|batch| Ok(inserts(arrow::to_rows(&batch.map_err(at_run_time)?)?)));
         Ok(Rows { columns, is_updating: false, is_bounded: true, changes: changes.boxed() })
     }
 }

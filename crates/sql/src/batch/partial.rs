@@ -2,10 +2,9 @@
 //!
 //! It applies if every aggregate is a plain `COUNT`, `SUM`, `AVG`, `MIN` or `MAX`.
 
-use super::step::Fold;
 use super::table::{GridTable, Partial, can_send};
-use crate::data::{Column, SqlType, Value, arrow, decimal};
-use crate::expr::Expr;
+use crate::data::{Column, SqlType};
+use crate::expr::{Expr, from_datafusion};
 use crate::session::Error;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, TableReference};
@@ -15,7 +14,8 @@ use datafusion::functions_aggregate::expr_fn::{max, min, sum};
 use datafusion::logical_expr::{
     self as df, Aggregate, ColumnarValue, LogicalPlan, LogicalPlanBuilder, Volatility, create_udf,
 };
-use keystead_stream::ErrorKind;
+use keystead_sql_exec::batch::finish::Finish;
+use keystead_sql_exec::batch::step::Fold;
 use std::sync::Arc;
 
 /// Rewrites an optimised plan.
@@ -58,7 +58,7 @@ impl Input {
 
     /// An expression over the plan's output, as one over the table's columns.
     fn convert(&self, expr: &df::Expr, schema: &DFSchema) -> Option<Expr> {
-        let expr = Expr::from_datafusion(expr, schema, &self.table.functions).ok().filter(can_send)?;
+        let expr = from_datafusion(expr, schema, &self.table.functions).ok().filter(can_send)?;
         // A copy of a volatile expression would have another value.
         Some(expr.substitute(&|at| self.columns[at].clone())).filter(|expr| can_send(expr) && !expr.is_volatile())
     }
@@ -94,70 +94,26 @@ impl Split {
             _ => ty.is_integer().then_some(SqlType::Decimal(38, 0)),
         };
         let is_scalar = !matches!(ty, SqlType::Null | SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_));
-        let (arguments, finish): (Vec<_>, Finish) = match name {
+        let (arguments, finish) = match name {
             "min" if is_scalar && ty == result => return Some(self.add(Fold::Min, argument, ty)),
             "max" if is_scalar && ty == result => return Some(self.add(Fold::Max, argument, ty)),
-            "count" => {
-                (vec![(Fold::Count, SqlType::BigInt)], |values, _, _| Some(Value::Int(values[0].as_int().unwrap_or(0))))
-            }
-            "sum" => (vec![(Fold::Sum, total.clone()?)], |values, scale, ty| quotient(&values[0], scale, 1, ty)),
-            "avg" => (vec![(Fold::Sum, total.clone()?), (Fold::Count, SqlType::BigInt)], |values, scale, ty| {
-                quotient(&values[0], scale, values[1].as_int().unwrap_or(0), ty)
-            }),
+            "count" => (vec![(Fold::Count, SqlType::BigInt)], Finish::Count),
+            "sum" => (vec![(Fold::Sum, total.clone()?)], Finish::Sum),
+            "avg" => (vec![(Fold::Sum, total.clone()?), (Fold::Count, SqlType::BigInt)], Finish::Avg),
             _ => return None,
         };
         let scale = if let Some(SqlType::Decimal(_, scale)) = total { scale } else { 0 };
         let types = arguments.iter().map(|(_, ty)| ty.to_arrow()).collect();
         let merged = arguments.into_iter().map(|(fold, ty)| self.add(fold, argument.clone(), ty)).collect();
-        let (output, own_name) = (result.to_arrow(), name.to_uppercase());
+        let output = result.to_arrow();
         let evaluate = move |arguments: &[ColumnarValue]| {
-            Ok(ColumnarValue::Array(finish_all(
-                &own_name,
-                arguments,
-                |values| finish(values, scale, &result),
-                &result,
-            )?))
+            let merged = ColumnarValue::values_to_arrays(arguments)?;
+            Ok(ColumnarValue::Array(finish.apply(&merged, scale, &result).map_err(Error::from)?))
         };
         Some(
             create_udf(&format!("final_{name}"), types, output, Volatility::Immutable, Arc::new(evaluate)).call(merged),
         )
     }
-}
-
-/// Computes an aggregate of this type from merged values whose sum has this scale. `None` is an overflow.
-type Finish = fn(&[Value], i8, &SqlType) -> Option<Value>;
-
-fn finish_all(
-    name: &str,
-    arguments: &[ColumnarValue],
-    finish: impl Fn(&[Value]) -> Option<Value>,
-    ty: &SqlType,
-) -> Result<datafusion::arrow::array::ArrayRef, Error> {
-    let columns =
-        ColumnarValue::values_to_arrays(arguments)?.iter().map(arrow::to_values).collect::<Result<Vec<_>, _>>()?;
-    let row = |at: usize| finish(&columns.iter().map(|column| column[at].clone()).collect::<Vec<_>>());
-    let values: Option<Vec<Value>> = (0..columns.first().map_or(0, Vec::len)).map(row).collect();
-    let overflow =
-        || Error::new(ErrorKind::Failed, format!("{name} overflows {ty}"), "cast its argument to a larger type");
-    Ok(arrow::to_array(ty, values.ok_or_else(overflow)?.iter())?)
-}
-
-/// A sum divided by a count, as a value of this type.
-fn quotient(sum: &Value, scale: i8, count: i64, ty: &SqlType) -> Option<Value> {
-    let bits = match (sum, ty) {
-        (Value::Null, _) => return Some(Value::Null),
-        (Value::Float(sum), _) => return Some(Value::Float(sum / count as f64)),
-        (Value::Decimal(sum), SqlType::Decimal(precision, to)) => {
-            return decimal::divide(*sum, scale, count.into(), 0, *precision, *to).map(Value::Decimal);
-        }
-        (_, SqlType::TinyInt) => 8,
-        (_, SqlType::SmallInt) => 16,
-        (_, SqlType::Int) => 32,
-        _ => 64,
-    };
-    let Value::Decimal(sum) = sum else { return None };
-    let quotient = sum.checked_div(count.into())?;
-    (-(1 << (bits - 1))..1 << (bits - 1)).contains(&quotient).then_some(Value::Int(quotient as i64))
 }
 
 fn split(aggregate: &Aggregate) -> Option<Result<LogicalPlan>> {

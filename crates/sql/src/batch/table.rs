@@ -1,14 +1,12 @@
 //! A map or a state as a DataFusion table.
 
 use super::keys;
-use super::step::{self, FORMAT, Fold, Fragment, Step};
 use crate::data::{Column, arrow};
-use crate::expr::Expr;
+use crate::expr::{Expr, from_datafusion};
 use crate::functions::Functions;
 use crate::session::{Entry, Error, Guard, Result, Shared, Source};
 use crate::tables::Table;
 use bytes::Bytes;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
@@ -22,6 +20,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use keystead_sql_exec::batch::step::{self, FORMAT, Fold, Fragment, Step};
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
@@ -31,7 +30,6 @@ const PARALLEL_PARTITIONS: u32 = 4;
 /// Keys that one scan reads at a time.
 const PARALLEL_KEYS: usize = 16;
 const STATE_PAGE_ENTRIES: usize = 4_096;
-const BATCH_ROWS: usize = 1_024;
 /// Larger expressions stay on the coordinating peer, whose threads have the stack for them.
 const MAX_DEPTH: usize = 24;
 const MAX_NODES: usize = 4_096;
@@ -82,7 +80,7 @@ impl GridTable {
     /// A filter in the form that steps evaluate.
     fn filter(&self, filter: &df::Expr) -> Option<Expr> {
         let schema = DFSchema::try_from(self.schema()).ok().filter(|_| self.partial.is_none())?;
-        Expr::from_datafusion(&unnormalize_col(filter.clone()), &schema, &self.functions).ok().filter(can_send)
+        from_datafusion(&unnormalize_col(filter.clone()), &schema, &self.functions).ok().filter(can_send)
     }
 
     /// The filters of a scan, which are those that this table accepted.
@@ -228,17 +226,6 @@ impl Scan {
         });
         steps.boxed()
     }
-
-    fn batches(&self, output: &[u8]) -> Result<Vec<Result<RecordBatch>>> {
-        let batch = |rows: &[_]| -> Result<RecordBatch> {
-            if self.columns.is_empty() {
-                let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-                return Ok(RecordBatch::try_new_with_options(self.schema.clone(), Vec::new(), &options)?);
-            }
-            Ok(arrow::to_batch(&self.columns, rows)?)
-        };
-        Ok(step::rows(output)?.chunks(BATCH_ROWS).map(batch).collect())
-    }
 }
 
 impl PartitionStream for Reader {
@@ -257,7 +244,10 @@ impl PartitionStream for Reader {
             }
             Share::Pages => scan.steps(None),
         };
-        let batches = outputs.map(move |output| decoder.batches(&output?).map(stream::iter)).try_flatten();
+        let decode = move |output: Result<Bytes>| -> Result<_> {
+            Ok(stream::iter(step::batches(&output?, &decoder.columns)?).map_err(Error::from))
+        };
+        let batches = outputs.map(decode).try_flatten();
         Box::pin(RecordBatchStreamAdapter::new(self.scan.schema.clone(), batches.map_err(DataFusionError::from)))
     }
 }

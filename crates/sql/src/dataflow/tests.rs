@@ -1,10 +1,10 @@
 //! Tests of what runs inside sources and behind stages.
 
-use super::{RESULT, build, testing, windows};
+use super::{RESULT, build, testing};
 use crate::catalog::Catalog;
 use crate::data::Value;
 use crate::functions::Functions;
-use crate::plan::{Plan, Window};
+use crate::plan::Plan;
 use crate::planner::{self, Settings};
 use crate::syntax::{self, Statement};
 use keystead_stream::engine::Kind::{self, Delete, Insert, UpdateAfter, UpdateBefore};
@@ -108,27 +108,6 @@ fn every_row_advances_the_watermark_even_if_it_is_filtered_out() {
         assert_eq!(harness.watermark("scan-t").unwrap(), Timestamp(expected));
     }
     assert_eq!(harness.run_to_end().unwrap_err().cause(), "the event time ts is NULL");
-}
-
-#[test]
-fn windows_are_those_that_contain_the_time() {
-    for (time, step, size, offset) in
-        (-13..13).flat_map(|time| [(time, 2, 6, 0), (time, 3, 3, -1), (time, 4, 6, 9), (time, 5, 2, 1)])
-    {
-        let assigned = |window| windows::assign(window, Timestamp(time)).collect::<Vec<_>>();
-        let containing = |windows: Vec<(i64, i64)>| -> Vec<_> {
-            windows.into_iter().filter(|(start, end)| (*start..*end).contains(&time)).collect()
-        };
-        let hops =
-            |slide: i64| containing((-20..20).map(|at| (at * slide + offset, at * slide + offset + size)).collect());
-        assert_eq!(assigned(Window::Hop { slide: step, size, offset }), hops(step));
-        assert_eq!(assigned(Window::Tumble { size, offset }), hops(size));
-        if size % step == 0 {
-            let start = hops(size)[0].0;
-            let growing = containing((1..=size / step).map(|at| (start, start + at * step)).collect());
-            assert_eq!(assigned(Window::Cumulate { step, size, offset }), growing);
-        }
-    }
 }
 
 #[test]

@@ -8,17 +8,15 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr as DfExpr, Like, Operator};
 use keystead_stream::{Error, ErrorKind, Result};
 
-impl Expr {
-    /// Converts an expression over the columns of `schema`. What a pipeline cannot evaluate is refused.
-    pub(crate) fn from_datafusion(expr: &DfExpr, schema: &DFSchema, functions: &Functions) -> Result<Expr> {
-        // A column of an unsupported type matters only if it is read.
-        let types = schema.fields().iter().map(|field| SqlType::from_arrow(field.data_type()).unwrap_or(SqlType::Null));
-        let converter = Converter { schema, input: types.collect(), functions };
-        let expr = converter.convert(expr)?;
-        // Patterns and paths are checked when they are compiled.
-        RowEvaluator::new(&expr, &converter.input, functions)?;
-        Ok(expr)
-    }
+/// Converts an expression over the columns of `schema`. What a pipeline cannot evaluate is refused.
+pub(crate) fn from_datafusion(expr: &DfExpr, schema: &DFSchema, functions: &Functions) -> Result<Expr> {
+    // A column of an unsupported type matters only if it is read.
+    let types = schema.fields().iter().map(|field| SqlType::from_arrow(field.data_type()).unwrap_or(SqlType::Null));
+    let converter = Converter { schema, input: types.collect(), functions };
+    let expr = converter.convert(expr)?;
+    // Patterns and paths are checked when they are compiled.
+    RowEvaluator::new(&expr, &converter.input, functions)?;
+    Ok(expr)
 }
 
 struct Converter<'a> {

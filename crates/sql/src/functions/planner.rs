@@ -2,11 +2,11 @@
 //!
 //! Comparisons stay DataFusion's own where it agrees, because it finds join keys and pushes filters down by them.
 
+use super::Functions;
 use super::udf::{self, cast_to, operator_name, plan_error, stand_ins};
-use super::{Functions, site::Bound};
 use crate::data::arrow::to_scalar;
 use crate::data::{SqlType, Value};
-use crate::expr::rewrite::{LITERAL, is_valid};
+use crate::expr::rewrite::LITERAL;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
@@ -25,7 +25,7 @@ fn constant(json: &Expr) -> Result<Expr> {
         _ => None,
     };
     let (value, ty) = typed
-        .filter(|(_, ty)| is_valid(ty))
+        .filter(|(_, ty)| ty.is_valid())
         .ok_or_else(|| DataFusionError::Plan("a constant is damaged".to_owned()))?;
     Ok(lit(to_scalar(&value, &ty).map_err(plan_error)?))
 }
@@ -65,8 +65,8 @@ impl ExprPlanner for Typing {
 }
 
 impl Typing {
-    /// Our typing of a comparison with the operands' types, or `None` if DataFusion's own will do.
-    fn retype(&self, name: &str, operands: &[&Expr], schema: &DFSchema) -> Option<(Bound, Vec<DataType>)> {
+    /// The types that we compare the operands as, and their own. `None` if DataFusion's typing will do.
+    fn retype(&self, name: &str, operands: &[&Expr], schema: &DFSchema) -> Option<(Vec<SqlType>, Vec<DataType>)> {
         let types: Vec<DataType> =
             operands.iter().map(|operand| operand.get_type(schema).ok()).collect::<Option<_>>()?;
         let (arguments, input) =
@@ -74,14 +74,14 @@ impl Typing {
         let agrees = input.iter().all(SqlType::is_integer)
             || input.contains(&SqlType::Null)
             || input.iter().all(|ty| *ty == input[0] && !ty.is_float());
-        if agrees { None } else { Some((self.0.signature(name, &arguments, &input).ok()?, types)) }
+        if agrees { None } else { Some((self.0.parameters(name, &arguments, &input).ok()?, types)) }
     }
 
     fn compare(&self, left: &Expr, operator: Operator, right: &Expr, schema: &DFSchema) -> Option<Expr> {
         let name = operator_name(operator)
             .filter(|_| !operator.is_numerical_operators() && operator != Operator::StringConcat)?;
-        let (bound, types) = self.retype(name, &[left, right], schema)?;
-        let ([ty, other], [left_type, right_type]) = (&bound.parameters[..], &types[..]) else { return None };
+        let (parameters, types) = self.retype(name, &[left, right], schema)?;
+        let ([ty, other], [left_type, right_type]) = (&parameters[..], &types[..]) else { return None };
         if ty != other || ty.is_nested() || (ty.is_float() && operator != Operator::Eq) {
             return Some(udf::new(name, &self.0).call(vec![left.clone(), right.clone()]));
         }

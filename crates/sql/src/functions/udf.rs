@@ -1,10 +1,8 @@
 //! Presents a function to DataFusion. It takes its arguments as they are, and casts them itself.
 
-use super::{Functions, cast, clock, is_clock, is_infix, is_volatile};
 use crate::data::arrow::from_scalar;
 use crate::data::cells::convert;
 use crate::data::{SqlType, Value};
-use crate::expr::rewrite::is_valid;
 use crate::expr::{Expr, RowEvaluator};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
@@ -14,6 +12,7 @@ use datafusion::logical_expr::{
     Case, ColumnarValue, Expr as DfExpr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility, lit,
 };
+use keystead_sql_exec::functions::{Functions, cast, clock, is_clock, is_infix, is_volatile};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -40,7 +39,7 @@ impl Hash for Udf {
 }
 
 pub(super) fn new(name: &str, functions: &Functions) -> Arc<ScalarUDF> {
-    let varies = is_volatile(name) && !(is_clock(name) && functions.now.is_some());
+    let varies = is_volatile(name) && !(is_clock(name) && functions.has_fixed_clock());
     let signature = Signature::user_defined(if varies { Volatility::Volatile } else { Volatility::Immutable });
     Arc::new(ScalarUDF::new_from_impl(Udf { name: name.to_owned(), signature, functions: functions.clone() }))
 }
@@ -72,7 +71,9 @@ pub(crate) fn stored(name: &str, mut arguments: Vec<Expr>, input: &[SqlType], fu
         return Expr::call(name, arguments, input, functions);
     }
     let ty = match &arguments[..] {
-        [_, Expr::Literal(Value::Text(json), _)] => serde_json::from_str::<SqlType>(json).ok().filter(is_valid),
+        [_, Expr::Literal(Value::Text(json), _)] => {
+            serde_json::from_str::<SqlType>(json).ok().filter(SqlType::is_valid)
+        }
         _ => None,
     };
     let ty =
@@ -136,8 +137,8 @@ impl Udf {
         let types = arguments.iter().map(|argument| context.get_data_type(argument)).collect::<DfResult<Vec<_>>>()?;
         let (stand_ins, input) =
             stand_ins(types.iter().zip(arguments.iter().map(DfExpr::as_literal))).map_err(plan_error)?;
-        let bound = self.functions.signature(&self.name, &stand_ins, &input).map_err(plan_error)?;
-        let typed = arguments.into_iter().zip(&types).zip(&bound.parameters);
+        let parameters = self.functions.parameters(&self.name, &stand_ins, &input).map_err(plan_error)?;
+        let typed = arguments.into_iter().zip(&types).zip(&parameters);
         let mut parts = typed.map(|((argument, from), to)| Box::new(cast_to(argument, from, to, &self.functions)));
         let (default, operand) = (parts.next_back(), if self.name == "simple_case" { parts.next() } else { None });
         let branches = match self.name.as_str() {

@@ -2,8 +2,8 @@
 
 use super::errors::explain_error;
 use super::{markers, optimize};
-use crate::expr::Expr;
-use crate::functions::Functions;
+use crate::expr::{Expr, from_datafusion};
+use crate::functions::{Functions, install};
 use crate::syntax::invalid;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
@@ -37,7 +37,7 @@ impl fmt::Debug for Environment {
 
 impl Environment {
     pub(super) fn streaming(functions: &Functions) -> Arc<Self> {
-        let mut builder = functions.install(SessionStateBuilder::new().with_default_features());
+        let mut builder = install(functions, SessionStateBuilder::new().with_default_features());
         markers::install(&mut builder);
         // `lower` knows the value of GROUPING() in each set, so it needs no bit arithmetic.
         builder.analyzer().get_or_insert_default().rules.retain(|rule| rule.name() != "resolve_grouping_function");
@@ -60,7 +60,7 @@ impl Environment {
     pub(super) fn expression(&self, expr: df::Expr, schema: &DFSchema) -> Result<Expr> {
         let projection = Projection::try_new(vec![expr.alias("$value")], placeholder(schema)).map_err(explain_error)?;
         match optimize::simplify(self.analyze(LogicalPlan::Projection(projection))?)?.expressions().first() {
-            Some(expr) => Expr::from_datafusion(expr, schema, &self.functions),
+            Some(expr) => from_datafusion(expr, schema, &self.functions),
             None => Err(invalid("expected an expression")),
         }
     }

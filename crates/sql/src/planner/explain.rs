@@ -64,6 +64,7 @@ impl Names {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm, reason = "a new operator needs a description")]
 fn operator(node: &Node, mut names: Names, left: usize) -> String {
     match &node.op {
         Op::Scan(scan) => scanned(scan, &Names::of(node)),
@@ -89,14 +90,17 @@ fn operator(node: &Node, mut names: Names, left: usize) -> String {
             let frame = match over.frame {
                 Frame::Rows(Some(rows)) => format!("{rows} rows"),
                 Frame::Range(Some(ms)) => format!("{ms} ms"),
-                _ => "unbounded".to_owned(),
+                Frame::Rows(None) | Frame::Range(None) => "unbounded".to_owned(),
             };
             format!("Over {frame} by ({}) {}", names.columns(&over.keys), names.aggregates(&over.aggregates))
         }
         Op::Rank(rank) => {
             let order = match &rank.order {
                 RankOrder::Columns(keys) => format!("{} to {} of ({})", rank.range.0, rank.range.1, names.order(keys)),
-                other => format!("{other:?}"),
+                RankOrder::FirstByTime
+                | RankOrder::LastByTime
+                | RankOrder::FirstByArrival
+                | RankOrder::LastByArrival => format!("{:?}", rank.order),
             };
             let name = if rank.window.is_some() { "WindowRank" } else { "Rank" };
             format!("{name} {order} by ({})", names.columns(&rank.keys))
@@ -115,6 +119,7 @@ fn operator(node: &Node, mut names: Names, left: usize) -> String {
         }
         Op::Insert(table) => format!("Insert {} ({})", table.name, table.connector()),
         Op::Collect => format!("Collect ({})", list(Names::of(node).0)),
+        _ => unreachable!("every operator is listed"),
     }
 }
 

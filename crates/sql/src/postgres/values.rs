@@ -1,9 +1,9 @@
 //! Converts parameters from Postgres' types, and results to them.
 
 use super::wire::{Failure, Result};
-use crate::data::json::write_json;
-use crate::data::{Column, Row, SqlType, Value, arrow};
+use crate::data::{Column, SqlType, Value, arrow};
 use crate::planner::Parameter;
+use crate::results::{for_postgres, is_foreign};
 use crate::session::Rows;
 use arrow_pg::datatypes::df::deserialize_parameters;
 use arrow_pg::datatypes::{arrow_schema_to_pg_fields, into_pg_type};
@@ -12,7 +12,6 @@ use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::{ParamValues, ScalarValue};
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use keystead_stream::engine::Kind;
 use pgwire::api::Type;
 use pgwire::api::portal::{Format, Portal};
 use pgwire::api::results::FieldInfo;
@@ -104,12 +103,6 @@ pub(super) fn description(fields: &[FieldInfo]) -> Backend {
     Backend::RowDescription(RowDescription::new(fields.iter().map(Into::into).collect()))
 }
 
-/// Whether Postgres has no such type, so that its values are sent as JSON text.
-fn is_foreign(ty: &SqlType) -> bool {
-    let is_nested = |ty: &SqlType| matches!(ty, SqlType::Null | SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_));
-    if let SqlType::Array(element) = ty { is_nested(element) } else { is_nested(ty) }
-}
-
 /// A column as Postgres clients see it.
 pub(super) fn column(column: &Column) -> Column {
     Column::new(
@@ -123,21 +116,7 @@ pub(super) fn batches(rows: Rows) -> (SchemaRef, BoxStream<'static, Result<Recor
     let Rows { columns: own, is_updating, changes, .. } = rows;
     let kind_column = is_updating.then(|| Column::new(KIND_COLUMN, SqlType::String));
     let columns: Vec<Column> = kind_column.into_iter().chain(own.iter().map(column)).collect();
-    let convert = move |(kind, mut row): (Kind, Row)| {
-        for (value, column) in
-            row.iter_mut().zip(&own).filter(|(value, column)| is_foreign(&column.ty) && !value.is_null())
-        {
-            let mut json = Vec::new();
-            write_json(&mut json, value, &column.ty);
-            *value = Value::Text(String::from_utf8_lossy(&json).into_owned());
-        }
-        if is_updating {
-            row.insert(0, Value::Text(["+I", "-U", "+U", "-D"][kind as usize].to_owned()));
-        }
-        row
-    };
     let schema = arrow::schema(&columns);
-    let batches =
-        changes.map(move |page| Ok(arrow::to_batch(&columns, &page?.into_iter().map(&convert).collect::<Vec<_>>())?));
+    let batches = changes.map(move |page| Ok(for_postgres(page?, &own, is_updating, &columns)?));
     (schema, batches.boxed())
 }

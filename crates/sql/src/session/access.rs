@@ -83,10 +83,10 @@ fn of_table(role: Role, table: &Table, is_stored: impl FnOnce() -> bool) -> Resu
 }
 
 /// What running a plan needs. A plan has its views expanded and its hints applied, so it names all that it touches.
+#[deny(clippy::wildcard_enum_match_arm, reason = "a new operator must state what it reaches")]
 pub(super) fn of_plan(plan: &Plan, is_stored: impl Fn(&Table) -> bool) -> Result<Vec<Need>> {
     let mut needs = vec![(Role::Read, Resource::Any)];
     for node in &plan.nodes {
-        // No wildcard, so that a new operator must state what it reaches.
         let (role, table) = match &node.op {
             Op::Scan(scan) => (Role::Read, &scan.table),
             Op::LookupJoin(join) => (Role::Read, &join.table),
@@ -105,6 +105,7 @@ pub(super) fn of_plan(plan: &Plan, is_stored: impl Fn(&Table) -> bool) -> Result
             | Op::Join(_)
             | Op::Match(_)
             | Op::Collect => continue,
+            _ => unreachable!("every operator is listed"),
         };
         needs.push(of_table(role, table, || is_stored(table))?);
     }

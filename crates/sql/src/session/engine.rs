@@ -2,10 +2,10 @@
 
 use super::state::State;
 use super::{Caller, Error, Guard, Host, Result, Session};
-use crate::data::json::write_json;
-use crate::data::{Column, Row, SqlType, Value};
+use crate::data::{Column, SqlType, Value};
 use crate::functions::Functions;
 use crate::planner::Parameter;
+use crate::results::as_json;
 use crate::syntax;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use futures::stream::BoxStream;
@@ -23,8 +23,6 @@ pub const DEFAULT_MEMORY_BYTES: usize = 256 << 20;
 const MAX_SESSIONS: usize = 128;
 /// DataFusion recurses over plans and expressions, with large frames where it is not optimised.
 pub(super) const STACK_BYTES: usize = 64 << 20;
-/// A reply takes no further row at this size.
-const REPLY_BYTES: usize = 256 << 10;
 
 /// Runs SQL on threads of its own, which start with the first statement.
 #[derive(Clone)]
@@ -185,7 +183,7 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
         send(Reply::Start(start)).await;
         if let Some(mut rows) = outcome.rows {
             while let Some(changes) = rows.changes.try_next().await? {
-                for reply in as_json(&changes, &rows.columns) {
+                for reply in as_json(changes, &rows.columns) {
                     send(Reply::Rows(reply)).await;
                 }
             }
@@ -193,30 +191,6 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
         send(Reply::End).await;
     }
     Ok(())
-}
-
-/// Renders rows, and groups them into replies.
-fn as_json(changes: &[(Kind, Row)], columns: &[Column]) -> Vec<Vec<(Kind, String)>> {
-    let (mut replies, mut reply, mut bytes, mut json) = (Vec::new(), Vec::new(), 0, Vec::new());
-    for (kind, row) in changes {
-        json.clear();
-        json.push(b'[');
-        for (at, (value, column)) in row.iter().zip(columns).enumerate() {
-            if at > 0 {
-                json.push(b',');
-            }
-            write_json(&mut json, value, &column.ty);
-        }
-        json.push(b']');
-        bytes += json.len();
-        reply.push((*kind, String::from_utf8_lossy(&json).into_owned()));
-        if bytes >= REPLY_BYTES {
-            replies.push(std::mem::take(&mut reply));
-            bytes = 0;
-        }
-    }
-    replies.extend(Some(reply).filter(|reply| !reply.is_empty()));
-    replies
 }
 
 /// A JSON scalar as a typed constant. The planner casts a string to the type that its place needs.

@@ -1,13 +1,12 @@
 //! What a statement returns.
 
 use super::{Result, Shared};
-use crate::data::codec::put_row;
 use crate::data::{Column, Row, SqlType, Value};
+use crate::results::{Memory, Remaining, inserts};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use keystead_stream::engine::Kind;
-use std::collections::BTreeMap;
 
 pub(crate) struct Outcome {
     /// The kind of statement, such as `CREATE TABLE`.
@@ -45,10 +44,6 @@ impl Outcome {
     }
 }
 
-pub(crate) fn inserts(rows: Vec<Row>) -> Vec<(Kind, Row)> {
-    rows.into_iter().map(|row| (Kind::Insert, row)).collect()
-}
-
 impl Rows {
     pub(crate) fn of(columns: Vec<Column>, rows: Vec<Row>) -> Self {
         Rows {
@@ -61,32 +56,22 @@ impl Rows {
 
     /// The rows that remain when all changes have been applied. They count towards the memory for queries.
     pub(crate) fn applied(self, shared: &Shared) -> Result<Rows> {
-        const PAGE_ROWS: usize = 1024;
         let reservation = MemoryConsumer::new("final result").register(&shared.resources()?.memory_pool);
         let mut changes = self.changes;
         let apply = async move {
-            // Counts may be negative for a while: the changes of different partitions arrive in any order.
-            let (mut counts, mut encoded) = (BTreeMap::<Row, i64>::new(), Vec::new());
+            let mut remaining = Remaining::default();
             while let Some(page) = changes.try_next().await? {
                 for (kind, row) in page {
-                    encoded.clear();
-                    put_row(&mut encoded, &row);
-                    let bytes = encoded.len() + (row.len() + 2) * size_of::<Value>();
-                    let delta = if matches!(kind, Kind::Insert | Kind::UpdateAfter) { 1 } else { -1 };
-                    match counts.remove(&row) {
-                        Some(count) if count + delta == 0 => reservation.shrink(bytes.min(reservation.size())),
-                        Some(count) => drop(counts.insert(row, count + delta)),
-                        None => {
-                            reservation.try_grow(bytes)?;
-                            counts.insert(row, delta);
-                        }
+                    match remaining.apply(kind, row) {
+                        Memory::Taken(bytes) => reservation.try_grow(bytes)?,
+                        Memory::Freed(bytes) => reservation.shrink(bytes.min(reservation.size())),
+                        Memory::Same => {}
                     }
                 }
             }
-            let rows = counts.into_iter().flat_map(|(row, count)| std::iter::repeat_n(row, count.max(0) as usize));
-            Result::<_>::Ok(futures::stream::iter(rows).chunks(PAGE_ROWS).map(move |rows| {
+            Result::<_>::Ok(futures::stream::iter(remaining.into_pages()).map(move |page| {
                 let _held = &reservation;
-                Ok(inserts(rows))
+                Ok(page)
             }))
         };
         Ok(Rows { is_updating: false, changes: futures::stream::once(apply).try_flatten().boxed(), ..self })

@@ -4,7 +4,6 @@
 mod formats;
 mod group;
 mod over;
-mod queries;
 mod rank;
 mod window;
 

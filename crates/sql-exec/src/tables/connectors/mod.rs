@@ -12,7 +12,7 @@ pub(super) mod keystead;
 #[cfg(feature = "kinesis")]
 mod kinesis;
 mod print;
-#[cfg(test)]
+#[cfg(any(test, feature = "test-util"))]
 pub(super) mod values;
 
 use super::lookup::Lookup;
@@ -47,7 +47,7 @@ const CONNECTORS: &[(&str, &dyn Connector)] = &[
     #[cfg(feature = "kinesis")]
     ("kinesis", &kinesis::Kinesis),
     ("print", &print::Print),
-    #[cfg(test)]
+    #[cfg(any(test, feature = "test-util"))]
     ("values", &values::Values),
 ];
 

@@ -14,7 +14,7 @@ const KINDS: [(&str, Kind); 4] =
     [("+I", Kind::Insert), ("-U", Kind::UpdateBefore), ("+U", Kind::UpdateAfter), ("-D", Kind::Delete)];
 
 /// A table with these changes.
-pub(crate) fn values(name: &str, columns: Vec<Column>, rows: Vec<(Kind, Row)>) -> Table {
+pub fn values(name: &str, columns: Vec<Column>, rows: Vec<(Kind, Row)>) -> Table {
     let is_changelog = rows.iter().any(|(kind, _)| *kind != Kind::Insert).to_string();
     let rows: Vec<(usize, Row)> = rows.into_iter().map(|(kind, row)| (kind as usize, row)).collect();
     let rows = serde_json::to_string(&rows).unwrap();

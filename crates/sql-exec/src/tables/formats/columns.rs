@@ -3,12 +3,12 @@
 use super::{bad, in_column};
 use crate::data::{Column, SqlType, Value, arrow};
 use crate::tables::source::Batch;
-use datafusion::arrow::array::{
+use ::arrow::array::{
     ArrayRef, Int32Array, Int64Array, RecordBatch, RecordBatchOptions, StringArray, StructArray,
     TimestampMillisecondArray,
 };
-use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use ::arrow::buffer::{NullBuffer, OffsetBuffer};
+use ::arrow::datatypes::{DataType, SchemaRef};
 use keystead_stream::Result;
 use keystead_stream::engine::Kind;
 use std::sync::Arc;

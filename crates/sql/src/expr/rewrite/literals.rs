@@ -1,7 +1,7 @@
 //! Constants with Flink's types: `1` is an `INT`, `0.5` a `DECIMAL(2, 1)` and `1e3` a `DOUBLE`.
 
 use super::{invalid, sql_type};
-use crate::data::calendar::{self, DAY, HOUR, MILLISECOND, MINUTE, SECOND};
+use crate::data::calendar::{self, DAY, HOUR, MINUTE, SECOND, unit};
 use crate::data::text::{parse_text, quoted};
 use crate::data::{SqlType, Value, decimal};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, Expr, UnaryOperator};
@@ -88,25 +88,6 @@ pub(crate) fn interval(expr: &Expr) -> Result<Option<(Value, SqlType)>> {
             .with_remedy("write INTERVAL '5' MINUTE, INTERVAL '1 12:30' DAY TO MINUTE or INTERVAL '1-6' YEAR TO MONTH")
     })?;
     Ok(Some((Value::Int(size), ty)))
-}
-
-/// The size of a unit of time, in months or microseconds as the type says.
-pub(crate) fn unit(name: &str) -> Option<(i64, SqlType)> {
-    let name = name.to_uppercase();
-    let name = name.strip_prefix("SQL_TSI_").unwrap_or(&name);
-    Some(match name.strip_suffix('S').unwrap_or(name) {
-        "YEAR" => (12, SqlType::IntervalMonth),
-        "QUARTER" => (3, SqlType::IntervalMonth),
-        "MONTH" => (1, SqlType::IntervalMonth),
-        "WEEK" => (7 * DAY, SqlType::IntervalDay),
-        "DAY" => (DAY, SqlType::IntervalDay),
-        "HOUR" => (HOUR, SqlType::IntervalDay),
-        "MINUTE" => (MINUTE, SqlType::IntervalDay),
-        "SECOND" => (SECOND, SqlType::IntervalDay),
-        "MILLISECOND" => (MILLISECOND, SqlType::IntervalDay),
-        "MICROSECOND" => (1, SqlType::IntervalDay),
-        _ => return None,
-    })
 }
 
 /// Reads the numbers for the units from `first` to `last`.

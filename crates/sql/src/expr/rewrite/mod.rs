@@ -9,8 +9,8 @@ mod literals;
 mod types;
 
 pub(crate) use json_syntax::{parse_is_json, parse_json_call};
-pub(crate) use literals::{LITERAL, interval, literal, unit};
-pub(crate) use types::{is_valid, sql_type, type_marker};
+pub(crate) use literals::{LITERAL, interval, literal};
+pub(crate) use types::{sql_type, type_marker};
 
 use crate::syntax::visit;
 use datafusion::sql::sqlparser::ast::{

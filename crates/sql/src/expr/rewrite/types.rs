@@ -1,7 +1,6 @@
 //! The names of types.
 
 use super::invalid;
-use crate::data::decimal::MAX_PRECISION;
 use crate::data::{Column, SqlType};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ExactNumberInfo, IntervalFields, StructField};
 use keystead_stream::Result;
@@ -17,21 +16,7 @@ pub(crate) fn type_marker(ty: &SqlType) -> String {
 fn marked(word: &str) -> Option<SqlType> {
     let pairs = word.strip_prefix(MARKER)?.as_bytes().chunks(2);
     let json: Option<Vec<u8>> = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect();
-    serde_json::from_slice(&json?).ok().filter(is_valid)
-}
-
-/// Whether all its precisions and scales are in range.
-pub(crate) fn is_valid(ty: &SqlType) -> bool {
-    match ty {
-        SqlType::Decimal(precision, scale) => {
-            (1..=MAX_PRECISION).contains(precision) && (0..=precision.cast_signed()).contains(scale)
-        }
-        SqlType::Timestamp(precision) => *precision <= 9,
-        SqlType::Array(element) => is_valid(element),
-        SqlType::Map(key, value) => is_valid(key) && is_valid(value),
-        SqlType::Row(fields) => fields.iter().all(|field| is_valid(&field.ty)),
-        _ => true,
-    }
+    serde_json::from_slice(&json?).ok().filter(SqlType::is_valid)
 }
 
 /// The type with this name.
@@ -82,7 +67,7 @@ pub(crate) fn sql_type(name: &DataType) -> Result<SqlType> {
         },
         _ => return Err(unsupported()),
     };
-    match is_valid(&ty) {
+    match ty.is_valid() {
         true => Ok(ty),
         false => Err(invalid(format!("the precision or scale of {name} is out of range")).with_remedy(
             "a DECIMAL has 1 to 38 digits and a scale up to that; a TIMESTAMP has 0 to 9 fractional digits",

@@ -1,14 +1,12 @@
 //! Tests of expressions: Flink's answers, the two evaluators, and embedders' functions.
 
-mod agreement;
-
-use super::{Expr, RowEvaluator};
+use super::{Expr, RowEvaluator, from_datafusion};
 use crate::catalog::Catalog;
 use crate::data::arrow::to_values;
 use crate::data::text::to_text;
 use crate::data::{SqlType, Value};
 use crate::dataflow::testing;
-use crate::functions::Functions;
+use crate::functions::{Functions, install};
 use crate::planner::{self, Settings, Tables};
 use crate::syntax::{self, Statement};
 use datafusion::arrow::buffer::BooleanBuffer;
@@ -39,7 +37,7 @@ fn in_pipeline(query: &str, functions: &Functions) -> Result<Typed> {
 fn unfolded(query: &str, state: &SessionState, functions: &Functions) -> Result<Typed> {
     let Statement::Query(query) = &syntax::parse(query)?[0] else { panic!("{query} is not a query") };
     let plan = planner::logical(query, &Catalog::default(), state, &Tables::new(), Some(&[]))?;
-    let expr = Expr::from_datafusion(&plan.expressions()[0], &DFSchema::empty(), functions)?;
+    let expr = from_datafusion(&plan.expressions()[0], &DFSchema::empty(), functions)?;
     let evaluator = RowEvaluator::new(&expr, &[], functions)?;
     let batch = evaluator.eval_batch(&[], &BooleanBuffer::new_set(2)).and_then(|array| to_values(&array));
     assert_eq!(batch.ok(), evaluator.eval(&[]).ok().map(|value| vec![value; 2]), "{expr:?}");
@@ -47,7 +45,7 @@ fn unfolded(query: &str, state: &SessionState, functions: &Functions) -> Result<
 }
 
 fn session(functions: &Functions) -> SessionState {
-    functions.install(SessionStateBuilder::new().with_default_features()).build()
+    install(functions, SessionStateBuilder::new().with_default_features()).build()
 }
 
 #[test]

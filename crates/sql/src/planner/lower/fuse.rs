@@ -56,11 +56,13 @@ fn merged(inner: &Op, outer: &Op, is_shared: bool) -> Option<Op> {
     Some(Op::Calc { filter, projection: projection.iter().map(inline).collect() })
 }
 
+#[deny(clippy::wildcard_enum_match_arm, reason = "a new kind of expression may read columns")]
 fn count_uses(value: &Expr, uses: &mut [usize]) {
     match value {
         Expr::Column(column) => uses[*column] += 1,
         Expr::Call(_, arguments, _) => arguments.iter().for_each(|argument| count_uses(argument, uses)),
         Expr::Literal(..) => {}
+        _ => unreachable!("every kind of expression is listed"),
     }
 }
 

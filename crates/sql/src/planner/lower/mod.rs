@@ -17,7 +17,7 @@ pub(super) use graph::Graph;
 use super::extension::{Kind, Pattern, Relation};
 use super::source::StreamSource;
 use crate::data::{Column, SqlType, arrow};
-use crate::expr::Expr;
+use crate::expr::{Expr, from_datafusion};
 use crate::plan::{Match, Op};
 use crate::syntax::{invalid, refuse};
 use crate::tables;
@@ -82,7 +82,7 @@ impl Graph {
     }
 
     fn convert(&self, expr: &df::Expr, schema: &DFSchema) -> Result<Expr> {
-        Expr::from_datafusion(expr, schema, &self.functions)
+        from_datafusion(expr, schema, &self.functions)
     }
 
     fn convert_all<'a>(&self, exprs: impl IntoIterator<Item = &'a df::Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {

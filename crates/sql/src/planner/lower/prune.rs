@@ -157,6 +157,7 @@ fn prune_scan(scan: &mut Scan, demand: &Demand) -> Vec<usize> {
 
 /// Replaces each reference to an input's column. `map` counts the right input's columns after the left one's, whose
 /// number changes from `left.0` to `left.1`.
+#[deny(clippy::wildcard_enum_match_arm, reason = "a new operator may refer to columns")]
 fn map_columns(op: &mut Op, left: (usize, usize), map: &dyn Fn(usize) -> usize) {
     let one = |column: &mut usize| *column = map(*column);
     let right = |column: &mut usize| *column = map(*column + left.0) - left.1;
@@ -215,5 +216,6 @@ fn map_columns(op: &mut Op, left: (usize, usize), map: &dyn Fn(usize) -> usize) 
                 }
             }
         }
+        _ => unreachable!("every operator is listed"),
     }
 }

@@ -6,6 +6,7 @@ mod definitions;
 mod fuzz;
 mod limits;
 mod operators;
+mod random;
 mod refusals;
 
 use super::{Parameter, Settings, define, explain, plan};

@@ -162,7 +162,8 @@ async fn batch(query: &str, tables: &[Vec<Row>]) -> Result<Vec<Row>> {
     for batch in session.sql(query).await?.collect().await? {
         rows.extend(arrow::to_rows(&batch)?);
     }
-    Ok(super::sorted(rows))
+    rows.sort();
+    Ok(rows)
 }
 
 fn compare(seeds: std::ops::Range<u64>) {

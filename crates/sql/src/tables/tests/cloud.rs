@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods)]
 
 use super::servers::{server, unique};
-use super::{insert, plan, query};
+use super::{insert, plan, query, redact};
 
 #[cfg(any(feature = "elasticsearch", feature = "kinesis"))]
 fn curl(arguments: &[&str]) -> String {
@@ -55,11 +55,12 @@ fn plans_and_labels_show_no_secret() {
     }
     for options in options {
         let plan = plan(&format!("CREATE TABLE t (n INT) WITH ({options}); INSERT INTO t VALUES (1)")).unwrap();
-        let sink = crate::tables::sink(&plan, plan.nodes.len() - 1, true).unwrap();
-        let shown = format!("{plan:?} {}", sink.nodes.last().unwrap().1.label);
+        let dataflow = crate::dataflow::build(&plan, &Default::default()).unwrap();
+        let labels: Vec<_> = dataflow.graph().nodes.iter().map(|node| &node.label).collect();
+        let shown = format!("{plan:?} {labels:?}");
         assert!(!shown.contains("hunter2"), "{shown}");
     }
-    assert_eq!(crate::tables::options::redact("path", "az://c/d?account_key=hunter2"), "az://c/d");
+    assert_eq!(redact("path", "az://c/d?account_key=hunter2"), "az://c/d");
 }
 
 #[cfg(feature = "elasticsearch")]

@@ -1,7 +1,6 @@
 //! Options, secrets, and generated rows.
 
-use super::{plan, query, result, start};
-use crate::tables::options::redact;
+use super::{plan, query, redact, result, start};
 use keystead_stream::testing::Setup;
 use keystead_stream::{ErrorKind, SECOND};
 

@@ -13,6 +13,7 @@ use crate::functions::Functions;
 use crate::plan::Plan;
 use crate::planner::{self, Settings};
 use crate::syntax::{self, Statement};
+use crate::tables::{Table, values};
 use keystead_stream::Result;
 use keystead_stream::testing::{Harness, Setup};
 
@@ -65,4 +66,10 @@ fn insert(script: &str) -> Harness {
 /// A definition of a table with these changes, such as `+I,1,a; -D,1,a`.
 fn changelog(name: &str, columns: &str, data: &str) -> String {
     format!("CREATE TABLE {name} ({columns}) WITH ('connector' = 'values', 'changelog' = 'true', 'data' = '{data}');")
+}
+
+/// How listings show an option's value.
+fn redact(name: &str, value: &str) -> String {
+    let table = Table { options: [(name.into(), value.into())].into(), ..values("t", Vec::new(), Vec::new()) };
+    table.redacted().options[name].clone()
 }

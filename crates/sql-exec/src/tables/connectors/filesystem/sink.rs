@@ -5,7 +5,7 @@ use crate::data::{Column, Row, codec};
 use crate::tables::Table;
 use crate::tables::formats::Field;
 use crate::tables::sink::{Encode, End, Mode, Target};
-use datafusion::parquet::basic::Compression;
+use ::parquet::basic::Compression;
 use keystead_connectors::ToFiles;
 use keystead_stream::engine::{Publisher, Record};
 use keystead_stream::{BatchId, Result};

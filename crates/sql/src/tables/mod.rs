@@ -1,0 +1,9 @@
+//! Tables: their definitions, and the connectors that read and write them.
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use keystead_sql_exec::tables::holds_secret;
+#[cfg(test)]
+use keystead_sql_exec::tables::values;
+pub use keystead_sql_exec::tables::{Capabilities, MapFormat, Table, capabilities, check, probe, read_json};

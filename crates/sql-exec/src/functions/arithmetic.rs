@@ -1,12 +1,11 @@
 //! The arithmetic operators, for numbers, intervals and times.
 
+use super::library::{Builtin, function, syntax};
 use super::site::{Args, Bound, Site, overflow};
 use super::temporal;
 use crate::data::{SqlType, Value, decimal};
 use crate::expr::node::Operation;
 use keystead_stream::{Error, Result};
-
-pub(super) const NAMES: &str = "+ - * / % mod negate";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arithmetic {
@@ -64,15 +63,16 @@ impl Arithmetic {
     }
 }
 
-pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    let operator = match site.name {
-        "+" => Arithmetic::Add,
-        "-" => Arithmetic::Subtract,
-        "*" => Arithmetic::Multiply,
-        "/" => Arithmetic::Divide,
-        "negate" => return negate(site),
-        _ => Arithmetic::Remainder,
-    };
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    function(&["+"], |site| binary(site, Arithmetic::Add)),
+    function(&["-"], |site| binary(site, Arithmetic::Subtract)),
+    function(&["*"], |site| binary(site, Arithmetic::Multiply)),
+    function(&["/"], |site| binary(site, Arithmetic::Divide)),
+    function(&["%", "mod"], |site| binary(site, Arithmetic::Remainder)),
+    syntax(&["negate"], negate),
+];
+
+fn binary(site: &Site<'_>, operator: Arithmetic) -> Result<Bound> {
     let [left, right] = &site.types[..] else { return Err(site.mismatch()) };
     let is_interval = |ty: &SqlType| matches!(ty, SqlType::IntervalDay | SqlType::IntervalMonth);
     if is_interval(left) || is_interval(right) {

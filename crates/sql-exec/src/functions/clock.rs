@@ -1,11 +1,9 @@
 //! The volatile functions: the clock and random numbers.
 
-use super::site::{Bound, Site};
+use super::library::{Builtin, function};
 use crate::data::{SqlType, Value};
-use keystead_stream::{Error, Result, Timestamp};
+use keystead_stream::{Error, Timestamp};
 use std::cell::Cell;
-
-pub(super) const NAMES: &str = "now proctime rand rand_integer uuid";
 
 thread_local! {
     static NOW: Cell<Timestamp> = const { Cell::new(Timestamp(0)) };
@@ -17,19 +15,23 @@ pub fn set(now: Timestamp) {
     NOW.set(now);
 }
 
-pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    let fixed = site.now;
-    match site.name {
-        "rand" => site.function(&[], 0, SqlType::Double, |_| Ok(Value::Float(rand::random()))),
-        "rand_integer" => site.function(&[SqlType::Int], 1, SqlType::Int, |a| match a.int(0) {
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    function(&["rand"], |site| site.function(&[], 0, SqlType::Double, |_| Ok(Value::Float(rand::random())))),
+    function(&["rand_integer"], |site| {
+        site.function(&[SqlType::Int], 1, SqlType::Int, |a| match a.int(0) {
             bound @ 1.. => Ok(Value::Int(rand::random_range(0..bound))),
             _ => Err(Error::failed("the bound of RAND_INTEGER must be positive")),
-        }),
-        "uuid" => site.function(&[], 0, SqlType::String, |_| {
+        })
+    }),
+    function(&["uuid"], |site| {
+        site.function(&[], 0, SqlType::String, |_| {
             // The version (4) and the variant have fixed bits.
             let hex = format!("{:032x}", (rand::random::<u128>() & !(0xF << 76 | 0x3 << 62)) | 0x4 << 76 | 0x2 << 62);
             Ok(Value::Text([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")))
-        }),
-        _ => site.function(&[], 0, SqlType::Timestamp(3), move |_| Ok(Value::timestamp(fixed.unwrap_or(NOW.get())))),
-    }
-}
+        })
+    }),
+    function(&["now", "proctime"], |site| {
+        let fixed = site.now;
+        site.function(&[], 0, SqlType::Timestamp(3), move |_| Ok(Value::timestamp(fixed.unwrap_or(NOW.get()))))
+    }),
+];

@@ -1,41 +1,47 @@
 //! Hashes, and encodings of strings, numbers and URLs.
 
+use super::library::{Builtin, function};
 use super::site::{Bound, Site, check_length, text};
 use crate::data::SqlType::{BigInt, Bytes, Int, String as Text};
-use crate::data::Value;
 use crate::data::text::quoted;
+use crate::data::{SqlType, Value};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use keystead_stream::{Error, Result};
 use sha2::Digest;
 use std::fmt::Write;
 
-pub(super) const NAMES: &str = "md5 sha1 sha224 sha256 sha384 sha512 sha2 hash_code bin hex unhex to_base64 from_base64 \
-    encode decode url_encode url_decode parse_url";
-
-pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    let data = if site.types.first() == Some(&Bytes) { Bytes } else { Text };
-    match site.name {
-        "hash_code" => site.function(&[Text], 1, Int, |a| {
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    function(&["hash_code"], |site| {
+        site.function(&[Text], 1, Int, |a| {
             let hash =
                 a.text(0).encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
             Ok(Value::Int(hash.wrapping_abs().into()))
-        }),
-        "bin" => site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:b}", a.int(0))))),
-        "hex" if site.types.first().is_some_and(|ty| ty.is_integer()) => {
-            site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:X}", a.int(0)))))
-        }
-        "hex" => site.function(&[data], 1, Text, |a| limited(hex(a.bytes(0)).to_uppercase())),
-        "unhex" => site.function(&[Text], 1, Bytes, |a| {
+        })
+    }),
+    function(&["bin"], |site| site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:b}", a.int(0)))))),
+    function(&["hex"], |site| match site.types.first().is_some_and(SqlType::is_integer) {
+        true => site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:X}", a.int(0))))),
+        false => site.function(&[data_type(site)], 1, Text, |a| limited(hex(a.bytes(0)).to_uppercase())),
+    }),
+    function(&["unhex"], |site| {
+        site.function(&[Text], 1, Bytes, |a| {
             Ok(a.bytes(0).rchunks(2).rev().map(from_hex).collect::<Option<_>>().map_or(Value::Null, Value::Bytes))
-        }),
-        "to_base64" => site.function(&[data], 1, Text, |a| limited(BASE64_STANDARD.encode(a.bytes(0)))),
-        "from_base64" => site.function(&[Text], 1, Text, |a| match BASE64_STANDARD.decode(a.bytes(0)) {
+        })
+    }),
+    function(&["to_base64"], |site| {
+        site.function(&[data_type(site)], 1, Text, |a| limited(BASE64_STANDARD.encode(a.bytes(0))))
+    }),
+    function(&["from_base64"], |site| {
+        site.function(&[Text], 1, Text, |a| match BASE64_STANDARD.decode(a.bytes(0)) {
             Ok(bytes) => Ok(text(Some(String::from_utf8_lossy(&bytes)))),
             Err(_) => Err(Error::failed(format!("{} is not valid base64", quoted(a.text(0))))),
-        }),
-        "encode" | "decode" => charset(site),
-        "url_encode" => site.function(&[Text], 1, Text, |a| {
+        })
+    }),
+    function(&["encode"], encode),
+    function(&["decode"], decode),
+    function(&["url_encode"], |site| {
+        site.function(&[Text], 1, Text, |a| {
             let mut encoded = String::new();
             for byte in a.bytes(0) {
                 match byte {
@@ -45,24 +51,39 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
                 }
             }
             limited(encoded)
-        }),
-        "url_decode" => site.function(&[Text], 1, Text, |a| Ok(text(url_decode(a.text(0))))),
-        "parse_url" => site
-            .function(&[Text, Text, Text], 2, Text, |a| Ok(text(url_part(a.text(0), a.text(1), a.optional_text(2))))),
-        name => {
-            let digest: fn(&[u8]) -> String = match (name, site.constant(1).and_then(Value::as_int)) {
-                ("md5", _) => |bytes| hex(&md5::Md5::digest(bytes)),
-                ("sha1", _) => |bytes| hex(&sha1::Sha1::digest(bytes)),
-                ("sha224", _) | (_, Some(224)) => |bytes| hex(&sha2::Sha224::digest(bytes)),
-                ("sha256", _) | (_, Some(256)) => |bytes| hex(&sha2::Sha256::digest(bytes)),
-                ("sha384", _) | (_, Some(384)) => |bytes| hex(&sha2::Sha384::digest(bytes)),
-                ("sha512", _) | (_, Some(512)) => |bytes| hex(&sha2::Sha512::digest(bytes)),
-                _ => return Err(site.refuse("needs the constant 224, 256, 384 or 512 as argument 2")),
-            };
-            let count = 1 + usize::from(name == "sha2");
-            site.function(&[data, BigInt][..count], count, Text, move |a| Ok(Value::Text(digest(a.bytes(0)))))
-        }
-    }
+        })
+    }),
+    function(&["url_decode"], |site| site.function(&[Text], 1, Text, |a| Ok(text(url_decode(a.text(0)))))),
+    function(&["parse_url"], |site| {
+        site.function(&[Text, Text, Text], 2, Text, |a| Ok(text(url_part(a.text(0), a.text(1), a.optional_text(2)))))
+    }),
+    function(&["md5"], |site| digest(site, 1, digest_of::<md5::Md5>)),
+    function(&["sha1"], |site| digest(site, 1, digest_of::<sha1::Sha1>)),
+    function(&["sha224"], |site| digest(site, 1, digest_of::<sha2::Sha224>)),
+    function(&["sha256"], |site| digest(site, 1, digest_of::<sha2::Sha256>)),
+    function(&["sha384"], |site| digest(site, 1, digest_of::<sha2::Sha384>)),
+    function(&["sha512"], |site| digest(site, 1, digest_of::<sha2::Sha512>)),
+    function(&["sha2"], |site| match site.constant(1).and_then(Value::as_int) {
+        Some(224) => digest(site, 2, digest_of::<sha2::Sha224>),
+        Some(256) => digest(site, 2, digest_of::<sha2::Sha256>),
+        Some(384) => digest(site, 2, digest_of::<sha2::Sha384>),
+        Some(512) => digest(site, 2, digest_of::<sha2::Sha512>),
+        _ => Err(site.refuse("needs the constant 224, 256, 384 or 512 as argument 2")),
+    }),
+];
+
+/// The type of a first argument that may be a string or a byte string.
+fn data_type(site: &Site<'_>) -> SqlType {
+    if site.types.first() == Some(&Bytes) { Bytes } else { Text }
+}
+
+/// A hash of the first of `count` arguments.
+fn digest(site: &Site<'_>, count: usize, hash: fn(&[u8]) -> String) -> Result<Bound> {
+    site.function(&[data_type(site), BigInt][..count], count, Text, move |a| Ok(Value::Text(hash(a.bytes(0)))))
+}
+
+fn digest_of<D: Digest>(bytes: &[u8]) -> String {
+    hex(&D::digest(bytes))
 }
 
 fn limited(text: String) -> Result<Value> {
@@ -81,24 +102,26 @@ fn from_hex(digits: &[u8]) -> Option<u8> {
     digits.iter().try_fold(0, |byte: u8, digit| Some(byte << 4 | char::from(*digit).to_digit(16)? as u8))
 }
 
-fn charset(site: &Site<'_>) -> Result<Bound> {
-    // The highest character of a single-byte set.
-    let highest = match site.keyword(1)?.as_str() {
-        "UTF-8" => None,
-        "ISO-8859-1" => Some(0xFF),
-        "US-ASCII" => Some(0x7F),
-        _ => return Err(site.refuse("supports the character sets UTF-8, ISO-8859-1 and US-ASCII")),
-    };
-    if site.name == "encode" {
-        return site.function(&[Text, Text], 2, Bytes, move |a| {
-            let byte = |letter| u8::try_from(letter).ok().filter(|byte| Some(*byte) <= highest).unwrap_or(b'?');
-            Ok(Value::Bytes(if highest.is_none() {
-                a.bytes(0).to_vec()
-            } else {
-                a.text(0).chars().map(byte).collect()
-            }))
-        });
+/// The highest character of the single-byte set that the second argument names; `None` for UTF-8.
+fn highest_character(site: &Site<'_>) -> Result<Option<u8>> {
+    match site.keyword(1)?.as_str() {
+        "UTF-8" => Ok(None),
+        "ISO-8859-1" => Ok(Some(0xFF)),
+        "US-ASCII" => Ok(Some(0x7F)),
+        _ => Err(site.refuse("supports the character sets UTF-8, ISO-8859-1 and US-ASCII")),
     }
+}
+
+fn encode(site: &Site<'_>) -> Result<Bound> {
+    let highest = highest_character(site)?;
+    site.function(&[Text, Text], 2, Bytes, move |a| {
+        let byte = |letter| u8::try_from(letter).ok().filter(|byte| Some(*byte) <= highest).unwrap_or(b'?');
+        Ok(Value::Bytes(if highest.is_none() { a.bytes(0).to_vec() } else { a.text(0).chars().map(byte).collect() }))
+    })
+}
+
+fn decode(site: &Site<'_>) -> Result<Bound> {
+    let highest = highest_character(site)?;
     site.function(&[Bytes, Text], 2, Text, move |a| {
         let letter = |byte: &u8| if Some(*byte) <= highest { char::from(*byte) } else { char::REPLACEMENT_CHARACTER };
         let bytes = a.bytes(0);

@@ -1,6 +1,7 @@
 //! Functions that read and make JSON text. Numbers keep their digits, and members are ordered by name.
 
 use super::json_path::{Path, elements, members};
+use super::library::{Builtin, function, syntax};
 use super::site::{Args, Bound, Site, check_length, text};
 use crate::data::SqlType::{Boolean, String as Text};
 use crate::data::json::write_json;
@@ -11,44 +12,50 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-pub(super) const NAMES: &str =
-    "json_value json_query json_exists json json_string json_object_of json_array_of json_quote json_unquote is_json";
-
 /// Deeper documents count as invalid.
 const MAX_DEPTH: usize = 64;
 
-pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    let count = site.types.len();
-    let parts = [vec![Boolean], vec![Text; count]].concat();
-    match site.name {
-        "json_value" | "json_query" | "json_exists" => query(site),
-        "is_json" => {
-            site.function(&[Text], 1, Boolean, |a| Ok(Value::Bool(parse(a.text(0)).is_some()))).map(Bound::with_nulls)
-        }
-        "json" => site.function(&[Text], 1, Text, |a| match parse(a.text(0)).and_then(|json| compact(json, 0)) {
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    function(&["json_exists"], |site| query(site, Boolean, |_, _| Some(Value::Bool(true)))),
+    function(&["json_value"], |site| query(site, Text, scalar)),
+    function(&["json_query"], |site| query(site, Text, nested)),
+    syntax(&["is_json"], |site| {
+        site.function(&[Text], 1, Boolean, |a| Ok(Value::Bool(parse(a.text(0)).is_some()))).map(Bound::with_nulls)
+    }),
+    function(&["json"], |site| {
+        site.function(&[Text], 1, Text, |a| match parse(a.text(0)).and_then(|json| compact(json, 0)) {
             None if !a.text(0).trim().is_empty() => {
                 Err(Error::failed(format!("{} is not valid JSON", quoted(a.text(0)))))
             }
             json => Ok(text(json)),
-        }),
-        "json_string" if count == 1 => {
-            let ty = site.types[0].clone();
-            Ok(Bound::new(site.types.clone(), Text, move |a| limited(serialize(a.value(0), &ty))))
-        }
-        "json_object_of" if count % 2 == 1 => site
-            .function(&parts, 1, Text, move |a| {
-                let member = |at| Some((a.optional_text(at), part(a, at + 1)?));
-                let named = |(name, json): (Option<&str>, String)| match name {
-                    Some(name) => Ok((name.to_owned(), json)),
-                    None => Err(Error::failed("a key of JSON_OBJECT is NULL")),
-                };
-                limited(object((1..count).step_by(2).filter_map(member).map(named).collect::<Result<_>>()?))
-            })
-            .map(Bound::with_nulls),
-        "json_array_of" => site
-            .function(&parts, 1, Text, move |a| limited(array((1..count).filter_map(|at| part(a, at)))))
-            .map(Bound::with_nulls),
-        "json_quote" => site.function(&[Text], 1, Text, |a| {
+        })
+    }),
+    function(&["json_string"], |site| {
+        site.count(|count| count == 1)?;
+        let ty = site.types[0].clone();
+        Ok(Bound::new(site.types.clone(), Text, move |a| limited(serialize(a.value(0), &ty))))
+    }),
+    syntax(&["json_object_of"], |site| {
+        let count = site.count(|count| count % 2 == 1)?;
+        let parts = [vec![Boolean], vec![Text; count]].concat();
+        site.function(&parts, 1, Text, move |a| {
+            let member = |at| Some((a.optional_text(at), part(a, at + 1)?));
+            let named = |(name, json): (Option<&str>, String)| match name {
+                Some(name) => Ok((name.to_owned(), json)),
+                None => Err(Error::failed("a key of JSON_OBJECT is NULL")),
+            };
+            limited(object((1..count).step_by(2).filter_map(member).map(named).collect::<Result<_>>()?))
+        })
+        .map(Bound::with_nulls)
+    }),
+    syntax(&["json_array_of"], |site| {
+        let count = site.types.len();
+        let parts = [vec![Boolean], vec![Text; count]].concat();
+        site.function(&parts, 1, Text, move |a| limited(array((1..count).filter_map(|at| part(a, at)))))
+            .map(Bound::with_nulls)
+    }),
+    function(&["json_quote"], |site| {
+        site.function(&[Text], 1, Text, |a| {
             let mut json = String::new();
             for unit in string(a.text(0)).encode_utf16() {
                 match u8::try_from(unit) {
@@ -58,13 +65,14 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
                 }
             }
             limited(json)
-        }),
-        "json_unquote" => site.function(&[Text], 1, Text, |a| {
+        })
+    }),
+    function(&["json_unquote"], |site| {
+        site.function(&[Text], 1, Text, |a| {
             Ok(serde_json::from_str(a.text(0)).map_or_else(|_| a.value(0).clone(), Value::Text))
-        }),
-        _ => Err(site.mismatch()),
-    }
-}
+        })
+    }),
+];
 
 /// An argument that is JSON; `None` if it is `NULL` and the first argument says to leave those out.
 fn part(a: Args<'_>, at: usize) -> Option<String> {
@@ -132,35 +140,35 @@ fn serialize(value: &Value, ty: &SqlType) -> String {
     }
 }
 
-/// After the document and the path come, optionally, the results for nothing found and for an error.
-fn query(site: &Site<'_>) -> Result<Bound> {
-    type Read = fn(&[&RawValue], bool) -> Option<Value>;
-    fn is_nested(json: &RawValue) -> bool {
-        json.get().starts_with(['{', '['])
+fn is_nested(json: &RawValue) -> bool {
+    json.get().starts_with(['{', '['])
+}
+
+/// The result of `JSON_VALUE`.
+fn scalar(found: &[&RawValue], is_many: bool) -> Option<Value> {
+    match found {
+        [json] if !is_many && !is_nested(json) => {
+            Some(Value::Text(serde_json::from_str(json.get()).unwrap_or_else(|_| json.get().to_owned())))
+        }
+        _ => None,
     }
-    let (read, result): (Read, _) = match site.name {
-        "json_exists" => (|_, _| Some(Value::Bool(true)), Boolean),
-        "json_value" => {
-            let read: Read = |found, is_many| match found {
-                [json] if !is_many && !is_nested(json) => {
-                    Some(Value::Text(serde_json::from_str(json.get()).unwrap_or_else(|_| json.get().to_owned())))
-                }
-                _ => None,
-            };
-            (read, Text)
-        }
-        _ => {
-            let read: Read = |found, is_many| match found {
-                [json] if !is_many => compact(json, 0).filter(|_| is_nested(json)).map(Value::Text),
-                _ => found
-                    .iter()
-                    .map(|json| compact(json, 0))
-                    .collect::<Option<Vec<_>>>()
-                    .map(|all| Value::Text(array(all.into_iter()))),
-            };
-            (read, Text)
-        }
-    };
+}
+
+/// The result of `JSON_QUERY`.
+fn nested(found: &[&RawValue], is_many: bool) -> Option<Value> {
+    match found {
+        [json] if !is_many => compact(json, 0).filter(|_| is_nested(json)).map(Value::Text),
+        _ => found
+            .iter()
+            .map(|json| compact(json, 0))
+            .collect::<Option<Vec<_>>>()
+            .map(|all| Value::Text(array(all.into_iter()))),
+    }
+}
+
+/// After the document and the path come, optionally, the results for nothing found and for an error. `read` gets what
+/// was found, and whether the path can find several values.
+fn query(site: &Site<'_>, result: SqlType, read: fn(&[&RawValue], bool) -> Option<Value>) -> Result<Bound> {
     let (path, nothing) =
         (site.prepare(1, Path::new)?, if result == Boolean { Value::Bool(false) } else { Value::Null });
     let kernel = move |a: Args<'_>| {

@@ -1,48 +1,63 @@
 //! Functions of numbers.
 
 use super::arithmetic::Arithmetic;
+use super::library::{Builtin, function};
 use super::site::{Bound, Site, overflow};
 use super::temporal;
+use crate::data::SqlType::Double;
 use crate::data::text::to_text;
 use crate::data::{SqlType, Value, decimal};
 use keystead_stream::Result;
 
-pub(super) const NAMES: &str = "abs sign floor ceil ceiling round truncate power sqrt exp ln log log2 log10 sin cos tan \
-    cot asin acos atan atan2 sinh cosh tanh degrees radians pi e";
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    function(&["abs"], |site| same_type(site, false, f64::abs, |digits, _| digits.abs())),
+    function(&["sign"], |site| {
+        let float = |number: f64| if number == 0.0 { number } else { number.signum() };
+        same_type(site, false, float, |digits, one| digits.signum() * one)
+    }),
+    function(&["floor"], |site| match site.types.len() {
+        2 => temporal::round(site, false),
+        _ => same_type(site, true, f64::floor, i128::div_euclid),
+    }),
+    function(&["ceil", "ceiling"], |site| match site.types.len() {
+        2 => temporal::round(site, true),
+        _ => same_type(site, true, f64::ceil, |digits, one| -(-digits).div_euclid(one)),
+    }),
+    function(&["round"], |site| round(site, false)),
+    function(&["truncate"], |site| round(site, true)),
+    function(&["pi"], |site| site.function(&[], 0, Double, |_| Ok(Value::Float(std::f64::consts::PI)))),
+    function(&["e"], |site| site.function(&[], 0, Double, |_| Ok(Value::Float(std::f64::consts::E)))),
+    function(&["power"], |site| binary(site, f64::powf)),
+    function(&["atan2"], |site| binary(site, f64::atan2)),
+    function(&["log"], |site| match site.types.len() {
+        2 => binary(site, |base, number| number.log(base)),
+        _ => unary(site, f64::ln),
+    }),
+    function(&["ln"], |site| unary(site, f64::ln)),
+    function(&["log2"], |site| unary(site, f64::log2)),
+    function(&["log10"], |site| unary(site, f64::log10)),
+    function(&["sqrt"], |site| unary(site, f64::sqrt)),
+    function(&["exp"], |site| unary(site, f64::exp)),
+    function(&["sin"], |site| unary(site, f64::sin)),
+    function(&["cos"], |site| unary(site, f64::cos)),
+    function(&["tan"], |site| unary(site, f64::tan)),
+    function(&["cot"], |site| unary(site, |number| 1.0 / number.tan())),
+    function(&["asin"], |site| unary(site, f64::asin)),
+    function(&["acos"], |site| unary(site, f64::acos)),
+    function(&["atan"], |site| unary(site, f64::atan)),
+    function(&["sinh"], |site| unary(site, f64::sinh)),
+    function(&["cosh"], |site| unary(site, f64::cosh)),
+    function(&["tanh"], |site| unary(site, f64::tanh)),
+    function(&["degrees"], |site| unary(site, f64::to_degrees)),
+    function(&["radians"], |site| unary(site, f64::to_radians)),
+];
 
-pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    use SqlType::Double;
-    let binary = |function: fn(f64, f64) -> f64| {
-        site.function(&[Double, Double], 2, Double, move |a| Ok(Value::Float(function(a.float(0), a.float(1)))))
-    };
-    let function: fn(f64) -> f64 = match site.name {
-        "floor" | "ceil" | "ceiling" if site.types.len() == 2 => return temporal::round(site, site.name != "floor"),
-        "abs" | "sign" | "floor" | "ceil" | "ceiling" => return same_type(site),
-        "round" | "truncate" => return round(site, site.name == "truncate"),
-        "pi" => return site.function(&[], 0, Double, |_| Ok(Value::Float(std::f64::consts::PI))),
-        "e" => return site.function(&[], 0, Double, |_| Ok(Value::Float(std::f64::consts::E))),
-        "power" => return binary(f64::powf),
-        "atan2" => return binary(f64::atan2),
-        "log" if site.types.len() == 2 => return binary(|base, number| number.log(base)),
-        "ln" | "log" => f64::ln,
-        "log2" => f64::log2,
-        "log10" => f64::log10,
-        "sqrt" => f64::sqrt,
-        "exp" => f64::exp,
-        "sin" => f64::sin,
-        "cos" => f64::cos,
-        "tan" => f64::tan,
-        "cot" => |number| 1.0 / number.tan(),
-        "asin" => f64::asin,
-        "acos" => f64::acos,
-        "atan" => f64::atan,
-        "sinh" => f64::sinh,
-        "cosh" => f64::cosh,
-        "tanh" => f64::tanh,
-        "degrees" => f64::to_degrees,
-        _ => f64::to_radians,
-    };
-    site.function(&[Double], 1, Double, move |a| Ok(Value::Float(function(a.float(0)))))
+fn unary(site: &Site<'_>, compute: fn(f64) -> f64) -> Result<Bound> {
+    site.function(&[Double], 1, Double, move |a| Ok(Value::Float(compute(a.float(0)))))
+}
+
+fn binary(site: &Site<'_>, compute: fn(f64, f64) -> f64) -> Result<Bound> {
+    site.function(&[Double, Double], 2, Double, move |a| Ok(Value::Float(compute(a.float(0), a.float(1)))))
 }
 
 /// The type of the first argument, which must be a number.
@@ -53,18 +68,12 @@ fn number_type(site: &Site<'_>) -> Result<SqlType> {
     }
 }
 
-fn same_type(site: &Site<'_>) -> Result<Bound> {
-    type Functions = (fn(f64) -> f64, fn(i128, i128) -> i128);
+/// A function whose result has the type of its argument, without a scale if it `is_whole`. `exact` gets the digits, and
+/// the digits of 1.
+fn same_type(site: &Site<'_>, is_whole: bool, float: fn(f64) -> f64, exact: fn(i128, i128) -> i128) -> Result<Bound> {
     let ty = number_type(site)?;
-    // The exact function gets the digits, and the digits of 1.
-    let (float, exact): Functions = match site.name {
-        "abs" => (f64::abs, |digits, _| digits.abs()),
-        "sign" => (|number| if number == 0.0 { number } else { number.signum() }, |digits, one| digits.signum() * one),
-        "floor" => (f64::floor, i128::div_euclid),
-        _ => (f64::ceil, |digits, one| -(-digits).div_euclid(one)),
-    };
     let result = match ty {
-        SqlType::Decimal(precision, _) if !matches!(site.name, "abs" | "sign") => SqlType::Decimal(precision, 0),
+        SqlType::Decimal(precision, _) if is_whole => SqlType::Decimal(precision, 0),
         _ => ty.clone(),
     };
     let one = ty.digits().and_then(|(_, scale)| decimal::power(scale.into())).unwrap_or(1);

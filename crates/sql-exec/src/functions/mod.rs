@@ -12,6 +12,7 @@ mod encodings;
 mod java_time;
 mod json;
 mod json_path;
+mod library;
 mod logic;
 mod math;
 mod patterns;
@@ -32,29 +33,22 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-type Bind = fn(&Site<'_>) -> Result<Bound>;
-
-/// The names of the built-in functions, separated by blanks, and what resolves them.
-const LIBRARY: [(&str, Bind); 10] = [
-    (logic::NAMES, logic::bind),
-    (arithmetic::NAMES, arithmetic::bind),
-    (math::NAMES, math::bind),
-    (strings::NAMES, strings::bind),
-    (patterns::NAMES, patterns::bind),
-    (encodings::NAMES, encodings::bind),
-    (temporal::NAMES, temporal::bind),
-    (clock::NAMES, clock::bind),
-    (collections::NAMES, collections::bind),
-    (json::NAMES, json::bind),
-];
-
-/// Names that only stand for syntax, and are not listed.
-const HIDDEN: &str = "and or not is_null is_not_null is_distinct_from is_not_distinct_from in case simple_case negate \
-    field item like ilike similar_to is_json map_of json_object_of json_array_of";
-
 /// Functions that the planner turns into others, and the casts, whose type is not an argument.
-const REWRITTEN: &str = "cast try_cast current_date current_row_timestamp current_time current_timestamp localtime \
-    localtimestamp json_array json_object map position trim";
+const REWRITTEN: [&str; 13] = [
+    "cast",
+    "try_cast",
+    "current_date",
+    "current_row_timestamp",
+    "current_time",
+    "current_timestamp",
+    "localtime",
+    "localtimestamp",
+    "json_array",
+    "json_object",
+    "map",
+    "position",
+    "trim",
+];
 
 /// An aggregate function of an embedder. Its accumulator is one value, which pipelines store; use a
 /// [`Value::List`] for several. The methods must depend only on their arguments.
@@ -125,17 +119,9 @@ impl fmt::Debug for Functions {
     }
 }
 
-fn lists(names: &str, name: &str) -> bool {
-    names.split_ascii_whitespace().any(|listed| listed == name)
-}
-
-fn built_in_names() -> impl Iterator<Item = &'static str> {
-    LIBRARY.iter().flat_map(|(names, _)| names.split_ascii_whitespace())
-}
-
 #[doc(hidden)]
 pub fn is_volatile(name: &str) -> bool {
-    lists(clock::NAMES, name)
+    clock::FUNCTIONS.iter().any(|function| function.names.contains(&name))
 }
 
 #[doc(hidden)]
@@ -200,7 +186,7 @@ impl Functions {
         if !is_word || !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
             return refuse("has an invalid name", "use letters, digits and '_', starting with a letter");
         }
-        let is_reserved = lists(REWRITTEN, &name) || lists("get_field lag row_number", &name);
+        let is_reserved = REWRITTEN.contains(&&*name) || matches!(&*name, "get_field" | "lag" | "row_number");
         if is_reserved || self.has_scalar(&name) || aggregates::is_built_in(&name) || self.aggregate(&name).is_some() {
             return refuse("exists already", "choose another name");
         }
@@ -213,8 +199,9 @@ impl Functions {
 
     /// The names of all functions, in lower case and in order.
     pub fn names(&self) -> Vec<String> {
-        let scalars = built_in_names().filter(|name| !is_infix(name) && !lists(HIDDEN, name));
-        let others = REWRITTEN.split_ascii_whitespace().chain(["count", "lag", "max", "min", "row_number"]);
+        let listed = library::all().filter(|function| function.is_listed).flat_map(|function| function.names);
+        let scalars = listed.copied().filter(|name| !is_infix(name));
+        let others = REWRITTEN.into_iter().chain(["count", "lag", "max", "min", "row_number"]);
         let mut names: Vec<String> = scalars.chain(others).map(str::to_owned).collect();
         names.extend(aggregates::DECLARED.map(|(name, _)| name.to_owned()));
         names.extend(self.registered.keys().cloned());
@@ -254,7 +241,7 @@ impl Functions {
         let registered = self.registered.iter().filter(|(_, function)| matches!(function.code, Code::Scalar(_)));
         registered
             .map(|(name, _)| name.as_str())
-            .chain(built_in_names().map(|name| -> &str { name }))
+            .chain(library::all().flat_map(|function| function.names).map(|name| -> &str { name }))
             .chain(["cast", "try_cast"])
     }
 
@@ -286,8 +273,8 @@ impl Functions {
                 .function(arguments, arguments.len(), result.clone(), move |a| kernel(a))
                 .map(Bound::with_nulls);
         }
-        match LIBRARY.iter().find(|(names, _)| lists(names, site.name)) {
-            Some((_, bind)) => bind(site),
+        match library::all().find(|function| function.names.contains(&site.name)) {
+            Some(function) => (function.bind)(site),
             None => Err(Error::new(ErrorKind::Invalid, format!("there is no function {}", site.name.to_uppercase()))
                 .with_remedy("register it on every peer")),
         }

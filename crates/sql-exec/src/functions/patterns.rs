@@ -1,6 +1,7 @@
 //! `LIKE`, `SIMILAR TO` and regular expressions. Matching takes time linear in the text.
 
-use super::site::{Bound, Prepared, Site, check_length, text};
+use super::library::{Builtin, function, syntax};
+use super::site::{Bound, Site, check_length, text};
 use super::strings::length;
 use crate::data::SqlType::{BigInt, Boolean, Int, String as Text};
 use crate::data::text::quoted;
@@ -8,31 +9,29 @@ use crate::data::{SqlType, Value};
 use keystead_stream::{Error, Result};
 use regex::{Regex, RegexBuilder};
 
-pub(super) const NAMES: &str = "like ilike similar_to regexp regexp_extract regexp_extract_all regexp_replace \
-    regexp_count regexp_instr regexp_substr str_to_map";
-
 /// The memory of one compiled pattern.
 const MAX_COMPILED_BYTES: usize = 4 << 20;
 
-pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    if matches!(site.name, "like" | "ilike" | "similar_to") {
-        return like(site);
-    }
-    let regex = site.prepare(1, java_regex)?;
-    let of_matches = |result, read: fn(&Regex, &str) -> Value, regex: Prepared<Regex>| {
-        site.function(&[Text, Text], 2, result, move |a| regex.with(a.text(1), |regex| Ok(read(regex, a.text(0)))))
-    };
-    match site.name {
-        "regexp" => of_matches(Boolean, |regex, text| Value::Bool(regex.is_match(text)), regex),
-        "regexp_count" => of_matches(Int, |regex, text| Value::Int(regex.find_iter(text).count() as i64), regex),
-        "regexp_substr" => of_matches(Text, |regex, all| text(regex.find(all).map(|found| found.as_str())), regex),
-        "regexp_instr" => {
-            let position = |regex: &Regex, text: &str| {
-                Value::Int(regex.find(text).map_or(0, |found| length(&text[..found.start()]) + 1))
-            };
-            of_matches(Int, position, regex)
-        }
-        "regexp_extract" => site.function(&[Text, Text, BigInt], 2, Text, move |a| {
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    syntax(&["like"], |site| like(site, "s", false)),
+    syntax(&["ilike"], |site| like(site, "si", false)),
+    syntax(&["similar_to"], |site| like(site, "s", true)),
+    function(&["regexp"], |site| of_matches(site, Boolean, |regex, text| Value::Bool(regex.is_match(text)))),
+    function(&["regexp_count"], |site| {
+        of_matches(site, Int, |regex, text| Value::Int(regex.find_iter(text).count() as i64))
+    }),
+    function(&["regexp_substr"], |site| {
+        of_matches(site, Text, |regex, all| text(regex.find(all).map(|found| found.as_str())))
+    }),
+    function(&["regexp_instr"], |site| {
+        let position = |regex: &Regex, text: &str| {
+            Value::Int(regex.find(text).map_or(0, |found| length(&text[..found.start()]) + 1))
+        };
+        of_matches(site, Int, position)
+    }),
+    function(&["regexp_extract"], |site| {
+        let regex = site.prepare(1, java_regex)?;
+        site.function(&[Text, Text, BigInt], 2, Text, move |a| {
             regex.with(a.text(1), |regex| {
                 let found = usize::try_from(a.int(2)).ok().and_then(|group| match group {
                     0 => regex.find(a.text(0)),
@@ -40,8 +39,11 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
                 });
                 Ok(text(found.map(|found| found.as_str())))
             })
-        }),
-        "regexp_extract_all" => site.function(&[Text, Text, BigInt], 2, SqlType::Array(Box::new(Text)), move |a| {
+        })
+    }),
+    function(&["regexp_extract_all"], |site| {
+        let regex = site.prepare(1, java_regex)?;
+        site.function(&[Text, Text, BigInt], 2, SqlType::Array(Box::new(Text)), move |a| {
             regex.with(a.text(1), |regex| {
                 let group =
                     usize::try_from(a.optional_int(2).unwrap_or(1)).ok().filter(|at| *at < regex.captures_len());
@@ -50,8 +52,11 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
                     Value::List(all.map(|groups| text(groups.get(group).map(|found| found.as_str()))).collect())
                 }))
             })
-        }),
-        "regexp_replace" => site.function(&[Text, Text, Text], 3, Text, move |a| {
+        })
+    }),
+    function(&["regexp_replace"], |site| {
+        let regex = site.prepare(1, java_regex)?;
+        site.function(&[Text, Text, Text], 3, Text, move |a| {
             regex.with(a.text(1), |regex| {
                 let mut replaced = String::with_capacity(a.text(0).len());
                 for (at, kept) in regex.split(a.text(0)).enumerate() {
@@ -60,22 +65,29 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
                 }
                 Ok(Value::Text(replaced))
             })
-        }),
-        _ => {
-            let within = site.prepare(2, java_regex)?;
-            site.function(&[Text, Text, Text], 1, SqlType::Map(Box::new(Text), Box::new(Text)), move |a| {
-                regex.with(a.optional_text(1).unwrap_or(","), |between| {
-                    within.with(a.optional_text(2).unwrap_or("="), |within| {
-                        let entry = |entry| {
-                            let mut parts = within.splitn(entry, 2);
-                            (text(parts.next()), text(parts.next()))
-                        };
-                        super::collections::map(between.split(a.text(0)).map(entry))
-                    })
+        })
+    }),
+    function(&["str_to_map"], |site| {
+        let regex = site.prepare(1, java_regex)?;
+        let within = site.prepare(2, java_regex)?;
+        site.function(&[Text, Text, Text], 1, SqlType::Map(Box::new(Text), Box::new(Text)), move |a| {
+            regex.with(a.optional_text(1).unwrap_or(","), |between| {
+                within.with(a.optional_text(2).unwrap_or("="), |within| {
+                    let entry = |entry| {
+                        let mut parts = within.splitn(entry, 2);
+                        (text(parts.next()), text(parts.next()))
+                    };
+                    super::collections::map(between.split(a.text(0)).map(entry))
                 })
             })
-        }
-    }
+        })
+    }),
+];
+
+/// A function of a text and a regular expression.
+fn of_matches(site: &Site<'_>, result: SqlType, read: fn(&Regex, &str) -> Value) -> Result<Bound> {
+    let regex = site.prepare(1, java_regex)?;
+    site.function(&[Text, Text], 2, result, move |a| regex.with(a.text(1), |regex| Ok(read(regex, a.text(0)))))
 }
 
 fn compile(regex: &str, source: &str) -> Result<Regex> {
@@ -113,13 +125,13 @@ fn java_regex(source: &str) -> Result<Regex> {
     compile(&(regex + rest), source)
 }
 
-fn like(site: &Site<'_>) -> Result<Bound> {
+/// Matches with a regular expression that has these flags.
+fn like(site: &Site<'_>, flags: &'static str, is_similar: bool) -> Result<Bound> {
     let escape = match site.constant(2) {
         Some(Value::Text(escape)) if length(escape) == 1 => escape.chars().next(),
         _ if site.types.len() < 3 => None,
         _ => return Err(site.refuse("needs one constant character after ESCAPE")),
     };
-    let (flags, is_similar) = (if site.name == "ilike" { "si" } else { "s" }, site.name == "similar_to");
     let regex = site.prepare(1, move |pattern| {
         let (mut regex, mut letters) = (format!("(?{flags})^(?:"), pattern.chars());
         while let Some(letter) = letters.next() {

@@ -141,6 +141,11 @@ impl<'a> Site<'a> {
             .with_remedy("check the arguments against docs/SQL-FUNCTIONS.md, or add a CAST")
     }
 
+    /// The number of arguments, provided that it is allowed.
+    pub(super) fn count(&self, is_allowed: fn(usize) -> bool) -> Result<usize> {
+        Some(self.types.len()).filter(|count| is_allowed(*count)).ok_or_else(|| self.mismatch())
+    }
+
     /// The common type of the arguments at these indexes. String constants take the type of the others.
     pub(super) fn common(&self, indexes: impl Iterator<Item = usize> + Clone) -> Result<SqlType> {
         let join = |with_strings: bool| {

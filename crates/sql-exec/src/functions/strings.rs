@@ -1,87 +1,95 @@
 //! Functions of strings. Positions count characters from 1.
 
+use super::library::{Builtin, function};
 use super::site::{Args, Bound, Site, check_length, text};
 use crate::data::SqlType::{BigInt, Boolean, Int, String as Text};
 use crate::data::{SqlType, Value, decimal};
 use keystead_stream::Result;
 
-pub(super) const NAMES: &str = "|| concat concat_ws char_length character_length upper lower initcap reverse substring \
-    substr left right ltrim rtrim btrim lpad rpad repeat replace overlay translate locate instr ascii chr split_index \
-    split startswith endswith elt is_decimal is_digit is_alpha";
-
-pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    let count = site.types.len();
-    let unary =
-        |change: fn(&str) -> String| site.function(&[Text], 1, Text, move |a| Ok(Value::Text(change(a.text(0)))));
-    let is = |test: fn(&str) -> bool| {
-        site.function(&[Text], 1, Boolean, move |a| Ok(Value::Bool(!a.text(0).is_empty() && test(a.text(0)))))
-            .map(Bound::with_nulls)
-    };
-    match site.name {
-        "||" | "concat" => {
-            site.function(&vec![Text; count], 1, Text, move |a| join((0..count).map(|at| a.text(at)), ""))
-        }
-        "concat_ws" => site
-            .function(&vec![Text; count], 1, Text, move |a| match a.optional_text(0) {
-                Some(separator) => join((1..count).filter_map(|at| a.optional_text(at)), separator),
-                None => Ok(Value::Null),
-            })
-            .map(Bound::with_nulls),
-        "char_length" | "character_length" => site.function(&[Text], 1, Int, |a| Ok(Value::Int(length(a.text(0))))),
-        "upper" => unary(str::to_uppercase),
-        "lower" => unary(str::to_lowercase),
-        "initcap" => unary(initcap),
-        "reverse" => unary(|text| text.chars().rev().collect()),
-        "substring" | "substr" => site.function(&[Text, BigInt, BigInt], 2, Text, |a| Ok(text(substring(a)))),
-        "left" => site.function(&[Text, BigInt], 2, Text, |a| Ok(text(Some(split(a.text(0), a.int(1)).0)))),
-        "right" => site.function(&[Text, BigInt], 2, Text, |a| {
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    function(&["||", "concat"], |site| {
+        let count = site.types.len();
+        site.function(&vec![Text; count], 1, Text, move |a| join((0..count).map(|at| a.text(at)), ""))
+    }),
+    function(&["concat_ws"], |site| {
+        let count = site.types.len();
+        site.function(&vec![Text; count], 1, Text, move |a| match a.optional_text(0) {
+            Some(separator) => join((1..count).filter_map(|at| a.optional_text(at)), separator),
+            None => Ok(Value::Null),
+        })
+        .map(Bound::with_nulls)
+    }),
+    function(&["char_length", "character_length"], |site| {
+        site.function(&[Text], 1, Int, |a| Ok(Value::Int(length(a.text(0)))))
+    }),
+    function(&["upper"], |site| unary(site, str::to_uppercase)),
+    function(&["lower"], |site| unary(site, str::to_lowercase)),
+    function(&["initcap"], |site| unary(site, initcap)),
+    function(&["reverse"], |site| unary(site, |text| text.chars().rev().collect())),
+    function(&["substring", "substr"], |site| {
+        site.function(&[Text, BigInt, BigInt], 2, Text, |a| Ok(text(substring(a))))
+    }),
+    function(&["left"], |site| {
+        site.function(&[Text, BigInt], 2, Text, |a| Ok(text(Some(split(a.text(0), a.int(1)).0))))
+    }),
+    function(&["right"], |site| {
+        site.function(&[Text, BigInt], 2, Text, |a| {
             Ok(text(Some(split(a.text(0), length(a.text(0)).saturating_sub(a.int(1))).1)))
-        }),
-        "ltrim" | "rtrim" | "btrim" => {
-            let (start, end) = (site.name != "rtrim", site.name != "ltrim");
-            site.function(&[Text, Text], 1, Text, move |a| {
-                let is_trimmed = |letter| a.optional_text(1).unwrap_or(" ").contains::<char>(letter);
-                let rest = if start { a.text(0).trim_start_matches(is_trimmed) } else { a.text(0) };
-                Ok(text(Some(if end { rest.trim_end_matches(is_trimmed) } else { rest })))
-            })
-        }
-        "lpad" | "rpad" => {
-            let is_left = site.name == "lpad";
-            site.function(&[Text, BigInt, Text], 3, Text, move |a| pad(a, is_left))
-        }
-        "repeat" => site.function(&[Text, BigInt], 2, Text, |a| {
+        })
+    }),
+    function(&["ltrim"], |site| trim(site, true, false)),
+    function(&["rtrim"], |site| trim(site, false, true)),
+    function(&["btrim"], |site| trim(site, true, true)),
+    function(&["lpad"], |site| site.function(&[Text, BigInt, Text], 3, Text, |a| pad(a, true))),
+    function(&["rpad"], |site| site.function(&[Text, BigInt, Text], 3, Text, |a| pad(a, false))),
+    function(&["repeat"], |site| {
+        site.function(&[Text, BigInt], 2, Text, |a| {
             let times = usize::try_from(a.int(1)).unwrap_or(0);
             check_length(a.text(0).len().saturating_mul(times)).map(|()| Value::Text(a.text(0).repeat(times)))
-        }),
-        "replace" => site.function(&[Text, Text, Text], 3, Text, |a| {
+        })
+    }),
+    function(&["replace"], |site| {
+        site.function(&[Text, Text, Text], 3, Text, |a| {
             if a.text(2).len() > a.text(1).len() {
                 let growth = (a.text(2).len() - a.text(1).len()).saturating_mul(a.text(0).matches(a.text(1)).count());
                 check_length(a.text(0).len().saturating_add(growth))?;
             }
             Ok(Value::Text(a.text(0).replace(a.text(1), a.text(2))))
-        }),
-        "overlay" => site.function(&[Text, Text, BigInt, BigInt], 3, Text, |a| {
+        })
+    }),
+    function(&["overlay"], |site| {
+        site.function(&[Text, Text, BigInt, BigInt], 3, Text, |a| {
             if !(1..=length(a.text(0))).contains(&a.int(2)) {
                 return Ok(a.value(0).clone());
             }
             let ((before, rest), count) =
                 (split(a.text(0), a.int(2) - 1), a.optional_int(3).unwrap_or(length(a.text(1))));
             join([before, a.text(1), if count > 0 { split(rest, count).1 } else { "" }].into_iter(), "")
-        }),
-        "translate" => site.function(&[Text, Text, Text], 3, Text, |a| {
+        })
+    }),
+    function(&["translate"], |site| {
+        site.function(&[Text, Text, Text], 3, Text, |a| {
             let place = |letter| a.text(1).chars().position(|from| from == letter);
             let translate = |letter| place(letter).map_or(Some(letter), |at| a.text(2).chars().nth(at));
             Ok(Value::Text(a.text(0).chars().filter_map(translate).collect()))
-        }),
-        "locate" => site.function(&[Text, Text, BigInt], 2, Int, |a| Ok(locate(a.text(0), a.text(1), a.int(2)))),
-        "instr" => site.function(&[Text, Text], 2, Int, |a| Ok(locate(a.text(1), a.text(0), 1))),
-        "ascii" => site.function(&[Text], 1, Int, |a| {
+        })
+    }),
+    function(&["locate"], |site| {
+        site.function(&[Text, Text, BigInt], 2, Int, |a| Ok(locate(a.text(0), a.text(1), a.int(2))))
+    }),
+    function(&["instr"], |site| site.function(&[Text, Text], 2, Int, |a| Ok(locate(a.text(1), a.text(0), 1)))),
+    function(&["ascii"], |site| {
+        site.function(&[Text], 1, Int, |a| {
             Ok(Value::Int(a.bytes(0).first().map_or(0, |byte| byte.cast_signed().into())))
-        }),
-        "chr" => site.function(&[BigInt], 1, Text, |a| {
+        })
+    }),
+    function(&["chr"], |site| {
+        site.function(&[BigInt], 1, Text, |a| {
             Ok(Value::Text(if a.int(0) < 0 { String::new() } else { char::from(a.int(0) as u8).into() }))
-        }),
-        "split_index" => site.function(&[Text, Text, BigInt], 3, Text, |a| {
+        })
+    }),
+    function(&["split_index"], |site| {
+        site.function(&[Text, Text, BigInt], 3, Text, |a| {
             let at = usize::try_from(a.int(2)).ok().filter(|_| !a.text(0).is_empty());
             let mut letters = a.text(1).chars();
             Ok(text(at.and_then(|at| match (letters.next(), letters.next()) {
@@ -89,24 +97,50 @@ pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
                 (Some(letter), None) => a.text(0).split(letter).nth(at),
                 _ => a.text(0).split(a.text(1)).nth(at),
             })))
-        }),
-        "split" => site.function(&[Text, Text], 2, SqlType::Array(Box::new(Text)), |a| {
+        })
+    }),
+    function(&["split"], |site| {
+        site.function(&[Text, Text], 2, SqlType::Array(Box::new(Text)), |a| {
             let parts = a.text(0).split(a.text(1)).filter(|part| !part.is_empty() || !a.text(1).is_empty());
             Ok(Value::List(parts.map(|part| text(Some(part))).collect()))
-        }),
-        "startswith" => site.function(&[Text, Text], 2, Boolean, |a| Ok(Value::Bool(a.text(0).starts_with(a.text(1))))),
-        "endswith" => site.function(&[Text, Text], 2, Boolean, |a| Ok(Value::Bool(a.text(0).ends_with(a.text(1))))),
-        "elt" => site
-            .function(&[vec![BigInt], vec![Text; count]].concat(), 2, Text, |a| {
-                Ok(text(usize::try_from(a.int(0)).ok().and_then(|at| a.optional_text(at))))
-            })
-            .map(Bound::with_nulls),
-        "is_decimal" => {
-            is(|text| decimal::parse(text, 38, 0).is_some() || text.parse::<f64>().is_ok_and(f64::is_finite))
-        }
-        "is_digit" => is(|text| text.bytes().all(|byte| byte.is_ascii_digit())),
-        _ => is(|text| text.chars().all(char::is_alphabetic)),
-    }
+        })
+    }),
+    function(&["startswith"], |site| {
+        site.function(&[Text, Text], 2, Boolean, |a| Ok(Value::Bool(a.text(0).starts_with(a.text(1)))))
+    }),
+    function(&["endswith"], |site| {
+        site.function(&[Text, Text], 2, Boolean, |a| Ok(Value::Bool(a.text(0).ends_with(a.text(1)))))
+    }),
+    function(&["elt"], |site| {
+        let count = site.types.len();
+        site.function(&[vec![BigInt], vec![Text; count]].concat(), 2, Text, |a| {
+            Ok(text(usize::try_from(a.int(0)).ok().and_then(|at| a.optional_text(at))))
+        })
+        .map(Bound::with_nulls)
+    }),
+    function(&["is_decimal"], |site| {
+        is(site, |text| decimal::parse(text, 38, 0).is_some() || text.parse::<f64>().is_ok_and(f64::is_finite))
+    }),
+    function(&["is_digit"], |site| is(site, |text| text.bytes().all(|byte| byte.is_ascii_digit()))),
+    function(&["is_alpha"], |site| is(site, |text| text.chars().all(char::is_alphabetic))),
+];
+
+fn unary(site: &Site<'_>, change: fn(&str) -> String) -> Result<Bound> {
+    site.function(&[Text], 1, Text, move |a| Ok(Value::Text(change(a.text(0)))))
+}
+
+/// A test that `NULL` and the empty string fail.
+fn is(site: &Site<'_>, test: fn(&str) -> bool) -> Result<Bound> {
+    site.function(&[Text], 1, Boolean, move |a| Ok(Value::Bool(!a.text(0).is_empty() && test(a.text(0)))))
+        .map(Bound::with_nulls)
+}
+
+fn trim(site: &Site<'_>, start: bool, end: bool) -> Result<Bound> {
+    site.function(&[Text, Text], 1, Text, move |a| {
+        let is_trimmed = |letter| a.optional_text(1).unwrap_or(" ").contains::<char>(letter);
+        let rest = if start { a.text(0).trim_start_matches(is_trimmed) } else { a.text(0) };
+        Ok(text(Some(if end { rest.trim_end_matches(is_trimmed) } else { rest })))
+    })
 }
 
 pub(super) fn length(text: &str) -> i64 {

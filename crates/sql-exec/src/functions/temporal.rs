@@ -1,6 +1,7 @@
 //! Functions of dates and times. The session's time zone is UTC.
 
 use super::java_time::Pattern;
+use super::library::{Builtin, function};
 use super::site::{Bound, Site, overflow, text};
 use crate::data::SqlType::{BigInt, Date, IntervalDay, IntervalMonth, String as Text, Time, Timestamp};
 use crate::data::calendar::unit;
@@ -10,26 +11,32 @@ use arrow::array::timezone::Tz;
 use chrono::{DateTime, Datelike, NaiveDate, Offset, TimeZone};
 use keystead_stream::Result;
 
-pub(super) const NAMES: &str = "extract year quarter month week dayofyear dayofmonth dayofweek hour minute second \
-    timestampadd timestampdiff date_format to_timestamp to_date to_timestamp_ltz from_unixtime unix_timestamp convert_tz";
-
-pub(super) fn bind(site: &Site<'_>) -> Result<Bound> {
-    match site.name {
-        "extract" => extract(site, &site.keyword(0)?, 1),
-        "dayofyear" => extract(site, "DOY", 0),
-        "dayofmonth" => extract(site, "DAY", 0),
-        "dayofweek" => extract(site, "DOW", 0),
-        "timestampadd" => add(site),
-        "timestampdiff" => difference(site),
-        "date_format" | "from_unixtime" => format(site),
-        "to_timestamp_ltz" if site.types.first().is_some_and(SqlType::is_numeric) => from_epoch(site),
-        "to_timestamp" | "to_timestamp_ltz" | "to_date" | "unix_timestamp" => parse(site),
-        "convert_tz" => {
-            site.function(&[Text, Text, Text], 3, Text, |a| Ok(text(convert_zone(a.text(0), a.text(1), a.text(2)))))
-        }
-        name => extract(site, &name.to_uppercase(), 0),
-    }
-}
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    function(&["extract"], |site| extract(site, &site.keyword(0)?, 1)),
+    function(&["year", "quarter", "month", "week", "hour", "minute", "second"], |site| {
+        extract(site, &site.name.to_uppercase(), 0)
+    }),
+    function(&["dayofyear"], |site| extract(site, "DOY", 0)),
+    function(&["dayofmonth"], |site| extract(site, "DAY", 0)),
+    function(&["dayofweek"], |site| extract(site, "DOW", 0)),
+    function(&["timestampadd"], add),
+    function(&["timestampdiff"], difference),
+    function(&["date_format"], |site| match site.types.first() {
+        Some(ty @ (Text | Timestamp(_))) => format(site, ty.clone(), 1, 2),
+        _ => format(site, Timestamp(3), 1, 2),
+    }),
+    function(&["from_unixtime"], |site| format(site, BigInt, SECOND, 1)),
+    function(&["to_timestamp"], |site| parse(site, Timestamp(3))),
+    function(&["to_timestamp_ltz"], |site| match site.types.first().is_some_and(SqlType::is_numeric) {
+        true => from_epoch(site),
+        false => parse(site, Timestamp(3)),
+    }),
+    function(&["to_date"], |site| parse(site, Date)),
+    function(&["unix_timestamp"], |site| parse(site, BigInt)),
+    function(&["convert_tz"], |site| {
+        site.function(&[Text, Text, Text], 3, Text, |a| Ok(text(convert_zone(a.text(0), a.text(1), a.text(2)))))
+    }),
+];
 
 /// The type of a date or time argument. A string constant is a timestamp.
 fn time_type(site: &Site<'_>, at: usize) -> Result<SqlType> {
@@ -191,14 +198,9 @@ pub(super) fn round(site: &Site<'_>, is_up: bool) -> Result<Bound> {
 
 const DEFAULT_PATTERN: &str = "yyyy-MM-dd HH:mm:ss";
 
-fn format(site: &Site<'_>) -> Result<Bound> {
+/// Formats a time of type `ty`, whose unit has `factor` microseconds.
+fn format(site: &Site<'_>, ty: SqlType, factor: i64, required: usize) -> Result<Bound> {
     let pattern = site.prepare(1, Pattern::new)?;
-    let (ty, factor, required) = match site.types.first() {
-        _ if site.name == "from_unixtime" => (BigInt, SECOND, 1),
-        Some(Text) => (Text, 1, 2),
-        Some(ty @ Timestamp(_)) => (ty.clone(), 1, 2),
-        _ => (Timestamp(3), 1, 2),
-    };
     site.function(&[ty, Text], required, Text, move |a| {
         let micros = a.optional_text(0).map_or(a.int(0).checked_mul(factor), calendar::parse_timestamp);
         pattern.with(a.optional_text(1).unwrap_or(DEFAULT_PATTERN), |pattern| {
@@ -207,13 +209,8 @@ fn format(site: &Site<'_>) -> Result<Bound> {
     })
 }
 
-fn parse(site: &Site<'_>) -> Result<Bound> {
+fn parse(site: &Site<'_>, result: SqlType) -> Result<Bound> {
     let pattern = site.prepare(1, Pattern::new)?;
-    let result = match site.name {
-        "to_date" => Date,
-        "unix_timestamp" => BigInt,
-        _ => Timestamp(3),
-    };
     site.function(&[Text, Text], 1, result.clone(), move |a| {
         let parsed = a.optional_text(1).map(|source| pattern.with(source, |pattern| Ok(pattern.parse(a.text(0)))));
         // As in Flink, the standard form is taken whatever the pattern.

@@ -1,0 +1,56 @@
+//! The table of built-in scalar functions. Each is declared once, in the `FUNCTIONS` of the file that implements it.
+
+use super::site::{Bound, Site};
+use super::{arithmetic, clock, collections, encodings, json, logic, math, patterns, strings, temporal};
+use keystead_stream::Result;
+
+/// Checks a call's arguments and chooses its code. It runs once for each call in a query, not for each row.
+type Bind = fn(&Site<'_>) -> Result<Bound>;
+
+/// A function or operator.
+pub(super) struct Builtin {
+    /// Its name and its aliases, in lower case. Stored plans refer to them.
+    pub(super) names: &'static [&'static str],
+    pub(super) bind: Bind,
+    /// Whether `SHOW FUNCTIONS` lists the names that are words.
+    pub(super) is_listed: bool,
+}
+
+/// A function that statements call by name.
+pub(super) const fn function(names: &'static [&'static str], bind: Bind) -> Builtin {
+    Builtin { names, bind, is_listed: true }
+}
+
+/// A function that only stands for syntax, such as `IS NULL`.
+pub(super) const fn syntax(names: &'static [&'static str], bind: Bind) -> Builtin {
+    Builtin { names, bind, is_listed: false }
+}
+
+static LIBRARY: [&[Builtin]; 10] = [
+    logic::FUNCTIONS,
+    arithmetic::FUNCTIONS,
+    math::FUNCTIONS,
+    strings::FUNCTIONS,
+    patterns::FUNCTIONS,
+    encodings::FUNCTIONS,
+    temporal::FUNCTIONS,
+    clock::FUNCTIONS,
+    collections::FUNCTIONS,
+    json::FUNCTIONS,
+];
+
+pub(super) fn all() -> impl Iterator<Item = &'static Builtin> {
+    LIBRARY.iter().copied().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn no_name_is_declared_twice() {
+        let mut seen = BTreeSet::new();
+        let repeated: Vec<_> = super::all().flat_map(|each| each.names).filter(|name| !seen.insert(**name)).collect();
+        assert!(repeated.is_empty(), "{repeated:?}");
+    }
+}

@@ -5,7 +5,8 @@ use crate::expr::Expr;
 use crate::expr::node::Operation;
 use keystead_stream::engine::MAX_EVENT_BYTES;
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// The code of a function.
 pub(crate) type Kernel = Arc<dyn Fn(Args<'_>) -> Result<Value> + Send + Sync>;
@@ -219,7 +220,7 @@ impl<T> Prepared<T> {
     pub(super) fn with<R>(&self, text: &str, work: impl FnOnce(&T) -> Result<R>) -> Result<R> {
         let (compile, last) = match self {
             Prepared::Constant(compiled) => return work(compiled),
-            Prepared::Varying(compile, last) => (compile, || last.lock().unwrap_or_else(PoisonError::into_inner)),
+            Prepared::Varying(compile, last) => (compile, || last.lock()),
         };
         let known = last().as_ref().filter(|(source, _)| source == text).map(|(_, compiled)| compiled.clone());
         if let Some(compiled) = known {

@@ -8,6 +8,7 @@ use super::wire::{Failure, Phase, Reader, Result, Socket, Writer};
 use crate::planner::Parameter;
 use crate::session::Session;
 use futures::FutureExt;
+use parking_lot::Mutex;
 use pgwire::api::Type;
 use pgwire::api::portal::Format;
 use pgwire::messages::data::{NoData, ParameterDescription};
@@ -18,7 +19,7 @@ use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
@@ -35,14 +36,14 @@ pub(super) struct Cancellers(Mutex<BTreeMap<(i32, i32), Weak<Notify>>>);
 
 impl Cancellers {
     fn register(&self, key: (i32, i32)) -> Arc<Notify> {
-        let (mut all, cancelled) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Arc::default());
+        let (mut all, cancelled) = (self.0.lock(), Arc::default());
         all.retain(|_, other| other.strong_count() > 0);
         all.insert(key, Arc::downgrade(&cancelled));
         cancelled
     }
 
     pub(super) fn cancel(&self, key: (i32, i32)) {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.get(&key).and_then(Weak::upgrade).inspect(|cancelled| cancelled.notify_waiters());
     }
 }

@@ -12,8 +12,9 @@ use crate::tables::{Capabilities, Table};
 use keystead_connectors::postgres::{Postgres, PostgresChanges, PostgresScan, PostgresTable};
 use keystead_stream::engine::{Kind, Publisher, Record};
 use keystead_stream::{BatchId, Error, Next, Result, Timestamp};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 const OPTIONS: [&str; 12] = [
@@ -255,7 +256,7 @@ impl Cache {
     }
 
     fn get(&self, key: &[u8], now: Timestamp, fetch: impl FnOnce() -> Result<Vec<Row>>) -> Result<Vec<Row>> {
-        let lock = || self.generations.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.generations.lock();
         let cached = {
             let cache = lock();
             cache.newer.get(key).or_else(|| cache.older.get(key)).filter(|(expires, _)| now < *expires).cloned()

@@ -37,40 +37,13 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
 #[doc(hidden)]
-pub mod access;
-#[doc(hidden)]
-pub mod api;
-#[doc(hidden)]
 pub mod cli;
 pub mod client;
 pub mod clock;
 pub mod compute;
 pub mod config;
 pub mod error;
-#[doc(hidden)]
-pub mod failpoint;
-mod flow;
-#[cfg(test)]
-mod fuzzing;
 pub mod grid;
-#[doc(hidden)]
-pub mod membership;
-#[doc(hidden)]
-pub mod meta;
-#[doc(hidden)]
-pub mod net;
-#[doc(hidden)]
-pub mod node;
-#[doc(hidden)]
-pub mod partition;
-#[doc(hidden)]
-pub mod planted;
-#[doc(hidden)]
-pub mod raft;
-#[doc(hidden)]
-pub mod ring;
-#[doc(hidden)]
-pub mod storage;
 pub mod stream;
 pub mod types;
 
@@ -78,6 +51,30 @@ pub use client::{Client, TypedMap};
 pub use compute::{TaskContext, TaskError};
 pub use error::{Error, Result};
 pub use grid::{Grid, GridBuilder};
+#[doc(hidden)]
+pub use keystead_api as api;
+#[doc(hidden)]
+pub use keystead_base::failpoint;
+#[doc(hidden)]
+pub use keystead_base::planted;
+#[doc(hidden)]
+pub use keystead_meta as meta;
+#[doc(hidden)]
+pub use keystead_meta::ring;
+#[doc(hidden)]
+pub use keystead_net as net;
+#[doc(hidden)]
+pub use keystead_net::membership;
+#[doc(hidden)]
+pub use keystead_node as node;
+#[doc(hidden)]
+pub use keystead_node::access;
+#[doc(hidden)]
+pub use keystead_partition as partition;
+#[doc(hidden)]
+pub use keystead_raft as raft;
+#[doc(hidden)]
+pub use keystead_storage as storage;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

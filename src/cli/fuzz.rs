@@ -1,8 +1,8 @@
 //! Fuzz targets for user input (keys, values, payloads and transaction checks) and for value rendering.
 
 use super::*;
-use crate::fuzzing::Fuzz;
 use crate::types::{KeyCodec, MapDescriptor, MapId, Value, ValueCodec};
+use keystead_fuzz::Fuzz;
 
 fn map(key_codec: KeyCodec, value_codec: ValueCodec) -> MapDescriptor {
     MapDescriptor { id: MapId(1), name: "m".to_owned(), key_codec, value_codec, schema: 2, options: Default::default() }

@@ -6,19 +6,19 @@ pub use keystead_sql::data::{Column, SqlType, Value};
 pub use keystead_sql::functions::AggregateFunction;
 
 use super::GridBuilder;
-use crate::compute::sql_step::SqlStep;
+use crate::clock;
 use crate::compute::{Registry, SQL_STEP};
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::net::Listener;
 use crate::net::grpc::Routes;
-use crate::node::sql::{PeerHost, PostgresLogin};
 use crate::node::{Node, Ports};
 use crate::stream::{self, Kinds};
-use crate::{api, clock};
 use keystead_sql::functions::Functions;
 use keystead_sql::postgres::Server;
 use keystead_sql::session::{DEFAULT_MEMORY_BYTES, Engine, job};
+use keystead_sql_host::step::SqlStep;
+use keystead_sql_host::{PeerHost, PostgresLogin};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -104,7 +104,7 @@ impl Sql {
     /// Connects the engine to its node, and returns its gRPC service.
     pub(super) fn attach(&self, node: &Arc<Node>, limits: &Limits) -> Routes {
         self.host.attach(node.clone());
-        api::sql::routes(node.clone(), node.access.clone(), self.engine.clone(), limits)
+        keystead_sql_host::service::routes(node.clone(), node.access.clone(), self.engine.clone(), limits)
     }
 
     pub(super) fn serve_postgres(&self, mut listener: Box<dyn Listener>, stop: CancellationToken) {

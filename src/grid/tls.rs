@@ -2,6 +2,7 @@
 
 use super::GridBuilder;
 use crate::error::{Code, Error, Result};
+use crate::net::invalid_tls;
 use crate::net::{TlsMode, TlsNetwork};
 use crate::node::Ports;
 use keystead_security::tls::{Files, PeerTls};
@@ -30,7 +31,7 @@ impl Setup {
                 return Err(error.remedy("also set tls_cert, tls_key and tls_ca"));
             }
             (Some(files), mode) => {
-                let certificates = PeerTls::load(files.clone()).map_err(Error::invalid_tls)?;
+                let certificates = PeerTls::load(files.clone()).map_err(invalid_tls)?;
                 let (network, membership) = TlsNetwork::peer(ports.network, certificates, mode.unwrap_or_default());
                 (ports.network, ports.membership) = (Arc::new(network), Arc::new(membership));
             }

@@ -3,7 +3,7 @@
 use super::Mode;
 use super::retail::tests::{event_of, read};
 use crate::error::Code;
-use crate::fuzzing::Fuzz;
+use keystead_fuzz::Fuzz;
 
 const FILE: &str = "InvoiceNo,StockCode,Description,Quantity,InvoiceDate,UnitPrice,CustomerID,Country\n\
     536365,85123A,\"WHITE HEART, HOLDER\",6,2010-12-01 08:26:00,2.55,17850.0,United Kingdom\n\

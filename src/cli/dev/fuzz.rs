@@ -1,7 +1,7 @@
 //! Fuzz target: the commands of `dev`.
 
 use super::command::DevCommand;
-use crate::fuzzing::Fuzz;
+use keystead_fuzz::Fuzz;
 
 #[test]
 fn dev_command() {

@@ -2,6 +2,7 @@
 
 use super::escape;
 use crate::error::{Code, Error, Result};
+use crate::partition::redis_value;
 use crate::types::{Served, Value, ValueCodec};
 use serde_json::{Map, json};
 use std::io::{ErrorKind, Write};
@@ -81,7 +82,7 @@ pub(crate) fn value_json(value: &Value) -> serde_json::Value {
         ValueCodec::Utf8 => text().map(Into::into),
         ValueCodec::Json => serde_json::from_slice(&value.data).ok(),
         ValueCodec::Msgpack => {
-            value.collection_summary().or_else(|| crate::types::msgpack::from_slice(&value.data).ok())
+            redis_value::collection_summary(value).or_else(|| crate::types::msgpack::from_slice(&value.data).ok())
         }
         ValueCodec::I64 => number(value).map(Into::into),
         ValueCodec::Bytes => text().map(Into::into),
@@ -99,7 +100,7 @@ fn hex(bytes: &[u8]) -> String {
 
 /// The output of `get`: text with a trailing newline, a counter in decimal, bytes and MessagePack unchanged.
 pub(crate) fn raw(value: &Value) -> Vec<u8> {
-    if let Some(summary) = value.collection_summary() {
+    if let Some(summary) = redis_value::collection_summary(value) {
         return format!("{summary}\n").into_bytes();
     }
     match value.codec {

@@ -172,7 +172,11 @@ pub(super) async fn stop(pipelines: &Pipelines, args: &StopArgs, out: Out<'_>) -
 
 pub(super) async fn checkpoints(pipelines: &Pipelines, args: &CheckpointsArgs, out: Out<'_>) -> Result<()> {
     let directory = directory(args.dir.as_ref())?;
-    let schedule = args.every.map(|interval| Checkpoints { interval, directory, keep: args.keep });
+    let schedule = args.every.map(|interval| {
+        let mut schedule = Checkpoints::every(interval).keep(args.keep);
+        schedule.directory = directory;
+        schedule
+    });
     let info = pipelines.get(&args.name).set_checkpoints(schedule).await?;
     if args.connection.json {
         return print_json(out, &show::info_json(&info));
@@ -181,7 +185,7 @@ pub(super) async fn checkpoints(pipelines: &Pipelines, args: &CheckpointsArgs, o
     print_line(out, &format!("{}: {schedule}", info.name))
 }
 
-pub(super) fn schedule_text(Checkpoints { interval, directory, keep }: &Checkpoints) -> String {
+pub(super) fn schedule_text(Checkpoints { interval, directory, keep, .. }: &Checkpoints) -> String {
     format!("a checkpoint every {interval:?} in {}, keeping {keep}", directory.as_deref().unwrap_or_default())
 }
 

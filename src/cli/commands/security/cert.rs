@@ -3,6 +3,7 @@
 use super::Out;
 use crate::cli::render::output;
 use crate::error::{Code, Error, Result};
+use crate::net::invalid_tls;
 use clap::{Args, Subcommand};
 use keystead_security::tls::cert::{self, Description, Identity, format_time};
 use serde_json::json;
@@ -100,14 +101,14 @@ fn file_stem(name: &str) -> Result<String, &'static str> {
 pub(super) fn run(command: &CertCommand, out: Out<'_>) -> Result<()> {
     match command {
         CertCommand::Ca(args) => {
-            save(&cert::create_ca(&args.name, args.days).map_err(Error::invalid_tls)?, CA, &args.target, out)
+            save(&cert::create_ca(&args.name, args.days).map_err(invalid_tls)?, CA, &args.target, out)
         }
         CertCommand::Peer(args) => {
             let (certificate, key) = args.target.files(CA);
             let of_ca =
                 |path| read(path).map_err(|error| error.remedy("run `keystead cert ca` first, with the same --dir"));
             let ca = Identity { certificate: of_ca(&certificate)?, key: of_ca(&key)? };
-            let peer = cert::create_peer(&ca, &args.name, &args.hosts, args.days).map_err(Error::invalid_tls)?;
+            let peer = cert::create_peer(&ca, &args.name, &args.hosts, args.days).map_err(invalid_tls)?;
             save(&peer, &args.name, &args.target, out)
         }
         CertCommand::Show(args) => show(args, out),
@@ -164,7 +165,7 @@ fn save(identity: &Identity, stem: &str, target: &Target, out: Out<'_>) -> Resul
             .remedy("name a writable directory with --dir")
     })?;
     let (certificate, key) = (certificate.display().to_string(), key.display().to_string());
-    for description in cert::describe(&identity.certificate).map_err(Error::invalid_tls)? {
+    for description in cert::describe(&identity.certificate).map_err(invalid_tls)? {
         if target.json {
             let mut fields = description_json(&description);
             (fields["certificate"], fields["key"]) = (json!(certificate), json!(key));
@@ -211,8 +212,8 @@ fn description_json(description: &Description) -> serde_json::Value {
 }
 
 fn show(args: &ShowArgs, out: Out<'_>) -> Result<()> {
-    let found = cert::describe(read(&args.file)?)
-        .map_err(|error| Error::invalid_tls(error).at(args.file.display().to_string()))?;
+    let found =
+        cert::describe(read(&args.file)?).map_err(|error| invalid_tls(error).at(args.file.display().to_string()))?;
     if args.json {
         return output::json(out, &json!({ "certificates": found.iter().map(description_json).collect::<Vec<_>>() }));
     }

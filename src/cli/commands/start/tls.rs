@@ -4,12 +4,13 @@ use crate::config::{NodeConfig, Options, Setting, Settings};
 use crate::error::{Code, Error, Result};
 use crate::grid::GridBuilder;
 use crate::net::TlsMode;
+use crate::net::invalid_tls;
 
 const FILES: [Setting; 3] = [Setting::TlsCert, Setting::TlsKey, Setting::TlsCa];
 
 /// The certificate, the key and the CA, and the mode; `None` if no TLS option is set.
 fn given(settings: &Settings) -> Result<Option<([&str; 3], TlsMode)>> {
-    let mode = settings.get(Setting::TlsMode).map(str::parse::<TlsMode>).transpose().map_err(Error::invalid_tls)?;
+    let mode = settings.get(Setting::TlsMode).map(str::parse::<TlsMode>).transpose().map_err(invalid_tls)?;
     match FILES.map(|setting| settings.get(setting)) {
         [Some(certificate), Some(key), Some(ca)] => Ok(Some(([certificate, key, ca], mode.unwrap_or_default()))),
         [None, None, None] if mode.is_none() => Ok(None),

@@ -1,7 +1,7 @@
 //! Fuzz target: responses from a peer's HTTP endpoint.
 
 use super::*;
-use crate::fuzzing::Fuzz;
+use keystead_fuzz::Fuzz;
 
 #[test]
 fn http_answer() {

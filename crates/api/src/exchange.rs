@@ -1,0 +1,215 @@
+//! Serves one bidirectional stream: many requests in flight, replies in completion order.
+//!
+//! Requests start in stream order, so a client's writes to a key reach the grid in order. At most `stream_in_flight`
+//! run concurrently; the rest stay unread in the network. Each outgoing message batches the replies that are ready.
+//!
+//! The stream ends when the client closes it and every request has a reply, when the client disconnects, or when the
+//! client reads no reply for too long, which discards its buffered replies. On shutdown, and when the client's
+//! credentials are revoked, the peer stops reading, replies to the requests it has read, and ends the stream.
+
+use super::Edge;
+use super::guard::{overloaded, transport_error};
+use super::in_flight::InFlight;
+use super::wire;
+use futures::{Stream, TryStreamExt};
+use keystead_base::clock;
+use keystead_base::config::Limits;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{Reply, Request};
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tonic::Status;
+
+/// Reply messages buffered for a slow client before backpressure stops its requests.
+const WAITING_MESSAGES: usize = 4;
+/// How often a throttled stream rechecks its concurrency limit.
+const LIMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Budget for the in-flight replies of one client, estimated from recent reply sizes. A slow or stalled client holds
+/// about this much memory, plus the buffered messages.
+const IN_FLIGHT_BYTES: usize = 4 << 20;
+/// The estimated reply size before the first reply.
+const FIRST_GUESS_BYTES: usize = 32 << 10;
+
+/// The message types of a stream and their conversions.
+pub(super) trait Lane: Send + 'static {
+    /// A message from the client.
+    type In: Send + 'static;
+    /// A message to the client.
+    type Out: Send + 'static;
+    /// A request's id and the kind of reply it needs.
+    type Tag: Send + 'static;
+    /// One reply.
+    type Item: Send + 'static;
+
+    /// Splits a message into validated requests.
+    fn split(message: Self::In, limits: &Limits) -> Vec<(Self::Tag, Result<Request>)>;
+    /// The reply to one request.
+    fn item(tag: &Self::Tag, outcome: Result<Reply>) -> Self::Item;
+    /// The encoded size of a reply in bytes.
+    fn size(item: &Self::Item) -> usize;
+    /// Batches replies into one message.
+    fn join(items: Vec<Self::Item>) -> Self::Out;
+}
+
+/// A client's messages, from the network or from this process.
+pub(super) trait Inbound<T>: Stream<Item = Result<T, Status>> + Unpin + Send + 'static {}
+
+impl<T, S: Stream<Item = Result<T, Status>> + Unpin + Send + 'static> Inbound<T> for S {}
+
+/// The replies buffered for a client, or the reason why the stream was aborted.
+enum ReplyBuffer<T> {
+    Open(mpsc::Receiver<Result<T, Status>>),
+    Aborted(Option<Status>),
+}
+
+/// A stream's replies. The buffer is shared with the serving task, which discards it if the client stops reading.
+pub(super) struct Replies<T>(Arc<Mutex<ReplyBuffer<T>>>);
+
+impl<T> Stream for Replies<T> {
+    type Item = Result<T, Status>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            ReplyBuffer::Open(receiver) => receiver.poll_recv(context),
+            ReplyBuffer::Aborted(status) => Poll::Ready(status.take().map(Err)),
+        }
+    }
+}
+
+/// Closes the channel, so that the serving task notices that the client has disconnected.
+impl<T> Drop for Replies<T> {
+    fn drop(&mut self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = ReplyBuffer::Aborted(None);
+    }
+}
+
+/// Serves one stream.
+///
+/// # Errors
+/// `Overloaded` when this peer has reached its stream limit.
+pub fn serve<L: Lane>(inbound: impl Inbound<L::In>, edge: Edge) -> Result<Replies<L::Out>, Status> {
+    let permit = edge.streams.clone().try_acquire_owned();
+    let permit = permit.map_err(|_| wire::status(&overloaded(edge.limits.max_streams, "streams open")))?;
+    let (sender, receiver) = mpsc::channel(WAITING_MESSAGES);
+    let waiting = Arc::new(Mutex::new(ReplyBuffer::Open(receiver)));
+    clock::spawn(keep::<L>(inbound, edge, sender, waiting.clone(), permit));
+    Ok(Replies(waiting))
+}
+
+/// Runs a stream to its end, then releases its permit.
+async fn keep<L: Lane>(
+    inbound: impl Inbound<L::In>,
+    edge: Edge,
+    sender: mpsc::Sender<Result<L::Out, Status>>,
+    waiting: Arc<Mutex<ReplyBuffer<L::Out>>>,
+    _permit: OwnedSemaphorePermit,
+) {
+    let slow_ms = edge.limits.slow_client_ms;
+    if run::<L>(inbound, edge, sender).await == Ended::ClientStalled {
+        let what = format!("the client has not read a reply for {slow_ms} ms; its stream is closed");
+        tracing::warn!("{what}");
+        let error = Error::new(Code::Overloaded, what).remedy("open a new stream and keep reading its replies");
+        *waiting.lock().unwrap_or_else(PoisonError::into_inner) = ReplyBuffer::Aborted(Some(wire::status(&error)));
+    }
+}
+
+/// How a stream ended.
+#[derive(PartialEq, Eq)]
+enum Ended {
+    /// Normally, or because the client disconnected.
+    Done,
+    /// The client is connected but has stopped reading.
+    ClientStalled,
+}
+
+async fn run<L: Lane>(
+    mut inbound: impl Inbound<L::In>,
+    edge: Edge,
+    sender: mpsc::Sender<Result<L::Out, Status>>,
+) -> Ended {
+    let slow = Duration::from_millis(edge.limits.slow_client_ms.into());
+    let limits = edge.limits.clone();
+    let service = edge.service.clone();
+    let stopping = service.stopping();
+    let requester = edge.requester.clone();
+    let mut logged_out = std::pin::pin!(requester.logged_out());
+    let mut refusal = None;
+    let mut running = InFlight::<L>::new(edge);
+    let mut backlog = VecDeque::new();
+    let mut open = true;
+    let mut reply_bytes_estimate = FIRST_GUESS_BYTES;
+    while open || !running.is_empty() || !backlog.is_empty() {
+        let allowed = service.at_once(limits.stream_in_flight);
+        let at_once = (IN_FLIGHT_BYTES / reply_bytes_estimate.max(1)).clamp(1, allowed);
+        while running.len() < at_once
+            && let Some((tag, request)) = backlog.pop_front()
+        {
+            running.begin(tag, request);
+        }
+        tokio::select! {
+            biased;
+            () = sender.closed() => return Ended::Done,
+            () = stopping.cancelled(), if open => open = false,
+            error = &mut logged_out, if open => (open, refusal) = (false, Some(error)),
+            (first, mut bytes) = running.next(), if !running.is_empty() => {
+                let mut items = vec![first];
+                while items.len() < limits.stream_reply_batch
+                    && bytes < limits.stream_reply_bytes
+                    && let Some((item, more)) = running.ready()
+                {
+                    items.push(item);
+                    bytes += more;
+                }
+                // The estimate rises immediately and decays gradually.
+                let mean = bytes / items.len();
+                reply_bytes_estimate = mean.max((7 * reply_bytes_estimate + mean) / 8);
+                match clock::timeout(slow, sender.send(Ok(L::join(items)))).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(_)) => return Ended::Done,
+                    Err(clock::Elapsed) => return Ended::ClientStalled,
+                }
+            }
+            // The limit may rise again even if this stream gets no reply.
+            () = clock::sleep(LIMIT_POLL_INTERVAL), if allowed < limits.stream_in_flight && running.len() >= at_once => {}
+            message = inbound.try_next(), if open && backlog.is_empty() && running.len() < at_once => {
+                match message {
+                    Ok(Some(message)) => backlog.extend(L::split(message, &limits)),
+                    Ok(None) => open = false,
+                    // The message could not be decoded or the connection broke. Report it if the client is still
+                    // connected, and end the stream, since request ids may have been lost.
+                    Err(status) => {
+                        let status = transport_error(&status).map_or(status, |error| wire::status(&error));
+                        drop(sender.try_send(Err(status)));
+                        return Ended::Done;
+                    }
+                }
+            }
+        }
+    }
+    if let Some(error) = refusal
+        && clock::timeout(slow, sender.send(Err(wire::status(&error)))).await.is_err()
+    {
+        return Ended::ClientStalled;
+    }
+    Ended::Done
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disconnected_client_is_noticed_immediately() {
+        let (sender, receiver) = mpsc::channel::<Result<(), Status>>(1);
+        let waiting = Arc::new(Mutex::new(ReplyBuffer::Open(receiver)));
+        let replies = Replies(waiting.clone());
+        assert!(!sender.is_closed());
+        drop(replies);
+        assert!(sender.is_closed(), "the channel must close although the serving task still holds the buffer");
+        drop(waiting);
+    }
+}

@@ -1,0 +1,143 @@
+//! Members, partitions, rebalancing, `doctor` and the figures for charts.
+
+use super::call::{Call, Empty};
+use super::reply::{self, Reply};
+use grid_proto::keystead::v1;
+use keystead_base::error::Result;
+use keystead_base::flow::LATENCY_BOUNDS_US;
+use keystead_node::access::{Resource, Role};
+use keystead_node::{GridService, MemberInfo, MemberState, MoveInfo, PartitionInfo, ReplicaInfo};
+use keystead_wire as wire;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+/// Who has paused rebalancing, if the caller has no name.
+const ANONYMOUS: &str = "http";
+
+fn member_json(member: MemberInfo) -> Value {
+    json!({
+        "name": member.name,
+        "id": member.id.to_string(),
+        "address": member.address,
+        "zone": member.zone,
+        "state": member.state,
+        "drained": member.state == MemberState::Draining && member.replicas == 0 && member.leaders == 0,
+        "leaders": member.leaders,
+        "replicas": member.replicas,
+        "trouble": member.trouble,
+        "tasks": member.tasks,
+    })
+}
+
+pub(super) async fn members(call: &Call) -> Reply {
+    let members = call.cluster().members(call.request(v1::MembersRequest {})).await?.into_inner().members;
+    let members = members.into_iter().map(|member| wire::member_from_wire(member).map(member_json));
+    reply::json(&json!({ "members": members.collect::<Result<Vec<_>>>()? }))
+}
+
+pub(super) async fn remove_member(call: &Call) -> Reply {
+    let request = call.request(v1::RemoveMemberRequest { member: call.name.clone() });
+    let id = call.cluster().remove_member(request).await?.into_inner().id;
+    reply::json(&json!({ "id": id }))
+}
+
+pub(super) async fn drain_member(call: &Call) -> Reply {
+    #[derive(Default, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    struct Body {
+        undo: bool,
+    }
+    let request = call.request(v1::DrainMemberRequest { member: call.name.clone(), undo: call.json::<Body>()?.undo });
+    let id = call.cluster().drain_member(request).await?.into_inner().id;
+    reply::json(&json!({ "id": id }))
+}
+
+fn partition_json(partition: PartitionInfo) -> Value {
+    let replica = |replica: &ReplicaInfo| {
+        json!({
+            "replica": replica.replica,
+            "node": replica.node.to_string(),
+            "name": replica.name,
+            "state": replica.state,
+        })
+    };
+    json!({
+        "id": partition.id.0,
+        "first_slot": partition.first_slot,
+        "last_slot": partition.last_slot,
+        "leader": partition.leader,
+        "replicas": partition.replicas.iter().map(replica).collect::<Vec<_>>(),
+        "term": partition.term,
+        "applied": partition.applied,
+        "rows": partition.rows,
+        "bytes": partition.bytes,
+        "under_replicated": partition.under_replicated,
+        "parked": partition.parked,
+    })
+}
+
+pub(super) async fn partitions(call: &Call) -> Reply {
+    let all = call.cluster().partitions(call.request(v1::PartitionsRequest {})).await?.into_inner().partitions;
+    let all = all.into_iter().map(|partition| wire::partition_from_wire(partition).map(partition_json));
+    reply::json(&Map::from_iter([("partitions".to_owned(), all.collect::<Result<Value>>()?)]))
+}
+
+fn move_json(one: &MoveInfo) -> Value {
+    json!({
+        "partition": one.partition.0,
+        "why": one.why.name(),
+        "coming": one.coming,
+        "leaving": one.leaving,
+        "from": one.from,
+        "step": one.step,
+        "bytes_done": one.bytes.0,
+        "bytes_total": one.bytes.1,
+        "bytes_per_second": one.rate,
+        "seconds_left": one.seconds_left(),
+        "paused": one.paused,
+    })
+}
+
+pub(super) async fn rebalance(call: &Call) -> Reply {
+    let status = call.cluster().rebalance(call.request(v1::RebalanceRequest {})).await?;
+    let status = wire::rebalance_from_wire(status.into_inner());
+    let budgets: Map<_, _> = status.budgets.into_iter().map(|budget| (budget.peer, json!(budget.rate))).collect();
+    let moves: Vec<_> = status.moves.iter().map(move_json).collect();
+    reply::json(&json!({ "moves": moves, "pause": status.pause, "budgets": budgets }))
+}
+
+pub(super) async fn pause_rebalance(call: &Call) -> Reply {
+    #[derive(Default, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    struct Body {
+        repairs_too: bool,
+    }
+    let Body { repairs_too } = call.json()?;
+    let by = call.caller()?.name().filter(|name| wire::check_name("user", name).is_ok()).unwrap_or(ANONYMOUS);
+    set_pause(call, v1::PauseRebalanceRequest { resume: false, by: by.to_owned(), repairs_too }).await
+}
+
+pub(super) async fn resume_rebalance(call: &Call) -> Reply {
+    call.json::<Empty>()?;
+    set_pause(call, v1::PauseRebalanceRequest { resume: true, ..Default::default() }).await
+}
+
+async fn set_pause(call: &Call, request: v1::PauseRebalanceRequest) -> Reply {
+    let pause = call.cluster().pause_rebalance(call.request(request)).await?.into_inner().pause;
+    reply::json(&json!({ "pause": pause.map(wire::pause_from_wire) }))
+}
+
+pub(super) async fn doctor(call: &Call) -> Reply {
+    let checkup = call.cluster().doctor(call.request(v1::DoctorRequest {})).await?;
+    let checkup = wire::checkup_from_wire(checkup.into_inner());
+    let mut fields = json!(checkup);
+    fields["well"] = checkup.is_well().into();
+    reply::json(&fields)
+}
+
+pub(super) async fn stats(call: &Call) -> Reply {
+    call.check(Role::Read, Resource::Any).await?;
+    let node = &call.site.node;
+    let peers = node.stats.gather().await;
+    reply::json(&json!({ "time_ms": node.time().ms(), "latency_bounds_us": LATENCY_BOUNDS_US, "peers": peers }))
+}

@@ -1,0 +1,103 @@
+//! Accepts HTTP connections and bounds what they can hold.
+
+use super::{Site, front};
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::from_fn;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use keystead_base::clock;
+use keystead_net::{BoxIo, Listener, Remote, open_files_limit};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// The most open connections, unless an eighth of the limit on open files is less.
+const MAX_CONNECTIONS: usize = 512;
+/// The time in which a connection must send the head of its next request.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The largest head of a request. The URI is limited to 64 KiB by hyper.
+const MAX_HEAD_BYTES: usize = 128 << 10;
+/// The time for requests in flight at a shutdown.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
+/// The usual cause of a failed accept, running out of file descriptors, takes a while to clear.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the accept loop knows of a connection.
+#[derive(Default)]
+struct Slot {
+    /// Cancelled to close the connection, and when it has closed.
+    closed: CancellationToken,
+    is_admitted: AtomicBool,
+}
+
+/// The connection that a request arrived on.
+pub(super) struct Connection {
+    pub(super) remote: Remote,
+    slot: Arc<Slot>,
+}
+
+impl Connection {
+    /// Records that a caller has been let in, so that the connection is not closed to make room for another.
+    pub(super) fn admit(&self) {
+        self.slot.is_admitted.store(true, Relaxed);
+    }
+}
+
+/// Serves until `stop` is cancelled.
+pub async fn serve(mut listener: Box<dyn Listener>, site: Site, stop: CancellationToken) {
+    let site = Arc::new(site);
+    let most = open_files_limit().map_or(MAX_CONNECTIONS, |files| (files / 8).clamp(1, MAX_CONNECTIONS));
+    let mut open = VecDeque::<Arc<Slot>>::new();
+    while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
+        let (io, address) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "an HTTP connection could not be accepted");
+                clock::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        open.retain(|slot| !slot.closed.is_cancelled());
+        if open.len() >= most {
+            // Otherwise strangers could hold every slot, and the peer would fail its probes.
+            let Some(oldest) = open.iter().find(|slot| !slot.is_admitted.load(Relaxed)) else {
+                tracing::debug!("closed an HTTP connection: the connection limit is reached");
+                continue;
+            };
+            oldest.closed.cancel();
+        }
+        let slot = Arc::<Slot>::default();
+        open.push_back(slot.clone());
+        let served = Box::pin(serve_connection(site.clone(), io, address, slot.clone(), stop.clone()));
+        clock::spawn(async move {
+            let _free = slot.closed.drop_guard_ref();
+            slot.closed.run_until_cancelled(served).await;
+        });
+    }
+}
+
+async fn serve_connection(site: Arc<Site>, io: BoxIo, address: String, slot: Arc<Slot>, stop: CancellationToken) {
+    let (io, remote) = match stop.run_until_cancelled(site.acceptor.accept(io, address)).await {
+        Some(Ok(accepted)) => accepted,
+        Some(Err(error)) => return tracing::debug!(%error, "an HTTP connection ended before its first request"),
+        None => return,
+    };
+    let connection = Arc::new(Connection { remote, slot });
+    let respond = move |request: Request| front::respond(site.clone(), connection.clone(), request);
+    let service = TowerToHyperService::new(Router::new().fallback(respond).layer(from_fn(crate::trace::http)));
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(MAX_HEAD_BYTES);
+    let mut served = std::pin::pin!(builder.serve_connection(TokioIo::new(io), service));
+    match stop.run_until_cancelled(&mut served).await {
+        Some(Ok(())) => {}
+        Some(Err(error)) => tracing::trace!(%error, "an HTTP connection failed"),
+        None => {
+            served.as_mut().graceful_shutdown();
+            drop(clock::timeout(SHUTDOWN_GRACE, served).await);
+        }
+    }
+}

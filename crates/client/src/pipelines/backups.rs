@@ -1,0 +1,81 @@
+//! Backups of the whole grid, as a client sees them. The peers read and write the store.
+
+use super::Pipelines;
+use crate::Client;
+use grid_proto::keystead::v1::{self, BackupAction};
+use keystead_base::error::Result;
+use keystead_wire::error_from_wire;
+use keystead_wire::report::BackupInfo;
+use keystead_wire::savepoints::backup_from_wire;
+use std::fmt;
+use std::sync::Arc;
+
+type OnProgress = Arc<dyn Fn(&str) + Send + Sync>;
+
+/// Takes, verifies and restores backups. A URL names a store's folder, or a path that all peers share.
+///
+/// Each call waits until the work is done, also through failovers. Dropping the call abandons the work.
+#[derive(Clone)]
+pub struct Backups {
+    pipelines: Pipelines,
+    on_progress: Option<OnProgress>,
+}
+
+impl fmt::Debug for Backups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Backups").finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Backups of this grid.
+    pub fn backups(&self) -> Backups {
+        Backups { pipelines: self.pipelines(), on_progress: None }
+    }
+}
+
+impl Backups {
+    /// A handle that calls `report` with a line for people, about twice a second.
+    #[must_use]
+    pub fn on_progress(self, report: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Backups { on_progress: Some(Arc::new(report)), ..self }
+    }
+
+    /// Saves the maps, the SQL catalogue and the pipelines while the grid runs.
+    ///
+    /// # Errors
+    /// `ConditionFailed` if the folder has a backup or the store refuses, `NotReady` if the store is not available.
+    pub async fn create(&self, url: &str) -> Result<BackupInfo> {
+        self.until_done(BackupAction::Create, url).await
+    }
+
+    /// Reads every file of a backup and checks it.
+    ///
+    /// # Errors
+    /// `NoSuchJob` if it is missing or incomplete, `CorruptRow` if it is damaged.
+    pub async fn verify(&self, url: &str) -> Result<BackupInfo> {
+        self.until_done(BackupAction::Verify, url).await
+    }
+
+    /// Verifies a backup and loads it into this grid. After a failure, the same call completes the restore.
+    ///
+    /// # Errors
+    /// As [`Backups::verify`]; `ConditionFailed` if the grid is not empty. Nothing is changed then.
+    pub async fn restore(&self, url: &str) -> Result<BackupInfo> {
+        self.until_done(BackupAction::Restore, url).await
+    }
+
+    async fn until_done(&self, action: BackupAction, url: &str) -> Result<BackupInfo> {
+        let id = format!("{:016x}", self.pipelines.client.shared.random.next_u64());
+        let request = v1::BackupRequest { id, action: action.into(), url: url.to_owned() };
+        loop {
+            let status =
+                self.pipelines.call(request.clone(), |mut stub, it, _| Box::pin(async move { stub.backup(it).await }));
+            match status.await? {
+                v1::BackupStatus { backup: Some(backup), .. } => return Ok(backup_from_wire(backup)),
+                v1::BackupStatus { error: Some(error), .. } => return Err(error_from_wire(error)),
+                status => self.on_progress.iter().for_each(|report| report(&status.activity)),
+            }
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! The meta rows of pipelines, and the version gate in front of them. Pure: rows in, row changes out.
+//!
+//! Peers of format version 1 ignore these rows. The first launch, or the first packed rolling total, raises the
+//! grid's active version to 2, which is possible only when every member has reported that version in its current
+//! incarnation.
+
+use super::catalog::Catalog;
+use super::codec::{Extra, Row};
+use super::keys::MetaKey;
+use super::planner::{RowChange, missing};
+use super::rows::{GridRow, MemberRow};
+use super::view::{MetaView, Versioned, put, read};
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{Condition, NodeId};
+use keystead_stream::engine::Graph;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The format version that pipelines need, and the newest that this release knows.
+pub const PIPELINES_VERSION: u32 = 2;
+/// Every peer keeps all meta rows decoded, so their number is limited.
+const MAX_PIPELINES: usize = 256;
+
+const PREFIX: &str = "pipeline/";
+const IDS: &str = "pipeline-ids";
+/// The field of a member's row that holds its [`Capabilities`].
+const CAPABILITIES: &str = "capabilities";
+
+/// Whether a pipeline processes events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum PipelineState {
+    /// It processes events.
+    #[default]
+    Running,
+    /// It was paused, and can be resumed.
+    Paused,
+    /// It stopped in front of an error, and can be resumed.
+    Failed,
+    /// Its bounded input has been processed. Its state and unacknowledged output stay until it is cancelled.
+    Finished,
+}
+
+impl PipelineState {
+    /// Its name, as commands print it.
+    pub fn name(self) -> &'static str {
+        match self {
+            PipelineState::Running => "running",
+            PipelineState::Paused => "paused",
+            PipelineState::Failed => "failed",
+            PipelineState::Finished => "finished",
+        }
+    }
+}
+
+/// The row `pipeline/<name>`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PipelineRow {
+    pub name: String,
+    pub kind: String,
+    pub arguments: serde_json::Value,
+    pub graph: Graph,
+    /// Random; distinguishes launches under the same name.
+    pub launch: u64,
+    /// The ids of its rows in the partitions.
+    pub ids: std::ops::Range<u32>,
+    pub state: PipelineState,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<Error>,
+    pub launched_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished_ms: Option<u64>,
+    /// By `uid/name`: the versions of the states that have migrations.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub state_versions: BTreeMap<String, u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreRow>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoints: Option<CheckpointsRow>,
+    #[serde(flatten)]
+    pub extra: Extra,
+}
+
+/// The savepoint that a pipeline was launched from. Its URL may hold secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRow {
+    pub url: String,
+    /// The cut that was verified at the launch.
+    pub launch: u64,
+    pub epoch: u64,
+    pub may_drop: bool,
+}
+
+/// A pipeline's schedule of checkpoints. Its directory may hold secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckpointsRow {
+    pub directory: String,
+    pub interval_ms: u64,
+    pub keep: u32,
+}
+
+/// The row `pipeline-ids`. Ids are never issued twice.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct IdsRow {
+    next: u32,
+    #[serde(flatten)]
+    extra: Extra,
+}
+
+impl Row for PipelineRow {}
+impl Row for IdsRow {}
+
+/// A member's capabilities. Older peers keep unknown fields of their row, so the report names the incarnation that made
+/// it and is void after a downgrade.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Capabilities {
+    pub incarnation: u64,
+    pub version: u32,
+    /// The kinds of pipeline that it can run.
+    pub pipelines: Vec<String>,
+}
+
+impl Capabilities {
+    fn of(member: &MemberRow) -> Capabilities {
+        member.extra.get(CAPABILITIES).and_then(|json| Capabilities::deserialize(json).ok()).unwrap_or_default()
+    }
+
+    /// As extra fields of a member's row.
+    pub fn to_extra(&self) -> Extra {
+        Extra::from_iter(serde_json::to_value(self).map(|json| (CAPABILITIES.to_owned(), json)))
+    }
+}
+
+/// The pipelines of a grid.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pipelines {
+    rows: BTreeMap<String, Versioned<PipelineRow>>,
+    ids: Option<Versioned<IdsRow>>,
+    /// The tables and views of SQL.
+    pub catalog: Catalog,
+    /// The users. They are here because [`MetaView`] is released and cannot gain a field.
+    pub(super) access: super::access::AccessRow,
+}
+
+impl Pipelines {
+    /// Applies a meta row if it belongs to pipelines.
+    pub(super) fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
+        if let Some(name) = key.strip_prefix(PREFIX) {
+            put(&mut self.rows, name.to_owned(), read(key, revision, bytes)?);
+        } else if key == IDS {
+            self.ids = read(key, revision, bytes)?;
+        }
+        self.access.set(key, revision, bytes);
+        self.catalog.set(key, revision, bytes)
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Versioned<PipelineRow>> {
+        self.rows.get(name)
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Versioned<PipelineRow>> {
+        self.rows.values()
+    }
+
+    /// Whether a pipeline has ever been launched.
+    pub fn were_used(&self) -> bool {
+        self.ids.is_some()
+    }
+
+    /// Whether an id belonged to a pipeline that was cancelled. An id is issued together with its pipeline's row, so
+    /// a view that is out of date never takes a live id for a cancelled one.
+    pub fn is_cancelled(&self, id: u32) -> bool {
+        self.ids.as_ref().is_some_and(|ids| id < ids.row.next) && !self.all().any(|each| each.row.ids.contains(&id))
+    }
+}
+
+impl MetaView {
+    /// Whether a member can run every unfinished pipeline that some member which `counts` can run.
+    pub(super) fn runs_pipelines(&self, member: &MemberRow, counts: impl Fn(NodeId) -> bool) -> bool {
+        let can_run = |member: &MemberRow, kind: &String| Capabilities::of(member).pipelines.contains(kind);
+        let others = || self.members.values().map(|other| &other.row).filter(|other| counts(other.node));
+        let mut unfinished = self.pipelines.all().filter(|each| each.row.state != PipelineState::Finished);
+        unfinished.all(|each| can_run(member, &each.row.kind) || !others().any(|other| can_run(other, &each.row.kind)))
+    }
+
+    /// Whether a member's current incarnation has reported that it knows this format version.
+    pub fn has_version(&self, node: NodeId, version: u32) -> bool {
+        self.member(node).is_some_and(|member| {
+            let reported = Capabilities::of(member);
+            reported.version >= version && reported.incarnation == member.incarnation.0
+        })
+    }
+
+    /// The oldest format version that a peer of this grid may have.
+    pub fn active_version(&self) -> u32 {
+        self.grid.as_ref().map_or(1, |grid| grid.row.active_version)
+    }
+}
+
+fn change<R: Row>(key: String, revision: Option<u64>, row: Option<&R>) -> Result<RowChange> {
+    let condition = revision.map_or(Condition::Absent, Condition::Revision);
+    Ok(RowChange { key, condition, value: row.map(R::encode).transpose()? })
+}
+
+/// Raises the grid's active version, on the condition that no member's row has changed. No changes if it is there.
+///
+/// # Errors
+/// `ProtocolMismatch` naming the members that have not reported the version.
+pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
+    let grid = view.grid.as_ref().ok_or_else(|| missing(&MetaKey::Grid))?;
+    if grid.row.active_version >= version {
+        return Ok(Vec::new());
+    }
+    let is_older = |member: &&MemberRow| !view.has_version(member.node, version);
+    let older: Vec<&str> = view.members.values().map(|each| &each.row).filter(is_older).map(|row| &*row.name).collect();
+    if !older.is_empty() {
+        let what = format!("these members have not reported a release that supports pipelines: {}", older.join(", "));
+        return Err(Error::new(Code::ProtocolMismatch, what).remedy("upgrade and start them, or remove them"));
+    }
+    let raised = GridRow { active_version: version, ..grid.row.clone() };
+    let members = view.members.values();
+    let unchanged = members.map(|each| RowChange::of(&MetaKey::Member(each.row.node), Some(each.revision), &each.row));
+    unchanged.chain([RowChange::of(&MetaKey::Grid, Some(grid.revision), &raised)]).collect()
+}
+
+/// Adds a pipeline and issues as many ids as `row.ids` spans. No changes if it exists with this kind and arguments.
+///
+/// # Errors
+/// `ConditionFailed` when the name is taken; `Overloaded` at the limit; those of [`activate`].
+pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
+    let name = &row.name;
+    if let Some(Versioned { row: present, .. }) = view.pipelines.get(name) {
+        if (&present.kind, &present.arguments) == (&row.kind, &row.arguments) {
+            return Ok(Vec::new());
+        }
+        let what = format!("a pipeline {name:?} exists with another kind or other arguments");
+        let remedy = format!("choose another name, or run `keystead pipeline cancel {name}` first");
+        return Err(Error::new(Code::ConditionFailed, what).remedy(remedy));
+    }
+    let issuer = view.pipelines.ids.as_ref();
+    let mut ids = issuer.map(|ids| ids.row.clone()).unwrap_or_default();
+    let first = ids.next;
+    let end = first.checked_add(row.ids.len() as u32).filter(|_| view.pipelines.rows.len() < MAX_PIPELINES);
+    ids.next = end.ok_or_else(|| {
+        Error::new(Code::Overloaded, format!("a grid holds at most {MAX_PIPELINES} pipelines"))
+            .remedy("cancel pipelines that have finished")
+    })?;
+    let mut changes = activate(view, PIPELINES_VERSION)?;
+    changes.push(change(format!("{PREFIX}{name}"), None, Some(&PipelineRow { ids: first..ids.next, ..row.clone() }))?);
+    changes.push(change(IDS.to_owned(), issuer.map(|ids| ids.revision), Some(&ids))?);
+    Ok(changes)
+}
+
+/// Replaces a pipeline's row, or deletes it.
+pub fn replace(present: &Versioned<PipelineRow>, row: Option<&PipelineRow>) -> Result<Vec<RowChange>> {
+    Ok(vec![change(format!("{PREFIX}{}", present.row.name), Some(present.revision), row)?])
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,237 @@
+//! The accept loop. It is written here rather than taken from tonic because tonic spawns each
+//! connection with `tokio::spawn`, outside the node's gate.
+
+use super::admission::{Admission, over_limit};
+use super::raw::{RawService, recognized};
+use super::{GatedIo, GrpcConfig, NodeExecutor};
+use crate::{Acceptor, BoxIo, Listener};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use hyper_util::service::TowerToHyperService;
+use keystead_base::clock;
+use std::future::Future;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+
+/// Backoff after a failed accept: the usual cause, running out of file descriptors, takes time to clear.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Time for a connection beyond the limit to identify its protocol.
+const FIRST_CALL_OVER_LIMIT: Duration = Duration::from_secs(1);
+/// The largest accepted HTTP/2 frame, in bytes.
+const MAX_FRAME: u32 = 1 << 20;
+
+/// The services at one address.
+#[derive(Clone)]
+pub struct Services {
+    /// The HTTP/2 routes.
+    pub routes: Routes,
+    /// A service with its own protocol.
+    pub raw: Option<Arc<dyn RawService>>,
+}
+
+impl From<Routes> for Services {
+    fn from(routes: Routes) -> Self {
+        Services { routes, raw: None }
+    }
+}
+
+/// Serves connections until `shutdown`, then gives in-flight requests the configured grace period. A long-lived stream
+/// uses the whole period unless its service ends it.
+pub async fn serve(
+    listener: Box<dyn Listener>,
+    services: impl Into<Services>,
+    config: GrpcConfig,
+    shutdown: impl Future<Output = ()> + Send,
+) {
+    serve_with(listener, Acceptor::default(), services, config, shutdown).await;
+}
+
+/// As [`serve`], with the acceptor's TLS. A connection counts towards the limit during its handshake too.
+pub async fn serve_with(
+    mut listener: Box<dyn Listener>,
+    acceptor: Acceptor,
+    services: impl Into<Services>,
+    config: GrpcConfig,
+    shutdown: impl Future<Output = ()> + Send,
+) {
+    let Services { routes, raw } = services.into();
+    let services = Services { routes: routes.prepare(), raw };
+    let stopping = CancellationToken::new();
+    // Ends when every connection's clone of the sender is gone.
+    let (alive, mut all_ended) = mpsc::channel::<()>(1);
+    let limiter = ConnectionLimiter::new(&config);
+    let mut shutdown = std::pin::pin!(shutdown);
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = &mut shutdown => break,
+            accepted = accept(&mut listener) => accepted,
+        };
+        let Some(accepted) = accepted else { continue };
+        let Some(slot) = limiter.slot() else {
+            tracing::debug!("closed a connection: the connection limit is reached");
+            continue;
+        };
+        let beyond = slot.is_reserved.then_some(config.max_connections);
+        let connection =
+            serve_connection(accepted, acceptor.clone(), services.clone(), beyond, config.clone(), stopping.clone());
+        let alive = alive.clone();
+        clock::spawn(async move {
+            connection.await;
+            drop((slot, alive));
+        });
+    }
+    drop((alive, listener));
+    stopping.cancel();
+    all_ended.recv().await;
+}
+
+/// Limits the number of connections.
+struct ConnectionLimiter {
+    any: Arc<Semaphore>,
+    reserved: Arc<Semaphore>,
+}
+
+struct ConnectionPermit {
+    _permit: OwnedSemaphorePermit,
+    is_reserved: bool,
+}
+
+impl ConnectionLimiter {
+    fn new(config: &GrpcConfig) -> Self {
+        ConnectionLimiter {
+            any: Arc::new(Semaphore::new(config.max_connections)),
+            reserved: Arc::new(Semaphore::new(config.reserved_connections)),
+        }
+    }
+
+    /// Acquires a permit, falling back to the reserved ones; `None` when all are taken.
+    fn slot(&self) -> Option<ConnectionPermit> {
+        let of = |places: &Arc<Semaphore>, is_reserved| {
+            let permit = places.clone().try_acquire_owned().ok()?;
+            Some(ConnectionPermit { _permit: permit, is_reserved })
+        };
+        of(&self.any, false).or_else(|| of(&self.reserved, true))
+    }
+}
+
+async fn accept(listener: &mut Box<dyn Listener>) -> Option<(BoxIo, String)> {
+    match listener.accept().await {
+        Ok((io, from)) => {
+            tracing::trace!(from, "connection accepted");
+            Some((io, from))
+        }
+        Err(error) => {
+            tracing::warn!(%error, "no connection could be accepted");
+            clock::sleep(ACCEPT_PAUSE).await;
+            None
+        }
+    }
+}
+
+/// Completes when the first request is overdue or a call has been refused.
+async fn idle_or_refused(admission: Admission, within: Duration) {
+    let silent = async {
+        clock::sleep(within).await;
+        if admission.has_admitted() {
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = admission.refused() => {}
+        () = silent => {}
+    }
+}
+
+/// Serves a connection of any protocol. If `beyond` holds the exceeded limit, only a raw one is served.
+async fn serve_connection(
+    (io, from): (BoxIo, String),
+    acceptor: Acceptor,
+    services: Services,
+    beyond: Option<usize>,
+    config: GrpcConfig,
+    stopping: CancellationToken,
+) {
+    let first_call = if beyond.is_some() { config.first_call.min(FIRST_CALL_OVER_LIMIT) } else { config.first_call };
+    let opening = async {
+        let connection = acceptor.accept_grpc(io, from).await?;
+        let (mut io, remote) = (GatedIo::new(connection.io), connection.remote);
+        // A client that chose HTTP/2 in the handshake may wait for the server's settings before it sends anything.
+        let candidates = match connection.is_http2 {
+            true => Vec::new(),
+            false => services.raw.into_iter().chain(acceptor.gossip(&remote)).collect(),
+        };
+        let raw = recognized(&mut io, candidates).await?;
+        io::Result::Ok((io, remote, raw))
+    };
+    let recognized = tokio::select! {
+        biased;
+        () = stopping.cancelled() => return,
+        recognized = clock::timeout(first_call, opening) => recognized,
+    };
+    match recognized {
+        Ok(Ok((io, remote, Some(raw)))) => {
+            let mut served = match acceptor.refuse_peer(&remote) {
+                Some(error) => raw.refuse(io, error),
+                None => raw.serve(io),
+            };
+            tokio::select! {
+                biased;
+                () = stopping.cancelled() => drop(clock::timeout(config.shutdown_grace, served).await),
+                () = &mut served => {}
+            }
+        }
+        Ok(Ok((io, remote, None))) => {
+            let refusal = acceptor.refuse_client(&remote).or_else(|| beyond.map(over_limit));
+            serve_http(io, Admission::new(services.routes, remote, refusal), first_call, config, stopping).await;
+        }
+        Ok(Err(error)) => tracing::trace!(%error, "a connection closed before its first request"),
+        Err(clock::Elapsed) => tracing::trace!("closing a connection that sent no request"),
+    }
+}
+
+async fn serve_http(
+    io: GatedIo,
+    admission: Admission,
+    first_call: Duration,
+    config: GrpcConfig,
+    stopping: CancellationToken,
+) {
+    let mut builder = Builder::new(NodeExecutor).http2_only();
+    builder
+        .http2()
+        // The date header would read the system clock, bypassing the clock port, and gRPC does not need it.
+        .auto_date_header(false)
+        .initial_stream_window_size(config.stream_window_bytes)
+        .initial_connection_window_size(config.connection_window_bytes)
+        // Each frame of a large message costs both sides a system call.
+        .max_frame_size(MAX_FRAME)
+        .max_concurrent_streams(config.max_streams);
+    if let Some(period) = config.keepalive {
+        builder.http2().timer(TokioTimer::new()).keep_alive_interval(period).keep_alive_timeout(period);
+    }
+    let connection = builder.serve_connection(TokioIo::new(io), TowerToHyperService::new(admission.clone()));
+    let mut connection = std::pin::pin!(connection);
+    let ended = tokio::select! {
+        biased;
+        () = stopping.cancelled() => None,
+        () = idle_or_refused(admission, first_call) => None,
+        ended = connection.as_mut() => Some(ended),
+    };
+    let ended = match ended {
+        Some(ended) => ended,
+        None => {
+            connection.as_mut().graceful_shutdown();
+            clock::timeout(config.shutdown_grace, connection).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = ended {
+        tracing::trace!(%error, "connection ended");
+    }
+}

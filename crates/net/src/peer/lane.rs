@@ -1,0 +1,360 @@
+//! One lane to one peer: its connection, reconnect backoff, and limits on in-flight calls.
+
+use super::alarms::FalseAlarms;
+use super::client::{CallEnd, Connection, Opening};
+use super::pack::HeldBytes;
+use super::transport::Context;
+use super::{PeerEvent, PeerIdentity};
+use crate::grpc::GatedIo;
+use bytes::Bytes;
+use grid_proto::keystead::peer::v1::RequestFrame;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{Incarnation, NodeId};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Multiplies the connect timeout. TLS adds a round trip and signatures, which take long between overloaded peers.
+const TLS_TIMEOUT_FACTOR: u32 = 3;
+
+/// The destination of a lane.
+#[derive(Clone, Debug)]
+pub(super) enum Target {
+    /// A node, at its current address.
+    Node(NodeId),
+    /// Any node at this address.
+    Address(Arc<str>),
+}
+
+/// The keepalive probe sent during a long call, and its interval.
+pub(super) struct Keepalive {
+    pub(super) frame: RequestFrame,
+    pub(super) every: Duration,
+}
+
+enum State {
+    Down,
+    /// Backing off after a failed attempt: the time of the next attempt, the current backoff, and the error.
+    BackingOff {
+        until: Instant,
+        pause: Duration,
+        error: Error,
+    },
+    /// Ends when the sender is dropped.
+    Connecting(watch::Receiver<()>),
+    Up(Arc<Connection>),
+}
+
+/// State of the adaptive timeout for stalled connections.
+#[derive(Default)]
+struct StallState {
+    false_alarms: FalseAlarms,
+    /// When a stalled connection was abandoned, and the peer's incarnation then. Cleared on reconnect.
+    abandoned: Option<(Instant, Incarnation)>,
+}
+
+/// A lane to a peer.
+pub(super) struct LaneSlot {
+    context: Arc<Context>,
+    target: Target,
+    state: Mutex<State>,
+    stall_state: Mutex<StallState>,
+    outstanding: AtomicUsize,
+    queued_bytes: Arc<AtomicUsize>,
+}
+
+struct Outstanding<'a>(&'a AtomicUsize);
+
+impl Drop for Outstanding<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+impl LaneSlot {
+    pub(super) fn new(context: Arc<Context>, target: Target) -> Arc<Self> {
+        Arc::new(LaneSlot {
+            context,
+            target,
+            state: Mutex::new(State::Down),
+            stall_state: Mutex::default(),
+            outstanding: AtomicUsize::new(0),
+            queued_bytes: Arc::default(),
+        })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn stall_state(&self) -> MutexGuard<'_, StallState> {
+        self.stall_state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn idle(&self) -> bool {
+        self.outstanding.load(Relaxed) == 0
+    }
+
+    /// Clears the backoff, so that the next call reconnects immediately.
+    pub(super) fn reset(&self) {
+        let mut state = self.state();
+        if matches!(*state, State::BackingOff { .. }) {
+            *state = State::Down;
+        }
+    }
+
+    /// Ends the connection and every call on it.
+    pub(super) fn disconnect(&self) {
+        let mut state = self.state();
+        if let State::Up(connection) = &*state {
+            connection.close();
+            *state = State::Down;
+        }
+    }
+
+    /// Sends one frame, subject to the limits, and waits for its response.
+    pub(super) async fn call(self: &Arc<Self>, frame: RequestFrame, wait: Duration) -> Result<(PeerIdentity, Bytes)> {
+        self.call_while(frame, wait, None).await
+    }
+
+    /// As [`LaneSlot::call`], but also fails when keepalive probes on the same connection get no response.
+    pub(super) async fn call_long(
+        self: &Arc<Self>,
+        frame: RequestFrame,
+        wait: Duration,
+        keepalive: Keepalive,
+    ) -> Result<Bytes> {
+        self.call_while(frame, wait, Some(keepalive)).await.map(|(_, response)| response)
+    }
+
+    async fn call_while(
+        self: &Arc<Self>,
+        frame: RequestFrame,
+        wait: Duration,
+        keepalive: Option<Keepalive>,
+    ) -> Result<(PeerIdentity, Bytes)> {
+        let deadline = Instant::now() + wait;
+        let config = &self.context.config;
+        let held_count = self.outstanding.fetch_add(1, Relaxed);
+        let _outstanding = Outstanding(&self.outstanding);
+        if held_count >= config.max_outstanding {
+            return Err(self.error(Code::Overloaded, "too many unanswered calls"));
+        }
+        let bytes = frame.payload.len();
+        if bytes > config.max_payload_bytes {
+            return Err(self.error(Code::TooLarge, "the payload is over max_payload_bytes"));
+        }
+        let Some(held) = HeldBytes::take(&self.queued_bytes, bytes, config.max_queued_bytes) else {
+            return Err(self.error(Code::Overloaded, "too many bytes are queued"));
+        };
+        let connection = self.connection(deadline).await?;
+        self.context.stats.sent(frame.kind as u8, bytes);
+        // Openraft drops a call when its own time is over, so this runs on drop as well.
+        let _retire = RetireIfSilent { slot: self, connection: &connection };
+        let ended = tokio::select! {
+            biased;
+            ended = connection.call(frame, held, deadline) => ended,
+            () = self.silence(&connection, keepalive) => {
+                self.retire_if_silent(&connection);
+                return Err(self.error(Code::OutcomeUnknown, "a keepalive probe failed while waiting for the response"));
+            }
+        };
+        match ended {
+            CallEnd::Responded(response) => response.map(|payload| (connection.peer.clone(), payload)),
+            CallEnd::NotSent => Err(self.error(Code::PeerUnreachable, "the connection has just ended")),
+            CallEnd::Broken => {
+                Err(self.error(Code::OutcomeUnknown, "the connection broke before the response arrived"))
+            }
+            CallEnd::TimedOut => {
+                self.retire_if_silent(&connection);
+                Err(self.error(Code::DeadlineExceeded, "no answer in time"))
+            }
+        }
+    }
+
+    /// Completes when a probe fails and no other response has arrived either. Never completes without a probe.
+    async fn silence(&self, connection: &Connection, keepalive: Option<Keepalive>) {
+        let Some(Keepalive { frame, every }) = keepalive else { return std::future::pending().await };
+        loop {
+            clock::sleep(every).await;
+            let Some(held) = HeldBytes::take(&self.queued_bytes, frame.payload.len(), usize::MAX) else { return };
+            match connection.call(frame.clone(), held, Instant::now() + every).await {
+                CallEnd::Responded(_) => {}
+                CallEnd::TimedOut if !connection.silent_for(every) => {}
+                CallEnd::NotSent | CallEnd::Broken | CallEnd::TimedOut => return,
+            }
+        }
+    }
+
+    /// Returns the connection, connecting if needed.
+    async fn connection(self: &Arc<Self>, deadline: Instant) -> Result<Arc<Connection>> {
+        let me = (self.context.me)();
+        // Bounded, in case connections close as soon as they open.
+        for _ in 0..3 {
+            let mut attempt = match self.next_step(&me) {
+                NextStep::Use(connection) => return Ok(connection),
+                NextStep::Fail(error) => return Err(error),
+                NextStep::Wait(attempt) => attempt,
+            };
+            if clock::timeout_at(deadline, attempt.changed()).await.is_err() {
+                return Err(self.error(Code::PeerUnreachable, "connection attempt timed out"));
+            }
+        }
+        Err(self.error(Code::PeerUnreachable, "connections end as soon as they are made"))
+    }
+
+    fn next_step(self: &Arc<Self>, me: &PeerIdentity) -> NextStep {
+        let mut state = self.state();
+        let mut pause = self.context.config.backoff_first;
+        match &*state {
+            State::Up(connection) if !connection.ended() && connection.greeted_as == *me => {
+                return NextStep::Use(connection.clone());
+            }
+            State::Connecting(attempt) => return NextStep::Wait(attempt.clone()),
+            State::BackingOff { until, error, .. } if *until > Instant::now() => return NextStep::Fail(error.clone()),
+            State::BackingOff { pause: last, .. } => pause = (*last * 2).min(self.context.config.backoff_max),
+            State::Up(_) | State::Down => {}
+        }
+        let (done, attempt) = watch::channel(());
+        *state = State::Connecting(attempt.clone());
+        let ending = AttemptEnding { slot: self.clone(), pause, result: None, _done: done };
+        clock::spawn(connect(ending, me.clone()));
+        NextStep::Wait(attempt)
+    }
+
+    fn retire_if_silent(&self, connection: &Arc<Connection>) {
+        let stalled = self.context.config.stall_after;
+        // The first check almost always decides, which avoids the lock.
+        if !connection.silent_for(stalled)
+            || !connection.silent_for(stalled * self.stall_state().false_alarms.factor(Instant::now()))
+        {
+            return;
+        }
+        let mut state = self.state();
+        if matches!(&*state, State::Up(current) if Arc::ptr_eq(current, connection)) {
+            tracing::debug!(target_peer = ?self.target, "abandoning a stalled connection");
+            *state = State::Down;
+            drop(state);
+            self.stall_state().abandoned = Some((Instant::now(), connection.peer.incarnation));
+            // Calls still waiting on it keep their own deadlines; it ends with the last of them.
+            self.context.notify(PeerEvent::Lost(connection.peer.node));
+        }
+    }
+
+    fn error(&self, code: Code, what: &str) -> Error {
+        Error::new(code, what).at(self.place())
+    }
+
+    fn place(&self) -> String {
+        match &self.target {
+            Target::Node(node) => format!("peer {node}"),
+            Target::Address(address) => address.to_string(),
+        }
+    }
+
+    async fn try_connect(&self, me: PeerIdentity) -> Result<Connection> {
+        let address: Arc<str> = match &self.target {
+            Target::Address(address) => address.clone(),
+            Target::Node(node) => match self.context.addresses.address_of(*node) {
+                Some(address) => address.into(),
+                None => return Err(self.error(Code::PeerUnreachable, "the peer's address is unknown")),
+            },
+        };
+        let config = &self.context.config;
+        let io = self.context.network.connect(&address).await;
+        let io =
+            io.map_err(|error| Error::new(Code::PeerUnreachable, format!("no connection: {error}")).at(&*address))?;
+        let context = self.context.clone();
+        let on_lost = Box::new(move |peer: &PeerIdentity| context.notify(PeerEvent::Broke(peer.node)));
+        let connection = Connection::open(
+            Opening {
+                io: GatedIo::new(io),
+                me,
+                oldest: self.context.oldest(),
+                stats: self.context.stats.clone(),
+                positions: self.context.positions.clone(),
+                on_lost,
+            },
+            config,
+        )
+        .await
+        .map_err(|error| if error.place.is_empty() { error.at(&*address) } else { error })?;
+        match self.target {
+            Target::Node(node) if node != connection.peer.node => {
+                connection.close();
+                let what = format!("peer {} answers at {address}", connection.peer.node);
+                Err(self.error(Code::PeerUnreachable, &what))
+            }
+            _ => Ok(connection),
+        }
+    }
+}
+
+enum NextStep {
+    Use(Arc<Connection>),
+    Wait(watch::Receiver<()>),
+    Fail(Error),
+}
+
+struct RetireIfSilent<'a> {
+    slot: &'a LaneSlot,
+    connection: &'a Arc<Connection>,
+}
+
+impl Drop for RetireIfSilent<'_> {
+    fn drop(&mut self) {
+        self.slot.retire_if_silent(self.connection);
+    }
+}
+
+/// Records the outcome of a connection attempt, even if its task is cancelled, and wakes the waiters.
+struct AttemptEnding {
+    slot: Arc<LaneSlot>,
+    pause: Duration,
+    result: Option<Result<Connection>>,
+    _done: watch::Sender<()>,
+}
+
+impl Drop for AttemptEnding {
+    fn drop(&mut self) {
+        let result = self.result.take().unwrap_or_else(|| Err(self.slot.error(Code::PeerUnreachable, "not connected")));
+        let (state, event) = match result {
+            Ok(connection) => {
+                let mut stall_state = self.slot.stall_state();
+                if let Some((abandoned, known_incarnation)) = stall_state.abandoned.take()
+                    && known_incarnation == connection.peer.incarnation
+                {
+                    stall_state.false_alarms.was_there(abandoned, Instant::now());
+                }
+                drop(stall_state);
+                let event = PeerEvent::Connected(connection.peer.node, connection.peer.incarnation);
+                (State::Up(Arc::new(connection)), Some(event))
+            }
+            Err(error) => {
+                tracing::debug!(%error, "no connection to a peer");
+                let event = match self.slot.target {
+                    Target::Node(node) => Some(PeerEvent::Lost(node)),
+                    Target::Address(_) => None,
+                };
+                (State::BackingOff { until: Instant::now() + self.pause, pause: self.pause, error }, event)
+            }
+        };
+        *self.slot.state() = state;
+        if let Some(event) = event {
+            self.slot.context.notify(event);
+        }
+    }
+}
+
+/// Runs as its own task, so that a caller's short deadline does not cancel an attempt that the next caller needs.
+async fn connect(mut ending: AttemptEnding, me: PeerIdentity) {
+    let slot = ending.slot.clone();
+    let factor = if slot.context.network.acceptor().has_tls() { TLS_TIMEOUT_FACTOR } else { 1 };
+    let attempt = clock::timeout(slot.context.config.connect_timeout * factor, slot.try_connect(me)).await;
+    ending.result =
+        Some(attempt.unwrap_or_else(|clock::Elapsed| {
+            Err(slot.error(Code::PeerUnreachable, "connection and handshake timed out"))
+        }));
+}

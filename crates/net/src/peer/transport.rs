@@ -1,0 +1,228 @@
+//! The transport: dispatches each call to its lane.
+
+use super::lane::{Keepalive, LaneSlot, Target};
+use super::positions::Positions;
+use super::server::PeerService;
+use super::stats::Stats;
+use super::{AddressBook, KindStats, Lane, LongCall, PeerConfig, PeerEvent, PeerHandler, PeerIdentity};
+use crate::Network;
+use bytes::Bytes;
+use grid_proto::keystead::peer::v1::RequestFrame;
+use keystead_base::error::Result;
+use keystead_base::types::{GroupId, Incarnation, NodeId};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::broadcast;
+use tokio_util::sync::CancellationToken;
+
+/// Events that a slow subscriber may leave unread; it then misses the oldest.
+const EVENTS: usize = 256;
+
+/// State shared by the lanes and the service.
+pub(super) struct Context {
+    pub(super) me: Arc<dyn Fn() -> PeerIdentity + Send + Sync>,
+    pub(super) network: Arc<dyn Network>,
+    pub(super) addresses: Arc<dyn AddressBook>,
+    pub(super) config: PeerConfig,
+    pub(super) stats: Arc<Stats>,
+    pub(super) positions: Arc<Positions>,
+    pub(super) stop: CancellationToken,
+    events: broadcast::Sender<PeerEvent>,
+    oldest: AtomicU32,
+}
+
+impl Context {
+    /// The oldest protocol that other peers may speak.
+    pub(super) fn oldest(&self) -> u32 {
+        self.oldest.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn notify(&self, event: PeerEvent) {
+        // There may be no subscribers.
+        drop(self.events.send(event));
+    }
+}
+
+#[derive(Default)]
+struct Slots {
+    /// Without a lane: the connection of pipelines.
+    nodes: BTreeMap<(NodeId, Option<Lane>), Arc<LaneSlot>>,
+    addresses: BTreeMap<(Arc<str>, Lane), Arc<LaneSlot>>,
+}
+
+/// Calls to other peers; see the module.
+pub struct PeerTransport {
+    context: Arc<Context>,
+    slots: Mutex<Slots>,
+}
+
+impl PeerTransport {
+    /// Creates a transport without connections. `me` is evaluated for each call: when the identity changes (a grid was
+    /// bootstrapped or joined), the lanes reconnect with the new one.
+    pub fn new(
+        me: Arc<dyn Fn() -> PeerIdentity + Send + Sync>,
+        network: Arc<dyn Network>,
+        addresses: Arc<dyn AddressBook>,
+        config: PeerConfig,
+    ) -> Arc<Self> {
+        let (events, _) = broadcast::channel(EVENTS);
+        let stats = Arc::new(Stats::new());
+        let context = Context {
+            me,
+            network,
+            addresses,
+            config,
+            stats,
+            positions: Arc::default(),
+            stop: CancellationToken::new(),
+            events,
+            oldest: super::PROTOCOL_MIN.into(),
+        };
+        Arc::new(PeerTransport { context: Arc::new(context), slots: Mutex::default() })
+    }
+
+    fn slots(&self) -> MutexGuard<'_, Slots> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn slot_of_node(&self, node: NodeId, lane: impl Into<Option<Lane>>) -> Arc<LaneSlot> {
+        let new = || LaneSlot::new(self.context.clone(), Target::Node(node));
+        self.slots().nodes.entry((node, lane.into())).or_insert_with(new).clone()
+    }
+
+    fn slot_of_address(&self, address: &str, lane: Lane) -> Arc<LaneSlot> {
+        let mut slots = self.slots();
+        let address: Arc<str> = address.into();
+        if slots.addresses.len() >= self.context.config.max_addresses {
+            slots.addresses.retain(|key, slot| key.0 == address || !slot.idle());
+        }
+        let new = || LaneSlot::new(self.context.clone(), Target::Address(address.clone()));
+        slots.addresses.entry((address.clone(), lane)).or_insert_with(new).clone()
+    }
+
+    /// Calls a node.
+    ///
+    /// # Errors
+    /// See the module; `Overloaded` and `TooLarge` when a limit is met.
+    pub async fn call(
+        &self,
+        to: NodeId,
+        lane: Lane,
+        group: GroupId,
+        kind: u8,
+        payload: Bytes,
+        deadline: Duration,
+    ) -> Result<Bytes> {
+        let slot = self.slot_of_node(to, lane);
+        slot.call(frame(group, kind, payload, deadline), deadline).await.map(|(_, response)| response)
+    }
+
+    /// As [`PeerTransport::call`], on a connection that carries only the frames of pipelines.
+    pub async fn call_for_pipeline(&self, to: NodeId, kind: u8, payload: Bytes, deadline: Duration) -> Result<Bytes> {
+        let slot = self.slot_of_node(to, None);
+        slot.call(frame(GroupId::META, kind, payload, deadline), deadline).await.map(|(_, response)| response)
+    }
+
+    /// Calls a node and waits as long as keepalive probes succeed on the call's own connection, since the response
+    /// cannot arrive on another.
+    ///
+    /// # Errors
+    /// As [`PeerTransport::call`]; `OutcomeUnknown` when a probe fails.
+    pub async fn call_long(&self, to: NodeId, lane: Lane, group: GroupId, call: LongCall) -> Result<Bytes> {
+        long(self.slot_of_node(to, lane), group, call).await
+    }
+
+    /// Calls the node at an address; for seeds, whose node id is not known yet.
+    ///
+    /// # Errors
+    /// As [`PeerTransport::call`].
+    pub async fn call_address(
+        &self,
+        address: &str,
+        lane: Lane,
+        group: GroupId,
+        kind: u8,
+        payload: Bytes,
+        deadline: Duration,
+    ) -> Result<(PeerIdentity, Bytes)> {
+        let slot = self.slot_of_address(address, lane);
+        slot.call(frame(group, kind, payload, deadline), deadline).await
+    }
+
+    /// As [`PeerTransport::call_long`], to the node at an address.
+    ///
+    /// # Errors
+    /// As [`PeerTransport::call_long`].
+    pub async fn call_address_long(&self, address: &str, lane: Lane, group: GroupId, call: LongCall) -> Result<Bytes> {
+        long(self.slot_of_address(address, lane), group, call).await
+    }
+
+    /// The service for other peers' calls, served on the same address as clients.
+    pub fn service(&self, handler: Arc<dyn PeerHandler>) -> Arc<PeerService> {
+        Arc::new(PeerService::new(self.context.clone(), handler))
+    }
+
+    /// From now on, refuses peers whose newest protocol is older than this.
+    pub fn require_protocol(&self, oldest: u32) {
+        self.context.oldest.fetch_max(oldest, Ordering::Relaxed);
+    }
+
+    /// Announces this log position with every message on connections that are opened from now on.
+    pub fn announce(&self, position: Arc<AtomicU64>) {
+        self.context.positions.announce(position);
+    }
+
+    /// The highest log position that each recent incarnation of a node has announced.
+    pub fn positions_of(&self, node: NodeId) -> Vec<(Incarnation, u64)> {
+        self.context.positions.of(node)
+    }
+
+    /// Clears the reconnect backoff when gossip reports that the node is back.
+    pub fn reset(&self, node: NodeId) {
+        for slot in self.lanes(node) {
+            slot.reset();
+        }
+    }
+
+    /// Closes all connections to a node and forgets it; in-flight calls fail with `OutcomeUnknown`.
+    pub fn disconnect(&self, node: NodeId) {
+        for slot in self.lanes(node) {
+            slot.disconnect();
+        }
+        self.slots().nodes.retain(|key, _| key.0 != node);
+    }
+
+    fn lanes(&self, node: NodeId) -> Vec<Arc<LaneSlot>> {
+        self.slots().nodes.iter().filter(|(key, _)| key.0 == node).map(|(_, slot)| slot.clone()).collect()
+    }
+
+    /// Subscribes to connection events.
+    pub fn events(&self) -> broadcast::Receiver<PeerEvent> {
+        self.context.events.subscribe()
+    }
+
+    /// Traffic counters by kind, ascending.
+    pub fn stats(&self) -> Vec<KindStats> {
+        self.context.stats.read()
+    }
+
+    /// Ends all connections, so that the server's shutdown need not wait for them.
+    pub fn shutdown(&self) {
+        self.context.stop.cancel();
+        let slots = std::mem::take(&mut *self.slots());
+        slots.nodes.values().chain(slots.addresses.values()).for_each(|slot| slot.disconnect());
+    }
+}
+
+async fn long(slot: Arc<LaneSlot>, group: GroupId, call: LongCall) -> Result<Bytes> {
+    let (kind, payload) = call.sign;
+    let sign = Keepalive { frame: frame(group, kind, payload, call.every), every: call.every };
+    slot.call_long(frame(group, call.kind, call.payload, call.deadline), call.deadline, sign).await
+}
+
+fn frame(group: GroupId, kind: u8, payload: Bytes, deadline: Duration) -> RequestFrame {
+    let deadline_ms = u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX);
+    RequestFrame { id: 0, group: group.0, kind: u32::from(kind), deadline_ms, payload }
+}

@@ -1,0 +1,144 @@
+//! What this peer knows of the users. It only moves forward: no older metadata removes a user or revives a token.
+
+use super::Access;
+use keystead_base::clock;
+use keystead_meta::{MetaView, access as rows};
+use keystead_security::access::{Accounts, Digest};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// How long a request waits for a starting peer to learn the users.
+const STARTUP_WAIT: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Known {
+    /// Whether the metadata is as current as it can get since the start.
+    is_settled: bool,
+    /// Whether users exist that this peer could not read.
+    is_damaged: bool,
+    /// Whether the peer has tried and failed to get any metadata since its restart.
+    is_cut_off: bool,
+    pub(super) accounts: Option<Arc<Accounts>>,
+    /// The hashes of the members' own tokens, by node id.
+    pub(super) peers: BTreeMap<String, Digest>,
+    /// The versions of the metadata and of its row of users that were read last.
+    view_version: u64,
+    row_revision: Option<u64>,
+}
+
+impl Known {
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_settled && !self.is_damaged
+    }
+
+    fn adopt(&mut self, accounts: Accounts) {
+        self.is_damaged = false;
+        if self.accounts.as_ref().is_none_or(|known| known.generation() <= accounts.generation()) {
+            self.accounts = Some(Arc::new(accounts));
+        }
+    }
+}
+
+impl Access {
+    /// `change` returns whether open streams must be checked again.
+    fn update(&self, change: impl FnOnce(&mut Known) -> bool) {
+        self.known.send_if_modified(|known| {
+            let is_changed = change(known);
+            self.is_open.store(known.is_complete() && known.accounts.is_none(), Ordering::Release);
+            is_changed
+        });
+    }
+
+    /// Takes the users and the members' tokens from the metadata.
+    pub fn follow(&self, view: &MetaView) {
+        self.update(|known| {
+            if view.version <= known.view_version {
+                return false;
+            }
+            known.view_version = view.version;
+            let peers = rows::peer_tokens(view);
+            let has_other_peers = std::mem::replace(&mut known.peers, peers) != known.peers;
+            let row = rows::stored(view).filter(|(revision, _)| known.row_revision != Some(*revision));
+            let Some((revision, bytes)) = row else { return has_other_peers };
+            known.row_revision = Some(revision);
+            match Accounts::decode(bytes) {
+                Ok(accounts) => known.adopt(accounts),
+                Err(problem) => {
+                    tracing::error!(%problem, "this peer refuses all users");
+                    known.is_damaged = true;
+                }
+            }
+            true
+        });
+    }
+
+    /// Takes the users from this peer's own copy; `None` if that is damaged.
+    pub(crate) fn load(&self, copy: Option<Accounts>) {
+        self.update(|known| {
+            match copy {
+                Some(accounts) => known.adopt(accounts),
+                None => known.is_damaged |= known.accounts.is_none(),
+            }
+            true
+        });
+    }
+
+    /// Starts to answer requests with what is known.
+    pub(crate) fn settle(&self) {
+        self.update(|known| !std::mem::replace(&mut known.is_settled, true));
+    }
+
+    /// Records that the peer has restarted without metadata or a copy of the users, and cannot get them.
+    pub(crate) fn cut_off(&self) {
+        self.update(|known| !std::mem::replace(&mut known.is_cut_off, true));
+    }
+
+    /// Whether the peer has nothing of any grid to reveal, and is not about to get it.
+    pub(super) fn has_no_metadata(&self, known: &Known) -> bool {
+        let metadata = &self.parts.metadata;
+        metadata.is_outside_a_grid() || (known.is_cut_off && !known.is_damaged && metadata.view().grid.is_none())
+    }
+
+    /// Whether users are known to exist, even if this peer cannot read them.
+    pub fn has_sign_of_users(&self) -> bool {
+        let known = self.known.borrow();
+        known.accounts.is_some() || known.is_damaged
+    }
+
+    /// Whether this peer knows which users there are.
+    pub fn is_known(&self) -> bool {
+        self.is_open.load(Ordering::Acquire) || self.known.borrow().is_complete()
+    }
+
+    /// Gives a peer that is starting a moment to learn the users.
+    pub async fn wait_until_known(&self) {
+        if !self.is_known() {
+            let mut known = self.known.subscribe();
+            let is_over = |known: &Known| known.is_complete() || self.has_no_metadata(known);
+            let _ = clock::timeout(STARTUP_WAIT, async { known.wait_for(is_over).await.is_ok() }).await;
+        }
+    }
+
+    /// Waits until this peer knows the users, for protocols whose clients do not retry. Returns whether it does.
+    pub async fn is_known_within(&self, timeout: Duration) -> bool {
+        let mut known = self.known.subscribe();
+        self.is_known()
+            || clock::timeout(timeout, async { known.wait_for(Known::is_complete).await.is_ok() })
+                .await
+                .unwrap_or(false)
+    }
+
+    /// Tries to learn of every change that was made on any peer before this call.
+    pub async fn refresh(&self) {
+        // Without a quorum nothing can have changed.
+        drop(self.parts.metadata.catch_up().await);
+        self.follow(&self.parts.metadata.view());
+    }
+
+    /// The fields of this peer's member row that let other peers recognise its own token.
+    pub(crate) fn member_fields(&self) -> impl Iterator<Item = (String, serde_json::Value)> {
+        self.own_token.iter().map(|(token, _)| rows::peer_token_field(token.hash))
+    }
+}

@@ -1,0 +1,46 @@
+//! Whether the grid has outgrown its partition count. These are notes: the count cannot be changed in place.
+
+use super::{bytes, counted};
+use crate::admin::doctor::observations::GridObservations;
+use keystead_base::config::MAX_PARTITIONS;
+use keystead_meta::MemberIntent;
+use keystead_wire::report::{Finding, Severity};
+
+/// Beyond this size a partition is slow to move and to rebuild.
+const LARGE: u64 = 2 << 30;
+/// The partition size that a suggested count aims at.
+const TARGET: u64 = 512 << 20;
+/// With this many partitions per peer, no peer leads more than a quarter above the average.
+const PER_PEER: usize = 4;
+
+/// Too few partitions to spread over the peers, or partitions that have grown too large.
+pub fn outgrown(observations: &GridObservations) -> Vec<Finding> {
+    let partitions = observations.partitions.len();
+    let peers = observations.peers.iter().filter(|peer| peer.intent == MemberIntent::Active).count();
+    if partitions == 0 || peers == 0 {
+        return Vec::new();
+    }
+    let largest = observations.reports().filter_map(|(_, report)| report.largest_partition).max().unwrap_or(0);
+    let for_data = (largest.div_ceil(TARGET) as usize).saturating_mul(partitions);
+    let suggested = for_data.max(PER_PEER * peers).min(MAX_PARTITIONS as usize);
+    let remedy = format!(
+        "the count is fixed: create a new grid with --partitions {suggested} or more, and copy the maps; choose at \
+         least {PER_PEER} partitions per peer and one per {} of data, for the size that the grid will reach",
+        bytes(TARGET)
+    );
+    let mut findings = Vec::new();
+    let most_led = partitions.div_ceil(peers);
+    // While every peer holds every partition, a low count is a choice for speed.
+    if peers > observations.replicas && (peers > partitions || 2 * most_led * peers > 3 * partitions) {
+        let what = format!("{} cannot be balanced over {peers} peers", counted(partitions, "partition"));
+        let evidence = format!("at best, some peers lead {most_led} and others {}", partitions / peers);
+        findings.push(Finding::new(Severity::Note, "too_few_partitions", what, &remedy).shown_by(evidence));
+    }
+    if largest > LARGE {
+        let what = format!("partitions have grown beyond {}, so they are slow to move and to rebuild", bytes(LARGE));
+        let evidence = format!("the largest of {partitions} holds {}", bytes(largest));
+        let remedy = format!("{remedy}; keys with the same affinity always share a partition");
+        findings.push(Finding::new(Severity::Note, "large_partitions", what, remedy).shown_by(evidence));
+    }
+    findings
+}

@@ -1,0 +1,308 @@
+//! Serves status queries about the grid: members, partitions, leaders and the placement of a key. The data is collected
+//! from all members, because each has the most accurate view of its own replicas.
+
+use super::rebalance::{self, RebalanceInfo};
+use crate::cluster::directory::Directory;
+use crate::cluster::wire;
+use crate::cluster::wire::{GroupReport, StatusReport, TransferReport, kind};
+use crate::replicas::hosting::Hosting;
+use crate::routing::router::Router;
+use crate::service::{Explanation, MemberInfo, MemberState, PartitionInfo, PlacementTable, ReplicaInfo, ReplicaState};
+use bytes::Bytes;
+use keystead_base::clock;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{GroupId, NodeId, PartitionId, ReplicaId, affinity_of, slot_of};
+use keystead_meta::ring;
+use keystead_meta::{MemberIntent, PlacementRow, TaskMark};
+use keystead_net::peer::{AddressBook, Lane, PeerTransport};
+use keystead_raft::network::TransferStatus;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Timeout for another peer's status report.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// Interval at which a peer that does not host every partition refreshes the leaders of the others.
+const FOLLOW: Duration = Duration::from_secs(1);
+
+/// Requests a report without the per-replica part, which is large on a peer with thousands of replicas.
+const WITHOUT_GROUPS: Bytes = Bytes::from_static(&[1]);
+
+/// Serves status queries about the grid.
+pub struct Status {
+    /// This node's view of the grid.
+    pub directory: Arc<Directory>,
+    /// The node's replicas.
+    pub hosting: Arc<Hosting>,
+    /// Caches the leaders named in the reports.
+    pub router: Arc<Router>,
+    /// Connections to the other peers.
+    pub transport: Arc<PeerTransport>,
+}
+
+impl Status {
+    /// This node's status. `with_groups` selects whether it includes all replicas.
+    pub fn own_report(&self, with_groups: bool) -> StatusReport {
+        let report = |(group, hosted): (GroupId, Arc<crate::replicas::hosting::Hosted>)| {
+            let leadership = hosted.leadership();
+            let (rows, bytes, _) = hosted.state.size();
+            GroupReport {
+                group,
+                replica: hosted.group.replica(),
+                leader: leadership.leader.map(|(_, node)| node),
+                term: leadership.term,
+                applied: *hosted.state.applied_index().borrow(),
+                rows: rows as u64,
+                bytes: bytes as u64,
+                parked: hosted.group.is_parked(),
+            }
+        };
+        let transfers = &self.hosting.parts.transfers;
+        let transfer = |one: TransferStatus| TransferReport {
+            group: one.group,
+            replica: one.replica,
+            bytes: one.bytes,
+            of: one.of,
+            ms: one.time.as_millis() as u64,
+        };
+        StatusReport {
+            groups: if with_groups { self.hosting.all().into_iter().map(report).collect() } else { Vec::new() },
+            time: self.router.time(),
+            transfers: transfers.all().into_iter().map(transfer).collect(),
+            copy_rate: transfers.rate(),
+            trouble: self.directory.lost_quorum().or_else(|| self.directory.reason_not_to_lead()),
+        }
+    }
+
+    /// Another node's status, if it responds; see [`Status::own_report`].
+    pub async fn report_of(&self, node: NodeId, with_groups: bool) -> Option<StatusReport> {
+        let payload = if with_groups { Bytes::new() } else { WITHOUT_GROUPS };
+        let call = self.transport.call(node, Lane::Request, GroupId::META, kind::STATUS, payload, REQUEST_TIMEOUT);
+        wire::decode(&call.await.ok()?).ok()
+    }
+
+    /// The status of all live members. Members that do not respond are omitted.
+    async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
+        let me = self.directory.me();
+        let view = self.directory.view();
+        let others = view.members.keys().copied().filter(|node| *node != me && self.directory.is_alive(*node));
+        let asked = others.map(|node| async move { Some((node, self.report_of(node, true).await?)) });
+        let answers = futures::future::join_all(asked.collect::<Vec<_>>()).await;
+        let mut reports: BTreeMap<NodeId, StatusReport> = answers.into_iter().flatten().collect();
+        reports.insert(me, self.own_report(true));
+        for (group, leader, _) in leaders(&reports).values() {
+            self.router.note_leader(*group, *leader);
+        }
+        reports
+    }
+
+    /// How far the clock of each other live member is ahead of this node's, in milliseconds. Each response is assumed
+    /// to have been produced at the midpoint of the round trip.
+    pub async fn clock_offsets(&self) -> Vec<i64> {
+        let view = self.directory.view();
+        let me = self.directory.me();
+        let others = view.members.keys().copied().filter(|node| *node != me && self.directory.is_alive(*node));
+        let asked = others.map(|node| async move {
+            let before = self.router.time().ms() as i64;
+            let report = self.report_of(node, false).await?;
+            let after = self.router.time().ms() as i64;
+            Some(report.time.ms() as i64 - (before + after) / 2)
+        });
+        let answers = futures::future::join_all(asked.collect::<Vec<_>>()).await;
+        answers.into_iter().flatten().collect()
+    }
+
+    /// Periodically refreshes the leaders of groups without a local replica, for routing and the placement table.
+    pub async fn follow_leaders(&self) {
+        let mut tick = clock::interval(FOLLOW);
+        loop {
+            tick.tick().await;
+            let partitions = self.directory.view().partitions();
+            if (0..partitions).any(|id| self.hosting.get(PartitionId(id).group()).is_none()) {
+                self.gather().await;
+            }
+        }
+    }
+
+    /// The leader's applied index for each group led by a live member.
+    pub async fn applied_by_leaders(&self) -> BTreeMap<GroupId, u64> {
+        let reports = self.gather().await;
+        let applied =
+            |(group, leader, _): &(GroupId, NodeId, u64)| Some((*group, report_of(&reports, *leader, *group)?.applied));
+        leaders(&reports).values().filter_map(applied).collect()
+    }
+
+    /// All members, by name.
+    pub async fn members(&self) -> Vec<MemberInfo> {
+        let view = self.directory.view();
+        let live = self.directory.live();
+        let reports = self.gather().await;
+        let leaders = leaders(&reports);
+        let mut members: Vec<MemberInfo> = Vec::new();
+        for (node, row) in &view.members {
+            let row = &row.row;
+            let gossip = live.get(node);
+            let led = leaders.iter().filter(|(group, (_, leader, _))| **group != GroupId::META && leader == node);
+            let held = view.held_by(*node).filter(|(group, _)| *group != GroupId::META);
+            let alive = self.directory.is_alive(*node);
+            members.push(MemberInfo {
+                name: row.name.clone(),
+                id: *node,
+                address: gossip.map_or_else(|| row.address.clone(), |peer| peer.address.clone()),
+                zone: row.zone.clone(),
+                state: match row.intent {
+                    MemberIntent::Removing => MemberState::Removing,
+                    _ if !alive => MemberState::Unreachable,
+                    MemberIntent::Draining => MemberState::Draining,
+                    MemberIntent::Active => MemberState::Alive,
+                },
+                leaders: led.count() as u32,
+                replicas: held.count() as u32,
+                trouble: reports.get(node).and_then(|report| report.trouble.clone()),
+                tasks: row.tasks.iter().map(TaskMark::shown).collect(),
+            });
+        }
+        let own_grid = self.directory.record().map(|record| record.grid);
+        // A removed peer may gossip on while the program that embeds it runs. It is not joining.
+        let is_new = |node: &NodeId| !view.members.contains_key(node) && !view.removed.contains_key(node);
+        for (node, peer) in live.iter().filter(|(node, _)| is_new(node)) {
+            if peer.grid.is_none() || peer.grid == own_grid {
+                members.push(MemberInfo {
+                    name: peer.name.clone(),
+                    id: *node,
+                    address: peer.address.clone(),
+                    zone: peer.zone.clone(),
+                    state: MemberState::Joining,
+                    leaders: 0,
+                    replicas: 0,
+                    trouble: None,
+                    tasks: Vec::new(),
+                });
+            }
+        }
+        members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+        members
+    }
+
+    /// All partitions.
+    ///
+    /// # Errors
+    /// `NotReady` before the grid is bootstrapped.
+    pub async fn partitions(&self) -> Result<Vec<PartitionInfo>> {
+        let view = self.directory.view();
+        let wanted = view.grid.as_ref().map(|grid| grid.row.replicas).ok_or_else(not_ready)?;
+        let reports = self.gather().await;
+        let leaders = leaders(&reports);
+        let info = |id: PartitionId| {
+            let slots = ring::slot_range(id, view.partitions());
+            let leader = leaders.get(&id.group());
+            let row = view.placement_of(id.group());
+            let replicas = view.replicas(id.group());
+            let leader_report = leader.and_then(|(group, leader, _)| report_of(&reports, *leader, *group));
+            PartitionInfo {
+                id,
+                first_slot: *slots.start(),
+                last_slot: *slots.end(),
+                leader: leader.map(|(_, node, _)| self.directory.name_of(*node)),
+                replicas: row.map(|row| self.replicas(row)).unwrap_or_default(),
+                term: leader.map_or(0, |(_, _, term)| *term),
+                applied: leader_report.map_or(0, |report| report.applied),
+                rows: leader_report.map_or(0, |report| report.rows),
+                bytes: leader_report.map_or(0, |report| report.bytes),
+                under_replicated: wanted
+                    .saturating_sub(replicas.iter().filter(|(_, node)| self.directory.is_alive(*node)).count())
+                    as u32,
+                parked: leader_report.is_some_and(|report| report.parked),
+            }
+        };
+        Ok((0..view.partitions()).map(|id| info(PartitionId(id))).collect())
+    }
+
+    /// The rebalancing status.
+    pub async fn rebalance(&self) -> RebalanceInfo {
+        rebalance::gathered(&self.directory, &self.gather().await)
+    }
+
+    fn replicas(&self, row: &PlacementRow) -> Vec<ReplicaInfo> {
+        let state = |id: ReplicaId| match () {
+            () if row.leaving.contains(&id) => ReplicaState::Leaving,
+            () if row.learners.iter().any(|(learner, _)| *learner == id) => ReplicaState::Coming,
+            () => ReplicaState::Holding,
+        };
+        let info = |(replica, node): (ReplicaId, NodeId)| ReplicaInfo {
+            replica,
+            node,
+            name: self.directory.name_of(node),
+            state: state(replica),
+        };
+        row.all().map(info).collect()
+    }
+
+    /// The leaders of all partitions, as known to this peer.
+    pub fn placement(&self) -> PlacementTable {
+        let view = self.directory.view();
+        let row = |id: u32| {
+            let group = PartitionId(id).group();
+            let first = *ring::slot_range(PartitionId(id), view.partitions()).start();
+            let leader = self.router.leader_of(group).and_then(|node| self.directory.address_of(node));
+            let term = self.hosting.get(group).map_or(0, |hosted| hosted.leadership().term);
+            (first, leader.unwrap_or_default(), term)
+        };
+        PlacementTable {
+            grid: self.directory.record().map(|record| record.grid).unwrap_or_default(),
+            version: view.version,
+            partitions: (0..view.partitions()).map(row).collect(),
+        }
+    }
+
+    /// Explains where a key is stored, and why.
+    ///
+    /// # Errors
+    /// `NotReady` before the grid is bootstrapped.
+    pub async fn explain(&self, key: Bytes, affinity: Option<Bytes>) -> Result<Explanation> {
+        let deciding = affinity.clone().unwrap_or_else(|| Bytes::copy_from_slice(affinity_of(&key)));
+        let slot = slot_of(&deciding);
+        let id = self.directory.view().partition_of(slot).ok_or_else(not_ready)?;
+        let partitions = self.partitions().await?;
+        let partition = partitions.into_iter().find(|partition| partition.id == id).ok_or_else(not_ready)?;
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let mut why = vec![
+            match (&affinity, deciding.len() == key.len()) {
+                (Some(_), _) => "the caller specified the affinity".to_owned(),
+                (None, true) => "the whole key decides: it has no {tag}".to_owned(),
+                (None, false) => format!("the bytes inside the first {{...}} decide: {:?}", text(&deciding)),
+            },
+            format!("crc16_xmodem({:?}) mod 16384 = slot {slot}", text(&deciding)),
+            format!("slots {} to {} are partition {id}", partition.first_slot, partition.last_slot),
+        ];
+        let view = self.directory.view();
+        let replicas = view.grid.as_ref().map_or(1, |grid| grid.row.replicas);
+        why.extend(ring::why(&view.ring_nodes(), replicas, &view.table(), id, |node| self.directory.name_of(node)));
+        if partition.under_replicated > 0 {
+            why.push(format!("replicas that are missing or unreachable: {}", partition.under_replicated));
+        }
+        Ok(Explanation { key: text(&key), affinity: text(&deciding), slot, partition, why })
+    }
+}
+
+/// The leader of each group: among the nodes that report themselves as leader, the one with the highest term.
+fn leaders(reports: &BTreeMap<NodeId, StatusReport>) -> BTreeMap<GroupId, (GroupId, NodeId, u64)> {
+    let mut leaders: BTreeMap<GroupId, (GroupId, NodeId, u64)> = BTreeMap::new();
+    for (node, report) in reports {
+        for group in report.groups.iter().filter(|group| group.leader == Some(*node)) {
+            let known = leaders.entry(group.group).or_insert((group.group, *node, group.term));
+            if group.term > known.2 {
+                *known = (group.group, *node, group.term);
+            }
+        }
+    }
+    leaders
+}
+
+fn report_of(reports: &BTreeMap<NodeId, StatusReport>, node: NodeId, group: GroupId) -> Option<&GroupReport> {
+    reports.get(&node)?.groups.iter().find(|report| report.group == group)
+}
+
+fn not_ready() -> Error {
+    Error::new(Code::NotReady, "this peer does not know its grid's partitions yet")
+}

@@ -1,0 +1,408 @@
+//! One Redis connection: its socket and buffers, and the peer as its session sees it.
+
+use super::dispatch::{Round, lock, request, unexpected};
+use super::login::Login;
+use super::{DEADLINE, Server};
+use bytes::{Bytes, BytesMut};
+use futures::future::{AbortHandle, Abortable};
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::Error;
+use keystead_base::types::{Cursor, Op, ReplyBody, SLOTS, Slot, redis};
+use keystead_net::{BoxIo, Remote};
+use keystead_partition::executor::redis::error_text;
+use keystead_partition::redis_value;
+use keystead_resp::hub::{Found, Hub, Mailbox, Query};
+use keystead_resp::parser::Parser;
+use keystead_resp::reply::Reply;
+use keystead_resp::session::{Denied, Host, KeyPage, Position, Role, Session, Topology};
+use keystead_resp::unit::{Answer, Unit};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio_util::sync::CancellationToken;
+
+const READ_BYTES: usize = 16 << 10;
+/// The most commands of a pipeline that run together.
+const ROUND_COMMANDS: usize = 1024;
+/// Bytes of commands that are read ahead while the client does not read its replies, or is blocked.
+const MAX_INPUT_BYTES: usize = 64 << 20;
+/// The same before the login.
+const MAX_ANONYMOUS_INPUT_BYTES: usize = 64 << 10;
+/// A connection that needs a login and has none for this long is closed.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a refused client's input is discarded, so that it gets the error and not a reset.
+const LINGER: Duration = Duration::from_secs(1);
+/// A subscriber with more bytes of undelivered messages is disconnected.
+const MAX_MESSAGE_BYTES: usize = 32 << 20;
+/// A client that reads nothing for this long, while replies wait, is disconnected.
+const SLOW_CLIENT: Duration = Duration::from_secs(30);
+/// A larger buffer is freed after use.
+const KEPT_BUFFER_BYTES: usize = 256 << 10;
+
+/// The messages for a subscriber, with their total size.
+struct Inbox {
+    messages: Mutex<(Vec<Bytes>, usize)>,
+    arrived: Notify,
+    connection: AbortHandle,
+}
+
+impl Mailbox for Inbox {
+    fn push(&self, message: Bytes) {
+        let mut queued = lock(&self.messages);
+        queued.1 += message.len();
+        if queued.1 > MAX_MESSAGE_BYTES {
+            tracing::warn!("a Redis subscriber is disconnected: it has not read 32 MiB of messages");
+            *queued = Default::default();
+            return self.close();
+        }
+        queued.0.push(message);
+        self.arrived.notify_one();
+    }
+
+    fn close(&self) {
+        self.connection.abort();
+    }
+}
+
+/// The receiving side of the socket.
+struct Input {
+    reader: ReadHalf<BoxIo>,
+    buffer: BytesMut,
+    has_ended: bool,
+    read_ahead_bytes: usize,
+}
+
+impl Input {
+    async fn read(&mut self) {
+        self.buffer.reserve(if self.buffer.capacity() - self.buffer.len() < 1024 { READ_BYTES } else { 0 });
+        self.has_ended = !matches!(self.reader.read_buf(&mut self.buffer).await, Ok(1..));
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        !self.has_ended && self.buffer.len() < self.read_ahead_bytes
+    }
+}
+
+struct Connection {
+    server: Counted,
+    login: Login,
+    input: Input,
+    writer: WriteHalf<BoxIo>,
+    inbox: Arc<Inbox>,
+    round: Arc<Round>,
+    turn: Option<OwnedMutexGuard<()>>,
+    /// Replies were lost, so nothing more may be sent.
+    is_broken: bool,
+}
+
+/// The server, which counts a connection for as long as this exists.
+struct Counted(Arc<Server>);
+
+impl Counted {
+    fn new(server: &Arc<Server>) -> Self {
+        server.connections.fetch_add(1, Ordering::Relaxed);
+        Counted(server.clone())
+    }
+}
+
+impl std::ops::Deref for Counted {
+    type Target = Arc<Server>;
+
+    fn deref(&self) -> &Arc<Server> {
+        &self.0
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Serves a connection in the background.
+pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String, stop: CancellationToken) {
+    let server = Counted::new(server);
+    clock::spawn(async move {
+        // From its session on, a connection is closed through the hub.
+        let Some(Some((io, remote))) = stop.run_until_cancelled(Box::pin(open(&server, io, from))).await else {
+            return;
+        };
+        let ((reader, writer), (connection, registration)) = (tokio::io::split(io), AbortHandle::new_pair());
+        let inbox = Arc::new(Inbox { messages: Mutex::default(), arrived: Notify::new(), connection });
+        let input = Input { reader, buffer: BytesMut::new(), has_ended: false, read_ahead_bytes: 0 };
+        let (from, login, round) =
+            (remote.address.clone(), Login::new(server.node.access.clone(), remote), Arc::default());
+        let host =
+            Connection { server, login, input, writer, inbox: inbox.clone(), round, turn: None, is_broken: false };
+        let session = Session::new(host, from, inbox);
+        if !stop.is_cancelled() {
+            let _ = Abortable::new(serve(session), registration).await;
+        }
+    });
+}
+
+/// Applies the peer's TLS mode, and waits until the peer knows its users. `None` if the connection is refused.
+async fn open(server: &Server, io: BoxIo, from: String) -> Option<(BoxIo, Remote)> {
+    let (acceptor, access) = (server.node.acceptor(), &server.node.access);
+    let (mut io, remote) = acceptor.accept(io, from).await.ok()?;
+    let refusal: &[u8] = if acceptor.requires_tls() && !remote.tls {
+        b"-ERR this peer requires TLS; connect with rediss:// or redis-cli --tls\r\n"
+    } else if !access.is_known_within(DEADLINE).await {
+        b"-LOADING this peer is starting, and does not know the users yet\r\n"
+    } else {
+        return Some((io, remote));
+    };
+    let refuse = async {
+        io.write_all(refusal).await?;
+        io.shutdown().await?;
+        tokio::io::copy(&mut io.take(MAX_ANONYMOUS_INPUT_BYTES as u64), &mut tokio::io::sink()).await
+    };
+    drop(clock::timeout(LINGER, refuse).await);
+    None
+}
+
+async fn serve(mut session: Session<Connection>) {
+    let (mut parser, mut requests, mut login_deadline) = (Parser::default(), Vec::new(), None);
+    loop {
+        parser.needs_login = session.host.login.is_needed();
+        // Before the login commands run one by one, so that the limits end with the `AUTH` of a pipeline.
+        let (most, read_ahead_bytes) =
+            if parser.needs_login { (1, MAX_ANONYMOUS_INPUT_BYTES) } else { (ROUND_COMMANDS, MAX_INPUT_BYTES) };
+        session.host.input.read_ahead_bytes = read_ahead_bytes;
+        login_deadline = parser.needs_login.then(|| login_deadline.unwrap_or_else(|| Instant::now() + LOGIN_TIMEOUT));
+        if login_deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            return;
+        }
+        let is_large = session.host.input.buffer.len() > KEPT_BUFFER_BYTES;
+        let failure = loop {
+            match parser.next(&mut session.host.input.buffer) {
+                Ok(Some(request)) => requests.push(request),
+                other => break other.err(),
+            }
+            if requests.len() == most {
+                break None;
+            }
+        };
+        // What is left is an incomplete command, unless the round is full.
+        let incomplete = (requests.len() < most).then_some(session.host.input.buffer.len());
+        session.run(requests.drain(..)).await;
+        if let Some(text) = failure {
+            Reply::Error(text).encode(false, &mut session.out);
+            session.is_closing = true;
+        }
+        session.check_subscriber();
+        let is_subscriber = session.has_subscriptions();
+        let host = &mut session.host;
+        host.take_messages(&mut session.out);
+        if !host.send(&mut session.out).await || session.is_closing {
+            return;
+        }
+        if is_large && host.input.buffer.is_empty() {
+            host.input.buffer = BytesMut::new();
+        }
+        if incomplete == Some(host.input.buffer.len()) {
+            if host.input.has_ended {
+                return;
+            }
+            tokio::select! {
+                biased;
+                () = host.input.read() => {}
+                () = host.inbox.arrived.notified() => {}
+                () = async { Box::pin(host.login.revoked(Role::Read)).await }, if is_subscriber => {}
+                () = async { clock::sleep_until(login_deadline.unwrap_or_else(Instant::now)).await },
+                    if login_deadline.is_some() => {}
+            }
+        }
+    }
+}
+
+impl Connection {
+    async fn call(&mut self, op: Op) -> Result<ReplyBody, String> {
+        self.server.prepared().await.map_err(text)?;
+        Box::pin(self.server.call(request(op))).await.map_err(text)
+    }
+}
+
+fn text(error: Error) -> String {
+    error_text(&error)
+}
+
+impl Host for Connection {
+    fn hub(&self) -> &Hub {
+        &self.server.node.redis.hub
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.server.node.router.time().ms()
+    }
+
+    fn random(&self) -> u64 {
+        self.server.node.hosting.parts.ports.random.next_u64()
+    }
+
+    fn fact(&self, name: &str) -> u64 {
+        let node = &self.server.node;
+        match name {
+            "port" => self.server.port.into(),
+            "process_id" => std::process::id().into(),
+            "uptime_in_seconds" => self.server.started.elapsed().as_secs(),
+            "maxclients" => self.server.max_connections() as u64,
+            "used_memory" => node.hosting.parts.memory.used(),
+            "maxmemory" => node.hosting.parts.memory.limit().unwrap_or(0),
+            "quorum_followers" => {
+                node.directory.view().replicas(keystead_base::types::PartitionId(0).group()).len() as u64 / 2
+            }
+            _ => 0,
+        }
+    }
+
+    fn check(&self, role: Role) -> Result<(), Denied> {
+        self.login.check(role)
+    }
+
+    fn allows(&self, role: Role) -> bool {
+        self.login.allows(role)
+    }
+
+    fn needs_login(&self) -> bool {
+        self.login.is_needed()
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.login.user()
+    }
+
+    async fn log_in(&mut self, user: &str, secret: &str) -> Result<(), Denied> {
+        self.login.log_in(user, secret).await
+    }
+
+    fn log_out(&mut self) {
+        self.login.log_out();
+    }
+
+    fn audit(&self, command: &str) {
+        self.login.audit(&format!("redis.{command}"));
+    }
+
+    async fn execute(&mut self, units: Vec<Unit>) -> Vec<Answer> {
+        let answers = if self.is_broken { None } else { self.server.execute(&self.round, units).await };
+        self.is_broken = answers.is_none();
+        answers.unwrap_or_default()
+    }
+
+    async fn send(&mut self, out: &mut Vec<u8>) -> bool {
+        let (mut rest, mut is_flushed) = (&out[..], out.is_empty());
+        while !is_flushed && !self.is_broken {
+            // TLS keeps what the socket did not take, until it is flushed.
+            let writer = &mut self.writer;
+            let write = async move {
+                if rest.is_empty() { writer.flush().await.map(|()| 0) } else { writer.write(rest).await }
+            };
+            // Many clients write a whole pipeline before they read, so reading must go on.
+            tokio::select! {
+                biased;
+                written = write => match written {
+                    Ok(count @ 1..) => rest = &rest[count..],
+                    Ok(0) if rest.is_empty() => is_flushed = true,
+                    _ => self.is_broken = true,
+                },
+                () = self.input.read(), if self.input.may_read_ahead() => {}
+                () = async { clock::sleep(SLOW_CLIENT).await } => self.is_broken = true,
+            }
+        }
+        out.clear();
+        out.shrink_to(KEPT_BUFFER_BYTES);
+        !self.is_broken
+    }
+
+    fn take_messages(&mut self, out: &mut Vec<u8>) {
+        let (messages, _) = std::mem::take(&mut *lock(&self.inbox.messages));
+        if !messages.is_empty() && self.login.allows(Role::Read) {
+            messages.iter().for_each(|message| out.extend_from_slice(message));
+        }
+    }
+
+    async fn wait(
+        &mut self,
+        keys: &[Bytes],
+        revision: u64,
+        deadline_ms: Option<u64>,
+        queues: bool,
+        role: Role,
+    ) -> bool {
+        const YEAR_MS: u64 = 365 * 24 * 3_600_000;
+        let left_ms = deadline_ms.map_or(YEAR_MS, |deadline_ms| deadline_ms.saturating_sub(self.now_ms()).min(YEAR_MS));
+        let (peers, turn, input) = (&self.server.node.redis, &mut self.turn, &mut self.input);
+        let changed = async {
+            if queues && turn.is_none() {
+                *turn = Some(peers.turns(keys).lock_owned().await);
+            }
+            peers.wait(keys, revision).await;
+        };
+        // An element must not be popped for a client that has gone.
+        let closed = async {
+            while input.may_read_ahead() {
+                input.read().await;
+            }
+        };
+        let has_changed = tokio::select! {
+            biased;
+            () = closed => None,
+            () = clock::sleep(Duration::from_millis(left_ms)) => Some(false),
+            () = Box::pin(changed) => Some(true),
+            () = Box::pin(self.login.revoked(role)) => Some(true),
+        };
+        self.is_broken |= has_changed.is_none();
+        has_changed == Some(true)
+    }
+
+    fn stop_waiting(&mut self) {
+        self.turn = None;
+    }
+
+    async fn scan(&mut self, (slot, after): Position, count: usize) -> Result<KeyPage, String> {
+        self.server.prepared().await.map_err(text)?;
+        let map = self.server.node.directory.view().map(redis::MAP).map(|map| map.id);
+        let from = map.map(|map| Cursor { map, slot: Slot(slot), after });
+        let (map, until, limit) = (redis::MAP.to_owned(), Slot(SLOTS - 1), count as u32);
+        let op = Op::Scan { map, prefix: Bytes::new(), from, until, limit, max_bytes: 1 << 20 };
+        let ReplyBody::Page { entries, next } = self.call(op).await? else { return Err(text(unexpected())) };
+        let keys = entries.into_iter().map(|(key, stored)| (key, redis_value::entry_of(stored).type_name())).collect();
+        Ok(KeyPage { keys, next: next.map(|next| (next.slot.0, next.after)) })
+    }
+
+    async fn size(&mut self) -> Result<u64, String> {
+        match self.call(Op::Size { map: redis::MAP.to_owned(), slot: None }).await? {
+            ReplyBody::Size { entries, .. } => Ok(entries),
+            _ => Err(text(unexpected())),
+        }
+    }
+
+    async fn clear(&mut self) -> Result<(), String> {
+        // Recorded first, because a flush that fails midway has deleted keys too.
+        self.login.audit("map.clear");
+        let mut from = None;
+        loop {
+            match self.call(Op::Clear { map: redis::MAP.to_owned(), from, until: Slot(SLOTS - 1), limit: 4096 }).await?
+            {
+                ReplyBody::Cleared { next: None, .. } => return Ok(()),
+                ReplyBody::Cleared { next, .. } => from = next,
+                _ => return Err(text(unexpected())),
+            }
+        }
+    }
+
+    async fn ask_peers(&mut self, query: &Query) -> Found {
+        self.server.node.redis.ask_hubs(query).await
+    }
+
+    async fn topology(&mut self) -> Result<Topology, String> {
+        self.server.node.redis.topology().await.map_err(text)
+    }
+
+    fn leader_elsewhere(&self, slot: u16) -> Option<String> {
+        self.server.node.redis.leader_elsewhere(slot)
+    }
+}

@@ -1,0 +1,233 @@
+//! Sends the units of all connections to their partitions, in batches.
+//!
+//! A partition has one lane for reads and one for writes, and each lane has one batch in flight. Units that arrive
+//! meanwhile form the next batch. That keeps their order through every retry, and one session stamp covers them all.
+
+use super::{DEADLINE, Server};
+use bytes::Bytes;
+use keystead_base::clock::{self, Random};
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{
+    AckLevel, Op, PartitionId, ReadLevel, ReplyBody, Request, SessionId, SessionStamp, Slot, redis,
+};
+use keystead_meta::ring;
+use keystead_partition::executor::redis::error_text;
+use keystead_partition::redis_value;
+use keystead_resp::reply::Reply;
+use keystead_resp::unit::{Answer, Effect, Unit, VERSION};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+
+/// A batch is closed at this many units or bytes.
+const BATCH_UNITS: usize = 2048;
+const BATCH_BYTES: usize = 512 << 10;
+/// Bytes of replies that one connection may have gathered. Beyond that, it is closed.
+const MAX_ROUND_BYTES: usize = 256 << 20;
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Collects the answers that one connection is waiting for.
+#[derive(Default)]
+pub(super) struct Round {
+    state: Mutex<Gathered>,
+    complete: Notify,
+}
+
+#[derive(Default)]
+struct Gathered {
+    answers: Vec<Answer>,
+    missing: usize,
+    bytes: usize,
+}
+
+impl Round {
+    fn deliver(&self, index: usize, answer: Answer) {
+        let mut state = lock(&self.state);
+        state.bytes += answer.reply.len();
+        for effect in &answer.effects {
+            if let Effect::Publish(args) = effect {
+                state.bytes += args.iter().map(Bytes::len).sum::<usize>();
+            }
+        }
+        if state.bytes <= MAX_ROUND_BYTES {
+            state.answers[index] = answer;
+        }
+        state.missing -= 1;
+        if state.missing == 0 {
+            self.complete.notify_one();
+        }
+    }
+}
+
+/// A unit, with the round and the position that its answer goes to.
+type Queued = (Unit, Arc<Round>, usize);
+
+/// Bounded, since every connection waits for its round before it reads on.
+#[derive(Default)]
+struct Lane {
+    queue: VecDeque<Queued>,
+    /// Whether a task is sending its batches.
+    is_active: bool,
+    /// The number of batches so far.
+    batches: u64,
+}
+
+/// The lanes of one partition.
+pub(super) struct Lanes {
+    session: SessionId,
+    /// For reads, and for writes.
+    lanes: [Mutex<Lane>; 2],
+}
+
+impl Lanes {
+    pub(super) fn new(random: &dyn Random) -> Self {
+        Lanes { session: SessionId(random.next_u64()), lanes: Default::default() }
+    }
+}
+
+/// A linearizable request that waits through a failover.
+pub(super) fn request(op: Op) -> Request {
+    let deadline_ms = DEADLINE.as_millis() as u32;
+    Request {
+        affinity: None,
+        op,
+        read: ReadLevel::Linearizable,
+        ack: AckLevel::MajorityFsync,
+        stamp: None,
+        deadline_ms,
+    }
+}
+
+impl Server {
+    /// Runs one connection's units. `None` if their replies exceed the limit.
+    pub(super) async fn execute(self: &Arc<Self>, round: &Arc<Round>, units: Vec<Unit>) -> Option<Vec<Answer>> {
+        let lanes = match self.prepared().await {
+            Ok(lanes) => lanes,
+            Err(error) => return Some(vec![Answer::error(error_text(&error)); units.len()]),
+        };
+        *lock(&round.state) =
+            Gathered { answers: vec![Answer::default(); units.len()], missing: units.len(), bytes: 0 };
+        let partition_of =
+            |unit: &Unit| ring::partition_of(Slot(unit.slot.unwrap_or(0)), lanes.len() as u32).0 as usize;
+        let mut routed: Vec<_> =
+            units.into_iter().enumerate().map(|(at, unit)| (partition_of(&unit), at, unit)).collect();
+        routed.sort_unstable_by_key(|(partition, at, _)| (*partition, *at));
+        let mut routed = routed.into_iter();
+        while let Some(&(partition, ..)) = routed.as_slice().first() {
+            let count = routed.as_slice().iter().take_while(|each| each.0 == partition).count();
+            // A connection's units for one partition stay in one lane, in order.
+            let writes = routed.as_slice()[..count].iter().any(|each| each.2.writes);
+            let mut units = routed.by_ref().take(count);
+            let Some((_, at, first)) = units.find(|(_, at, unit)| !self.answer_now(round, *at, unit)) else { continue };
+            let mut lane = lock(&lanes[partition].lanes[usize::from(writes)]);
+            lane.queue.push_back((first, round.clone(), at));
+            lane.queue.extend(units.map(|(_, at, unit)| (unit, round.clone(), at)));
+            if !std::mem::replace(&mut lane.is_active, true) {
+                clock::spawn(self.clone().drain(partition, writes));
+            }
+        }
+        while lock(&round.state).missing > 0 {
+            round.complete.notified().await;
+        }
+        let Gathered { answers, bytes, .. } = std::mem::take(&mut *lock(&round.state));
+        (bytes <= MAX_ROUND_BYTES).then_some(answers)
+    }
+
+    /// Answers a `GET` without the executor, if this peer leads its key and can prove that at once.
+    fn answer_now(&self, round: &Round, at: usize, unit: &Unit) -> bool {
+        let Some(key) = unit.plain_get() else { return false };
+        let get = request(Op::Get { map: redis::MAP.to_owned(), key: key.clone() });
+        let Some(ReplyBody::Entry(stored)) = self.node.router.get_now(&get).map(|reply| reply.body) else {
+            return false;
+        };
+        let entry = stored.map(redis_value::entry_of);
+        let is_string = entry.as_ref().is_none_or(|entry| !entry.is_collection);
+        if is_string {
+            round.deliver(at, Answer::of(&Reply::from(entry.map(|entry| entry.data)), unit.resp3));
+        }
+        is_string
+    }
+
+    /// Sends a lane's batches until it is empty.
+    async fn drain(self: Arc<Self>, partition: usize, writes: bool) {
+        let Some(all) = self.lanes.get() else { return };
+        let (lane, session) = (&all[partition].lanes[usize::from(writes)], all[partition].session);
+        let slots = ring::slot_range(PartitionId(partition as u32), all.len() as u32);
+        loop {
+            // Lets the connections that are ready add their units first.
+            tokio::task::yield_now().await;
+            let mut encoded = vec![VERSION];
+            let (count, number) = {
+                let mut lane = lock(lane);
+                if lane.queue.is_empty() {
+                    lane.is_active = false;
+                    lane.queue.shrink_to(64);
+                    return;
+                }
+                encoded.reserve(64 * lane.queue.len().min(BATCH_UNITS));
+                let mut count = 0;
+                while let Some((unit, ..)) =
+                    lane.queue.get(count).filter(|_| count < BATCH_UNITS && encoded.len() < BATCH_BYTES)
+                {
+                    unit.encode(&mut encoded);
+                    count += 1;
+                }
+                lane.batches += 1;
+                (count, lane.batches)
+            };
+            let name = if writes { redis::WRITE_BATCH } else { redis::READ_BATCH }.to_owned();
+            let (slots, payload) = ((Slot(*slots.start()), Slot(*slots.end())), redis::payload(encoded));
+            let mut batch = request(Op::PartitionTask { name, slots, payload, id: 0 });
+            // Every earlier batch is answered or abandoned, so a late copy of one is refused after this one.
+            batch.stamp = writes.then(|| {
+                let (first_sent, given_up) = (self.node.router.time(), Vec::new());
+                SessionStamp { session, number, lowest_unanswered: number, previous: None, first_sent, given_up }
+            });
+            let outcome = self.send(batch).await;
+            let mut lane = lock(lane);
+            match outcome {
+                // The leader may have answered only the first units. The others stay queued.
+                Ok(answers) => {
+                    let answered = lane.queue.drain(..answers.len().min(count)).zip(answers);
+                    answered.for_each(|((_, round, at), answer)| round.deliver(at, answer));
+                }
+                Err(error) => {
+                    let answer = Answer::error(error_text(&error));
+                    lane.queue.drain(..count).for_each(|(_, round, at)| round.deliver(at, answer.clone()));
+                }
+            }
+        }
+    }
+
+    async fn send(&self, batch: Request) -> Result<Vec<Answer>> {
+        let ReplyBody::Task(payload) = self.call(batch).await? else { return Err(unexpected()) };
+        decode_answers(&payload.data)
+    }
+
+    /// Executes a request on the map, and creates the map again if it was dropped.
+    pub(super) async fn call(&self, request: Request) -> Result<ReplyBody> {
+        let mut reply = self.node.router.execute(request.clone(), 0).await;
+        if reply.as_ref().is_err_and(|error| error.code == Code::NoSuchMap) {
+            self.prepared().await?;
+            reply = Box::pin(self.node.router.execute(request, 0)).await;
+        }
+        reply.map(|reply| reply.body).map_err(|error| self.node.router.for_clients(error))
+    }
+}
+
+pub(super) fn unexpected() -> Error {
+    Error::internal("a partition's reply to Redis commands cannot be read")
+}
+
+/// The answers in the reply to a batch; at least one.
+pub fn decode_answers(reply: &Bytes) -> Result<Vec<Answer>> {
+    let (mut input, mut answers) =
+        (reply.slice_ref(reply.strip_prefix(&[VERSION]).ok_or_else(unexpected)?), Vec::new());
+    while answers.is_empty() || !input.is_empty() {
+        answers.push(Answer::decode(&mut input).ok_or_else(unexpected)?);
+    }
+    Ok(answers)
+}

@@ -1,0 +1,103 @@
+//! The Redis protocol on a peer: the listener, and the way from its connections to the partitions' leaders. The
+//! protocol and the commands are in the crate `keystead-resp`.
+
+mod connection;
+mod dispatch;
+mod login;
+mod peers;
+
+pub use dispatch::decode_answers;
+pub(crate) use peers::Peers;
+
+use super::{GridService, Node};
+use dispatch::Lanes;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::{Code, Result};
+use keystead_base::flow::Backoff;
+use keystead_base::types::redis;
+use keystead_meta::pipelines::activate;
+use keystead_net::Listener;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio_util::sync::CancellationToken;
+
+/// How long a command waits for a leader. A failover takes a small part of this.
+const DEADLINE: Duration = Duration::from_secs(15);
+
+/// What the connections of one listener share.
+struct Server {
+    node: Arc<Node>,
+    port: u16,
+    started: Instant,
+    connections: AtomicUsize,
+    /// For each partition. Set once the grid is known.
+    lanes: OnceLock<Vec<Lanes>>,
+    preparing: tokio::sync::Mutex<()>,
+}
+
+/// Serves the Redis protocol until `stop` is cancelled.
+pub fn serve(node: Arc<Node>, mut listener: Box<dyn Listener>, stop: CancellationToken) {
+    let address = listener.local_addr();
+    let port = node.redis.listen_at(&address);
+    let (started, connections, lanes, preparing) = (Instant::now(), 0.into(), OnceLock::new(), Default::default());
+    let server = Arc::new(Server { node, port, started, connections, lanes, preparing });
+    clock::spawn(async move {
+        while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
+            match accepted {
+                Ok((mut io, _)) if server.connections.load(Ordering::Relaxed) >= server.max_connections() => {
+                    let refusal = io.write_all(b"-ERR max number of clients reached\r\n");
+                    let _ = clock::timeout(Duration::from_millis(10), refusal).await;
+                }
+                Ok((io, from)) => connection::start(&server, io, from, stop.clone()),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a Redis connection");
+                    clock::sleep(Duration::from_millis(100)).await;
+                }
+            }
+        }
+        server.node.redis.hub.close_all();
+    });
+}
+
+impl Server {
+    fn max_connections(&self) -> usize {
+        self.node.settings.peer.grpc.max_connections
+    }
+
+    /// The lanes, once the grid has the format version and the map that Redis commands need. The first command sees to
+    /// both, so a listener that is never used changes nothing.
+    async fn prepared(&self) -> Result<&[Lanes]> {
+        let is_prepared = || {
+            let view = self.node.directory.view();
+            view.active_version() >= redis::FORMAT_VERSION && view.map(redis::MAP).is_some()
+        };
+        if !is_prepared() {
+            let deadline = Instant::now() + DEADLINE;
+            let _one = self.preparing.lock().await;
+            let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
+            while !is_prepared() {
+                match Box::pin(self.prepare()).await {
+                    Ok(()) => break,
+                    Err(error) if Instant::now() >= deadline || error.code == Code::ShuttingDown => return Err(error),
+                    // Members that have just started may not have reported their version yet.
+                    Err(_) => clock::sleep(backoff.next_delay()).await,
+                }
+            }
+        }
+        let random = &*self.node.hosting.parts.ports.random;
+        Ok(self
+            .lanes
+            .get_or_init(|| (0..self.node.directory.view().partitions()).map(|_| Lanes::new(random)).collect()))
+    }
+
+    async fn prepare(&self) -> Result<()> {
+        self.node.facts.catch_up().await?;
+        self.node.facts.change(|view| Ok(((), activate(view, redis::FORMAT_VERSION)?))).await?;
+        if self.node.directory.view().map(redis::MAP).is_none() {
+            self.node.ensure_map(redis::map_spec()).await?;
+        }
+        self.node.facts.catch_up().await
+    }
+}

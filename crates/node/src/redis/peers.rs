@@ -1,0 +1,210 @@
+//! What peers ask each other for their Redis clients: messages and scripts, the listeners' addresses, and changes to
+//! the keys of blocked commands. Every peer answers, with or without a listener.
+
+use super::dispatch::lock;
+use crate::cluster::wire::{self, kind};
+use crate::replicas::hosting::Hosting;
+use crate::routing::router::{Router, not_ready};
+use bytes::Bytes;
+use futures::future::join_all;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{GroupId, NodeId, PartitionId, Slot, StoredValue, redis};
+use keystead_meta::ring;
+use keystead_net::peer::{Lane, LongCall};
+use keystead_partition::rows;
+use keystead_resp::hub::{Found, Hub, Query};
+use keystead_resp::session::{Peer, Topology};
+use keystead_resp::slot_of;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long one request waits for a change.
+const POLL: Duration = Duration::from_secs(2);
+
+#[derive(Serialize, Deserialize)]
+enum Message {
+    /// Answered with [`Found`].
+    Hub(Query),
+    /// Answered with [`Description`].
+    Describe,
+    /// Answered with whether a key was written after the revision.
+    Wait { keys: Vec<Bytes>, revision: u64 },
+}
+
+/// The address of a peer's listener, and the partitions that it leads.
+type Description = (Option<(String, u16)>, Vec<u32>);
+
+/// The connections that are blocked on the same keys take turns, first come first served.
+type Turns = tokio::sync::Mutex<()>;
+
+/// This peer's side of those exchanges.
+pub(crate) struct Peers {
+    pub(super) hub: Hub,
+    hosting: Arc<Hosting>,
+    router: Arc<Router>,
+    listener: OnceLock<(String, u16)>,
+    /// The other peers' listeners, as of the last topology.
+    addresses: Mutex<BTreeMap<NodeId, String>>,
+    turns: Mutex<BTreeMap<Vec<Bytes>, Weak<Turns>>>,
+}
+
+impl Peers {
+    pub(crate) fn new(hosting: Arc<Hosting>, router: Arc<Router>) -> Self {
+        let (hub, listener, addresses, turns) = Default::default();
+        Peers { hub, hosting, router, listener, addresses, turns }
+    }
+
+    /// Records the listener's address, and returns its port.
+    pub(super) fn listen_at(&self, address: &str) -> u16 {
+        self.listener.get_or_init(|| split_address(address)).1
+    }
+
+    /// Answers another peer.
+    pub(crate) async fn answer(&self, payload: &Bytes) -> Result<Bytes> {
+        match wire::decode(payload)? {
+            Message::Hub(query) => wire::encode(&self.hub.answer(&query)),
+            Message::Describe => wire::encode(&self.describe()),
+            Message::Wait { keys, revision } => wire::encode(&self.wait_here(&keys, revision).await?),
+        }
+    }
+
+    /// The answers of the other live members that answer in time.
+    async fn ask_all<T: DeserializeOwned>(&self, message: &Message) -> Vec<(NodeId, T)> {
+        let directory = self.router.directory();
+        let view = directory.view();
+        let others = view.members.keys().copied().filter(|node| *node != directory.me() && directory.is_alive(*node));
+        let others: Vec<NodeId> = others.collect();
+        let Some(Ok(payload)) = (!others.is_empty()).then(|| wire::encode(message)) else { return Vec::new() };
+        let ask = |node: NodeId| {
+            let transport = &self.hosting.parts.transport;
+            let call = transport.call(node, Lane::Request, GroupId::META, kind::REDIS, payload.clone(), ASK_TIMEOUT);
+            async move { Some((node, wire::decode(&call.await.ok()?).ok()?)) }
+        };
+        join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    pub(super) async fn ask_hubs(&self, query: &Query) -> Found {
+        self.ask_all::<Found>(&Message::Hub(query.clone())).await.into_iter().flat_map(|(_, found)| found).collect()
+    }
+
+    fn describe(&self) -> Description {
+        let (directory, listener) = (self.router.directory(), self.listener.get().cloned());
+        let view = directory.view();
+        // A listener on all interfaces is reached at the host that the peer advertises.
+        let listener = listener.map(|(host, port)| match (host.as_str(), view.address(directory.me())) {
+            ("0.0.0.0" | "::", Some(advertised)) => (split_address(advertised).0, port),
+            _ => (host, port),
+        });
+        let leads =
+            |id: &u32| self.hosting.get(PartitionId(*id).group()).is_some_and(|hosted| hosted.leadership().is_me);
+        (listener, (0..view.partitions()).filter(leads).collect())
+    }
+
+    /// A partition whose leader is unknown or has no listener is listed with this peer, which forwards to it.
+    pub(super) async fn topology(&self) -> Result<Topology> {
+        let view = self.router.directory().view();
+        view.grid.as_ref().ok_or_else(not_ready)?;
+        let mut described = vec![(self.router.directory().me(), self.describe())];
+        described.extend(self.ask_all::<Description>(&Message::Describe).await);
+        let (mut peers, mut owners, mut addresses) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        for (node, (listener, led)) in described {
+            led.iter().for_each(|id| self.router.note_leader(PartitionId(*id).group(), node));
+            let Some((host, port)) = listener else { continue };
+            owners.extend(led.into_iter().map(|id| (id, peers.len())));
+            addresses.extend((!peers.is_empty()).then(|| (node, format!("{host}:{port}"))));
+            peers.push(Peer { id: node.0, host, port });
+        }
+        *lock(&self.addresses) = addresses;
+        let mut ranges: Vec<(u16, u16, usize)> = Vec::new();
+        for id in 0..view.partitions() {
+            let (slots, owner) =
+                (ring::slot_range(PartitionId(id), view.partitions()), owners.get(&id).copied().unwrap_or(0));
+            let first = ranges.pop_if(|last| last.2 == owner).map_or(*slots.start(), |last| last.0);
+            ranges.push((first, *slots.end(), owner));
+        }
+        Ok(Topology { peers, ranges, epoch: view.version })
+    }
+
+    fn group_of(&self, slot: u16) -> Option<GroupId> {
+        self.router.directory().view().partition_of(Slot(slot)).map(PartitionId::group)
+    }
+
+    pub(super) fn leader_elsewhere(&self, slot: u16) -> Option<String> {
+        let leader = self.router.leader_of(self.group_of(slot)?)?;
+        lock(&self.addresses).get(&leader).filter(|_| self.router.directory().is_alive(leader)).cloned()
+    }
+
+    /// The queue of the connections that are blocked on these keys.
+    pub(super) fn turns(&self, keys: &[Bytes]) -> Arc<Turns> {
+        let mut all = lock(&self.turns);
+        all.get(keys).and_then(Weak::upgrade).unwrap_or_else(|| {
+            all.retain(|_, turns| turns.strong_count() > 0);
+            let turns = Arc::default();
+            all.insert(keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(), Arc::downgrade(&turns));
+            turns
+        })
+    }
+
+    /// Waits until a key may have been written after `revision`. If the leader cannot say, or after a while, the
+    /// command is simply tried again.
+    pub(super) async fn wait(&self, keys: &[Bytes], revision: u64) {
+        const RETRY_AFTER_POLLS: u32 = 15;
+        for _ in 0..RETRY_AFTER_POLLS {
+            match self.poll(keys, revision).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(_) => return clock::sleep(Duration::from_millis(100)).await,
+            }
+        }
+    }
+
+    async fn poll(&self, keys: &[Bytes], revision: u64) -> Result<bool> {
+        let group = keys.first().and_then(|key| self.group_of(slot_of(key))).ok_or_else(not_ready)?;
+        let leader = self.router.leader_or_replica(group).ok_or_else(not_ready)?;
+        if leader == self.router.directory().me() {
+            return self.wait_here(keys, revision).await;
+        }
+        let payload = wire::encode(&Message::Wait { keys: keys.to_vec(), revision })?;
+        let sign = (kind::REDIS, wire::encode(&Message::Hub(Query::Cursor(0)))?);
+        let call = LongCall { kind: kind::REDIS, payload, deadline: 2 * POLL, sign, every: POLL / 2 };
+        wire::decode(&self.hosting.parts.transport.call_long(leader, Lane::Watch, group, call).await?)
+    }
+
+    /// Watches the applied rows of a partition that this peer leads.
+    async fn wait_here(&self, keys: &[Bytes], revision: u64) -> Result<bool> {
+        let not_leader = || Error::new(Code::NotLeader, "this peer does not lead the partition");
+        let slot = slot_of(keys.first().ok_or_else(not_ready)?);
+        let map = self.router.directory().view().map(redis::MAP).ok_or_else(not_ready)?.id;
+        let hosted = self.group_of(slot).and_then(|group| self.hosting.get(group)).ok_or_else(not_leader)?;
+        let rows: Vec<Bytes> = keys.iter().map(|key| rows::map_row(Slot(slot), map, key)).collect();
+        let (mut applied, deadline) = (hosted.state.applied_index(), Instant::now() + POLL);
+        while hosted.leadership().is_me {
+            for row in &rows {
+                if hosted
+                    .state
+                    .get(row)?
+                    .map(|value| StoredValue::decode(&value))
+                    .transpose()?
+                    .is_some_and(|entry| entry.revision > revision)
+                {
+                    return Ok(true);
+                }
+            }
+            if !matches!(clock::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
+                return Ok(false);
+            }
+        }
+        Err(not_leader())
+    }
+}
+
+/// Redis Cluster writes IPv6 addresses without brackets.
+fn split_address(address: &str) -> (String, u16) {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+    (host.trim_matches(['[', ']']).to_owned(), port.parse().unwrap_or(0))
+}

@@ -1,0 +1,64 @@
+//! The fast path: submits a validated stream request directly to its partition's local executor, which sends the
+//! response to the stream. It never waits and never contacts another peer; every other case is left to the routed path.
+
+use super::attempt::Route;
+use super::{META_MAP, Router};
+use crate::replicas::hosting::Hosted;
+use keystead_base::clock::Instant;
+use keystead_base::types::{GroupId, MapDescriptor, Op, ReadLevel, Request};
+use keystead_partition::executor::{Job, ReplyTo, StreamReply};
+use keystead_partition::{check_key, slot_in};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Router {
+    /// Hands a request that needs its partition's executor and nothing else to it, if that is here:
+    /// a task, or an operation on one key of a map that is known here, which may be repeated. In order: what is
+    /// handed over first is executed first. Names the partition's group.
+    ///
+    /// # Errors
+    /// Returns both if the request does not qualify; the caller then uses [`Router::execute`].
+    pub fn submit_here(
+        &self,
+        request: Request,
+        mut reply: StreamReply,
+    ) -> std::result::Result<GroupId, Box<(Request, StreamReply)>> {
+        let Some((hosted, map)) = self.fast_path(&request) else { return Err(Box::new((request, reply))) };
+        if request.op.is_task() {
+            reply.hold(&self.streamed_tasks);
+        }
+        let expires = Instant::now() + Duration::from_millis(u64::from(request.deadline_ms));
+        let job = Job { request, map, hops: 0, expires, flown: false, reply: ReplyTo::Stream(reply) };
+        // A rejection is sent as the response, and the stream then uses the routed path.
+        hosted.executor.submit_or_refuse(job);
+        Ok(hosted.group.id())
+    }
+
+    fn fast_path(&self, request: &Request) -> Option<(Arc<Hosted>, Option<MapDescriptor>)> {
+        let is_read = request.op.is_read();
+        if (is_read && request.read == ReadLevel::Local) || (!is_read && request.stamp.is_none()) {
+            return None;
+        }
+        let view = self.directory.view();
+        let (map, key) = match &request.op {
+            Op::Task { key, .. } if request.op.is_task() => (None, key),
+            Op::Get { map, key }
+            | Op::Put { map, key, .. }
+            | Op::Touch { map, key, .. }
+            | Op::Delete { map, key, .. }
+            | Op::Increment { map, key, .. }
+                if map != META_MAP =>
+            {
+                let map = view.map(map).filter(|map| !map.options.replicated)?;
+                check_key(map, key).ok()?;
+                (Some(map), key)
+            }
+            _ => return None,
+        };
+        let group = view.partition_of(slot_in(request, key))?.group();
+        match self.route(group, 0) {
+            Route::Here(hosted) if self.disk_full_error(group, request).is_none() => Some((hosted, map.cloned())),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,437 @@
+//! Routes a request to the executor of its group's leader, locally or over one hop, and retries until the request's
+//! deadline.
+
+mod attempt;
+mod direct;
+mod fast_path;
+mod split;
+
+use super::availability;
+use super::availability::group_name;
+use crate::cluster::directory::{Directory, META_MAP, meta_map};
+use crate::cluster::wire::Forward;
+use crate::replicas::hosting::Hosting;
+use attempt::{Attempts, Route};
+use bytes::Bytes;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::{Code, Error, Result, Retry};
+use keystead_base::flow::Backoff;
+use keystead_base::types::{
+    AckLevel, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, ReadLevel, Reply, Request, SlotSet,
+};
+use keystead_net::peer::AddressBook;
+use keystead_partition::check_key;
+use keystead_wire::{Stamped, Stamper};
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Timeout for the local metadata to catch up with the meta group's leader when a map is unknown here.
+const CATCH_UP: Duration = Duration::from_millis(1_000);
+/// How long a request waits for leadership to move when the leader's peer has not registered the task or has no disk
+/// space for the write.
+pub(crate) const LEADER_MOVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Routes requests.
+pub struct Router {
+    hosting: Arc<Hosting>,
+    directory: Arc<Directory>,
+    stamper: Stamper,
+    /// The last known leaders of groups without a local replica.
+    leaders: Mutex<BTreeMap<GroupId, NodeId>>,
+    /// Number of requests forwarded to another peer.
+    pub forwarded: AtomicU64,
+    /// Number of client requests in flight.
+    in_flight: watch::Sender<usize>,
+    /// Referenced by each unanswered task that went straight to its executor, so that a shutdown can wait for it.
+    streamed_tasks: Arc<()>,
+}
+
+/// Guard that counts a request as in flight until it completes or is dropped.
+struct InFlightGuard<'a>(&'a watch::Sender<usize>);
+
+impl Drop for InFlightGuard<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|count| *count -= 1);
+    }
+}
+
+impl Router {
+    /// Creates a router for the replicas in `hosting` and those on other peers.
+    pub fn new(hosting: Arc<Hosting>, directory: Arc<Directory>) -> Self {
+        let stamper = Stamper::new(&*hosting.parts.ports.random);
+        let in_flight = watch::Sender::new(0);
+        Router {
+            hosting,
+            directory,
+            stamper,
+            leaders: Mutex::default(),
+            forwarded: AtomicU64::new(0),
+            in_flight,
+            streamed_tasks: Arc::default(),
+        }
+    }
+
+    /// The grid time according to this node's clock.
+    pub fn time(&self) -> HybridTime {
+        HybridTime::from_ms(self.hosting.parts.ports.clock.unix_ms())
+    }
+
+    /// Stamps a write to the given slots with this peer's own session, on behalf of a client without one.
+    ///
+    /// # Errors
+    /// `SessionFull`.
+    pub(crate) fn stamp(&self, reach: SlotSet) -> Result<Stamped<'_>> {
+        self.stamper.stamp(self.time(), reach)
+    }
+
+    fn leaders(&self) -> std::sync::MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
+        self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until no requests are in flight or the timeout expires.
+    pub async fn settled(&self, at_most: Duration) {
+        let mut in_flight = self.in_flight.subscribe();
+        let answered = async {
+            while Arc::strong_count(&self.streamed_tasks) > 1 {
+                clock::sleep(Duration::from_millis(5)).await;
+            }
+            let _ = in_flight.wait_for(|count| *count == 0).await;
+        };
+        // Requests still in flight after the timeout get no response from this peer.
+        let _ = clock::timeout(at_most, answered).await;
+    }
+
+    /// Caches the leader of a group without a local replica.
+    pub fn note_leader(&self, group: GroupId, leader: NodeId) {
+        self.leaders().insert(group, leader);
+    }
+
+    /// Drops the cached leader of a group, because a peer reported that it is stale.
+    pub fn forget_leader(&self, group: GroupId) {
+        self.leaders().remove(&group);
+    }
+
+    /// The node that leads a group or, if that is unknown, a live replica's node that will know the leader.
+    pub fn leader_or_replica(&self, group: GroupId) -> Option<NodeId> {
+        self.leader_of(group).or_else(|| {
+            let view = self.directory.view();
+            view.replicas(group).iter().map(|(_, node)| *node).find(|node| self.directory.is_alive(*node))
+        })
+    }
+
+    /// The node that leads a group, if known.
+    pub fn leader_of(&self, group: GroupId) -> Option<NodeId> {
+        match self.member_here(group).filter(|hosted| !hosted.group.has_stopped()) {
+            Some(hosted) => hosted.leadership().leader.map(|(_, node)| node),
+            None => self.leaders().get(&group).copied(),
+        }
+    }
+
+    /// Executes a request on the leaders of the partitions that it touches.
+    ///
+    /// # Errors
+    /// See the table of codes in `error`.
+    pub async fn execute(&self, request: Request, hops: u32) -> Result<Reply> {
+        if request.op.map() == Some(META_MAP) {
+            return Err(Error::new(Code::InvalidName, "the internal metadata map does not accept requests"));
+        }
+        self.in_flight.send_modify(|count| *count += 1);
+        let _counted = InFlightGuard(&self.in_flight);
+        let expires = Instant::now() + Duration::from_millis(u64::from(request.deadline_ms));
+        self.wait_for_metadata(expires).await?;
+        let map = self.map_of(&request).await?;
+        let known = map.as_ref().map(|map| map.id);
+        let request = by_map(request, map.as_ref());
+        let answer = self.execute_with(request.clone(), map, hops, expires).await;
+        match self.recreated_map(&request, known, &answer).await? {
+            Some(map) => {
+                let request = by_map(request, Some(&map));
+                self.execute_with(request, Some(map), hops, expires).await
+            }
+            None => answer,
+        }
+    }
+
+    /// Handles a `NoSuchMap` caused by stale metadata: the map that this peer knew was dropped, and a new one was
+    /// created under the same name. Returns the new map; `None` if the response is not `NoSuchMap` or there is no new
+    /// map.
+    async fn recreated_map(
+        &self,
+        request: &Request,
+        known: Option<MapId>,
+        answer: &Result<Reply>,
+    ) -> Result<Option<MapDescriptor>> {
+        let refused = answer.as_ref().is_err_and(|error| error.code == Code::NoSuchMap);
+        let Some(known) = known.filter(|_| refused) else { return Ok(None) };
+        self.catch_up().await.map_err(|error| map_unknown_error(request.op.map().unwrap_or_default(), &error))?;
+        Ok(self.map_of(request).await?.filter(|map| map.id != known))
+    }
+
+    async fn execute_with(
+        &self,
+        request: Request,
+        map: Option<MapDescriptor>,
+        hops: u32,
+        expires: Instant,
+    ) -> Result<Reply> {
+        match (&request.op, &map) {
+            (Op::Scan { .. }, Some(map)) => return self.scan(request, map.clone(), hops, expires).await,
+            (Op::Clear { .. }, Some(map)) => return self.clear(request, map.clone(), hops, expires).await,
+            (Op::Size { slot: None, .. }, Some(map)) => return self.size(request, map.clone(), hops, expires).await,
+            _ => {}
+        }
+        let mut groups = self.groups_of(&request)?;
+        match (groups.len(), groups.pop_first()) {
+            (0, _) | (_, None) => Err(Error::new(Code::InvalidRequest, "the request names no key")),
+            (1, Some((group, _))) => self.execute_in(group, request, map, hops, expires).await,
+            (_, Some(first)) => {
+                groups.insert(first.0, first.1);
+                self.execute_split(request, map, hops, expires, groups).await
+            }
+        }
+    }
+
+    /// Waits for the cluster metadata. A peer that has just started accepts requests before it has loaded it.
+    async fn wait_for_metadata(&self, expires: Instant) -> Result<()> {
+        if self.directory.view().grid.is_some() {
+            return Ok(());
+        }
+        let mut view = self.directory.watch_view();
+        match clock::timeout_at(expires, view.wait_for(|view| view.grid.is_some())).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(not_ready()),
+        }
+    }
+
+    async fn map_of(&self, request: &Request) -> Result<Option<MapDescriptor>> {
+        let Some(name) = request.op.map() else { return Ok(None) };
+        let known = || self.directory.view().map(name).cloned();
+        let map = match known() {
+            Some(map) => map,
+            None => {
+                self.catch_up().await.map_err(|error| map_unknown_error(name, &error))?;
+                known().ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))?
+            }
+        };
+        match &request.op {
+            Op::GetMany { keys, .. } => keys.iter().try_for_each(|key| check_key(&map, key))?,
+            op => op.routing_key().into_iter().try_for_each(|key| check_key(&map, key))?,
+        }
+        Ok(Some(map))
+    }
+
+    /// Brings the local metadata up to date with the meta group's leader. Afterwards it reflects everything created or
+    /// dropped on any peer before this call.
+    ///
+    /// # Errors
+    /// Errors from the meta group; `NotReady` if the local copy is lagging.
+    pub async fn catch_up(&self) -> Result<()> {
+        let expires = Instant::now() + CATCH_UP;
+        let request = Request {
+            affinity: Some(Bytes::new()),
+            op: Op::Get { map: META_MAP.to_owned(), key: Bytes::from_static(b"grid") },
+            read: ReadLevel::Linearizable,
+            ack: AckLevel::MajorityFsync,
+            stamp: None,
+            deadline_ms: CATCH_UP.as_millis() as u32,
+        };
+        // Boxed because the call is recursive: executing a request may call this, which executes a request.
+        let reply = Box::pin(self.execute_in(GroupId::META, request, Some(meta_map()), 0, expires)).await?;
+        let mut reflected = self.directory.reflected();
+        match clock::timeout_at(expires, reflected.wait_for(|at| *at >= reply.served.applied)).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Error::new(Code::NotReady, "the local copy of the cluster metadata is lagging")),
+        }
+    }
+
+    /// This node's view of the grid.
+    pub(crate) fn directory(&self) -> &Directory {
+        &self.directory
+    }
+
+    /// Executes a request on the leader of its group.
+    ///
+    /// # Errors
+    /// See the table of codes in `error`.
+    pub async fn execute_in(
+        &self,
+        group: GroupId,
+        mut request: Request,
+        map: Option<MapDescriptor>,
+        hops: u32,
+        expires: Instant,
+    ) -> Result<Reply> {
+        if request.op.is_read()
+            && request.read == ReadLevel::Local
+            && let Some(reply) = self.read_here(group, &request, map.as_ref(), hops).await
+        {
+            return reply;
+        }
+        if request.stamp.is_some() || request.op.is_read() || group == GroupId::META {
+            return self.execute_with_retries(group, request, map, hops, expires, false).await;
+        }
+        let stamped = self.stamp(request.reach())?;
+        request.stamp = Some(stamped.stamp());
+        let answer = self.execute_with_retries(group, request, map, hops, expires, true).await;
+        stamped.answered(&answer);
+        answer
+    }
+
+    /// Retries until there is a final response or the deadline expires. `own_stamp` means that this peer stamped the
+    /// request.
+    async fn execute_with_retries(
+        &self,
+        group: GroupId,
+        request: Request,
+        map: Option<MapDescriptor>,
+        hops: u32,
+        expires: Instant,
+        own_stamp: bool,
+    ) -> Result<Reply> {
+        let repeatable = request.op.is_read() || request.stamp.is_some();
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
+        let (mut tries, mut caught_up, mut unsure) = (Attempts::default(), false, false);
+        let leader_move_deadline =
+            Instant::now() + LEADER_MOVE_TIMEOUT.min(expires.saturating_duration_since(Instant::now()) / 2);
+        loop {
+            let left = expires.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Err(self.deadline_error(group, unsure && !request.op.is_read()));
+            }
+            let error = match self.attempt(group, &request, map.as_ref(), hops, left, &tries).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            let write_before = unsure && !request.op.is_read();
+            let final_error = |error: Error| if write_before { error.of_unsure_write() } else { error };
+            tries.late += u32::from(error.code == Code::DeadlineExceeded);
+            // An attempt that may have reached a log may still take effect.
+            unsure |= matches!(error.code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable);
+            // Errors that only the session's owner can fix are returned to it immediately.
+            let for_session_owner =
+                matches!(error.code, Code::ResendFrom | Code::SessionFull | Code::ClockAhead | Code::TaskNotCarried);
+            // The leader may not know the task's map yet.
+            let map_unknown = error.code == Code::NoSuchMap && request.op.is_task();
+            if map_unknown && !caught_up && matches!(self.route(group, tries.asked), Route::Here(_)) {
+                caught_up = true;
+                self.catch_up().await.map_err(final_error)?;
+                continue;
+            }
+            // No other live peer has the partition, so waiting for a leadership transfer is pointless.
+            let full = error.code == Code::DiskFull && !unsure;
+            let alone_and_full = full && availability::is_alone(&self.directory, group);
+            let final_here = error.code.retry() == Retry::Never || alone_and_full;
+            if hops > 0 || final_here || (for_session_owner && !own_stamp) {
+                // Even a final error may follow an accepted write: for example, peers may reject this peer now although
+                // one of them accepted an earlier attempt.
+                return Err(final_error(error));
+            }
+            if !repeatable && matches!(error.code, Code::OutcomeUnknown | Code::DeadlineExceeded) {
+                return Err(error);
+            }
+            tries.asked += 1;
+            // Unless an attempt may have reached a log, the request has had no effect.
+            if (full || error.code == Code::TaskNotCarried && !unsure) && Instant::now() >= leader_move_deadline {
+                return Err(error);
+            }
+            self.leaders().remove(&group);
+            let known = error.leader.as_deref().and_then(|leader| leader.parse().ok());
+            if let Some(leader) = known {
+                self.note_leader(group, leader);
+            }
+            if known.is_none() || tries.asked > 1 {
+                self.pause(group, backoff.next_delay().min(left)).await;
+            }
+        }
+    }
+
+    /// The error for a request that reached its deadline, with the cause if this peer knows it.
+    fn deadline_error(&self, group: GroupId, unsure: bool) -> Error {
+        match self.trouble(group) {
+            Some(error) if unsure => error.of_unsure_write(),
+            Some(error) => error,
+            None => {
+                // Metadata writers re-read the metadata before any retry, so they need no `OutcomeUnknown`.
+                let code = if unsure && group != GroupId::META { Code::OutcomeUnknown } else { Code::DeadlineExceeded };
+                Error::new(code, "the request's deadline expired").at(group_name(group))
+            }
+        }
+    }
+
+    /// The reason why a group is unavailable, if this peer can determine one.
+    pub fn trouble(&self, group: GroupId) -> Option<Error> {
+        availability::of_group(&self.hosting, &self.directory, group)
+    }
+
+    /// Sleeps for the backoff, or until the leadership of a group with a local replica changes.
+    async fn pause(&self, group: GroupId, pause: Duration) {
+        let Some(hosted) = self.hosting.get(group) else { return clock::sleep(pause).await };
+        let mut leadership = hosted.group.leadership();
+        leadership.borrow_and_update();
+        if let Ok(Err(_)) = clock::timeout(pause, leadership.changed()).await {
+            // The group has stopped, so its leadership will not change.
+            clock::sleep(pause).await;
+        }
+    }
+
+    /// Executes a request forwarded by another peer. [`Router::for_clients`] later turns the leader hint of an error
+    /// into an address.
+    ///
+    /// # Errors
+    /// See the table of codes in `error`.
+    pub async fn execute_forwarded(&self, group: GroupId, forward: Forward) -> Result<Reply> {
+        let expires = Instant::now() + Duration::from_millis(u64::from(forward.request.deadline_ms));
+        let Forward { request, hops } = forward;
+        if group == GroupId::META {
+            return self.execute_in(group, request, Some(meta_map()), hops, expires).await;
+        }
+        let map = self.map_of(&request).await?;
+        let known = map.as_ref().map(|map| map.id);
+        let answer = self.execute_in(group, request.clone(), map, hops, expires).await;
+        // The sender may already know the re-created map, and would trust this peer's stale `NoSuchMap`.
+        match self.recreated_map(&request, known, &answer).await? {
+            Some(map) => self.execute_in(group, request, Some(map), hops, expires).await,
+            None => answer,
+        }
+    }
+
+    /// Converts an error for clients: the leader hint becomes an address, and this peer's removal becomes
+    /// `ShuttingDown`.
+    pub fn for_clients(&self, error: Error) -> Error {
+        let mut error = removal_as_shutdown(error);
+        let node = error.leader.as_deref().and_then(|leader| leader.parse::<NodeId>().ok());
+        if let Some(node) = node {
+            error.leader = self.directory.address_of(node);
+        }
+        error
+    }
+}
+
+/// Converts `MemberRemoved` into `ShuttingDown`: this peer's removal is not fatal for the caller, which should try
+/// another peer. Other errors are unchanged.
+pub(crate) fn removal_as_shutdown(error: Error) -> Error {
+    match error.code {
+        Code::MemberRemoved => Error::new(Code::ShuttingDown, error.what),
+        _ => error,
+    }
+}
+
+/// The error for a map whose existence cannot be determined.
+pub(crate) fn map_unknown_error(name: &str, error: &Error) -> Error {
+    let what = format!("this peer cannot currently determine whether the map {name:?} exists: {error}");
+    Error::new(Code::NotReady, what).remedy("try again in a moment")
+}
+
+/// Applies the map's affinity: all keys of a replicated map are in one partition, whatever affinity the caller set.
+fn by_map(mut request: Request, map: Option<&MapDescriptor>) -> Request {
+    if let Some(affinity) = map.and_then(MapDescriptor::affinity) {
+        request.affinity = Some(affinity);
+    }
+    request
+}
+
+pub(crate) fn not_ready() -> Error {
+    Error::new(Code::NotReady, "this peer does not know its grid's partitions yet")
+}

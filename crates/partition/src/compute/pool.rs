@@ -1,0 +1,268 @@
+//! The threads that run user code, and the queue that feeds them.
+//!
+//! One thread runs a turn (a list of calls) call by call and publishes its progress. If a call overruns its deadline,
+//! the waiter abandons the turn: the thread counts as stuck and may be replaced, and if it ever returns, its result
+//! is discarded and it exits. Lock order: a turn's state before the pool's.
+
+use super::Registry;
+use super::execute::{Counters, execute};
+use super::overlay::Overlay;
+use super::runner::RunnerConfig;
+use crate::{SlotView, TaskCall, TaskOutcome};
+use keystead_base::clock::{Instant, ThreadKind, Threads};
+use keystead_base::error::{Code, Error, Result};
+use std::collections::VecDeque;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// A list of calls that one thread runs in order.
+pub(super) struct Turn {
+    pub(super) view: Arc<dyn SlotView>,
+    pub(super) calls: Arc<[TaskCall]>,
+    /// The first of `calls` that this turn runs.
+    pub(super) first: usize,
+    /// Writes of the calls before `first`.
+    pub(super) earlier: Overlay,
+    state: Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    outcomes: Vec<TaskOutcome>,
+    /// The running call and its start time.
+    running: Option<(usize, Instant)>,
+    /// The running call has overrun its deadline, so its outcome will be discarded.
+    overran: bool,
+    /// The waiter is gone, so no further call is started.
+    abandoned: bool,
+}
+
+/// The result of checking a turn's deadline.
+pub(super) enum DeadlineCheck {
+    /// Check again after this time.
+    Wait(Duration),
+    /// This call has overrun its deadline. Its thread is counted as stuck.
+    Overrun(usize),
+}
+
+impl Turn {
+    pub(super) fn new(view: Arc<dyn SlotView>, calls: Arc<[TaskCall]>, first: usize, earlier: Overlay) -> Self {
+        let progress = Progress { outcomes: Vec::with_capacity(calls.len()), ..Progress::default() };
+        Turn { view, calls, first, earlier, state: Mutex::new(progress) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, Progress> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The outcomes so far. The turn's thread adds none after an overrun.
+    pub(super) fn take_outcomes(&self) -> Vec<TaskOutcome> {
+        std::mem::take(&mut self.state().outcomes)
+    }
+
+    pub(super) fn abandon(&self) {
+        self.state().abandoned = true;
+    }
+
+    /// Checks for an overrun. To detect one promptly, the caller must check at least every `at_most`, the shortest
+    /// deadline in the turn.
+    pub(super) fn check_deadline(&self, pool: &Pool, at_most: Duration) -> DeadlineCheck {
+        let mut state = self.state();
+        let Some((index, since)) = state.running else { return DeadlineCheck::Wait(at_most) };
+        let deadline = self.calls.get(index).map_or(at_most, |call| call.deadline);
+        let spent = since.elapsed();
+        if spent < deadline {
+            return DeadlineCheck::Wait(at_most.min(deadline - spent));
+        }
+        state.overran = true;
+        // Increment the stuck count before the thread can notice the overrun and decrement it.
+        pool.count_stuck();
+        DeadlineCheck::Overrun(index)
+    }
+
+    /// Starts a call, unless the turn was abandoned.
+    fn begin(&self, index: usize) -> bool {
+        let mut state = self.state();
+        if state.abandoned {
+            return false;
+        }
+        state.running = Some((index, Instant::now()));
+        true
+    }
+
+    /// Publishes a call's outcome. Returns false if the call has overrun.
+    fn end(&self, outcome: TaskOutcome) -> bool {
+        let mut state = self.state();
+        if state.overran {
+            return false;
+        }
+        state.running = None;
+        state.outcomes.push(outcome);
+        true
+    }
+
+    /// Runs the calls. Returns false if one of them overran.
+    fn run(&self, env: &Environment) -> bool {
+        let mut earlier = self.earlier.clone();
+        for (index, call) in self.calls.iter().enumerate().skip(self.first) {
+            if !self.begin(index) {
+                return true;
+            }
+            let limit = env.config.max_write_bytes;
+            let outcome = execute(&env.registry, self.view.as_ref(), &earlier, call, limit, &env.counters);
+            earlier.absorb(&outcome.writes);
+            if !self.end(outcome) {
+                return false;
+            }
+        }
+        true
+    }
+}
+
+/// State shared by all threads.
+pub(super) struct Environment {
+    pub(super) registry: Arc<Registry>,
+    pub(super) config: RunnerConfig,
+    pub(super) counters: Counters,
+}
+
+/// A queued turn. Dropping it signals the waiter that no more outcomes will come.
+struct Job {
+    turn: Arc<Turn>,
+    _done: oneshot::Sender<()>,
+}
+
+#[derive(Default)]
+struct PoolState {
+    queue: VecDeque<Job>,
+    /// Worker threads, including idle ones and excluding stuck ones.
+    live: usize,
+    idle: usize,
+    stuck: usize,
+    closed: bool,
+}
+
+pub(super) struct Pool {
+    pub(super) env: Arc<Environment>,
+    threads: Arc<dyn Threads>,
+    state: Mutex<PoolState>,
+    work: Condvar,
+}
+
+impl Pool {
+    pub(super) fn new(env: Arc<Environment>, threads: Arc<dyn Threads>) -> Arc<Self> {
+        Arc::new(Pool { env, threads, state: Mutex::default(), work: Condvar::new() })
+    }
+
+    fn state(&self) -> MutexGuard<'_, PoolState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn stuck(&self) -> usize {
+        self.state().stuck
+    }
+
+    /// Queues a turn. The receiver closes when the turn will produce no more outcomes.
+    pub(super) fn submit(self: &Arc<Self>, turn: Arc<Turn>) -> Result<oneshot::Receiver<()>> {
+        let (sender, receiver) = oneshot::channel();
+        {
+            let mut state = self.state();
+            if state.closed {
+                return Err(Error::new(Code::ShuttingDown, "the peer is shutting down"));
+            }
+            if state.stuck >= self.env.config.max_stuck {
+                let stuck = state.stuck;
+                return Err(Error::new(Code::Overloaded, format!("{stuck} threads are stuck in tasks that overran")));
+            }
+            if state.queue.len() >= self.env.config.max_queued_turns {
+                return Err(Error::new(Code::Overloaded, "too many tasks wait for a thread"));
+            }
+            state.queue.push_back(Job { turn, _done: sender });
+        }
+        self.work.notify_one();
+        self.fill_up();
+        Ok(receiver)
+    }
+
+    /// Starts a thread if work waits for one and the pool is not full.
+    pub(super) fn fill_up(self: &Arc<Self>) {
+        {
+            let mut state = self.state();
+            let enough = state.idle >= state.queue.len() || state.live >= self.env.config.threads.max(1);
+            if enough || state.closed {
+                return;
+            }
+            state.live += 1;
+        }
+        let permit = WorkerPermit { pool: self.clone(), late: false };
+        self.threads.run(ThreadKind::Task, Box::new(move || permit.work()));
+    }
+
+    fn count_stuck(&self) {
+        let mut state = self.state();
+        state.live -= 1;
+        state.stuck += 1;
+    }
+
+    /// Waits for the next turn; `None` if the thread must exit.
+    fn next(&self) -> Option<Job> {
+        let mut state = self.state();
+        loop {
+            if state.closed {
+                return None;
+            }
+            if let Some(job) = state.queue.pop_front() {
+                return Some(job);
+            }
+            state.idle += 1;
+            state = self.work.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state.idle -= 1;
+        }
+    }
+
+    /// Stops all threads that are not stuck. Queued turns get no outcome.
+    pub(super) fn close(&self) {
+        let queue = {
+            let mut state = self.state();
+            state.closed = true;
+            std::mem::take(&mut state.queue)
+        };
+        drop(queue);
+        self.work.notify_all();
+    }
+}
+
+/// A thread's permit in the pool. It is released when the thread exits or fails to start.
+struct WorkerPermit {
+    pool: Arc<Pool>,
+    /// The thread was counted as stuck and has returned.
+    late: bool,
+}
+
+impl WorkerPermit {
+    fn work(mut self) {
+        while let Some(job) = self.pool.next() {
+            if !job.turn.run(&self.pool.env) {
+                self.late = true;
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for WorkerPermit {
+    fn drop(&mut self) {
+        let orphaned = {
+            let mut state = self.pool.state();
+            if self.late {
+                state.stuck -= 1;
+                return;
+            }
+            state.live -= 1;
+            // The last thread failed to start, so queued turns would never run.
+            if state.live == 0 { std::mem::take(&mut state.queue) } else { VecDeque::new() }
+        };
+        drop(orphaned);
+    }
+}

@@ -1,0 +1,128 @@
+//! Linearizable reads of one key on the caller's thread, without a turn of the executor.
+//!
+//! A read is served from the applied state when three things hold: the replica is known to lead without asking other
+//! peers, its run is still the current one, and no write to the key's slot is in flight. The last rule keeps the
+//! answer equal to the executor's. A write in flight may already be acknowledged (level `accepted`) or visible on a
+//! follower, and the executor would show it. Any other read goes to the executor.
+
+use super::super::{ReplicaState, rows, slot_in};
+use super::heat::Heat;
+use super::{ExecutorParts, ExecutorStats, count};
+use crate::state::expiry::is_expired;
+use keystead_base::clock::WallClock;
+use keystead_base::types::{
+    AckLevel, Eviction, HybridTime, MapDescriptor, NodeId, Op, Reply, ReplyBody, Request, Served, Slot, StoredValue,
+};
+use keystead_raft::{Confirmer, Group};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Slots share this many markers. A collision only sends a read to the executor.
+const MARKERS: usize = 512;
+
+/// Which slots have writes in flight.
+struct WritesInFlight {
+    /// The number of the last batch that wrote to each group of slots.
+    last_write: Box<[AtomicU64]>,
+    /// The number of the last batch that was applied.
+    applied: AtomicU64,
+}
+
+impl WritesInFlight {
+    fn new() -> Self {
+        WritesInFlight { last_write: (0..MARKERS).map(|_| AtomicU64::new(0)).collect(), applied: AtomicU64::new(0) }
+    }
+
+    fn marker(&self, slot: Slot) -> &AtomicU64 {
+        &self.last_write[usize::from(slot.0) % MARKERS]
+    }
+
+    fn any_in(&self, slot: Slot) -> bool {
+        self.marker(slot).load(Ordering::Acquire) > self.applied.load(Ordering::Acquire)
+    }
+}
+
+/// Serves the direct reads of one run.
+pub(super) struct DirectReader {
+    group: Arc<Group>,
+    confirmer: Arc<Confirmer>,
+    replica: Arc<ReplicaState>,
+    clock: Arc<dyn WallClock>,
+    stats: Arc<ExecutorStats>,
+    heat: Arc<Heat>,
+    node: NodeId,
+    term: u64,
+    in_flight: WritesInFlight,
+}
+
+impl DirectReader {
+    /// A reader for a run whose marker entry has been applied.
+    pub(super) fn new(parts: &ExecutorParts, term: u64) -> Self {
+        DirectReader {
+            group: parts.group.clone(),
+            confirmer: parts.confirmer.clone(),
+            replica: parts.replica.clone(),
+            clock: parts.clock.clone(),
+            stats: parts.stats.clone(),
+            heat: parts.heat.clone(),
+            node: parts.node,
+            term,
+            in_flight: WritesInFlight::new(),
+        }
+    }
+
+    /// Records that `batch` will write `row`. Must be called before the batch is proposed.
+    pub(super) fn note_write(&self, row: &[u8], batch: u64) {
+        if let Some(slot) = rows::slot_of_row(row) {
+            self.in_flight.marker(slot).store(batch, Ordering::Release);
+        }
+    }
+
+    /// Records that all batches up to `batch` have been applied.
+    pub(super) fn note_applied(&self, batch: u64) {
+        self.in_flight.applied.store(batch, Ordering::Release);
+    }
+
+    /// Answers a get, or returns `None` if the executor has to. Never blocks on the disk.
+    pub(super) fn get(&self, map: &MapDescriptor, request: &Request, run_ended: impl Fn() -> bool) -> Option<Reply> {
+        let Op::Get { key, .. } = &request.op else { return None };
+        let slot = slot_in(request, key);
+        // Eviction needs to know about reads, and only the executor records them.
+        if map.options.eviction != Eviction::None || self.in_flight.any_in(slot) {
+            return None;
+        }
+        let (row, dropped) = (rows::map_row(slot, map.id, key), rows::dropped_row(map.id));
+        let wall_ms = self.clock.unix_ms();
+        let (value, now_ms) = {
+            let state = self.replica.read();
+            if state.rows.get(&dropped).is_some() {
+                return None;
+            }
+            let now_ms = state.indexes.time_ms.max(wall_ms);
+            let value = match state.rows.get(&row) {
+                // An expired entry may only be hidden once its deletion is committed.
+                Some(cell) if is_expired(cell.expires_ms, now_ms) => return None,
+                // The value is missing if it has left RAM.
+                Some(cell) => Some(cell.value()?),
+                None => None,
+            };
+            (value, now_ms)
+        };
+        let entry = value.map(|value| StoredValue::decode(&value)).transpose().ok()?;
+        // Checked last, so that the proof covers the moment at which the state was read.
+        if self.confirmer.leads_now(&self.group) != Some(self.term) || run_ended() {
+            return None;
+        }
+        count(&self.stats.commands);
+        self.heat.answered(request);
+        let served = Served {
+            node: self.node,
+            term: self.term,
+            hops: 0,
+            time: HybridTime::from_ms(now_ms),
+            applied: self.replica.applied_now(),
+            ack: AckLevel::default(),
+        };
+        Some(Reply { body: ReplyBody::Entry(entry), served })
+    }
+}

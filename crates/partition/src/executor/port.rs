@@ -1,0 +1,170 @@
+//! Lets pipelines commit beside the executor.
+//!
+//! A pipeline is the only writer of its rows, so it needs the run's fence but not its turn: it computes a step
+//! elsewhere and hands over the encoded writes. The port's channel closes with the run, so a step that was computed
+//! in one run cannot enter the next.
+
+use super::super::entry::{RemovalCause, RowWrite};
+use super::super::{ReplicaState, check_entry, rows};
+use super::direct::DirectReader;
+use super::run::{Ended, Run};
+use super::turn::Turn;
+use crate::state::expiry::expires_at;
+use bytes::Bytes;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{Eviction, MapDescriptor, RunId, Slot, StoredValue, Value};
+use keystead_raft::{Confirmer, Group};
+use keystead_stream::engine::rows::Writes;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot};
+
+/// What one log entry commits for a pipeline, atomically.
+#[derive(Default)]
+pub struct Commit {
+    /// The pipeline's own rows.
+    pub writes: Writes,
+    /// The writes of its map sinks. If a map refuses one, nothing is committed.
+    pub maps: Vec<(MapDescriptor, Vec<MapWrite>)>,
+    /// Rows of a backup, in a commit of their own; `None` deletes a row.
+    pub restored: Vec<(Bytes, Option<Bytes>)>,
+    /// Whether more rows of the backup follow.
+    pub is_restoring: bool,
+}
+
+/// A put, or without a value a delete, of a map's entry.
+pub struct MapWrite {
+    pub slot: Slot,
+    pub key: Bytes,
+    pub value: Option<Value>,
+}
+
+pub(super) type Waiter = oneshot::Sender<Result<()>>;
+
+/// One run of a partition's executor, as pipelines use it.
+#[derive(Clone)]
+pub struct RunPort {
+    /// The applied rows.
+    pub rows: Arc<ReplicaState>,
+    pub term: u64,
+    pub run: RunId,
+    group: Arc<Group>,
+    confirmer: Arc<Confirmer>,
+    pub(super) direct: Arc<DirectReader>,
+    /// Unbounded, because every user waits for its commit before it sends the next.
+    commits: mpsc::UnboundedSender<(Commit, Waiter)>,
+}
+
+impl RunPort {
+    /// Commits, and returns when the entry has been applied here.
+    ///
+    /// # Errors
+    /// `OutcomeUnknown` when the run has ended; otherwise why a map refused a write.
+    pub async fn commit(&self, commit: Commit) -> Result<()> {
+        let (waiter, verdict) = oneshot::channel();
+        self.commits.send((commit, waiter)).map_err(|_| run_ended())?;
+        verdict.await.map_err(|_| run_ended())?
+    }
+
+    /// Proves that this run was the partition's current one at some moment after the call began. The applied rows then
+    /// hold every commit that had been acknowledged before the call.
+    ///
+    /// # Errors
+    /// `NoLeader` without a quorum, or when the run has ended.
+    pub async fn confirm(&self) -> Result<()> {
+        let term = self.confirmer.confirm(&self.group).await?;
+        match term == self.term && !self.has_ended() {
+            true => Ok(()),
+            false => Err(Error::new(Code::NoLeader, "the partition's leader has changed")),
+        }
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.commits.is_closed()
+    }
+
+    /// Waits for the end of the run.
+    pub async fn ended(&self) {
+        self.commits.closed().await;
+    }
+}
+
+fn run_ended() -> Error {
+    Error::new(Code::OutcomeUnknown, "the partition's leader changed during the commit")
+}
+
+impl Run {
+    /// Opens the run's port.
+    pub(super) fn open_port(&mut self) -> RunPort {
+        let commits;
+        (commits, self.commits) = mpsc::unbounded_channel();
+        let (group, confirmer, direct) = (self.group.clone(), self.confirmer.clone(), self.direct.clone());
+        RunPort { rows: self.replica.clone(), term: self.term, run: self.run, group, confirmer, direct, commits }
+    }
+
+    /// Proposes a pipeline's commit as a batch of its own.
+    pub(super) async fn take_commit(&mut self, commit: Commit, waiter: Waiter) -> std::result::Result<(), Ended> {
+        self.time = self.time.tick(self.clock.unix_ms());
+        self.view.set_now(self.time.ms());
+        let mut turn = Turn::default();
+        let written = self.write_maps(&mut turn, &commit.maps);
+        if let Err(error) = written.and_then(|()| self.restore_rows(&mut turn, commit.restored, commit.is_restoring)) {
+            drop(waiter.send(Err(error)));
+            return Ok(());
+        }
+        turn.commit = Some((commit.writes, waiter));
+        self.propose(turn).await
+    }
+
+    /// Map sinks get revisions, limits and eviction like any other write. A refusal changes nothing.
+    fn write_maps(&mut self, turn: &mut Turn, maps: &[(MapDescriptor, Vec<MapWrite>)]) -> Result<()> {
+        let (mut keeping, mut evicting) = (Vec::new(), Vec::new());
+        for (map, entries) in maps {
+            self.check_not_dropped(map)?;
+            for entry in entries {
+                entry.value.iter().try_for_each(|value| check_entry(map, &entry.key, value))?;
+                if map.options.eviction == Eviction::None {
+                    keeping.push((map, entry))
+                } else {
+                    evicting.push((map, entry))
+                }
+            }
+        }
+        self.write_entries(turn, &keeping)?;
+        // One at a time, since a write evicts nothing that is written together with it.
+        for (map, entry) in evicting {
+            if self.write_entries(turn, &[(map, entry)]).is_err() {
+                // The entry does not fit even into an empty map, so it is the one that is evicted.
+                let row = rows::map_row(entry.slot, map.id, &entry.key);
+                self.evict(turn, Vec::from_iter(self.view.row_len(&row).map(|_| row.clone())));
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes all entries or none.
+    fn write_entries(&mut self, turn: &mut Turn, entries: &[(&MapDescriptor, &MapWrite)]) -> Result<()> {
+        let (mut revision, mut writes) = (self.revision, Vec::new());
+        let (mut present, mut limited) = (BTreeMap::new(), BTreeMap::new());
+        for (map, MapWrite { slot, key, value }) in entries {
+            if map.options.is_limited() {
+                limited.entry(map.id).or_insert_with(|| (*map).clone());
+            }
+            let row = rows::map_row(*slot, map.id, key);
+            let was_written = present.insert(row.clone(), value.is_some());
+            if let Some(value) = value {
+                revision += 1;
+                let expires_ms = expires_at(self.time.ms(), None, &map.options);
+                writes.push(RowWrite::put(row, StoredValue { revision, value: value.clone(), expires_ms }.encode()));
+            } else if was_written.unwrap_or_else(|| self.view.row_len(&row).is_some()) {
+                revision += 1;
+                writes.push(RowWrite::remove(row, revision, RemovalCause::Deleted));
+            }
+        }
+        let victims = self.victims_for(&Vec::from_iter(limited.into_values()), &writes)?;
+        self.revision = revision;
+        writes.into_iter().for_each(|write| self.put(turn, write));
+        self.evict(turn, victims);
+        Ok(())
+    }
+}

@@ -1,0 +1,435 @@
+//! One run: from its marker to the first proposal that fails, or the end of the leadership.
+
+use super::super::rows::{self, PartitionRow};
+use super::super::sessions::Sessions;
+use super::direct::DirectReader;
+use super::expiry::sleep_until_due;
+use super::heat::Heat;
+use super::limits::Limits;
+use super::port::{Commit, Waiter};
+use super::reads::Reads;
+use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, read_bypass};
+use crate::operations::overlay::View;
+use crate::pacer::{LeaderGuard, Pacer, Permit};
+use crate::{Cancelled, ReplicaState, TaskRunner};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::FuturesOrdered;
+use futures::{FutureExt, StreamExt};
+use keystead_base::clock::{Instant, Random, WallClock};
+use keystead_base::error::Result;
+use keystead_base::failpoint;
+use keystead_base::planted::{Bug, planted};
+use keystead_base::types::{AckLevel, HybridTime, MapId, NodeId, Reply, ReplyBody, RunId, Served};
+use keystead_raft::{Confirmer, Group, Leadership, Verdict};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+
+/// An executed command whose reply cannot be sent yet.
+pub(super) struct Waiting {
+    pub(super) job: BoxedJob,
+    pub(super) body: Result<ReplyBody>,
+}
+
+impl Waiting {
+    /// Whether the caller is gone or the deadline has passed. A stream can outlive its request's deadline.
+    pub(super) fn abandoned(&self, now: Instant) -> bool {
+        self.job.reply.is_closed() || self.job.expires <= now
+    }
+}
+
+/// A batch that is proposed but not applied yet.
+pub(super) struct InFlightBatch {
+    pub(super) number: u64,
+    pub(super) rows: Vec<Bytes>,
+    pub(super) waiting: Vec<Waiting>,
+    /// How many of the waiting commands are writes.
+    writes: usize,
+    pub(super) place: Option<Permit>,
+    /// The pipeline whose commit it is.
+    pub(super) committer: Option<Waiter>,
+}
+
+impl InFlightBatch {
+    pub(super) fn new(number: u64, rows: Vec<Bytes>, waiting: Vec<Waiting>, place: Option<Permit>) -> Self {
+        let writes = waiting.iter().filter(|waiting| !waiting.job.request.op.is_read()).count();
+        InFlightBatch { number, rows, waiting, writes, place, committer: None }
+    }
+}
+
+/// Why a run ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ended {
+    /// Leadership was lost or the term changed.
+    LeadershipLost,
+    /// A proposal was refused, failed or had no effect.
+    ProposalFailed,
+    /// The mailbox is closed.
+    Closed,
+}
+
+/// An active run.
+pub(super) struct Run {
+    pub(super) group: Arc<Group>,
+    pub(super) confirmer: Arc<Confirmer>,
+    pacer: Arc<Pacer>,
+    _led: LeaderGuard,
+    /// The permit for the next batch.
+    pub(super) place: Option<Permit>,
+    pending_permit: Option<BoxFuture<'static, Permit>>,
+    pub(super) replica: Arc<ReplicaState>,
+    pub(super) tasks: Arc<dyn TaskRunner>,
+    pub(super) cancelled: Arc<Cancelled>,
+    pub(super) clock: Arc<dyn WallClock>,
+    pub(super) maps: Arc<dyn super::MapDirectory>,
+    pub(super) config: ExecutorConfig,
+    pub(super) stats: Arc<ExecutorStats>,
+    heat: Arc<Heat>,
+    node: NodeId,
+    pub(super) term: u64,
+    pub(super) run: RunId,
+    /// Number of the next batch.
+    pub(super) next: u64,
+    /// Number of the last batch that took effect.
+    pub(super) effective: u64,
+    /// The next expiry pass waits until this batch has taken effect.
+    pub(super) expiry_after: u64,
+    pub(super) limits: Limits,
+    pub(super) collections: super::redis::Collections,
+    pub(super) random: Arc<dyn Random>,
+    pub(super) view: View,
+    pub(super) sessions: Sessions,
+    pub(super) recent_writes: super::stamps::RecentWrites,
+    pub(super) revision: u64,
+    /// Maps that were dropped.
+    pub(super) dropped: BTreeSet<MapId>,
+    pub(super) time: HybridTime,
+    pub(super) in_flight_batches: VecDeque<InFlightBatch>,
+    pub(super) verdicts: FuturesOrdered<BoxFuture<'static, Verdict>>,
+    /// Reads have produced a batch beyond the in-flight limit, and writes have had no turn since.
+    over_in_flight_limit: bool,
+    pub(super) reads: Reads,
+    pub(super) direct: Arc<DirectReader>,
+    /// Commands of an aborted turn; the next run executes them first.
+    pub(super) unexecuted: VecDeque<BoxedJob>,
+    /// What pipelines send through the run's port.
+    pub(super) commits: mpsc::UnboundedReceiver<(Commit, Waiter)>,
+}
+
+impl Run {
+    /// Begins with an empty overlay on the state in which the marker has been applied.
+    ///
+    /// # Errors
+    /// When the state cannot be read from the backend.
+    pub(super) fn begin(parts: &ExecutorParts, term: u64, run: RunId) -> Result<Self> {
+        let replica = parts.replica.clone();
+        let number = |which| {
+            let row = replica.get(&rows::partition_row(which))?;
+            Ok(row.and_then(|row| rows::decode_number(&row)).unwrap_or(0))
+        };
+        let open = replica.scan(&rows::session_prefix(), None, usize::MAX)?;
+        let open = open.into_iter().filter_map(|(row, value)| Some((rows::parse_session_row(&row)?, value)));
+        let floor = HybridTime(number(PartitionRow::SessionFloor)?);
+        let sessions = match planted(Bug::ForgetSessions) {
+            true => Sessions::new(parts.config.sessions),
+            false => Sessions::rebuild(parts.config.sessions, floor, open, replica.answers()?)?,
+        };
+        Ok(Run {
+            group: parts.group.clone(),
+            confirmer: parts.confirmer.clone(),
+            pacer: parts.pacer.clone(),
+            _led: parts.pacer.led(),
+            place: None,
+            pending_permit: None,
+            tasks: parts.tasks.clone(),
+            cancelled: parts.cancelled.clone(),
+            clock: parts.clock.clone(),
+            maps: parts.maps.clone(),
+            config: parts.config.clone(),
+            stats: parts.stats.clone(),
+            heat: parts.heat.clone(),
+            node: parts.node,
+            term,
+            run,
+            next: 1,
+            effective: 0,
+            expiry_after: 0,
+            limits: Limits::default(),
+            collections: super::redis::Collections::rebuild(&replica)?,
+            random: parts.random.clone(),
+            view: View::new(replica.clone(), parts.maps.clone()),
+            sessions,
+            recent_writes: Default::default(),
+            revision: number(PartitionRow::Revision)?,
+            dropped: dropped::rebuild(&replica)?,
+            time: HybridTime(number(PartitionRow::Time)?),
+            in_flight_batches: VecDeque::new(),
+            verdicts: FuturesOrdered::new(),
+            over_in_flight_limit: false,
+            reads: Reads::default(),
+            direct: Arc::new(DirectReader::new(parts, term)),
+            unexecuted: VecDeque::new(),
+            commits: mpsc::unbounded_channel().1,
+            replica,
+        })
+    }
+
+    /// Runs until the end of the run.
+    pub(super) async fn drive(
+        &mut self,
+        jobs: &mut mpsc::Receiver<BoxedJob>,
+        backlog: &mut VecDeque<BoxedJob>,
+        leadership: &mut watch::Receiver<Leadership>,
+    ) -> Ended {
+        // Commands and pipelines take turns when both are waiting.
+        let mut committed_last = false;
+        loop {
+            if self.reads.wants_round() {
+                self.begin_read_round(Duration::ZERO);
+            }
+            let full = backlog.len() >= self.config.max_turn;
+            let free = self.verdicts.len() < self.config.max_in_flight.max(1);
+            let ready = free && (full || self.should_start_turn(backlog)) && self.may_turn(backlog);
+            if self.may_bypass(free) && !ready {
+                let ahead = read_bypass::take(backlog);
+                if !ahead.is_empty() {
+                    if let Err(ended) = self.turn(ahead, backlog).await {
+                        return ended;
+                    }
+                    continue;
+                }
+            }
+            let most = self.config.max_turn;
+            let wake = self.next_wake();
+            tokio::select! {
+                biased;
+                changed = leadership.changed() => {
+                    let now = *leadership.borrow_and_update();
+                    if changed.is_err() || !now.is_me || now.term != self.term {
+                        self.settle_ready();
+                        return Ended::LeadershipLost;
+                    }
+                }
+                Some(verdict) = self.verdicts.next(), if !self.verdicts.is_empty() => {
+                    if !self.settle(verdict) {
+                        return Ended::ProposalFailed;
+                    }
+                }
+                confirmed = self.reads.round(), if self.reads.round_runs() => {
+                    if !self.read_round_ended(confirmed) {
+                        return Ended::LeadershipLost;
+                    }
+                }
+                place = placed(&mut self.pending_permit), if self.pending_permit.is_some() => {
+                    self.pending_permit = None;
+                    self.place = Some(place);
+                }
+                Some((commit, waiter)) = self.commits.recv(), if free && !(ready && committed_last) => {
+                    committed_last = true;
+                    if let Err(ended) = self.take_commit(commit, waiter).await {
+                        return ended;
+                    }
+                }
+                taken = take_jobs(jobs, backlog, most), if !full && !ready => {
+                    if !taken {
+                        return Ended::Closed;
+                    }
+                }
+                () = std::future::ready(()), if ready => {
+                    committed_last = false;
+                    // Take at most one turn's worth. The rest stays in the bounded mailbox, which gives callers
+                    // backpressure.
+                    while backlog.len() < most
+                        && let Ok(job) = jobs.try_recv()
+                    {
+                        backlog.push_back(job);
+                    }
+                    let rest = backlog.split_off(most.min(backlog.len()));
+                    let turn = std::mem::replace(backlog, rest);
+                    if let Err(ended) = self.turn(turn, backlog).await {
+                        return ended;
+                    }
+                }
+                () = sleep_until_due(wake), if free => {
+                    if let Err(ended) = self.take_turn(VecDeque::new()).await {
+                        return ended;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Executes a turn and returns the commands that did not fit to the front of the backlog.
+    async fn turn(
+        &mut self,
+        jobs: VecDeque<BoxedJob>,
+        backlog: &mut VecDeque<BoxedJob>,
+    ) -> std::result::Result<(), Ended> {
+        for job in self.take_turn(jobs).await?.into_iter().rev() {
+            backlog.push_front(job);
+        }
+        Ok(())
+    }
+
+    /// Whether reads may bypass the backlog; `free` means that another batch may be proposed. Reads may bypass even at
+    /// the in-flight limit, since they produce a batch only to delete expired entries. After one such batch writes go
+    /// first, and the number of waiting reads stays bounded.
+    fn may_bypass(&mut self, free: bool) -> bool {
+        self.over_in_flight_limit =
+            !free && (self.over_in_flight_limit || self.verdicts.len() > self.config.max_in_flight.max(1));
+        free || (!self.over_in_flight_limit && self.reads.waiting() < self.config.max_turn)
+    }
+
+    /// Whether enough commands are queued to start a turn.
+    ///
+    /// Writes start a batch when at least as many are queued as are in flight. Batches thus grow with load to about
+    /// half of the clients' outstanding writes, and a lone write is not delayed (Nagle's algorithm, RFC 896, with the
+    /// commit as the acknowledgement). Reads are never delayed for batching and do not count as in flight. An executor
+    /// that holds a permit proposes immediately, because others are waiting for permits.
+    fn should_start_turn(&self, backlog: &VecDeque<BoxedJob>) -> bool {
+        let in_flight_writes: usize = self.in_flight_batches.iter().map(|flight| flight.writes).sum();
+        let is_worth = || backlog.len() >= in_flight_writes || backlog.iter().all(|job| job.request.op.is_read());
+        !backlog.is_empty() && (self.place.is_some() || is_worth())
+    }
+
+    /// Whether the queued commands can be executed now. Writes need a permit.
+    fn may_turn(&mut self, backlog: &VecDeque<BoxedJob>) -> bool {
+        if self.place.is_some() || backlog.iter().all(|job| job.request.op.is_read()) {
+            return true;
+        }
+        if self.pending_permit.is_none() {
+            self.place = self.pacer.try_acquire();
+            if self.place.is_none() {
+                self.pending_permit = Some(Box::pin(self.pacer.clone().acquire()));
+            }
+        }
+        self.place.is_some()
+    }
+
+    fn begin_read_round(&mut self, pause: Duration) {
+        count(&self.stats.read_rounds);
+        let (group, confirmer) = (self.group.clone(), self.confirmer.clone());
+        self.reads.begin_round(Box::pin(async move {
+            if pause.is_zero() {
+                return confirmer.confirm(&group).await;
+            }
+            keystead_base::clock::sleep(pause).await;
+            // This renews the write lease. The read is still confirmed by the voters' saved votes.
+            group.confirm_leadership().await?;
+            confirmer.confirm(&group).await
+        }));
+    }
+
+    /// Returns false if the confirmed term is not this run's.
+    fn read_round_ended(&mut self, confirmed: Result<u64>) -> bool {
+        match confirmed {
+            Ok(term) if term == self.term => {
+                for waiting in self.reads.confirm(self.effective) {
+                    self.answer(waiting);
+                }
+                true
+            }
+            Ok(_) => false,
+            Err(_) => {
+                self.reads.requeue();
+                if self.reads.wants_round() {
+                    self.begin_read_round(Duration::from_millis(10));
+                }
+                true
+            }
+        }
+    }
+
+    /// Handles the outcome of the oldest in-flight batch. Returns false if it had no effect.
+    pub(super) fn settle(&mut self, verdict: Verdict) -> bool {
+        let took_effect = matches!(&verdict, Verdict::Applied(outcome) if outcome.took_effect);
+        if !took_effect {
+            count(&self.stats.fenced);
+            return false;
+        }
+        let Some(flight) = self.in_flight_batches.pop_front() else { return false };
+        failpoint::reach("batch-before-answers");
+        count(&self.stats.batches);
+        self.effective = flight.number;
+        self.direct.note_applied(flight.number);
+        if let Some(place) = flight.place {
+            place.done();
+        }
+        self.view.settle(flight.number, &flight.rows);
+        if let Some(committer) = flight.committer {
+            drop(committer.send(Ok(())));
+        }
+        for waiting in flight.waiting {
+            self.answer(waiting);
+        }
+        for waiting in self.reads.release(self.effective) {
+            self.answer(waiting);
+        }
+        true
+    }
+
+    /// Handles the outcomes that have already arrived; they hold regardless of the current leader.
+    pub(super) fn settle_ready(&mut self) {
+        while let Some(Some(verdict)) = self.verdicts.next().now_or_never() {
+            if !self.settle(verdict) {
+                return;
+            }
+        }
+    }
+
+    /// Sends a reply.
+    pub(super) fn answer(&self, waiting: Waiting) {
+        count(&self.stats.commands);
+        self.heat.answered(&waiting.job.request);
+        let Waiting { job, mut body } = waiting;
+        if let Ok(ReplyBody::Revision(revision)) = &mut body {
+            // All batches before the barrier are applied by now, including writes acknowledged at level `accepted`.
+            *revision = self.replica.read().revision();
+        }
+        let ack = if job.request.op.is_read() { AckLevel::default() } else { job.request.ack };
+        let served = Served {
+            node: self.node,
+            term: self.term,
+            hops: job.hops,
+            time: self.time,
+            applied: self.replica.applied_now(),
+            ack,
+        };
+        job.reply.send(body.map(|body| Reply { body, served }), job.request);
+    }
+
+    /// Returns the unanswered commands for the next run. A proposed write without a session fails instead, because it
+    /// could not be deduplicated.
+    pub(super) fn into_backlog(self) -> Vec<BoxedJob> {
+        let flown = self.in_flight_batches.into_iter().flat_map(|flight| flight.waiting);
+        let (mut again, mut lost) = (Vec::new(), Vec::new());
+        for Waiting { mut job, .. } in flown.chain(self.reads.into_waiting()) {
+            job.flown |= !job.request.op.is_read();
+            let repeatable = !job.flown || job.request.stamp.is_some();
+            if repeatable { again.push(job) } else { lost.push(job) }
+        }
+        again.extend(self.unexecuted);
+        for job in lost {
+            answers::refuse(job, answers::lost());
+        }
+        again.retain(|job| !job.reply.is_closed());
+        again
+    }
+}
+
+/// Waits for commands and takes up to `most`. Returns false if the mailbox is closed.
+async fn take_jobs(jobs: &mut mpsc::Receiver<BoxedJob>, backlog: &mut VecDeque<BoxedJob>, most: usize) -> bool {
+    let mut taken = Vec::new();
+    let some = jobs.recv_many(&mut taken, most).await > 0;
+    backlog.extend(taken);
+    some
+}
+
+async fn placed(pending_permit: &mut Option<BoxFuture<'static, Permit>>) -> Permit {
+    match pending_permit {
+        Some(pending_permit) => pending_permit.await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,343 @@
+//! One turn: commands in, one batch out.
+
+use super::super::entry::{self, Batch, Change, RowWrite};
+use super::super::operations;
+use super::super::rows::{self, PartitionRow};
+use super::super::sessions::Admission;
+use super::answers;
+use super::port::Waiter;
+use super::run::{Ended, InFlightBatch, Run, Waiting};
+use super::stamps;
+use super::tasks::{TaskGroup, cancelled};
+use super::{BoxedJob, Job};
+use crate::operations::jobs;
+use bytes::Bytes;
+use keystead_base::clock::Instant;
+use keystead_base::error::{Code, Error};
+use keystead_base::failpoint;
+use keystead_base::types::{AckLevel, MapDescriptor, Op, ReplyBody, Slot};
+use keystead_stream::engine::rows::Writes;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The most sessions that one turn expires.
+const EXPIRE_PER_TURN: usize = 64;
+/// The most reads in a turn that are examined individually. With more, the peer is short of CPU time, and sending the
+/// replies together is cheaper.
+const FEW_READS: usize = 16;
+
+/// The results of a turn so far.
+#[derive(Default)]
+pub(super) struct Turn {
+    /// All changes to map entries, in order, because the change feed shows each one.
+    entries: Vec<RowWrite>,
+    /// Other rows, each with its last change.
+    others: BTreeMap<Bytes, Change>,
+    pub(super) bytes: usize,
+    /// Answered when the turn's batch takes effect.
+    pub(super) waiting: Vec<Waiting>,
+    /// Reads, answered when the batch takes effect or after a confirmation round.
+    pub(super) reads: Vec<Waiting>,
+    /// A pipeline's own rows, which bypass the overlay, and their waiter.
+    pub(super) commit: Option<(Writes, Waiter)>,
+}
+
+impl Turn {
+    fn sized_for(jobs: &VecDeque<BoxedJob>) -> Self {
+        let reads = jobs.iter().filter(|job| job.request.op.is_read()).count();
+        let writes = jobs.len() - reads;
+        Turn {
+            // With room for the rows of the session and the partition.
+            entries: Vec::with_capacity(if writes > 0 { writes + 6 } else { 0 }),
+            waiting: Vec::with_capacity(writes),
+            reads: Vec::with_capacity(reads),
+            ..Turn::default()
+        }
+    }
+}
+
+impl Run {
+    /// Executes commands and proposes their writes. Returns the commands that did not fit in the batch.
+    pub(super) async fn take_turn(
+        &mut self,
+        mut jobs: VecDeque<BoxedJob>,
+    ) -> std::result::Result<VecDeque<BoxedJob>, Ended> {
+        // Pinned rows stay in RAM until the turn ends.
+        let (_pinned, later) = self.prefetch(&mut jobs).await?;
+        match self.execute_turn(jobs).await {
+            Ok(mut left) => {
+                left.extend(later);
+                Ok(left)
+            }
+            Err(ended) => {
+                self.unexecuted.extend(later);
+                Err(ended)
+            }
+        }
+    }
+
+    async fn execute_turn(&mut self, mut jobs: VecDeque<BoxedJob>) -> std::result::Result<VecDeque<BoxedJob>, Ended> {
+        self.time = self.time.tick(self.clock.unix_ms());
+        self.view.set_now(self.time.ms());
+        let mut turn = Turn::sized_for(&jobs);
+        self.expire_due(&mut turn);
+        self.sweep_pages(&mut turn);
+        for write in self.sessions.expire(self.time, EXPIRE_PER_TURN) {
+            self.put(&mut turn, write);
+        }
+        let mut group = TaskGroup::default();
+        while turn.bytes < self.config.max_batch_bytes {
+            let Some(job) = jobs.pop_front() else { break };
+            if job.reply.is_closed() {
+                continue;
+            }
+            if job.expires <= Instant::now() {
+                // A command executed in an earlier batch or run gets its stored reply; only the others are rejected.
+                if self.replica.memory().is_stalled()
+                    && !job.request.op.is_read()
+                    && !group.repeats(&job)
+                    && let Some(job) = self.admit(&mut turn, &group, job)
+                {
+                    let what = "dirty rows have reached the memory limit, and their checkpoint took too long";
+                    job.reply.send(Err(Error::new(Code::MemoryFull, what)), job.request);
+                }
+                continue;
+            }
+            let is_task = job.request.op.is_task();
+            if !group.jobs.is_empty() && (!is_task || group.repeats(&job)) {
+                // Requeue the command, in case the run ends meanwhile.
+                jobs.push_front(job);
+                self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
+                continue;
+            }
+            let Some(job) = self.admit(&mut turn, &group, job) else { continue };
+            if self.is_cancelled(&job) {
+                self.record(&mut turn, job, Err(cancelled("before it ran")), Vec::new(), &[]);
+                continue;
+            }
+            if is_task {
+                group.add(job)
+            } else if job.request.op.redis_batch().is_some() {
+                self.execute_redis(&mut turn, job, &mut jobs).await?
+            } else {
+                self.execute(&mut turn, job)
+            }
+            if group.is_full() {
+                self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
+            }
+        }
+        if !group.jobs.is_empty() {
+            self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
+        }
+        match self.propose(turn).await {
+            Ok(()) => Ok(jobs),
+            Err(ended) => {
+                self.unexecuted.extend(jobs);
+                Err(ended)
+            }
+        }
+    }
+
+    pub(super) fn put(&mut self, turn: &mut Turn, write: RowWrite) {
+        turn.bytes += entry::encoded_len(&write);
+        self.account(&write);
+        self.view.write(self.next, write.row.clone(), write.value().cloned());
+        match rows::is_map_row(&write.row) {
+            true => {
+                self.direct.note_write(&write.row, self.next);
+                self.track_pages(turn, &write);
+                turn.entries.push(write);
+            }
+            false => {
+                turn.others.insert(write.row, write.change);
+            }
+        }
+    }
+
+    /// Returns the command if it must be executed; otherwise replies to it.
+    pub(super) fn admit(&mut self, turn: &mut Turn, group: &TaskGroup, job: BoxedJob) -> Option<BoxedJob> {
+        let Some(stamp) = &job.request.stamp else { return Some(job) };
+        if job.request.op.is_read() {
+            return Some(job);
+        }
+        // A write that was already proposed has passed this check; only its session can decide its outcome.
+        if !job.flown && stamp.first_sent.too_far_ahead(self.clock.unix_ms()) {
+            let what =
+                format!("the write is stamped {}, the clock here says {}", stamp.first_sent, self.clock.unix_ms());
+            self.answer(Waiting { job, body: Err(Error::new(Code::ClockAhead, what)) });
+            return None;
+        }
+        self.time = self.time.max(stamp.first_sent);
+        let mut asked = stamp.clone();
+        if asked.previous.is_some_and(|previous| group.holds(stamp.session, previous)) {
+            // The predecessor runs first, in the same group.
+            asked.previous = None;
+        }
+        let error = match self.sessions.admit(&asked, slot_of(&job)) {
+            Admission::Execute => {
+                self.recent_writes.note(stamp, &job.request.op);
+                return Some(job);
+            }
+            Admission::Kept(_) | Admission::Now(_) if self.recent_writes.is_reused(stamp, &job.request.op) => {
+                stamps::reused(stamp)
+            }
+            Admission::Kept(row) => {
+                let number = asked.number;
+                self.repeat_answer(turn, job, &row, number);
+                return None;
+            }
+            Admission::Now(answer) => {
+                let body = answers::decode(&answer).and_then(|answer| answer);
+                turn.waiting.push(Waiting { job, body });
+                return None;
+            }
+            Admission::Ended => stamps::not_admitted(stamp, self.sessions.is_settled(stamp)),
+            Admission::ResendFrom(number) => Error::new(
+                Code::ResendFrom,
+                format!("write {number} of session {} has not arrived; resend from {number}", stamp.session),
+            )
+            .resend_from(number),
+            Admission::Full => {
+                Error::new(Code::SessionFull, format!("session {} has too many unanswered writes", stamp.session))
+            }
+        };
+        self.answer(Waiting { job, body: Err(error) });
+        None
+    }
+
+    fn execute(&mut self, turn: &mut Turn, job: BoxedJob) {
+        if let Op::Forget { map, limit, .. } = job.request.op {
+            let (body, writes) = self.forget(map, limit);
+            self.record(turn, job, body, writes, &[]);
+            return;
+        }
+        if let Op::Job { id, step, .. } = &job.request.op {
+            let done = jobs::execute(&self.view, *id, step, self.time.ms());
+            let (body, writes) = match done {
+                Ok(done) => (Ok(done.body), done.writes),
+                Err(error) => (Err(error), Vec::new()),
+            };
+            self.record(turn, job, body, writes, &[]);
+            return;
+        }
+        if matches!(job.request.op, Op::Barrier { .. }) {
+            // The revision is filled in when the reply is sent: see `Run::answer`.
+            self.record(turn, job, Ok(ReplyBody::Revision(0)), Vec::new(), &[]);
+            return;
+        }
+        let Some(map) = &job.map else {
+            self.answer(Waiting { job, body: Err(Error::internal("an operation came without its map")) });
+            return;
+        };
+        let mut revision = self.revision;
+        let done = self
+            .check_not_dropped(map)
+            .and_then(|()| operations::execute(&self.view, map, &job.request, &mut revision));
+        let (body, writes) = match done {
+            Ok(done) => (Ok(done.body), done.writes),
+            Err(error) => (Err(error), Vec::new()),
+        };
+        if !writes.is_empty() {
+            self.revision = revision;
+        }
+        let limited: Vec<MapDescriptor> = map.options.is_limited().then(|| map.clone()).into_iter().collect();
+        self.note_reads(&limited, &job.request);
+        self.record(turn, job, body, writes, &limited);
+    }
+
+    /// Proposes the turn's batch. If it has no writes, its reads wait for a confirmation round.
+    pub(super) async fn propose(&mut self, mut turn: Turn) -> std::result::Result<(), Ended> {
+        for write in self.sessions.take_lots() {
+            self.put(&mut turn, write);
+        }
+        if turn.entries.is_empty() && turn.others.is_empty() && turn.commit.is_none() {
+            self.place = None;
+            for waiting in turn.reads {
+                let saw = self.last_seen(&waiting);
+                self.reads.push(waiting, saw);
+            }
+            for waiting in turn.waiting {
+                self.reads.push(waiting, self.next - 1);
+            }
+            return Ok(());
+        }
+        let number = self.next;
+        let mut writes = turn.entries;
+        writes.reserve(turn.others.len() + 2);
+        writes.extend(turn.others.into_iter().map(|(row, change)| RowWrite { row, change }));
+        let rows: Vec<Bytes> = writes.iter().map(|write| write.row.clone()).collect();
+        // The run keeps these two in fields, so they bypass the overlay.
+        for (which, value) in [(PartitionRow::Time, self.time.0), (PartitionRow::Revision, self.revision)] {
+            writes.push(RowWrite::put(rows::partition_row(which), rows::encode_number(value)));
+        }
+        let (encoded, committer) = turn.commit.unzip();
+        let batch = Batch { term: self.term, run: self.run, number, writes }.encode_after(&encoded.unwrap_or_default());
+        self.next += 1;
+        let mut waiting = turn.waiting;
+        waiting.extend(self.split_reads(turn.reads, number));
+        let mut place = self.place.take_if(|_| committer.is_none());
+        if let Some(place) = &mut place {
+            place.begin();
+        }
+        failpoint::reach("batch-before-propose");
+        match self.group.propose(self.term, batch).await {
+            Ok(receiver) => {
+                self.verdicts.push_back(Box::pin(receiver.wait()));
+                let early = |waiting: &mut Waiting| {
+                    let request = &waiting.job.request;
+                    request.ack == AckLevel::Accepted && !request.op.is_read() && waiting.body.is_ok()
+                };
+                for accepted in waiting.extract_if(.., early).collect::<Vec<_>>() {
+                    self.answer(accepted);
+                }
+                let mut flight = InFlightBatch::new(number, rows, waiting, place);
+                flight.committer = committer;
+                self.in_flight_batches.push_back(flight);
+                Ok(())
+            }
+            Err(_) => {
+                self.in_flight_batches.push_back(InFlightBatch::new(number, rows, waiting, place));
+                Err(Ended::ProposalFailed)
+            }
+        }
+    }
+
+    /// Returns the reads that must wait for this turn's batch, `number`. The others saw none of its writes and use a
+    /// confirmation round if a lease makes that free. Without a lease, the batch is the cheaper confirmation.
+    fn split_reads(&mut self, reads: Vec<Waiting>, number: u64) -> Vec<Waiting> {
+        if !(1..=FEW_READS).contains(&reads.len()) || !self.confirmer.is_free(&self.group) {
+            return reads;
+        }
+        let mut with_batch = Vec::new();
+        for read in reads {
+            match self.last_seen(&read) {
+                saw if saw < number => self.reads.push(read, saw),
+                _ => with_batch.push(read),
+            }
+        }
+        with_batch
+    }
+
+    /// The last batch that a read may have seen. A single-key read sees only that key's row, so it does not wait for
+    /// writes to other keys, however slow the disks are.
+    fn last_seen(&self, read: &Waiting) -> u64 {
+        // The last batch proposed so far.
+        let all = self.next - 1;
+        if all <= self.effective {
+            return all;
+        }
+        let Waiting { job, body: Ok(_) } = read else { return all };
+        let (Op::Get { .. }, Some(map)) = (&job.request.op, &job.map) else { return all };
+        let rows = operations::rows_read(&self.view, map, &job.request);
+        // Expiry depends on the partition's time, which every batch advances.
+        if rows.iter().any(|row| self.view.expiry(row).is_some_and(|at| at != 0)) {
+            return all;
+        }
+        rows.iter().filter_map(|row| self.view.pending_number(row)).max().unwrap_or(0)
+    }
+}
+
+pub fn slot_of(job: &Job) -> Slot {
+    let addressed = job.request.op.slot();
+    let of_key = || job.request.op.routing_key().map(|key| operations::slot_in(&job.request, key));
+    addressed.or_else(of_key).unwrap_or(Slot(0))
+}

@@ -1,0 +1,294 @@
+//! Accounts for the RAM used by a node's partition state, and derives from the limit when to evict, checkpoint, apply
+//! backpressure and reject writes. It only keeps counters and sends wake-ups; the node's memory keeper does the
+//! evicting.
+//!
+//! It counts keys, values and their overhead, dirty rows, indexes and anything else reported to it. It excludes the
+//! process itself, connections, and the caches of the log and the backend.
+
+use super::replica::ReplicaState;
+use keystead_base::flow::BackgroundThrottle;
+use keystead_storage::backend::ReplicaKey;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use tokio::sync::{Notify, Semaphore, watch};
+
+/// The longest that applying an entry waits for memory. With this bound, a disk that fails checkpoints slows a peer
+/// down but never stops its log.
+pub(crate) const MAX_STALL: Duration = Duration::from_secs(2);
+
+/// Eviction starts above this fraction of the limit. The rest is headroom for bursts.
+const EVICT_ABOVE: (u64, u64) = (8, 16);
+/// Eviction stops at this fraction.
+const EVICT_TO: (u64, u64) = (7, 16);
+/// Writes are rejected above this fraction if nothing is left to evict.
+const REFUSE_ABOVE: (u64, u64) = (15, 16);
+/// Checkpoints start early when dirty rows exceed this fraction.
+const CHECKPOINT_ABOVE: (u64, u64) = (3, 32);
+/// Apply waits for checkpoints when dirty rows exceed this fraction.
+const STALL_ABOVE: (u64, u64) = (5, 32);
+/// Rows loaded at startup keep their values in RAM up to this fraction.
+const LOAD_TO: (u64, u64) = (7, 16);
+
+/// Counts since the process began.
+#[derive(Debug, Default)]
+pub struct MemoryStats {
+    /// Values evicted from RAM.
+    pub evicted: AtomicU64,
+    /// Values read from the backend.
+    pub cold_reads: AtomicU64,
+    /// Cold reads that blocked a thread that should not block.
+    pub cold_reads_inline: AtomicU64,
+    /// Log entries whose apply waited for memory.
+    pub stalls: AtomicU64,
+    /// Writes that were refused.
+    pub refused: AtomicU64,
+}
+
+/// A node's memory limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemoryLimit {
+    /// Bytes that the state may use; `None` for unlimited.
+    pub bytes: Option<u64>,
+    /// The eviction threshold in bytes; `None` for half of the limit. Tests lower it to evict sooner, or to evict
+    /// everything.
+    pub evict_above: Option<u64>,
+}
+
+impl From<Option<u64>> for MemoryLimit {
+    fn from(bytes: Option<u64>) -> Self {
+        MemoryLimit { bytes, evict_above: None }
+    }
+}
+
+/// Accounts for the RAM used by a node's partition state.
+#[derive(Debug)]
+pub struct Memory {
+    limit: Option<u64>,
+    evict_above: Option<u64>,
+    used: AtomicU64,
+    dirty: AtomicU64,
+    /// Usage is too high and nothing is left to evict.
+    exhausted: AtomicBool,
+    wanted: Notify,
+    /// Changes whenever memory may have been freed.
+    room: watch::Sender<u64>,
+    replicas: Mutex<BTreeMap<ReplicaKey, Weak<ReplicaState>>>,
+    /// Permits to write or install a full state.
+    pub(crate) whole: Semaphore,
+    /// Throttles work on full states.
+    pub ease: BackgroundThrottle,
+    /// Counts.
+    pub stats: MemoryStats,
+}
+
+/// States that a node writes or installs concurrently: some compute while others wait for the disk. How much time all
+/// of them take together is up to [`BackgroundThrottle`].
+const MAX_CONCURRENT_FULL_STATES: usize = 4;
+
+impl Memory {
+    /// Creates the accounting with an optional limit in bytes.
+    pub fn new(limit: impl Into<MemoryLimit>) -> Arc<Self> {
+        let MemoryLimit { bytes: limit, evict_above } = limit.into();
+        Arc::new(Memory {
+            limit,
+            evict_above,
+            used: AtomicU64::new(0),
+            dirty: AtomicU64::new(0),
+            exhausted: AtomicBool::new(false),
+            wanted: Notify::new(),
+            room: watch::Sender::new(0),
+            whole: Semaphore::new(MAX_CONCURRENT_FULL_STATES),
+            replicas: Mutex::default(),
+            ease: BackgroundThrottle::default(),
+            stats: MemoryStats::default(),
+        })
+    }
+
+    /// The limit, if there is one.
+    pub fn limit(&self) -> Option<u64> {
+        self.limit
+    }
+
+    /// Bytes used.
+    pub fn used(&self) -> u64 {
+        self.used.load(Relaxed)
+    }
+
+    /// Bytes of rows that changed since their replica's last checkpoint.
+    pub fn dirty(&self) -> u64 {
+        self.dirty.load(Relaxed)
+    }
+
+    fn share(&self, (part, of): (u64, u64)) -> u64 {
+        self.limit.map_or(u64::MAX, |limit| limit / of * part)
+    }
+
+    /// Records that an allocation changed from `before` to `now` bytes.
+    pub fn account(&self, before: usize, now: usize) {
+        adjust(&self.used, before, now);
+        if now > before && self.used() > self.evict_above() {
+            self.wanted.notify_one();
+        }
+    }
+
+    fn evict_above(&self) -> u64 {
+        let share = self.share(EVICT_ABOVE);
+        self.evict_above.map_or(share, |above| above.min(share))
+    }
+
+    pub(crate) fn account_dirty(&self, before: usize, now: usize) {
+        adjust(&self.dirty, before, now);
+        if now > before && self.wants_checkpoints() {
+            self.wanted.notify_one();
+        }
+    }
+
+    /// Bytes that should be evicted.
+    pub fn excess(&self) -> u64 {
+        match self.used() > self.evict_above() {
+            true => self.used() - self.share(EVICT_TO).min(self.evict_above()),
+            false => 0,
+        }
+    }
+
+    /// Whether dirty rows use enough memory that checkpoints are due.
+    pub fn wants_checkpoints(&self) -> bool {
+        self.dirty() > self.share(CHECKPOINT_ABOVE)
+    }
+
+    /// Whether writes that grow the state need backpressure.
+    pub fn is_stalled(&self) -> bool {
+        let over = self.used() > self.limit.unwrap_or(u64::MAX) && !self.exhausted.load(Relaxed);
+        over || self.dirty() > self.share(STALL_ABOVE)
+    }
+
+    /// Whether the limit is reached and nothing is left to evict. Writes are then rejected; reads, deletions and expiry
+    /// continue. Eviction under a map's own limit is decided by the executor.
+    pub fn is_exhausted(&self) -> bool {
+        self.exhausted.load(Relaxed) && self.used() > self.share(REFUSE_ABOVE)
+    }
+
+    /// Whether values loaded from a checkpoint may stay in RAM, given `more` unreported bytes.
+    pub(crate) fn has_room_for(&self, more: usize) -> bool {
+        self.used().saturating_add(more as u64) < self.share(LOAD_TO)
+    }
+
+    /// The most bytes of cold values that one turn or read loads at once.
+    pub(crate) fn load_bytes(&self) -> usize {
+        self.limit.map_or(usize::MAX, |limit| (limit / 256).clamp(64 << 10, 8 << 20) as usize)
+    }
+
+    /// Records whether the memory keeper has run out of values to evict.
+    pub fn set_exhausted(&self, exhausted: bool) {
+        self.exhausted.store(exhausted, Relaxed);
+        self.made_room();
+    }
+
+    /// Wakes the tasks that wait for memory.
+    pub fn made_room(&self) {
+        self.room.send_modify(|changes| *changes += 1);
+    }
+
+    /// Waits until memory is available, or until the stall times out.
+    pub(crate) async fn wait_for_memory(&self) {
+        self.stats.stalls.fetch_add(1, Relaxed);
+        let mut room = self.room.subscribe();
+        let wait = async {
+            while self.is_stalled() {
+                self.wanted.notify_one();
+                if room.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        // The entry is applied even after a timeout.
+        let _ = keystead_base::clock::timeout(MAX_STALL, wait).await;
+    }
+
+    /// Waits until eviction or a checkpoint is needed.
+    pub async fn wanted(&self) {
+        self.wanted.notified().await;
+    }
+
+    fn registry(&self) -> MutexGuard<'_, BTreeMap<ReplicaKey, Weak<ReplicaState>>> {
+        self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn register(&self, key: ReplicaKey, state: &Arc<ReplicaState>) {
+        self.registry().insert(key, Arc::downgrade(state));
+    }
+
+    /// The registered replicas, in key order.
+    pub fn replicas(&self) -> Vec<Arc<ReplicaState>> {
+        let mut all = self.registry();
+        all.retain(|_, state| state.strong_count() > 0);
+        all.values().filter_map(Weak::upgrade).collect()
+    }
+}
+
+fn adjust(counter: &AtomicU64, before: usize, now: usize) {
+    if now >= before {
+        counter.fetch_add((now - before) as u64, Relaxed);
+    } else {
+        counter.fetch_sub((before - now) as u64, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_a_limit_nothing_is_ever_asked_for() {
+        let memory = Memory::new(None);
+        memory.account(0, 1 << 40);
+        memory.account_dirty(0, 1 << 40);
+        assert_eq!((memory.excess(), memory.wants_checkpoints(), memory.is_stalled()), (0, false, false));
+        assert!(!memory.is_exhausted() && memory.has_room_for(usize::MAX / 2));
+    }
+
+    #[test]
+    fn each_bound_is_a_share_of_the_limit() {
+        let memory = Memory::new(Some(1600));
+        memory.account(0, 800);
+        assert_eq!(memory.excess(), 0);
+        memory.account(0, 1);
+        assert_eq!(memory.excess(), 101, "down to 700");
+        memory.account_dirty(0, 150);
+        assert!(!memory.wants_checkpoints());
+        memory.account_dirty(150, 151);
+        assert!(memory.wants_checkpoints() && !memory.is_stalled());
+        memory.account_dirty(151, 250);
+        assert!(!memory.is_stalled());
+        memory.account_dirty(250, 251);
+        assert!(memory.is_stalled());
+        memory.account_dirty(251, 0);
+        memory.account(801, 1601);
+        assert!(memory.is_stalled(), "over the limit");
+        memory.set_exhausted(true);
+        assert!(!memory.is_stalled() && memory.is_exhausted(), "waiting would not help");
+        memory.account(1601, 1500);
+        assert!(!memory.is_exhausted());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stall_ends_when_memory_is_freed_or_on_timeout() {
+        let memory = Memory::new(Some(1600));
+        memory.account_dirty(0, 1000);
+        let begun = keystead_base::clock::Instant::now();
+        memory.wait_for_memory().await;
+        assert_eq!(begun.elapsed(), MAX_STALL);
+        // Consume the first wait's notification, so the next one comes from the second wait.
+        memory.wanted().await;
+        let (waits, begun) = (memory.clone(), keystead_base::clock::Instant::now());
+        let waiting = keystead_base::clock::spawn(async move { waits.wait_for_memory().await });
+        memory.wanted().await;
+        memory.account_dirty(1000, 0);
+        memory.made_room();
+        waiting.await.expect("ended");
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+    }
+}

@@ -1,0 +1,93 @@
+//! Coordinates a backup: first the pipelines, then the maps, and last the manifest.
+//!
+//! In this order the maps hold at least what each pipeline had written at its savepoint, and a restored pipeline writes
+//! the rest again.
+
+use super::format::{DATA, MANIFEST, Manifest, SAVEPOINTS, SavedPipeline};
+use super::partition::Job;
+use super::{Activity, below};
+use crate::runtime::Runtime;
+use crate::savepoint::Folder;
+use futures::{StreamExt, stream};
+use keystead_base::error::{Code, Error, Result};
+use keystead_meta::pipelines::{PIPELINES_VERSION, PipelineRow, PipelineState, activate};
+use std::collections::BTreeSet;
+
+impl Runtime {
+    pub(super) async fn create_backup(&self, id: &str, url: &str, activity: &Activity) -> Result<Manifest> {
+        let (cluster, folder) = (&self.env.cluster, Folder::open(&self.env, url)?);
+        match Manifest::find(&folder).await? {
+            Some(manifest) if manifest.id == id => return Ok(manifest),
+            Some(_) => return Err(taken(&folder)),
+            None => {}
+        }
+        cluster.refresh().await?;
+        let view = cluster.view();
+        // Every member must know these messages. The version stays, since nothing new is stored in the grid.
+        activate(&view, PIPELINES_VERSION)?;
+
+        let mut pipelines = Vec::new();
+        let rows: Vec<PipelineRow> = view.pipelines.all().map(|each| each.row.clone()).collect();
+        for row in rows.into_iter().filter(|row| !serves_a_client(row)) {
+            activity.set(format!("saving pipeline {}", row.name));
+            let saved = match self.create_savepoint(&row.name, Some(&below(url, SAVEPOINTS)), false).await {
+                Err(_) if cluster.view().pipelines.get(&row.name).is_none() => continue,
+                saved => saved?,
+            };
+            let path = saved.url.split('?').next().unwrap_or_default().trim_end_matches('/');
+            let savepoint = path.rsplit('/').next().unwrap_or_default().to_owned();
+            let is_paused = row.state == PipelineState::Paused;
+            pipelines.push(SavedPipeline { name: row.name, savepoint, is_paused, checkpoints: row.checkpoints });
+        }
+
+        let (partitions, mut files) = (view.partitions(), Vec::new());
+        let save = |partition| self.on_leader(partition, Job::Save { url: url.to_owned(), id: id.to_owned() });
+        let mut saving = stream::iter(0..partitions).map(save).buffer_unordered(self.parallel_partitions());
+        for done in 0..partitions {
+            activity.set(format!("saving maps: {done} of {partitions} partitions"));
+            files.extend(saving.next().await.transpose()?.into_iter().flatten());
+        }
+
+        cluster.refresh().await?;
+        let view = cluster.view();
+        let manifest = Manifest {
+            id: id.to_owned(),
+            created_ms: self.env.clock.unix_ms(),
+            maps: view.maps.values().map(|map| map.row.descriptor.clone()).collect(),
+            catalog: view.pipelines.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect(),
+            pipelines,
+            files,
+        };
+        // Another request, or this one on a peer that was thought dead, may have finished first.
+        match Manifest::find(&folder).await? {
+            Some(first) if first.id == id => return Ok(first),
+            Some(_) => return Err(taken(&folder)),
+            None => {}
+        }
+        let content = manifest.encode()?;
+        folder.with(move |store| store.put(MANIFEST, content)).await?;
+        if let Err(error) = delete_failed_attempts(&folder, &manifest).await {
+            tracing::warn!(%error, "unused files stay in the backup");
+        }
+        Ok(manifest)
+    }
+}
+
+/// Whether it is a streaming SQL query, which ends with its client.
+fn serves_a_client(row: &PipelineRow) -> bool {
+    row.kind == "sql" && row.arguments.get("owner").is_some_and(serde_json::Value::is_string)
+}
+
+fn taken(folder: &Folder) -> Error {
+    Error::new(Code::ConditionFailed, "the folder holds a backup already").at(folder.url()).remedy("name a new folder")
+}
+
+async fn delete_failed_attempts(folder: &Folder, manifest: &Manifest) -> Result<()> {
+    let used: BTreeSet<String> = manifest.files.iter().map(|file| file.name.clone()).collect();
+    let own = format!("{}-", manifest.id);
+    let delete = move |store: &keystead_connectors::store::Store| {
+        let unused = store.list()?.into_iter().filter(|file| file.name.starts_with(&own) && !used.contains(&file.name));
+        unused.into_iter().try_for_each(|file| store.delete(&file.name))
+    };
+    folder.child(DATA)?.with(delete).await
+}

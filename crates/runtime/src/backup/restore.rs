@@ -1,0 +1,156 @@
+//! Verifies a backup, and coordinates its restore into an empty grid.
+//!
+//! While a restore is incomplete, the grid has a map whose name identifies the backup. The same backup can then
+//! be restored again although the grid is no longer empty.
+
+use super::format::{DATA, MANIFEST, Manifest, SAVEPOINTS, SavedPipeline};
+use super::partition::{Job, Load};
+use super::{Activity, below};
+use crate::runtime::Runtime;
+use crate::savepoint::Folder;
+use crate::{Checkpoints, PipelineService, Restore};
+use futures::{StreamExt, stream};
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{KeyCodec, MapId, MapSpec, PartitionId, ValueCodec};
+use keystead_meta::pipelines::{PIPELINES_VERSION, activate};
+use keystead_meta::ring::slot_range;
+use keystead_meta::{self as meta, MetaView};
+use std::time::Duration;
+
+const MARKER: &str = "incomplete-restore-";
+/// The files that are verified at a time.
+const PARALLEL_READS: usize = 4;
+
+impl Runtime {
+    /// Reads every file of a backup.
+    pub(super) async fn verify_backup(&self, url: &str, activity: &Activity) -> Result<Manifest> {
+        let folder = Folder::open(&self.env, url)?;
+        let manifest = Manifest::find(&folder).await?.ok_or_else(|| {
+            Error::new(Code::NoSuchJob, format!("there is no complete backup: the folder has no {MANIFEST}"))
+                .at(folder.url())
+                .remedy("name the folder that `keystead backup` printed; every peer must be able to read it")
+        })?;
+        let (data, files) = (&folder.child(DATA)?, manifest.files.clone());
+        let total = files.len();
+        let read = |file: super::format::DataFile| async move { file.read(data).await.map(drop) };
+        let mut reading = stream::iter(files).map(read).buffer_unordered(PARALLEL_READS);
+        for done in 0..total {
+            activity.set(format!("verifying: {done} of {total} files"));
+            reading.next().await.transpose()?;
+        }
+        for pipeline in &manifest.pipelines {
+            activity.set(format!("verifying pipeline {}", pipeline.name));
+            self.inspect_savepoint(&savepoint_url(url, pipeline), true).await?;
+        }
+        Ok(manifest)
+    }
+
+    pub(super) async fn restore_backup(&self, url: &str, activity: &Activity) -> Result<Manifest> {
+        let cluster = &self.env.cluster;
+        let manifest = self.verify_backup(url, activity).await?;
+        for pipeline in &manifest.pipelines {
+            let kind = self.inspect_savepoint(&savepoint_url(url, pipeline), false).await?.kind;
+            if !self.kinds.contains_key(&kind) {
+                let what = format!("the backup's pipeline {:?} is of the unknown kind {kind:?}", pipeline.name);
+                return Err(Error::new(Code::NoSuchTask, what).remedy("restore into a grid whose peers register it"));
+            }
+        }
+        cluster.refresh().await?;
+        let marker = format!("{MARKER}{}", manifest.id);
+        let marker_id = || cluster.view().map(&marker).map(|map| map.id);
+        if marker_id().is_none() {
+            let begun = self.begin_restore(&marker, activity).await;
+            // The same restore may have begun on another peer meanwhile.
+            cluster.refresh().await?;
+            begun.or_else(|error| marker_id().map(drop).ok_or(error))?;
+        }
+        self.restore_maps(url, &manifest, marker_id().ok_or_else(|| not_empty("entries"))?, activity).await?;
+        for (name, definition) in &manifest.catalog {
+            cluster.change(&|view: &MetaView| meta::catalog::replace(view, name, None, Some(definition))).await?;
+        }
+        for pipeline in &manifest.pipelines {
+            activity.set(format!("restoring pipeline {}", pipeline.name));
+            Box::pin(self.restore_pipeline(url, pipeline)).await?;
+        }
+        let unmark = |view: &MetaView| match view.map(&marker) {
+            Some(_) => Ok(meta::drop_map(view, &marker)?.changes),
+            None => Ok(Vec::new()),
+        };
+        cluster.change(&unmark).await?;
+        Ok(manifest)
+    }
+
+    /// Checks that the grid is empty, and marks it.
+    async fn begin_restore(&self, marker: &str, activity: &Activity) -> Result<()> {
+        let check = |view: &MetaView| {
+            if view.pipelines.all().next().is_some() || view.pipelines.catalog.all().next().is_some() {
+                return Err(not_empty("pipelines or SQL tables"));
+            }
+            if view.maps.keys().any(|name| name.starts_with(MARKER) && name != marker) {
+                return Err(not_empty("a part of another backup"));
+            }
+            activate(view, PIPELINES_VERSION)
+        };
+        check(&self.env.cluster.view())?;
+        self.on_partitions("checking that the grid is empty", activity, |_| Job::CheckEmpty).await?;
+        self.env.cluster.change(&check).await?;
+        let spec = MapSpec::new(marker, KeyCodec::Utf8, ValueCodec::Utf8);
+        self.env.cluster.change(&|view: &MetaView| Ok(meta::new_map(view, &spec)?.changes)).await
+    }
+
+    async fn restore_maps(&self, url: &str, manifest: &Manifest, marker: MapId, activity: &Activity) -> Result<()> {
+        let (cluster, mut maps) = (&self.env.cluster, Vec::new());
+        for map in manifest.maps.iter().filter(|map| !map.name.starts_with(MARKER)) {
+            let spec = MapSpec::new(&map.name, map.key_codec, map.value_codec).schema(map.schema);
+            let spec = spec.options(map.options.clone());
+            cluster.change(&|view: &MetaView| Ok(meta::new_map(view, &spec)?.changes)).await?;
+            let dropped = || Error::new(Code::NoSuchMap, format!("map {:?} was dropped during the restore", map.name));
+            maps.push((map.id, cluster.view().map(&map.name).ok_or_else(dropped)?.clone()));
+        }
+        let partitions = cluster.view().partitions();
+        let load = |partition| {
+            let own = slot_range(PartitionId(partition), partitions);
+            let files = manifest.files.iter();
+            let files = files.filter(|file| file.slots.start() <= own.end() && own.start() <= file.slots.end());
+            Job::Load(Load { url: url.to_owned(), files: files.cloned().collect(), maps: maps.clone(), marker })
+        };
+        self.on_partitions("restoring maps", activity, load).await
+    }
+
+    async fn on_partitions(&self, what: &str, activity: &Activity, job: impl Fn(u32) -> Job + Sync) -> Result<()> {
+        let partitions = self.env.cluster.view().partitions();
+        let jobs = stream::iter(0..partitions).map(|partition| self.on_leader(partition, job(partition)));
+        let mut jobs = jobs.buffer_unordered(self.parallel_partitions());
+        for done in 0..partitions {
+            activity.set(format!("{what}: {done} of {partitions} partitions"));
+            jobs.next().await.transpose()?;
+        }
+        Ok(())
+    }
+
+    async fn restore_pipeline(&self, url: &str, pipeline: &SavedPipeline) -> Result<()> {
+        let restore = Restore::from_savepoint(savepoint_url(url, pipeline)).name(&pipeline.name);
+        self.restore_savepoint(&restore).await?;
+        if let Some(saved) = &pipeline.checkpoints {
+            let every = Checkpoints::every(Duration::from_millis(saved.interval_ms));
+            self.schedule_checkpoints(&pipeline.name, Some(every.directory(&saved.directory).keep(saved.keep))).await?;
+        }
+        match pipeline.is_paused {
+            // It may have finished or failed already, which stops it too.
+            true => self.pause(&pipeline.name).await.map(drop).or_else(|error| match error.code {
+                Code::ConditionFailed => Ok(()),
+                _ => Err(error),
+            }),
+            false => Ok(()),
+        }
+    }
+}
+
+fn savepoint_url(url: &str, pipeline: &SavedPipeline) -> String {
+    below(url, &format!("{SAVEPOINTS}/{}", pipeline.savepoint))
+}
+
+pub(super) fn not_empty(content: &str) -> Error {
+    Error::new(Code::ConditionFailed, format!("the grid is not empty: it has {content}"))
+        .remedy("restore into a new grid")
+}

@@ -1,0 +1,129 @@
+//! The part of an instance that other tasks reach: its channel ends, push requests and live figures.
+//!
+//! Messages are handled here as they arrive, also while the instance computes or commits a step.
+
+use super::inbox::Inbox;
+use super::message::{Message, Promise, Report};
+use super::outgoing::Outgoing;
+use crate::layout::Layout;
+use crate::metrics::Meter;
+use crate::{Push, lock};
+use keystead_base::clock::Instant;
+use keystead_base::error::Result;
+use keystead_partition::executor::RunPort;
+use keystead_stream::Timestamp;
+use keystead_stream::engine::Role;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use tokio::sync::{Notify, oneshot};
+
+/// Pushed events that wait for their step.
+pub(crate) struct PushRequest {
+    pub push: Push,
+    /// Gets the producer's next number after the commit.
+    pub reply: oneshot::Sender<Result<u64>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Shared {
+    /// By node.
+    pub inboxes: BTreeMap<usize, Inbox>,
+    /// By node and sender, each with the task to wake when a batch has been delivered.
+    pub senders: BTreeMap<(usize, u32), (Outgoing, Arc<Notify>)>,
+    /// By node.
+    pub pushes: BTreeMap<usize, Vec<PushRequest>>,
+    /// By node and sender: what is being retried.
+    pub errors: BTreeMap<(usize, u32), String>,
+    /// By node.
+    pub meters: BTreeMap<usize, Meter>,
+}
+
+pub(crate) struct Endpoint {
+    pub partition: u32,
+    pub port: RunPort,
+    /// Differs for each start of the instance.
+    pub start: u64,
+    /// Wakes the task that runs the stages.
+    pub wake: Arc<Notify>,
+    /// Wakes the sinks after a step.
+    pub stepped: Notify,
+    layout: Arc<Layout>,
+    shared: Mutex<Shared>,
+}
+
+impl Endpoint {
+    pub fn new(layout: Arc<Layout>, partition: u32, port: RunPort, start: u64) -> Self {
+        let (wake, stepped, shared) = Default::default();
+        Endpoint { partition, port, start, wake, stepped, layout, shared }
+    }
+
+    pub fn shared(&self) -> MutexGuard<'_, Shared> {
+        lock(&self.shared)
+    }
+
+    /// Works on one sender. Every sender is registered before the endpoint is connected.
+    pub fn sender<T: Default>(&self, node: usize, sender: u32, work: impl FnOnce(&mut Outgoing) -> T) -> T {
+        self.shared().senders.get_mut(&(node, sender)).map(|(outgoing, _)| work(outgoing)).unwrap_or_default()
+    }
+
+    /// Shows or clears an error that is being retried.
+    pub fn set_error(&self, node: usize, sender: u32, error: Option<String>) {
+        match error {
+            Some(error) => self.shared().errors.insert((node, sender), error),
+            None => self.shared().errors.remove(&(node, sender)),
+        };
+    }
+
+    /// Handles a chunk or acknowledgement for this partition, and adds the answers to `send`.
+    pub(super) fn receive(&self, message: Message, now: Instant, send: &mut Vec<Message>) {
+        let edges = &self.layout.graph.edges;
+        let mut shared = self.shared();
+        match message {
+            Message::Chunk(chunk) => {
+                let Some(inbox) = edges.get(chunk.edge).and_then(|edge| shared.inboxes.get_mut(&edge.to)) else {
+                    return;
+                };
+                if chunk.sender >= self.layout.sender_count(chunk.edge) {
+                    return;
+                }
+                let before = (inbox.is_empty(), inbox.is_full());
+                send.extend(inbox.offer(chunk).map(Message::Ack));
+                if before != (inbox.is_empty(), inbox.is_full()) {
+                    self.wake.notify_one();
+                }
+            }
+            Message::Ack(ack) => {
+                let sender = edges.get(ack.edge).and_then(|edge| shared.senders.get_mut(&(edge.from, ack.sender)));
+                if let Some((outgoing, wake)) = sender
+                    && outgoing.acknowledge(&ack, now, send)
+                {
+                    wake.notify_one();
+                }
+            }
+            Message::Report(_) => {}
+        }
+    }
+
+    /// What this partition promises now.
+    pub(super) fn report(&self) -> Report {
+        let graph = &self.layout.graph;
+        let nothing = Promise { watermark: Timestamp::MAX, least_active: Timestamp::MAX, greatest: Timestamp::MIN };
+        let mut nodes = vec![nothing; graph.nodes.len()];
+        for ((node, _), (outgoing, _)) in &self.shared().senders {
+            let promise = &mut nodes[*node];
+            promise.watermark = promise.watermark.min(outgoing.promise());
+            let is_source = matches!(graph.nodes[*node].role, Role::Source { .. } | Role::Push { .. });
+            if is_source && outgoing.watermark < Timestamp::MAX {
+                promise.greatest = promise.greatest.max(outgoing.watermark);
+                if !outgoing.is_idle {
+                    promise.least_active = promise.least_active.min(outgoing.watermark);
+                }
+            }
+        }
+        // The outboxes are looked at last: once every stage has ended, they only shrink.
+        let is_drained = |node: usize| self.port.rows.pipeline_size(self.layout.outbox(node)).entries == 0;
+        let done = nodes.iter().all(|promise| promise.watermark == Timestamp::MAX)
+            && (0..nodes.len()).filter(|node| graph.nodes[*node].role != Role::Subscription).all(is_drained);
+        Report { partition: self.partition, term: self.port.term, start: self.start, done, nodes }
+    }
+}

@@ -1,0 +1,267 @@
+//! One running pipeline on one peer: routes its messages, exchanges promises with the other peers, and notices when it
+//! has finished or failed.
+
+use super::endpoint::Endpoint;
+use super::link::Link;
+use super::message::{Message, Report};
+use super::promises::Promises;
+use crate::cluster::Cluster;
+use crate::layout::Layout;
+use crate::lock;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::Error;
+use keystead_base::types::NodeId;
+use keystead_stream::Timestamp;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Reports that have not changed are repeated at this interval, since frames may be lost.
+const REPEAT_REPORTS: Duration = Duration::from_secs(1);
+/// A route that no report has confirmed for this long yields even to a lower term, as after a forced recovery.
+const ROUTE_EXPIRES: Duration = Duration::from_secs(5);
+const PROBE_EVERY: Duration = Duration::from_millis(100);
+
+/// Why a pipeline stops without being asked to.
+#[derive(Clone, Debug)]
+pub(crate) enum Conclusion {
+    Finished,
+    Failed(Error),
+}
+
+/// Where a partition's instance runs.
+#[derive(Clone, Copy)]
+struct Route {
+    node: NodeId,
+    term: u64,
+    start: u64,
+    heard: Instant,
+}
+
+struct State {
+    /// By partition.
+    routes: Vec<Option<Route>>,
+    /// The instances here, with the report that was last sent for each.
+    local: BTreeMap<u32, (Arc<Endpoint>, Option<Report>)>,
+    links: BTreeMap<NodeId, Arc<Link>>,
+    promises: Promises,
+}
+
+pub(crate) struct Hub {
+    layout: Arc<Layout>,
+    cluster: Arc<dyn Cluster>,
+    me: NodeId,
+    /// The highest epoch of a cut that this peer has heard of.
+    epoch: Arc<AtomicU64>,
+    /// Locked before an endpoint or a link, never after.
+    state: Mutex<State>,
+    /// By node; see [`Promises::watermarks`].
+    watermarks: Vec<AtomicI64>,
+    conclusion: watch::Sender<Option<Conclusion>>,
+}
+
+impl Hub {
+    pub fn new(layout: Arc<Layout>, cluster: Arc<dyn Cluster>, epoch: Arc<AtomicU64>) -> Self {
+        let state = State {
+            routes: vec![None; layout.partitions as usize],
+            local: BTreeMap::new(),
+            links: BTreeMap::new(),
+            promises: Promises::new(&layout.graph, layout.partitions),
+        };
+        let watermarks = layout.graph.nodes.iter().map(|_| AtomicI64::new(Timestamp::MIN.0)).collect();
+        let conclusion = watch::Sender::new(None);
+        Hub { me: cluster.me(), epoch, layout, cluster, state: Mutex::new(state), watermarks, conclusion }
+    }
+
+    /// A stage's input watermark; for a source, the watermark that its idle splits may assume.
+    pub fn watermark(&self, node: usize) -> Timestamp {
+        Timestamp(self.watermarks[node].load(Ordering::Acquire))
+    }
+
+    /// The instance of a partition, if it runs here.
+    pub fn endpoint(&self, partition: u32) -> Option<Arc<Endpoint>> {
+        lock(&self.state).local.get(&partition).map(|(endpoint, _)| endpoint.clone())
+    }
+
+    /// Whether an instance has been heard of in every partition.
+    pub fn knows_all_partitions(&self) -> bool {
+        lock(&self.state).routes.iter().all(Option::is_some)
+    }
+
+    /// Connects an instance until the guard is dropped.
+    pub fn connect(self: &Arc<Self>, endpoint: Arc<Endpoint>) -> Connection {
+        let mut state = lock(&self.state);
+        state.local.insert(endpoint.partition, (endpoint.clone(), None));
+        let mut unacknowledged = Vec::new();
+        for (outgoing, _) in endpoint.shared().senders.values_mut() {
+            outgoing.resend(|_| true, Instant::now(), &mut unacknowledged);
+        }
+        self.take_report(&mut state, self.me, &endpoint.report());
+        self.route(&mut state, unacknowledged, true);
+        Connection { hub: self.clone(), endpoint }
+    }
+
+    /// Sends chunks and acknowledgements to the partitions that they are for.
+    pub fn send(&self, messages: Vec<Message>) {
+        if !messages.is_empty() {
+            self.route(&mut lock(&self.state), messages, true);
+        }
+    }
+
+    /// Takes the messages of another peer's frame.
+    pub fn receive(&self, from: NodeId, epoch: u64, mut messages: Vec<Message>) {
+        self.epoch.fetch_max(epoch, Ordering::SeqCst);
+        let mut state = lock(&self.state);
+        for message in messages.extract_if(.., |message| matches!(message, Message::Report(_))) {
+            if let Message::Report(report) = message {
+                self.take_report(&mut state, from, &report);
+            }
+        }
+        self.route(&mut state, messages, false);
+    }
+
+    /// A message without a route is dropped: its sender resends when the route becomes known.
+    fn route(&self, state: &mut State, mut messages: Vec<Message>, mut may_forward: bool) {
+        let now = Instant::now();
+        while !messages.is_empty() {
+            let mut answers = Vec::new();
+            for message in messages {
+                let partition = match &message {
+                    Message::Chunk(chunk) => Some(chunk.receiver),
+                    Message::Ack(ack) => {
+                        self.layout.graph.edges.get(ack.edge).map(|edge| self.layout.host(edge.from, ack.sender))
+                    }
+                    Message::Report(_) => None,
+                };
+                let Some(partition) = partition else { continue };
+                let route = state.routes.get(partition as usize).copied().flatten();
+                match (route.filter(|route| route.node != self.me && may_forward), state.local.get(&partition)) {
+                    (Some(route), _) => self.link(state, route.node).send(message),
+                    (None, Some((endpoint, _))) => endpoint.receive(message, now, &mut answers),
+                    (None, None) => {}
+                }
+            }
+            (messages, may_forward) = (answers, true);
+        }
+    }
+
+    fn link<'a>(&self, state: &'a mut State, node: NodeId) -> &'a Arc<Link> {
+        state
+            .links
+            .entry(node)
+            .or_insert_with(|| Link::new(node, self.layout.launch, self.epoch.clone(), self.cluster.clone()))
+    }
+
+    fn take_report(&self, state: &mut State, node: NodeId, report: &Report) {
+        state.promises.take(report);
+        let now = Instant::now();
+        let Some(route) = state.routes.get_mut(report.partition as usize) else { return };
+        if route.is_some_and(|known| known.term > report.term && now < known.heard + ROUTE_EXPIRES) {
+            return;
+        }
+        let before = route.replace(Route { node, term: report.term, start: report.start, heard: now });
+        if before.is_some_and(|before| (before.node, before.start) == (node, report.start)) {
+            return;
+        }
+        // A new instance has lost what the old one had queued, and its peer may not know our routes yet.
+        let mut resent = Vec::new();
+        for (endpoint, last_report) in state.local.values_mut() {
+            *last_report = None;
+            let mut shared = endpoint.shared();
+            shared
+                .senders
+                .values_mut()
+                .for_each(|(outgoing, _)| outgoing.resend(|to| to == report.partition, now, &mut resent));
+        }
+        self.route(state, resent, true);
+    }
+
+    /// Stops the pipeline. The first conclusion counts.
+    pub fn conclude(&self, conclusion: Conclusion) {
+        self.conclusion.send_if_modified(|first| first.is_none().then(|| *first = Some(conclusion)).is_some());
+    }
+
+    /// Waits until the pipeline has finished or failed.
+    pub async fn concluded(&self) -> Option<Conclusion> {
+        self.conclusion.subscribe().wait_for(Option::is_some).await.ok()?.clone()
+    }
+
+    /// Exchanges reports and probes silent channels, until it is dropped.
+    pub async fn work(&self) {
+        let period = (self.layout.commit_interval() / 2).clamp(Duration::from_millis(5), Duration::from_millis(100));
+        let (mut repeated, mut probed) = (Instant::now(), Instant::now());
+        loop {
+            clock::sleep(period).await;
+            let now = Instant::now();
+            let is_due = |last: &mut Instant, every| (now >= *last + every).then(|| *last = now).is_some();
+            let mut state = lock(&self.state);
+            self.publish_reports(&mut state, is_due(&mut repeated, REPEAT_REPORTS));
+            self.advance_watermarks(&state);
+            if is_due(&mut probed, PROBE_EVERY) {
+                self.probe(&mut state, now);
+            }
+            if state.promises.is_finished() && state.local.contains_key(&self.layout.home()) {
+                self.conclude(Conclusion::Finished);
+            }
+        }
+    }
+
+    fn publish_reports(&self, state: &mut State, repeat: bool) {
+        let mut reports = Vec::new();
+        for (endpoint, last) in state.local.values_mut() {
+            let report = endpoint.report();
+            if repeat || last.as_ref() != Some(&report) {
+                reports.push(last.insert(report).clone());
+            }
+        }
+        if reports.is_empty() {
+            return;
+        }
+        let view = self.cluster.view();
+        state.links.retain(|node, _| view.members.contains_key(node));
+        for report in &reports {
+            self.take_report(state, self.me, report);
+            for node in view.members.keys().filter(|node| **node != self.me) {
+                self.link(state, *node).send(Message::Report(report.clone()));
+            }
+        }
+    }
+
+    fn advance_watermarks(&self, state: &State) {
+        let mut changed = false;
+        for (known, new) in self.watermarks.iter().zip(state.promises.watermarks()) {
+            changed |= known.swap(new.0, Ordering::Release) != new.0;
+        }
+        if changed {
+            state.local.values().for_each(|(endpoint, _)| endpoint.wake.notify_one());
+        }
+    }
+
+    fn probe(&self, state: &mut State, now: Instant) {
+        let mut probes = Vec::new();
+        for (endpoint, _) in state.local.values() {
+            endpoint.shared().senders.values_mut().for_each(|(outgoing, _)| outgoing.probe(now, &mut probes));
+        }
+        self.route(state, probes, true);
+        for link in state.links.values().filter(|link| link.take_failure()) {
+            let there =
+                (0..).zip(&state.routes).filter(|(_, route)| route.is_some_and(|route| route.node == link.node));
+            there.for_each(|(partition, _)| self.cluster.suspect_leader(partition));
+        }
+    }
+}
+
+/// Disconnects an instance when it is dropped.
+pub(crate) struct Connection {
+    hub: Arc<Hub>,
+    endpoint: Arc<Endpoint>,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        // The partition's next instance may have connected already.
+        lock(&self.hub.state).local.retain(|_, (endpoint, _)| !Arc::ptr_eq(endpoint, &self.endpoint));
+    }
+}

@@ -1,0 +1,97 @@
+//! Hands one partition's committed output to a sink, in batches whose content is fixed before they are published.
+//!
+//! One commit seals a batch; then it is published; a second commit deletes it. A new leader that finds a sealed batch
+//! publishes exactly that batch again, so an idempotent sink sees every record once.
+
+use super::{Instance, RETRY, Stop};
+use crate::stored::{OutboxRow, ProgressRow};
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::Result;
+use keystead_base::planted::{Bug, planted};
+use keystead_partition::executor::Commit;
+use keystead_stream::engine::{Cursor, Publisher, Role, contain};
+use keystead_stream::{BatchId, Timestamp};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Publisher>) -> Result<(), Stop> {
+    let (layout, partition) = (instance.layout(), instance.endpoint.partition);
+    let mut progress = instance.progress(node, partition)?;
+    let store = |progress: &ProgressRow| {
+        let mut commit = Commit::default();
+        progress.store(layout.progress(node), partition, &mut commit.writes).map(|()| commit)
+    };
+    // A partition publishes the output that it inherits before its instance starts. Newer output must not overtake it.
+    while instance.pipeline.restore.is_some() && progress.batches == 0 && !instance.pipeline.hub.knows_all_partitions()
+    {
+        clock::sleep(layout.commit_interval()).await;
+    }
+    loop {
+        if progress.sealed.is_none() {
+            wait_for_batch(instance, node).await;
+        }
+        let mut batch = OutboxRow::load(&instance.endpoint.port.rows, layout.outbox(node), 0, usize::MAX)?;
+        batch.retain(|row| progress.sealed.is_none_or(|sealed| row.end <= sealed));
+        let end = batch.last().map_or(progress.position, |row| row.end);
+        if progress.sealed.is_none() && !planted(Bug::PublishEarly) {
+            instance.commit(store(&ProgressRow { sealed: Some(end), ..progress.clone() })?).await?;
+        }
+        let (pipeline, sink) = (layout.name.clone(), layout.graph.nodes[node].uid.clone());
+        let id = BatchId { pipeline, launch: layout.launch, sink, partition, number: progress.batches };
+        let (batch, mut backoff) = (Arc::new(batch), RETRY);
+        loop {
+            let (publisher, id, batch) = (publisher.clone(), id.clone(), batch.clone());
+            match instance.pipeline.pool.io(move || contain(|| publish(&*publisher, &id, &batch))).await? {
+                Ok(()) => break,
+                Err(error) => instance.retry_or_fail((node, partition), &error, &mut backoff).await?,
+            }
+        }
+        instance.endpoint.set_error(node, partition, None);
+        let events = progress.events_in + batch.iter().map(OutboxRow::count).sum::<u64>();
+        let batches = progress.batches + 1;
+        let published =
+            ProgressRow { position: end, events_in: events, events_out: events, batches, ..ProgressRow::default() };
+        let mut commit = store(&published)?;
+        batch.iter().for_each(|row| commit.writes.delete(&OutboxRow::key(layout.outbox(node), row.end)));
+        instance.commit(commit).await?;
+        instance.count(node, &progress, &published);
+        progress = published;
+        instance.endpoint.wake.notify_one();
+    }
+}
+
+/// Waits until the output has lingered long enough, is large, or is the last.
+async fn wait_for_batch(instance: &Instance, node: usize) {
+    let (layout, endpoint) = (instance.layout(), &instance.endpoint);
+    let linger = if let Role::Sink { linger_ms } = layout.graph.nodes[node].role { linger_ms } else { 0 };
+    let senders: Vec<usize> = layout.graph.inputs(node).map(|edge| layout.graph.edges[edge].from).collect();
+    let mut due = None;
+    loop {
+        let stepped = endpoint.stepped.notified();
+        let bytes = endpoint.port.rows.pipeline_size(layout.outbox(node)).bytes;
+        if bytes == 0 {
+            stepped.await;
+            continue;
+        }
+        let has_ended =
+            |stage: &usize| endpoint.sender(*stage, endpoint.partition, |out| out.watermark == Timestamp::MAX);
+        if bytes >= instance.window() as u64 / 2 || senders.iter().all(has_ended) || instance.gate.is_held() {
+            return;
+        }
+        let due = *due.get_or_insert_with(|| Instant::now() + Duration::from_millis(linger.min(u32::MAX.into())));
+        if clock::timeout_at(due, stepped).await.is_err() {
+            return;
+        }
+    }
+}
+
+pub(super) fn publish(publisher: &dyn Publisher, id: &BatchId, batch: &[OutboxRow]) -> keystead_stream::Result<()> {
+    let mut records = Vec::new();
+    for chunk in batch.iter().flat_map(|row| &row.chunks) {
+        let mut cursor = Cursor::default();
+        while let Some(record) = cursor.read(&chunk.records)? {
+            records.push(record);
+        }
+    }
+    publisher.publish(id, &records)
+}

@@ -1,0 +1,395 @@
+//! Decides when an instance's stages run, commits their steps one at a time, and releases what each step produced.
+
+use super::stage::{Effects, FIRST_LIMIT, MapSink, RunningStage};
+use super::{Instance, RETRY, Stop};
+use crate::errors::cut;
+use crate::exchange::{Chunk, Inbox, Message, Outgoing, Received};
+use crate::host::PartitionHost;
+use crate::pool::Heartbeat;
+use crate::stored::OutboxRow;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::Result;
+use keystead_base::flow::Backoff;
+use keystead_base::planted::{Bug, planted};
+use keystead_partition::Memory;
+use keystead_partition::executor::Commit;
+use keystead_stream::engine::rows::Writes;
+use keystead_stream::engine::{Code, Cursor, Operator, Output, Port, Role, Routing, Stage, TimeDomain};
+use keystead_stream::{ErrorKind, Timestamp};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Delivered outbox rows are deleted by the next step, or by a commit of their own after this time.
+const TRIM_AFTER: Duration = Duration::from_secs(1);
+/// Further stages wait for the next step when a commit has this size.
+const COMMIT_BYTES: usize = 1 << 20;
+/// The cache budget of one pipeline across all partitions, on a peer without a memory limit.
+const CACHE_BYTES: usize = 512 << 20;
+/// The wall clock is read again after this time, since it may jump.
+const LONGEST_SLEEP: Duration = Duration::from_secs(10);
+
+/// When a stage runs.
+struct Schedule {
+    /// Set after a transient error.
+    retry_at: Option<Instant>,
+    backoff: Backoff,
+    /// For a push source: when its last event came.
+    last_event: Option<Instant>,
+}
+
+impl Schedule {
+    fn new(last_event: Option<Instant>) -> Self {
+        Schedule { retry_at: None, backoff: RETRY, last_event }
+    }
+}
+
+/// What a stage needs next.
+enum Need {
+    /// A step, immediately or at the end of the commit interval.
+    Step { is_urgent: bool },
+    /// Only its watermark moves, to this time. That takes no log entry.
+    Promise(Timestamp),
+    /// Nothing until it is woken, or for this long.
+    Wait(Duration),
+}
+
+pub(super) struct Stepper<'a> {
+    instance: &'a Instance,
+    host: PartitionHost,
+    stages: Vec<RunningStage>,
+    schedules: Vec<Schedule>,
+    /// Deletes of delivered outbox rows, and since when they wait.
+    trims: Option<(Writes, Instant)>,
+    next_step: Instant,
+    /// Rotates, so that every stage comes first in some step.
+    first: usize,
+    account: Account,
+}
+
+/// The memory of caches and timers, in the peer's account.
+struct Account {
+    memory: Arc<Memory>,
+    bytes: usize,
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        self.memory.account(self.bytes, 0);
+    }
+}
+
+impl<'a> Stepper<'a> {
+    pub async fn load(instance: &'a Instance) -> Result<Self, Stop> {
+        let (endpoint, layout) = (&instance.endpoint, instance.layout());
+        let host =
+            PartitionHost::new(endpoint.port.rows.clone(), instance.pipeline.env.cluster.maps(), endpoint.partition);
+        let mut stages = Vec::new();
+        for node in 0..layout.graph.nodes.len() {
+            stages.extend(load_stage(instance, node, &host).await?);
+        }
+        let now = Instant::now();
+        let schedules = stages.iter().map(|_| Schedule::new(Some(now))).collect();
+        let account = Account { memory: host.rows.memory().clone(), bytes: 0 };
+        Ok(Stepper { instance, host, stages, schedules, trims: None, next_step: now, first: 0, account })
+    }
+
+    pub async fn work(mut self) -> Result<(), Stop> {
+        loop {
+            let now = Instant::now();
+            self.host.tick(self.instance.pipeline.env.clock.unix_ms());
+            self.collect_trims(now);
+            let (mut ready, mut is_urgent, mut promises, mut wait) = (Vec::new(), false, Vec::new(), LONGEST_SLEEP);
+            for at in 0..self.stages.len() {
+                match self.need(at, now) {
+                    Need::Step { is_urgent: at_once } => {
+                        ready.push(at);
+                        is_urgent |= at_once;
+                    }
+                    Need::Promise(watermark) => promises.push((at, watermark)),
+                    Need::Wait(at_most) => wait = wait.min(at_most),
+                }
+            }
+            let steps_at = match &self.trims {
+                _ if !ready.is_empty() => Some(if is_urgent { now } else { self.next_step }),
+                // The pipeline finishes only when its outboxes are empty.
+                Some(_) if self.stages.iter().any(|stage| stage.progress.ended) => Some(self.next_step),
+                trims => trims.as_ref().map(|(_, since)| *since + TRIM_AFTER),
+            };
+            let has_promises = !promises.is_empty();
+            if has_promises {
+                self.promise(promises).await;
+            }
+            if steps_at.is_some_and(|at| at <= now) {
+                self.step(ready).await?;
+                continue;
+            }
+            let wait = steps_at.map_or(wait, |at| wait.min(at.saturating_duration_since(now)));
+            let wait = if has_promises { wait.min(self.instance.layout().commit_interval()) } else { wait };
+            let _ = clock::timeout(wait, self.instance.endpoint.wake.notified()).await;
+        }
+    }
+
+    fn collect_trims(&mut self, now: Instant) {
+        for stage in &self.stages {
+            for end in self.instance.endpoint.sender(stage.node, stage.sender, Outgoing::take_delivered) {
+                let (writes, _) = self.trims.get_or_insert_with(|| (Writes::default(), now));
+                writes.delete(&OutboxRow::key(stage.layout.outbox(stage.node), end));
+            }
+        }
+    }
+
+    fn need(&self, at: usize, now: Instant) -> Need {
+        let (stage, schedule) = (&self.stages[at], &self.schedules[at]);
+        let interval = stage.layout.commit_interval();
+        if let Some(retry_at) = schedule.retry_at.filter(|retry_at| *retry_at > now) {
+            return Need::Wait(retry_at - now);
+        }
+        let (has_input, is_full, usage) = {
+            let shared = self.instance.endpoint.shared();
+            let inbox = shared.inboxes.get(&stage.node);
+            let has_pushes = shared.pushes.get(&stage.node).is_some_and(|pushes| !pushes.is_empty());
+            let usage = shared.senders.get(&(stage.node, stage.sender)).map_or(0.0, |(outgoing, _)| outgoing.usage());
+            (has_pushes || inbox.is_some_and(|inbox| !inbox.is_empty()), inbox.is_some_and(Inbox::is_full), usage)
+        };
+        let has_input = has_input || !stage.input.is_empty() || !stage.pushes.is_empty();
+        let watermark = self.next_watermark(at, now);
+        let timer = stage.stage.next_timer(TimeDomain::Processing);
+        let is_due = !stage.is_push()
+            && (stage.stage.next_timer(TimeDomain::Event).is_some_and(|time| time <= watermark)
+                || timer.is_some_and(|time| time <= self.host.now || watermark == Timestamp::MAX)
+                || watermark == Timestamp::MAX && !stage.progress.ended);
+        if has_input || is_due {
+            let is_exhausted = !is_due && self.account.memory.is_exhausted() && stage.layout.admits_events(stage.node);
+            let is_held = stage.is_push() && self.instance.gate.is_held();
+            let is_blocked = is_exhausted || is_held || usage >= 1.0 || self.sink_is_full(stage.node);
+            // A push is answered only after its commit, so its client would wait out every interval.
+            let is_urgent = is_full || stage.is_behind || stage.is_push();
+            let waiting = is_exhausted.then(|| "waiting: the peer's memory limit is reached".to_owned());
+            if schedule.retry_at.is_none() {
+                self.instance.endpoint.set_error(stage.node, stage.sender, waiting);
+            }
+            return if is_blocked { Need::Wait(interval) } else { Need::Step { is_urgent } };
+        }
+        if watermark > if stage.is_push() { stage.floor } else { stage.stage.watermark() } {
+            return Need::Promise(watermark);
+        }
+        match timer {
+            _ if stage.is_push() && !stage.progress.ended => Need::Wait(interval.max(Duration::from_millis(100))),
+            Some(time) => Need::Wait(Duration::from_millis(time.0.abs_diff(self.host.now.0))),
+            None => Need::Wait(LONGEST_SLEEP),
+        }
+    }
+
+    /// The watermark that a stage may assume now.
+    fn next_watermark(&self, at: usize, now: Instant) -> Timestamp {
+        let stage = &self.stages[at];
+        let announced = self.instance.pipeline.hub.watermark(stage.node);
+        let Role::Push { idle_after_ms, ingestion_time } = stage.layout.graph.nodes[stage.node].role else {
+            return announced.max(stage.stage.watermark());
+        };
+        let quiet_for =
+            self.schedules[at].last_event.map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
+        let is_idle = idle_after_ms.is_some_and(|ms| quiet_for >= Duration::from_millis(ms));
+        self.instance.endpoint.sender(stage.node, stage.sender, |outgoing| outgoing.is_idle = is_idle);
+        match (ingestion_time, is_idle) {
+            (true, _) => self.host.now,
+            (_, true) => announced,
+            _ => Timestamp::MIN,
+        }
+    }
+
+    fn sink_is_full(&self, node: usize) -> bool {
+        let layout = self.instance.layout();
+        let mut sinks = layout.graph.outputs(node).map(|edge| layout.graph.edges[edge].to);
+        sinks.any(|sink| {
+            layout.is_external(sink)
+                && self.host.rows.pipeline_size(layout.outbox(sink)).bytes >= self.instance.window() as u64
+        })
+    }
+
+    /// Raises watermarks without a commit. A deposed leader may lack timers that its successor has, so the promise
+    /// counts only if leadership is confirmed after the watermark was received.
+    async fn promise(&mut self, promises: Vec<(usize, Timestamp)>) {
+        if self.instance.endpoint.port.confirm().await.is_err() {
+            return;
+        }
+        for (at, watermark) in promises {
+            let stage = &mut self.stages[at];
+            if stage.is_push() {
+                stage.out.advance_watermark(watermark);
+            } else {
+                stage.stage.advance(watermark);
+                stage.stage.keep();
+            }
+            stage.raise_floor();
+            self.instance.endpoint.sender(stage.node, stage.sender, |outgoing| outgoing.watermark = stage.floor);
+        }
+    }
+
+    async fn step(&mut self, mut ready: Vec<usize>) -> Result<(), Stop> {
+        let instance = self.instance;
+        self.next_step = Instant::now() + instance.layout().commit_interval();
+        self.first += 1;
+        let rotation = self.first % ready.len().max(1);
+        ready.rotate_left(rotation);
+        let ready: Vec<_> =
+            ready.into_iter().map(|at| (at, instance.pipeline.hub.watermark(self.stages[at].node))).collect();
+        let (mut stages, host) = (std::mem::take(&mut self.stages), self.host.clone());
+        let (endpoint, is_exhausted) = (instance.endpoint.clone(), self.account.memory.is_exhausted());
+        let job = move |heartbeat: &Heartbeat| {
+            let (mut commit, mut results) = (Commit::default(), Vec::new());
+            for (at, watermark) in ready {
+                let stage = &mut stages[at];
+                stage.is_behind = true;
+                if commit.writes.as_bytes().len() >= COMMIT_BYTES {
+                    continue;
+                }
+                // Taken only now, so that input that arrived while the step waited for a thread is included.
+                let mut shared = endpoint.shared();
+                stage.input.extend(shared.inboxes.get_mut(&stage.node).map(Inbox::take).unwrap_or_default());
+                if stage.pushes.is_empty() {
+                    stage.pushes.extend(shared.pushes.remove(&stage.node).unwrap_or_default());
+                }
+                drop(shared);
+                let takes_input = !is_exhausted || !stage.layout.admits_events(stage.node);
+                let result = match stage.is_push() {
+                    true => stage.step_pushes(&host, heartbeat, &mut commit),
+                    false => stage.step(&host, watermark, takes_input, heartbeat, &mut commit),
+                };
+                results.push((at, result));
+            }
+            (stages, commit, results)
+        };
+        let (stages, mut commit, results) = instance.pipeline.pool.compute(job).await?;
+        self.stages = stages;
+        // A stage that cannot continue may have changed its memory, so nothing of this step is committed.
+        for (at, result) in &results {
+            match result {
+                Err(error) if error.kind() != ErrorKind::Unavailable => {
+                    return Err(instance.failure(self.stages[*at].node, error));
+                }
+                _ => {}
+            }
+        }
+        commit.writes.append(self.trims.take().map(|(writes, _)| writes).unwrap_or_default());
+        if commit.writes.count() > 0 {
+            instance.commit(commit).await?;
+        }
+        for (at, result) in results {
+            let (stage, schedule) = (&self.stages[at], &mut self.schedules[at]);
+            instance.endpoint.set_error(
+                stage.node,
+                stage.sender,
+                result.as_ref().err().map(|error| cut(&error.to_string())),
+            );
+            match result {
+                Ok(effects) => self.release(at, effects),
+                Err(_) => schedule.retry_at = Some(Instant::now() + schedule.backoff.next_delay()),
+            }
+        }
+        instance.endpoint.stepped.notify_waiters();
+        self.limit_caches();
+        Ok(())
+    }
+
+    /// Releases the output of a committed step.
+    fn release(&mut self, at: usize, effects: Effects) {
+        let (instance, stage, now) = (self.instance, &self.stages[at], Instant::now());
+        let has_events = stage.progress.events_in > effects.before.events_in;
+        let last_event = if has_events { Some(now) } else { self.schedules[at].last_event };
+        self.schedules[at] = Schedule::new(last_event);
+        instance.count(stage.node, &effects.before, &stage.progress);
+        let mut messages = Vec::new();
+        let mut shared = instance.endpoint.shared();
+        if let Some(inbox) = shared.inboxes.get_mut(&stage.node) {
+            effects.acks.iter().for_each(|ack| inbox.commit(ack.edge, ack.sender, ack.next));
+            messages.extend(effects.acks.into_iter().map(Message::Ack));
+        }
+        if let Some((outgoing, _)) = shared.senders.get_mut(&(stage.node, stage.sender)) {
+            if let Some(OutboxRow { end, floor, chunks }) = effects.outbox {
+                outgoing.push(end, floor, chunks, now, &mut messages);
+                if planted(Bug::TrimEarly) {
+                    let (writes, _) = self.trims.get_or_insert_with(|| (Writes::default(), now - TRIM_AFTER));
+                    writes.delete(&OutboxRow::key(stage.layout.outbox(stage.node), end));
+                }
+            }
+            outgoing.watermark = stage.floor;
+        }
+        drop(shared);
+        instance.pipeline.hub.send(messages);
+        effects.replies.into_iter().for_each(|(request, next)| drop(request.reply.send(Ok(next))));
+    }
+
+    fn limit_caches(&mut self) {
+        let memory = &self.account.memory;
+        let total = memory.limit().map_or(CACHE_BYTES, |limit| (limit / 16) as usize);
+        let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
+        if cached(&self.stages) > total / self.instance.layout().partitions as usize {
+            self.stages.iter_mut().for_each(|stage| stage.stage.drop_caches());
+        }
+        let bytes = cached(&self.stages) + self.stages.iter().map(|stage| stage.stage.timer_bytes()).sum::<usize>();
+        memory.account(std::mem::replace(&mut self.account.bytes, bytes), bytes);
+    }
+}
+
+/// Restores a node's stage in this partition, if it has one, and registers its channels.
+async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> Result<Option<RunningStage>, Stop> {
+    let (endpoint, layout) = (&instance.endpoint, instance.pipeline.layout.clone());
+    let Some(&sender) = layout.senders(node, endpoint.partition).first() else { return Ok(None) };
+    let map = instance.map_of(node)?;
+    let (create, out) = match &instance.pipeline.dataflow.code()[node] {
+        Code::Operator { create, .. } => (create.clone(), instance.output(node, sender)?),
+        _ if map.is_some() => {
+            let port = Port { routing: Routing::Forward, fixed_slot: None, dead_letters: false };
+            (Arc::new(|| Box::new(MapSink) as Box<dyn Operator>) as _, Output::new(vec![port], 1, 0, String::new()))
+        }
+        _ => return Ok(None),
+    };
+    let progress = instance.progress(node, sender)?;
+    let (rows, id, watermark) = (host.clone(), layout.id(node), progress.watermark);
+    let stage = instance.pipeline.pool.io(move || Stage::load(create, &rows, id, watermark)).await?;
+    let stage = stage.map_err(|error| crate::errors::coded(&error))?;
+
+    let mut inbox = Inbox::default();
+    for (edge, marks) in layout.graph.inputs(node).zip(&progress.marks).filter(|_| !planted(Bug::ForgetMarks)) {
+        (0..).zip(marks).for_each(|(sender, next)| inbox.commit(edge, sender, *next));
+    }
+    let mut outgoing = Outgoing::new(instance.window());
+    for OutboxRow { end, floor, chunks } in OutboxRow::load(&host.rows, layout.outbox(node), 0, usize::MAX)? {
+        // The hub sends the chunks when the instance connects.
+        outgoing.push(end, floor, chunks, Instant::now(), &mut Vec::new());
+    }
+    let inherited = OutboxRow::load_inherited(&host.rows, layout.outbox(node))?.into_iter().flat_map(|row| row.chunks);
+    let received = |Chunk { edge, sender, end, records, .. }| {
+        let marks = layout.graph.inputs(node).zip(&progress.marks).find(|(input, _)| *input == edge);
+        let from = marks.and_then(|(_, marks)| marks.get(sender as usize)).copied().unwrap_or(0);
+        Received { edge, sender, from, end, records, cursor: Cursor::default() }
+    };
+    let (input, pushes) = (inherited.map(received).collect(), Default::default());
+    let (floor, limit, output_bytes) = (Timestamp::MIN, FIRST_LIMIT, instance.window() / 2);
+    let mut stage = RunningStage {
+        layout,
+        node,
+        sender,
+        stage,
+        out,
+        progress,
+        floor,
+        map,
+        input,
+        pushes,
+        limit,
+        output_bytes,
+        is_behind: false,
+    };
+    if stage.is_push() {
+        stage.floor = watermark;
+    }
+    stage.undo();
+    stage.raise_floor();
+    outgoing.watermark = stage.floor;
+    let mut shared = endpoint.shared();
+    shared.inboxes.insert(node, inbox);
+    shared.senders.insert((node, sender), (outgoing, endpoint.wake.clone()));
+    Ok(Some(stage))
+}

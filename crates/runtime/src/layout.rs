@@ -1,0 +1,157 @@
+//! Where a launched pipeline's parts are: the ids of its rows, and the partitions that host its splits. Pure.
+//!
+//! Node by node, the ids are: timers | each state | outbox | progress.
+
+use keystead_meta::pipelines::PipelineRow;
+use keystead_stream::engine::{DEAD_LETTERS, Graph, Role};
+use std::ops::Range;
+use std::time::Duration;
+
+/// Bounds of [`Layout::window`].
+const LEAST_WINDOW: usize = 4 << 10;
+const LARGEST_WINDOW: usize = 1 << 20;
+
+#[derive(Clone)]
+pub(super) struct Layout {
+    pub name: String,
+    pub launch: u64,
+    pub graph: Graph,
+    pub partitions: u32,
+    /// The first id of each node, and the end of the last.
+    ids: Vec<u32>,
+}
+
+impl Layout {
+    pub fn new(row: &PipelineRow, partitions: u32) -> Self {
+        let (name, graph) = (row.name.clone(), row.graph.clone());
+        Layout {
+            name,
+            launch: row.launch,
+            partitions: partitions.max(1),
+            ids: boundaries(&graph, row.ids.start),
+            graph,
+        }
+    }
+
+    /// The number of ids that a graph needs.
+    pub fn id_count(graph: &Graph) -> u32 {
+        boundaries(graph, 0).pop().unwrap_or(0)
+    }
+
+    /// The id of a node's timers; its states follow.
+    pub fn id(&self, node: usize) -> u32 {
+        self.ids[node]
+    }
+
+    /// All of its ids.
+    pub fn ids(&self) -> Range<u32> {
+        self.ids[0]..self.ids[self.graph.nodes.len()]
+    }
+
+    /// The node that one of its ids belongs to.
+    pub fn node_of(&self, id: u32) -> usize {
+        self.ids.partition_point(|first| *first <= id).saturating_sub(1)
+    }
+
+    pub fn state(&self, node: usize, state: usize) -> u32 {
+        self.id(node) + 1 + state as u32
+    }
+
+    /// The ids of a node's timers and states.
+    pub fn state_ids(&self, node: usize) -> Range<u32> {
+        self.id(node)..self.outbox(node)
+    }
+
+    /// For a stage, its output to other stages. For a sink or subscription, its input.
+    pub fn outbox(&self, node: usize) -> u32 {
+        self.ids[node + 1] - 2
+    }
+
+    pub fn progress(&self, node: usize) -> u32 {
+        self.ids[node + 1] - 1
+    }
+
+    /// The partition whose leader records that the pipeline has finished.
+    pub fn home(&self) -> u32 {
+        (self.launch % u64::from(self.partitions)) as u32
+    }
+
+    /// The partition in which one of a node's senders runs.
+    pub fn host(&self, node: usize, sender: u32) -> u32 {
+        match self.graph.nodes[node].role {
+            Role::Source { .. } | Role::Push { .. } => {
+                (self.home() + node as u32 + sender % self.partitions) % self.partitions
+            }
+            _ => sender,
+        }
+    }
+
+    /// The senders of a node that run in a partition: splits, or else the partition itself.
+    pub fn senders(&self, node: usize, partition: u32) -> Vec<u32> {
+        let splits = match self.graph.nodes[node].role {
+            Role::Source { splits, .. } => splits,
+            Role::Push { .. } => 1,
+            _ => return vec![partition],
+        };
+        (0..splits).filter(|split| self.host(node, *split) == partition).collect()
+    }
+
+    /// Whether a stage's only input is one split. Its records then arrive in order, each with the split's watermark.
+    pub fn follows_one_split(&self, node: usize) -> bool {
+        let inputs: Vec<usize> = self.graph.inputs(node).collect();
+        let sender = |edge: usize| &self.graph.nodes[self.graph.edges[edge].from].role;
+        matches!(inputs[..], [edge] if matches!(sender(edge), Role::Source { splits: 1, .. } | Role::Push { .. }))
+    }
+
+    /// Whether a node's input stays in the sender's partition until a sink or subscriber takes it.
+    pub fn is_external(&self, node: usize) -> bool {
+        matches!(self.graph.nodes[node].role, Role::Sink { .. } | Role::Subscription)
+    }
+
+    /// The map that a map sink writes.
+    pub fn map_name(&self, node: usize) -> Option<String> {
+        let Role::MapSink { map, .. } = &self.graph.nodes[node].role else { return None };
+        Some(if map.is_empty() { format!("{}.{DEAD_LETTERS}", self.name) } else { map.clone() })
+    }
+
+    /// The unacknowledged output that a stage or sink may have in one partition. Outboxes stay in memory, so together
+    /// they get a sixteenth of a memory limit.
+    pub fn window(&self, memory_limit: Option<u64>) -> usize {
+        let outboxes = self.partitions as usize * self.graph.nodes.len();
+        memory_limit
+            .map_or(LARGEST_WINDOW, |limit| (limit as usize / 16 / outboxes).clamp(LEAST_WINDOW, LARGEST_WINDOW))
+    }
+
+    /// Whether a node's input is new to the grid. Other input is in outboxes, so processing it frees memory.
+    pub fn admits_events(&self, node: usize) -> bool {
+        let role = |edge: usize| &self.graph.nodes[self.graph.edges[edge].from].role;
+        matches!(self.graph.nodes[node].role, Role::Push { .. })
+            || self.graph.inputs(node).any(|edge| matches!(role(edge), Role::Source { .. }))
+    }
+
+    /// The number of senders on an edge.
+    pub fn sender_count(&self, edge: usize) -> u32 {
+        match self.graph.nodes[self.graph.edges[edge].from].role {
+            Role::Source { splits, .. } => splits,
+            Role::Push { .. } => 1,
+            _ => self.partitions,
+        }
+    }
+
+    /// Stands for the sender of the records that a restore has left for a stage.
+    pub fn inherited_sender(&self, edge: usize) -> u32 {
+        self.sender_count(edge)
+    }
+
+    pub fn commit_interval(&self) -> Duration {
+        Duration::from_millis(self.graph.commit_interval_ms)
+    }
+}
+
+fn boundaries(graph: &Graph, first: u32) -> Vec<u32> {
+    let mut ids = vec![first];
+    for node in &graph.nodes {
+        ids.push(ids[ids.len() - 1] + 3 + node.states.len() as u32);
+    }
+    ids
+}

@@ -1,0 +1,270 @@
+//! Clients' requests to the leaders of a pipeline's partitions: state, figures, pushes and subscriptions.
+//!
+//! Requests for one peer travel together, and each is retried until its deadline when leaders change. A leader answers
+//! from its applied rows, so paused and finished pipelines need no instance.
+
+mod figures;
+mod push;
+mod savepoint;
+mod state;
+mod subscription;
+
+pub(super) use savepoint::Probe;
+
+use super::cluster::Call;
+use super::control::no_such_pipeline;
+use super::exchange::Endpoint;
+use super::layout::Layout;
+use super::runtime::Runtime;
+use super::savepoint::{Order, Saving};
+use super::service::Push;
+use bytes::Bytes;
+use futures::future::join_all;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::{Code, Error, Result, Retry};
+use keystead_base::flow::Backoff;
+use keystead_base::types::NodeId;
+use keystead_meta::pipelines::PipelineRow;
+use keystead_partition::executor::RunPort;
+use keystead_wire::report::Output;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+const VERSION: u8 = 1;
+/// One attempt at one peer takes no longer, so that a stuck leader costs a retry and not the whole deadline.
+const ATTEMPT: Duration = Duration::from_secs(2);
+/// The output that one peer returns for one poll.
+const PAGE_BYTES: usize = 512 << 10;
+
+/// What is asked of one partition.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Request {
+    /// The rows of one key.
+    Get {
+        id: u32,
+        key: Bytes,
+    },
+    /// The rows of at most `limit` keys, from a row key on.
+    Scan {
+        id: u32,
+        from: Bytes,
+        limit: usize,
+    },
+    Figures,
+    Push {
+        node: usize,
+        push: Push,
+    },
+    /// A subscription's outputs from a position on, or from the oldest.
+    Read {
+        node: usize,
+        from: Option<u64>,
+        is_final: bool,
+    },
+    Acknowledge {
+        node: usize,
+        next: u64,
+    },
+    Probe(Probe),
+    Save(Order),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Answer {
+    /// The rows of each key, and the row key at which a scan continues in this partition.
+    Rows {
+        keys: Vec<state::KeyRows>,
+        next: Option<Bytes>,
+    },
+    Figures(Vec<figures::Figures>),
+    Pushed(u64),
+    Outputs {
+        outputs: Vec<Output>,
+        next: u64,
+        has_more: bool,
+    },
+    Acknowledged,
+    Probed(savepoint::Probed),
+    Saving(Saving),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Query {
+    name: String,
+    launch: u64,
+    timeout_ms: u64,
+    requests: Vec<(u32, Request)>,
+}
+
+/// A partition that is led here, while it answers.
+struct Leader<'a> {
+    runtime: &'a Runtime,
+    row: &'a PipelineRow,
+    layout: &'a Layout,
+    partition: u32,
+    port: RunPort,
+}
+
+impl Runtime {
+    /// Asks one partition.
+    async fn ask_one(&self, row: &PipelineRow, partition: u32, request: Request, until: Instant) -> Result<Answer> {
+        self.ask(row, vec![(partition, request)], until).await.pop().unwrap_or_else(|| Err(unexpected()))
+    }
+
+    /// Asks partitions at least once, and again until the deadline. The answers are in the order of the requests.
+    async fn ask(&self, row: &PipelineRow, requests: Vec<(u32, Request)>, until: Instant) -> Vec<Result<Answer>> {
+        let cluster = &self.env.cluster;
+        let no_leader =
+            |partition| Error::new(Code::NoLeader, "no leader is known").at(format!("partition {partition}"));
+        let mut answers: Vec<_> = requests.iter().map(|(partition, _)| Err(no_leader(*partition))).collect();
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
+        loop {
+            let mut by_peer: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+            for at in (0..requests.len()).filter(|at| is_retried(&answers[*at])) {
+                cluster.leader(requests[at].0).into_iter().for_each(|node| by_peer.entry(node).or_default().push(at));
+            }
+            let timeout = until.saturating_duration_since(Instant::now()).clamp(ATTEMPT / 4, ATTEMPT);
+            let calls = by_peer.iter().map(|(node, asked)| {
+                let requests = asked.iter().map(|at| requests[*at].clone()).collect();
+                let timeout_ms = timeout.as_millis() as u64;
+                self.call(*node, Query { name: row.name.clone(), launch: row.launch, timeout_ms, requests })
+            });
+            for (asked, replies) in by_peer.values().zip(join_all(calls).await) {
+                let mut replies = replies.map(Vec::into_iter);
+                for at in asked {
+                    let reply = replies.as_mut().map_err(|error| error.clone());
+                    answers[*at] = reply.and_then(|replies| replies.next().unwrap_or_else(|| Err(unexpected())));
+                    if let Some(error) = answers[*at].as_mut().err().filter(|error| is_misrouted(error)) {
+                        cluster.redirect(requests[*at].0, error.leader.take().and_then(|leader| leader.parse().ok()));
+                        cluster.suspect_leader(requests[*at].0);
+                    }
+                }
+            }
+            let pause = backoff.next_delay();
+            if !answers.iter().any(is_retried) || Instant::now() + pause >= until {
+                return answers;
+            }
+            clock::sleep(pause).await;
+        }
+    }
+
+    async fn call(&self, node: NodeId, query: Query) -> Result<Vec<Result<Answer>>> {
+        if node == self.env.cluster.me() {
+            return self.answer(query).await;
+        }
+        let timeout = Duration::from_millis(query.timeout_ms) + ATTEMPT / 4;
+        decode(&self.env.cluster.call(node, Call::Query, encode(&query)?, timeout).await?)
+    }
+
+    /// Answers another peer's query.
+    pub async fn answer_query(&self, payload: &[u8]) -> Result<Bytes> {
+        if payload.first() == Some(&super::backup::MESSAGE_TAG) {
+            return self.answer_backup(payload).await;
+        }
+        encode(&self.answer(decode(payload)?).await?)
+    }
+
+    async fn answer(&self, query: Query) -> Result<Vec<Result<Answer>>> {
+        let cluster = &self.env.cluster;
+        let until = Instant::now() + Duration::from_millis(query.timeout_ms).min(ATTEMPT);
+        let find = || {
+            let view = cluster.view();
+            let row = view.pipelines.get(&query.name).map(|each| &each.row).filter(|row| row.launch == query.launch)?;
+            Some((row.clone(), Layout::new(row, view.partitions())))
+        };
+        if find().is_none() {
+            cluster.refresh().await?;
+        }
+        let (row, layout) = find().ok_or_else(|| no_such_pipeline(&query.name))?;
+        let (row, layout, budget) = (&row, &layout, &AtomicUsize::new(PAGE_BYTES));
+        let answers = query.requests.into_iter().map(|(partition, request)| async move {
+            let at = || format!("partition {partition}");
+            let Some(port) = cluster.run(partition) else {
+                let leader = cluster.leader(partition).map(|node| node.to_string());
+                return Err(Error {
+                    leader,
+                    ..Error::new(Code::NotLeader, "this peer does not lead the partition").at(at())
+                });
+            };
+            let leader = Leader { runtime: self, row, layout, partition, port };
+            let late = match request {
+                Request::Push { .. } => Error::new(Code::Overloaded, "the pipeline takes no events at the moment")
+                    .remedy("push the same events again; `keystead pipeline show` names the stage that is behind"),
+                _ => Error::new(Code::DeadlineExceeded, "the partition did not answer in time").at(at()),
+            };
+            clock::timeout_at(until, leader.answer(request, budget)).await.unwrap_or(Err(late))
+        });
+        Ok(join_all(answers).await)
+    }
+}
+
+impl Leader<'_> {
+    /// The pipeline's instance in this partition, while it runs.
+    fn endpoint(&self) -> Option<Arc<Endpoint>> {
+        self.runtime.launched(self.layout.launch)?.ok()?.hub.endpoint(self.partition)
+    }
+
+    async fn answer(&self, request: Request, budget: &AtomicUsize) -> Result<Answer> {
+        let nodes = self.layout.graph.nodes.len();
+        match request {
+            Request::Figures => self.figures().await,
+            Request::Probe(probe) => self.probe(probe).await,
+            _ if !self.is_restored()? => Err(Error::new(Code::Overloaded, "the pipeline is loading its savepoint")
+                .remedy("try again; `keystead pipeline show` says what it waits for")),
+            Request::Save(order) => self.save(order).await,
+            Request::Get { id, key } => self.get(id, key).await,
+            Request::Scan { id, from, limit } => self.scan(id, from, limit).await,
+            Request::Push { node, push } if node < nodes => self.push(node, push).await,
+            Request::Read { node, from, is_final } if node < nodes => self.read(node, from, is_final, budget).await,
+            Request::Acknowledge { node, next } if node < nodes => self.acknowledge(node, next).await,
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+fn is_retried(answer: &Result<Answer>) -> bool {
+    answer.as_ref().is_err_and(|error| error.code.retry() != Retry::Never && error.code != Code::ResendFrom)
+}
+
+fn is_misrouted(error: &Error) -> bool {
+    error.code.retry() != Retry::Never && !matches!(error.code, Code::ResendFrom | Code::Overloaded)
+}
+
+fn unexpected() -> Error {
+    Error::new(Code::ProtocolMismatch, "a pipeline's query and its answer do not match")
+}
+
+/// The index of a pipeline's node with this uid and a role that `fits`.
+fn find_node(
+    row: &PipelineRow,
+    uid: &str,
+    what: &str,
+    fits: impl Fn(&keystead_stream::engine::Role) -> bool,
+) -> Result<usize> {
+    let nodes = &row.graph.nodes;
+    nodes.iter().position(|node| node.uid == uid && fits(&node.role)).ok_or_else(|| {
+        let known = nodes.iter().filter(|node| fits(&node.role)).map(|node| node.uid.clone());
+        not_found(row, what, uid, known.collect())
+    })
+}
+
+fn not_found(row: &PipelineRow, what: &str, name: &str, known: Vec<String>) -> Error {
+    let remedy = if known.is_empty() { "it has none".to_owned() } else { format!("use one of: {}", known.join(", ")) };
+    Error::new(Code::NoSuchJob, format!("pipeline {:?} has no {what} {:?}", row.name, super::errors::cut(name)))
+        .remedy(remedy)
+}
+
+fn encode<T: Serialize>(message: &T) -> Result<Bytes> {
+    let mut out = vec![VERSION];
+    rmp_serde::encode::write_named(&mut out, message).map_err(|error| Error::internal(error.to_string()))?;
+    Ok(out.into())
+}
+
+fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T> {
+    let body = payload.strip_prefix(&[VERSION]).ok_or_else(unexpected)?;
+    keystead_base::types::msgpack::from_slice(body).map_err(|_| unexpected())
+}

@@ -1,0 +1,234 @@
+//! Reads and acknowledges the outputs of a subscription, which stay in each partition's outbox until then.
+//!
+//! A token is: version (1) | launch | node | per partition: 0 if it has not been read, else 1 + the position at which
+//! reading continues; all as varints.
+
+use super::{Answer, Leader, Request, find_node, unexpected};
+use crate::control::no_such_pipeline;
+use crate::errors::coded;
+use crate::runtime::Runtime;
+use crate::stored::{OutboxRow, ProgressRow};
+use bytes::Bytes;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::flow::Backoff;
+use keystead_meta::pipelines::{PipelineRow, PipelineState};
+use keystead_partition::executor::Commit;
+use keystead_stream::engine::{Cursor, Role, varint};
+use keystead_wire::report::{Output, OutputPage};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+const VERSION: u8 = 1;
+/// A poll that finds nothing asks again after a pause that doubles up to the longest.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(80);
+/// A page takes no further partition at this size, so that it stays below gRPC's usual limit of 4 MiB.
+const PAGE_BYTES: usize = 1 << 20;
+/// What an output takes in a page besides its payload.
+const OUTPUT_BYTES: usize = 40;
+
+#[derive(Debug, PartialEq, Eq)]
+struct Token {
+    launch: u64,
+    node: usize,
+    /// By partition.
+    next: Vec<Option<u64>>,
+}
+
+impl Token {
+    fn encode(&self) -> Bytes {
+        let mut out = vec![VERSION];
+        let positions = self.next.iter().map(|next| next.map_or(0, |next| next + 1));
+        [self.launch, self.node as u64].into_iter().chain(positions).for_each(|number| varint::put(&mut out, number));
+        out.into()
+    }
+
+    /// Continues at the positions of an encoded token of the same subscription.
+    fn restore(&mut self, bytes: &[u8]) -> Option<()> {
+        let rest = &mut bytes.strip_prefix(&[VERSION])?;
+        let is_own = (varint::take(rest)?, varint::take(rest)?) == (self.launch, self.node as u64);
+        for next in &mut self.next {
+            *next = varint::take(rest)?.checked_sub(1);
+        }
+        (is_own && rest.is_empty()).then_some(())
+    }
+}
+
+impl Runtime {
+    fn token(&self, row: &PipelineRow, sink: &str, bytes: Option<&[u8]>) -> Result<Token> {
+        let node = find_node(row, sink, "subscription", |role| *role == Role::Subscription)?;
+        let mut token =
+            Token { launch: row.launch, node, next: vec![None; self.env.cluster.view().partitions() as usize] };
+        if bytes.is_some_and(|bytes| token.restore(bytes).is_none()) {
+            let what = format!("the token is not one of subscription {sink:?} in this launch of {:?}", row.name);
+            return Err(Error::new(Code::InvalidToken, what).remedy("subscribe without a token"));
+        }
+        Ok(token)
+    }
+
+    pub(crate) async fn read_output(
+        &self,
+        row: &PipelineRow,
+        sink: &str,
+        token: Option<Bytes>,
+        until: Instant,
+    ) -> Result<OutputPage> {
+        let is_first = token.is_none();
+        let mut token = self.token(row, sink, token.as_deref())?;
+        if is_first {
+            // A reader that stops within its first outputs then has a token that names the launch.
+            return Ok(OutputPage::new(Vec::new(), token.encode(), false));
+        }
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        loop {
+            let view = self.env.cluster.view();
+            let now = view.pipelines.get(&row.name).filter(|each| each.row.launch == row.launch);
+            let is_final = now.ok_or_else(|| no_such_pipeline(&row.name))?.row.state == PipelineState::Finished;
+            let (outputs, is_complete) = self.read_once(row, &mut token, is_final).await?;
+            let is_last = is_final && is_complete;
+            let pause = backoff.next_delay();
+            if is_last || !outputs.is_empty() || Instant::now() + pause >= until {
+                return Ok(OutputPage::new(outputs, token.encode(), is_last));
+            }
+            clock::sleep(pause).await;
+        }
+    }
+
+    /// Asks every partition once, and says whether all have answered with all that they have.
+    async fn read_once(&self, row: &PipelineRow, token: &mut Token, is_final: bool) -> Result<(Vec<Output>, bool)> {
+        let mut order: Vec<u32> = (0..token.next.len() as u32).collect();
+        // The first partitions fill the page, so each must get its turn.
+        order.rotate_left((self.env.random.next_u64() % token.next.len().max(1) as u64) as usize);
+        let read = |at: &u32| (*at, Request::Read { node: token.node, from: token.next[*at as usize], is_final });
+        let answers = self.ask(row, order.iter().map(read).collect(), Instant::now()).await;
+        let (mut page, mut bytes, mut is_complete) = (Vec::new(), 0, true);
+        for (partition, answer) in order.into_iter().zip(answers) {
+            if bytes >= PAGE_BYTES || super::is_retried(&answer) {
+                is_complete = false;
+                continue;
+            }
+            let Answer::Outputs { outputs, next, has_more } = answer? else { return Err(unexpected()) };
+            bytes += outputs.iter().map(|output| OUTPUT_BYTES + output.json.len()).sum::<usize>();
+            page.extend(outputs);
+            token.next[partition as usize] = Some(next);
+            is_complete &= !has_more;
+        }
+        Ok((page, is_complete))
+    }
+
+    pub(crate) async fn acknowledge_output(
+        &self,
+        row: &PipelineRow,
+        sink: &str,
+        token: &[u8],
+        until: Instant,
+    ) -> Result<()> {
+        let Token { node, next, .. } = self.token(row, sink, Some(token))?;
+        let read = (0..).zip(next).filter_map(|(partition, next)| Some((partition, next.filter(|next| *next > 0)?)));
+        let requests = read.map(|(partition, next)| (partition, Request::Acknowledge { node, next })).collect();
+        self.ask(row, requests, until).await.into_iter().try_for_each(|answer| answer.map(drop))
+    }
+}
+
+impl Leader<'_> {
+    /// Committed outputs are valid from any replica. Only "there are no more" needs a leadership check.
+    pub(super) async fn read(
+        &self,
+        node: usize,
+        from: Option<u64>,
+        is_final: bool,
+        budget: &AtomicUsize,
+    ) -> Result<Answer> {
+        if is_final {
+            self.port.confirm().await?;
+        }
+        let rows = &self.port.rows;
+        let acknowledged =
+            || ProgressRow::load(rows, self.layout.progress(node), self.partition).map(|row| row.position);
+        let first = from.map_or_else(acknowledged, Ok)?;
+        let (mut outputs, mut next, mut has_more) = (Vec::new(), first, false);
+        'rows: while let Some(row) = OutboxRow::load(rows, self.layout.outbox(node), next, 1)?.pop() {
+            for records in row.chunks.iter().map(|chunk| &chunk.records) {
+                let mut cursor = Cursor::default();
+                while let Some(record) = cursor.read(records).map_err(|error| coded(&error))? {
+                    has_more = budget.load(Relaxed) == 0;
+                    if has_more {
+                        break 'rows;
+                    }
+                    if record.position >= next {
+                        budget.store(budget.load(Relaxed).saturating_sub(OUTPUT_BYTES + record.payload.len()), Relaxed);
+                        let (position, time, json) = (record.position, record.time, records.slice_ref(record.payload));
+                        outputs.push(Output::new(self.partition, position, time, json));
+                        next = position + 1;
+                    }
+                }
+            }
+            next = row.end;
+        }
+        // Checked last: an acknowledgement that was applied during the read may have deleted rows in front of it.
+        if acknowledged()? > first {
+            let what = "outputs after the token have been acknowledged and deleted";
+            let error = Error::new(Code::Compacted, what).remedy("subscribe with a newer token, or without one");
+            return Err(if from.is_some() { error } else { Error { code: Code::Overloaded, ..error } });
+        }
+        if self.port.has_ended() {
+            return Err(Error::new(Code::NoLeader, "the partition's leader has changed"));
+        }
+        Ok(Answer::Outputs { outputs, next, has_more })
+    }
+
+    pub(super) async fn acknowledge(&self, node: usize, next: u64) -> Result<Answer> {
+        let (layout, rows) = (self.layout, &self.port.rows);
+        let only_writer = self.runtime.env.exclusive((layout.launch, self.partition, Some(node))).await;
+        let before = ProgressRow::load(rows, layout.progress(node), self.partition)?;
+        if next <= before.position {
+            return Ok(Answer::Acknowledged);
+        }
+        let stored = OutboxRow::load(rows, layout.outbox(node), 0, usize::MAX)?;
+        if stored.last().is_none_or(|last| last.end < next) {
+            // Only a deposed leader, or a token from before the grid was restored, can be ahead of the outbox.
+            self.port.confirm().await?;
+            let what = "the token is ahead of the subscription's output";
+            return Err(Error::new(Code::InvalidToken, what).remedy("subscribe without a token"));
+        }
+        let (mut commit, mut after) = (Commit::default(), ProgressRow { position: next, ..before.clone() });
+        for row in stored.iter().filter(|row| row.end <= next) {
+            commit.writes.delete(&OutboxRow::key(layout.outbox(node), row.end));
+            after.events_in += row.count();
+        }
+        after.events_out = after.events_in;
+        after.store(layout.progress(node), self.partition, &mut commit.writes)?;
+        // The lock outlives a caller that gives up, so that the next acknowledgement reads what this one wrote.
+        let (gate, env) = (self.gate()?, self.runtime.env.clone());
+        let revision = env.cluster.view().pipelines.get(&layout.name).map_or(0, |each| each.revision);
+        let committing = clock::spawn(async move { (gate.commit(&env, revision, commit).await, drop(only_writer)).0 });
+        committing.await.map_err(|_| Error::new(Code::OutcomeUnknown, "the peer stopped during the commit"))??;
+        self.runtime.env.count(layout, node, &before, &after);
+        if let Some(endpoint) = self.endpoint() {
+            endpoint.shared().meters.entry(node).or_default().add(after.events_in - before.events_in, Instant::now());
+            endpoint.wake.notify_one();
+        }
+        Ok(Answer::Acknowledged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_has_golden_bytes_and_fits_only_its_subscription() {
+        let token = Token { launch: 300, node: 2, next: vec![None, Some(0), Some(127)] };
+        assert_eq!(&token.encode()[..], b"\x01\xac\x02\x02\x00\x01\x80\x01");
+        let restored = |launch, node, partitions| {
+            let mut empty = Token { launch, node, next: vec![None; partitions] };
+            empty.restore(&token.encode()).map(|()| empty)
+        };
+        assert_eq!(
+            [restored(301, 2, 3), restored(300, 1, 3), restored(300, 2, 2), restored(300, 2, 4)],
+            [None, None, None, None]
+        );
+        assert_eq!(restored(300, 2, 3), Some(token));
+    }
+}

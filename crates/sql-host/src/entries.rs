@@ -1,0 +1,110 @@
+//! Reads maps and pipeline state for batch queries.
+
+use super::host::ATTEMPT;
+use crate::step::{Input, Part, map_codec};
+use bytes::Bytes;
+use keystead_base::clock::Instant;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{
+    Cursor, KeyCodec, Op, PartitionId, ReplyBody, Request, SLOTS, Slot, StoredValue, TaskPayload, Value, ValueCodec,
+    msgpack,
+};
+use keystead_node::tasks::scatter;
+use keystead_node::{GridService, Node, Scatter};
+use keystead_partition::compute::SQL_STEP;
+use keystead_partition::redis_value;
+use keystead_runtime::{KeyFormat, PipelineService, StateKey, StatePage};
+use keystead_sql::session::{Entries, Entry, Source};
+use keystead_stream::engine::MapCodec;
+use std::sync::Arc;
+
+const PAGE_BYTES: u32 = 1 << 20;
+
+async fn execute(node: &Node, op: Op) -> Result<ReplyBody> {
+    let (read, ack, deadline_ms) = (Default::default(), Default::default(), ATTEMPT.as_millis() as u32);
+    Ok(node.execute(Request { affinity: None, op, read, ack, stamp: None, deadline_ms }, 0).await?.body)
+}
+
+fn unexpected() -> Error {
+    Error::internal("a read of a map has a reply of another kind")
+}
+
+fn of_map(key: Bytes, stored: StoredValue) -> Entry {
+    let value =
+        redis_value::collection_summary(&stored.value).map_or(stored.value, |summary| Value::utf8(summary.to_string()));
+    Entry { key, codec: map_codec(value.codec), value: value.data }
+}
+
+fn of_state(page: StatePage) -> Entries {
+    let entries =
+        page.entries.into_iter().map(|each| Entry { key: each.key, codec: MapCodec::Msgpack, value: each.value });
+    Entries { key_format: page.key_format, entries: entries.collect(), next: page.next }
+}
+
+pub(super) async fn get(node: Arc<Node>, source: &Source, key: Bytes) -> Result<Option<Entry>> {
+    match source {
+        Source::Map(map) => match execute(&node, Op::Get { map: map.clone(), key: key.clone() }).await? {
+            ReplyBody::Entry(stored) => Ok(stored.map(|stored| of_map(key, stored))),
+            _ => Err(unexpected()),
+        },
+        Source::State(pipeline, state) => {
+            Ok(of_state(node.pipelines.get_state(pipeline, state, StateKey::Bytes(key), ATTEMPT).await?).entries.pop())
+        }
+    }
+}
+
+pub(super) async fn scan(node: Arc<Node>, source: &Source, cursor: Option<Bytes>, limit: usize) -> Result<Entries> {
+    let map = match source {
+        Source::Map(map) => map,
+        Source::State(pipeline, state) => {
+            return node.pipelines.scan_state(pipeline, state, cursor, limit, ATTEMPT).await.map(of_state);
+        }
+    };
+    let (from, until) = (cursor.as_ref().map(Cursor::from_token).transpose()?, Slot(SLOTS - 1));
+    let op =
+        Op::Scan { map: map.clone(), prefix: Bytes::new(), from, until, limit: limit as u32, max_bytes: PAGE_BYTES };
+    let ReplyBody::Page { entries, next } = execute(&node, op).await? else { return Err(unexpected()) };
+    let key_format = match node.directory.view().map(map).map(|map| map.key_codec) {
+        Some(KeyCodec::Utf8) => KeyFormat::Utf8,
+        Some(KeyCodec::I64) => KeyFormat::I64,
+        _ => KeyFormat::Bytes,
+    };
+    let entries = entries.into_iter().map(|(key, stored)| of_map(key, stored)).collect();
+    Ok(Entries { key_format, entries, next: next.as_ref().map(Cursor::to_token) })
+}
+
+/// Asks a partition's leader once.
+pub(super) async fn step(
+    node: Arc<Node>,
+    partition: u32,
+    fragment: Bytes,
+    cursor: Option<Bytes>,
+) -> Result<(Bytes, Option<Bytes>)> {
+    let (partition, router) = (PartitionId(partition), &node.router);
+    let no_leader =
+        || Error::new(Code::NoLeader, "no leader is known at the moment").at(format!("partition {partition}"));
+    let leader = router.leader_or_replica(partition.group()).ok_or_else(no_leader)?;
+    let data =
+        rmp_serde::to_vec_named(&Input { fragment, cursor }).map_err(|error| Error::internal(error.to_string()))?;
+    let payload = TaskPayload { codec: ValueCodec::Msgpack, data: data.into() };
+    let request = Scatter { name: SQL_STEP.to_owned(), payload, id: 0, partial: false, parts: true, deadline_ms: 0 };
+    let mut reply = scatter::ask(&node, &request, leader, vec![partition], Instant::now() + ATTEMPT).await;
+    if let Some((_, error)) = reply.failed.pop() {
+        router.forget_leader(partition.group());
+        if let Some(leader) = error.leader.as_deref().and_then(|leader| leader.parse().ok()) {
+            router.note_leader(partition.group(), leader);
+        }
+        return Err(match error.code {
+            Code::NoSuchTask | Code::TaskNotCarried => {
+                Error::new(Code::ProtocolMismatch, "a partition's leader has no SQL")
+                    .at(format!("peer {}", node.directory.name_of(leader)))
+                    .remedy("upgrade it, or build it with the feature sql")
+            }
+            // The leader is busy with other queries' steps.
+            Code::Overloaded => Error { code: Code::DeadlineExceeded, ..error },
+            _ => router.for_clients(error),
+        });
+    }
+    let part: Part = reply.part.and_then(|part| msgpack::from_slice(&part).ok()).ok_or_else(unexpected)?;
+    Ok((part.rows, part.cursor))
+}

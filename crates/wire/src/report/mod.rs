@@ -1,0 +1,19 @@
+//! The plain data that peers report and clients receive.
+
+mod backups;
+mod cluster;
+mod compute;
+mod doctor;
+mod pipelines;
+mod rebalance;
+mod recovery;
+mod savepoints;
+
+pub use backups::*;
+pub use cluster::*;
+pub use compute::*;
+pub use doctor::*;
+pub use pipelines::*;
+pub use rebalance::*;
+pub use recovery::*;
+pub use savepoints::*;

@@ -1,7 +1,0 @@
-//! Routes requests to the leaders of their partitions.
-
-pub(crate) mod availability;
-pub(crate) mod quorum;
-pub(crate) mod router;
-pub(crate) mod scans;
-pub(crate) mod spans;

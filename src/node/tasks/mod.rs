@@ -1,9 +1,0 @@
-//! Runs user code that spans partitions or outlives a request: broadcasts, scatters, jobs and pipelines.
-
-pub(crate) mod broadcast;
-pub(crate) mod cancelling;
-pub(crate) mod job_run;
-pub(crate) mod jobs;
-pub(crate) mod pipelines;
-pub(crate) mod scatter;
-pub(crate) mod scatter_step;

@@ -109,6 +109,9 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
         "lying-disks" => Ok(scenario::grid_on_lying_disks),
         "log" => Ok(scenario::log),
         "apart" => Ok(scenario::apart),
+        "catch-up" => Ok(scenario::catch_up),
+        "damaged-log" => Ok(scenario::damaged_log),
+        "slow-joins" => Ok(scenario::slow_joins),
         "idle" => Ok(scenario::idle),
         "late-proposals" if cfg!(not(feature = "faults")) => {
             bail!("this build can lose no proposals, which `late-proposals` needs: build it with `--features faults`")
@@ -121,7 +124,7 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
         other => match scenario::findings().into_iter().find(|finding| finding.name == other) {
             Some(finding) => Ok(finding.run),
             None => bail!(
-                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, pipelines, rotten-log, and findings"
+                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, catch-up, damaged-log, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, pipelines, rotten-log, slow-joins, and findings"
             ),
         },
     }

@@ -1,5 +1,5 @@
 //! Tests the checks: each planted bug must be found by its expected check, and the unchanged code must pass the same
-//! seeds.
+//! seeds. The seeds are searched in order, because any change to peer traffic changes which of them find a bug.
 //!
 //! Each seed runs in its own process (`one --planted NAME`), so a bug cannot leak into the next run. Needs the feature
 //! `faults`.
@@ -24,13 +24,16 @@ pub struct Arguments {
     /// One bug; default: all.
     #[arg(long)]
     bug: Option<String>,
-    /// Seeds to try, the last one excluded; default: from the seed that is known to find the bug.
-    #[arg(long, value_parser = parse_seeds)]
-    seeds: Option<Range<u64>>,
+    /// Seeds to search in order, the last one excluded.
+    #[arg(long, value_parser = parse_seeds, default_value = "0..200")]
+    seeds: Range<u64>,
+    /// Does not stop at the first find, but counts the seeds that find each bug.
+    #[arg(long)]
+    count: bool,
     /// Concurrent processes; default: one per core.
     #[arg(long)]
     jobs: Option<usize>,
-    /// Only the bugs that seed 0 finds: half a minute instead of ten in a debug build.
+    /// Only the bugs that are found fast enough for a debug build.
     #[arg(long)]
     quick: bool,
     /// Prints the table as JSON.
@@ -50,8 +53,8 @@ struct Mutant {
     scenario: &'static str,
     /// One of these checks must report it; other violations do not count.
     checks: &'static [&'static str],
-    /// A seed that finds it. Any change to peer traffic can change which seeds do.
-    known: u64,
+    /// Whether `--quick` includes it.
+    quick: bool,
 }
 
 const LOST: &[&str] = &["no acknowledged write lost", "linearizability", "each request once"];
@@ -63,36 +66,34 @@ const MEMORY: &[&str] = &["no word of a replica that lost its memory"];
 const LEDGER: &[&str] = &["windows are complete", "each event once"];
 
 /// All planted bugs. Some appear twice: a focused scenario finds the bug immediately, and a scenario with complete
-/// peers must find it too.
+/// peers must find it too. At least one seed in ten should find each, so that no change moves all finds out of the
+/// searched range: measure it with `--count`.
 const MUTANTS: &[Mutant] = &[
-    Mutant { bug: Bug::SkipFsync, scenario: "grid", checks: LOST, known: 1 },
-    Mutant { bug: Bug::SkipFencing, scenario: "late-proposals", checks: LOST, known: 0 },
-    Mutant { bug: Bug::SkipBatchNumber, scenario: "late-proposals", checks: LOST, known: 13 },
-    Mutant { bug: Bug::ApplyTwice, scenario: "grid", checks: TWICE, known: 0 },
-    Mutant { bug: Bug::ForgetSessions, scenario: "grid", checks: TWICE, known: 10 },
-    Mutant { bug: Bug::StaleRead, scenario: "deposed-leader-reads", checks: &["finding"], known: 0 },
-    Mutant { bug: Bug::StaleRead, scenario: "apart", checks: &["linearizability"], known: 1 },
-    Mutant { bug: Bug::LongLease, scenario: "deposed-leader-reads", checks: &["finding"], known: 0 },
-    Mutant { bug: Bug::LongLease, scenario: "apart", checks: &["linearizability"], known: 1 },
-    Mutant { bug: Bug::VoteAtOnce, scenario: "voter-starts-again", checks: &["finding"], known: 0 },
-    Mutant { bug: Bug::OldReplicaId, scenario: "rotten-log", checks: &["log"], known: 0 },
-    Mutant { bug: Bug::OldReplicaId, scenario: "harsh", checks: MEMORY, known: 60 },
-    Mutant { bug: Bug::CutTail, scenario: "rotten-log", checks: &["log"], known: 0 },
-    Mutant { bug: Bug::CutTail, scenario: "harsh", checks: MEMORY, known: 74 },
-    Mutant { bug: Bug::IgnoreChecksum, scenario: "rotten-log", checks: &["log"], known: 0 },
-    Mutant { bug: Bug::ServeEarly, scenario: "local-reads", checks: &["local reads agree"], known: 84 },
-    Mutant { bug: Bug::PromoteEarly, scenario: "moves", checks: &["live copies"], known: 47 },
-    Mutant { bug: Bug::AppliedTooLow, scenario: "local-reads", checks: &["a peer goes on"], known: 5 },
-    Mutant { bug: Bug::LeaveEarly, scenario: "elastic", checks: &["live copies"], known: 12 },
-    Mutant { bug: Bug::TrimEarly, scenario: "pipelines", checks: LEDGER, known: 2 },
-    Mutant { bug: Bug::ForgetMarks, scenario: "pipelines", checks: &["each event once"], known: 0 },
-    Mutant { bug: Bug::UngatedWatermark, scenario: "pipelines", checks: &["watermarks are never early"], known: 0 },
-    Mutant { bug: Bug::PublishEarly, scenario: "pipelines", checks: &["a batch never changes"], known: 0 },
-    Mutant { bug: Bug::ReplayAll, scenario: "pipelines", checks: &["savepoints are consistent cuts"], known: 0 },
+    Mutant { bug: Bug::SkipFsync, scenario: "grid", checks: LOST, quick: false },
+    Mutant { bug: Bug::SkipFencing, scenario: "late-proposals", checks: LOST, quick: true },
+    Mutant { bug: Bug::SkipBatchNumber, scenario: "late-proposals", checks: LOST, quick: false },
+    Mutant { bug: Bug::ApplyTwice, scenario: "grid", checks: TWICE, quick: true },
+    Mutant { bug: Bug::ForgetSessions, scenario: "grid", checks: TWICE, quick: false },
+    Mutant { bug: Bug::StaleRead, scenario: "deposed-leader-reads", checks: &["finding"], quick: true },
+    Mutant { bug: Bug::StaleRead, scenario: "apart", checks: &["linearizability"], quick: false },
+    Mutant { bug: Bug::LongLease, scenario: "deposed-leader-reads", checks: &["finding"], quick: true },
+    Mutant { bug: Bug::LongLease, scenario: "apart", checks: &["linearizability"], quick: false },
+    Mutant { bug: Bug::VoteAtOnce, scenario: "voter-starts-again", checks: &["finding"], quick: true },
+    Mutant { bug: Bug::OldReplicaId, scenario: "rotten-log", checks: &["log"], quick: true },
+    Mutant { bug: Bug::OldReplicaId, scenario: "damaged-log", checks: MEMORY, quick: false },
+    Mutant { bug: Bug::CutTail, scenario: "rotten-log", checks: &["log"], quick: true },
+    Mutant { bug: Bug::CutTail, scenario: "damaged-log", checks: MEMORY, quick: false },
+    Mutant { bug: Bug::IgnoreChecksum, scenario: "rotten-log", checks: &["log"], quick: true },
+    Mutant { bug: Bug::ServeEarly, scenario: "catch-up", checks: &["local reads agree"], quick: false },
+    Mutant { bug: Bug::PromoteEarly, scenario: "slow-joins", checks: &["live copies"], quick: false },
+    Mutant { bug: Bug::AppliedTooLow, scenario: "local-reads", checks: &["a peer goes on"], quick: false },
+    Mutant { bug: Bug::LeaveEarly, scenario: "elastic", checks: &["live copies"], quick: false },
+    Mutant { bug: Bug::TrimEarly, scenario: "pipelines", checks: LEDGER, quick: false },
+    Mutant { bug: Bug::ForgetMarks, scenario: "pipelines", checks: &["each event once"], quick: true },
+    Mutant { bug: Bug::UngatedWatermark, scenario: "pipelines", checks: &["watermarks are never early"], quick: true },
+    Mutant { bug: Bug::PublishEarly, scenario: "pipelines", checks: &["a batch never changes"], quick: true },
+    Mutant { bug: Bug::ReplayAll, scenario: "pipelines", checks: &["savepoints are consistent cuts"], quick: true },
 ];
-
-/// Number of seeds tried by default, starting at the known one, which should suffice.
-const FROM_KNOWN: u64 = 25;
 
 /// Plants a bug in this process.
 ///
@@ -133,7 +134,9 @@ struct Row {
     /// The check that reported it; empty if none did.
     check: String,
     first_seed: Option<u64>,
-    seeds_needed: u64,
+    seeds_tried: usize,
+    /// The number of those that found it.
+    finds: usize,
     seconds: f64,
     /// Violations of the unchanged code on the same seeds.
     unchanged: Vec<String>,
@@ -161,9 +164,8 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut clean = Clean::default();
     let mut rows = Vec::new();
     let is_wanted = |mutant: &&Mutant| wanted.is_none_or(|bug| bug == mutant.bug);
-    for mutant in MUTANTS.iter().filter(is_wanted).filter(|mutant| !arguments.quick || mutant.known == 0) {
-        let seeds = arguments.seeds.clone().unwrap_or(mutant.known..mutant.known + FROM_KNOWN);
-        let row = judge(mutant, seeds, jobs, &mut clean)?;
+    for mutant in MUTANTS.iter().filter(is_wanted).filter(|mutant| !arguments.quick || mutant.quick) {
+        let row = judge(mutant, arguments, jobs, &mut clean)?;
         if !arguments.json {
             eprintln!("{}: {}", row.bug, row.first_seed.map_or("not caught".to_owned(), |seed| format!("seed {seed}")));
         }
@@ -178,11 +180,11 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 fn show(rows: &[Row]) {
-    println!("| bug | scenario | check | first seed | seeds needed | seconds |\n|---|---|---|---|---|---|");
+    println!("| bug | scenario | check | first seed | finds | seconds |\n|---|---|---|---|---|---|");
     for row in rows {
         let first = row.first_seed.map_or("not caught".to_owned(), |seed| seed.to_string());
-        let Row { bug, scenario, check, seeds_needed, seconds, .. } = row;
-        println!("| {bug} | {scenario} | {check} | {first} | {seeds_needed} | {seconds:.1} |");
+        let Row { bug, scenario, check, finds, seeds_tried, seconds, .. } = row;
+        println!("| {bug} | {scenario} | {check} | {first} | {finds} of {seeds_tried} | {seconds:.1} |");
     }
     for row in rows {
         for what in &row.unchanged {
@@ -197,11 +199,13 @@ fn show(rows: &[Row]) {
 /// Violations of the unchanged code, cached by scenario and seed because several bugs share seeds.
 type Clean = BTreeMap<(&'static str, u64), Vec<String>>;
 
-fn judge(mutant: &Mutant, seeds: Range<u64>, jobs: usize, clean: &mut Clean) -> anyhow::Result<Row> {
+fn judge(mutant: &Mutant, arguments: &Arguments, jobs: usize, clean: &mut Clean) -> anyhow::Result<Row> {
+    let seeds = arguments.seeds.clone();
     let begun = keystead::clock::Instant::now();
     let name = mutant.bug.name();
     let is_named = |violation: &String| check_of(violation).is_some_and(|check| mutant.checks.contains(&check));
-    let tried = each(seeds.clone(), jobs, Some(name), mutant.scenario, |found| found.iter().any(is_named))?;
+    let is_find = |found: &[String]| found.iter().any(is_named);
+    let tried = each(seeds.clone(), jobs, Some(name), mutant.scenario, |found| !arguments.count && is_find(found))?;
     let caught = tried.iter().find_map(|(seed, found)| Some((*seed, found.iter().find(|what| is_named(what))?)));
     let mut others = BTreeMap::new();
     for what in tried.values().flatten().filter(|what| !is_named(what)) {
@@ -223,7 +227,8 @@ fn judge(mutant: &Mutant, seeds: Range<u64>, jobs: usize, clean: &mut Clean) -> 
         scenario: mutant.scenario,
         check: caught.and_then(|(_, what)| check_of(what)).unwrap_or_default().to_owned(),
         first_seed: caught.map(|(seed, _)| seed),
-        seeds_needed: last - seeds.start,
+        seeds_tried: tried.len(),
+        finds: tried.values().filter(|found| is_find(found)).count(),
         seconds: begun.elapsed().as_secs_f64(),
         unchanged,
         others,

@@ -169,6 +169,21 @@ pub fn local_reads(seed: u64) -> Vec<Violation> {
     run(seed, Kind::LocalReads)
 }
 
+/// Local reads while one peer after another falls behind and catches up from a snapshot.
+pub fn catch_up(seed: u64) -> Vec<Violation> {
+    run(seed, Kind::CatchUp)
+}
+
+/// One peer restarts with a flipped bit in its log.
+pub fn damaged_log(seed: u64) -> Vec<Violation> {
+    run(seed, Kind::DamagedLog)
+}
+
+/// Like `moves`, with slow disks on the peers that join.
+pub fn slow_joins(seed: u64) -> Vec<Violation> {
+    run(seed, Kind::SlowJoins)
+}
+
 /// One fault that affects some partitions; the others must be unaffected.
 pub fn apart(seed: u64) -> Vec<Violation> {
     apart::run(seed)

@@ -1,4 +1,4 @@
-//! The checks catch the planted bugs that seed 0 exposes. The `mutants` command tests all of them.
+//! The checks catch the planted bugs that are quick to find. The `mutants` command tests all of them.
 
 use std::process::Command;
 

@@ -86,7 +86,7 @@ async fn count_who_stays(client: &Client, name: &str, shape: &Shape, records: &R
     };
     let stay: BTreeSet<&str> = members.iter().filter(stays).map(|member| member.name.as_str()).collect();
     crate::event!("operator", "before {name} goes, {stay:?} stay");
-    let sure = if records.kind == Kind::Moves { stay.len() } else { shape.sure_to_stay() };
+    let sure = if matches!(records.kind, Kind::Moves | Kind::SlowJoins) { stay.len() } else { shape.sure_to_stay() };
     records.witnessed.promise(COPIES.min(stay.len()).min(sure));
 }
 
@@ -141,7 +141,7 @@ pub(super) async fn converge(client: &Client, shape: &Shape, records: &Records) 
 /// Checks that the placement is stable: a planner that never settles would move data forever. The meta group's voters
 /// may still be replaced one by one, and a faulty peer may only now be seen again and get its share.
 async fn stays(records: &Records) {
-    if !matches!(records.kind, Kind::Moves | Kind::Elastic | Kind::HarshMoving) {
+    if !matches!(records.kind, Kind::Moves | Kind::SlowJoins | Kind::Elastic | Kind::HarshMoving) {
         return;
     }
     let placement = || survey::facts(records).map(|view| view.placement.clone()).unwrap_or_default();

@@ -89,7 +89,7 @@ pub(super) async fn run_with(
         Ok(grid) => {
             records.nodes.borrow_mut().insert(life.name.clone(), Arc::downgrade(grid.node()));
             let ended = match records.kind {
-                Kind::LocalReads => local::read_until_end(&grid, &life.name, &records).await,
+                Kind::LocalReads | Kind::CatchUp => local::read_until_end(&grid, &life.name, &records).await,
                 _ => grid.ended().await,
             };
             match ended {

@@ -4,7 +4,7 @@ use super::shape::Shape;
 use super::{QUIET_FROM, Records, churn, elastic, pipelines};
 use crate::checks::Violation;
 use crate::dice::Dice;
-use crate::nemesis::{Fault, Plan};
+use crate::nemesis::{Fault, Plan, Planned, RESTS, Spot};
 use std::time::Duration;
 
 /// What kind of run it is.
@@ -21,10 +21,16 @@ pub(super) enum Kind {
     LateProposals,
     /// Replicas constantly receive snapshots, and are read while they catch up to a snapshot's end.
     LocalReads,
+    /// As `LocalReads`, with one peer after another cut off until it needs a snapshot, and with slow messages.
+    CatchUp,
+    /// Three peers, one of which finds a flipped bit in its log when it restarts.
+    DamagedLog,
     /// Five fixed peers; one fault hits only some partitions.
     Apart,
     /// Peers join and go; messages are slow, and nothing else breaks.
     Moves,
+    /// As `Moves`, with slow disks on the peers that join, so that new replicas lag.
+    SlowJoins,
     /// Two peers join while a third is drained and a fourth dies permanently.
     Elastic,
     /// As `Harsh`, with partitions that move all the time.
@@ -38,6 +44,9 @@ pub(super) enum Kind {
 /// One in this many proposals is lost.
 #[cfg(feature = "faults")]
 const LOSE_EVERY: u64 = 20;
+
+/// The longest delay of a message in `Moves`.
+const DELAY: Duration = Duration::from_millis(60);
 
 /// Minimum counts for a run of the matching kind.
 const LOCAL_READS: u64 = 1000;
@@ -64,6 +73,16 @@ impl Kind {
                 (shape.partitions, shape.removals) = (dice.between(1, 2) as u32, Vec::new());
                 (shape.checkpoint_bytes, shape.max_lag_entries) = (2 << 10, 5);
             }
+            Kind::CatchUp => {
+                shape = Kind::LocalReads.shape(seed);
+                (shape.partitions, shape.clients, shape.hot_per_mille) = (1, 6, 0);
+            }
+            Kind::DamagedLog => {
+                shape.make_plain();
+                (shape.peers, shape.founders, shape.starts_ms) = (3, 3, vec![0; 3]);
+                shape.removals.clear();
+            }
+            Kind::SlowJoins => shape = Kind::Moves.shape(seed),
             Kind::Apart => {
                 (shape.peers, shape.founders, shape.starts_ms) = (5, 3, vec![0; 5]);
                 (shape.partitions, shape.removals, shape.plain) = (dice.between(6, 8) as u32, Vec::new(), None);
@@ -99,8 +118,10 @@ impl Kind {
     /// Fails a run that hardly exercised the situation that its kind targets.
     pub(super) fn too_little(self, records: &Records) -> Option<Violation> {
         let (what, happened, fewest) = match self {
-            Kind::LocalReads => ("local reads", records.local.borrow().len() as u64, LOCAL_READS),
-            Kind::Moves => ("replicas that became voters after others", records.witnessed.newcomers(), NEWCOMERS),
+            Kind::LocalReads | Kind::CatchUp => ("local reads", records.local.borrow().len() as u64, LOCAL_READS),
+            Kind::Moves | Kind::SlowJoins => {
+                ("replicas that became voters after others", records.witnessed.newcomers(), NEWCOMERS)
+            }
             Kind::Idle => ("partitions that rested when something broke", *records.rested.borrow(), PARKED),
             #[cfg(feature = "faults")]
             Kind::LateProposals => ("proposals lost", keystead::planted::proposals_lost(), LOST),
@@ -113,15 +134,55 @@ impl Kind {
 
     /// The faults, given those of a general run.
     pub(super) fn plan(self, seed: u64, shape: &Shape, mut plan: Plan) -> Plan {
-        if self == Kind::Moves {
-            // No fault that could block an election, so no replica lags for long.
-            for planned in &mut plan.faults {
-                planned.fault = Fault::Delay(Duration::from_millis(60));
+        let mut dice = Dice::new(seed, "variant");
+        match self {
+            Kind::Moves => {
+                // No fault that could block an election, so no replica lags for long.
+                plan.faults.iter_mut().for_each(|planned| planned.fault = Fault::Delay(DELAY));
             }
-        }
-        if self == Kind::Elastic {
-            return elastic::plan(shape, &mut Dice::new(seed, "elastic"), QUIET_FROM);
+            Kind::Elastic => return elastic::plan(shape, &mut Dice::new(seed, "elastic"), QUIET_FROM),
+            Kind::CatchUp => plan.faults = outages(shape, &mut dice),
+            Kind::DamagedLog => plan.faults = damage(shape, &mut dice),
+            Kind::SlowJoins => plan.faults = slow_joins(shape, &mut dice),
+            _ => {}
         }
         plan
     }
+}
+
+fn millis(dice: &mut Dice, low: u64, high: u64) -> Duration {
+    Duration::from_millis(dice.between(low, high))
+}
+
+/// Cuts off one peer after another. Messages are slow when it returns, so that rows change during its snapshot.
+fn outages(shape: &Shape, dice: &mut Dice) -> Vec<Planned> {
+    let (mut faults, mut from) = (Vec::new(), Duration::from_millis(shape.calm_ms));
+    loop {
+        let back = from + millis(dice, 600, 900);
+        let until = back + millis(dice, 600, 900);
+        if until > QUIET_FROM {
+            return faults;
+        }
+        faults.push(Planned { from, until: back, fault: Fault::Clog(dice.index(shape.peers)) });
+        faults.push(Planned { from: back, until, fault: Fault::Delay(millis(dice, 10, 60)) });
+        from = until;
+    }
+}
+
+/// Isolates a peer until its log is sealed, and then flips a bit of that log.
+fn damage(shape: &Shape, dice: &mut Dice) -> Vec<Planned> {
+    let (node, from) = (dice.index(shape.peers), millis(dice, 4000, 9000));
+    let until = from + RESTS + millis(dice, 50, 2000);
+    let spot = if dice.per_mille(500) { Spot::LogEnd(dice.next_u64()) } else { Spot::Log(dice.next_u64()) };
+    vec![
+        Planned { from, until, fault: Fault::Rest(node) },
+        Planned { from: from + RESTS, until, fault: Fault::Rot(node, spot) },
+    ]
+}
+
+/// Slows the disks of the peers that join.
+fn slow_joins(shape: &Shape, dice: &mut Dice) -> Vec<Planned> {
+    let from = Duration::from_millis(shape.calm_ms);
+    let slow = |node| Planned { from, until: QUIET_FROM, fault: Fault::SlowDisk(node, millis(dice, 150, 400)) };
+    (shape.founders..shape.peers).map(slow).collect()
 }

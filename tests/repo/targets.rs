@@ -41,13 +41,15 @@ fn no_manifest_switches_off_a_test() {
         let manifest: toml::Table = read(path).parse().expect("a manifest");
         let src = path.with_file_name("src");
         if let Some(library) = manifest.get("lib") {
-            assert!(!is_off(library, "test"), "{}: CI lints a library through its unit tests", path.display());
             let is_source = |file: &&PathBuf| file.starts_with(&src) && file.extension().is_some_and(|end| end == "rs");
-            let found = all.iter().filter(is_source).find(|file| has_doctest(&read(file)));
-            assert!(
-                !is_off(library, "doctest") || found.is_none(),
-                "{found:?} has a doctest: remove `doctest = false`"
-            );
+            for file in all.iter().filter(is_source) {
+                let (source, file) = (read(file), file.display());
+                assert!(!is_off(library, "test") || !has_test(&source), "{file} has a test: remove `test = false`");
+                assert!(
+                    !is_off(library, "doctest") || !has_doctest(&source),
+                    "{file} has a doctest: remove `doctest = false`"
+                );
+            }
         }
         let programs = manifest.get("bin").and_then(toml::Value::as_array);
         if programs.into_iter().flatten().any(|program| is_off(program, "test")) {

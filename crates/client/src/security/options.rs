@@ -16,6 +16,7 @@ const MAX_CREDENTIAL_BYTES: usize = 1024;
 /// plaintext without credentials.
 ///
 /// ```no_run
+/// # mod keystead { pub use {keystead_base::error::Result, keystead_client as client}; }
 /// # async fn connect(token: String) -> keystead::Result<()> {
 /// use keystead::client::{Client, ConnectOptions};
 ///

@@ -1,11 +1,11 @@
-# Shared by run, quick and nightly, which source it: timed steps, and a table of their durations on exit.
+# Shared by run, quick and nightly, which source it: timed steps, the prerequisites of the tests, and a summary.
 # shellcheck shell=bash
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 export CARGO_TERM_COLOR=never
 
-durations=$(mktemp)
+durations=$(mktemp) skips=$(mktemp) exports=$(mktemp)
 failures=()
 servers=()
 background='' background_output='' label_suffix=''
@@ -31,37 +31,63 @@ check() {
   step "$@" || true
 }
 
-# start_background FUNCTION: runs the function's checks at the lowest priority, so that they use only idle CPU time.
-# They must tolerate long pauses. One function can run at a time.
+# start_background NICENESS FUNCTION: runs the function's checks beside the script. At a niceness of 19 they use only
+# idle CPU time, and must tolerate long pauses. One function can run at a time.
 start_background() {
   background_output=$(mktemp)
   # Job control gives the job a process group, through which `report` can end it.
   set -m
-  run_at_low_priority "$1" </dev/null >"$background_output" 2>&1 &
+  run_in_background "$@" </dev/null >"$background_output" 2>&1 &
   background=$!
   set +m
 }
 
-run_at_low_priority() {
-  renice -n 19 -p "$BASHPID" >/dev/null
+run_in_background() {
+  renice -n "$1" -p "$BASHPID" >/dev/null
   failures=() label_suffix=' (in the background)'
-  "$1"
+  "$2"
   if ((${#failures[@]} > 0)); then printf 'FAILED: %s\n' "${failures[@]}" && return 1; fi
 }
 
-# Waits for the checks in the background and prints their output. Fails if one of them did.
+# Waits for the checks in the background, prints their output and takes over their variables. Fails if one of them did.
 finish_background() {
   local status=0
   wait "$background" || status=$?
   background=''
   cat "$background_output"
+  rm -f "$background_output"
+  # shellcheck source=/dev/null
+  source "$exports"
+  : >"$exports"
   return "$status"
+}
+
+# set_variable NAME VALUE: exports a variable, also from the background.
+set_variable() {
+  export "$1=$2"
+  if [[ -n $label_suffix ]]; then printf 'export %s=%q\n' "$1" "$2" >>"$exports"; fi
+}
+
+# require NAME...: declares prerequisites present, so that a test which misses one fails instead of being skipped. The
+# names are in crates/testkit/src/require.rs.
+require() {
+  set_variable KEYSTEAD_TEST_REQUIRE "${KEYSTEAD_TEST_REQUIRE-} $*"
+}
+
+# note_skips COMMAND...: runs a command, and keeps its `skipped:` lines for the summary.
+note_skips() {
+  local line
+  "$@" 2>&1 | while IFS= read -r line || [[ -n $line ]]; do
+    if [[ $line == *'skipped: '* ]]; then printf '%s\n' "${line#*skipped: }" >>"$skips"; fi
+    printf '%s\n' "$line"
+  done
 }
 
 # Copies the output of `cargo test` and records the duration of each test executable. A result that took long to
 # arrive is marked with the wait, which points to the slow tests: stable Rust does not time single tests.
+# Fails if no test ran, which means that a filter is out of date.
 time_executables() {
-  local line executable='' started=0 previous=$SECONDS
+  local line executable='' started=0 previous=$SECONDS results=0
   local running='^ +(Running|Doc-tests) (.*)$' result='^test .* \.\.\. (ok|FAILED)$'
   while IFS= read -r line || [[ -n $line ]]; do
     if [[ $line =~ $running ]]; then
@@ -70,16 +96,19 @@ time_executables() {
       if [[ ${BASH_REMATCH[1]} == Doc-tests ]]; then executable="doctests $executable"; fi
     elif [[ $line =~ $result ]]; then
       if ((SECONDS - previous >= 5)); then line+=" (+$((SECONDS - previous)) s)"; fi
-      previous=$SECONDS
+      previous=$SECONDS results=$((results + 1))
     fi
     printf '%s\n' "$line"
   done
   if [[ -n $executable ]]; then record $((SECONDS - started)) "    $executable"; fi
+  if ((results == 0)); then printf 'error: no test ran\n' && return 1; fi
 }
 
-# cargo_test ARGUMENTS...: `cargo test`, timed by executable.
+# cargo_test ARGUMENTS...: `cargo test`, timed by executable. It has one thread more than there are cores, because many
+# tests wait for elections and timeouts.
 cargo_test() {
-  cargo test --no-fail-fast "$@" 2>&1 | time_executables
+  local threads=${RUST_TEST_THREADS:-$(($(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1))}
+  RUST_TEST_THREADS=$threads note_skips cargo test --no-fail-fast "$@" | time_executables
 }
 
 # For clean builds, which are faster without incremental state and debug information. Panics still name
@@ -92,51 +121,57 @@ install_rust_components() {
   if ! cargo fmt --version || ! cargo clippy --version; then rustup component add rustfmt clippy; fi
 }
 
-# tests/integration/python.rs needs grpcio, the tests of the Postgres protocol psycopg, and the console's test playwright. Without
-# them those report that they were skipped.
-install_python_client() {
+# install_package PROGRAM PACKAGE: installs a Debian package, unless its program is there.
+install_package() {
+  command -v "$1" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends "$2"; }
+}
+
+install_python_packages() {
   local venv=target/ci-python
-  if python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --timeout 20 --retries 1 \
-    grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]' playwright; then
-    export KEYSTEAD_PYTHON="$PWD/$venv/bin/python"
-  else
-    printf 'grpcio, psycopg and playwright could not be installed: the tests of the Python clients are skipped.\n'
-  fi
+  python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --timeout 20 --retries 1 \
+    grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]' playwright &&
+    set_variable KEYSTEAD_PYTHON "$PWD/$venv/bin/python"
 }
 
-# The Redis tests compare with redis-server. Where it cannot be installed, they report that they were skipped.
-install_redis_server() {
-  command -v redis-server || { apt-get update -qq && apt-get install -y -qq redis-server; } ||
-    printf 'redis-server could not be installed: the comparisons with it are skipped.\n'
+# Installs the programs that tests use. Where one cannot be installed, the summary lists its tests as skipped.
+install_prerequisites() {
+  if [[ -d ../shared ]]; then require shared; fi
+  if install_python_packages; then require python grpcio psycopg playwright; fi
+  if install_package redis-server redis-server; then require redis; fi
+  if install_package psql postgresql-client; then require psql; fi
+  if install_package chromium chromium; then require chromium; fi
 }
 
-# Where it cannot be installed, the console's test reports that it was skipped.
-install_chromium() {
-  command -v chromium || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; } ||
-    printf 'Chromium could not be installed: the test of the console in a browser is skipped.\n'
-}
-
-# Also generates the Go code; without it, the example's test is skipped. Run install_python_client first.
+# Also generates the Go code, which the example's test needs. Run install_prerequisites first.
 check_go_example() {
   if ! command -v go >/dev/null || ! { command -v protoc >/dev/null || [[ -n ${KEYSTEAD_PYTHON-} ]]; }; then
-    printf 'Go or protoc is missing: the Go example is not checked.\n'
+    printf 'the check of the Go example needs Go and protoc\n' | tee -a "$skips"
     return
   fi
+  require go
   examples/go/generate.sh && go -C examples/go vet . && ! gofmt -l examples/go/*.go | grep .
 }
 
-# start_servers NAME...: starts servers for the connectors' tests, with empty data, until the script ends.
+# start_servers NAME...: starts servers for the connectors' tests, with empty data, until `stop_servers`.
 start_servers() {
   local variables
   if ((${#servers[@]} == 0)); then KEYSTEAD_SERVERS_DIR=$(mktemp -d); fi
   export KEYSTEAD_SERVERS_DIR
   servers+=("$@")
-  variables=$(.ci/servers start "$@") && eval "$variables"
+  variables=$(.ci/servers start "$@") && eval "$variables" && require "$@"
 }
 
+# Also withdraws the servers' variables, so that later tests do not try to reach them.
 stop_servers() {
-  if ((${#servers[@]} > 0)); then .ci/servers stop "${servers[@]}" && rm -rf "$KEYSTEAD_SERVERS_DIR"; fi
+  local name variable status=0
+  if ((${#servers[@]} == 0)); then return 0; fi
+  .ci/servers stop "${servers[@]}" && rm -rf "$KEYSTEAD_SERVERS_DIR" || status=$?
+  for name in "${servers[@]}"; do
+    KEYSTEAD_TEST_REQUIRE=$(sed -E "s/ $name( |\$)/\\1/" <<<"${KEYSTEAD_TEST_REQUIRE-}")
+    for variable in $(compgen -e "KEYSTEAD_TEST_${name^^}"); do unset "$variable"; done
+  done
   servers=()
+  return "$status"
 }
 
 report() {
@@ -145,11 +180,12 @@ report() {
     kill -- "-$background" 2>/dev/null || true
     cat "$background_output"
   fi
-  stop_servers
+  stop_servers || failures+=(stop_servers)
   printf '\n== Durations (test executables are indented, above their step)\n'
   record "$SECONDS" total
   cat "$durations"
-  rm -f "$durations" "$background_output"
+  if [[ -s $skips ]]; then printf '\n== Skipped\n' && sort -u "$skips"; fi
+  rm -f "$durations" "$skips" "$exports" "$background_output"
   if ((${#failures[@]} > 0)); then
     printf '\n'
     printf 'FAILED: %s\n' "${failures[@]}"

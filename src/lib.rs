@@ -44,6 +44,8 @@ pub mod compute;
 pub mod config;
 pub mod error;
 pub mod grid;
+#[cfg(doctest)]
+mod manual;
 pub mod stream;
 pub mod types;
 
@@ -75,11 +77,3 @@ pub use keystead_partition as partition;
 pub use keystead_raft as raft;
 #[doc(hidden)]
 pub use keystead_storage as storage;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct ReadmeExamples;
-
-#[cfg(doctest)]
-#[doc = include_str!("../docs/EMBEDDING.md")]
-struct EmbeddingExamples;

@@ -2,5 +2,6 @@
 
 mod architecture;
 mod error_table;
+mod manual;
 mod metrics_table;
 mod targets;

@@ -1,4 +1,4 @@
-//! Runs the shell blocks of the guides against real peers. The Rust blocks are doctests (`src/lib.rs`).
+//! Runs the shell blocks of the guides against real peers. The Rust blocks are doctests (`src/manual.rs`).
 
 use crate::common::TIMEOUT;
 use crate::common::process::peers;
@@ -56,6 +56,15 @@ async fn the_commands_of_the_guide_work() {
     for expected in ["open", "1.08", "19.5"] {
         assert!(printed.lines().any(|line| line == expected), "no line {expected:?} in:\n{printed}");
     }
+}
+
+#[cfg(feature = "sql")]
+#[tokio::test]
+async fn the_first_sql_job_gives_the_results_on_its_page() {
+    let printed = run_page(include_str!("../../../docs/FIRST-SQL-JOB.md"), 1).await;
+    let rows = ["08:00:00.000 mug 28.50", "08:00:00.000 pen 6.75", "09:00:00.000 pen 6.75", "pen 13.50"];
+    let words = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(rows.iter().all(|row| words.contains(row)), "{printed}");
 }
 
 #[tokio::test]

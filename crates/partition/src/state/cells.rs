@@ -22,7 +22,7 @@ const INLINE: usize = 30;
 const HEAD: usize = 15;
 
 /// Memory per row, excluding the value and any non-inline key: 32 bytes for the key and 32 for the cell, in nodes that
-/// are typically two thirds full, plus node overhead. `docs/PERFORMANCE.md` has the measurement.
+/// are typically two thirds full, plus node overhead. `cargo bench --bench memory -- entries` measures it.
 pub(crate) const ROW_OVERHEAD: usize = 118;
 
 /// Allocator overhead per allocation.

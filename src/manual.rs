@@ -1,0 +1,55 @@
+//! Makes doctests of the Rust blocks in the README and the manual.
+//!
+//! rustdoc merges them into one executable. Most blocks only define functions, which are checked but generate no code.
+
+#[doc = include_str!("../README.md")]
+struct Readme;
+
+#[doc = include_str!("../docs/FIRST-PIPELINE.md")]
+struct FirstPipeline;
+
+#[doc = include_str!("../docs/EMBEDDING.md")]
+struct Embedding;
+
+#[doc = include_str!("../docs/SQL-QUERIES.md")]
+struct SqlQueries;
+
+#[cfg(feature = "sql")]
+#[doc = include_str!("../docs/SQL-FUNCTIONS.md")]
+struct SqlFunctions;
+
+#[doc = include_str!("../docs/PIPELINES.md")]
+struct Pipelines;
+
+#[doc = include_str!("../docs/WINDOWS.md")]
+struct Windows;
+
+#[doc = include_str!("../docs/JOINS.md")]
+struct Joins;
+
+#[doc = include_str!("../docs/RUNNING.md")]
+struct Running;
+
+#[doc = include_str!("../docs/SAVEPOINTS.md")]
+struct Savepoints;
+
+#[doc = include_str!("../docs/FILES.md")]
+struct Files;
+
+#[doc = include_str!("../docs/OBJECT-STORES.md")]
+struct ObjectStores;
+
+#[cfg(feature = "kafka")]
+#[doc = include_str!("../docs/KAFKA.md")]
+struct Kafka;
+
+#[doc = include_str!("../docs/POSTGRES.md")]
+struct Postgres;
+
+#[cfg(feature = "elasticsearch")]
+#[doc = include_str!("../docs/ELASTICSEARCH.md")]
+struct Elasticsearch;
+
+#[cfg(feature = "kinesis")]
+#[doc = include_str!("../docs/KINESIS.md")]
+struct Kinesis;

@@ -5,6 +5,8 @@
 
 mod allowlist;
 mod blocking;
+#[doc(hidden)]
+pub mod csv;
 mod decimal;
 #[cfg(feature = "elasticsearch")]
 pub mod elasticsearch;
@@ -28,6 +30,6 @@ pub use to_files::ToFiles;
 
 /// The rules for text that the file connectors apply, for formats that are implemented elsewhere.
 pub mod text {
-    pub use crate::to_files::csv::is_formula;
+    pub use crate::csv::is_formula;
     pub use crate::values::text::from_windows_1252;
 }

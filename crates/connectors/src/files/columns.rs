@@ -2,7 +2,7 @@
 
 use super::errors::fatal;
 use super::limits::SAMPLE_ROWS;
-use super::record::Record;
+use crate::csv::record::Record;
 use crate::options::{DecimalMark, FileOptions};
 use crate::values::names::alike;
 use crate::values::{Rules, listed, number, quoted, text, time};
@@ -117,10 +117,10 @@ pub(super) fn settle(bindings: &mut [Binding], record: &mut Record, sample: (&[u
     }
     // Where decimal commas are in use, cells are separated by semicolons and `1.234` may be a whole number.
     let has_commas = votes.iter().any(|(mark, ..)| mark.result() == Some(DecimalMark::Comma));
-    let doubt_points = record.dialect.delimiter == b';' || (has_commas && record.dialect.delimiter != b',');
+    let doubt_points = record.delimiter() == b';' || (has_commas && record.delimiter() != b',');
     for (Binding { rules, .. }, (mark, order, day_numbers)) in bindings.iter_mut().zip(votes) {
         rules.decimal = rules.decimal.or(mark.result());
-        rules.doubt_points = doubt_points || (matches!(mark, Vote::Mixed) && record.dialect.delimiter != b',');
+        rules.doubt_points = doubt_points || (matches!(mark, Vote::Mixed) && record.delimiter() != b',');
         rules.date_order = rules.date_order.or(order.result());
         rules.day_numbers = day_numbers.result() == Some(true);
     }

@@ -1,11 +1,11 @@
 //! The limits of the file source. docs/FILES.md and docs/LIMITS.md state them.
 
 /// The longest row or line, in bytes of UTF-8, without its line break.
-pub(super) const ROW_BYTES: usize = 1 << 20;
+pub(crate) const ROW_BYTES: usize = 1 << 20;
 /// The most cells in a CSV row, which is the width of a spreadsheet.
-pub(super) const COLUMNS: usize = 16_384;
+pub(crate) const COLUMNS: usize = 16_384;
 /// The header is among this many first rows.
-pub(super) const HEADER_ROWS: usize = 100;
+pub(crate) const HEADER_ROWS: usize = 100;
 /// This many first rows of a file settle the decimal mark and date order of a column.
 pub(super) const SAMPLE_ROWS: usize = 1_000;
 /// The most files in a checkpoint. With [`NAME_BYTES`] it keeps a checkpoint under 1 MiB.

@@ -3,10 +3,9 @@
 mod columns;
 mod decode;
 pub(crate) mod errors;
-mod header;
 mod input;
 mod item;
-mod limits;
+pub(crate) mod limits;
 mod lines;
 mod listing;
 mod open_file;
@@ -15,7 +14,6 @@ mod position;
 mod queue;
 pub(crate) mod raw;
 mod reader;
-mod record;
 mod table;
 mod watch;
 

@@ -2,11 +2,11 @@
 
 use super::columns::{self, Binding};
 use super::errors::{Stop, fatal};
-use super::header;
 use super::input::Input;
 use super::item::{Count, Item};
 use super::limits::{COLUMNS, ROW_BYTES};
-use super::record::{Record, Split};
+use crate::csv::header;
+use crate::csv::record::{Record, Split};
 use crate::options::FileOptions;
 use crate::values::cell::Cell;
 use crate::values::row::{Member, Row};

@@ -1,15 +1,17 @@
 //! Lays events out as a CSV table. It works on their JSON text, which keeps the order of fields and every digit.
 
-use crate::values::number;
+use crate::csv::{Dialect, Guard, Quoting, Style};
 use serde::de::IgnoredAny;
 use serde_json::Result;
 use std::collections::HashMap;
 
 /// Every row has a cell for every column, so maps with ever new keys would make a file grow quadratically.
 const MAX_COLUMNS: usize = 1_024;
+/// A `Decimal` such as `-4.95` is text in JSON, and stays a number in this style.
+const STYLE: Style = Style { quoting: Quoting::Portable, guard: Guard::Formulas };
 
 /// One row for each JSON value, under a header with every column that any of them has.
-pub(super) fn table(values: &[String]) -> Result<String> {
+pub(super) fn table(values: &[String]) -> Result<Vec<u8>> {
     let mut columns = Columns::default();
     let mut rows = Vec::with_capacity(values.len());
     for value in values {
@@ -30,13 +32,14 @@ pub(super) fn table(values: &[String]) -> Result<String> {
             && columns.names.iter().any(|name| name.starts_with(&prefix))
     };
     let kept: Vec<usize> = (0..columns.names.len()).filter(|at| !is_absent_struct(*at)).collect();
-    let header = columns.names.iter().map(|name| text_cell(if name.is_empty() { "value" } else { name })).collect();
-    let mut table = String::new();
+    let header = columns.names.iter().map(|name| STYLE.cell(if name.is_empty() { "value" } else { name })).collect();
+    let mut table = Vec::new();
     for row in std::iter::once(&header).chain(&rows) {
+        let start = table.len();
         let line = kept.iter().map(|at| row.get(*at).map_or("", String::as_str)).collect::<Vec<_>>().join(",");
-        // Readers skip an empty line.
-        table += if line.is_empty() { "\"\"" } else { &line };
-        table.push('\n');
+        table.extend_from_slice(line.as_bytes());
+        Dialect::STANDARD.close_record(&mut table, start);
+        table.push(b'\n');
     }
     Ok(table)
 }
@@ -57,8 +60,8 @@ impl Columns {
                 }
                 return Ok(());
             }
-            Some(b'"') => text_cell(&serde_json::from_str::<String>(json)?),
-            Some(b'[') => text_cell(json),
+            Some(b'"') => STYLE.cell(&serde_json::from_str::<String>(json)?),
+            Some(b'[') => STYLE.cell(json),
             Some(b'n') => String::new(),
             _ => json.to_owned(),
         };
@@ -92,27 +95,10 @@ fn parts(json: &str) -> Result<Vec<&str>> {
     Ok(parts)
 }
 
-/// Quotes text where needed, and keeps a spreadsheet from evaluating it. A `Decimal` such as `-4.95` is text in JSON
-/// and stays a number here.
-fn text_cell(text: &str) -> String {
-    let guard = if is_formula(text) { "'" } else { "" };
-    if text.contains([',', ';', '\t', '|', '"', '\r', '\n']) || text.trim() != text {
-        format!("\"{guard}{}\"", text.replace('"', "\"\""))
-    } else {
-        format!("{guard}{text}")
-    }
-}
-
-/// Whether a spreadsheet would evaluate a cell with this text. A leading apostrophe prevents that.
-pub fn is_formula(text: &str) -> bool {
-    let is_suspect = text.starts_with(['\t', '\r', '\n'])
-        || text.trim_start().starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}']);
-    is_suspect && !number::is_plain(text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::BufRead;
 
     #[test]
     fn columns_are_limited() {

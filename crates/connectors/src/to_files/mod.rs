@@ -172,10 +172,10 @@ impl Layout {
 }
 
 impl Format {
-    fn encode<T: Serialize>(self, events: &[T]) -> serde_json::Result<String> {
+    fn encode<T: Serialize>(self, events: &[T]) -> serde_json::Result<Vec<u8>> {
         let values = events.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
         match self {
-            Format::Json => Ok(values.join("\n") + "\n"),
+            Format::Json => Ok((values.join("\n") + "\n").into_bytes()),
             Format::Csv => csv::table(&values),
         }
     }
@@ -217,7 +217,7 @@ impl<T: Serialize> Sink<T> for ToFiles {
                     .at(redacted(&self.directory))
                     .with_remedy("map the events to a type that JSON can represent")
             })?;
-            Ok((self.layout.subdirectories(slot), content.into_bytes()))
+            Ok((self.layout.subdirectories(slot), content))
         });
         self.publish_encoded(id, self.format.extension(), files)
     }

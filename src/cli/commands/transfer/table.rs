@@ -8,11 +8,14 @@ use crate::cli::render::escape;
 use crate::error::{Code, Error, Result};
 use crate::types::{KeyCodec, MapDescriptor, Slot, ValueCodec};
 use keystead_connectors::Files;
+use keystead_connectors::csv::{Guard, Quoting, Style};
 use keystead_stream::{Next, Source, SplitReader, Timestamp};
 use serde::Deserialize;
 use tempfile::NamedTempFile;
 
 pub(super) const HEADER: &str = "key,value,ttl_ms,slot\n";
+/// Always quoted, because spreadsheets split at other delimiters in some locales.
+const STYLE: Style = Style { quoting: Quoting::Always, guard: Guard::Reversible };
 
 pub(super) fn row(record: &Record, keys: KeyCodec, to_terminal: bool) -> Result<String> {
     let data = &record.value.data[..];
@@ -30,21 +33,12 @@ pub(super) fn row(record: &Record, keys: KeyCodec, to_terminal: bool) -> Result<
     Ok(if to_terminal { escape::text(&row) } else { row } + "\n")
 }
 
-/// Always quoted, because spreadsheets split at other delimiters in some locales.
 pub(crate) fn cell(text: &str) -> String {
-    format!("\"{}{}\"", if needs_guard(text) { "'" } else { "" }, text.replace('"', "\"\""))
-}
-
-/// Whether a spreadsheet might evaluate the text. Leading apostrophes are ignored, so that the guard can be undone.
-fn needs_guard(text: &str) -> bool {
-    let text = text.trim_start_matches('\'');
-    let is_number = text.parse::<f64>().is_ok_and(f64::is_finite) && !text.starts_with('+');
-    let signs = ['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
-    !is_number && (text.starts_with(['\t', '\r', '\n']) || text.trim_start().starts_with(signs))
+    STYLE.cell(text)
 }
 
 fn unguarded(text: &str) -> &str {
-    text.strip_prefix('\'').filter(|rest| needs_guard(rest)).unwrap_or(text)
+    STYLE.guard.remove(text)
 }
 
 #[derive(Deserialize)]

@@ -3,23 +3,20 @@
 use super::csv::Dialect;
 use super::{Field, in_column, scalar};
 use crate::data::{SqlType, Value};
-use keystead_connectors::text::is_formula;
+use keystead_connectors::csv::Unwritable;
 use keystead_stream::{Error, Result};
 
 /// Appends a row, without a line break.
 pub(super) fn write_row(out: &mut Vec<u8>, row: &[Value], fields: &[Field], dialect: &Dialect) -> Result<()> {
     let first = out.len();
     for (at, Field { column, slot }) in fields.iter().enumerate() {
-        out.extend((at > 0).then_some(dialect.delimiter));
+        out.extend((at > 0).then_some(dialect.syntax.delimiter));
         let (start, value) = (out.len(), slot.map_or(&Value::Null, |slot| &row[slot]));
         write_value(out, value, &column.ty, dialect)
             .and_then(|()| close_cell(out, start, matches!(value, Value::Text(_) | Value::List(_)), dialect))
             .map_err(|error| in_column(error, &column.name))?;
     }
-    // Readers skip an empty line.
-    if out.len() == first {
-        out.extend(dialect.quote.into_iter().flat_map(|quote| [quote; 2]));
-    }
+    dialect.syntax.close_record(out, first);
     Ok(())
 }
 
@@ -29,9 +26,9 @@ pub(super) fn header(fields: &[Field], dialect: &Dialect) -> Vec<u8> {
     for field in fields.iter().filter(|_| dialect.writes_header) {
         let start = line.len();
         line.extend_from_slice(field.column.name.as_bytes());
-        // Without quotes, a name is written as it is.
+        // Without quotes and escapes, a name is cut at a delimiter.
         let _ = close_cell(&mut line, start, true, dialect);
-        line.push(dialect.delimiter);
+        line.push(dialect.syntax.delimiter);
     }
     if let Some(last) = line.last_mut() {
         *last = b'\n';
@@ -63,32 +60,9 @@ fn write_value(out: &mut Vec<u8>, value: &Value, ty: &SqlType, dialect: &Dialect
     Ok(())
 }
 
-/// Quotes the cell that begins at `start` if it needs that, and keeps a spreadsheet from evaluating text.
 fn close_cell(out: &mut Vec<u8>, start: usize, is_text: bool, dialect: &Dialect) -> Result<()> {
-    if is_text && dialect.escapes_formulas && str::from_utf8(&out[start..]).is_ok_and(is_formula) {
-        out.insert(start, b'\'');
-    }
-    // A spreadsheet may also split at a semicolon or tab, and evaluate what follows.
-    let may_split = |byte: u8| dialect.escapes_formulas && dialect.quote.is_some() && matches!(byte, b';' | b'\t');
-    let ends_cell = |byte: u8| byte == dialect.delimiter || matches!(byte, b'\r' | b'\n');
-    let is_mark = |byte: u8| Some(byte) == dialect.quote || Some(byte) == dialect.escape;
-    let is_comment = dialect.quote.is_some() && out.get(start) == Some(&b'#');
-    if !is_comment && !out[start..].iter().any(|byte| ends_cell(*byte) || is_mark(*byte) || may_split(*byte)) {
-        return Ok(());
-    }
-    let text = out.split_off(start);
-    out.extend(dialect.quote);
-    for byte in text {
-        if is_mark(byte) {
-            out.push(byte);
-        } else if ends_cell(byte) && dialect.quote.is_none() {
-            out.push(dialect.escape.ok_or_else(|| {
-                Error::failed("a value contains the delimiter or a line break, and quotes are disabled")
-                    .with_remedy("allow quotes, or set 'csv.escape-character'")
-            })?);
-        }
-        out.push(byte);
-    }
-    out.extend(dialect.quote);
-    Ok(())
+    dialect.style.close_cell(dialect.syntax, out, start, is_text).map_err(|Unwritable| {
+        Error::failed("a value contains the delimiter or a line break, and quotes are disabled")
+            .with_remedy("allow quotes, or set 'csv.escape-character'")
+    })
 }

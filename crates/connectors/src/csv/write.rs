@@ -1,0 +1,155 @@
+//! Writes cells: quotes those that need it, and keeps spreadsheets from evaluating text.
+
+use super::{DELIMITERS, Dialect};
+use crate::values::number;
+
+/// Which cells get quotes, besides those that the dialect could not read otherwise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quoting {
+    /// Those that start like a comment. With a guard, also those with a semicolon or tab, where a spreadsheet may split
+    /// a cell and evaluate the rest.
+    Sparing,
+    /// Those with any usual delimiter or with white space at an end, for readers that detect the one and trim the other.
+    Portable,
+    /// All.
+    Always,
+}
+
+/// Which text gets a leading apostrophe, so that a spreadsheet does not evaluate it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guard {
+    /// None.
+    Off,
+    /// Text for which [`is_formula`] holds.
+    Formulas,
+    /// Formulas, also after apostrophes, so that [`Guard::remove`] can undo it. Numbers may have an exponent.
+    Reversible,
+}
+
+impl Guard {
+    fn applies_to(self, text: &str) -> bool {
+        match self {
+            Guard::Off => false,
+            Guard::Formulas => is_formula(text),
+            Guard::Reversible => {
+                let text = text.trim_start_matches('\'');
+                starts_like_formula(text) && (text.starts_with('+') || !text.parse().is_ok_and(f64::is_finite))
+            }
+        }
+    }
+
+    /// The text without the apostrophe that this guard would have added.
+    pub fn remove(self, text: &str) -> &str {
+        text.strip_prefix('\'').filter(|rest| self.applies_to(rest)).unwrap_or(text)
+    }
+}
+
+/// Whether a spreadsheet would evaluate a cell with this text. A leading apostrophe prevents that.
+pub fn is_formula(text: &str) -> bool {
+    starts_like_formula(text) && !number::is_plain(text)
+}
+
+fn starts_like_formula(text: &str) -> bool {
+    text.starts_with(['\t', '\r', '\n'])
+        || text.trim_start().starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'])
+}
+
+/// A cell has a delimiter or a line break, and the dialect has neither quotes nor escapes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unwritable;
+
+/// How cells are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Style {
+    /// Which cells get quotes.
+    pub quoting: Quoting,
+    /// Which text is guarded.
+    pub guard: Guard,
+}
+
+impl Style {
+    /// Text as a cell of [`Dialect::STANDARD`].
+    pub fn cell(self, text: &str) -> String {
+        let mut cell = text.as_bytes().to_vec();
+        // The dialect has quotes, so this cannot fail, and it only inserts ASCII.
+        let _ = self.close_cell(Dialect::STANDARD, &mut cell, 0, true);
+        String::from_utf8(cell).unwrap_or_default()
+    }
+
+    /// Turns what has been appended from `start` into a cell. Only text is guarded.
+    ///
+    /// After an error the cell ends before the character that cannot be written.
+    #[inline]
+    pub fn close_cell(
+        self,
+        dialect: Dialect,
+        out: &mut Vec<u8>,
+        start: usize,
+        is_text: bool,
+    ) -> Result<(), Unwritable> {
+        let is_guarded = is_text
+            && self.guard != Guard::Off
+            && str::from_utf8(&out[start..]).is_ok_and(|text| self.guard.applies_to(text));
+        let is_enclosed = out[start..].iter().any(|byte| dialect.ends_cell(*byte) || dialect.is_doubled(*byte))
+            || (dialect.quote.is_some() && self.prefers_quotes(&out[start..]));
+        if is_guarded {
+            out.insert(start, b'\'');
+        }
+        // The apostrophe may be one of the dialect's characters.
+        if is_enclosed || (is_guarded && (dialect.ends_cell(b'\'') || dialect.is_doubled(b'\''))) {
+            return dialect.enclose(out, start);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn prefers_quotes(self, text: &[u8]) -> bool {
+        match self.quoting {
+            Quoting::Sparing => {
+                text.starts_with(b"#") || (self.guard != Guard::Off && memchr::memchr2(b';', b'\t', text).is_some())
+            }
+            Quoting::Portable => {
+                text.iter().any(|byte| DELIMITERS.contains(byte))
+                    || str::from_utf8(text).is_ok_and(|text| text.trim() != text)
+            }
+            Quoting::Always => true,
+        }
+    }
+}
+
+impl Dialect {
+    /// Ends the record that has been appended from `start`, without a line break. Readers skip an empty line, so one
+    /// empty cell gets quotes.
+    #[inline]
+    pub fn close_record(self, out: &mut Vec<u8>, start: usize) {
+        if out.len() == start {
+            out.extend(self.quote.into_iter().flat_map(|quote| [quote; 2]));
+        }
+    }
+
+    #[inline]
+    fn ends_cell(self, byte: u8) -> bool {
+        byte == self.delimiter || matches!(byte, b'\r' | b'\n')
+    }
+
+    #[inline]
+    fn is_doubled(self, byte: u8) -> bool {
+        Some(byte) == self.quote || Some(byte) == self.escape
+    }
+
+    /// Puts quotes around the cell at `start`; in a dialect without quotes, escapes what would end it.
+    fn enclose(self, out: &mut Vec<u8>, start: usize) -> Result<(), Unwritable> {
+        let text = out.split_off(start);
+        out.extend(self.quote);
+        for byte in text {
+            if self.is_doubled(byte) {
+                out.push(byte);
+            } else if self.ends_cell(byte) && self.quote.is_none() {
+                out.push(self.escape.ok_or(Unwritable)?);
+            }
+            out.push(byte);
+        }
+        out.extend(self.quote);
+        Ok(())
+    }
+}

@@ -16,3 +16,5 @@ pub mod plan;
 #[doc(hidden)]
 pub mod results;
 pub mod tables;
+#[cfg(test)]
+mod window_cases;

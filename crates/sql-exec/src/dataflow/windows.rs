@@ -1,6 +1,7 @@
 //! The windows that a point in time belongs to, for the window functions that need no state.
 
 use crate::plan::Window;
+use keystead_stream::engine::windows::{Grid, Span};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 
 /// A source event has at most 65,535 outputs.
@@ -23,38 +24,22 @@ pub(super) fn check(window: Window) -> Result<()> {
 }
 
 /// The start and end of each window, in milliseconds and ordered by their ends.
-pub(super) fn assign(window: Window, time: Timestamp) -> impl Iterator<Item = (i64, i64)> {
+pub(super) fn assign(window: Window, time: Timestamp) -> impl Iterator<Item = Span> {
     // Event times come from microseconds, so this loses nothing and leaves room for the sums.
     let limit = |number: i64| number.clamp(i64::MIN / 8, i64::MAX / 8);
-    let time = limit(time.0);
-    let floor = |size: i64, offset: i64| time - (time - offset % size).rem_euclid(size);
-    // The first window, how its start and end move, and the number of windows.
-    let (start, end, moves, count) = match window {
-        Window::Tumble { size, offset } => {
-            let start = floor(limit(size), offset);
-            (start, start + limit(size), (0, 0), 1)
-        }
-        Window::Hop { slide, size, offset } => {
-            let (slide, size) = (limit(slide), limit(size));
-            let last = floor(slide, offset);
-            let count = (last + size - time + slide - 1).div_euclid(slide).max(0);
-            let start = last - (count - 1) * slide;
-            (start, start + size, (slide, slide), count)
-        }
-        Window::Cumulate { step, size, offset } => {
-            let (step, size) = (limit(step), limit(size));
-            let start = floor(size, offset);
-            let passed = (time - start) / step;
-            (start, start + (passed + 1) * step, (0, step), size / step - passed)
-        }
-        Window::Session { .. } => (0, 0, (0, 0), 0),
+    let grid = match window {
+        Window::Tumble { size, offset } => Some(Grid::sliding(limit(size), limit(size), offset)),
+        Window::Hop { slide, size, offset } => Some(Grid::sliding(limit(size), limit(slide), offset)),
+        Window::Cumulate { step, size, offset } => Some(Grid::cumulating(limit(size), limit(step), offset)),
+        Window::Session { .. } => None,
     };
-    (0..count).map(move |at| (start + at * moves.0, end + at * moves.1))
+    grid.map(|grid| grid.windows(limit(time.0))).into_iter().flatten()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::window_cases::{CASES, Shape, counted, window};
 
     #[test]
     fn windows_are_those_that_contain_the_time() {
@@ -75,6 +60,14 @@ mod tests {
                 let growing = containing((1..=size / step).map(|at| (start, start + at * step)).collect());
                 assert_eq!(assigned(Window::Cumulate { step, size, offset }), growing);
             }
+        }
+    }
+
+    #[test]
+    fn assigned_windows_are_those_of_the_shared_cases() {
+        for &(shape, times, expected) in CASES.iter().filter(|(shape, ..)| !matches!(shape, Shape::Sessions(_))) {
+            let assigned = times.iter().flat_map(|time| assign(window(shape), Timestamp(*time)));
+            assert_eq!(counted(assigned), expected, "{shape:?}");
         }
     }
 }

@@ -23,6 +23,8 @@ pub mod varint;
 pub use crate::error::contain;
 pub use crate::join::untyped as join;
 pub use crate::pattern::untyped as pattern;
+#[doc(hidden)]
+pub use crate::window::arithmetic as windows;
 pub use budget::Budget;
 pub use cache::{Cache, Named, StateCodec};
 pub use context::{Context, Host, MapValue, StateId, StoredRow};

@@ -10,6 +10,7 @@ use super::buffer::{Buffer, Entry, Side, damaged, read_time, time_bytes};
 use crate::engine::{Budget, Context, OrderedScan, OrderedState, Scope, StateId, TimeDomain, Timer, varint};
 use crate::error::Result;
 use crate::time::Timestamp;
+use crate::window::arithmetic::round_up;
 use crate::window::span::check_time;
 use std::time::Duration;
 
@@ -237,7 +238,7 @@ impl IntervalJoin {
         let matches = entry.matches.max(found.into());
         self.buffer.put(cx, scope, &sub, &Entry { count: entry.count + 1, matches, ..entry });
         let expiry = time + self.reach(side) + 1;
-        let due = expiry + (-expiry).rem_euclid(self.timer_spacing(side));
+        let due = round_up(expiry, self.timer_spacing(side));
         cx.set_timer(TimeDomain::Event, scope, Timestamp(due), &[side as u8]);
         Ok(())
     }

@@ -8,6 +8,7 @@ use crate::engine::{Context, Named, Scope, StateCodec, StateId, rows};
 use crate::error::Result;
 use crate::event::check_value;
 use crate::time::{Timestamp, millis};
+use crate::window::arithmetic::round_up;
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -121,7 +122,7 @@ impl Expiry {
     fn schedule(&mut self, stamp: Stamp, cx: &mut Context<'_>) {
         let Some((ttl, written)) = self.ttl.0.zip(stamp) else { return };
         let (expires, period) = ((written + ttl).0, (millis(ttl) / 2).max(MIN_PERIOD_MS));
-        let at = Timestamp(expires.saturating_add((period - expires.rem_euclid(period)) % period));
+        let at = Timestamp(round_up(expires, period));
         if at != self.scheduled && at != Timestamp::MAX {
             self.scheduled = at;
             Chore::Sweep { after: &[] }.schedule(self.state, at, cx);

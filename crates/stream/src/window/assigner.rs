@@ -1,6 +1,7 @@
 //! Assigners, which say which windows an event belongs to.
 
 use super::Window;
+use super::arithmetic::Grid;
 use super::span::{check_span, span_text};
 use super::trigger::{CountTrigger, EndTrigger, PurgingTrigger, Trigger};
 use crate::engine::TimeDomain;
@@ -135,6 +136,11 @@ impl Sliding {
         Sliding { domain: TimeDomain::Processing, ..self }
     }
 
+    #[inline]
+    pub(super) fn grid(&self) -> Grid {
+        Grid::sliding(millis(self.size), millis(self.slide), millis(self.offset))
+    }
+
     fn options_text(&self) -> String {
         let offset =
             if self.offset.is_zero() { String::new() } else { format!(" offset by {}", span_text(self.offset)) };
@@ -146,9 +152,7 @@ impl<T> WindowAssigner<T> for Sliding {
     type Trigger = EndTrigger;
 
     fn assign(&self, _: &T, time: Timestamp, windows: &mut Vec<Window>) {
-        let (size, slide, offset) = (millis(self.size), millis(self.slide), millis(self.offset));
-        let numbers = (time.0 - offset - size).div_euclid(slide) + 1..=(time.0 - offset).div_euclid(slide);
-        windows.extend(numbers.map(|number| Window::at(number * slide + offset, size)));
+        windows.extend(self.grid().windows(time.0).map(Window::of));
     }
 
     fn trigger(&self) -> EndTrigger {

@@ -1,5 +1,6 @@
 //! Windows of keyed streams: assigners put events into windows, triggers fire them, and functions give the results.
 
+pub mod arithmetic;
 mod assigner;
 mod combine;
 mod function;
@@ -36,6 +37,14 @@ impl Window {
 
     fn at(start: i64, length: i64) -> Window {
         Window { start: Timestamp(start), end: Timestamp(start.saturating_add(length)) }
+    }
+
+    fn of((start, end): arithmetic::Span) -> Window {
+        Window { start: Timestamp(start), end: Timestamp(end) }
+    }
+
+    fn span(self) -> arithmetic::Span {
+        (self.start.0, self.end.0)
     }
 
     fn is_endless(self) -> bool {

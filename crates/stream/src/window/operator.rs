@@ -1,5 +1,6 @@
 //! The general window operator: one row per key and window, for any assigner, trigger and function.
 
+use super::arithmetic::merge_sessions;
 use super::assigner::{MAX_WINDOWS, WindowAssigner};
 use super::function::{Target, WindowFunction, continue_deleting};
 use super::span::check_time;
@@ -93,10 +94,10 @@ impl<T, W: WindowAssigner<T>, G: Trigger<T>, F: WindowFunction<T>> WindowOperato
     /// Merges a new window with those that it overlaps or touches. Returns the result, unless that has expired.
     fn merge(&mut self, new: Window, scope: Scope<'_>, cx: &mut Context<'_>) -> Result<Option<Window>> {
         let known = self.index.get(cx, scope, &[INDEX])?.map_or(&[][..], Vec::as_slice);
-        let touched =
-            known.partition_point(|old| old.end < new.start)..known.partition_point(|old| old.start <= new.end);
-        let cover = |a: Window, b: &Window| Window { start: a.start.min(b.start), end: a.end.max(b.end) };
-        let merged = known[touched.clone()].iter().fold(new, cover);
+        let earlier = &known[..known.partition_point(|old| old.start <= new.end)];
+        let mut touched = earlier.len()..earlier.len();
+        let latest_first = earlier.iter().rev().map(|old| old.span());
+        let merged = Window::of(merge_sessions(new.span(), latest_first, |_| touched.start -= 1));
         if self.windows.has_expired(merged, cx) {
             return Ok(None);
         }

@@ -4,6 +4,7 @@
 //! pane sets the timer of its first window, and each firing sets that of the next window, if that has events. With
 //! allowed lateness, a second chain of timers expires the windows in the same way.
 
+use super::arithmetic::{Grid, PaneGrid};
 use super::assigner::Sliding;
 use super::span::check_time;
 use super::{Window, Windowed, clock, settle};
@@ -28,44 +29,44 @@ const EXPIRE: &[u8] = &[1];
 pub(super) struct Panes<A> {
     aggregate: A,
     domain: TimeDomain,
-    /// In milliseconds.
-    width: i64,
-    offset: i64,
+    grid: Grid,
+    panes: PaneGrid,
     /// In panes.
     size: i64,
     slide: i64,
     lateness: Duration,
 }
 
+/// Moves watermarks beyond all valid event times closer, so that nothing overflows.
+#[inline]
+fn bounded(time: Timestamp) -> i64 {
+    time.0.clamp(-1 << 60, 1 << 60)
+}
+
 impl<A> Panes<A> {
     pub(super) fn new(sliding: Sliding, lateness: Duration, aggregate: A) -> Self {
-        let (size, slide) = (millis(sliding.size), millis(sliding.slide));
-        let (mut width, mut rest) = (size, slide);
-        while rest > 0 {
-            (width, rest) = (rest, width % rest);
-        }
-        // A size of zero makes the pipeline invalid, but its definition still runs to the end.
-        let (width, offset) = (width.max(1), millis(sliding.offset));
-        Panes { aggregate, domain: sliding.domain, width, offset, size: size / width, slide: slide / width, lateness }
+        let grid = sliding.grid();
+        let panes = grid.panes();
+        let (size, slide) = (millis(sliding.size) / panes.width(), millis(sliding.slide) / panes.width());
+        Panes { aggregate, domain: sliding.domain, grid, panes, size, slide, lateness }
     }
 
     fn window(&self, number: i64) -> Window {
-        Window::at(number * self.slide * self.width + self.offset, self.size * self.width)
+        Window::of(self.grid.window(number))
     }
 
-    /// The pane of a time. Watermarks beyond all valid event times are moved closer, so that nothing overflows.
     fn pane(&self, time: Timestamp) -> i64 {
-        (time.0.clamp(-1 << 60, 1 << 60) - self.offset).div_euclid(self.width)
+        self.panes.number(bounded(time))
     }
 
     /// The windows that contain a pane.
     fn windows(&self, pane: i64) -> RangeInclusive<i64> {
-        (pane - self.size).div_euclid(self.slide) + 1..=pane.div_euclid(self.slide)
+        self.grid.numbers(self.panes.span(pane).0)
     }
 
     /// The first window that ends after a time.
     fn first_after(&self, time: Timestamp) -> i64 {
-        *self.windows(self.pane(time)).start()
+        self.grid.first_after(bounded(time))
     }
 
     /// The pane of an event's time, if it is in a window that has not expired at the time `clock`.

@@ -2,6 +2,7 @@
 
 use super::take_signed;
 use bytes::Bytes;
+use keystead_stream::engine::windows::round_up;
 use keystead_stream::engine::{Context, Scope, StateId, TimeDomain, Timer};
 use keystead_stream::{Result, Timestamp};
 
@@ -87,7 +88,7 @@ impl Expiry {
         let Some(ttl) = self.ttl_ms.filter(|_| stamp != 0 && stamp != self.scheduled) else { return };
         self.scheduled = stamp;
         let (expires, period) = (stamp.saturating_add(ttl), (ttl / 2).max(MIN_PERIOD_MS));
-        let at = Timestamp(expires.saturating_add((period - expires.rem_euclid(period)) % period));
+        let at = Timestamp(round_up(expires, period));
         if at != Timestamp::MAX {
             cx.set_timer(TimeDomain::Processing, Scope::OPERATOR, at, &self.tag());
         }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::plan::{AssignWindows, Window, WindowGroup, Windowing};
+use crate::window_cases::{CASES, window};
 use std::collections::BTreeMap;
 
 fn windows(window: Window, aggregates: Vec<Aggregate>) -> Case {
@@ -78,6 +79,20 @@ fn windows_agree_with_their_definitions() {
             let rows = sorted(output.into_iter().map(|(_, _, row)| row).collect());
             assert_eq!(rows, expected(window, &calls, &sent), "{window:?}, {mode:?}");
             assert_eq!((stored_rows(&mut bench), late_rows(&mut bench)), (0, 0));
+        }
+    }
+}
+
+#[test]
+fn groups_are_the_windows_of_the_shared_cases() {
+    for &(shape, times, expected) in CASES {
+        let expected: Vec<Row> =
+            expected.iter().map(|&(start, end, count)| [row([7, count]), bounds(start, end)].concat()).collect();
+        for mode in MODES {
+            let mut bench = windows(window(shape), vec![count_rows()]).start(mode);
+            times.iter().for_each(|time| bench.insert(0, *time, row([7, 0])).unwrap());
+            bench.end().unwrap();
+            assert_eq!(inserted(&mut bench), expected, "{shape:?}, {mode:?}");
         }
     }
 }

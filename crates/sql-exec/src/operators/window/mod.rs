@@ -10,8 +10,9 @@ use super::calls::Calls;
 use super::{Built, Input};
 use crate::functions::Functions;
 use crate::plan::{Window, WindowGroup, Windowing};
+use keystead_stream::engine::windows::Grid;
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
-use slices::{Grid, Slicing};
+use slices::Slicing;
 use std::sync::Arc;
 
 /// Times and spans up to this many milliseconds can be added without overflow. Every `TIMESTAMP` is smaller.
@@ -27,17 +28,17 @@ pub(super) fn build(group: &WindowGroup, input: &Input, functions: &Functions) -
         }
         Windowing::Assigned(window) => {
             let grid = match window {
-                Window::Tumble { size, offset } => Grid::new(span(size)?, size, offset, false),
-                Window::Hop { slide, size, offset } => Grid::new(span(slide)?, span(size)?, offset, false),
+                Window::Tumble { size, offset } => Grid::sliding(span(size)?, size, offset),
+                Window::Hop { slide, size, offset } => Grid::sliding(span(size)?, span(slide)?, offset),
                 Window::Cumulate { step, size, offset } if span(size)? % span(step)? == 0 => {
-                    Grid::new(step, size, offset, true)
+                    Grid::cumulating(size, step, offset)
                 }
                 Window::Cumulate { .. } => {
                     return Err(Error::new(ErrorKind::Invalid, "the size of CUMULATE is not a multiple of its step"));
                 }
                 Window::Session { gap } => return sessions::build(span(gap)?, &group.keys, calls, input),
             };
-            (Slicing::Assigned(grid), serde_json::to_string(&window)?)
+            (Slicing::Assigned(grid, grid.panes()), serde_json::to_string(&window)?)
         }
     };
     let (signature, width) = (format!("{windows} {}", calls.signature()), group.keys.len() + calls.list.len() + 3);

@@ -8,6 +8,7 @@ use crate::operators::calls::{Calls, Delta};
 use crate::operators::state::{KeyState, Keyed, Piece, Place, Sorted, damaged, put_counter, time_key, time_of};
 use crate::operators::{Built, Change, Changes, Input, RowOperator, decode};
 use bytes::Bytes;
+use keystead_stream::engine::windows::{Span, merge_sessions};
 use keystead_stream::engine::{Context, Kind, Scope, TimeDomain, Timer};
 use keystead_stream::{Result, Timestamp};
 use smallvec::SmallVec;
@@ -49,11 +50,9 @@ fn session_of<'a>(
     cx: &mut Context<'_>,
 ) -> Result<Option<&'a mut Pane>> {
     let time = checked_time(change.time)?;
-    let earlier = sessions.through(cx, &time_key(time + gap))?.rev();
-    let touched: SmallVec<[(i64, i64); 2]> =
-        earlier.take_while(|session| session.end >= time).map(|session| (session.start, session.end)).collect();
-    let start = touched.last().map_or(time, |(start, _)| time.min(*start));
-    let end = touched.first().map_or(time + gap, |(_, end)| (time + gap).max(*end));
+    let earlier = sessions.through(cx, &time_key(time + gap))?.rev().map(|session| (session.start, session.end));
+    let mut touched = SmallVec::<[Span; 2]>::new();
+    let (start, end) = merge_sessions((time, time + gap), earlier, |session| touched.push(session));
     if end - 1 <= change.watermark.0 {
         cx.count_late();
         return Ok(None);

@@ -7,50 +7,14 @@ use super::pane::{Pane, Panes};
 use crate::operators::calls::{Calls, Delta};
 use crate::operators::state::{Key, Keyed, damaged, time_key};
 use crate::operators::{Change, Changes, RowOperator, adds, window_bound};
+use keystead_stream::engine::windows::{Grid, PaneGrid};
 use keystead_stream::engine::{Context, Scope, TimeDomain, Timer};
 use keystead_stream::{Result, Timestamp};
 use std::sync::Arc;
 
-/// Windows of one size, one ending every `slide`; or windows that grow by `slide` until they have that size.
-#[derive(Clone, Copy)]
-pub(super) struct Grid {
-    slice: i64,
-    slide: i64,
-    size: i64,
-    offset: i64,
-    is_cumulative: bool,
-}
-
-impl Grid {
-    pub(super) fn new(slide: i64, size: i64, offset: i64, is_cumulative: bool) -> Self {
-        let (mut slice, mut rest) = (size, slide);
-        while rest != 0 {
-            (slice, rest) = (rest, slice % rest);
-        }
-        Grid { slice, slide, size, offset: offset % if is_cumulative { size } else { slide }, is_cumulative }
-    }
-
-    #[inline]
-    fn floor(self, time: i64, unit: i64) -> i64 {
-        time - (time - self.offset).rem_euclid(unit)
-    }
-
-    /// The end of the first window that ends after `time`.
-    #[inline]
-    fn next_end(self, time: i64) -> i64 {
-        self.floor(time - self.size, self.slide) + self.slide + self.size
-    }
-
-    /// The end of the last window that starts at or before `time`.
-    #[inline]
-    fn last_end(self, time: i64) -> i64 {
-        self.floor(time, if self.is_cumulative { self.size } else { self.slide }) + self.size
-    }
-}
-
 #[derive(Clone, Copy)]
 pub(super) enum Slicing {
-    Assigned(Grid),
+    Assigned(Grid, PaneGrid),
     /// The columns with the window's start and end. Each window is one pane, stored under its end and start.
     Attached(usize, usize),
 }
@@ -78,8 +42,8 @@ impl Slices {
         out: &mut Changes,
     ) -> Result<()> {
         let (calls, Panes { panes, sets }) = (&*self.calls, self.keys.entry(&(), cx, scope, &[])?);
-        let mut window = Pane::new(end - grid.size, end, calls.initial());
-        for pane in panes.through(cx, &time_key(end))?.filter(|pane| pane.start >= end - grid.size) {
+        let mut window = Pane::new(end - grid.size(), end, calls.initial());
+        for pane in panes.through(cx, &time_key(end))?.filter(|pane| pane.start >= end - grid.size()) {
             window.merge(calls, pane)?;
         }
         sets.emit(calls, cx, (scope, self.width), (&window, false), out)?;
@@ -109,13 +73,13 @@ impl Slices {
             let (_, pane) = panes.pop_first(cx)?.ok_or_else(damaged)?;
             match &mut merged {
                 // Its last timer became a dead letter.
-                _ if pane.start < last_end - grid.size => sets.discard(cx, &pane)?,
+                _ if pane.start < last_end - grid.size() => sets.discard(cx, &pane)?,
                 Some(window) => window.merge(calls, &pane)?,
                 None => merged = Some(pane),
             }
         }
         if let Some(mut window) = merged {
-            (window.start, window.end) = (last_end - grid.size, end);
+            (window.start, window.end) = (last_end - grid.size(), end);
             sets.emit(calls, cx, (scope, self.width), (&window, end < last_end), out)?;
             if end < last_end {
                 panes.insert(&time_key(end), window);
@@ -150,9 +114,9 @@ fn set_timer(cx: &mut Context<'_>, scope: Scope<'_>, window_end: i64) {
 impl RowOperator for Slices {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
         let (start, end, last_end) = match self.slicing {
-            Slicing::Assigned(grid) => {
-                let start = grid.floor(checked_time(change.time)?, grid.slice);
-                (start, start + grid.slice, grid.last_end(start))
+            Slicing::Assigned(grid, panes) => {
+                let (start, end) = panes.span(panes.number(checked_time(change.time)?));
+                (start, end, grid.last_end(start))
             }
             Slicing::Attached(start, end) => {
                 let end = window_bound(&change.row[end])?;
@@ -172,11 +136,11 @@ impl RowOperator for Slices {
         let (mut id, mut merged) = (time_key(end), None::<Key>);
         match self.slicing {
             Slicing::Attached(..) => id.extend_from_slice(&time_key(start)),
-            Slicing::Assigned(grid) if grid.is_cumulative && end - 1 <= cx.watermark().0 => {
+            Slicing::Assigned(grid, _) if grid.is_cumulating() && end - 1 <= cx.watermark().0 => {
                 sets.forget_fold();
                 merged = panes.seek(cx, &id)?.filter(|(_, pane)| pane.start <= start).map(|(key, _)| key.clone());
             }
-            Slicing::Assigned(_) => {}
+            Slicing::Assigned(..) => {}
         }
         if let Some(pane) = panes.get_mut(cx, merged.as_ref().unwrap_or(&id))? {
             return sets.update(calls, cx, (pane, &id), delta, &mut self.scratch);
@@ -186,7 +150,7 @@ impl RowOperator for Slices {
         }
         if panes.first(cx)?.is_none_or(|(first, _)| id < *first) {
             let first_end = match self.slicing {
-                Slicing::Assigned(grid) => grid.next_end(start.max(cx.watermark().0.saturating_add(1))),
+                Slicing::Assigned(grid, _) => grid.next_end(start.max(cx.watermark().0.saturating_add(1))),
                 Slicing::Attached(..) => end,
             };
             set_timer(cx, change.scope, first_end);
@@ -203,8 +167,8 @@ impl RowOperator for Slices {
         }
         let (end, scope) = (timer.time.0 + 1, timer.scope());
         match self.slicing {
-            Slicing::Assigned(grid) if grid.is_cumulative => self.close_step(grid, end, scope, cx, out),
-            Slicing::Assigned(grid) => self.close_hop(grid, end, scope, cx, out),
+            Slicing::Assigned(grid, _) if grid.is_cumulating() => self.close_step(grid, end, scope, cx, out),
+            Slicing::Assigned(grid, _) => self.close_hop(grid, end, scope, cx, out),
             Slicing::Attached(..) => self.close_attached(end, scope, cx, out),
         }
     }

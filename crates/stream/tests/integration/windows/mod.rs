@@ -1,6 +1,8 @@
 //! Aggregates, rolling spans, windows, joins and patterns, used from outside the crate and run in the test harness.
 
 mod aggregates;
+mod arithmetic;
+mod cases;
 mod combining;
 mod joins;
 mod kinds;

@@ -15,6 +15,8 @@ mod files;
 pub mod kafka;
 #[cfg(feature = "kinesis")]
 pub mod kinesis;
+#[cfg(any(feature = "kafka", feature = "kinesis", test))]
+mod messages;
 mod options;
 pub mod postgres;
 pub mod store;

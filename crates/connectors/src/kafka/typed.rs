@@ -1,13 +1,12 @@
 //! The Kafka source and sink of pipelines in Rust.
 
 use super::{KafkaMessage, KafkaReader, KafkaRecord, KafkaTopics, KafkaWriter};
-use keystead_stream::engine::contain;
-use keystead_stream::{BatchId, Error, ErrorKind, Lane, Next, Progress, Result, Sink, Source, SplitReader, Timestamp};
+use crate::messages::{Decode, MessageReader, decoded, from_json};
+use keystead_stream::{BatchId, Lane, Next, Progress, Result, Sink, Source, SplitReader, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
-type Decode<T> = Arc<dyn Fn(&KafkaMessage<'_>) -> Result<Option<T>> + Send + Sync>;
 type Encode<T> = Box<dyn Fn(&T) -> Result<KafkaRecord> + Send + Sync>;
 
 /// A source that reads Kafka topics exactly once. Its offsets are part of the pipeline's state, and each partition
@@ -28,7 +27,7 @@ type Encode<T> = Box<dyn Fn(&T) -> Result<KafkaRecord> + Send + Sync>;
 /// ```
 pub struct FromKafka<T> {
     topics: KafkaTopics,
-    decode: Decode<T>,
+    decode: Decode<KafkaReader, T>,
 }
 
 impl<T> FromKafka<T> {
@@ -44,12 +43,7 @@ impl<T> FromKafka<T> {
 impl<T: DeserializeOwned + 'static> FromKafka<T> {
     /// Reads each value as a `T` in JSON, and skips tombstones.
     pub fn json(topics: KafkaTopics) -> Self {
-        FromKafka::new(topics, |message| {
-            message.value.map(serde_json::from_slice).transpose().map_err(|error| {
-                let cause = format!("the message is not the expected JSON: {}", error.to_string().escape_debug());
-                Error::new(ErrorKind::BadInput, cause).with_remedy("correct the producer or the event's type")
-            })
-        })
+        FromKafka::new(topics, |message| message.value.map(|value| from_json(value, "message")).transpose())
     }
 }
 
@@ -65,54 +59,38 @@ impl<T: 'static> Source for FromKafka<T> {
     }
 
     fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
-        Ok(Box::new(Split { reader: self.topics.open(split, checkpoint)?, decode: Arc::clone(&self.decode), used: 0 }))
+        Ok(decoded::<KafkaReader, _>(self.topics.open(split, checkpoint)?, &self.decode))
     }
 }
 
-struct Split<T> {
-    reader: KafkaReader,
-    decode: Decode<T>,
-    /// 1 while the reader still stands at the message that was returned last.
-    used: usize,
-}
+impl MessageReader for KafkaReader {
+    type Message<'a> = KafkaMessage<'a>;
 
-impl<T> SplitReader<T> for Split<T> {
-    fn next(&mut self, now: Timestamp) -> Result<Next<T>> {
-        loop {
-            self.reader.consume(std::mem::take(&mut self.used));
-            let message = match (self.reader.advance(now)?, self.reader.peek(0)) {
-                (Next::Event(()), Some(message)) => message,
-                (Next::Commit, _) => return Ok(Next::Commit),
-                (Next::End, _) => return Ok(Next::End),
-                _ => return Ok(Next::Pending),
-            };
-            self.used = 1;
-            match contain(|| (self.decode)(&message)) {
-                Ok(Some(event)) => return Ok(Next::Event(event)),
-                Ok(None) => {}
-                Err(error) if error.is_about_one_event() => {
-                    let text = String::from_utf8_lossy(message.value.unwrap_or_default()).into_owned();
-                    return Ok(Next::Bad { error: error.at(self.location()), text });
-                }
-                Err(error) => return Err(error),
-            }
-        }
+    fn advance_past(&mut self, used: usize, now: Timestamp) -> Result<Next<()>> {
+        self.consume(used);
+        self.advance(now)
     }
 
-    fn checkpoint(&self) -> Result<Vec<u8>> {
-        self.reader.checkpoint(self.used)
+    fn current(&self) -> Option<(KafkaMessage<'_>, &[u8])> {
+        let message = self.peek(0)?;
+        let content = message.value.unwrap_or_default();
+        Some((message, content))
     }
 
-    fn location(&self) -> String {
-        self.reader.location(0)
+    fn checkpoint_after(&self, used: usize) -> Result<Vec<u8>> {
+        self.checkpoint(used)
     }
 
-    fn progress(&self) -> Option<Progress> {
-        self.reader.progress()
+    fn current_location(&self) -> String {
+        self.location(0)
     }
 
-    fn lane(&self) -> Option<Lane<'_>> {
-        Some(self.reader.lane())
+    fn current_lane(&self) -> Lane<'_> {
+        self.lane()
+    }
+
+    fn progress_so_far(&self) -> Option<Progress> {
+        self.progress()
     }
 }
 

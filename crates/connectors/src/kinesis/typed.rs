@@ -1,13 +1,12 @@
 //! The Kinesis source and sink of pipelines in Rust.
 
 use super::{KinesisMessage, KinesisReader, KinesisRecord, KinesisShards, KinesisWriter};
-use keystead_stream::engine::contain;
-use keystead_stream::{BatchId, Error, ErrorKind, Lane, Next, Result, Sink, Source, SplitReader, Timestamp};
+use crate::messages::{Decode, MessageReader, decoded, from_json};
+use keystead_stream::{BatchId, Lane, Next, Result, Sink, Source, SplitReader, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
-type Decode<T> = Arc<dyn Fn(&KinesisMessage<'_>) -> Result<Option<T>> + Send + Sync>;
 type Encode<T> = Box<dyn Fn(&T) -> Result<KinesisRecord> + Send + Sync>;
 
 /// A source that reads a Kinesis stream exactly once, and each shard only after its parents. Its positions are part
@@ -25,7 +24,7 @@ type Encode<T> = Box<dyn Fn(&T) -> Result<KinesisRecord> + Send + Sync>;
 /// ```
 pub struct FromKinesis<T> {
     shards: KinesisShards,
-    decode: Decode<T>,
+    decode: Decode<KinesisReader, T>,
 }
 
 impl<T> FromKinesis<T> {
@@ -41,12 +40,7 @@ impl<T> FromKinesis<T> {
 impl<T: DeserializeOwned + 'static> FromKinesis<T> {
     /// Reads each record as a `T` in JSON.
     pub fn json(shards: KinesisShards) -> Self {
-        FromKinesis::new(shards, |message| {
-            serde_json::from_slice(message.data).map(Some).map_err(|error| {
-                let cause = format!("the record is not the expected JSON: {}", error.to_string().escape_debug());
-                Error::new(ErrorKind::BadInput, cause).with_remedy("correct the producer or the event's type")
-            })
-        })
+        FromKinesis::new(shards, |message| from_json(message.data, "record").map(Some))
     }
 }
 
@@ -58,49 +52,34 @@ impl<T: 'static> Source for FromKinesis<T> {
     }
 
     fn open(&self, _split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
-        Ok(Box::new(Split { reader: self.shards.open(checkpoint)?, decode: Arc::clone(&self.decode), used: 0 }))
+        Ok(decoded::<KinesisReader, _>(self.shards.open(checkpoint)?, &self.decode))
     }
 }
 
-struct Split<T> {
-    reader: KinesisReader,
-    decode: Decode<T>,
-    /// 1 while the reader still stands at the record that was returned last.
-    used: usize,
-}
+impl MessageReader for KinesisReader {
+    type Message<'a> = KinesisMessage<'a>;
 
-impl<T> SplitReader<T> for Split<T> {
-    fn next(&mut self, now: Timestamp) -> Result<Next<T>> {
-        loop {
-            self.reader.consume(std::mem::take(&mut self.used));
-            let message = match (self.reader.advance(now)?, self.reader.peek(0)) {
-                (Next::Event(()), Some(message)) => message,
-                (Next::Commit, _) => return Ok(Next::Commit),
-                _ => return Ok(Next::Pending),
-            };
-            self.used = 1;
-            match contain(|| (self.decode)(&message)) {
-                Ok(Some(event)) => return Ok(Next::Event(event)),
-                Ok(None) => {}
-                Err(error) if error.is_about_one_event() => {
-                    let text = String::from_utf8_lossy(message.data).into_owned();
-                    return Ok(Next::Bad { error: error.at(self.location()), text });
-                }
-                Err(error) => return Err(error),
-            }
-        }
+    fn advance_past(&mut self, used: usize, now: Timestamp) -> Result<Next<()>> {
+        self.consume(used);
+        self.advance(now)
     }
 
-    fn checkpoint(&self) -> Result<Vec<u8>> {
-        self.reader.checkpoint(self.used)
+    fn current(&self) -> Option<(KinesisMessage<'_>, &[u8])> {
+        let message = self.peek(0)?;
+        let content = message.data;
+        Some((message, content))
     }
 
-    fn location(&self) -> String {
-        self.reader.location(0)
+    fn checkpoint_after(&self, used: usize) -> Result<Vec<u8>> {
+        self.checkpoint(used)
     }
 
-    fn lane(&self) -> Option<Lane<'_>> {
-        Some(self.reader.lane())
+    fn current_location(&self) -> String {
+        self.location(0)
+    }
+
+    fn current_lane(&self) -> Lane<'_> {
+        self.lane()
     }
 }
 

@@ -5,9 +5,10 @@ use crate::glob;
 use crate::limits::MAX_CACHED_SCRIPT_BYTES;
 use crate::reply::Reply;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// How many positions inside slots are remembered for `SCAN`, and their total bytes.
 const MAX_CURSORS: (usize, usize) = (16_384, 8 << 20);
@@ -99,9 +100,13 @@ pub(crate) struct State {
 #[derive(Default)]
 pub struct Hub(Mutex<State>);
 
+// `parking_lot`'s locks would take these auto traits away from a public type.
+impl std::panic::UnwindSafe for Hub {}
+impl std::panic::RefUnwindSafe for Hub {}
+
 impl Hub {
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The number of open connections.

@@ -6,9 +6,10 @@ use super::listing::Stamp;
 use super::place::Handle;
 use super::position::{Ending, Mark};
 use encoding_rs::Encoding;
+use parking_lot::{Mutex, MutexGuard};
 use std::io::{self, Read, Seek, SeekFrom};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -39,7 +40,7 @@ struct Shared {
 
 impl Shared {
     fn file(&self) -> MutexGuard<'_, Handle> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+        self.file.lock()
     }
 }
 

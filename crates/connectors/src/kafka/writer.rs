@@ -8,6 +8,7 @@ use super::client::{self, Consumer, Detached, Events, Seen, TIMEOUT};
 use super::{Kafka, KafkaRecord};
 use crate::values::quoted;
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
+use parking_lot::Mutex;
 use rdkafka::consumer::{Consumer as _, ConsumerGroupMetadata};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::message::{Header, OwnedHeaders};
@@ -15,7 +16,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(1);
@@ -62,6 +63,10 @@ impl Session {
     }
 }
 
+// `parking_lot`'s locks would take these auto traits away from a public type.
+impl std::panic::UnwindSafe for KafkaWriter {}
+impl std::panic::RefUnwindSafe for KafkaWriter {}
+
 impl KafkaWriter {
     /// Writes to this topic, exactly once.
     pub fn new(kafka: Kafka, topic: impl Into<String>) -> Self {
@@ -95,9 +100,8 @@ impl KafkaWriter {
     /// Writes a batch, unless the topic has it. The rules of `Sink::publish` apply.
     pub fn publish(&self, id: &BatchId, records: &[KafkaRecord]) -> Result<()> {
         let name = format!("{}-{}-{}-{:016x}-{}", self.prefix, id.pipeline, id.sink, id.launch, id.partition);
-        let slot =
-            Arc::clone(self.sessions.lock().unwrap_or_else(PoisonError::into_inner).entry(name.clone()).or_default());
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = Arc::clone(self.sessions.lock().entry(name.clone()).or_default());
+        let mut slot = slot.lock();
         // After a gap in the numbers another peer has had the id.
         let mut session = match slot.take().filter(|session| session.next >= id.number) {
             Some(session) => session,

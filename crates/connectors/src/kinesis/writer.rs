@@ -7,9 +7,10 @@ use crate::blocking;
 use aws_sdk_kinesis::primitives::Blob;
 use aws_sdk_kinesis::types::PutRecordsRequestEntry;
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
+use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAX_KEY_CHARS: usize = 256;
@@ -103,7 +104,7 @@ impl KinesisWriter {
             })?;
         }
         let series = (id.launch, id.sink.clone(), id.partition);
-        let lock = || self.unsent.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.unsent.lock();
         let known = lock().remove(&series).filter(|(number, _)| *number == id.number);
         let mut unsent = known.map_or_else(|| (0..records.len()).collect(), |(_, unsent)| unsent);
         let outcome = self.send(id, records, &mut unsent);

@@ -5,9 +5,10 @@ use crate::Allowlist;
 use crate::options::invalid;
 use crate::values::printable;
 use keystead_stream::{Error, ErrorKind, Result};
+use parking_lot::Mutex;
 use std::error::Error as _;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
@@ -175,7 +176,7 @@ impl Pool {
         let (pool, (sender, receiver)) = (Arc::clone(self), mpsc::channel());
         let task = runtime()?.spawn(async move {
             let _permit = pool.permits.acquire().await;
-            let idle = || pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let idle = || pool.idle.lock();
             let outcome = async {
                 let open = std::iter::from_fn(|| idle().pop()).find(|client| !client.is_closed());
                 let client = if let Some(client) = open { client } else { pool.database.connect().await? };

@@ -5,8 +5,9 @@
 use super::connection::{Pool, Postgres, failed};
 use crate::values::{listed, quoted};
 use keystead_stream::{Error, ErrorKind, Result};
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_postgres::types::Type;
 
@@ -76,6 +77,10 @@ pub(super) fn key_lists(key: &[&Column]) -> (String, String) {
     (columns.join(", "), values.join(", "))
 }
 
+// `parking_lot`'s locks would take these auto traits away from a public type.
+impl std::panic::UnwindSafe for PostgresTable {}
+impl std::panic::RefUnwindSafe for PostgresTable {}
+
 impl PostgresTable {
     /// The table with this name, as it would be written in a statement: `orders`, `shop.orders` or `"Orders"`.
     pub fn new(database: Postgres, name: impl Into<String>) -> Self {
@@ -115,7 +120,7 @@ impl PostgresTable {
 
     /// Runs work with the table's columns. After an error they are read again, since the table may have been altered.
     pub(super) fn with_schema<T>(&self, timeout: Duration, work: impl FnOnce(&Schema) -> Result<T>) -> Result<T> {
-        let cached = || self.schema.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = || self.schema.lock();
         let known = cached().clone();
         let schema = if let Some(schema) = known { schema } else { Arc::new(self.describe(timeout)?) };
         let outcome = work(&schema);

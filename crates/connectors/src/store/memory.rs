@@ -4,10 +4,11 @@ use super::address::Address;
 use super::{Backend, Object, Store, Stores};
 use bytes::Bytes;
 use keystead_stream::{Error, ErrorKind, Result};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Serves every URL from one set of objects in memory; only the URL's path counts. Clones share the objects.
@@ -17,6 +18,10 @@ pub struct MemoryStores {
     is_down: Arc<AtomicBool>,
     write_time: Duration,
 }
+
+// `parking_lot`'s locks would take these auto traits away from a public type.
+impl std::panic::UnwindSafe for MemoryStores {}
+impl std::panic::RefUnwindSafe for MemoryStores {}
 
 impl MemoryStores {
     /// Stores whose writes block for this long in real time, so not for simulations.
@@ -33,7 +38,7 @@ impl MemoryStores {
         if self.is_down.load(Relaxed) {
             return Err(Error::new(ErrorKind::Unavailable, "the store is not available"));
         }
-        Ok(self.objects.lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(self.objects.lock())
     }
 }
 

@@ -11,11 +11,12 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use keystead_stream::{BatchId, Error, ErrorKind, Result, Sink, Timestamp};
 use names::BatchName;
+use parking_lot::Mutex;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 const DEFAULT_LINGER: Duration = Duration::from_secs(5);
@@ -143,7 +144,7 @@ impl ToFiles {
 
     /// A writer that crashed leaves its batch to be published again, by a peer that did not publish the one before.
     fn may_have_leftovers(&self, id: &BatchId) -> bool {
-        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut published = self.published.lock();
         let last = published.insert(id.partition, (id.launch, id.number));
         last != Some((id.launch, id.number.wrapping_sub(1))) || id.number.is_multiple_of(SWEEP_EVERY)
     }

@@ -4,6 +4,7 @@ use super::cert::{Description, describe_der};
 use super::error::{explain, explained};
 use super::verify::{PeerVerifier, has_peer_usage};
 use super::{Error, H2, Result, TlsStream, buffered, files, provider};
+use parking_lot::{Mutex, RwLock};
 use rustls::client::Resumption;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -12,7 +13,7 @@ use rustls::{ClientConfig, ServerConfig};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -140,6 +141,10 @@ pub struct PeerTls {
     polling: Mutex<Polling>,
 }
 
+// `parking_lot`'s locks would take these auto traits away from a public type.
+impl std::panic::UnwindSafe for PeerTls {}
+impl std::panic::RefUnwindSafe for PeerTls {}
+
 impl PeerTls {
     /// Reads the files. Blocks.
     ///
@@ -151,7 +156,7 @@ impl PeerTls {
     }
 
     fn loaded(&self) -> Arc<Loaded> {
-        self.loaded.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.loaded.read().clone()
     }
 
     /// The certificate in use.
@@ -164,7 +169,7 @@ impl PeerTls {
     /// It compares contents, so a swapped symbolic link counts as a change. A change is acted on when two calls in a
     /// row see it, which skips files that are being written. A failure is reported once and retried at every call.
     pub fn reload(&self) -> Reload {
-        let mut polling = self.polling.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut polling = self.polling.lock();
         let read = Contents::read(&self.files);
         if read.as_ref().is_ok_and(|contents| *contents == self.loaded().contents) {
             *polling = Polling::default();
@@ -175,7 +180,7 @@ impl PeerTls {
         }
         match read.and_then(|contents| Loaded::new(&self.files, contents)) {
             Ok(loaded) => {
-                *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(loaded);
+                *self.loaded.write() = Arc::new(loaded);
                 *polling = Polling::default();
                 Reload::Replaced
             }

@@ -6,11 +6,12 @@ mod queue;
 mod tests;
 
 use file::RotatingFile;
+use parking_lot::{Condvar, Mutex};
 use queue::Queue;
 use serde::Serialize;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// A file is rotated at this size.
@@ -61,10 +62,6 @@ struct Shared {
     file: Mutex<RotatingFile>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// An audit log. Its file and thread are created at the first event.
 pub struct AuditLog {
     shared: Arc<Shared>,
@@ -84,7 +81,7 @@ impl AuditLog {
     /// # Errors
     /// Any I/O error.
     pub fn check(&self) -> io::Result<()> {
-        lock(&self.shared.file).open().map(drop)
+        self.shared.file.lock().open().map(drop)
     }
 
     /// Queues an event. Never waits for the disk.
@@ -98,7 +95,7 @@ impl AuditLog {
             }
         });
         let now_ms = (self.shared.unix_ms)();
-        if lock(&self.shared.queue).push(event, now_ms) {
+        if self.shared.queue.lock().push(event, now_ms) {
             self.shared.wake.notify_one();
         }
     }
@@ -116,7 +113,7 @@ impl AuditLog {
 
 impl Drop for AuditLog {
     fn drop(&mut self) {
-        lock(&self.shared.queue).is_closed = true;
+        self.shared.queue.lock().is_closed = true;
         self.shared.wake.notify_one();
     }
 }
@@ -125,8 +122,10 @@ impl Shared {
     fn work(&self) {
         loop {
             let idle = |queue: &mut Queue| queue.is_empty() && !queue.is_closed;
-            let waited = self.wake.wait_timeout_while(lock(&self.queue), TICK, idle);
-            let is_closed = waited.unwrap_or_else(PoisonError::into_inner).0.is_closed;
+            let mut queue = self.queue.lock();
+            self.wake.wait_while_for(&mut queue, idle, TICK);
+            let is_closed = queue.is_closed;
+            drop(queue);
             self.write(is_closed);
             if is_closed {
                 return;
@@ -135,9 +134,9 @@ impl Shared {
     }
 
     fn write(&self, with_open_summaries: bool) {
-        let mut file = lock(&self.file);
+        let mut file = self.file.lock();
         let now_ms = (self.unix_ms)();
-        let lines = lock(&self.queue).take(now_ms, with_open_summaries);
+        let lines = self.queue.lock().take(now_ms, with_open_summaries);
         if lines.is_empty() {
             return;
         }

@@ -2,6 +2,7 @@
 
 use crate::reply::Reply;
 use bytes::Bytes;
+use keystead_util::percent_decoded_setting;
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
@@ -40,7 +41,10 @@ impl Url {
         }
         let has_port = address.contains(':') && !address.ends_with(']');
         let address = if has_port { address.to_owned() } else { format!("{address}:6379") };
-        let login = login.splitn(2, ':').filter(|part| !part.is_empty()).map(percent_decoded);
+        let login = login
+            .splitn(2, ':')
+            .filter(|part| !part.is_empty())
+            .map(|part| percent_decoded_setting(part).map(Bytes::from));
         Ok(Url { address, login: login.collect::<Option<_>>().ok_or("the login has an invalid % escape")?, database })
     }
 
@@ -49,17 +53,6 @@ impl Url {
     pub fn at(&self, address: String) -> Self {
         Url { address, ..self.clone() }
     }
-}
-
-fn percent_decoded(text: &str) -> Option<Bytes> {
-    let mut parts = text.split('%');
-    let mut decoded = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (hex, rest) = part.split_at_checked(2)?;
-        decoded.push(u8::from_str_radix(hex, 16).ok()?);
-        decoded.extend_from_slice(rest.as_bytes());
-    }
-    Some(decoded.into())
 }
 
 /// A connection that speaks RESP2.

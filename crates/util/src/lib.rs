@@ -4,7 +4,9 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
 mod backoff;
+mod percent;
 mod spelling;
 
 pub use backoff::Backoff;
+pub use percent::{percent_decoded, percent_decoded_setting};
 pub use spelling::nearest;

@@ -25,12 +25,7 @@ impl Invalid {
 
 /// Decodes `%XX`; `None` if an escape is malformed or the result is not UTF-8.
 pub(crate) fn unescaped(text: &str) -> Option<String> {
-    let (mut rest, mut bytes) = (text.bytes(), Vec::with_capacity(text.len()));
-    while let Some(byte) = rest.next() {
-        let mut digit = || char::from(rest.next()?).to_digit(16);
-        bytes.push(if byte == b'%' { (digit()? << 4 | digit()?) as u8 } else { byte });
-    }
-    String::from_utf8(bytes).ok()
+    String::from_utf8(keystead_util::percent_decoded(text)?).ok()
 }
 
 /// The parameters of a query string.

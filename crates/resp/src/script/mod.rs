@@ -21,8 +21,7 @@ const READ_ONLY: Fail = fail("ERR Write commands are not allowed from read-only 
 
 /// The SHA-1 digest in hexadecimal, which names a script.
 pub(crate) fn digest(source: &[u8]) -> String {
-    let digest = ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, source);
-    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, source))
 }
 
 fn interpreter() -> mlua::Result<Lua> {

@@ -7,7 +7,7 @@ use crate::unit::{Effect, Work};
 fn root(command: &str) -> String {
     let mut client = Client::new();
     client.text(command);
-    client.store().entries[&b"k"[..]].header().unwrap().root.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&client.store().entries[&b"k"[..]].header().unwrap().root)
 }
 
 #[test]

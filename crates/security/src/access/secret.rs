@@ -43,7 +43,7 @@ impl fmt::Debug for Digest {
 
 impl From<Digest> for String {
     fn from(digest: Digest) -> String {
-        hex(&digest.0)
+        hex::encode(digest.0)
     }
 }
 
@@ -51,15 +51,9 @@ impl TryFrom<String> for Digest {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        if !is_hex(&text, 64) {
-            return Err("a hash must have 64 hex digits");
-        }
-        Ok(Digest(std::array::from_fn(|at| u8::from_str_radix(&text[2 * at..2 * at + 2], 16).unwrap_or_default())))
+        let bytes = hex::FromHex::from_hex(&text).ok().filter(|_| is_hex(&text, 64));
+        bytes.map(Digest).ok_or("a hash must have 64 hex digits")
     }
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub(super) fn is_hex(text: &str, digits: usize) -> bool {
@@ -78,5 +72,5 @@ pub(super) fn random<const N: usize>() -> Result<[u8; N], Problem> {
 /// # Errors
 /// If the system gives no random numbers.
 pub fn random_id() -> Result<String, Problem> {
-    random::<8>().map(|bytes| hex(&bytes))
+    random::<8>().map(hex::encode)
 }

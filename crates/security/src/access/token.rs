@@ -1,7 +1,7 @@
 //! The text of a token: `ks_ID_SECRET`, with 16 and 64 hex digits. The secret has 256 random bits, so a fast hash
 //! protects it.
 
-use super::secret::{hex, is_hex, random};
+use super::secret::{is_hex, random};
 use super::{Digest, Problem};
 
 /// Who a token belongs to.
@@ -39,7 +39,7 @@ impl TokenText {
     /// # Errors
     /// If the system gives no random numbers.
     pub fn generate(kind: TokenKind, id: String) -> Result<(Self, String), Problem> {
-        let text = format!("{}_{id}_{}", kind.prefix(), hex(&random::<32>()?));
+        let text = format!("{}_{id}_{}", kind.prefix(), hex::encode(random::<32>()?));
         Ok((TokenText { kind, id, hash: Digest::of(text.as_bytes()) }, text))
     }
 

@@ -225,7 +225,7 @@ pub(super) fn describe_der(der: &CertificateDer<'_>) -> Result<Description> {
         not_after: parsed.validity().not_after.timestamp(),
         is_ca: parsed.is_ca(),
         is_peer: !parsed.is_ca() && usage.is_some_and(|usage| usage.value.server_auth && usage.value.client_auth),
-        fingerprint: digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect(),
+        fingerprint: hex::encode(digest),
     })
 }
 

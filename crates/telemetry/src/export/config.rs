@@ -140,14 +140,7 @@ fn pairs(name: &str, variable: Variables<'_>) -> Result<Vec<(String, String)>, I
 }
 
 fn percent_decoded(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (hex, rest) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(hex, 16).ok()?);
-        bytes.extend(rest.as_bytes());
-    }
-    String::from_utf8(bytes).ok()
+    String::from_utf8(keystead_util::percent_decoded_setting(text)?).ok()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use super::cluster::{Connection, Elasticsearch, invalid};
 use crate::values::quoted;
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
+use keystead_util::Backoff;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, HashSet};
@@ -216,7 +217,7 @@ impl IndexWriter {
 
     /// Sends one request, and then again those of its actions that the cluster could not take.
     fn send_all(&self, mut actions: Vec<Action<'_>>) -> Result<()> {
-        let (mut failures, mut pause) = (0, self.first_pause);
+        let (mut failures, mut backoff) = (0, Backoff::new(self.first_pause, MAX_PAUSE));
         loop {
             let before = actions.len();
             match self.send(&mut actions) {
@@ -229,8 +230,7 @@ impl IndexWriter {
                 }
                 other => return other,
             }
-            std::thread::sleep(pause.min(MAX_PAUSE));
-            pause = pause.saturating_mul(2);
+            std::thread::sleep(backoff.next_delay());
         }
     }
 

@@ -125,7 +125,7 @@ impl Kafka {
         match config.create_native_config() {
             Ok(_) => Ok(config),
             Err(KafkaError::ClientConfig(RDKafkaConfRes::RD_KAFKA_CONF_UNKNOWN, _, name, _)) => {
-                let nearest = COMMON.iter().find(|known| strsim::damerau_levenshtein(known, &name) <= 2);
+                let nearest = keystead_util::nearest(&name, COMMON);
                 let listed = || "use a property from librdkafka's CONFIGURATION.md".to_owned();
                 Err(invalid(format!("there is no Kafka property {}", quoted(&name)))
                     .with_remedy(nearest.map_or_else(listed, |known| format!("did you mean {known:?}?"))))

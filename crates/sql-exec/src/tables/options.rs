@@ -116,18 +116,13 @@ impl Table {
 
 /// A remedy with the nearest valid name, or with all of them if none is near.
 pub(super) fn suggestion<'a>(name: &str, valid: impl IntoIterator<Item = &'a str>) -> String {
-    let (name, mut valid): (String, Vec<&str>) = (printable(name).to_lowercase(), valid.into_iter().collect());
+    let mut valid: Vec<&str> = valid.into_iter().collect();
     valid.sort_unstable();
     valid.dedup();
-    let similarity = |valid: &str| match valid.to_lowercase() {
-        // A forgotten prefix, such as that of the format.
-        valid if valid.ends_with(&format!(".{name}")) || valid.ends_with(&format!("-{name}")) => 0.9,
-        valid => strsim::normalized_damerau_levenshtein(&name, &valid),
-    };
-    match valid.iter().map(|valid| (similarity(valid), valid)).max_by(|a, b| a.0.total_cmp(&b.0)) {
-        Some((score, nearest)) if score >= 0.5 => format!("did you mean '{nearest}'?"),
-        Some(_) => format!("use one of '{}'", valid.join("', '")),
-        None => "remove it".to_owned(),
+    match keystead_util::nearest(name, valid.iter().copied()) {
+        Some(nearest) => format!("did you mean '{nearest}'?"),
+        None if valid.is_empty() => "remove it".to_owned(),
+        None => format!("use one of '{}'", valid.join("', '")),
     }
 }
 

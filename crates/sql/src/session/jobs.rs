@@ -5,7 +5,7 @@ use super::state::{IGNORE_UNCLAIMED, RECOVERY_PATH, SAVEPOINT_DIRECTORY, WAIT};
 use super::{Error, Outcome, Resource, Result, Role, Rows, Session};
 use crate::dataflow::decode_change;
 use crate::plan::{Op, Plan};
-use crate::{syntax, tables};
+use crate::tables;
 use bytes::Bytes;
 use futures::StreamExt;
 use keystead_stream::ErrorKind;
@@ -112,7 +112,7 @@ impl Session {
         if jobs.iter().any(|job| job.name == name) {
             return Ok(());
         }
-        let remedy = match syntax::nearest(name, jobs.iter().map(|job| job.name.as_str())) {
+        let remedy = match keystead_util::nearest(name, jobs.iter().map(|job| job.name.as_str())) {
             Some(nearest) => format!("did you mean '{nearest}'?"),
             None => "SHOW JOBS lists them".to_owned(),
         };

@@ -1,9 +1,10 @@
 //! Reads the tokens of a statement from left to right.
 
 use super::lexer::{Lexeme, lex};
-use super::names::{Name, invalid, nearest, position, refuse};
+use super::names::{Name, invalid, position, refuse};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use keystead_stream::{Error, Result};
+use keystead_util::nearest;
 
 pub(super) struct Cursor<'a> {
     pub(super) text: &'a str,

@@ -18,7 +18,7 @@ mod visit;
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
 pub(crate) use limits::{MAX_VIEW_DEPTH, on_large_stack};
 pub use names::Name;
-pub(crate) use names::{invalid, nearest, quoted, refuse, unknown};
+pub(crate) use names::{invalid, quoted, refuse, unknown};
 pub use query::Query;
 pub(crate) use query::Size;
 pub use script::{is_complete, split};

@@ -3,9 +3,7 @@
 use datafusion::sql::sqlparser::ast::Ident;
 use datafusion::sql::sqlparser::tokenizer::Location;
 use keystead_stream::{Error, ErrorKind};
-
-/// Longer names get no suggestion, because edit distance takes quadratic time.
-const MAX_COMPARED_BYTES: usize = 128;
+use keystead_util::nearest;
 
 /// An identifier and where it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,22 +57,6 @@ pub(crate) fn unknown<'a>(what: &str, name: &str, valid: impl IntoIterator<Item 
         None => String::new(),
     };
     refuse(format!("there is no {what} `{name}`"), remedy)
-}
-
-/// The candidate that `name` is most likely a misspelling of.
-pub(crate) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    if name.len() > MAX_COMPARED_BYTES {
-        return None;
-    }
-    let name = name.to_lowercase();
-    let tolerated = name.chars().count().div_ceil(3);
-    candidates
-        .into_iter()
-        .filter(|candidate| candidate.len() <= MAX_COMPARED_BYTES)
-        .map(|candidate| (strsim::osa_distance(&name, &candidate.to_lowercase()), candidate))
-        .filter(|(distance, _)| *distance <= tolerated)
-        .min()
-        .map(|(_, candidate)| candidate)
 }
 
 /// An identifier in backticks.

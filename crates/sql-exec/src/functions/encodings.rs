@@ -8,8 +8,8 @@ use crate::data::{SqlType, Value};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use keystead_stream::{Error, Result};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::Digest;
-use std::fmt::Write;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["hash_code"], |site| {
@@ -22,12 +22,10 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["bin"], |site| site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:b}", a.int(0)))))),
     function(&["hex"], |site| match site.types.first().is_some_and(SqlType::is_integer) {
         true => site.function(&[BigInt], 1, Text, |a| Ok(Value::Text(format!("{:X}", a.int(0))))),
-        false => site.function(&[data_type(site)], 1, Text, |a| limited(hex(a.bytes(0)).to_uppercase())),
+        false => site.function(&[data_type(site)], 1, Text, |a| limited(hex::encode_upper(a.bytes(0)))),
     }),
     function(&["unhex"], |site| {
-        site.function(&[Text], 1, Bytes, |a| {
-            Ok(a.bytes(0).rchunks(2).rev().map(from_hex).collect::<Option<_>>().map_or(Value::Null, Value::Bytes))
-        })
+        site.function(&[Text], 1, Bytes, |a| Ok(unhex(a.bytes(0)).map_or(Value::Null, Value::Bytes)))
     }),
     function(&["to_base64"], |site| {
         site.function(&[data_type(site)], 1, Text, |a| limited(BASE64_STANDARD.encode(a.bytes(0))))
@@ -40,19 +38,7 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     }),
     function(&["encode"], encode),
     function(&["decode"], decode),
-    function(&["url_encode"], |site| {
-        site.function(&[Text], 1, Text, |a| {
-            let mut encoded = String::new();
-            for byte in a.bytes(0) {
-                match byte {
-                    b' ' => encoded.push('+'),
-                    _ if byte.is_ascii_alphanumeric() || b".-*_".contains(byte) => encoded.push(char::from(*byte)),
-                    _ => write!(encoded, "%{byte:02X}")?,
-                }
-            }
-            limited(encoded)
-        })
-    }),
+    function(&["url_encode"], |site| site.function(&[Text], 1, Text, |a| limited(url_encode(a.text(0))))),
     function(&["url_decode"], |site| site.function(&[Text], 1, Text, |a| Ok(text(url_decode(a.text(0)))))),
     function(&["parse_url"], |site| {
         site.function(&[Text, Text, Text], 2, Text, |a| Ok(text(url_part(a.text(0), a.text(1), a.optional_text(2)))))
@@ -83,23 +69,22 @@ fn digest(site: &Site<'_>, count: usize, hash: fn(&[u8]) -> String) -> Result<Bo
 }
 
 fn digest_of<D: Digest>(bytes: &[u8]) -> String {
-    hex(&D::digest(bytes))
+    hex::encode(D::digest(bytes))
 }
 
 fn limited(text: String) -> Result<Value> {
     check_length(text.len()).map(|()| Value::Text(text))
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .filter_map(|digit| char::from_digit(digit.into(), 16))
-        .collect()
+/// Hexadecimal digits, of which the first stands alone if their number is odd.
+fn unhex(digits: &[u8]) -> Option<Vec<u8>> {
+    hex::decode([&b"0"[..digits.len() % 2], digits].concat()).ok()
 }
 
-fn from_hex(digits: &[u8]) -> Option<u8> {
-    digits.iter().try_fold(0, |byte: u8, digit| Some(byte << 4 | char::from(*digit).to_digit(16)? as u8))
+/// Encodes like an HTML form.
+fn url_encode(text: &str) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'*').remove(b'_').remove(b' ');
+    utf8_percent_encode(text, ESCAPED).to_string().replace(' ', "+")
 }
 
 /// The highest character of the single-byte set that the second argument names; `None` for UTF-8.
@@ -134,14 +119,7 @@ fn decode(site: &Site<'_>) -> Result<Bound> {
 }
 
 fn url_decode(text: &str) -> Option<String> {
-    let (mut decoded, mut rest) = (Vec::new(), text.as_bytes());
-    while let Some(byte) = rest.split_off_first() {
-        decoded.push(match byte {
-            b'+' => b' ',
-            b'%' => from_hex(rest.split_off(..2)?)?,
-            other => *other,
-        });
-    }
+    let decoded = keystead_util::percent_decoded(&text.replace('+', " "))?;
     Some(String::from_utf8_lossy(&decoded).into_owned())
 }
 
@@ -167,5 +145,23 @@ fn url_part<'a>(url: &'a str, part: &str, key: Option<&str>) -> Option<&'a str> 
         ("AUTHORITY", None) => Some(authority),
         ("USERINFO", None) => user,
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_odd_hexadecimal_digit_comes_first() {
+        let bytes = ["", "aB", "abc", "+1"].map(|text| unhex(text.as_bytes()));
+        assert_eq!(bytes, [Some(vec![]), Some(vec![0xAB]), Some(vec![0xA, 0xBC]), None]);
+    }
+
+    #[test]
+    fn urls_are_encoded_like_forms() {
+        assert_eq!(url_encode("a b+ä.-*_~"), "a+b%2B%C3%A4.-*_%7E");
+        assert_eq!(url_decode("a+b%2B%C3%A4%FF").as_deref(), Some("a b+ä\u{fffd}"));
+        assert_eq!(["%", "%+1"].map(url_decode), [None, None]);
     }
 }

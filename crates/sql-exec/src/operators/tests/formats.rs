@@ -9,7 +9,7 @@ fn stored(case: &Case, more: impl FnOnce(&mut Bench)) -> Vec<String> {
     set_time(&mut bench, 1_000);
     bench.insert(0, 3, row([1, 5, 0, 10_000])[..case.width].to_vec()).unwrap();
     more(&mut bench);
-    let hex = |bytes: &Vec<u8>| bytes.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
+    let hex = |bytes: &Vec<u8>| hex::encode(bytes);
     let built = case.build().unwrap();
     let rows = built.states.iter().flat_map(|(name, _)| bench.harness.state_rows("op", name).unwrap());
     let rows = rows.map(|(key, sub, value)| [&key, &sub, &value].map(hex).join(" "));

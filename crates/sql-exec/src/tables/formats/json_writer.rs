@@ -5,7 +5,6 @@ use super::{Field, in_column, scalar};
 use crate::data::{SqlType, Value};
 use crate::tables::sink::Encode;
 use keystead_stream::{Error, Result};
-use std::io::Write;
 
 /// Writes the fields of a row as an object.
 pub(in crate::tables) fn encoder(fields: &[Field], style: Style) -> Encode {
@@ -80,7 +79,8 @@ pub(in crate::tables) fn write(out: &mut Vec<u8>, value: &Value, ty: &SqlType, s
         }
         (Value::Bytes(bytes), _) if style.hex => quoted(out, |out| {
             out.extend_from_slice(b"\\\\x");
-            Ok(bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}"))?)
+            out.extend_from_slice(hex::encode(bytes).as_bytes());
+            Ok(())
         })?,
         (Value::Float(number), _) if !number.is_finite() => quoted(out, |out| scalar::write(out, value, ty))?,
         (_, SqlType::Date | SqlType::Time | SqlType::Bytes) => quoted(out, |out| scalar::write(out, value, ty))?,

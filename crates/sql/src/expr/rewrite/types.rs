@@ -9,14 +9,11 @@ const MARKER: &str = "keystead_type_";
 
 /// One word that stands for a type, for types that the SQL parser cannot read.
 pub(crate) fn type_marker(ty: &SqlType) -> String {
-    let json = serde_json::to_vec(ty).unwrap_or_default();
-    json.iter().fold(MARKER.to_owned(), |word, byte| word + &format!("{byte:02x}"))
+    MARKER.to_owned() + &hex::encode(serde_json::to_vec(ty).unwrap_or_default())
 }
 
 fn marked(word: &str) -> Option<SqlType> {
-    let pairs = word.strip_prefix(MARKER)?.as_bytes().chunks(2);
-    let json: Option<Vec<u8>> = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect();
-    serde_json::from_slice(&json?).ok().filter(SqlType::is_valid)
+    serde_json::from_slice(&hex::decode(word.strip_prefix(MARKER)?).ok()?).ok().filter(SqlType::is_valid)
 }
 
 /// The type with this name.

@@ -4,7 +4,7 @@ use crate::data::{Column, SqlType, Value};
 use crate::tables::Table;
 use crate::tables::formats::scalar;
 use keystead_stream::{Error, Result};
-use std::io::Write;
+use percent_encoding::{percent_decode, percent_encode_byte};
 use std::path::{Path, PathBuf};
 
 /// The longest name of a directory on common file systems.
@@ -91,21 +91,28 @@ impl Partitions {
 fn escape(out: &mut Vec<u8>, text: &[u8]) {
     for byte in text {
         if byte.is_ascii_control() || b"\"#%'*/:=?\\{}[]^~".contains(byte) {
-            // Writing to a vector does not fail.
-            let _ = write!(out, "%{byte:02X}");
+            out.extend_from_slice(percent_encode_byte(*byte).as_bytes());
         } else {
             out.push(*byte);
         }
     }
 }
 
-fn unescape(mut text: &[u8]) -> Vec<u8> {
-    let mut plain = Vec::new();
-    while let Some((&byte, rest)) = text.split_first() {
-        let digits = rest.get(..2).filter(|_| byte == b'%');
-        let escaped = digits.and_then(|digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok());
-        plain.push(escaped.unwrap_or(byte));
-        text = &rest[if escaped.is_some() { 2 } else { 0 }..];
+/// A `%` that starts no escape is text, as other programs may have written it.
+fn unescape(text: &[u8]) -> Vec<u8> {
+    percent_decode(text).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_reserved_characters_are_escaped_and_only_escapes_are_decoded() {
+        let mut name = Vec::new();
+        escape(&mut name, "é a/%\n".as_bytes());
+        assert_eq!(name, "é a%2F%25%0A".as_bytes());
+        assert_eq!(unescape(&name), "é a/%\n".as_bytes());
+        assert_eq!(unescape(b"10%+5%"), b"10%+5%");
     }
-    plain
 }

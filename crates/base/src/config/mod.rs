@@ -11,7 +11,6 @@ mod limits;
 #[allow(missing_docs, reason = "not part of the API")]
 mod listeners;
 mod log_limit;
-mod nearest;
 mod node;
 mod savepoint_dir;
 #[allow(missing_docs, reason = "not part of the API")]

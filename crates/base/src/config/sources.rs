@@ -1,6 +1,5 @@
 //! The sources of options and their precedence: command line, then environment variables, then the file.
 
-use super::nearest::nearest;
 use super::{Backend, Limits, Setting};
 use crate::error::{Code, Error, Result};
 use serde::{Deserialize, Deserializer};
@@ -194,10 +193,13 @@ fn read(path: &Path) -> Result<String> {
 fn check_keys<'a>(keys: impl Iterator<Item = &'a String>, prefix: &str, known: &[&str], place: &str) -> Result<()> {
     for key in keys {
         if !known.contains(&key.as_str()) {
-            let hint = nearest(key, known).unwrap_or_default();
+            let remedy = match keystead_util::nearest(key, known.iter().copied()) {
+                Some(meant) => format!("did you mean \"{prefix}{meant}\"?"),
+                None => format!("use one of {}", known.join(", ")),
+            };
             return Err(Error::new(Code::InvalidConfig, format!("there is no option \"{prefix}{key}\""))
                 .at(place)
-                .remedy(format!("did you mean \"{prefix}{hint}\"?")));
+                .remedy(remedy));
         }
     }
     Ok(())

@@ -116,6 +116,8 @@ fn an_unknown_key_is_named_with_the_nearest_one() {
     assert!(text.contains("partitons") && text.contains("\"partitions\"") && text.contains("k.toml"), "{text}");
     let error = Options::from_toml("[limits]\nmax_keybytes = 3", "k.toml").expect_err("unknown");
     assert!(error.to_string().contains("limits.max_key_bytes"), "{error}");
+    let text = Options::from_toml("colour = 3", "k.toml").expect_err("unknown").to_string();
+    assert!(text.contains("use one of") && text.contains("partitions"), "{text}");
 }
 
 #[test]

@@ -18,8 +18,8 @@ mod monitor;
 mod throttle;
 mod window;
 
-pub use backoff::Backoff;
 pub use backoff::BackoffLevel;
+pub use keystead_util::Backoff;
 pub use latency::LATENCY_BOUNDS_US;
 pub use latency::{CommitSummary, CommitTimes, LatencySummary, LatencyWindow};
 pub use monitor::LoadSample;

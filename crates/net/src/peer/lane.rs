@@ -10,6 +10,7 @@ use bytes::Bytes;
 use grid_proto::keystead::peer::v1::RequestFrame;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::flow::Backoff;
 use keystead_base::types::{Incarnation, NodeId};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -36,10 +37,10 @@ pub(super) struct Keepalive {
 
 enum State {
     Down,
-    /// Backing off after a failed attempt: the time of the next attempt, the current backoff, and the error.
+    /// Backing off after a failed attempt: the time of the next attempt, the backoff of later ones, and the error.
     BackingOff {
         until: Instant,
-        pause: Duration,
+        backoff: Backoff,
         error: Error,
     },
     /// Ends when the sender is dropped.
@@ -207,19 +208,19 @@ impl LaneSlot {
 
     fn next_step(self: &Arc<Self>, me: &PeerIdentity) -> NextStep {
         let mut state = self.state();
-        let mut pause = self.context.config.backoff_first;
+        let mut backoff = Backoff::new(self.context.config.backoff_first, self.context.config.backoff_max);
         match &*state {
             State::Up(connection) if !connection.ended() && connection.greeted_as == *me => {
                 return NextStep::Use(connection.clone());
             }
             State::Connecting(attempt) => return NextStep::Wait(attempt.clone()),
             State::BackingOff { until, error, .. } if *until > Instant::now() => return NextStep::Fail(error.clone()),
-            State::BackingOff { pause: last, .. } => pause = (*last * 2).min(self.context.config.backoff_max),
+            State::BackingOff { backoff: continued, .. } => backoff = *continued,
             State::Up(_) | State::Down => {}
         }
         let (done, attempt) = watch::channel(());
         *state = State::Connecting(attempt.clone());
-        let ending = AttemptEnding { slot: self.clone(), pause, result: None, _done: done };
+        let ending = AttemptEnding { slot: self.clone(), backoff, result: None, _done: done };
         clock::spawn(connect(ending, me.clone()));
         NextStep::Wait(attempt)
     }
@@ -312,7 +313,7 @@ impl Drop for RetireIfSilent<'_> {
 /// Records the outcome of a connection attempt, even if its task is cancelled, and wakes the waiters.
 struct AttemptEnding {
     slot: Arc<LaneSlot>,
-    pause: Duration,
+    backoff: Backoff,
     result: Option<Result<Connection>>,
     _done: watch::Sender<()>,
 }
@@ -338,7 +339,8 @@ impl Drop for AttemptEnding {
                     Target::Node(node) => Some(PeerEvent::Lost(node)),
                     Target::Address(_) => None,
                 };
-                (State::BackingOff { until: Instant::now() + self.pause, pause: self.pause, error }, event)
+                let until = Instant::now() + self.backoff.next_delay();
+                (State::BackingOff { until, backoff: self.backoff, error }, event)
             }
         };
         *self.slot.state() = state;

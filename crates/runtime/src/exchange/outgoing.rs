@@ -2,6 +2,7 @@
 
 use super::message::{Ack, Chunk, Message};
 use keystead_base::clock::Instant;
+use keystead_base::flow::Backoff;
 use keystead_base::planted::{Bug, planted};
 use keystead_stream::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 /// A channel without progress is probed after this time, then with exponential backoff.
 const FIRST_PROBE: Duration = Duration::from_millis(300);
-const LAST_PROBE: Duration = Duration::from_secs(2);
+const PROBES: Backoff = Backoff::new(FIRST_PROBE, Duration::from_secs(2));
 /// Every chunk behind a gap asks for a resend; one answer in this time is enough.
 const RESEND_PAUSE: Duration = Duration::from_millis(100);
 
@@ -30,7 +31,8 @@ struct Channel {
     /// With the id of their batch.
     chunks: VecDeque<(u64, Chunk)>,
     probe_at: Instant,
-    backoff: Duration,
+    /// Probes since the last progress.
+    probes: u32,
     resent_at: Option<Instant>,
 }
 
@@ -75,7 +77,7 @@ impl Outgoing {
             let channel = self.channels.entry((chunk.edge, chunk.receiver)).or_insert_with(|| Channel {
                 chunks: VecDeque::new(),
                 probe_at: now + FIRST_PROBE,
-                backoff: FIRST_PROBE,
+                probes: 0,
                 resent_at: None,
             });
             chunk.after = channel.chunks.back().map_or(0, |(_, previous)| previous.end);
@@ -90,7 +92,7 @@ impl Outgoing {
         let Some(channel) = self.channels.get_mut(&(ack.edge, ack.receiver)) else { return false };
         while let Some(&(id, _)) = channel.chunks.front().filter(|(_, chunk)| chunk.end <= ack.next) {
             channel.chunks.pop_front();
-            (channel.probe_at, channel.backoff) = (now + FIRST_PROBE, FIRST_PROBE);
+            (channel.probe_at, channel.probes) = (now + FIRST_PROBE, 0);
             if let Ok(at) = self.batches.binary_search_by_key(&id, |batch| batch.id) {
                 self.batches[at].unacknowledged -= 1;
             }
@@ -122,8 +124,8 @@ impl Outgoing {
     /// Probes the channels that have made no progress. A slow receiver is not sent the same records again.
     pub fn probe(&mut self, now: Instant, send: &mut Vec<Message>) {
         for channel in self.channels.values_mut().filter(|channel| channel.probe_at <= now) {
-            channel.backoff = (channel.backoff * 2).min(LAST_PROBE);
-            channel.probe_at = now + channel.backoff;
+            channel.probes = channel.probes.saturating_add(1);
+            channel.probe_at = now + PROBES.delay(channel.probes);
             let probe =
                 |(_, last): &(u64, Chunk)| Chunk { after: last.end, count: 0, records: Default::default(), ..*last };
             send.extend(channel.chunks.back().map(probe).map(Message::Chunk));
@@ -149,7 +151,7 @@ impl Outgoing {
 
 impl Channel {
     fn resend(&mut self, now: Instant, send: &mut Vec<Message>) {
-        (self.resent_at, self.probe_at, self.backoff) = (Some(now), now + FIRST_PROBE, FIRST_PROBE);
+        (self.resent_at, self.probe_at, self.probes) = (Some(now), now + FIRST_PROBE, 0);
         send.extend(self.chunks.iter().map(|(_, chunk)| Message::Chunk(chunk.clone())));
     }
 }

@@ -5,6 +5,7 @@
 //! the replica's own lease must also have expired, and each voter checks its own lease.
 
 use keystead_base::clock::Instant;
+use keystead_base::flow::Backoff;
 use keystead_base::types::{GroupId, Incarnation, NodeId};
 use keystead_net::peer::FalseAlarms;
 use keystead_raft::{ELECTION, Reason};
@@ -14,10 +15,9 @@ use std::time::Duration;
 /// Delay between consecutive replicas in the campaign order. An election takes less than this, even under load.
 const CAMPAIGN_STAGGER: Duration = Duration::from_millis(150);
 /// Backoff before a replica campaigns again after voters refused it because their leases had not expired.
-const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(640));
 /// Number of retries before the backoff starts to double. The voters' leases expire shortly after this replica's.
 const FAST_RETRIES: u32 = 8;
-const MAX_BACKOFF: Duration = Duration::from_millis(640);
 /// Maximum polling interval. No event signals that a group has a new leader, which may then fall silent.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A hint expires after this time; Raft's own timeouts have fired by then.
@@ -176,8 +176,7 @@ impl FailureDetector {
                 let at = self.campaign_time(follower, &orphan, rank, now).max(orphan.retry_at);
                 if at <= now {
                     poll.campaign.push((follower.group, orphan.reason));
-                    orphan.retry_at = now
-                        + (RETRY_BACKOFF * (1 << orphan.times.saturating_sub(FAST_RETRIES).min(8))).min(MAX_BACKOFF);
+                    orphan.retry_at = now + RETRY_BACKOFF.delay(orphan.times.saturating_sub(FAST_RETRIES));
                     orphan.times += 1;
                     orphan.lost += u32::from(follower.voted.is_some());
                 }
@@ -238,7 +237,7 @@ impl FailureDetector {
     fn campaign_time(&self, follower: &Follower, orphan: &Orphan, rank: usize, now: Instant) -> Instant {
         let free = match follower.voted {
             // Double the timeout after each failed election, in case elections are slow, for example under load.
-            Some(voted) => voted + ELECTION * (1 << orphan.lost.min(4)),
+            Some(voted) => voted + Backoff::doubling(ELECTION, 4).delay(orphan.lost),
             None if orphan.free => orphan.since,
             None => {
                 // False alarms come from silence under CPU pressure. They do not extend the timeout for a broken

@@ -103,7 +103,7 @@ impl Shown {
                 json.map(|json| (Shown::json(&json.to_string()), false))
             }
         };
-        decoded.unwrap_or_else(|| (Shown::Text(value.data.iter().map(|byte| format!("{byte:02x}")).collect()), false))
+        decoded.unwrap_or_else(|| (Shown::Text(hex::encode(&value.data)), false))
     }
 
     /// A task's result.

@@ -282,7 +282,7 @@ impl WatchToken {
 
     /// The token as text: its bytes in hexadecimal.
     pub fn to_text(&self) -> String {
-        self.encode().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(self.encode())
     }
 
     /// Reads what [`WatchToken::to_text`] wrote.
@@ -290,14 +290,9 @@ impl WatchToken {
     /// # Errors
     /// `InvalidToken`.
     pub fn from_text(text: &str) -> Result<Self> {
-        let bad = || Error::new(Code::InvalidToken, "the text is not a valid watch token");
-        let digits = text.as_bytes();
-        if !digits.len().is_multiple_of(2) || !digits.iter().all(u8::is_ascii_hexdigit) {
-            return Err(bad());
-        }
-        let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-        let bytes: Option<Vec<u8>> = digits.chunks(2).map(byte).collect();
-        WatchToken::decode(&bytes.ok_or_else(bad)?.into())
+        let bytes =
+            hex::decode(text).map_err(|_| Error::new(Code::InvalidToken, "the text is not a valid watch token"))?;
+        WatchToken::decode(&bytes.into())
     }
 }
 

@@ -42,8 +42,7 @@ impl SubscriptionToken {
 
 impl fmt::Display for SubscriptionToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{VERSION}.")?;
-        self.page.iter().flatten().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        write!(f, "{VERSION}.{}", hex::encode(self.page.as_deref().unwrap_or_default()))?;
         self.beyond.iter().try_for_each(|(partition, position)| write!(f, ".{partition}-{position}"))
     }
 }

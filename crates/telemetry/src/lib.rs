@@ -11,6 +11,7 @@
 pub mod export;
 pub mod logs;
 pub mod spans;
+mod targets;
 
 /// An option or variable with a value that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use crate::Invalid;
 use crate::export::Exporter;
+use crate::targets::{PublicTargets, translate_filter};
 use serde_json::{Map, Value};
 use std::io::IsTerminal;
 use tracing::Level;
@@ -39,12 +40,18 @@ pub fn install(format: Format, exporter: Option<&Exporter>) -> bool {
     let asked = std::env::var("RUST_LOG").ok().filter(|asked| !asked.is_empty());
     // The last directive for a target wins, so `RUST_LOG` can re-enable openraft's logs.
     let filter = format!("openraft=off,chitchat=error,{}", asked.as_deref().unwrap_or("info"));
-    let filter = EnvFilter::builder().parse_lossy(filter);
+    let filter = EnvFilter::builder().parse_lossy(translate_filter(&filter));
     // Internal errors would report a closed standard error with `eprintln!`, which panics.
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).log_internal_errors(false);
     let lines = match format {
         Format::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
-        Format::Json => lines.json().flatten_event(true).with_current_span(false).with_span_list(false).boxed(),
+        Format::Json => lines
+            .json()
+            .flatten_event(true)
+            .with_current_span(false)
+            .with_span_list(false)
+            .map_event_format(PublicTargets)
+            .boxed(),
     };
     let mut layers = vec![lines.with_filter(filter).boxed()];
     layers.extend(exporter.and_then(Exporter::layer));

@@ -4,36 +4,41 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The modules under `src`, top to bottom: each uses only its own layer and those below.
+/// The crates of a peer, top to bottom: each depends only on those in later rows. The other crates depend on none of
+/// these.
 const LAYERS: &[&[&str]] = &[
-    &["cli"],
-    &["grid"],
-    &["api", "client"],
+    &["api", "sql-host"],
     &["node"],
-    &["stream"],
-    &["compute"],
-    &["partition"],
-    &["access"],
-    &["meta"],
-    &["raft"],
-    &["storage", "net"],
-    &["membership", "ring"],
-    &["types", "flow", "error", "config", "clock", "failpoint", "planted"],
+    &["runtime"],
+    &["partition", "client"],
+    &["raft", "wire"],
+    &["storage", "net", "meta"],
+    &["base"],
 ];
 
-/// Each large dependency and the only folders under `src` that may use it.
+/// Modules that use nothing else of their crate.
+const SELF_CONTAINED: &[&str] = &["crates/node/src/access", "crates/net/src/membership", "crates/meta/src/ring"];
+
+/// Modules that the rest of their crate does not use, and who may.
+const ON_TOP: &[(&str, &[&str])] = &[("crates/partition/src/compute", &[]), ("src/cli", &["src/compat"])];
+
+/// Each large dependency and the only places in the layers and in `src` that may use it.
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
-    ("openraft", &["src/raft"]),
-    ("chitchat", &["src/membership"]),
-    ("sled", &["src/storage/backend"]),
-    ("fjall", &["src/storage/backend"]),
-    ("fail", &["src/failpoint"]),
-    ("hashring", &["src/ring"]),
-    ("tonic", &["src/api", "src/client", "src/net"]),
-    ("axum", &["src/api"]),
-    ("prometheus_client", &["src/node"]),
-    ("clap", &["src/cli"]),
+    ("openraft", &["crates/raft"]),
+    ("chitchat", &["crates/net/src/membership"]),
+    ("sled", &["crates/storage/src/backend"]),
+    ("fjall", &["crates/storage/src/backend"]),
+    ("fail", &["crates/base/src/failpoint"]),
+    ("hashring", &["crates/meta/src/ring"]),
+    ("tonic", &["crates/api", "crates/client", "crates/net", "crates/wire", "crates/sql-host"]),
+    ("axum", &["crates/api"]),
+    ("prometheus_client", &["crates/node"]),
+    ("keystead_sql", &["crates/sql-host", "src"]),
+    ("clap", &["src/cli", "src/compat"]),
 ];
+
+/// Without tests. A larger crate makes each edit slow to compile.
+const MAX_CRATE_LINES: usize = 25_000;
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -88,7 +93,7 @@ fn test_only(sources: &[Source]) -> Vec<String> {
         };
         let mut lines = source.text.lines().map(str::trim);
         while let Some(line) = lines.next() {
-            if line != "#[cfg(test)]" {
+            if line != "#[cfg(test)]" && !line.starts_with("#[cfg(any(test, ") {
                 continue;
             }
             let next = lines.next().unwrap_or_default();
@@ -144,28 +149,51 @@ fn reached(text: &str) -> BTreeSet<String> {
     names
 }
 
-fn layer(module: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&module))
+/// The source folders of the root package and the layers.
+fn peer_folders() -> Vec<String> {
+    let layers = LAYERS.iter().flat_map(|row| row.iter()).map(|name| format!("crates/{name}/src"));
+    layers.chain(["src".to_owned()]).collect()
 }
 
-/// The top module that a path under `src` belongs to; `None` for `lib.rs` and `main.rs`.
-fn top_module(path: &str) -> Option<String> {
-    let name = path.strip_prefix("src/")?.split('/').next()?.trim_end_matches(".rs");
-    (name != "lib" && name != "main").then(|| name.to_owned())
+fn peer_sources() -> Vec<Source> {
+    peer_folders().iter().flat_map(|folder| compiled(folder)).collect()
 }
 
+fn crate_names() -> Vec<String> {
+    let entries = std::fs::read_dir(root().join("crates")).expect("a folder").flatten();
+    entries.map(|entry| entry.file_name().display().to_string()).collect()
+}
+
+/// The layers in a crate's `[dependencies]` that are not below it.
+fn upward_dependencies(name: &str, manifest: &str) -> Vec<String> {
+    let row = |name: &str| LAYERS.iter().position(|row| row.contains(&name));
+    let table = manifest
+        .split(
+            "
+[dependencies]
+",
+        )
+        .nth(1)
+        .unwrap_or_default();
+    let lines = table.lines().take_while(|line| !line.starts_with('['));
+    let used = lines.filter_map(|line| line.strip_prefix("keystead-")?.split(['.', ' ']).next());
+    let is_upward = |used: &&str| row(used).is_some_and(|used| row(name).is_none_or(|own| used <= own));
+    used.filter(is_upward).map(|used| format!("{name} depends on {used}")).collect()
+}
+
+/// Violations of [`SELF_CONTAINED`] and [`ON_TOP`].
 fn upward_uses(sources: &[Source]) -> Vec<String> {
     let mut wrong = Vec::new();
     for source in sources {
-        let Some(module) = top_module(&source.path) else { continue };
-        let Some(own) = layer(&module) else {
-            wrong.push(format!("{}: module {module} has no layer in this test", source.path));
-            continue;
-        };
+        let is_in = |folder: &str| source.path.starts_with(&format!("{folder}/"));
         for used in reached(&code(source)) {
-            // Any other name is a re-export at the crate root or a macro.
-            if layer(&used).is_some_and(|used| used < own) {
-                wrong.push(format!("{}: {module} uses {used}, which is in a higher layer", source.path));
+            let leaves = SELF_CONTAINED.iter().any(|module| is_in(module) && !module.ends_with(&format!("/{used}")));
+            let enters = ON_TOP.iter().any(|(module, users)| {
+                let is_sibling = module.strip_suffix(&format!("/{used}")).is_some_and(is_in);
+                is_sibling && !is_in(module) && !users.iter().copied().any(is_in)
+            });
+            if leaves || enters {
+                wrong.push(format!("{} uses {used}, which is in a higher layer", source.path));
             }
         }
     }
@@ -174,25 +202,68 @@ fn upward_uses(sources: &[Source]) -> Vec<String> {
 
 #[test]
 fn dependencies_point_downwards() {
-    let wrong = upward_uses(&compiled("src"));
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let mut wrong = upward_uses(&peer_sources());
+    for name in crate_names() {
+        let manifest = std::fs::read_to_string(root().join(format!("crates/{name}/Cargo.toml"))).expect("a manifest");
+        wrong.extend(upward_dependencies(&name, &manifest));
+    }
+    assert!(
+        wrong.is_empty(),
+        "{}",
+        wrong.join(
+            "
+"
+        )
+    );
 }
 
 #[test]
 fn an_upward_use_is_found() {
     let source = |path: &str, text: &str| Source { path: path.to_owned(), text: text.to_owned() };
     let table = [
-        ("src/ring/x.rs", "use crate::node::Node;", 1),
-        ("src/partition/x.rs", "use crate::{\n    types::{A, B}, compute::Registry,\n    meta,\n};", 1),
-        ("src/meta/x.rs", "fn f() { crate::partition::check() }", 1),
-        ("src/compute/x.rs", "use crate::partition::SlotView;\n// crate::cli\nuse crate::error::Result;", 0),
-        ("src/ring/x.rs", "#[cfg(test)]\nmod tests {\n    use crate::cli::run;\n}", 0),
-        ("src/new/x.rs", "", 1),
-        ("src/main.rs", "use keystead::cli;", 0),
+        ("crates/meta/src/ring/x.rs", "use crate::MetaView;", 1),
+        ("crates/meta/src/ring/x.rs", "use crate::ring::place;", 0),
+        (
+            "crates/partition/src/x.rs",
+            "use crate::{
+    rows::{A, B}, compute::Registry,
+    entry,
+};",
+            1,
+        ),
+        ("crates/partition/src/compute/x.rs", "use crate::{SlotView, compute::Registry};", 0),
+        ("src/grid/x.rs", "fn f() { crate::cli::run() }", 1),
+        (
+            "src/grid/x.rs",
+            "// crate::cli
+#[cfg(test)]
+mod tests {
+    use crate::cli::run;
+}",
+            0,
+        ),
     ];
     for (path, text, count) in table {
         let wrong = upward_uses(&[source(path, text)]);
         assert_eq!(wrong.len(), count, "{path}: {wrong:?}");
+    }
+    let manifest = "
+[dependencies]
+keystead-partition.workspace = true
+[dev-dependencies]
+keystead-api = {}
+";
+    for (name, count) in [("node", 0), ("client", 1), ("raft", 1), ("stream", 1)] {
+        assert_eq!(upward_dependencies(name, manifest).len(), count, "{name}");
+    }
+}
+
+#[test]
+fn no_crate_is_too_large() {
+    let folders = crate_names().into_iter().map(|name| format!("crates/{name}/src")).chain(["src".to_owned()]);
+    for folder in folders {
+        let lines: usize = compiled(&folder).iter().map(|source| code(source).lines().count()).sum();
+        assert!(lines <= MAX_CRATE_LINES, "{folder} has {lines} lines: split it");
     }
 }
 
@@ -223,7 +294,7 @@ fn misplaced_names(sources: &[Source]) -> Vec<String> {
 
 #[test]
 fn each_big_dependency_is_named_in_its_place_only() {
-    let wrong = misplaced_names(&compiled("src"));
+    let wrong = misplaced_names(&peer_sources());
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -231,12 +302,12 @@ fn each_big_dependency_is_named_in_its_place_only() {
 fn a_misplaced_dependency_is_found() {
     let source = |path: &str, text: &str| Source { path: path.to_owned(), text: text.to_owned() };
     let table = [
-        ("src/node/x.rs", "use openraft::Raft;", 1),
-        ("src/node/x.rs", "use sled;", 1),
-        ("src/node/x.rs", "let x = tonic::Status::ok();", 1),
-        ("src/node/x.rs", "mod openraft_like; let x = super::sled::open(); // openraft::x", 0),
-        ("src/raft/x.rs", "use openraft::Raft;", 0),
-        ("src/storage/log/x.rs", "use sled::Db;", 1),
+        ("crates/node/src/x.rs", "use openraft::Raft;", 1),
+        ("crates/node/src/x.rs", "use sled;", 1),
+        ("crates/node/src/x.rs", "let x = tonic::Status::ok();", 1),
+        ("crates/node/src/x.rs", "mod openraft_like; let x = super::sled::open(); // openraft::x", 0),
+        ("crates/raft/src/x.rs", "use openraft::Raft;", 0),
+        ("crates/storage/src/log/x.rs", "use sled::Db;", 1),
     ];
     for (path, text, count) in table {
         assert_eq!(misplaced_names(&[source(path, text)]).len(), count, "{path}: {text}");
@@ -246,8 +317,9 @@ fn a_misplaced_dependency_is_found() {
 #[test]
 fn each_file_says_what_it_is() {
     let mut silent = Vec::new();
-    for directory in ["src", "chaos-tests/src", "grid-proto/src", "examples", "tests"] {
-        for source in compiled(directory) {
+    let others = ["chaos-tests/src", "grid-proto/src", "examples", "tests"].map(str::to_owned);
+    for directory in peer_folders().into_iter().chain(others) {
+        for source in compiled(&directory) {
             let first = source.text.lines().next().unwrap_or_default();
             if !first.starts_with("//! ") || first.len() < 12 {
                 silent.push(source.path);
@@ -255,14 +327,6 @@ fn each_file_says_what_it_is() {
         }
     }
     assert!(silent.is_empty(), "these files do not start with a `//!` summary: {silent:?}");
-}
-
-/// The non-test modules directly under a directory, whether `name.rs` or `name/`.
-fn modules_in(directory: &str, program: &[Source]) -> BTreeSet<String> {
-    let prefix = format!("{directory}/");
-    let names = program.iter().filter_map(|source| source.path.strip_prefix(&prefix));
-    let first = names.filter_map(|rest| rest.split('/').next().map(|name| name.trim_end_matches(".rs").to_owned()));
-    first.filter(|name| name != "mod").collect()
 }
 
 /// The folders directly below a directory that hold modules of the program.
@@ -294,14 +358,16 @@ fn code_map(document: &str) -> Vec<(String, BTreeSet<String>)> {
 fn the_code_map_names_every_folder_and_nothing_else() {
     let document = std::fs::read_to_string(root().join("docs/ARCHITECTURE.md")).expect("the document");
     let map = code_map(&document);
-    let mut program = compiled("src");
+    let mut program = peer_sources();
     program.extend(compiled("chaos-tests/src"));
 
-    let mut expected: BTreeSet<String> =
-        modules_in("src", &program).into_iter().map(|name| format!("src/{name}")).collect();
-    expected.insert("chaos-tests/src".to_owned());
-    let headings: BTreeSet<String> = map.iter().map(|(path, _)| path.trim_end_matches(".rs").to_owned()).collect();
-    assert_eq!(headings, expected, "headings of the code map (left) and top modules (right)");
+    let mut expected = BTreeSet::from_iter(peer_folders());
+    expected.extend(["src/cli", "chaos-tests/src"].map(str::to_owned));
+    let headings: BTreeSet<String> = map.iter().map(|(path, _)| path.clone()).collect();
+    assert_eq!(headings, expected, "headings of the code map (left) and source folders (right)");
+    for name in crate_names() {
+        assert!(document.contains(&format!("`crates/{name}")), "the document does not name crates/{name}");
+    }
     for (path, names) in &map {
         let modules = folders_in(path, &program);
         let missing: Vec<_> = modules.difference(names).collect();
@@ -326,9 +392,16 @@ fn no_folder_holds_more_than_about_twenty_files() {
 /// The README, the changelog and the pages of the manual.
 fn documents() -> Vec<String> {
     let mut documents = vec!["README.md".to_owned(), "CHANGELOG.md".to_owned()];
-    for folder in ["docs", "docs/design"] {
-        let names = std::fs::read_dir(root().join(folder)).expect("a folder").flatten().map(|entry| entry.file_name());
-        documents.extend(names.map(|name| format!("{folder}/{}", name.display())).filter(|path| path.ends_with(".md")));
+    let mut folders = vec!["docs".to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in std::fs::read_dir(root().join(&folder)).expect("a folder").flatten() {
+            let path = format!("{folder}/{}", entry.file_name().display());
+            if entry.path().is_dir() {
+                folders.push(path);
+            } else if path.ends_with(".md") {
+                documents.push(path);
+            }
+        }
     }
     documents
 }
@@ -344,7 +417,7 @@ fn the_pages_stay_short() {
 
 /// Paths in backticks.
 fn paths_named(document: &str) -> Vec<String> {
-    let tops = ["src/", "chaos-tests/", "grid-proto/", "docs/", "tests/", "examples/", "benches/", ".ci/"];
+    let tops = ["src/", "crates/", "chaos-tests/", "grid-proto/", "docs/", "tests/", "examples/", "benches/", ".ci/"];
     let spans = document.split('`').skip(1).step_by(2);
     spans
         .filter(|span| tops.iter().any(|top| span.starts_with(top)) && !span.contains(' '))
@@ -361,10 +434,11 @@ fn the_documents_name_only_files_that_are_there() {
         let missing: Vec<_> = paths_named(&text).into_iter().filter(|path| !root().join(path).exists()).collect();
         assert!(missing.is_empty(), "{document} names {missing:?}");
     }
-    let readme = std::fs::read_to_string(root().join("README.md")).expect("the document");
-    let unnamed: Vec<_> = documents.iter().filter(|document| document.starts_with("docs/")).collect();
-    let unnamed: Vec<_> = unnamed.into_iter().filter(|document| !readme.contains(&format!("({document})"))).collect();
-    assert!(unnamed.is_empty(), "README.md does not name {unnamed:?}");
+    let summary = std::fs::read_to_string(root().join("docs/SUMMARY.md")).expect("the document");
+    let pages = documents.iter().filter_map(|document| document.strip_prefix("docs/"));
+    let unnamed: Vec<_> =
+        pages.filter(|page| *page != "SUMMARY.md" && !summary.contains(&format!("({page})"))).collect();
+    assert!(unnamed.is_empty(), "docs/SUMMARY.md does not name {unnamed:?}");
     let found = paths_named("see `src/nowhere.rs`, `docs`, and `src/lib.rs`");
     assert_eq!(found, ["src/nowhere.rs", "src/lib.rs"]);
 }

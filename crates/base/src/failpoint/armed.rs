@@ -16,7 +16,7 @@ const VARIABLE: &str = "FAILPOINTS";
 static ARMED: AtomicBool = AtomicBool::new(false);
 
 fn refused(what: String) -> Error {
-    Error::new(Code::InvalidConfig, what).remedy("name a point of src/failpoint/mod.rs")
+    Error::new(Code::InvalidConfig, what).remedy("name a point of crates/base/src/failpoint/mod.rs")
 }
 
 /// Arms a point: `return(crash)` aborts the process there; `return(full)` and `return(error)` inject disk errors.

@@ -32,9 +32,9 @@ const SESSION_BYTES: usize = 1 << 20;
 
 /// A peer's process.
 pub struct Process {
-    pub(crate) name: String,
-    pub(crate) http: String,
-    pub(crate) is_running: bool,
+    pub name: String,
+    pub http: String,
+    pub is_running: bool,
 }
 
 /// A change of the set of processes, or of their load.

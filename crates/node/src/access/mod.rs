@@ -53,9 +53,9 @@ pub(crate) struct Parts {
 /// The options of a peer that concern access.
 #[derive(Default)]
 pub struct Options {
-    pub(crate) insecure: bool,
+    pub insecure: bool,
     /// Replaces the audit log in the data directory, and is also written while there are no users.
-    pub(crate) audit_log: Option<AuditLog>,
+    pub audit_log: Option<AuditLog>,
 }
 
 /// A peer's access control.

@@ -27,9 +27,9 @@ pub struct Arguments {
     /// A CSV file.
     pub input: PathBuf,
     /// Whether its rows are invoice lines. Otherwise they have the fields of [`Event`].
-    pub(crate) invoices: bool,
+    pub invoices: bool,
     /// Whether bad rows go to the dead letters instead of stopping the pipeline.
-    pub(crate) skip_bad: bool,
+    pub skip_bad: bool,
     /// A file whose length is the number of events that the source may read. The demo extends it to pace the source,
     /// which works on whichever peer the source runs. One more than the input has lets the source reach its end.
     pub gate: PathBuf,

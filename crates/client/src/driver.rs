@@ -11,7 +11,7 @@ use super::peers::{CALL_TIMEOUT, Peers};
 use super::security::is_refusal;
 use keystead_base::clock::{self, Instant, JoinHandle};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Condition, HybridTime, Op, Reply, Request};
+use keystead_base::types::{HybridTime, Op, Reply, Request};
 use keystead_wire::report::PlacementTable;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, RwLock};
@@ -322,29 +322,6 @@ async fn until(wakeup: Option<Instant>) {
 
 /// The approximate encoded size of an operation.
 pub(super) fn size_of_op(op: &Op) -> usize {
-    let of_op = match op {
-        Op::Get { key, .. } | Op::Delete { key, .. } | Op::Increment { key, .. } | Op::Touch { key, .. } => key.len(),
-        Op::Put { key, value, .. } => key.len() + value.data.len(),
-        Op::Task { key, payload, .. } => key.len() + payload.data.len(),
-        Op::PartitionTask { payload, .. } => payload.data.len(),
-        Op::Barrier { .. } | Op::Job { .. } => 0,
-        Op::GetMany { keys, .. } => keys.iter().map(bytes::Bytes::len).sum(),
-        Op::PutMany { entries, .. } => entries.iter().map(|(key, value)| key.len() + value.data.len()).sum(),
-        Op::Transact { checks, writes, .. } => {
-            let checked = checks.iter().map(|(key, condition)| match condition {
-                Condition::Value(value) => key.len() + value.data.len(),
-                _ => key.len(),
-            });
-            let written =
-                writes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, |value| value.data.len()));
-            checked.chain(written).sum()
-        }
-        Op::Scan { prefix, from, .. } => {
-            prefix.len() + from.as_ref().and_then(|from| from.after.as_ref()).map_or(0, bytes::Bytes::len)
-        }
-        Op::Clear { from, .. } => from.as_ref().and_then(|from| from.after.as_ref()).map_or(0, bytes::Bytes::len),
-        Op::Size { .. } | Op::Forget { .. } => 0,
-    };
     // Map name, stamp, options.
-    of_op + 64
+    op.footprint().size() + 64
 }

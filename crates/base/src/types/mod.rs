@@ -3,6 +3,7 @@
 
 mod codec;
 mod cursor;
+pub mod footprint;
 #[cfg(test)]
 mod fuzz;
 mod hot_key;

@@ -4,7 +4,6 @@
 use crate::types::{
     Cursor, HybridTime, JobId, JobStep, MapId, NumberRange, SessionId, Slot, SlotSet, Value, ValueCodec,
 };
-use crate::types::{affinity_of, slot_of};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -271,17 +270,7 @@ impl Request {
 
     /// The slots that it may write to.
     pub fn reach(&self) -> SlotSet {
-        let slot =
-            |key: &Bytes| self.affinity.as_ref().map_or_else(|| slot_of(affinity_of(key)), |named| slot_of(named));
-        let mut reach: SlotSet = match &self.op {
-            // These range over many slots.
-            Op::PartitionTask { .. } | Op::Clear { .. } | Op::Forget { .. } => return SlotSet::new(),
-            Op::PutMany { entries, .. } => entries.iter().map(|(key, _)| slot(key)).collect(),
-            op => op.slot().or_else(|| op.routing_key().map(slot)).into_iter().collect(),
-        };
-        reach.sort_unstable();
-        reach.dedup();
-        reach
+        self.op.footprint().keys.reach(self.affinity.as_deref())
     }
 }
 
@@ -301,44 +290,22 @@ pub enum Target<'a> {
 impl Op {
     /// The operation's routing target. A scan goes to the partition of its cursor.
     pub fn target(&self) -> Target<'_> {
-        match (self.routing_key(), self.slot()) {
-            (Some(key), _) => Target::Key(key),
-            (None, Some(slot)) => Target::Slot(slot),
-            (None, None) if matches!(self, Op::Size { .. }) => Target::Grid,
-            (None, None) => Target::Nowhere,
-        }
+        self.footprint().keys.target()
     }
 
     /// The key that decides where the operation goes (the first, for many).
     pub fn routing_key(&self) -> Option<&Bytes> {
-        match self {
-            Op::Get { key, .. } | Op::Put { key, .. } | Op::Delete { key, .. } => Some(key),
-            Op::Increment { key, .. } | Op::Touch { key, .. } | Op::Task { key, .. } => Some(key),
-            Op::GetMany { keys, .. } => keys.first(),
-            Op::PutMany { entries, .. } => entries.first().map(|(key, _)| key),
-            Op::Transact { checks, writes, .. } => {
-                checks.first().map(|(key, _)| key).or_else(|| writes.first().map(|(key, _)| key))
-            }
-            Op::PartitionTask { .. } | Op::Barrier { .. } | Op::Job { .. } => None,
-            Op::Scan { .. } | Op::Size { .. } | Op::Clear { .. } | Op::Forget { .. } => None,
-        }
+        self.footprint().keys.first()
     }
 
     /// The slot that it is addressed by, if it names no key.
     pub fn slot(&self) -> Option<Slot> {
-        match self {
-            Op::PartitionTask { slots, .. } => Some(slots.0),
-            Op::Barrier { slot } | Op::Job { slot, .. } => Some(*slot),
-            Op::Scan { from, .. } | Op::Clear { from, .. } => Some(from.as_ref().map_or(Slot(0), |from| from.slot)),
-            Op::Size { slot, .. } => *slot,
-            Op::Forget { slot, .. } => Some(*slot),
-            _ => None,
-        }
+        self.footprint().keys.slot()
     }
 
     /// Whether it runs user code in the executor's turn.
     pub fn is_task(&self) -> bool {
-        matches!(self, Op::Task { .. } | Op::PartitionTask { .. }) && self.redis_batch().is_none()
+        self.footprint().is_task()
     }
 
     /// The id for cancellation, if any.
@@ -351,22 +318,11 @@ impl Op {
 
     /// The map's name; `None` for a task and for the cleanup of a dropped map.
     pub fn map(&self) -> Option<&str> {
-        match self {
-            Op::Get { map, .. } | Op::GetMany { map, .. } | Op::Put { map, .. } => Some(map),
-            Op::PutMany { map, .. } | Op::Delete { map, .. } | Op::Increment { map, .. } => Some(map),
-            Op::Touch { map, .. } => Some(map),
-            Op::Transact { map, .. } | Op::Scan { map, .. } | Op::Size { map, .. } | Op::Clear { map, .. } => Some(map),
-            Op::Task { .. } | Op::PartitionTask { .. } => self.redis_batch().map(|_| super::redis::MAP),
-            Op::Forget { .. } | Op::Barrier { .. } | Op::Job { .. } => None,
-        }
+        self.footprint().map
     }
 
     /// Whether it only reads. A task may write and counts as a write.
     pub fn is_read(&self) -> bool {
-        match self {
-            Op::Get { .. } | Op::GetMany { .. } | Op::Scan { .. } | Op::Size { .. } | Op::Barrier { .. } => true,
-            Op::Job { step, .. } => matches!(step, JobStep::Get | JobStep::List),
-            _ => self.redis_batch().is_some_and(|(_, may_write)| !may_write),
-        }
+        self.footprint().is_read()
     }
 }

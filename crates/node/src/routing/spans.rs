@@ -2,33 +2,13 @@
 //! or an error's message.
 
 use keystead_base::error::Result;
-use keystead_base::types::{GroupId, Op, Request};
+use keystead_base::types::{GroupId, Request};
 use keystead_telemetry::spans::{self, Kind};
 use tracing::Span;
 
-fn operation(op: &Op) -> &'static str {
-    match op {
-        Op::Get { .. } => "get",
-        Op::GetMany { .. } => "get_many",
-        Op::Put { .. } => "put",
-        Op::Touch { .. } => "touch",
-        Op::PutMany { .. } => "put_many",
-        Op::Delete { .. } => "delete",
-        Op::Increment { .. } => "increment",
-        Op::Transact { .. } => "transact",
-        Op::Scan { .. } => "scan",
-        Op::Size { .. } => "size",
-        Op::Clear { .. } => "clear",
-        Op::Forget { .. } => "forget",
-        Op::Task { .. } => "task",
-        Op::Barrier { .. } => "barrier",
-        Op::Job { .. } => "job",
-        Op::PartitionTask { .. } => "partition_task",
-    }
-}
-
 fn describe(span: &Span, request: &Request) {
-    span.record("db.operation.name", operation(&request.op)).record("db.collection.name", request.op.map());
+    let footprint = request.op.footprint();
+    span.record("db.operation.name", footprint.name).record("db.collection.name", footprint.map);
 }
 
 /// The span of a request on an `Exchange` stream. A stream outlives any trace, so each request is sampled by itself.
@@ -37,7 +17,7 @@ pub fn streamed(request: &Request) -> Span {
     if !spans::sample() {
         return Span::none();
     }
-    let span = spans::root(&format!("exchange {}", operation(&request.op)));
+    let span = spans::root(&format!("exchange {}", request.op.footprint().name));
     describe(&span, request);
     span
 }

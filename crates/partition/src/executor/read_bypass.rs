@@ -6,7 +6,7 @@
 
 use super::BoxedJob;
 use bytes::Bytes;
-use keystead_base::types::Op;
+use keystead_base::types::footprint::Keys;
 use std::collections::VecDeque;
 
 /// How many of the oldest commands are examined. A longer queue drains quickly in large batches.
@@ -16,14 +16,13 @@ const MAX_EXAMINED: usize = 64;
 pub(super) fn take(queue: &mut VecDeque<BoxedJob>) -> VecDeque<BoxedJob> {
     let (mut ahead, mut written): (Vec<usize>, Vec<&Bytes>) = (Vec::new(), Vec::new());
     for (at, job) in queue.iter().enumerate().take(MAX_EXAMINED) {
-        match &job.request.op {
-            Op::Get { key, .. } if !written.contains(&key) => ahead.push(at),
-            op if op.is_read() => {}
-            Op::Put { key, .. } | Op::Delete { key, .. } | Op::Increment { key, .. } | Op::Touch { key, .. } => {
-                written.push(key);
-            }
+        let footprint = job.request.op.footprint();
+        match (footprint.is_read(), footprint.keys) {
+            (true, Keys::One(key)) if !written.contains(&key) => ahead.push(at),
+            (true, _) => {}
+            (false, Keys::One(key)) => written.push(key),
             // It may write anything.
-            _ => break,
+            (false, _) => break,
         }
     }
     let mut taken: VecDeque<BoxedJob> = ahead.into_iter().rev().filter_map(|at| queue.remove(at)).collect();
@@ -36,7 +35,7 @@ mod tests {
     use super::super::{Job, ReplyTo};
     use super::*;
     use keystead_base::clock::Instant;
-    use keystead_base::types::{AckLevel, ReadLevel, Request, Slot, Value};
+    use keystead_base::types::{AckLevel, Op, ReadLevel, Request, Slot, Value};
     use tokio::sync::oneshot;
 
     fn job(op: Op) -> BoxedJob {

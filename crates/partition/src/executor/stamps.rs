@@ -1,8 +1,9 @@
 //! Recognises a client's mistakes with session stamps, so that the error can name them.
 
 use keystead_base::error::{Code, Error};
+use keystead_base::types::footprint::{Access, Argument, Footprint, Keys};
 use keystead_base::types::{Op, SessionId, SessionStamp};
-use std::hash::{Hash, Hasher};
+use std::hash::Hasher;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const RECENT_WRITES: usize = 64;
@@ -34,16 +35,20 @@ fn index(stamp: &SessionStamp) -> usize {
 
 /// Covers only what no retry may change.
 fn fingerprint(op: &Op) -> u64 {
+    let Footprint { name, map, keys, access, argument } = op.footprint();
     let mut hasher = Chained(0);
-    std::mem::discriminant(op).hash(&mut hasher);
-    match op {
-        Op::Put { map, key, value, .. } => {
-            [map.as_bytes(), key, &value.data].into_iter().for_each(|part| hasher.write(part));
+    hasher.write(name.as_bytes());
+    if let Keys::One(key) | Keys::SlotOf(key) = keys {
+        hasher.write(map.unwrap_or_default().as_bytes());
+        hasher.write(key);
+        if let Access::Task(task) = access {
+            hasher.write(task.as_bytes());
         }
-        Op::Increment { map, key, delta } => (map, key, delta).hash(&mut hasher),
-        Op::Delete { map, key, .. } | Op::Touch { map, key, .. } => (map, key).hash(&mut hasher),
-        Op::Task { name, key, .. } => (name, key).hash(&mut hasher),
-        _ => {}
+        match argument {
+            Argument::Value(value) => hasher.write(value),
+            Argument::Number(number) => hasher.write_i64(number),
+            Argument::None | Argument::Opaque(_) => {}
+        }
     }
     hasher.finish()
 }

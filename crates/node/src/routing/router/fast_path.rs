@@ -5,7 +5,8 @@ use super::attempt::Route;
 use super::{META_MAP, Router};
 use crate::replicas::hosting::Hosted;
 use keystead_base::clock::Instant;
-use keystead_base::types::{GroupId, MapDescriptor, Op, ReadLevel, Request};
+use keystead_base::types::footprint::Keys;
+use keystead_base::types::{GroupId, MapDescriptor, ReadLevel, Request};
 use keystead_partition::executor::{Job, ReplyTo, StreamReply};
 use keystead_partition::{check_key, slot_in};
 use std::sync::Arc;
@@ -35,20 +36,15 @@ impl Router {
     }
 
     fn fast_path(&self, request: &Request) -> Option<(Arc<Hosted>, Option<MapDescriptor>)> {
-        let is_read = request.op.is_read();
+        let footprint = request.op.footprint();
+        let is_read = footprint.is_read();
         if (is_read && request.read == ReadLevel::Local) || (!is_read && request.stamp.is_none()) {
             return None;
         }
         let view = self.directory.view();
-        let (map, key) = match &request.op {
-            Op::Task { key, .. } if request.op.is_task() => (None, key),
-            Op::Get { map, key }
-            | Op::Put { map, key, .. }
-            | Op::Touch { map, key, .. }
-            | Op::Delete { map, key, .. }
-            | Op::Increment { map, key, .. }
-                if map != META_MAP =>
-            {
+        let (map, key) = match (footprint.map, footprint.keys) {
+            (None, Keys::SlotOf(key)) if footprint.is_task() => (None, key),
+            (Some(map), Keys::One(key)) if map != META_MAP => {
                 let map = view.map(map).filter(|map| !map.options.replicated)?;
                 check_key(map, key).ok()?;
                 (Some(map), key)

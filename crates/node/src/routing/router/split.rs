@@ -19,20 +19,13 @@ impl Router {
             let partition = view.partition_of(slot_in(request, key));
             partition.map(|partition| partition.group()).ok_or_else(not_ready)
         };
-        if let Some(slot) = request.op.slot() {
+        let keys = request.op.footprint().keys;
+        if let Some(slot) = keys.slot() {
             let partition = view.partition_of(slot).ok_or_else(not_ready)?;
             return Ok(BTreeMap::from([(partition.group(), vec![0])]));
         }
-        let keys: Vec<&Bytes> = match &request.op {
-            Op::GetMany { keys, .. } => keys.iter().collect(),
-            Op::PutMany { entries, .. } => entries.iter().map(|(key, _)| key).collect(),
-            Op::Transact { checks, writes, .. } => {
-                checks.iter().map(|(key, _)| key).chain(writes.iter().map(|(key, _)| key)).collect()
-            }
-            op => op.routing_key().into_iter().collect(),
-        };
         let mut groups: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
-        for (position, key) in keys.into_iter().enumerate() {
+        for (position, key) in keys.iter().enumerate() {
             groups.entry(group_of(key)?).or_default().push(position);
         }
         Ok(groups)

@@ -1,4 +1,4 @@
-//! The `Kv` service.
+//! The `Kv` service. One table gives each unary method its handler and its access rule.
 
 use super::Edge;
 use super::exchange::{self, Lane, Replies};
@@ -57,56 +57,43 @@ impl Edge {
 
 type Call<T> = Result<Response<T>, Status>;
 
-#[tonic::async_trait]
-impl v1::kv_server::Kv for Edge {
-    type ExchangeStream = Replies<v1::KvBatchReply>;
+/// Implements the service. A row is `handler: Method(request) -> reply = conversion, action in the audit log`.
+macro_rules! kv_service {
+    ($($handler:ident: $method:ident($request:ident) -> $reply:ident = $convert:ident, $action:literal;)*) => {
+        #[tonic::async_trait]
+        impl v1::kv_server::Kv for Edge {
+            type ExchangeStream = Replies<v1::KvBatchReply>;
 
-    async fn exchange(&self, request: tonic::Request<Streaming<v1::KvBatch>>) -> Call<Self::ExchangeStream> {
-        let edge = self.serving(&request)?;
-        exchange::serve::<KvLane>(request.into_inner(), edge).map(Response::new)
-    }
+            async fn exchange(&self, request: tonic::Request<Streaming<v1::KvBatch>>) -> Call<Self::ExchangeStream> {
+                let edge = self.serving(&request)?;
+                exchange::serve::<KvLane>(request.into_inner(), edge).map(Response::new)
+            }
 
-    async fn get(&self, request: tonic::Request<v1::GetRequest>) -> Call<v1::GetReply> {
-        self.serving(&request)?.unary(Op::Get(request.into_inner()), wire::get_reply).await
-    }
+            $(async fn $handler(&self, request: tonic::Request<v1::$request>) -> Call<v1::$reply> {
+                self.serving(&request)?.unary(Op::$method(request.into_inner()), wire::$convert).await
+            })*
+        }
 
-    async fn put(&self, request: tonic::Request<v1::PutRequest>) -> Call<v1::PutReply> {
-        self.serving(&request)?.unary(Op::Put(request.into_inner()), wire::put_reply).await
-    }
+        /// The action of a unary method. [`Edge::execute`] checks the caller's grant on the map that it names.
+        pub(super) fn unary_action(method: &str) -> Option<&'static str> {
+            match method {
+                $(stringify!($method) => Some($action),)*
+                _ => None,
+            }
+        }
+    };
+}
 
-    async fn delete(&self, request: tonic::Request<v1::DeleteRequest>) -> Call<v1::DeleteReply> {
-        self.serving(&request)?.unary(Op::Delete(request.into_inner()), wire::delete_reply).await
-    }
-
-    async fn touch(&self, request: tonic::Request<v1::TouchRequest>) -> Call<v1::TouchReply> {
-        self.serving(&request)?.unary(Op::Touch(request.into_inner()), wire::touch_reply).await
-    }
-
-    async fn increment(&self, request: tonic::Request<v1::IncrementRequest>) -> Call<v1::IncrementReply> {
-        self.serving(&request)?.unary(Op::Increment(request.into_inner()), wire::increment_reply).await
-    }
-
-    async fn get_many(&self, request: tonic::Request<v1::GetManyRequest>) -> Call<v1::GetManyReply> {
-        self.serving(&request)?.unary(Op::GetMany(request.into_inner()), wire::get_many_reply).await
-    }
-
-    async fn put_many(&self, request: tonic::Request<v1::PutManyRequest>) -> Call<v1::PutManyReply> {
-        self.serving(&request)?.unary(Op::PutMany(request.into_inner()), wire::put_many_reply).await
-    }
-
-    async fn transact(&self, request: tonic::Request<v1::TransactRequest>) -> Call<v1::TransactReply> {
-        self.serving(&request)?.unary(Op::Transact(request.into_inner()), wire::transact_reply).await
-    }
-
-    async fn scan(&self, request: tonic::Request<v1::ScanRequest>) -> Call<v1::ScanReply> {
-        self.serving(&request)?.unary(Op::Scan(request.into_inner()), wire::scan_reply).await
-    }
-
-    async fn size(&self, request: tonic::Request<v1::SizeRequest>) -> Call<v1::SizeReply> {
-        self.serving(&request)?.unary(Op::Size(request.into_inner()), wire::size_reply).await
-    }
-
-    async fn clear(&self, request: tonic::Request<v1::ClearRequest>) -> Call<v1::ClearReply> {
-        self.serving(&request)?.unary(Op::Clear(request.into_inner()), wire::clear_reply).await
-    }
+kv_service! {
+    get: Get(GetRequest) -> GetReply = get_reply, "map.read";
+    get_many: GetMany(GetManyRequest) -> GetManyReply = get_many_reply, "map.read";
+    scan: Scan(ScanRequest) -> ScanReply = scan_reply, "map.read";
+    size: Size(SizeRequest) -> SizeReply = size_reply, "map.read";
+    put: Put(PutRequest) -> PutReply = put_reply, "map.write";
+    put_many: PutMany(PutManyRequest) -> PutManyReply = put_many_reply, "map.write";
+    delete: Delete(DeleteRequest) -> DeleteReply = delete_reply, "map.write";
+    touch: Touch(TouchRequest) -> TouchReply = touch_reply, "map.write";
+    increment: Increment(IncrementRequest) -> IncrementReply = increment_reply, "map.write";
+    transact: Transact(TransactRequest) -> TransactReply = transact_reply, "map.write";
+    clear: Clear(ClearRequest) -> ClearReply = clear_reply, "map.clear";
 }

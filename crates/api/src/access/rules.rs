@@ -2,6 +2,7 @@
 //! closed.
 
 use super::{PROTOCOL, Requester};
+use crate::kv;
 use http::request::Parts;
 use keystead_base::error::{Code, Error, Result};
 use keystead_net::Remote;
@@ -33,11 +34,13 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
     {
         return Some((Login, "reflection"));
     }
-    Some(match path.strip_prefix("/keystead.v1.")? {
+    let method = path.strip_prefix("/keystead.v1.")?;
+    if let Some(action) = method.strip_prefix("Kv/").and_then(kv::unary_action) {
+        return Some((Named, action));
+    }
+    Some(match method {
         "Kv/Exchange" => (Exchange, "map.access"),
-        "Kv/Get" | "Kv/GetMany" | "Kv/Scan" | "Kv/Size" | "Watch/GetLocal" => (Named, "map.read"),
-        "Kv/Put" | "Kv/PutMany" | "Kv/Delete" | "Kv/Touch" | "Kv/Increment" | "Kv/Transact" => (Named, "map.write"),
-        "Kv/Clear" => (Named, "map.clear"),
+        "Watch/GetLocal" => (Named, "map.read"),
         "Watch/Watch" => (Named, "map.watch"),
 
         // User code may touch any map, and a job's input and result may come from any.

@@ -5,8 +5,8 @@ const MAX_COMPARED_BYTES: usize = 128;
 
 /// The candidate that `name` is most likely a misspelling of, or `None` if none is close.
 ///
-/// Letter case is ignored. The same name is closest, then one that only adds a prefix ending in `.` or `-`, then the
-/// one with the fewest edits, up to one for every three characters. A tie goes to the first in alphabetical order.
+/// Letter case is ignored. The same name is closest, then the shortest that only adds a prefix ending in `.` or `-`,
+/// then the one with the fewest edits, up to one for every three characters. Ties are broken alphabetically.
 pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if name.len() > MAX_COMPARED_BYTES {
         return None;
@@ -16,18 +16,18 @@ pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) ->
     ranked.min().map(|(_, candidate)| candidate)
 }
 
-/// Lower is closer. `name` is in lower case.
-fn rank(name: &str, candidate: &str) -> Option<usize> {
+/// The number of edits, and the length of a forgotten prefix: lower is closer. `name` is in lower case.
+fn rank(name: &str, candidate: &str) -> Option<(usize, usize)> {
     if candidate.len() > MAX_COMPARED_BYTES {
         return None;
     }
     let candidate = candidate.to_lowercase();
     match candidate.strip_suffix(name) {
-        Some("") => Some(0),
-        Some(prefix) if prefix.ends_with(['.', '-']) => Some(1),
+        Some("") => Some((0, 0)),
+        Some(prefix) if prefix.ends_with(['.', '-']) => Some((0, prefix.len())),
         _ => {
             let edits = strsim::osa_distance(name, &candidate);
-            (edits <= name.chars().count().div_ceil(3)).then_some(edits + 1)
+            (edits <= name.chars().count().div_ceil(3)).then_some((edits, 0))
         }
     }
 }
@@ -53,6 +53,12 @@ mod tests {
         for (name, meant) in table {
             assert_eq!(nearest(name, known), meant, "{name}");
         }
+    }
+
+    #[test]
+    fn the_shortest_forgotten_prefix_is_closest() {
+        let known = ["csv.array-element-delimiter", "csv.field-delimiter"];
+        assert_eq!(nearest("delimiter", known), Some("csv.field-delimiter"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The promises to users of 889cc2e, version 0.1.1: its documented API compiles and runs.
+//! The promises to users of 889cc2e, version 0.1.1: its documented API compiles and runs, and its data opens.
 //!
 //! A signature is pinned by a function that has the released signature and forwards to the item. Such functions only
 //! have to compile. Items whose signature names a hidden type are left out.
@@ -17,6 +17,9 @@ macro_rules! implements {
 }
 
 mod connectors;
+// The archived pipeline reads its input through `/proc`.
+#[cfg(all(feature = "sql", target_os = "linux"))]
+mod data;
 mod engine;
 mod grid;
 mod paths;

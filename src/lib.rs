@@ -40,6 +40,7 @@
 pub mod cli;
 pub mod client;
 pub mod clock;
+mod compat;
 pub mod compute;
 pub mod config;
 pub mod error;

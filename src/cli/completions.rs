@@ -15,7 +15,7 @@ Example:
   source <(keystead completions zsh)                                    # in ~/.zshrc, after compinit
   keystead completions fish > ~/.config/fish/completions/keystead.fish
   keystead completions powershell | Out-String | Invoke-Expression      # in $PROFILE")]
-pub(super) struct CompletionsArgs {
+pub(crate) struct CompletionsArgs {
     /// The shell
     shell: Shell,
     /// Print JSON

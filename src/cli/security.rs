@@ -1,97 +1,46 @@
-//! The options for TLS and credentials that every client command has. [`Connection`](super::args::Connection) cannot
-//! gain fields, so they are added to the definition here and reach `connect` through a task-local value.
+//! The options for TLS and credentials that every client command has.
 
 use crate::client::ConnectOptions;
 use crate::error::{Code, Error, Result};
-use clap::{Arg, ArgAction, ArgMatches};
+use clap::Args;
 use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 /// The most that is read of a token's file, or of a password on standard input.
 const MAX_SECRET_BYTES: u64 = 4096;
 
-/// The options that take no value.
-pub(super) const FLAGS: [&str; 2] = ["--tls", "--allow-plaintext"];
-/// The options that take one.
-pub(super) const WITH_VALUE: [&str; 5] = ["--token-file", "--user", "--tls-ca", "--tls-cert", "--tls-key"];
-
-tokio::task_local! {
-    static GIVEN: SecurityArgs;
-}
-
-/// What the command line says. The variables are read when the command connects.
-#[derive(Clone, Debug, Default)]
-pub(super) struct SecurityArgs {
+// An option's id has its hyphens, so that it differs from the fields of the commands, such as `user`. The options are
+// global, so that they reach every subcommand of a group.
+#[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "Security")]
+pub(crate) struct SecurityArgs {
+    /// Log in with the token in this file [env: KEYSTEAD_TOKEN_FILE, or KEYSTEAD_TOKEN]
+    #[arg(id = "--token-file", long = "token-file", value_name = "FILE", global = true)]
     token_file: Option<PathBuf>,
+    /// Log in with the password from KEYSTEAD_PASSWORD or a prompt [env: KEYSTEAD_USER]
+    #[arg(id = "--user", long = "user", value_name = "NAME", global = true, conflicts_with = "--token-file")]
     user: Option<String>,
+    /// Use TLS and trust the system's certificate authorities [env: KEYSTEAD_TLS]
+    #[arg(id = "--tls", long = "tls", global = true)]
     tls: bool,
+    /// Use TLS and trust this certificate authority [env: KEYSTEAD_TLS_CA]
+    #[arg(id = "--tls-ca", long = "tls-ca", value_name = "FILE", global = true)]
     tls_ca: Option<PathBuf>,
+    /// Present this certificate; a peer's has the role admin [env: KEYSTEAD_TLS_CERT]
+    #[arg(id = "--tls-cert", long = "tls-cert", value_name = "FILE", global = true)]
     tls_cert: Option<PathBuf>,
+    /// The key of that certificate [env: KEYSTEAD_TLS_KEY]
+    #[arg(id = "--tls-key", long = "tls-key", value_name = "FILE", global = true)]
     tls_key: Option<PathBuf>,
+    /// Send credentials without TLS beyond loopback [env: KEYSTEAD_ALLOW_PLAINTEXT]
+    #[arg(id = "--allow-plaintext", long = "allow-plaintext", global = true)]
     allow_plaintext: bool,
 }
 
-fn is_client_command(command: &clap::Command) -> bool {
-    command.get_arguments().any(|argument| argument.get_id() == "endpoint")
-}
-
-/// Adds the options to every command, at any depth, that has `--endpoint`.
-pub(super) fn with_options(command: clap::Command) -> clap::Command {
-    let command = command.mut_subcommands(with_options);
-    if !is_client_command(&command) {
-        return command;
-    }
-    // An option's id has its hyphens, so that it differs from every id that is derived from a field.
-    let option = |id: &'static str, help: &'static str| {
-        Arg::new(id).long(id.trim_start_matches('-')).help(help).help_heading("Security")
-    };
-    let file = |id, help| option(id, help).value_name("FILE").value_parser(clap::value_parser!(PathBuf));
-    let flag = |id, help| option(id, help).action(ArgAction::SetTrue);
-    command.args([
-        file("--token-file", "Log in with the token in this file [env: KEYSTEAD_TOKEN_FILE, or KEYSTEAD_TOKEN]"),
-        option("--user", "Log in with the password from KEYSTEAD_PASSWORD or a prompt [env: KEYSTEAD_USER]")
-            .value_name("NAME")
-            .conflicts_with("--token-file"),
-        flag("--tls", "Use TLS and trust the system's certificate authorities [env: KEYSTEAD_TLS]"),
-        file("--tls-ca", "Use TLS and trust this certificate authority [env: KEYSTEAD_TLS_CA]"),
-        file("--tls-cert", "Present this certificate; a peer's has the role admin [env: KEYSTEAD_TLS_CERT]"),
-        file("--tls-key", "The key of that certificate [env: KEYSTEAD_TLS_KEY]"),
-        flag("--allow-plaintext", "Send credentials without TLS beyond loopback [env: KEYSTEAD_ALLOW_PLAINTEXT]"),
-    ])
-}
-
-/// The options for the command that is running.
-pub(super) fn connect_options() -> Result<ConnectOptions> {
-    let given = GIVEN.try_with(SecurityArgs::clone).unwrap_or_default();
-    given.resolve(&|name| std::env::var(name).ok())
-}
-
 impl SecurityArgs {
-    /// Reads the options of the innermost command.
-    pub(super) fn from_matches(definition: &clap::Command, matches: &ArgMatches) -> Self {
-        if let Some((name, inner)) = matches.subcommand()
-            && let Some(command) = definition.find_subcommand(name)
-        {
-            return Self::from_matches(command, inner);
-        }
-        if !is_client_command(definition) {
-            return Self::default();
-        }
-        let file = |id: &str| matches.get_one::<PathBuf>(id).cloned();
-        SecurityArgs {
-            token_file: file("--token-file"),
-            user: matches.get_one::<String>("--user").cloned(),
-            tls: matches.get_flag("--tls"),
-            tls_ca: file("--tls-ca"),
-            tls_cert: file("--tls-cert"),
-            tls_key: file("--tls-key"),
-            allow_plaintext: matches.get_flag("--allow-plaintext"),
-        }
-    }
-
-    /// Makes the options apply to the futures that `run` blocks on.
-    pub(super) fn apply<T>(self, run: impl FnOnce() -> T) -> T {
-        GIVEN.sync_scope(self, run)
+    /// The client's options. The variables are read only here, when a command connects.
+    pub(super) fn connect_options(&self) -> Result<ConnectOptions> {
+        self.clone().resolve(&|name| std::env::var(name).ok())
     }
 
     /// Completes the options from the variables, and reads the secrets. An empty variable counts as unset.

@@ -3,7 +3,7 @@
 use super::args::{Cli, Command};
 use super::*;
 use crate::api::testing::{FakePeer, World};
-use crate::error::Code;
+use crate::error::{Code, Result};
 use crate::types::{KeyCodec, ValueCodec};
 use clap::Parser;
 
@@ -81,7 +81,8 @@ fn values_may_start_with_a_hyphen_and_endpoints_are_a_list() {
 
 #[test]
 fn start_gathers_its_configuration() {
-    let Command::Start(start) = parse(&[
+    let arguments = [
+        "keystead",
         "start",
         "--name",
         "n1",
@@ -101,11 +102,10 @@ fn start_gathers_its_configuration() {
         "2",
         "--http",
         "127.0.0.1:7481",
-    ]) else {
-        panic!("start")
-    };
+    ];
+    let Ok(tree::Command::Start(start)) = parse::parse(arguments.map(OsString::from).into()) else { panic!("start") };
     let variable = |name: &str| (name == "KEYSTEAD_REPLICAS").then(|| "5".to_owned());
-    let config = super::commands::start::configuration(*start, Default::default(), &variable).expect("good").config;
+    let config = super::commands::start::configuration(&start, &variable).expect("good").config;
     assert_eq!((config.partitions, config.replicas, config.seeds.len()), (16, 5, 2));
     assert_eq!(config.backend, crate::config::Backend::Memory);
     assert!(!config.insecure);

@@ -3,13 +3,19 @@
 //! Reports throughput and latency as the caller sees them. If the load includes reads, the keys are written before the
 //! measurement starts.
 
+mod args;
+
+pub(crate) use args::{Bench, LoadArgs};
+
 use crate::cli::args::BenchArgs;
 use crate::cli::render::output;
+use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::compute::builtin::rolling_total;
 use crate::error::{Error, Result};
 use crate::types::{KeyCodec, Value, ValueCodec};
+use args::Kind;
 use hdrhistogram::Histogram;
 use serde_json::json;
 use std::io::{IsTerminal, Write};
@@ -140,19 +146,24 @@ async fn show_progress(progress: Arc<Progress>, ops: u64) {
     }
 }
 
-pub(crate) async fn bench(client: &Client, args: &BenchArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Bytes, 0).await?;
-    if args.reads > 0 {
-        preload(client, args).await?;
-    }
-    measure(client, args, Load::Map, out).await
-}
-
-/// `bench --load task`.
-pub(crate) async fn tasks(args: &BenchArgs, buckets: u32, out: &mut (dyn Write + Send)) -> Result<()> {
-    let client = crate::cli::connect(&args.connection).await?;
-    client.create_map(TOTALS, KeyCodec::Utf8, ValueCodec::Msgpack, 1).await?;
-    measure(&client, args, Load::Task { buckets }, out).await
+pub(crate) async fn bench(bench: &Bench, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let args = &bench.size;
+    let client = &security.connect(&args.connection).await?;
+    let load = match bench.load.load {
+        Kind::Pipeline => return super::pipeline::bench(&client.pipelines(), args, &bench.load, out).await,
+        Kind::Task => {
+            client.create_map(TOTALS, KeyCodec::Utf8, ValueCodec::Msgpack, 1).await?;
+            Load::Task { buckets: bench.load.buckets }
+        }
+        Kind::Map => {
+            client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Bytes, 0).await?;
+            if args.reads > 0 {
+                preload(client, args).await?;
+            }
+            Load::Map
+        }
+    };
+    measure(client, args, load, out).await
 }
 
 async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn Write + Send)) -> Result<()> {

@@ -3,6 +3,7 @@
 use super::task;
 use crate::cli::args::{BroadcastArgs, CancelArgs, ScatterArgs, ScatterOptions, TopKArgs, WordCountArgs};
 use crate::cli::render::output;
+use crate::cli::security::SecurityArgs;
 use crate::client::{Client, Progress, SubmitOptions};
 use crate::clock::{Random, SystemRandom};
 use crate::compute::builtin::{top_k, word_count};
@@ -61,7 +62,12 @@ impl Failures {
 }
 
 /// `broadcast`.
-pub(crate) async fn broadcast(client: &Client, args: &BroadcastArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn broadcast(
+    args: &BroadcastArgs,
+    security: &SecurityArgs,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let options = SubmitOptions {
         id: submission_id(args.id),
         deadline: Some(Duration::from_secs(args.within.into())),
@@ -146,7 +152,8 @@ fn print(
 }
 
 /// `scatter`.
-pub(crate) async fn scatter(client: &Client, args: &ScatterArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn scatter(args: &ScatterArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.options.connection).await?;
     let answer = run(client, &args.name, task::payload(&args.payload)?, &args.options).await?;
     print(out, args.options.connection.json, &answer, |out, shown| output::json(out, &shown))?;
     complete(&args.name, &answer)
@@ -163,7 +170,12 @@ fn columns(
 }
 
 /// `word-count`.
-pub(crate) async fn word_count(client: &Client, args: &WordCountArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn word_count(
+    args: &WordCountArgs,
+    security: &SecurityArgs,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
+    let client = &security.connect(&args.options.connection).await?;
     let payload = json!({ "map": args.map, "top": args.top, "into": args.into });
     let answer = run(client, word_count::NAME, task::payload(&payload.to_string())?, &args.options).await?;
     print(out, args.options.connection.json, &answer, |out, shown| {
@@ -175,7 +187,8 @@ pub(crate) async fn word_count(client: &Client, args: &WordCountArgs, out: &mut 
 }
 
 /// `top-k`.
-pub(crate) async fn top_k(client: &Client, args: &TopKArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn top_k(args: &TopKArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.options.connection).await?;
     let payload = json!({ "map": args.map, "k": args.k, "field": args.field });
     let answer = run(client, top_k::NAME, task::payload(&payload.to_string())?, &args.options).await?;
     print(out, args.options.connection.json, &answer, |out, shown| {
@@ -190,7 +203,8 @@ pub(crate) async fn top_k(client: &Client, args: &TopKArgs, out: &mut (dyn Write
 }
 
 /// `cancel`.
-pub(crate) async fn cancel(client: &Client, args: &CancelArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn cancel(args: &CancelArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let report = client.cancel(args.id).await?;
     if args.connection.json {
         return output::json(out, &json!({ "id": args.id, "told": report.told, "unreachable": report.unreachable }));

@@ -1,9 +1,10 @@
 //! `doctor`: prints the findings and key figures that the contacted peer collected. The exit status indicates whether
 //! anything needs attention.
 
+use crate::cli::args::DoctorArgs;
 use crate::cli::render::paint::{Colour, Paint};
 use crate::cli::render::{escape, output};
-use crate::client::Client;
+use crate::cli::security::SecurityArgs;
 use crate::error::{Error, Result};
 use crate::node::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
 use std::io::Write;
@@ -16,7 +17,9 @@ const MARGIN: usize = 10;
 const ATTENTION: u8 = 1;
 
 /// Requests and prints the report. Returns the exit status.
-pub(crate) async fn doctor(client: &Client, as_json: bool, out: &mut (dyn Write + Send)) -> Result<u8> {
+pub(crate) async fn doctor(args: &DoctorArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<u8> {
+    let client = &security.connect(&args.connection).await?;
+    let as_json = args.connection.json;
     let checkup = client.doctor().await?;
     let status = if checkup.is_well() { 0 } else { ATTENTION };
     if as_json {

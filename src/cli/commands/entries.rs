@@ -1,22 +1,54 @@
 //! `put`, `touch`, `get`, `delete`, `incr`.
 
 use super::scan_args::Conditions;
+use super::transfer::ValueFile;
 use crate::cli::args::{DeleteArgs, IncrArgs, KeyArgs, PutArgs, TouchArgs};
 use crate::cli::render::output;
 use crate::cli::render::stored;
 use crate::cli::render::stored::Object;
+use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::error::{Code, Error, Result};
 use crate::types::{
     Condition, KeyCodec, MapDescriptor, Op, ReplyBody, StoredValue, Value, ValueCodec, check_ttl, whole_ms,
 };
 use bytes::Bytes;
+use clap::builder::ArgPredicate;
+use clap::{Arg, Args};
+use futures::future::BoxFuture;
 use serde_json::json;
 use std::io::Write;
+use std::path::PathBuf;
 use std::time::Duration;
 
-pub(crate) async fn descriptor(client: &Client, map: &str) -> Result<Option<MapDescriptor>> {
-    Ok(client.maps().await?.into_iter().find(|known| known.name == map))
+#[derive(Debug, Args)]
+#[command(mut_arg("value", optional_with_file))]
+pub(crate) struct Put {
+    #[command(flatten)]
+    pub(crate) entry: PutArgs,
+    /// Take the value from this file, or from standard input for -
+    #[arg(long, value_name = "FILE", conflicts_with = "value")]
+    pub(crate) value_file: Option<PathBuf>,
+}
+
+/// [`PutArgs`] needs a value, so with a file it gets an empty one that is not used.
+fn optional_with_file(value: Arg) -> Arg {
+    let value = value.required(false).required_unless_present("value_file");
+    value.default_value_if("value_file", ArgPredicate::IsPresent, "")
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Incr {
+    #[command(flatten)]
+    pub(crate) counter: IncrArgs,
+    /// Time to live of a new counter, such as 90s; an existing one keeps its expiry
+    #[arg(long, value_name = "TIME", value_parser = crate::config::parse_duration)]
+    pub(crate) ttl: Option<Duration>,
+}
+
+/// Looks a map up. Boxed, so that the code is not repeated in every command.
+pub(crate) fn descriptor<'a>(client: &'a Client, map: &'a str) -> BoxFuture<'a, Result<Option<MapDescriptor>>> {
+    Box::pin(async move { Ok(client.maps().await?.into_iter().find(|known| known.name == map)) })
 }
 
 /// Encodes a key with the map's codec, or as text if the map does not exist.
@@ -88,20 +120,15 @@ fn print_previous(out: &mut (dyn Write + Send), previous: Option<&StoredValue>) 
     previous.map_or(Ok(()), |entry| stored::print_value(out, &entry.value))
 }
 
-pub(crate) async fn put(client: &Client, args: &PutArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn put(put: &Put, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let args = &put.entry;
+    let file = put.value_file.as_deref().map(ValueFile::read).transpose()?;
+    let client = &security.connect_writer(&args.connection, args.ack.into()).await?;
     let map = descriptor(client, &args.map).await?;
-    let value = value_of(&args.value, map.as_ref())?;
-    put_value(client, args, map, value, out).await
-}
-
-/// Writes this value instead of the one in `args`.
-pub(crate) async fn put_value(
-    client: &Client,
-    args: &PutArgs,
-    map: Option<MapDescriptor>,
-    value: Value,
-    out: &mut (dyn Write + Send),
-) -> Result<()> {
+    let value = match file {
+        Some(file) => file.encode(map.as_ref())?,
+        None => value_of(&args.value, map.as_ref())?,
+    };
     let op = Op::Put {
         map: args.map.clone(),
         key: key_bytes(&args.key, map.as_ref())?,
@@ -130,7 +157,8 @@ pub(crate) async fn put_value(
     output::line(out, &format!("revision {revision} ({level})"))
 }
 
-pub(crate) async fn touch(client: &Client, args: &TouchArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn touch(args: &TouchArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let map = descriptor(client, &args.map).await?;
     let (key, ttl_ms) = (key_bytes(&args.key, map.as_ref())?, args.ttl.map(whole_ms));
     check_ttl(ttl_ms.unwrap_or(0))?;
@@ -160,7 +188,8 @@ async fn get_local(client: &Client, args: &KeyArgs, key: Bytes, out: &mut (dyn W
     Object::new(fields).entry(&entry).print(out)
 }
 
-pub(crate) async fn get(client: &Client, args: &KeyArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn get(args: &KeyArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect_reader(&args.connection, args.read.into()).await?;
     let map = descriptor(client, &args.map).await?;
     if args.local {
         return get_local(client, args, key_bytes(&args.key, map.as_ref())?, out).await;
@@ -182,7 +211,8 @@ pub(crate) async fn get(client: &Client, args: &KeyArgs, out: &mut (dyn Write + 
     stored::print_value(out, &found.value)
 }
 
-pub(crate) async fn delete(client: &Client, args: &DeleteArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn delete(args: &DeleteArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect_writer(&args.connection, args.ack.into()).await?;
     let map = descriptor(client, &args.map).await?;
     let op = Op::Delete {
         map: args.map.clone(),
@@ -208,14 +238,11 @@ pub(crate) async fn delete(client: &Client, args: &DeleteArgs, out: &mut (dyn Wr
     output::line(out, &format!("deleted ({})", crate::api::wire::ack_level_name(reply.served.ack)))
 }
 
-pub(crate) async fn incr(
-    client: &Client,
-    args: &IncrArgs,
-    ttl: Option<Duration>,
-    out: &mut (dyn Write + Send),
-) -> Result<()> {
+pub(crate) async fn incr(incr: &Incr, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let args = &incr.counter;
+    let client = &security.connect_writer(&args.connection, args.ack.into()).await?;
     let map = descriptor(client, &args.map).await?;
-    let reply = crate::cli::counter::increment(client, args, map.as_ref(), ttl).await?;
+    let reply = crate::cli::counter::increment(client, args, map.as_ref(), incr.ttl).await?;
     let ReplyBody::Number { value, revision } = reply.body else {
         return Err(Error::internal("unexpected reply type"));
     };

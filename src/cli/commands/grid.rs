@@ -1,12 +1,14 @@
 //! `members`, `partitions`, `explain`.
 
-use crate::cli::args::ExplainArgs;
+use crate::cli::args::{ExplainArgs, MembersArgs, PartitionsArgs};
 use crate::cli::render::output;
-use crate::client::Client;
+use crate::cli::render::waiting;
+use crate::cli::security::SecurityArgs;
 use crate::error::Result;
 use crate::node::{MemberState, PartitionInfo, ReplicaInfo, ReplicaState};
 use serde_json::json;
 use std::io::Write;
+use std::time::Duration;
 
 pub(crate) fn state_name(state: MemberState) -> &'static str {
     match state {
@@ -30,7 +32,12 @@ fn few(tasks: &[String]) -> String {
     }
 }
 
-pub(crate) async fn members(client: &Client, as_json: bool, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn members(args: &MembersArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
+    let as_json = args.connection.json;
+    if let Some(seconds) = args.wait {
+        waiting::until_whole(client, Duration::from_secs(seconds.into())).await?;
+    }
     let members = client.members().await?;
     if as_json {
         let one = |member: &crate::node::MemberInfo| {
@@ -121,7 +128,13 @@ fn leader_name(partition: &PartitionInfo) -> &str {
     partition.leader.as_deref().unwrap_or("-")
 }
 
-pub(crate) async fn partitions(client: &Client, as_json: bool, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn partitions(
+    args: &PartitionsArgs,
+    security: &SecurityArgs,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
+    let as_json = args.connection.json;
     let partitions = client.partitions().await?;
     if as_json {
         return output::json(out, &partitions.iter().map(partition_json).collect());
@@ -143,7 +156,8 @@ pub(crate) async fn partitions(client: &Client, as_json: bool, out: &mut (dyn Wr
     output::table(out, &head, &["ID", "TERM", "APPLIED", "ROWS"], &rows)
 }
 
-pub(crate) async fn explain(client: &Client, args: &ExplainArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn explain(args: &ExplainArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let explanation = client.explain(&args.key, args.affinity.bytes()).await?;
     let partition = &explanation.partition;
     if args.connection.json {

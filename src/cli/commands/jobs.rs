@@ -1,8 +1,9 @@
 //! `job start`, `job status`, `job cancel`, `jobs`.
 
 use super::task;
-use crate::cli::args::{Connection, JobCommand, JobStartArgs};
+use crate::cli::args::{Connection, JobCommand, JobStartArgs, JobsArgs};
 use crate::cli::render::{escape, output};
+use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::error::Result;
 use crate::types::{JobInfo, JobState};
@@ -11,7 +12,7 @@ use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 /// Returns a subcommand's connection options.
-pub(crate) fn connection(command: &JobCommand) -> &Connection {
+fn connection(command: &JobCommand) -> &Connection {
     match command {
         JobCommand::Start(args) => &args.connection,
         JobCommand::Status(args) | JobCommand::Cancel(args) => &args.connection,
@@ -19,7 +20,8 @@ pub(crate) fn connection(command: &JobCommand) -> &Connection {
 }
 
 /// `job`.
-pub(crate) async fn job(client: &Client, command: &JobCommand, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn job(command: &JobCommand, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(connection(command)).await?;
     let json = connection(command).json;
     match command {
         JobCommand::Start(args) => start(client, args, out).await,
@@ -105,7 +107,9 @@ fn show(out: &mut (dyn Write + Send), job: &JobInfo, json: bool) -> Result<()> {
 }
 
 /// `jobs`.
-pub(crate) async fn jobs(client: &Client, json: bool, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn jobs(args: &JobsArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
+    let json = args.connection.json;
     let jobs = client.jobs().await?;
     match json {
         true => output::json(out, &jobs.iter().map(fields).collect::<Vec<_>>().into()),

@@ -2,7 +2,7 @@
 
 use crate::cli::args::CreateMapArgs;
 use crate::cli::render::output;
-use crate::client::Client;
+use crate::cli::security::SecurityArgs;
 use crate::error::Result;
 use crate::types::{MapDescriptor, MapOptions, MapSpec, whole_ms};
 use serde_json::json;
@@ -36,7 +36,8 @@ fn spec(args: &CreateMapArgs) -> Result<MapSpec> {
     Ok(MapSpec::new(&args.map, args.keys, args.values).schema(args.schema).options(options))
 }
 
-pub(crate) async fn create(client: &Client, args: &CreateMapArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn create(args: &CreateMapArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let map = client.create_map_as(&spec(args)?).await?;
     if args.connection.json {
         return output::json(out, &map_json(&map));

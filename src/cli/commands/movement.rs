@@ -2,6 +2,7 @@
 
 use crate::cli::args::{DrainArgs, RemoveArgs};
 use crate::cli::render::{escape, output};
+use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
@@ -72,11 +73,11 @@ impl GridStatus {
 
 /// Waits until `done` accepts the member. Fails with the remaining replica count on timeout, or early if no peer can
 /// take the replicas. Failed polls are retried, because the moves continue regardless.
-async fn wait(
+async fn wait<F: Future<Output = Result<GridStatus>>>(
     name: &str,
     node: NodeId,
     within: Duration,
-    poll: impl AsyncFn() -> Result<GridStatus>,
+    poll: impl Fn() -> F,
     done: impl Fn(Option<&MemberInfo>) -> bool,
 ) -> Result<()> {
     let deadline = Instant::now() + within;
@@ -175,12 +176,13 @@ async fn warn_of_too_few_peers(client: &Client, member: &str) {
 }
 
 /// Permanently removes a member.
-pub(crate) async fn remove(client: &Client, args: &RemoveArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn remove(args: &RemoveArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     warn_of_too_few_peers(client, &args.member).await;
     let node = client.remove_member(&args.member).await?;
     if !args.no_wait {
         let within = Duration::from_secs(args.within.into());
-        wait(&args.member, node, within, async || GridStatus::of(client).await, |member| member.is_none()).await?;
+        wait(&args.member, node, within, || GridStatus::of(client), |member| member.is_none()).await?;
     }
     let state = if args.no_wait { "removing" } else { "removed" };
     report(out, args.connection.json, &args.member, node, state)?;
@@ -195,12 +197,13 @@ pub(crate) async fn remove(client: &Client, args: &RemoveArgs, out: &mut (dyn Wr
 }
 
 /// Drains a member, or undoes a drain.
-pub(crate) async fn drain(client: &Client, args: &DrainArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn drain(args: &DrainArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let node = client.drain_member(&args.member, args.undo).await?;
     if !args.no_wait && !args.undo {
         let is_empty = |member: Option<&MemberInfo>| member.is_none_or(|m| m.replicas == 0 && m.leaders == 0);
         let within = Duration::from_secs(args.within.into());
-        wait(&args.member, node, within, async || GridStatus::of(client).await, is_empty).await?;
+        wait(&args.member, node, within, || GridStatus::of(client), is_empty).await?;
     }
     let (state, may_stop) = match (args.undo, args.no_wait) {
         (true, _) => ("active", false),

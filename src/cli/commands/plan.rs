@@ -1,9 +1,9 @@
 //! `rebalance plan`: previews the moves that adding, draining or removing peers would cause.
 
 use crate::cli::args::PlanArgs;
-use crate::cli::connect;
 use crate::cli::render::output;
 use crate::cli::render::output::size;
+use crate::cli::security::SecurityArgs;
 use crate::error::Result;
 use crate::meta::{Preview, PreviewMember, PreviewMove, WhatIf};
 use crate::types::NodeId;
@@ -14,7 +14,7 @@ use std::io::Write;
 const WIDTH: usize = 32;
 
 /// Requests and prints the plan. The grid is not changed.
-pub(crate) async fn plan(args: &PlanArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn plan(args: &PlanArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let what_if = WhatIf {
         add: args.add.unwrap_or(0),
         zones: args.zone.clone(),
@@ -22,7 +22,7 @@ pub(crate) async fn plan(args: &PlanArgs, out: &mut (dyn Write + Send)) -> Resul
         drain: args.drain.clone(),
         remove: args.remove.clone(),
     };
-    let preview = connect(&args.connection).await?.plan_rebalance(&what_if).await?;
+    let preview = security.connect(&args.connection).await?.plan_rebalance(&what_if).await?;
     match args.connection.json {
         true => output::json(out, &to_json(&preview)),
         false => output::print(out, picture(&preview, args.moves)?.as_bytes()),

@@ -4,10 +4,10 @@ use super::grid::state_name;
 use super::movement::{is_drained, shown_state};
 use super::plan;
 use crate::cli::args::{PauseArgs, RebalanceArgs, RebalanceCommand, RebalanceStatusArgs};
-use crate::cli::connect;
 use crate::cli::render::output;
 use crate::cli::render::output::size;
 use crate::cli::render::pipe::Pipe;
+use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::clock;
 use crate::error::Result;
@@ -20,25 +20,29 @@ use std::time::Duration;
 /// Refresh interval of `--watch`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) async fn rebalance(command: &RebalanceCommand, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn rebalance(
+    command: &RebalanceCommand,
+    security: &SecurityArgs,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
     match command {
         RebalanceCommand::Status(args) => {
             let pipe = Pipe::default();
-            pipe.while_open(status(args, &mut pipe.writer(out))).await
+            pipe.while_open(status(args, security, &mut pipe.writer(out))).await
         }
-        RebalanceCommand::Plan(args) => plan::plan(args, out).await,
-        RebalanceCommand::Pause(args) => pause(args, out).await,
-        RebalanceCommand::Resume(args) => resume(args, out).await,
+        RebalanceCommand::Plan(args) => plan::plan(args, security, out).await,
+        RebalanceCommand::Pause(args) => pause(args, security, out).await,
+        RebalanceCommand::Resume(args) => resume(args, security, out).await,
     }
 }
 
-async fn pause(args: &PauseArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let pause = connect(&args.connection).await?.pause_rebalance(&args.by, args.repairs_too).await?;
+async fn pause(args: &PauseArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let pause = security.connect(&args.connection).await?.pause_rebalance(&args.by, args.repairs_too).await?;
     report(pause.as_ref(), args.connection.json, out)
 }
 
-async fn resume(args: &RebalanceArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let pause = connect(&args.connection).await?.resume_rebalance().await?;
+async fn resume(args: &RebalanceArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let pause = security.connect(&args.connection).await?.resume_rebalance().await?;
     report(pause.as_ref(), args.connection.json, out)
 }
 
@@ -97,8 +101,8 @@ impl GridStatus {
 }
 
 /// Prints the moves in flight, the leaving members and the number of missing replicas.
-async fn status(args: &RebalanceStatusArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let client = connect(&args.connection).await?;
+async fn status(args: &RebalanceStatusArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = security.connect(&args.connection).await?;
     loop {
         let grid = GridStatus::of(&client).await?;
         match args.connection.json {

@@ -2,6 +2,7 @@
 
 use crate::cli::args::RecoverArgs;
 use crate::cli::render::output;
+use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
@@ -17,7 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const DONE: &str = "done: every group has a quorum again, and replicas are being re-created on the remaining peers";
 
 /// Reports the loss. With `--accept-data-loss`, also recovers until every group has a quorum again.
-pub(crate) async fn recover(client: &Client, args: &RecoverArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn recover(args: &RecoverArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let deadline = Instant::now() + Duration::from_secs(args.within.into());
     let mut lost = dry_run(client, args.accept_data_loss.then_some(deadline)).await?;
     if !args.connection.json {

@@ -6,13 +6,15 @@ use crate::cli::render::output;
 use crate::cli::render::pipe::Pipe;
 use crate::cli::render::stored;
 use crate::cli::render::stored::Object;
+use crate::cli::security::SecurityArgs;
 use crate::client::{Client, Page, Transacted};
 use crate::error::{Code, Error, Result};
 use crate::types::{Cursor, MapDescriptor, ReadLevel};
 use serde_json::json;
 use std::io::Write;
 
-pub(crate) async fn transact(client: &Client, args: &TransactArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn transact(args: &TransactArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let map = descriptor(client, &args.map).await?;
     let mut transaction = client.transaction(&args.map);
     for (key, revision) in &args.check {
@@ -52,7 +54,8 @@ fn token_text(cursor: &Cursor) -> String {
     cursor.to_token().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-pub(crate) async fn scan(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn scan(args: &ScanArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let pipe = Pipe::default();
     pipe.while_open(print_pages(client, args, &mut pipe.writer(out))).await
 }
@@ -87,7 +90,8 @@ async fn print_pages(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Se
     }
 }
 
-pub(crate) async fn size(client: &Client, args: &SizeArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn size(args: &SizeArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let size = client.size(&args.map).await?;
     if args.connection.json {
         return output::json(out, &json!({ "map": args.map, "entries": size.entries, "bytes": size.bytes }));
@@ -95,7 +99,8 @@ pub(crate) async fn size(client: &Client, args: &SizeArgs, out: &mut (dyn Write 
     output::line(out, &format!("{} entries, {} bytes as stored", size.entries, size.bytes))
 }
 
-pub(crate) async fn clear(client: &Client, args: &ClearArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn clear(args: &ClearArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let deleted = client.clear(&args.map).await?;
     if args.connection.json {
         return output::json(out, &json!({ "map": args.map, "deleted": deleted }));
@@ -103,7 +108,8 @@ pub(crate) async fn clear(client: &Client, args: &ClearArgs, out: &mut (dyn Writ
     output::line(out, &format!("{deleted} entries deleted"))
 }
 
-pub(crate) async fn drop(client: &Client, args: &DropArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn drop(args: &DropArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let (map, pending) = client.drop_map(&args.map).await?;
     if args.connection.json {
         return output::json(out, &json!({ "map": map.name, "id": map.id.0, "pending_partitions": pending }));
@@ -115,7 +121,8 @@ pub(crate) async fn drop(client: &Client, args: &DropArgs, out: &mut (dyn Write 
     output::line(out, &format!("dropped{note}"))
 }
 
-pub(crate) async fn maps(client: &Client, args: &MapsArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn maps(args: &MapsArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let mut sized = Vec::new();
     for map in client.maps().await? {
         match client.size(&map.name).await {

@@ -5,10 +5,9 @@ mod flags;
 mod telemetry;
 mod tls;
 
-pub(crate) use flags::{given_settings, setting_arguments};
+pub(crate) use flags::Start;
 pub(crate) use telemetry::fatal_line;
 
-use crate::cli::args::StartArgs;
 use crate::cli::local::exit_with_parent;
 use crate::cli::render::output;
 use crate::cli::signals::Signals;
@@ -23,14 +22,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use telemetry::Telemetry;
 
-/// The options of `start` that [`StartArgs`], whose fields are fixed, lacks.
-#[derive(Default)]
-pub(crate) struct MoreArgs {
-    pub(crate) log_limit: Option<String>,
-    pub(crate) listeners: Listeners,
-    pub(crate) settings: Settings,
-}
-
 /// What the arguments, the variables and the file give together.
 pub(crate) struct Configuration {
     pub(crate) config: NodeConfig,
@@ -43,11 +34,8 @@ pub(crate) struct Configuration {
 }
 
 /// Gathers and checks the configuration.
-pub(crate) fn configuration(
-    args: StartArgs,
-    more: MoreArgs,
-    variable: &dyn Fn(&str) -> Option<String>,
-) -> Result<Configuration> {
+pub(crate) fn configuration(start: &Start, variable: &dyn Fn(&str) -> Option<String>) -> Result<Configuration> {
+    let args = start.peer.clone();
     let options = Options {
         name: args.name,
         listen: args.listen,
@@ -67,20 +55,20 @@ pub(crate) fn configuration(
     };
     let (options, file) = options.gather_with_text(args.config, variable)?;
     let partitions = options.partitions;
-    let settings = more.settings.gather(&file, variable)?;
+    let settings = start.settings.0.clone().gather(&file, variable)?;
     let config = tls::node_config(options, &settings)?;
-    let log_limit = gather_log_limit(more.log_limit, &file, variable)?;
-    let listeners = gather_listeners(more.listeners, &file, variable)?;
+    let log_limit = gather_log_limit(start.log_limit.clone(), &file, variable)?;
+    let listeners = gather_listeners(start.listeners(), &file, variable)?;
     let savepoint_dir = crate::config::gather_savepoint_dir(&file, variable)?;
     Ok(Configuration { config, log_limit, listeners, savepoint_dir, settings, partitions })
 }
 
 /// Runs a peer.
-pub(crate) async fn run(args: StartArgs, more: MoreArgs) -> Result<()> {
-    let (with_parent, from) = (args.exit_with_parent, args.connect_from);
+pub(crate) async fn run(start: &Start) -> Result<()> {
+    let (with_parent, from) = (start.peer.exit_with_parent, start.peer.connect_from);
     let variable = |name: &str| std::env::var(name).ok();
-    telemetry::choose_format(&more.settings, &variable);
-    let configuration = configuration(args, more, &variable)?;
+    telemetry::choose_format(&start.settings.0, &variable);
+    let configuration = configuration(start, &variable)?;
     let telemetry = Telemetry::start(&configuration.settings, &variable)?;
     #[cfg(feature = "failpoints")]
     crate::failpoint::arm_from_environment()?;

@@ -2,7 +2,7 @@
 
 use crate::cli::args::TaskArgs;
 use crate::cli::render::output;
-use crate::client::Client;
+use crate::cli::security::SecurityArgs;
 use crate::compute::builtin::rolling_total;
 use crate::error::{Code, Error, Result};
 use crate::types::{KeyCodec, TaskPayload, Value, ValueCodec};
@@ -10,7 +10,8 @@ use bytes::Bytes;
 use serde_json::json;
 use std::io::Write;
 
-pub(crate) async fn task(client: &Client, args: &TaskArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn task(args: &TaskArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let payload = payload(&args.payload)?;
     let run = || client.task_with_id(&args.name, &args.key, payload.clone(), args.id);
     let mut answer = run().await;

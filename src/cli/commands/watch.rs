@@ -6,13 +6,15 @@ use crate::cli::render::output;
 use crate::cli::render::pipe::Pipe;
 use crate::cli::render::stored;
 use crate::cli::render::stored::Object;
+use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::error::Result;
 use crate::types::{MapDescriptor, WatchEvent, WatchKind, WatchToken};
 use serde_json::json;
 use std::io::Write;
 
-pub(crate) async fn watch(client: &Client, args: &WatchArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn watch(args: &WatchArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let pipe = Pipe::default();
     pipe.while_open(follow(client, args, &mut pipe.writer(out))).await
 }

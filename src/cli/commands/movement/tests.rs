@@ -65,7 +65,8 @@ fn a_member_is_stuck_only_if_no_peer_can_take_its_replicas() {
 
 async fn wait_for(polls: Vec<Result<GridStatus>>, within: Duration) -> (Result<()>, usize) {
     let polls = RefCell::new(VecDeque::from(polls));
-    let poll = async || polls.borrow_mut().pop_front().unwrap_or_else(|| Err(Error::internal("no more poll results")));
+    let next = || polls.borrow_mut().pop_front().unwrap_or_else(|| Err(Error::internal("no more poll results")));
+    let poll = || std::future::ready(next());
     let is_empty = |member: Option<&MemberInfo>| member.is_none_or(|member| member.replicas == 0);
     let waited = wait("n2", NodeId(2), within, poll, is_empty).await;
     (waited, polls.into_inner().len())

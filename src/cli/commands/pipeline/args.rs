@@ -1,4 +1,4 @@
-//! Options of `pipeline` and of `bench --load pipeline`.
+//! Options of `pipeline`.
 
 use super::savepoint::{CheckpointsArgs, StopArgs};
 use crate::cli::args::Connection;
@@ -235,37 +235,4 @@ pub(crate) struct SubscribeArgs {
     pub(super) count: Option<u64>,
     #[command(flatten)]
     pub(super) connection: Connection,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Load {
-    Map,
-    Task,
-    Pipeline,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct LoadArgs {
-    /// What to measure: puts and gets, the task rolling-total, or a pipeline over --ops events of --keys users
-    #[arg(long, value_enum, default_value_t = Load::Map)]
-    load: Load,
-    /// The pipeline's total per user: 7 daily buckets, 168 hourly buckets, or one running sum
-    #[arg(long, value_parser = ["daily", "hourly", "sum"], default_value = "daily")]
-    pub(super) total: String,
-    /// Limit the pipeline's events per second, to measure latency below saturation
-    #[arg(long, value_name = "EVENTS", value_parser = clap::value_parser!(u64).range(1..))]
-    pub(super) rate: Option<u64>,
-    /// Spread the tasks' events over this many of their window's 168 hourly buckets
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=168))]
-    pub(crate) buckets: u32,
-}
-
-impl LoadArgs {
-    pub(crate) fn is_task(&self) -> bool {
-        self.load == Load::Task
-    }
-
-    pub(crate) fn is_pipeline(&self) -> bool {
-        self.load == Load::Pipeline
-    }
 }

@@ -5,44 +5,51 @@ use super::savepoint::location;
 use super::{Out, print_json, print_line};
 use crate::cli::args::Connection;
 use crate::cli::render::output;
+use crate::cli::security::SecurityArgs;
 use crate::error::Result;
-use clap::{Args, Subcommand};
+use clap::Args;
 use serde_json::json;
 use std::sync::{Mutex, PoisonError};
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum BackupCommand {
-    /// Save the maps, SQL tables and pipelines of a running grid
-    #[command(after_help = "Example:\n  keystead backup s3://bucket/backups/monday")]
-    Backup {
-        #[command(flatten)]
-        target: Target,
-        /// Take no backup, but read and check every file of the one at URL
-        #[arg(long)]
-        verify: bool,
-    },
-    /// Load a backup into a running, empty grid
-    #[command(after_help = "Example:\n  keystead restore s3://bucket/backups/monday")]
-    Restore(Target),
+#[derive(Debug, Args)]
+pub(crate) struct BackupArgs {
+    #[command(flatten)]
+    target: BackupTarget,
+    /// Take no backup, but read and check every file of the one at URL
+    #[arg(long)]
+    verify: bool,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Target {
+pub(crate) struct BackupTarget {
     /// The backup's folder: a store's URL, or a path that all peers share
     url: String,
     #[command(flatten)]
     connection: Connection,
 }
 
-pub(crate) async fn backup(command: &BackupCommand, out: Out<'_>) -> Result<()> {
-    let (BackupCommand::Backup { target, .. } | BackupCommand::Restore(target)) = command;
+enum Action {
+    Create,
+    Verify,
+    Restore,
+}
+
+pub(crate) async fn backup(args: &BackupArgs, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
+    run(if args.verify { Action::Verify } else { Action::Create }, &args.target, security, out).await
+}
+
+pub(crate) async fn restore(target: &BackupTarget, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
+    run(Action::Restore, target, security, out).await
+}
+
+async fn run(action: Action, target: &BackupTarget, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
     let (url, display) = (location(&target.url)?, Mutex::new(Display::new()));
     let show = move |activity: &str| display.lock().unwrap_or_else(PoisonError::into_inner).show(activity);
-    let backups = crate::cli::connect(&target.connection).await?.backups().on_progress(show);
-    let (verb, info) = match command {
-        BackupCommand::Backup { verify: true, .. } => ("Verified", backups.verify(&url).await?),
-        BackupCommand::Backup { .. } => ("Saved", backups.create(&url).await?),
-        BackupCommand::Restore(_) => ("Restored", backups.restore(&url).await?),
+    let backups = security.connect(&target.connection).await?.backups().on_progress(show);
+    let (verb, info) = match action {
+        Action::Verify => ("Verified", backups.verify(&url).await?),
+        Action::Create => ("Saved", backups.create(&url).await?),
+        Action::Restore => ("Restored", backups.restore(&url).await?),
     };
     // This ends the line of progress.
     drop(backups);

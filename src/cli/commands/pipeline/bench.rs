@@ -1,10 +1,11 @@
 //! `bench --load pipeline`: runs the built-in kind `bench`, and reports its rate, latency and checksum.
 
 use super::follow::follow;
-use super::{LoadArgs, Out, print_json, print_line};
+use super::{Out, print_json, print_line};
 use crate::cli::args::BenchArgs;
+use crate::cli::commands::bench::LoadArgs;
 use crate::cli::signals::Signals;
-use crate::client::RunningPipeline;
+use crate::client::{Pipelines, RunningPipeline};
 use crate::clock::{Random, SystemClock, SystemRandom, WallClock};
 use crate::error::{Code, Error, Result, Retry};
 use crate::stream::PipelineReport;
@@ -18,8 +19,7 @@ const ACKNOWLEDGE_EVERY: usize = 8_192;
 /// After this time without samples, the pipeline may be waiting for an acknowledgement.
 const SILENCE: Duration = Duration::from_secs(2);
 
-pub(crate) async fn bench(args: &BenchArgs, load: &LoadArgs, out: Out<'_>) -> Result<()> {
-    let pipelines = crate::cli::connect(&args.connection).await?.pipelines();
+pub(crate) async fn bench(pipelines: &Pipelines, args: &BenchArgs, load: &LoadArgs, out: Out<'_>) -> Result<()> {
     let mut signals = Signals::new()?;
     let name = format!("bench-{:08x}", SystemRandom.next_u64() as u32);
     let arguments = json!({ "events": args.ops, "users": args.keys, "total": load.total, "rate": load.rate });

@@ -10,20 +10,21 @@ mod run;
 mod savepoint;
 mod show;
 
-pub(crate) use args::{LoadArgs, PipelineCommand};
-pub(crate) use backup::{BackupCommand, backup};
+pub(crate) use args::PipelineCommand;
+pub(crate) use backup::{BackupArgs, BackupTarget, backup, restore};
 pub(crate) use bench::bench;
 pub(crate) use savepoint::{SavepointCommand, savepoint};
 
 use crate::cli::render::{escape, output};
+use crate::cli::security::SecurityArgs;
 use crate::error::Result;
 use serde_json::Value;
 use std::io::Write;
 
 type Out<'a> = &'a mut (dyn Write + Send);
 
-pub(crate) async fn pipeline(command: &PipelineCommand, out: Out<'_>) -> Result<()> {
-    let pipelines = crate::cli::connect(command.connection()).await?.pipelines();
+pub(crate) async fn pipeline(command: &PipelineCommand, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
+    let pipelines = security.connect(command.connection()).await?.pipelines();
     let json = command.connection().json;
     match command {
         PipelineCommand::Run(args) => run::run(&pipelines, args, out).await,

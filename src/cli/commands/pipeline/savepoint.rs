@@ -4,6 +4,7 @@ use super::follow::Display;
 use super::{Out, print_json, print_line, show};
 use crate::cli::args::Connection;
 use crate::cli::render::{escape, output};
+use crate::cli::security::SecurityArgs;
 use crate::client::Pipelines;
 use crate::clock::{SystemClock, WallClock};
 use crate::error::Result;
@@ -123,14 +124,14 @@ fn directory(text: Option<&String>) -> Result<Option<String>> {
     text.map(|text| location(text)).transpose()
 }
 
-pub(crate) async fn savepoint(command: &SavepointCommand, out: Out<'_>) -> Result<()> {
+pub(crate) async fn savepoint(command: &SavepointCommand, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
     let connection = match command {
         SavepointCommand::Create(CreateArgs { connection, .. })
         | SavepointCommand::List(ListArgs { connection, .. })
         | SavepointCommand::Show(ShowArgs { target: UrlArgs { connection, .. }, .. })
         | SavepointCommand::Dispose(UrlArgs { connection, .. }) => connection,
     };
-    let pipelines = crate::cli::connect(connection).await?.pipelines();
+    let pipelines = security.connect(connection).await?.pipelines();
     let (info, lines) = match command {
         SavepointCommand::Create(args) => {
             let directory = directory(args.directory.as_ref())?;

@@ -98,7 +98,7 @@ fn file_stem(name: &str) -> Result<String, &'static str> {
     Ok(name.to_owned())
 }
 
-pub(super) fn run(command: &CertCommand, out: Out<'_>) -> Result<()> {
+pub(crate) fn run(command: &CertCommand, out: Out<'_>) -> Result<()> {
     match command {
         CertCommand::Ca(args) => {
             save(&cert::create_ca(&args.name, args.days).map_err(invalid_tls)?, CA, &args.target, out)

@@ -1,40 +1,13 @@
 //! `cert`, `user` and `token`.
 
-mod cert;
-mod token;
-mod user;
+pub(crate) mod cert;
+pub(crate) mod token;
+pub(crate) mod user;
 
 use crate::cli::render::output;
-use crate::error::Result;
-use clap::Subcommand;
 use std::io::Write;
 
 type Out<'a> = &'a mut (dyn Write + Send);
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum SecurityCommand {
-    /// Create a certificate authority and peers' certificates for TLS
-    #[command(subcommand, display_order = 100, after_help = "Example:\n  keystead cert ca --dir certs")]
-    Cert(cert::CertCommand),
-    /// Create users, and change their grants and passwords
-    #[command(subcommand, display_order = 100, after_help = "Example:\n  keystead user create ann --grant admin")]
-    User(user::UserCommand),
-    /// Create, list and revoke tokens
-    #[command(
-        subcommand,
-        display_order = 100,
-        after_help = "Example:\n  export KEYSTEAD_TOKEN=$(keystead token create ann --user ann)"
-    )]
-    Token(token::TokenCommand),
-}
-
-pub(crate) async fn run(command: &SecurityCommand, out: Out<'_>) -> Result<()> {
-    match command {
-        SecurityCommand::Cert(command) => cert::run(command, out),
-        SecurityCommand::User(command) => user::run(command, out).await,
-        SecurityCommand::Token(command) => token::run(command, out).await,
-    }
-}
 
 /// Tells the user something that is not a result.
 fn remark(text: &str) {

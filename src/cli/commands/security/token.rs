@@ -2,8 +2,8 @@
 
 use super::{Out, date, remark};
 use crate::cli::args::Connection;
-use crate::cli::connect;
 use crate::cli::render::output;
+use crate::cli::security::SecurityArgs;
 use crate::client::TokenInfo;
 use crate::clock::{SystemClock, WallClock};
 use crate::error::Result;
@@ -58,12 +58,12 @@ pub(crate) struct RevokeArgs {
     connection: Connection,
 }
 
-pub(super) async fn run(command: &TokenCommand, out: Out<'_>) -> Result<()> {
+pub(crate) async fn run(command: &TokenCommand, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
     match command {
-        TokenCommand::Create(args) => create(args, out).await,
-        TokenCommand::List(args) => list(args, out).await,
+        TokenCommand::Create(args) => create(args, security, out).await,
+        TokenCommand::List(args) => list(args, security, out).await,
         TokenCommand::Revoke(args) => {
-            let token = connect(&args.connection).await?.users().revoke_token(id_of(&args.id)).await?;
+            let token = security.connect(&args.connection).await?.users().revoke_token(id_of(&args.id)).await?;
             if args.connection.json {
                 return output::json(out, &json!(token));
             }
@@ -77,8 +77,8 @@ fn id_of(text: &str) -> &str {
     text.strip_prefix("ks_").and_then(|rest| rest.split('_').next()).unwrap_or(text)
 }
 
-async fn create(args: &CreateArgs, out: Out<'_>) -> Result<()> {
-    let users = connect(&args.connection).await?.users();
+async fn create(args: &CreateArgs, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
+    let users = security.connect(&args.connection).await?.users();
     let token = users.create_token(&args.user, args.name.as_deref().unwrap_or_default(), args.expires).await?;
     if args.connection.json {
         let mut fields = json!(token.info);
@@ -90,8 +90,8 @@ async fn create(args: &CreateArgs, out: Out<'_>) -> Result<()> {
     output::line(out, &token.secret)
 }
 
-async fn list(args: &ListArgs, out: Out<'_>) -> Result<()> {
-    let tokens = connect(&args.connection).await?.users().tokens(args.user.as_deref()).await?;
+async fn list(args: &ListArgs, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
+    let tokens = security.connect(&args.connection).await?.users().tokens(args.user.as_deref()).await?;
     if args.connection.json {
         return output::json(out, &json!({ "tokens": tokens }));
     }

@@ -2,9 +2,8 @@
 
 use super::{Out, date, remark};
 use crate::cli::args::Connection;
-use crate::cli::connect;
 use crate::cli::render::output;
-use crate::cli::security::{prompt, read_secret};
+use crate::cli::security::{SecurityArgs, prompt, read_secret};
 use crate::client::{Identity, UserInfo};
 use crate::error::{Code, Error, Result};
 use clap::{Args, Subcommand};
@@ -118,9 +117,9 @@ impl PasswordArgs {
     }
 }
 
-pub(super) async fn run(command: &UserCommand, out: Out<'_>) -> Result<()> {
+pub(crate) async fn run(command: &UserCommand, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
     let connection = command.connection();
-    let users = connect(connection).await?.users();
+    let users = security.connect(connection).await?.users();
     let (user, done) = match command {
         UserCommand::List(_) => return list(&users.list().await?, connection.json, out),
         UserCommand::Whoami(_) => return whoami(&users.whoami().await?, connection.json, out),

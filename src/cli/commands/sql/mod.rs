@@ -7,6 +7,7 @@ mod shell;
 use crate::cli::args::Connection;
 use crate::cli::render::output;
 use crate::cli::render::pipe::Pipe;
+use crate::cli::security::SecurityArgs;
 use crate::cli::signals::Signals;
 use crate::client::{Client, SqlSession};
 use crate::error::{Code, Error, Result};
@@ -58,7 +59,7 @@ enum Format {
     Jsonl,
 }
 
-pub(crate) async fn sql(args: &SqlArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn sql(args: &SqlArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let script = match (&args.execute, &args.file) {
         (Some(text), _) => Some(text.clone()),
         (None, Some(path)) => Some(read_script(path)?),
@@ -67,7 +68,7 @@ pub(crate) async fn sql(args: &SqlArgs, out: &mut (dyn Write + Send)) -> Result<
     };
     let mut signals = Signals::new()?;
     if !args.local {
-        return run(args, &crate::cli::connect(&args.connection).await?, script, &mut signals, out).await;
+        return run(args, &security.connect(&args.connection).await?, script, &mut signals, out).await;
     }
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(12) as u32);
     let grid =

@@ -1,7 +1,32 @@
-//! The flags of `start` for security and telemetry.
+//! Options of `start`.
 
-use crate::config::{Setting, Settings};
-use clap::{Arg, ArgAction, ArgMatches};
+use crate::cli::args::StartArgs;
+use crate::config::{Listeners, Protocol, Setting, Settings};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct Start {
+    #[command(flatten)]
+    pub(crate) peer: StartArgs,
+    /// Disk space for the log, at least 128MiB [default: 2GiB]
+    #[arg(long, value_name = "SIZE")]
+    pub(crate) log_limit: Option<String>,
+    /// Address for SQL over the Postgres wire protocol [default: disabled]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) postgres: Option<String>,
+    /// Address for the Redis protocol [default: disabled]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) redis: Option<String>,
+    #[command(flatten)]
+    pub(crate) settings: SettingArgs,
+}
+
+impl Start {
+    pub(super) fn listeners(&self) -> Listeners {
+        let given = [(Protocol::Postgres, &self.postgres), (Protocol::Redis, &self.redis)];
+        given.into_iter().filter_map(|(protocol, address)| Some((protocol, address.clone()?))).collect()
+    }
+}
 
 const SECURITY: &str = "Security";
 const TELEMETRY: &str = "Telemetry";
@@ -48,22 +73,37 @@ fn describe(setting: Setting) -> [&'static str; 4] {
     }
 }
 
-/// A flag for each setting.
-pub(crate) fn setting_arguments() -> [Arg; Setting::ALL.len()] {
-    Setting::ALL.map(|setting| {
-        let [flag, value, heading, help] = describe(setting);
-        let action = if setting.is_list() { ArgAction::Append } else { ArgAction::Set };
-        Arg::new(setting.key()).long(flag).value_name(value).help_heading(heading).help(help).action(action)
-    })
+/// A flag for each [`Setting`].
+#[derive(Debug, Default)]
+pub(crate) struct SettingArgs(pub(super) Settings);
+
+impl Args for SettingArgs {
+    fn augment_args(command: Command) -> Command {
+        command.args(Setting::ALL.map(|setting| {
+            let [flag, value, heading, help] = describe(setting);
+            let action = if setting.is_list() { ArgAction::Append } else { ArgAction::Set };
+            Arg::new(setting.key()).long(flag).value_name(value).help_heading(heading).help(help).action(action)
+        }))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
 }
 
-/// The settings on the command line of `start`.
-pub(crate) fn given_settings(matches: &ArgMatches) -> Settings {
-    let mut settings = Settings::default();
-    for setting in Setting::ALL {
-        for text in matches.get_many::<String>(setting.key()).into_iter().flatten() {
-            settings.add(setting, text);
-        }
+impl FromArgMatches for SettingArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut settings = Self::default();
+        settings.update_from_arg_matches(matches)?;
+        Ok(settings)
     }
-    settings
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        for setting in Setting::ALL {
+            for text in matches.get_many::<String>(setting.key()).into_iter().flatten() {
+                self.0.add(setting, text);
+            }
+        }
+        Ok(())
+    }
 }

@@ -4,13 +4,13 @@ use super::args::{ExportArgs, Format};
 use super::pages::Pages;
 use super::{json_lines, progress, table};
 use crate::cli::commands::entries;
-use crate::cli::connect;
+use crate::cli::security::SecurityArgs;
 use crate::error::{Code, Error, Result};
 use indicatif::ProgressBar;
 use std::io::{ErrorKind, IsTerminal, Write};
 
-pub(crate) async fn export(args: &ExportArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let client = connect(&args.connection).await?;
+pub(crate) async fn export(args: &ExportArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = security.connect(&args.connection).await?;
     let total = client.size(&args.map).await?.entries;
     let map = entries::descriptor(&client, &args.map).await?;
     let map = map.ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {:?}", args.map)))?;

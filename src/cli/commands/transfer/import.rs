@@ -3,8 +3,8 @@
 use super::args::{Format, ImportArgs};
 use super::{Record, affinity_for, json_lines, progress, table};
 use crate::cli::commands::entries;
-use crate::cli::connect;
 use crate::cli::render::output;
+use crate::cli::security::SecurityArgs;
 use crate::client::{CallOptions, Client};
 use crate::error::{Code, Error, Result};
 use crate::types::{Condition, KeyCodec, MapDescriptor, MapSpec, Op, ValueCodec, check_ttl};
@@ -16,7 +16,7 @@ const BATCH_ENTRIES: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
 
 /// A file of entries.
-pub(super) trait Input {
+pub(super) trait Input: Send {
     /// The map that the file describes, if it does.
     fn spec(&self, _name: &str) -> Option<MapSpec> {
         None
@@ -29,9 +29,9 @@ pub(super) trait Input {
     fn location(&self) -> String;
 }
 
-pub(crate) async fn import(args: &ImportArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(crate) async fn import(args: &ImportArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     if let Some(url) = &args.from_redis {
-        return super::redis::import(url, &args.connection, out).await;
+        return super::redis::import(url, &args.connection, security, out).await;
     }
     // Reads block, but only the main thread: the client runs on the runtime's workers.
     let mut input: Box<dyn Input> = match args.format() {
@@ -41,7 +41,7 @@ pub(crate) async fn import(args: &ImportArgs, out: &mut (dyn Write + Send)) -> R
         }
         Format::Jsonl => Box::new(json_lines::Reader::open(&args.file)?),
     };
-    let client = connect(&args.connection).await?;
+    let client = security.connect(&args.connection).await?;
     let map = target(&client, &args.map, input.spec(&args.map)).await?;
 
     let bar = progress(None);

@@ -142,7 +142,7 @@ fn decode(base64: &str) -> Result<Bytes> {
 
 pub(super) struct Reader {
     path: PathBuf,
-    input: BufReader<Box<dyn Read>>,
+    input: BufReader<Box<dyn Read + Send>>,
     number: u64,
     description: Option<Description>,
     /// The first line, if it is not a header.

@@ -14,7 +14,7 @@ pub(crate) use export::export;
 pub(crate) use import::import;
 #[cfg(feature = "sql")]
 pub(crate) use table::cell as csv_cell;
-pub(crate) use value_file::put_file;
+pub(crate) use value_file::ValueFile;
 
 use crate::error::{Code, Error, Result};
 use crate::types::{KeyCodec, SLOTS, Slot, Value, slot_of};
@@ -67,7 +67,7 @@ fn input_name(path: &Path) -> String {
     if is_stdin(path) { "standard input".to_owned() } else { path.display().to_string() }
 }
 
-fn open(path: &Path) -> Result<Box<dyn Read>> {
+fn open(path: &Path) -> Result<Box<dyn Read + Send>> {
     if is_stdin(path) {
         return Ok(Box::new(std::io::stdin()));
     }

@@ -4,8 +4,8 @@
 use super::progress;
 use crate::cli::args::Connection;
 use crate::cli::commands::entries;
-use crate::cli::connect;
 use crate::cli::render::output;
+use crate::cli::security::SecurityArgs;
 use crate::client::{CallOptions, Client};
 use crate::clock::{SystemThreads, ThreadKind, Threads};
 use crate::error::{Code, Error, Result};
@@ -25,13 +25,18 @@ const WINDOW: usize = 512;
 /// A batch is closed at this size, so that it stays below the limit of a task's payload.
 const BATCH_BYTES: usize = 128 << 10;
 
-pub(super) async fn import(url: &str, connection: &Connection, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(super) async fn import(
+    url: &str,
+    connection: &Connection,
+    security: &SecurityArgs,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
     let url = Url::parse(url).map_err(|why| {
         Error::new(Code::InvalidConfig, why)
             .at("option --from-redis")
             .remedy("use redis://[user:password@]host:port[/db]")
     })?;
-    let client = connect(connection).await?;
+    let client = security.connect(connection).await?;
     if entries::descriptor(&client, redis::MAP).await?.is_none() {
         client.create_map_as(&redis::map_spec()).await?;
     }

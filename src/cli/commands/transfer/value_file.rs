@@ -1,27 +1,35 @@
 //! `put --value-file`.
 
 use super::{input_name, open, unreadable};
-use crate::cli::args::{Fresh, PutArgs};
 use crate::cli::commands::entries;
-use crate::cli::connect_at;
 use crate::error::{Code, Error, Result};
 use crate::types::{MapDescriptor, Value, ValueCodec};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::Path;
 
 /// More than any peer accepts, so that endless input ends with an error.
 const MAX_BYTES: usize = 1 << 20;
 
-pub(crate) async fn put_file(args: &PutArgs, path: &Path, out: &mut (dyn Write + Send)) -> Result<()> {
-    let mut data = Vec::new();
-    open(path)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut data).map_err(|error| unreadable(path, &error))?;
-    if data.len() > MAX_BYTES {
-        return Err(Error::new(Code::TooLarge, "the value is larger than 1 MiB").at(input_name(path)));
+/// The contents of a value's file.
+pub(crate) struct ValueFile {
+    name: String,
+    data: Vec<u8>,
+}
+
+impl ValueFile {
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        let (name, mut data) = (input_name(path), Vec::new());
+        open(path)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut data).map_err(|error| unreadable(path, &error))?;
+        if data.len() > MAX_BYTES {
+            return Err(Error::new(Code::TooLarge, "the value is larger than 1 MiB").at(name));
+        }
+        Ok(ValueFile { name, data })
     }
-    let client = connect_at(&args.connection, Fresh::default(), args.ack).await?;
-    let map = entries::descriptor(&client, &args.map).await?;
-    let value = encode(data, map.as_ref()).map_err(|error| error.at(input_name(path)))?;
-    entries::put_value(&client, args, map, value, out).await
+
+    /// Encodes the contents with the map's codec.
+    pub(crate) fn encode(self, map: Option<&MapDescriptor>) -> Result<Value> {
+        encode(self.data, map).map_err(|error| error.at(self.name))
+    }
 }
 
 fn encode(data: Vec<u8>, map: Option<&MapDescriptor>) -> Result<Value> {

@@ -1,0 +1,53 @@
+//! Connects a command's client.
+
+use super::args::Connection;
+use super::security::SecurityArgs;
+use crate::client::{Client, ClientConfig};
+use crate::error::{Code, Error, Result};
+use crate::types::{AckLevel, ReadLevel};
+use futures::future::BoxFuture;
+use std::time::Duration;
+
+/// Boxed, so that the code is not repeated in every command.
+type Connecting<'a> = BoxFuture<'a, Result<Client>>;
+
+impl SecurityArgs {
+    pub(super) fn connect<'a>(&'a self, connection: &'a Connection) -> Connecting<'a> {
+        self.connect_with(connection, ClientConfig::default())
+    }
+
+    /// Connects a client that reads at this level.
+    pub(super) fn connect_reader<'a>(&'a self, connection: &'a Connection, read: ReadLevel) -> Connecting<'a> {
+        self.connect_with(connection, ClientConfig { read, ..ClientConfig::default() })
+    }
+
+    /// Connects a client whose writes are acknowledged at this level.
+    pub(super) fn connect_writer<'a>(&'a self, connection: &'a Connection, ack: AckLevel) -> Connecting<'a> {
+        self.connect_with(connection, ClientConfig { ack, ..ClientConfig::default() })
+    }
+
+    fn connect_with<'a>(&'a self, connection: &'a Connection, config: ClientConfig) -> Connecting<'a> {
+        Box::pin(async move {
+            let endpoints = endpoints(connection)?;
+            let deadline = Duration::from_secs(connection.timeout);
+            let connect_deadline = config.connect_deadline.min(deadline);
+            let config = ClientConfig { create_maps: true, deadline, connect_deadline, ..config };
+            Client::builder().config(config).options(self.connect_options()?).connect(endpoints).await
+        })
+    }
+}
+
+fn endpoints(connection: &Connection) -> Result<Vec<String>> {
+    let endpoints = crate::config::address_list(&connection.endpoint);
+    if endpoints.is_empty() {
+        let error = Error::new(Code::InvalidConfig, "the list of endpoints is empty").at("option endpoint");
+        return Err(error.remedy("write HOST:PORT, as 127.0.0.1:7401"));
+    }
+    for endpoint in &endpoints {
+        if crate::config::port_of("endpoint", endpoint)? == 0 {
+            let what = format!("\"{endpoint}\" names port 0, which cannot be reached");
+            return Err(Error::new(Code::InvalidConfig, what).at("option endpoint"));
+        }
+    }
+    Ok(endpoints)
+}

@@ -51,7 +51,7 @@ pub(crate) async fn transact(args: &TransactArgs, security: &SecurityArgs, out: 
 }
 
 fn token_text(cursor: &Cursor) -> String {
-    cursor.to_token().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(cursor.to_token())
 }
 
 pub(crate) async fn scan(args: &ScanArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {

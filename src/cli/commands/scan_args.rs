@@ -91,10 +91,7 @@ pub struct ScanArgs {
 
 /// Parses a page token from hex.
 fn token(text: &str) -> Result<crate::types::Cursor, String> {
-    let bad = || format!("\"{text}\" is not a page token");
-    let digits: Option<Vec<u8>> = text.chars().map(|digit| digit.to_digit(16).map(|digit| digit as u8)).collect();
-    let digits = digits.filter(|digits| digits.len() % 2 == 0).ok_or_else(bad)?;
-    let bytes: Vec<u8> = digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect();
+    let bytes = hex::decode(text).map_err(|_| format!("\"{text}\" is not a page token"))?;
     crate::types::Cursor::from_token(&bytes.into()).map_err(|error| format!("{}; {}", error.what, error.remedy))
 }
 

@@ -11,12 +11,13 @@ pub(super) use parent::exit_with_parent;
 use crate::clock::{self, Instant};
 use crate::config::{Listeners, Protocol};
 use crate::error::{Code, Error, Result};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::fs::File;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -103,13 +104,13 @@ impl Peers {
             child: Mutex::new(None),
         };
         self.run(&peer)?;
-        self.peers.write().unwrap_or_else(PoisonError::into_inner).push(Arc::new(peer));
+        self.peers.write().push(Arc::new(peer));
         Ok(name)
     }
 
     /// The temporary directory, which every peer sees.
     pub(super) fn path(&self) -> Result<PathBuf> {
-        let directory = self.directory.lock().unwrap_or_else(PoisonError::into_inner);
+        let directory = self.directory.lock();
         let path = directory.as_ref().map(|directory| directory.path().to_owned());
         path.ok_or_else(|| cannot("temporary directory")(ErrorKind::NotFound.into()))
     }
@@ -154,7 +155,7 @@ impl Peers {
 
     /// All peers, in the order in which they were first started.
     pub(super) fn all(&self) -> Vec<Arc<Peer>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.peers.read().clone()
     }
 
     fn find(&self, name: &str) -> Option<Arc<Peer>> {
@@ -222,7 +223,7 @@ impl Peers {
         for peer in self.all() {
             peer.kill();
         }
-        let directory = self.directory.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let directory = self.directory.lock().take();
         if let Some(directory) = directory {
             let path = directory.path().to_owned();
             if let Err(error) = directory.close() {
@@ -239,8 +240,8 @@ impl Drop for Peers {
 }
 
 impl Peer {
-    fn child(&self) -> std::sync::MutexGuard<'_, Option<Child>> {
-        self.child.lock().unwrap_or_else(PoisonError::into_inner)
+    fn child(&self) -> MutexGuard<'_, Option<Child>> {
+        self.child.lock()
     }
 
     /// The id of its process, unless it has been killed.

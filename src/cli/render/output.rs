@@ -87,15 +87,11 @@ pub(crate) fn value_json(value: &Value) -> serde_json::Value {
         ValueCodec::I64 => number(value).map(Into::into),
         ValueCodec::Bytes => text().map(Into::into),
     };
-    shown.unwrap_or_else(|| hex(&value.data).into())
+    shown.unwrap_or_else(|| hex::encode(&value.data).into())
 }
 
 fn number(value: &Value) -> Option<i64> {
     value.data.as_ref().try_into().ok().map(i64::from_le_bytes)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The output of `get`: text with a trailing newline, a counter in decimal, bytes and MessagePack unchanged.

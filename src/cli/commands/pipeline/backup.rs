@@ -8,8 +8,8 @@ use crate::cli::render::output;
 use crate::cli::security::SecurityArgs;
 use crate::error::Result;
 use clap::Args;
+use parking_lot::Mutex;
 use serde_json::json;
-use std::sync::{Mutex, PoisonError};
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
@@ -44,7 +44,7 @@ pub(crate) async fn restore(target: &BackupTarget, security: &SecurityArgs, out:
 
 async fn run(action: Action, target: &BackupTarget, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
     let (url, display) = (location(&target.url)?, Mutex::new(Display::new()));
-    let show = move |activity: &str| display.lock().unwrap_or_else(PoisonError::into_inner).show(activity);
+    let show = move |activity: &str| display.lock().show(activity);
     let backups = security.connect(&target.connection).await?.backups().on_progress(show);
     let (verb, info) = match action {
         Action::Verify => ("Verified", backups.verify(&url).await?),

@@ -11,8 +11,8 @@ use crate::error::Result;
 use crate::stream::{Checkpoints, SavepointInfo};
 use clap::{Args, Subcommand};
 use keystead_connectors::store::is_url;
+use parking_lot::Mutex;
 use serde_json::json;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
@@ -111,7 +111,7 @@ pub(super) fn with_progress(pipelines: &Pipelines) -> Pipelines {
     pipelines.clone().on_savepoint_progress(move |progress| {
         let count =
             if progress.total > 0 { format!(": {} of {}", progress.done, progress.total) } else { String::new() };
-        display.lock().unwrap_or_else(PoisonError::into_inner).show(&format!("{}{count}", progress.activity));
+        display.lock().show(&format!("{}{count}", progress.activity));
     })
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod token;
 pub(crate) mod user;
 
 use crate::cli::render::output;
+use chrono::{DateTime, Datelike, NaiveDate};
 use std::io::Write;
 
 type Out<'a> = &'a mut (dyn Write + Send);
@@ -16,21 +17,9 @@ fn remark(text: &str) {
 
 /// Unix milliseconds as `2026-12-26 06:30 UTC`.
 fn date(unix_ms: u64) -> String {
-    let (days, minutes) = (unix_ms / 86_400_000, unix_ms / 60_000 % 1440);
-    let is_leap = |year: u64| year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    // The calendar repeats every 400 years, which bounds the loop.
-    let (mut year, mut month, mut day) = (1970 + days / 146_097 * 400, 1, days % 146_097);
-    loop {
-        let length = match month {
-            2 => 28 + u64::from(is_leap(year)),
-            4 | 6 | 9 | 11 => 30,
-            _ => 31,
-        };
-        if day < length {
-            return format!("{year}-{month:02}-{:02} {:02}:{:02} UTC", day + 1, minutes / 60, minutes % 60);
-        }
-        day -= length;
-        (year, month) = if month == 12 { (year + 1, 1) } else { (year, month + 1) };
+    match i64::try_from(unix_ms).ok().and_then(DateTime::from_timestamp_millis) {
+        Some(time) => format!("{}-{} UTC", time.year(), time.format("%m-%d %H:%M")),
+        None => format!("after the year {}", NaiveDate::MAX.year()),
     }
 }
 
@@ -44,5 +33,7 @@ mod tests {
         assert_eq!(date(951_868_799_000), "2000-02-29 23:59 UTC");
         assert_eq!(date(4_107_542_400_000), "2100-03-01 00:00 UTC");
         assert_eq!(date(253_402_300_799_000), "9999-12-31 23:59 UTC");
+        assert_eq!(date(253_402_300_800_000), "10000-01-01 00:00 UTC");
+        assert_eq!(date(u64::MAX), "after the year 262142");
     }
 }

@@ -29,6 +29,7 @@ pub mod savepoints;
 mod scans;
 mod stamper;
 mod values;
+pub mod view;
 mod watch;
 
 pub use cluster::{

@@ -6,6 +6,7 @@ use crate::cli::render::waiting;
 use crate::cli::security::SecurityArgs;
 use crate::error::Result;
 use crate::node::{MemberState, PartitionInfo, ReplicaInfo, ReplicaState};
+use keystead_wire::view::{MemberView, PartitionView};
 use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
@@ -40,21 +41,7 @@ pub(crate) async fn members(args: &MembersArgs, security: &SecurityArgs, out: &m
     }
     let members = client.members().await?;
     if as_json {
-        let one = |member: &crate::node::MemberInfo| {
-            json!({
-                "name": member.name,
-                "id": member.id.to_string(),
-                "address": member.address,
-                "zone": member.zone,
-                "state": state_name(member.state),
-                "drained": super::movement::is_drained(member),
-                "leaders": member.leaders,
-                "replicas": member.replicas,
-                "trouble": member.trouble,
-                "tasks": member.tasks,
-            })
-        };
-        return output::json(out, &members.iter().map(one).collect());
+        return output::json(out, &json!(members.iter().map(MemberView::of).collect::<Vec<_>>()));
     }
     let rows: Vec<Vec<String>> = members
         .into_iter()
@@ -75,33 +62,6 @@ pub(crate) async fn members(args: &MembersArgs, security: &SecurityArgs, out: &m
         .collect();
     let head = ["NAME", "ID", "ADDRESS", "ZONE", "STATE", "LEADERS", "REPLICAS", "TASKS", "NOTE"];
     output::table(out, &head, &["LEADERS", "REPLICAS"], &rows)
-}
-
-fn partition_json(partition: &PartitionInfo) -> serde_json::Value {
-    let replicas: Vec<_> = partition
-        .replicas
-        .iter()
-        .map(|replica| {
-            json!({
-                "replica": replica.replica,
-                "node": replica.node.to_string(),
-                "name": replica.name,
-                "state": replica.state,
-            })
-        })
-        .collect();
-    json!({
-        "id": partition.id.0,
-        "first_slot": partition.first_slot,
-        "last_slot": partition.last_slot,
-        "leader": partition.leader,
-        "replicas": replicas,
-        "term": partition.term,
-        "applied": partition.applied,
-        "rows": partition.rows,
-        "under_replicated": partition.under_replicated,
-        "parked": partition.parked,
-    })
 }
 
 fn replica_names(partition: &PartitionInfo) -> String {
@@ -137,7 +97,7 @@ pub(crate) async fn partitions(
     let as_json = args.connection.json;
     let partitions = client.partitions().await?;
     if as_json {
-        return output::json(out, &partitions.iter().map(partition_json).collect());
+        return output::json(out, &json!(partitions.iter().map(PartitionView::of).collect::<Vec<_>>()));
     }
     let row = |partition: &PartitionInfo| {
         vec![
@@ -165,7 +125,7 @@ pub(crate) async fn explain(args: &ExplainArgs, security: &SecurityArgs, out: &m
             "key": explanation.key,
             "affinity": explanation.affinity,
             "slot": explanation.slot.0,
-            "partition": partition_json(partition),
+            "partition": PartitionView::of(partition),
             "why": explanation.why,
         });
         return output::json(out, &fields);

@@ -7,6 +7,7 @@ use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::error::Result;
 use crate::types::{JobInfo, JobState};
+use keystead_wire::view::JobView;
 use serde_json::json;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -62,21 +63,7 @@ fn show_progress(job: &JobInfo) {
 
 /// A job's JSON.
 fn fields(job: &JobInfo) -> serde_json::Value {
-    let mut fields = json!({
-        "id": job.id.to_string(),
-        "name": job.name,
-        "key": String::from_utf8_lossy(&job.key),
-        "state": job.state,
-        "progress": f64::from(job.permille) / 1000.0,
-        "text": job.text,
-        "attempt": job.attempt,
-        "node": job.node.map(|node| node.to_string()),
-        "cancelling": job.cancelling,
-        "submitted_ms": job.submitted_ms,
-        "begun_ms": job.begun_ms,
-        "ended_ms": job.ended_ms,
-        "deadline_ms": job.deadline_ms,
-    });
+    let mut fields = json!(JobView::of(job));
     match &job.outcome {
         Some(Ok(answer)) => fields["answer"] = task::shown(answer.clone()),
         Some(Err(error)) => fields["error"] = error.to_string().into(),

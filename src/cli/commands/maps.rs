@@ -4,25 +4,10 @@ use crate::cli::args::CreateMapArgs;
 use crate::cli::render::output;
 use crate::cli::security::SecurityArgs;
 use crate::error::Result;
-use crate::types::{MapDescriptor, MapOptions, MapSpec, whole_ms};
+use crate::types::{MapOptions, MapSpec, whole_ms};
+use keystead_wire::view::MapView;
 use serde_json::json;
 use std::io::Write;
-
-/// A map as JSON.
-pub(crate) fn map_json(map: &MapDescriptor) -> serde_json::Value {
-    json!({
-        "id": map.id.0,
-        "name": map.name,
-        "keys": map.key_codec.name(),
-        "values": map.value_codec.name(),
-        "schema": map.schema,
-        "ttl_ms": map.options.ttl_ms,
-        "max_entries": map.options.max_entries,
-        "max_bytes": map.options.max_bytes,
-        "eviction": map.options.eviction.name(),
-        "replicated": map.options.replicated,
-    })
-}
 
 fn spec(args: &CreateMapArgs) -> Result<MapSpec> {
     let options = MapOptions {
@@ -40,7 +25,7 @@ pub(crate) async fn create(args: &CreateMapArgs, security: &SecurityArgs, out: &
     let client = &security.connect(&args.connection).await?;
     let map = client.create_map_as(&spec(args)?).await?;
     if args.connection.json {
-        return output::json(out, &map_json(&map));
+        return output::json(out, &json!(MapView::of(&map)));
     }
     output::line(out, &format!("map {} is there, number {}", map.name, map.id.0))
 }

@@ -9,6 +9,7 @@ use crate::error::{Code, Error, Result};
 use crate::meta::WhatIf;
 use crate::node::{MemberInfo, MemberState, PartitionInfo, ReplicaState};
 use crate::types::NodeId;
+use keystead_wire::view::is_drained;
 use serde_json::json;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -18,11 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a person at a terminal has to cancel a removal after a warning.
 const TIME_TO_CANCEL: Duration = Duration::from_secs(5);
-
-/// Whether a member's drain is complete. The API has no state for this.
-pub(crate) fn is_drained(member: &MemberInfo) -> bool {
-    member.state == MemberState::Draining && member.replicas == 0 && member.leaders == 0
-}
 
 /// A member's state as text output shows it.
 pub(crate) fn shown_state(member: &MemberInfo) -> &'static str {

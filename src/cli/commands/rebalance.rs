@@ -1,7 +1,7 @@
 //! `rebalance status`, `rebalance pause`, `rebalance resume`.
 
 use super::grid::state_name;
-use super::movement::{is_drained, shown_state};
+use super::movement::shown_state;
 use super::plan;
 use crate::cli::args::{PauseArgs, RebalanceArgs, RebalanceCommand, RebalanceStatusArgs};
 use crate::cli::render::output;
@@ -13,6 +13,7 @@ use crate::clock;
 use crate::error::Result;
 use crate::meta::WhatIf;
 use crate::node::{MemberInfo, MemberState, MoveInfo, MoveStep, PauseInfo, RebalanceInfo};
+use keystead_wire::view::{MoveView, is_drained};
 use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
@@ -48,13 +49,9 @@ async fn resume(args: &RebalanceArgs, security: &SecurityArgs, out: &mut (dyn Wr
 
 fn report(pause: Option<&PauseInfo>, as_json: bool, out: &mut (dyn Write + Send)) -> Result<()> {
     match as_json {
-        true => output::json(out, &json!({ "pause": pause.map(pause_json) })),
+        true => output::json(out, &json!({ "pause": pause })),
         false => output::line(out, &pause.map_or_else(|| "data moves".to_owned(), pause_sentence)),
     }
-}
-
-fn pause_json(pause: &PauseInfo) -> serde_json::Value {
-    json!({ "by": pause.by, "since_ms": pause.since_ms, "repairs_too": pause.repairs_too })
 }
 
 fn pause_sentence(pause: &PauseInfo) -> String {
@@ -117,21 +114,6 @@ async fn status(args: &RebalanceStatusArgs, security: &SecurityArgs, out: &mut (
 }
 
 fn status_json(grid: &GridStatus) -> serde_json::Value {
-    let one = |one: &MoveInfo| {
-        json!({
-            "partition": one.partition.0,
-            "why": one.why.name(),
-            "coming": one.coming,
-            "leaving": one.leaving,
-            "from": one.from,
-            "step": one.step,
-            "bytes_done": one.bytes.0,
-            "bytes_total": one.bytes.1,
-            "bytes_per_second": one.rate,
-            "seconds_left": one.seconds_left(),
-            "paused": one.paused,
-        })
-    };
     let member = |m: &MemberInfo| {
         json!({
             "name": m.name,
@@ -143,13 +125,13 @@ fn status_json(grid: &GridStatus) -> serde_json::Value {
     };
     let budgets = grid.info.budgets.iter().map(|budget| (budget.peer.clone(), json!(budget.rate)));
     json!({
-        "moves": grid.info.moves.iter().map(one).collect::<Vec<_>>(),
+        "moves": grid.info.moves.iter().map(MoveView::of).collect::<Vec<_>>(),
         "members": grid.leaving_members.iter().map(member).collect::<Vec<_>>(),
         "missing": grid.missing,
         "moves_to_follow": grid.later.0,
         "bytes_left": grid.bytes_left(),
         "seconds_left": grid.seconds_left(),
-        "pause": grid.info.pause.as_ref().map(pause_json),
+        "pause": grid.info.pause,
         "budgets": budgets.collect::<serde_json::Map<_, _>>(),
     })
 }

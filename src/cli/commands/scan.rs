@@ -10,6 +10,7 @@ use crate::cli::security::SecurityArgs;
 use crate::client::{Client, Page, Transacted};
 use crate::error::{Code, Error, Result};
 use crate::types::{Cursor, MapDescriptor, ReadLevel};
+use keystead_wire::view::MapView;
 use serde_json::json;
 use std::io::Write;
 
@@ -133,13 +134,8 @@ pub(crate) async fn maps(args: &MapsArgs, security: &SecurityArgs, out: &mut (dy
         }
     }
     if args.connection.json {
-        let one = |(map, size): &(MapDescriptor, crate::client::Size)| match super::maps::map_json(map) {
-            serde_json::Value::Object(fields) => {
-                output::with(json!({ "entries": size.entries, "bytes": size.bytes }), fields)
-            }
-            other => other,
-        };
-        return output::json(out, &sized.iter().map(one).collect());
+        let views = sized.iter().map(|(map, size)| MapView::of(map).with_size(size.entries, size.bytes));
+        return output::json(out, &json!(views.collect::<Vec<_>>()));
     }
     let row = |(map, size): &(MapDescriptor, crate::client::Size)| {
         vec![

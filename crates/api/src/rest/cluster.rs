@@ -5,33 +5,20 @@ use super::reply::{self, Reply};
 use grid_proto::keystead::v1;
 use keystead_base::error::Result;
 use keystead_base::flow::LATENCY_BOUNDS_US;
+use keystead_node::GridService;
 use keystead_node::access::{Resource, Role};
-use keystead_node::{GridService, MemberInfo, MemberState, MoveInfo, PartitionInfo, ReplicaInfo};
 use keystead_wire as wire;
+use keystead_wire::view::{MemberView, MoveView, PartitionView};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 
 /// Who has paused rebalancing, if the caller has no name.
 const ANONYMOUS: &str = "http";
 
-fn member_json(member: MemberInfo) -> Value {
-    json!({
-        "name": member.name,
-        "id": member.id.to_string(),
-        "address": member.address,
-        "zone": member.zone,
-        "state": member.state,
-        "drained": member.state == MemberState::Draining && member.replicas == 0 && member.leaders == 0,
-        "leaders": member.leaders,
-        "replicas": member.replicas,
-        "trouble": member.trouble,
-        "tasks": member.tasks,
-    })
-}
-
 pub(super) async fn members(call: &Call) -> Reply {
     let members = call.cluster().members(call.request(v1::MembersRequest {})).await?.into_inner().members;
-    let members = members.into_iter().map(|member| wire::member_from_wire(member).map(member_json));
+    let members =
+        members.into_iter().map(|member| wire::member_from_wire(member).map(|member| json!(MemberView::of(&member))));
     reply::json(&json!({ "members": members.collect::<Result<Vec<_>>>()? }))
 }
 
@@ -52,57 +39,17 @@ pub(super) async fn drain_member(call: &Call) -> Reply {
     reply::json(&json!({ "id": id }))
 }
 
-fn partition_json(partition: PartitionInfo) -> Value {
-    let replica = |replica: &ReplicaInfo| {
-        json!({
-            "replica": replica.replica,
-            "node": replica.node.to_string(),
-            "name": replica.name,
-            "state": replica.state,
-        })
-    };
-    json!({
-        "id": partition.id.0,
-        "first_slot": partition.first_slot,
-        "last_slot": partition.last_slot,
-        "leader": partition.leader,
-        "replicas": partition.replicas.iter().map(replica).collect::<Vec<_>>(),
-        "term": partition.term,
-        "applied": partition.applied,
-        "rows": partition.rows,
-        "bytes": partition.bytes,
-        "under_replicated": partition.under_replicated,
-        "parked": partition.parked,
-    })
-}
-
 pub(super) async fn partitions(call: &Call) -> Reply {
     let all = call.cluster().partitions(call.request(v1::PartitionsRequest {})).await?.into_inner().partitions;
-    let all = all.into_iter().map(|partition| wire::partition_from_wire(partition).map(partition_json));
-    reply::json(&Map::from_iter([("partitions".to_owned(), all.collect::<Result<Value>>()?)]))
-}
-
-fn move_json(one: &MoveInfo) -> Value {
-    json!({
-        "partition": one.partition.0,
-        "why": one.why.name(),
-        "coming": one.coming,
-        "leaving": one.leaving,
-        "from": one.from,
-        "step": one.step,
-        "bytes_done": one.bytes.0,
-        "bytes_total": one.bytes.1,
-        "bytes_per_second": one.rate,
-        "seconds_left": one.seconds_left(),
-        "paused": one.paused,
-    })
+    let all = all.into_iter().map(wire::partition_from_wire).collect::<Result<Vec<_>>>()?;
+    reply::json(&json!({ "partitions": all.iter().map(PartitionView::with_bytes).collect::<Vec<_>>() }))
 }
 
 pub(super) async fn rebalance(call: &Call) -> Reply {
     let status = call.cluster().rebalance(call.request(v1::RebalanceRequest {})).await?;
     let status = wire::rebalance_from_wire(status.into_inner());
     let budgets: Map<_, _> = status.budgets.into_iter().map(|budget| (budget.peer, json!(budget.rate))).collect();
-    let moves: Vec<_> = status.moves.iter().map(move_json).collect();
+    let moves: Vec<_> = status.moves.iter().map(MoveView::of).collect();
     reply::json(&json!({ "moves": moves, "pause": status.pause, "budgets": budgets }))
 }
 

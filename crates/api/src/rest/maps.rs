@@ -11,23 +11,9 @@ use keystead_node::GridService;
 use keystead_node::access::{Resource, Role};
 use keystead_web::input::{self, Raw};
 use keystead_wire as wire;
+use keystead_wire::view::MapView;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-
-fn map_json(map: &MapDescriptor) -> Value {
-    json!({
-        "id": map.id.0,
-        "name": map.name,
-        "keys": map.key_codec.name(),
-        "values": map.value_codec.name(),
-        "schema": map.schema,
-        "ttl_ms": map.options.ttl_ms,
-        "max_entries": map.options.max_entries,
-        "max_bytes": map.options.max_bytes,
-        "eviction": map.options.eviction.name(),
-        "replicated": map.options.replicated,
-    })
-}
+use serde_json::json;
 
 /// The map in the path. The role is checked first, so that the answer does not reveal which maps exist.
 async fn named(call: &Call, role: Role) -> Result<MapDescriptor> {
@@ -53,16 +39,14 @@ async fn named_with_key(call: &Call, role: Role) -> Result<(MapDescriptor, Bytes
 
 pub(super) async fn list(call: &Call) -> Reply {
     let maps = call.cluster().maps(call.request(v1::MapsRequest { fresh: false })).await?.into_inner().maps;
-    let maps = maps.into_iter().map(|map| wire::map_from_wire(map).map(|map| map_json(&map)));
+    let maps = maps.into_iter().map(|map| wire::map_from_wire(map).map(|map| json!(MapView::of(&map))));
     reply::json(&json!({ "maps": maps.collect::<Result<Vec<_>>>()? }))
 }
 
 pub(super) async fn show(call: &Call) -> Reply {
     let map = named(call, Role::Read).await?;
     let size = call.kv().size(call.request(v1::SizeRequest { options: None, map: map.name.clone() })).await?;
-    let mut fields = map_json(&map);
-    (fields["entries"], fields["bytes"]) = (size.get_ref().entries.into(), size.get_ref().bytes.into());
-    reply::json(&fields)
+    reply::json(&json!(MapView::of(&map).with_size(size.get_ref().entries, size.get_ref().bytes)))
 }
 
 pub(super) async fn create(call: &Call) -> Reply {
@@ -87,7 +71,7 @@ pub(super) async fn create(call: &Call) -> Reply {
         options: Some(MapOptions { ttl_ms, max_entries, max_bytes, eviction, replicated }),
     };
     let map = call.cluster().create_map(call.request(wire::map_spec_to_wire(&spec))).await?.into_inner().map;
-    reply::json(&map_json(&wire::map_from_wire(map.unwrap_or_default())?))
+    reply::json(&json!(MapView::of(&wire::map_from_wire(map.unwrap_or_default())?)))
 }
 
 pub(super) async fn remove(call: &Call) -> Reply {

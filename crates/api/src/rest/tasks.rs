@@ -9,6 +9,7 @@ use keystead_base::error::{Error, Result};
 use keystead_base::types::{JobId, KeyCodec};
 use keystead_web::input::Raw;
 use keystead_wire as wire;
+use keystead_wire::view::JobView;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::num::NonZeroU64;
@@ -96,22 +97,7 @@ struct Job {
 fn job_json(mut job: v1::Job) -> Result<Job> {
     let outcome = job.outcome.take();
     let job = wire::job_from_wire(job)?;
-    let time = |ms: u64| (ms != 0).then_some(ms);
-    let mut fields = json!({
-        "id": job.id.to_string(),
-        "name": job.name,
-        "key": String::from_utf8_lossy(&job.key),
-        "state": job.state,
-        "progress": f64::from(job.permille) / 1000.0,
-        "text": job.text,
-        "attempt": job.attempt,
-        "node": job.node.map(|node| node.to_string()),
-        "cancelling": job.cancelling,
-        "submitted_ms": job.submitted_ms,
-        "begun_ms": time(job.begun_ms),
-        "ended_ms": time(job.ended_ms),
-        "deadline_ms": job.deadline_ms,
-    });
+    let mut fields = json!(JobView::of(&job).with_null_times());
     let mut answer = None;
     match outcome {
         Some(Outcome::Answer(payload)) => answer = Some(Shown::payload(Some(payload))?),

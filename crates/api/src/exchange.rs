@@ -15,7 +15,7 @@ use futures::{Stream, TryStreamExt};
 use keystead_base::clock;
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Reply, Request};
+use keystead_base::types::{Command, Reply};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -46,7 +46,7 @@ pub(super) trait Lane: Send + 'static {
     type Item: Send + 'static;
 
     /// Splits a message into validated requests.
-    fn split(message: Self::In, limits: &Limits) -> Vec<(Self::Tag, Result<Request>)>;
+    fn split(message: Self::In, limits: &Limits) -> Vec<(Self::Tag, Result<Command>)>;
     /// The reply to one request.
     fn item(tag: &Self::Tag, outcome: Result<Reply>) -> Self::Item;
     /// The encoded size of a reply in bytes.

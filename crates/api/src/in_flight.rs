@@ -11,8 +11,8 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
-use keystead_base::types::{GroupId, Reply, Request};
-use keystead_node::{Answer, Answered, StreamReply, spans};
+use keystead_base::types::{Command, GroupId, Reply};
+use keystead_node::{StreamAnswer, StreamOutcome, StreamReply, spans};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
@@ -36,8 +36,8 @@ pub(super) struct InFlight<L: Lane> {
     edge: Edge,
     routed: FuturesUnordered<BoxFuture<'static, (L::Item, usize)>>,
     fast_path: BTreeMap<u64, Open<L::Tag>>,
-    answers: mpsc::UnboundedReceiver<Answered>,
-    sender: mpsc::UnboundedSender<Answered>,
+    answers: mpsc::UnboundedReceiver<StreamAnswer>,
+    sender: mpsc::UnboundedSender<StreamAnswer>,
     next: u64,
     timeout_poll: Pin<Box<clock::Sleep>>,
 }
@@ -91,7 +91,7 @@ impl<L: Lane> InFlight<L> {
     }
 
     /// Starts a request.
-    pub(super) fn begin(&mut self, tag: L::Tag, request: Result<Request>) {
+    pub(super) fn begin(&mut self, tag: L::Tag, request: Result<Command>) {
         let request = match request {
             Ok(request) => request,
             Err(error) => return self.route(tag, Err(error), false, Span::none()),
@@ -101,7 +101,7 @@ impl<L: Lane> InFlight<L> {
         let is_read = request.op.is_read();
         let timeout = Instant::now() + Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
         let span = spans::streamed(&request);
-        match self.edge.submit_here(request, StreamReply::new(ticket, self.sender.clone())) {
+        match self.edge.submit_here(request, StreamReply::for_command(ticket, self.sender.clone())) {
             Ok(group) => {
                 spans::place(&span, group);
                 self.fast_path.insert(ticket, Open { tag, is_read, group, timeout, span });
@@ -111,7 +111,7 @@ impl<L: Lane> InFlight<L> {
     }
 
     /// Sends a request through the router. `unsure`: an earlier fast-path attempt of this write may have reached a log.
-    fn route(&mut self, tag: L::Tag, request: Result<Request>, unsure: bool, span: Span) {
+    fn route(&mut self, tag: L::Tag, request: Result<Command>, unsure: bool, span: Span) {
         let edge = self.edge.clone();
         let mut going: BoxFuture<'static, (L::Item, usize)> = Box::pin(async move {
             let outcome = match request {
@@ -160,20 +160,20 @@ impl<L: Lane> InFlight<L> {
     }
 
     /// Converts an executor's result to a reply; `None` if the request was rerouted or has already timed out.
-    fn take(&mut self, answered: Answered) -> Option<(L::Item, usize)> {
+    fn take(&mut self, answered: StreamAnswer) -> Option<(L::Item, usize)> {
         // A request that timed out has already been removed.
         let open = self.fast_path.remove(&answered.ticket)?;
-        let outcome = match answered.answer {
-            Answer::Done(reply) => Ok(reply),
-            Answer::Failed(error, _) if is_final(&error) => Err(error),
-            Answer::Failed(error, mut request) => {
+        let outcome = match answered.outcome {
+            StreamOutcome::Done(reply) => Ok(reply),
+            StreamOutcome::Failed(error, _) if is_final(&error) => Err(error),
+            StreamOutcome::Failed(error, mut request) => {
                 let left = open.timeout.saturating_duration_since(Instant::now()).saturating_sub(DEADLINE_GRACE);
                 request.deadline_ms = (left.as_millis() as u32).max(1);
                 let unsure = !open.is_read && error.code == Code::OutcomeUnknown;
                 self.route(open.tag, Ok(*request), unsure, open.span);
                 return None;
             }
-            Answer::Dropped => {
+            StreamOutcome::Dropped => {
                 Err(unanswered(&self.edge, &open, "the partition did not respond: it stopped or the deadline passed"))
             }
         };

@@ -13,7 +13,7 @@ use grid_proto::keystead::v1;
 use keystead_base::clock;
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Reply, ReplyBody, Request};
+use keystead_base::types::{Command, Reply, ReplyBody};
 use keystead_node::GridService;
 use keystead_wire::{LocalPeer, Replies};
 use std::sync::{Arc, Weak};
@@ -89,8 +89,8 @@ impl LocalPeer for InProcess {
         self.open::<TaskLane>(batches).map(StreamExt::boxed)
     }
 
-    fn get_now(&self, request: &Request) -> Option<Reply> {
-        let (_, checked) = wire::kv_request_from_wire(wire::kv_request_to_wire(request.clone()), &self.limits).ok()?;
+    fn get_now(&self, request: &Command) -> Option<Reply> {
+        let (_, checked) = wire::kv_command_from_wire(wire::kv_command_to_wire(request.clone()), &self.limits).ok()?;
         let reply = self.service()?.get_now(&checked)?;
         let ReplyBody::Entry(entry) = &reply.body else { return None };
         let bytes = entry.as_ref().map_or(0, |entry| entry.value.data.len());

@@ -39,7 +39,7 @@ pub use in_process::InProcess;
 use keystead_base::clock::{self, Instant};
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, Op, Reply, Request};
+use keystead_base::types::{Command, GroupId, Operation, Reply};
 use keystead_node::access::{Resource, Role};
 use keystead_node::{GridService, StreamReply};
 use keystead_runtime::PipelineService;
@@ -76,8 +76,8 @@ struct Edge {
 }
 
 /// The role that an operation needs. A task may touch any map, except that Redis commands stay in theirs.
-fn needs(op: &Op) -> (Role, Resource<'_>) {
-    let role = if op.is_read() && op.redis_batch().is_none() { Role::Read } else { Role::Write };
+fn needs(op: &Operation) -> (Role, Resource<'_>) {
+    let role = if op.is_read() && !matches!(op, Operation::Redis(_)) { Role::Read } else { Role::Write };
     (role, op.map().map_or(Resource::Grid, Resource::Map))
 }
 
@@ -89,7 +89,7 @@ impl Edge {
     }
 
     /// Executes a request that came from a client.
-    async fn execute(&self, mut request: Request) -> Result<Reply> {
+    async fn execute(&self, mut request: Command) -> Result<Reply> {
         let (role, resource) = needs(&request.op);
         if !self.requester.allows(role, resource) {
             // The time that it takes to learn of a new grant counts against the deadline.
@@ -102,7 +102,7 @@ impl Edge {
         }
         let is_read = request.op.is_read();
         let deadline = Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
-        match clock::timeout(deadline, self.service.execute(request, 0)).await {
+        match clock::timeout(deadline, self.service.execute_command(request, 0)).await {
             Ok(outcome) => outcome,
             Err(clock::Elapsed) if is_read => Err(Error::new(Code::DeadlineExceeded, "no answer within the deadline")),
             Err(clock::Elapsed) => Err(Error::new(Code::OutcomeUnknown, "no answer within the deadline")),
@@ -113,10 +113,10 @@ impl Edge {
     ///
     /// # Errors
     /// Returns the request if it cannot take the fast path.
-    fn submit_here(&self, request: Request, reply: StreamReply) -> std::result::Result<GroupId, Box<Request>> {
+    fn submit_here(&self, request: Command, reply: StreamReply) -> std::result::Result<GroupId, Box<Command>> {
         let (role, resource) = needs(&request.op);
         let refused = match self.requester.allows(role, resource) {
-            true => match self.service.submit_here(request, reply) {
+            true => match self.service.submit_command(request, reply) {
                 Ok(group) => return Ok(group),
                 Err(refused) => refused,
             },

@@ -6,7 +6,7 @@ use super::peers::{Peers, error_of, is_rejected};
 use futures::{Stream, TryStreamExt};
 use grid_proto::keystead::v1;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Reply, Request};
+use keystead_base::types::{Command, Reply};
 use keystead_wire as wire;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -15,7 +15,7 @@ use tonic::Status;
 
 /// Requests for a stream, with the ids that their replies will carry. Their channels can be unbounded because the
 /// client limits its requests in flight.
-pub(super) type Requests = Vec<(u64, Request)>;
+pub(super) type Requests = Vec<(u64, Command)>;
 
 /// The driver's sending end of a lane.
 pub(super) enum Outgoing {
@@ -28,11 +28,11 @@ impl Outgoing {
     pub(super) fn send(&self, requests: Requests) {
         match self {
             Outgoing::Kv(sender) => {
-                let one = |(id, request)| v1::KvRequest { id, op: wire::kv_request_to_wire(request) };
+                let one = |(id, request)| v1::KvRequest { id, op: wire::kv_command_to_wire(request) };
                 drop(sender.send(v1::KvBatch { requests: requests.into_iter().map(one).collect() }));
             }
             Outgoing::Tasks(sender) => {
-                let one = |(id, request)| v1::TaskRequest { id, submit: wire::task_request_to_wire(request) };
+                let one = |(id, request)| v1::TaskRequest { id, submit: wire::task_command_to_wire(request) };
                 drop(sender.send(v1::TaskBatch { requests: requests.into_iter().map(one).collect() }));
             }
         }

@@ -60,7 +60,8 @@ use driver::{Driver, Input, RoutingView, Waiter};
 use futures::future::BoxFuture;
 use keystead_base::clock::{self, Instant, Random, SystemRandom};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{AckLevel, Op, ReadLevel, Reply, Request, Slot, Target, affinity_of, slot_of};
+use keystead_base::types::footprint::Keys;
+use keystead_base::types::{AckLevel, Command, Op, Operation, ReadLevel, Reply, Slot, Target, affinity_of, slot_of};
 use keystead_net::{Network, TcpNetwork};
 use keystead_wire::LocalPeer;
 use keystead_wire::Stamper;
@@ -239,6 +240,11 @@ impl Client {
     /// The grid's error; `DeadlineExceeded` when the deadline passed and nothing was written; `OutcomeUnknown` when a
     /// write was sent but no reply arrived.
     pub async fn execute(&self, op: Op, options: CallOptions) -> Result<Reply> {
+        self.execute_operation(op.into(), options).await
+    }
+
+    /// As [`Client::execute`], for any operation.
+    async fn execute_operation(&self, op: Operation, options: CallOptions) -> Result<Reply> {
         let deadline = Instant::now() + options.deadline.unwrap_or(self.shared.config.deadline);
         let slots = slots_of(&op, &options)?;
         let bytes = driver::size_of_op(&op);
@@ -247,7 +253,7 @@ impl Client {
             return Err(Error::new(Code::TooLarge, what));
         }
         let (slot, others) = slots;
-        let request = Request {
+        let request = Command {
             affinity: options.affinity,
             op,
             read: if options.read == ReadLevel::default() { self.shared.config.read } else { options.read },
@@ -271,22 +277,23 @@ impl Client {
 }
 
 /// The first slot that an operation touches, and the others, ascending.
-fn slots_of(op: &Op, options: &CallOptions) -> Result<(Slot, Vec<Slot>)> {
+fn slots_of(op: &Operation, options: &CallOptions) -> Result<(Slot, Vec<Slot>)> {
     let missing = || Error::new(Code::InvalidRequest, "the request names no key");
     let slot = |key: &bytes::Bytes| slot_of(affinity_of(key));
-    match op.target() {
+    let keys = op.footprint().keys;
+    match keys.target() {
         Target::Key(_) => {}
         Target::Slot(slot) => return Ok((slot, Vec::new())),
         Target::Grid => return Ok((Slot(0), Vec::new())),
         Target::Nowhere => return Err(missing()),
     }
     if let Some(affinity) = &options.affinity {
-        op.routing_key().ok_or_else(missing)?;
+        keys.first().ok_or_else(missing)?;
         return Ok((slot_of(affinity), Vec::new()));
     }
-    let first = slot(op.routing_key().ok_or_else(missing)?);
-    let others = match op {
-        Op::PutMany { entries, .. } => {
+    let first = slot(keys.first().ok_or_else(missing)?);
+    let others = match keys {
+        Keys::Entries(entries) => {
             let all: std::collections::BTreeSet<Slot> = entries.iter().map(|(key, _)| slot(key)).collect();
             all.into_iter().filter(|other| *other != first).collect()
         }

@@ -5,7 +5,7 @@
 //! client has no unanswered write in the key's slot.
 
 use super::core::Call;
-use keystead_base::types::{Op, Reply, Slot, Target};
+use keystead_base::types::{Op, Operation, Reply, Slot, Target};
 use keystead_wire::LocalPeer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -45,8 +45,9 @@ impl Local {
     /// Answers a call if it is a get that needs no waiting.
     pub(super) fn get_now(&self, call: &Call) -> Option<Reply> {
         let is_idle = |counter: usize| self.writes[counter].load(Ordering::Acquire) == 0;
-        let eligible =
-            matches!(call.request.op, Op::Get { .. }) && is_idle(counter_of(call.slot)) && is_idle(MANY_SLOTS);
+        let eligible = matches!(call.request.op, Operation::Basic(Op::Get { .. }))
+            && is_idle(counter_of(call.slot))
+            && is_idle(MANY_SLOTS);
         if eligible { self.peer.get_now(&call.request) } else { None }
     }
 
@@ -55,7 +56,7 @@ impl Local {
         if call.request.op.is_read() {
             return None;
         }
-        let one_slot = matches!(call.request.op.target(), Target::Key(_)) && call.others.is_empty();
+        let one_slot = matches!(call.request.op.footprint().keys.target(), Target::Key(_)) && call.others.is_empty();
         let counter = if one_slot { counter_of(call.slot) } else { MANY_SLOTS };
         self.writes[counter].fetch_add(1, Ordering::Release);
         Some(PendingWrite { writes: self.writes.clone(), counter })

@@ -104,12 +104,15 @@ fn again<T: Serialize + DeserializeOwned>(input: &[u8]) -> Result<T, String> {
 
 #[test]
 fn node_request() {
-    let seeds = requests().into_iter().map(|request| wire::encode(&Forward { request, hops: 1 }).expect("encodes"));
+    let seeds = requests()
+        .into_iter()
+        .map(|request| wire::encode(&Forward { request: request.into(), hops: 1 }).expect("encodes"));
     Fuzz::new("node_request", seeds).run(|input| match again::<wire::TracedForward>(input) {
         Ok(wire::TracedForward { request, traceparent, .. }) => {
             keystead_telemetry::spans::forwarded("fuzz", traceparent.as_deref());
-            request.op.target();
-            format!("{:?} {}", std::mem::discriminant(&request.op), request.stamp.is_some())
+            let footprint = request.op.footprint();
+            footprint.keys.target();
+            format!("{} {}", footprint.name, request.stamp.is_some())
         }
         Err(what) => what,
     });

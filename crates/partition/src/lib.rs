@@ -7,6 +7,7 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 #![allow(missing_docs, reason = "most public items serve only the crates above")]
 
+mod compat;
 #[warn(missing_docs)]
 pub mod compute;
 mod ease;
@@ -23,6 +24,7 @@ mod sessions;
 mod state;
 mod watch;
 
+pub use compat::{read, rows_read, slot_in};
 pub use executor::cancelled::Cancelled;
 pub use executor::heat::{Heat, HeatReading};
 pub use fence::Fence;
@@ -34,7 +36,7 @@ pub use operations::overlay::{MapDirectory, View};
 pub use operations::user_code::{
     EntryPosition, PAGE_BYTES, Page, SlotView, TaskCall, TaskOutcome, TaskRunner, TaskWrite,
 };
-pub use operations::{check_entry, check_key, read, rows_read, slot_in};
+pub use operations::{check_entry, check_key};
 pub use sessions::{Admission, SessionLimits, Sessions};
 pub use state::capture::Capture;
 pub use state::cold::{Pinned, SweepCursor};

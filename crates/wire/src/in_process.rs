@@ -3,7 +3,7 @@
 use futures::stream::BoxStream;
 use grid_proto::keystead::v1;
 use keystead_base::error::Result;
-use keystead_base::types::{Reply, Request};
+use keystead_base::types::{Command, Reply};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The replies of one stream.
@@ -28,5 +28,5 @@ pub trait LocalPeer: Send + Sync + 'static {
 
     /// Answers a linearizable get on the caller's thread if the peer can do so without waiting. A request that
     /// would fail returns `None` too, and gets its error from the stream.
-    fn get_now(&self, request: &Request) -> Option<Reply>;
+    fn get_now(&self, request: &Command) -> Option<Reply>;
 }

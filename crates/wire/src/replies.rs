@@ -141,24 +141,31 @@ pub fn submit_reply(reply: Reply) -> Result<v1::SubmitReply> {
     }
 }
 
+/// Converts the reply to one kind of `Kv` request.
+pub type KvEncoder = fn(Reply) -> Result<WireResult>;
+
+impl Kind {
+    /// This enum is released and cannot grow: a new operation supplies its own function.
+    pub(super) fn encoder(self) -> KvEncoder {
+        match self {
+            Kind::Get => |reply| get_reply(reply).map(WireResult::Get),
+            Kind::Put => |reply| put_reply(reply).map(WireResult::Put),
+            Kind::Touch => |reply| touch_reply(reply).map(WireResult::Touch),
+            Kind::Delete => |reply| delete_reply(reply).map(WireResult::Delete),
+            Kind::Increment => |reply| increment_reply(reply).map(WireResult::Increment),
+            Kind::GetMany => |reply| get_many_reply(reply).map(WireResult::GetMany),
+            Kind::PutMany => |reply| put_many_reply(reply).map(WireResult::PutMany),
+            Kind::Transact => |reply| scans::transact_reply(reply).map(WireResult::Transact),
+            Kind::Scan => |reply| scans::scan_reply(reply).map(WireResult::Scan),
+            Kind::Size => |reply| scans::size_reply(reply).map(WireResult::Size),
+            Kind::Clear => |reply| scans::clear_reply(reply).map(WireResult::Clear),
+        }
+    }
+}
+
 /// Converts the outcome of a `Kv` request to a stream reply.
-pub fn kv_reply_to_wire(kind: Kind, outcome: Result<Reply>) -> WireResult {
-    let result = outcome.and_then(|reply| {
-        Ok(match kind {
-            Kind::Get => WireResult::Get(get_reply(reply)?),
-            Kind::Put => WireResult::Put(put_reply(reply)?),
-            Kind::Touch => WireResult::Touch(touch_reply(reply)?),
-            Kind::Delete => WireResult::Delete(delete_reply(reply)?),
-            Kind::Increment => WireResult::Increment(increment_reply(reply)?),
-            Kind::GetMany => WireResult::GetMany(get_many_reply(reply)?),
-            Kind::PutMany => WireResult::PutMany(put_many_reply(reply)?),
-            Kind::Transact => WireResult::Transact(scans::transact_reply(reply)?),
-            Kind::Scan => WireResult::Scan(scans::scan_reply(reply)?),
-            Kind::Size => WireResult::Size(scans::size_reply(reply)?),
-            Kind::Clear => WireResult::Clear(scans::clear_reply(reply)?),
-        })
-    });
-    result.unwrap_or_else(|error| WireResult::Error(error_to_wire(&error)))
+pub fn kv_outcome_to_wire(encoder: KvEncoder, outcome: Result<Reply>) -> WireResult {
+    outcome.and_then(encoder).unwrap_or_else(|error| WireResult::Error(error_to_wire(&error)))
 }
 
 /// Converts the outcome of a task to a stream reply.

@@ -1,5 +1,6 @@
 //! Converts requests to and from protobuf.
 
+use super::replies::KvEncoder;
 use super::values::{bad, check_key, check_name, check_size, new_value, payload_from_wire, payload_to_wire};
 use super::values::{value_from_wire, value_to_wire};
 use super::{Kind, options, scans};
@@ -7,13 +8,13 @@ use bytes::Bytes;
 use grid_proto::keystead::v1;
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Condition, Op, Request, check_ttl};
+use keystead_base::types::{Command, Condition, Op, Operation, check_ttl};
 use v1::kv_request::Op as WireOp;
 
-pub(super) fn request(checked: options::Checked, op: Op) -> Request {
-    Request {
+pub(super) fn request(checked: options::Checked, op: impl Into<Operation>) -> Command {
+    Command {
         affinity: checked.affinity,
-        op,
+        op: op.into(),
         read: checked.read,
         ack: checked.ack,
         stamp: checked.stamp,
@@ -63,33 +64,33 @@ fn condition_to_wire(condition: Condition) -> Option<v1::Condition> {
     Some(v1::Condition { is: Some(is) })
 }
 
-/// Checks a request to the `Kv` service.
+/// Checks a request to the `Kv` service. Returns it with the function that converts its reply.
 ///
 /// # Errors
 /// `InvalidRequest`, `InvalidName`, `TooLarge`, `WrongCodec`.
-pub fn kv_request_from_wire(op: Option<WireOp>, limits: &Limits) -> Result<(Kind, Request)> {
+pub fn kv_command_from_wire(op: Option<WireOp>, limits: &Limits) -> Result<(KvEncoder, Command)> {
     Ok(match op {
         None => return Err(bad("the request names no operation")),
-        Some(WireOp::Get(get)) => (Kind::Get, get_from_wire(get, limits)?),
-        Some(WireOp::Put(put)) => (Kind::Put, put_from_wire(put, limits)?),
-        Some(WireOp::Delete(delete)) => (Kind::Delete, delete_from_wire(delete, limits)?),
-        Some(WireOp::Increment(increment)) => (Kind::Increment, increment_from_wire(increment, limits)?),
-        Some(WireOp::GetMany(many)) => (Kind::GetMany, get_many_from_wire(many, limits)?),
-        Some(WireOp::PutMany(many)) => (Kind::PutMany, put_many_from_wire(many, limits)?),
-        Some(WireOp::Touch(touch)) => (Kind::Touch, touch_from_wire(touch, limits)?),
-        Some(WireOp::Transact(transact)) => (Kind::Transact, scans::transact_from_wire(transact, limits)?),
-        Some(WireOp::Scan(scan)) => (Kind::Scan, scans::scan_from_wire(scan, limits)?),
-        Some(WireOp::Size(size)) => (Kind::Size, scans::size_from_wire(size, limits)?),
-        Some(WireOp::Clear(clear)) => (Kind::Clear, scans::clear_from_wire(clear, limits)?),
+        Some(WireOp::Get(get)) => (Kind::Get.encoder(), get_from_wire(get, limits)?),
+        Some(WireOp::Put(put)) => (Kind::Put.encoder(), put_from_wire(put, limits)?),
+        Some(WireOp::Delete(delete)) => (Kind::Delete.encoder(), delete_from_wire(delete, limits)?),
+        Some(WireOp::Increment(increment)) => (Kind::Increment.encoder(), increment_from_wire(increment, limits)?),
+        Some(WireOp::GetMany(many)) => (Kind::GetMany.encoder(), get_many_from_wire(many, limits)?),
+        Some(WireOp::PutMany(many)) => (Kind::PutMany.encoder(), put_many_from_wire(many, limits)?),
+        Some(WireOp::Touch(touch)) => (Kind::Touch.encoder(), touch_from_wire(touch, limits)?),
+        Some(WireOp::Transact(transact)) => (Kind::Transact.encoder(), scans::transact_from_wire(transact, limits)?),
+        Some(WireOp::Scan(scan)) => (Kind::Scan.encoder(), scans::scan_from_wire(scan, limits)?),
+        Some(WireOp::Size(size)) => (Kind::Size.encoder(), scans::size_from_wire(size, limits)?),
+        Some(WireOp::Clear(clear)) => (Kind::Clear.encoder(), scans::clear_from_wire(clear, limits)?),
     })
 }
 
-fn get_from_wire(get: v1::GetRequest, limits: &Limits) -> Result<Request> {
+fn get_from_wire(get: v1::GetRequest, limits: &Limits) -> Result<Command> {
     check_entry(&get.map, &get.key, limits)?;
     Ok(request(options::from_wire(get.options, limits)?, Op::Get { map: get.map, key: get.key }))
 }
 
-fn put_from_wire(put: v1::PutRequest, limits: &Limits) -> Result<Request> {
+fn put_from_wire(put: v1::PutRequest, limits: &Limits) -> Result<Command> {
     check_entry(&put.map, &put.key, limits)?;
     let value = new_value(put.value, limits)?;
     let condition = condition_from_wire(put.condition)?;
@@ -99,34 +100,34 @@ fn put_from_wire(put: v1::PutRequest, limits: &Limits) -> Result<Request> {
     Ok(request(options::from_wire(put.options, limits)?, op))
 }
 
-fn touch_from_wire(touch: v1::TouchRequest, limits: &Limits) -> Result<Request> {
+fn touch_from_wire(touch: v1::TouchRequest, limits: &Limits) -> Result<Command> {
     check_entry(&touch.map, &touch.key, limits)?;
     check_ttl(touch.ttl_ms.unwrap_or(0))?;
     let op = Op::Touch { map: touch.map, key: touch.key, ttl_ms: touch.ttl_ms };
     Ok(request(options::from_wire(touch.options, limits)?, op))
 }
 
-fn delete_from_wire(delete: v1::DeleteRequest, limits: &Limits) -> Result<Request> {
+fn delete_from_wire(delete: v1::DeleteRequest, limits: &Limits) -> Result<Command> {
     check_entry(&delete.map, &delete.key, limits)?;
     let condition = condition_from_wire(delete.condition)?;
     let op = Op::Delete { map: delete.map, key: delete.key, condition, previous: delete.return_previous };
     Ok(request(options::from_wire(delete.options, limits)?, op))
 }
 
-fn increment_from_wire(increment: v1::IncrementRequest, limits: &Limits) -> Result<Request> {
+fn increment_from_wire(increment: v1::IncrementRequest, limits: &Limits) -> Result<Command> {
     check_entry(&increment.map, &increment.key, limits)?;
     let op = Op::Increment { map: increment.map, key: increment.key, delta: increment.delta };
     Ok(request(options::from_wire(increment.options, limits)?, op))
 }
 
-fn get_many_from_wire(many: v1::GetManyRequest, limits: &Limits) -> Result<Request> {
+fn get_many_from_wire(many: v1::GetManyRequest, limits: &Limits) -> Result<Command> {
     check_name("map", &many.map)?;
     check_count(many.keys.len(), limits)?;
     many.keys.iter().try_for_each(|key| check_key("key", key, limits))?;
     Ok(request(options::from_wire(many.options, limits)?, Op::GetMany { map: many.map, keys: many.keys }))
 }
 
-fn put_many_from_wire(many: v1::PutManyRequest, limits: &Limits) -> Result<Request> {
+fn put_many_from_wire(many: v1::PutManyRequest, limits: &Limits) -> Result<Command> {
     check_name("map", &many.map)?;
     check_count(many.entries.len(), limits)?;
     let mut bytes = 0;
@@ -146,7 +147,7 @@ fn put_many_from_wire(many: v1::PutManyRequest, limits: &Limits) -> Result<Reque
 ///
 /// # Errors
 /// `InvalidRequest`, `InvalidName`, `TooLarge`, `TaskCodec`.
-pub fn task_request_from_wire(submit: Option<v1::SubmitRequest>, limits: &Limits) -> Result<Request> {
+pub fn task_command_from_wire(submit: Option<v1::SubmitRequest>, limits: &Limits) -> Result<Command> {
     let submit = submit.ok_or_else(|| bad("the request names no task"))?;
     check_name("task", &submit.name)?;
     check_key("key", &submit.key, limits)?;
@@ -157,9 +158,16 @@ pub fn task_request_from_wire(submit: Option<v1::SubmitRequest>, limits: &Limits
 }
 
 /// Converts a request for the `Kv` service to protobuf; `None` for a task.
-pub fn kv_request_to_wire(request: Request) -> Option<WireOp> {
+pub fn kv_command_to_wire(request: Command) -> Option<WireOp> {
     let options = options::to_wire(&request);
-    Some(match request.op {
+    match request.op {
+        Operation::Basic(op) => basic_to_wire(options, op),
+        Operation::Redis(_) => None,
+    }
+}
+
+fn basic_to_wire(options: Option<v1::RequestOptions>, op: Op) -> Option<WireOp> {
+    Some(match op {
         Op::Get { map, key } => WireOp::Get(v1::GetRequest { options, map, key }),
         Op::GetMany { map, keys } => WireOp::GetMany(v1::GetManyRequest { options, map, keys }),
         Op::Put { map, key, value, condition, previous, ttl_ms } => WireOp::Put(v1::PutRequest {
@@ -192,9 +200,9 @@ pub fn kv_request_to_wire(request: Request) -> Option<WireOp> {
 }
 
 /// Converts a task for the `Tasks` service to protobuf; `None` for any other operation.
-pub fn task_request_to_wire(request: Request) -> Option<v1::SubmitRequest> {
+pub fn task_command_to_wire(request: Command) -> Option<v1::SubmitRequest> {
     let options = options::to_wire(&request);
-    match request.op {
+    match request.op.into_op()? {
         Op::Task { name, key, payload, id } => {
             Some(v1::SubmitRequest { options, name, key, payload: Some(payload_to_wire(payload)), task_id: id })
         }

@@ -235,7 +235,7 @@ fn keys_of<T>(pairs: &[(Bytes, T)]) -> impl Iterator<Item = &Bytes> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::types::{JobId, MapId};
 
@@ -254,11 +254,11 @@ mod tests {
         format!("{name} {} {access:?} {target} {} {}", map.unwrap_or("-"), footprint.size(), keys.reach(None).len())
     }
 
-    #[test]
-    fn every_operation_has_its_footprint() {
+    /// Every operation, with its summary.
+    pub(in crate::types) fn examples() -> Vec<(Op, &'static str)> {
         let (map, value, slot, until) = (|| "m".to_owned(), || Value::utf8("123"), Slot(7), Slot(9));
         let from = || Some(Cursor { map: MapId(1), slot, after: Some(key("ab")) });
-        let (payload, id) = (|| redis::payload(vec![0; 5]), 0);
+        let (payload, id) = (|| redis::payload(vec![0; 5]), 3);
         let task = |name: &str| Op::Task { name: name.into(), key: key("k"), payload: payload(), id };
         let wide = |name: &str| Op::PartitionTask { name: name.into(), slots: (slot, until), payload: payload(), id };
         let (checks, writes) =
@@ -268,7 +268,7 @@ mod tests {
         let delete = Op::Delete { map: map(), key: key("k"), condition: Condition::Value(value()), previous: true };
         let entries = vec![(key("a"), value()), (key("b"), value()), (key("a"), value())];
         let scan = Op::Scan { map: map(), prefix: key("p"), from: from(), until, limit: 1, max_bytes: 1 };
-        for (op, expected) in [
+        vec![
             (Op::Get { map: map(), key: key("k") }, "get m Read k 1 1"),
             (Op::GetMany { map: map(), keys: vec![key("a"), key("b")] }, "get_many m Read a 2 1"),
             (Op::GetMany { map: map(), keys: Vec::new() }, "get_many m Read Nowhere 0 0"),
@@ -292,7 +292,12 @@ mod tests {
             (task(redis::READ_BATCH), "task redis Read k 6 1"),
             (wide("t"), "partition_task - Task(\"t\") #7 5 0"),
             (wide(redis::WRITE_BATCH), "partition_task redis Write #7 5 0"),
-        ] {
+        ]
+    }
+
+    #[test]
+    fn every_operation_has_its_footprint() {
+        for (op, expected) in examples() {
             assert_eq!(summary(&op), expected);
         }
     }

@@ -1,9 +1,10 @@
 //! How Redis commands and their data appear among the grid's types.
 //!
-//! [`Op`] and [`ValueCodec`] are released and cannot grow. So a batch of commands travels as a task with a reserved
-//! name, and a collection is a MessagePack value with a reserved schema number.
+//! [`Op`] and [`ValueCodec`] are released and cannot grow. So between processes a [`RedisBatch`] is a task with a
+//! reserved name, and a collection is a MessagePack value with a reserved schema number.
 
-use super::{KeyCodec, MapDescriptor, MapSpec, Op, TaskPayload, ValueCodec};
+use super::footprint::{Access, Argument, Footprint, Keys};
+use super::{KeyCodec, MapDescriptor, MapSpec, Op, Operation, Slot, TaskPayload, ValueCodec};
 use bytes::Bytes;
 
 /// The map that holds the keys.
@@ -25,12 +26,61 @@ pub fn payload(data: Vec<u8>) -> TaskPayload {
     TaskPayload { codec: ValueCodec::Msgpack, data: data.into() }
 }
 
-impl Op {
-    /// The encoded units, and whether they may write, if this is a batch of Redis commands.
-    #[doc(hidden)]
-    pub fn redis_batch(&self) -> Option<(&Bytes, bool)> {
-        let (Op::Task { name, payload, .. } | Op::PartitionTask { name, payload, .. }) = self else { return None };
-        (name == WRITE_BATCH || name == READ_BATCH).then_some((&payload.data, name == WRITE_BATCH))
+/// Redis commands for one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RedisBatch {
+    /// Where it runs, and the slots that it may touch.
+    pub scope: Scope,
+    /// Whether its commands may write.
+    pub writes: bool,
+    /// The encoded units.
+    pub units: TaskPayload,
+    /// The id for cancellation; 0 if it cannot be cancelled.
+    pub id: u64,
+}
+
+/// The slots of a [`RedisBatch`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The slot of this key. Clients send such batches through the `Tasks` service.
+    Key(Bytes),
+    /// The first and the last slot of a partition.
+    Slots(Slot, Slot),
+}
+
+impl RedisBatch {
+    /// Turns a task with a reserved name into a batch, and wraps any other operation.
+    #[inline]
+    pub(super) fn recognise(op: Op) -> Operation {
+        let is_reserved = |name: &str| name == WRITE_BATCH || name == READ_BATCH;
+        let (name, scope, units, id) = match op {
+            Op::Task { name, key, payload, id } if is_reserved(&name) => (name, Scope::Key(key), payload, id),
+            Op::PartitionTask { name, slots: (first, last), payload, id } if is_reserved(&name) => {
+                (name, Scope::Slots(first, last), payload, id)
+            }
+            op => return Operation::Basic(op),
+        };
+        Operation::Redis(RedisBatch { scope, writes: name == WRITE_BATCH, units, id })
+    }
+
+    /// The task that stands for this batch between processes.
+    pub fn into_task(self) -> Op {
+        let RedisBatch { scope, writes, units: payload, id } = self;
+        let name = if writes { WRITE_BATCH } else { READ_BATCH }.to_owned();
+        match scope {
+            Scope::Key(key) => Op::Task { name, key, payload, id },
+            Scope::Slots(first, last) => Op::PartitionTask { name, slots: (first, last), payload, id },
+        }
+    }
+
+    #[inline]
+    pub(super) fn footprint(&self) -> Footprint<'_> {
+        let (name, keys) = match &self.scope {
+            Scope::Key(key) => ("task", Keys::SlotOf(key)),
+            Scope::Slots(first, _) => ("partition_task", Keys::Partition(*first)),
+        };
+        let access = if self.writes { Access::Write } else { Access::Read };
+        Footprint { name, map: Some(MAP), keys, access, argument: Argument::Opaque(self.units.data.len()) }
     }
 }
 

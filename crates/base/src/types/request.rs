@@ -1,5 +1,5 @@
-//! The grid's internal requests, independent of gRPC; the API layer translates. Between peers they are MessagePack with
-//! a leading version byte (see `node`).
+//! The requests of the public API, and the options that they share with [`Command`](super::Command). [`Op`] and
+//! [`Request`] are released and cannot grow.
 
 use crate::types::{
     Cursor, HybridTime, JobId, JobStep, MapId, NumberRange, SessionId, Slot, SlotSet, Value, ValueCodec,
@@ -255,19 +255,6 @@ pub struct Request {
 }
 
 impl Request {
-    /// An [`Op::Barrier`] for the partition of this slot, with a timeout.
-    #[doc(hidden)]
-    pub fn barrier(slot: Slot, within: std::time::Duration) -> Self {
-        Request {
-            affinity: None,
-            op: Op::Barrier { slot },
-            read: ReadLevel::Linearizable,
-            ack: AckLevel::default(),
-            stamp: None,
-            deadline_ms: within.as_millis() as u32,
-        }
-    }
-
     /// The slots that it may write to.
     pub fn reach(&self) -> SlotSet {
         self.op.footprint().keys.reach(self.affinity.as_deref())

@@ -27,7 +27,8 @@ pub(super) use time::GridTime;
 use keystead_base::clock::{Instant, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
-use keystead_base::types::{AckLevel, HybridTime, Op, Reply, Request, SessionId, Slot, SlotSet};
+use keystead_base::types::footprint::Keys;
+use keystead_base::types::{AckLevel, Command, HybridTime, Reply, SessionId, Slot, SlotSet};
 use session::Sessions;
 use silence::Silences;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -65,7 +66,7 @@ const GRACE: Duration = Duration::from_millis(500);
 
 /// A call as it is submitted. `others` are the further slots that a write touches.
 pub(super) struct Call {
-    pub(super) request: Request,
+    pub(super) request: Command,
     pub(super) slot: Slot,
     pub(super) others: Vec<Slot>,
     pub(super) deadline: Instant,
@@ -75,7 +76,7 @@ pub(super) struct Call {
 #[derive(Debug)]
 pub(super) enum Effect {
     /// Send a request on a stream, opening it if need be.
-    Send { lane: LaneKey, epoch: u64, wire_id: u64, request: Request },
+    Send { lane: LaneKey, epoch: u64, wire_id: u64, request: Command },
     /// Close a stream.
     Close { lane: LaneKey },
     /// Request the placement from a peer, with a timeout.
@@ -102,7 +103,7 @@ struct Write {
 }
 
 struct Pending {
-    request: Request,
+    request: Command,
     slot: Slot,
     others: Vec<Slot>,
     deadline: Instant,
@@ -148,9 +149,8 @@ impl Pending {
 
     /// The slots that it may write to.
     fn reach(&self) -> SlotSet {
-        match self.request.op {
-            // A clear can touch any slot.
-            Op::Clear { .. } => SlotSet::new(),
+        match self.request.op.footprint().keys {
+            Keys::Partition(_) => SlotSet::new(),
             _ => std::iter::once(self.slot).chain(self.others.iter().copied()).collect(),
         }
     }

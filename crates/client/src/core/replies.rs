@@ -28,7 +28,7 @@ impl Core {
         match outcome {
             Ok(reply) => {
                 self.time.observe(reply.served.time, now);
-                let alone = pending.others.is_empty() && pending.request.op.routing_key().is_some();
+                let alone = pending.others.is_empty() && pending.request.op.footprint().keys.first().is_some();
                 if alone && pending.failures > 0 {
                     self.routes.answered(pending.slot, &lane.0, reply.served.term, now);
                 }

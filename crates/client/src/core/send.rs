@@ -3,7 +3,7 @@
 use super::{ATTEMPT_BITS, Core, Effect, LaneKind, MAX_DOUBLINGS, State};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error};
-use keystead_base::types::{MAX_ABANDONED_RANGES, NumberRange, Op, ReadLevel, SessionStamp, Slot};
+use keystead_base::types::{MAX_ABANDONED_RANGES, NumberRange, Op, Operation, ReadLevel, SessionStamp, Slot};
 
 impl Core {
     /// Sends a waiting call if order allows.
@@ -129,7 +129,9 @@ impl Core {
         };
         // There is always an endpoint; without one the call waits for its deadline.
         let Some(peer) = peer else { return };
-        let kind = if matches!(pending.request.op, Op::Task { .. }) { LaneKind::Tasks } else { LaneKind::Kv };
+        // A Redis batch travels as a task.
+        let is_task = matches!(pending.request.op, Operation::Basic(Op::Task { .. }) | Operation::Redis(_));
+        let kind = if is_task { LaneKind::Tasks } else { LaneKind::Kv };
         let lane = (peer, kind);
         let epoch = self.epochs.get(&lane).copied().unwrap_or(0);
         pending.attempts += 1;

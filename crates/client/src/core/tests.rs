@@ -50,9 +50,9 @@ fn core(dice: Arc<Dice>, now: Instant) -> Core {
     Core::new(timing(), dice, Routes::new(endpoints, table("a", 1)), time)
 }
 
-fn request(op: Op) -> Request {
+fn request(op: Op) -> Command {
     let (read, ack) = (ReadLevel::Linearizable, AckLevel::MajorityFsync);
-    Request { affinity: None, op, read, ack, stamp: None, deadline_ms: 0 }
+    Command { affinity: None, op: op.into(), read, ack, stamp: None, deadline_ms: 0 }
 }
 
 fn put(key: &str, value: u64) -> Op {
@@ -80,7 +80,7 @@ fn call(op: Op, deadline: Instant) -> Call {
     Call { request: request(op), slot, others, deadline }
 }
 
-fn sends(core: &mut Core) -> Vec<(LaneKey, u64, Request)> {
+fn sends(core: &mut Core) -> Vec<(LaneKey, u64, Command)> {
     let send = |effect| match effect {
         Effect::Send { lane, wire_id, request, .. } => Some((lane, wire_id, request)),
         _ => None,
@@ -88,7 +88,11 @@ fn sends(core: &mut Core) -> Vec<(LaneKey, u64, Request)> {
     core.take_effects().into_iter().filter_map(send).collect()
 }
 
-fn number(request: &Request) -> u64 {
+fn execute(world: &World, command: &Command) -> Result<ReplyBody> {
+    world.execute(&command.clone().into_request().expect("a basic operation"))
+}
+
+fn number(request: &Command) -> u64 {
     request.stamp.as_ref().expect("stamped").number
 }
 
@@ -339,7 +343,7 @@ async fn an_ended_session_is_reported_and_replaced() {
     core.on_time(HybridTime::from_ms(900_000), now);
     core.submit(2, call(put("k", 2), now + Duration::from_secs(3)), now);
     let second = sends(&mut core).remove(0).2;
-    let session = |request: &Request| request.stamp.as_ref().map(|stamp| stamp.session);
+    let session = |request: &Command| request.stamp.as_ref().map(|stamp| stamp.session);
     assert_ne!(session(&first), session(&second));
     assert_eq!(number(&second), 1);
     let first_sent = second.stamp.as_ref().map(|stamp| stamp.first_sent.ms());
@@ -350,7 +354,7 @@ async fn an_ended_session_is_reported_and_replaced() {
 async fn first_sent_follows_replies_and_the_own_clock_but_stays_over_retries() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
-    let first_sent = |request: &Request| request.stamp.as_ref().map(|stamp| stamp.first_sent.ms());
+    let first_sent = |request: &Command| request.stamp.as_ref().map(|stamp| stamp.first_sent.ms());
     core.submit(1, call(put("k", 1), now + Duration::from_secs(60)), now + Duration::from_millis(5));
     let (lane, wire_id, first) = sends(&mut core).remove(0);
     assert_eq!(first_sent(&first), Some(1005));
@@ -397,9 +401,9 @@ fn history(seed: u64, impatient: bool) -> usize {
     let mut core = core(dice.clone(), now);
     let world = World::new();
     let (mut leader, mut term) = ("a", 1);
-    let mut in_flight: Vec<(LaneKey, u64, u64, Request)> = Vec::new();
+    let mut in_flight: Vec<(LaneKey, u64, u64, Command)> = Vec::new();
     let mut back: Vec<(LaneKey, u64, Result<Reply>)> = Vec::new();
-    let mut late: Vec<Request> = Vec::new();
+    let mut late: Vec<Command> = Vec::new();
     let (mut answered, mut submitted, mut ok) = (0, 0, 0);
     // Long enough for the longest attempt with a lost reply to time out and be retried.
     for step in 0..6000u64 {
@@ -419,7 +423,7 @@ fn history(seed: u64, impatient: bool) -> usize {
         }
         if !late.is_empty() && dice.below(4) == 0 {
             let request = late.swap_remove(dice.below(late.len() as u64) as usize);
-            drop(world.execute(&request));
+            drop(execute(&world, &request));
         }
         if !fault_free && dice.below(60) == 0 {
             leader = if leader == "a" { "b" } else { "a" };
@@ -437,7 +441,7 @@ fn history(seed: u64, impatient: bool) -> usize {
             } else if fault == 0 {
                 Err(Error::new(Code::NoLeader, "refused"))
             } else {
-                let body = world.execute(&request);
+                let body = execute(&world, &request);
                 if fault == 1 {
                     Err(Error::new(Code::OutcomeUnknown, "lost"))
                 } else {
@@ -488,7 +492,7 @@ fn history(seed: u64, impatient: bool) -> usize {
         core.pending.is_empty() && core.slots.is_empty() && core.timers.is_empty(),
         "nothing is left (seed {seed})"
     );
-    late.iter().for_each(|request| drop(world.execute(request)));
+    late.iter().for_each(|request| drop(execute(&world, request)));
     let executed = world.executed();
     let numbers: BTreeSet<(u64, u64)> = executed.iter().map(|(session, number, ..)| (*session, *number)).collect();
     assert_eq!(numbers.len(), executed.len(), "each once (seed {seed})");

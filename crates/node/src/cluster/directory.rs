@@ -5,7 +5,7 @@ use super::identity::Identity;
 use crate::replicas::rollback::History;
 use keystead_base::error::{Code, Error};
 use keystead_base::types::{
-    GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, ReplicaId, Request, ValueCodec,
+    Command, GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, Operation, ReplicaId, ValueCodec,
 };
 use keystead_meta::{BootstrapRecord, MemberRow, MetaView};
 use keystead_net::membership::{Gossip, LivePeers};
@@ -238,8 +238,10 @@ impl Directory {
 
     /// Explains the failure of a task that is registered on other peers but not on this one. Leadership is transferred
     /// to a peer that has the task as soon as one is available.
-    pub fn explain_unregistered(&self, error: Error, request: &Request) -> Error {
-        let (Op::Task { name, .. } | Op::PartitionTask { name, .. }) = &request.op else { return error };
+    pub fn explain_unregistered(&self, error: Error, request: &Command) -> Error {
+        let Operation::Basic(Op::Task { name, .. } | Op::PartitionTask { name, .. }) = &request.op else {
+            return error;
+        };
         self.unregistered_error(error, name, "leads the partition and ")
     }
 

@@ -12,7 +12,7 @@ use futures::stream::{self, StreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Error, Result};
 use keystead_base::types::{
-    AckLevel, GroupId, MapDescriptor, MapId, Op, PartitionId, ReadLevel, ReplyBody, Request, Slot,
+    AckLevel, Command, GroupId, MapDescriptor, MapId, Op, PartitionId, ReadLevel, ReplyBody, Slot,
 };
 use keystead_meta as meta;
 use keystead_meta::ring;
@@ -143,9 +143,9 @@ impl Drops {
     /// Deletes one chunk in one partition. Returns the number of deleted entries and whether more remain.
     async fn delete_chunk(&self, map: MapId, partition: PartitionId) -> Result<(u64, bool)> {
         let slot = Slot(*ring::slot_range(partition, self.directory.view().partitions()).start());
-        let request = Request {
+        let request = Command {
             affinity: None,
-            op: Op::Forget { map, slot, limit: CHUNK_ENTRIES },
+            op: Op::Forget { map, slot, limit: CHUNK_ENTRIES }.into(),
             read: ReadLevel::Linearizable,
             ack: AckLevel::MajorityFsync,
             stamp: None,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    AckLevel, Condition, GroupId, MapId, Op, ReadLevel, Reply, ReplyBody, Request, StoredValue, Value, slot_of,
+    AckLevel, Command, Condition, GroupId, MapId, Op, ReadLevel, Reply, ReplyBody, StoredValue, Value, slot_of,
 };
 use keystead_meta::{MetaView, RowChange};
 use keystead_partition::rows::{self, PartitionRow};
@@ -77,10 +77,10 @@ impl MetaStore {
         &self.directory
     }
 
-    fn request(&self, op: Op) -> Request {
-        Request {
+    fn request(&self, op: Op) -> Command {
+        Command {
             affinity: Some(AFFINITY),
-            op,
+            op: op.into(),
             read: ReadLevel::Linearizable,
             ack: AckLevel::MajorityFsync,
             stamp: None,

@@ -7,9 +7,8 @@ use super::{DEADLINE, Server};
 use bytes::Bytes;
 use keystead_base::clock::{self, Random};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{
-    AckLevel, Op, PartitionId, ReadLevel, ReplyBody, Request, SessionId, SessionStamp, Slot, redis,
-};
+use keystead_base::types::redis::{RedisBatch, Scope};
+use keystead_base::types::{Command, Op, Operation, PartitionId, ReplyBody, SessionId, SessionStamp, Slot, redis};
 use keystead_meta::ring;
 use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
@@ -89,16 +88,8 @@ impl Lanes {
 }
 
 /// A linearizable request that waits through a failover.
-pub(super) fn request(op: Op) -> Request {
-    let deadline_ms = DEADLINE.as_millis() as u32;
-    Request {
-        affinity: None,
-        op,
-        read: ReadLevel::Linearizable,
-        ack: AckLevel::MajorityFsync,
-        stamp: None,
-        deadline_ms,
-    }
+pub(super) fn request(op: impl Into<Operation>) -> Command {
+    Command::new(op, DEADLINE)
 }
 
 impl Server {
@@ -178,9 +169,8 @@ impl Server {
                 lane.batches += 1;
                 (count, lane.batches)
             };
-            let name = if writes { redis::WRITE_BATCH } else { redis::READ_BATCH }.to_owned();
-            let (slots, payload) = ((Slot(*slots.start()), Slot(*slots.end())), redis::payload(encoded));
-            let mut batch = request(Op::PartitionTask { name, slots, payload, id: 0 });
+            let (scope, units) = (Scope::Slots(Slot(*slots.start()), Slot(*slots.end())), redis::payload(encoded));
+            let mut batch = request(Operation::Redis(RedisBatch { scope, writes, units, id: 0 }));
             // Every earlier batch is answered or abandoned, so a late copy of one is refused after this one.
             batch.stamp = writes.then(|| {
                 let (first_sent, given_up) = (self.node.router.time(), Vec::new());
@@ -202,13 +192,13 @@ impl Server {
         }
     }
 
-    async fn send(&self, batch: Request) -> Result<Vec<Answer>> {
+    async fn send(&self, batch: Command) -> Result<Vec<Answer>> {
         let ReplyBody::Task(payload) = self.call(batch).await? else { return Err(unexpected()) };
         decode_answers(&payload.data)
     }
 
     /// Executes a request on the map, and creates the map again if it was dropped.
-    pub(super) async fn call(&self, request: Request) -> Result<ReplyBody> {
+    pub(super) async fn call(&self, request: Command) -> Result<ReplyBody> {
         let mut reply = self.node.router.execute(request.clone(), 0).await;
         if reply.as_ref().is_err_and(|error| error.code == Code::NoSuchMap) {
             self.prepared().await?;

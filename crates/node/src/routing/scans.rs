@@ -9,7 +9,9 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Error, Result};
-use keystead_base::types::{Cursor, GroupId, MapDescriptor, Op, Reply, ReplyBody, Request, Served, Slot, StoredValue};
+use keystead_base::types::{
+    Command, Cursor, GroupId, MapDescriptor, Op, Operation, Reply, ReplyBody, Served, Slot, StoredValue,
+};
 use keystead_meta::ring;
 use std::time::Duration;
 
@@ -53,7 +55,7 @@ impl Page {
 
 /// A clear in progress.
 struct Clearing<'a> {
-    request: &'a Request,
+    request: &'a Command,
     map: &'a MapDescriptor,
     until: Slot,
     hops: u32,
@@ -86,12 +88,14 @@ impl Router {
     /// ends before it.
     pub(crate) async fn scan(
         &self,
-        request: Request,
+        request: Command,
         map: MapDescriptor,
         hops: u32,
         expires: Instant,
     ) -> Result<Reply> {
-        let Op::Scan { from, until, limit, max_bytes, .. } = &request.op else { return Err(unexpected()) };
+        let Operation::Basic(Op::Scan { from, until, limit, max_bytes, .. }) = &request.op else {
+            return Err(unexpected());
+        };
         let (limit, max_bytes) = ((*limit).max(1) as usize, *max_bytes as usize);
         let mut cursor = from.clone().or(Cursor::at_slot(map.id, 0));
         let mut page = Page::default();
@@ -142,12 +146,12 @@ impl Router {
     /// cursor in the response is then the first position not reached, and the count includes entries deleted beyond it.
     pub(crate) async fn clear(
         &self,
-        request: Request,
+        request: Command,
         map: MapDescriptor,
         hops: u32,
         expires: Instant,
     ) -> Result<Reply> {
-        let Op::Clear { from, until, .. } = &request.op else { return Err(unexpected()) };
+        let Operation::Basic(Op::Clear { from, until, .. }) = &request.op else { return Err(unexpected()) };
         let first = from.clone().or(Cursor::at_slot(map.id, 0)).ok_or_else(unexpected)?;
         let walk = Clearing { request: &request, map: &map, until: *until, hops, expires };
         if request.stamp.is_some() {
@@ -213,18 +217,18 @@ impl Router {
 
     /// Deletes a bounded number of entries in the partition of a cursor.
     async fn clear_chunk(&self, walk: &Clearing<'_>, at: Cursor) -> Result<Reply> {
-        let Op::Clear { limit, .. } = &walk.request.op else { return Err(unexpected()) };
+        let Operation::Basic(Op::Clear { limit, .. }) = &walk.request.op else { return Err(unexpected()) };
         let (group, last) = self.group_at(at.slot)?;
         let map = walk.map.name.clone();
         let op = Op::Clear { map, from: Some(at), until: last.min(walk.until), limit: *limit };
-        let part = Request { op, ..walk.request.clone() };
+        let part = Command { op: op.into(), ..walk.request.clone() };
         self.execute_in(group, part, Some(walk.map.clone()), walk.hops, walk.expires).await
     }
 
     /// Sums the counts of all partitions. Each is read at a different moment.
     pub(crate) async fn size(
         &self,
-        request: Request,
+        request: Command,
         map: MapDescriptor,
         hops: u32,
         expires: Instant,
@@ -238,7 +242,7 @@ impl Router {
         }
         let parts = groups.into_iter().map(|(group, first)| {
             let op = Op::Size { map: map.name.clone(), slot: Some(first) };
-            self.execute_in(group, Request { op, ..request.clone() }, Some(map.clone()), hops, expires)
+            self.execute_in(group, Command { op: op.into(), ..request.clone() }, Some(map.clone()), hops, expires)
         });
         let parts: Vec<_> = parts.collect();
         let replies: Vec<Reply> = stream::iter(parts).buffered(MAX_CONCURRENT_SIZES).try_collect().await?;
@@ -254,9 +258,9 @@ impl Router {
     }
 }
 
-fn scan_part(request: &Request, at: Cursor, last: Slot, left: (usize, usize)) -> Request {
+fn scan_part(request: &Command, at: Cursor, last: Slot, left: (usize, usize)) -> Command {
     let mut part = request.clone();
-    if let Op::Scan { from, until, limit, max_bytes, .. } = &mut part.op {
+    if let Operation::Basic(Op::Scan { from, until, limit, max_bytes, .. }) = &mut part.op {
         (*from, *until) = (Some(at), last);
         // Both values are at most the requested limits, so they fit in `u32`.
         (*limit, *max_bytes) = (left.0 as u32, left.1 as u32);

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    AckLevel, Op, PartitionId, ReadLevel, Reply, ReplyBody, Request, SessionStamp, Slot, SlotSet, TaskPayload,
+    AckLevel, Command, Op, PartitionId, ReadLevel, Reply, ReplyBody, SessionStamp, Slot, SlotSet, TaskPayload,
 };
 use keystead_meta::ring;
 use std::sync::Arc;
@@ -83,9 +83,9 @@ async fn run(
     let one = |(partition, slots): PartitionSlots| {
         let op =
             Op::PartitionTask { name: request.name.clone(), slots, payload: request.payload.clone(), id: request.id };
-        let request = Request {
+        let request = Command {
             affinity: None,
-            op,
+            op: op.into(),
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: stamp.clone(),
@@ -114,7 +114,7 @@ async fn run(
 async fn execute(
     router: &Router,
     (partition, (slot, _)): PartitionSlots,
-    request: Request,
+    request: Command,
     expires: Instant,
 ) -> Result<Reply> {
     // Checked first, so that the caller learns for certain that the task did not run.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    AckLevel, GroupId, JobId, JobInfo, JobState, JobStep, Op, ReadLevel, ReplyBody, Request, Slot,
+    AckLevel, Command, GroupId, JobId, JobInfo, JobState, JobStep, Op, ReadLevel, ReplyBody, Slot,
 };
 use keystead_partition::compute::{MAX_TEXT, Registry, cut};
 use keystead_partition::operations::jobs as rules;
@@ -193,9 +193,9 @@ impl Jobs {
             JobId(0) => self.first_slot(group),
             id => id.slot(),
         };
-        let request = Request {
+        let request = Command {
             affinity: None,
-            op: Op::Job { slot, id, step },
+            op: Op::Job { slot, id, step }.into(),
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: None,

@@ -17,7 +17,7 @@ use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result, Retry};
-use keystead_base::types::{AckLevel, GroupId, NodeId, Op, PartitionId, ReadLevel, Request, Value};
+use keystead_base::types::{AckLevel, Command, GroupId, NodeId, Op, PartitionId, ReadLevel, Value};
 use keystead_net::peer::Lane;
 use keystead_partition::compute::{Reduced, ResultMap};
 use std::collections::BTreeMap;
@@ -350,9 +350,9 @@ async fn write(node: &Node, result: ResultMap, expires: Instant) -> Result<()> {
         }
         bytes = 0;
         let left = expires.saturating_duration_since(Instant::now());
-        let request = Request {
+        let request = Command {
             affinity: None,
-            op: Op::PutMany { map: result.map.clone(), entries: std::mem::take(&mut chunk) },
+            op: Op::PutMany { map: result.map.clone(), entries: std::mem::take(&mut chunk) }.into(),
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: None,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{PartitionId, Position, ReplyBody, Request, Slot};
+use keystead_base::types::{Command, PartitionId, Position, ReplyBody, Slot};
 use keystead_meta::ring;
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ impl Watching {
 
     pub(super) async fn barrier(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
         let slots = ring::slot_range(partition, self.directory.view().partitions());
-        let request = Request::barrier(Slot(*slots.start()), expires.saturating_duration_since(Instant::now()));
+        let request = Command::barrier(Slot(*slots.start()), expires.saturating_duration_since(Instant::now()));
         Ok(self.router.execute_in(partition.group(), request, None, 0, expires).await?.body)
     }
 }

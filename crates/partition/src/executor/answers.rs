@@ -40,7 +40,7 @@ pub(super) fn refuse(job: BoxedJob, why: Error) {
         true => Error { leader: why.leader, ..lost() },
         false => why,
     };
-    job.reply.send(Err(error), job.request);
+    job.reply.deliver(Err(error), job.request);
 }
 
 /// The error for a proposed write whose outcome is unknown.

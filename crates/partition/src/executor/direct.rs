@@ -5,13 +5,14 @@
 //! answer equal to the executor's. A write in flight may already be acknowledged (level `accepted`) or visible on a
 //! follower, and the executor would show it. Any other read goes to the executor.
 
-use super::super::{ReplicaState, rows, slot_in};
+use super::super::{ReplicaState, rows};
 use super::heat::Heat;
 use super::{ExecutorParts, ExecutorStats, count};
 use crate::state::expiry::is_expired;
 use keystead_base::clock::WallClock;
 use keystead_base::types::{
-    AckLevel, Eviction, HybridTime, MapDescriptor, NodeId, Op, Reply, ReplyBody, Request, Served, Slot, StoredValue,
+    AckLevel, Command, Eviction, HybridTime, MapDescriptor, NodeId, Op, Operation, Reply, ReplyBody, Served, Slot,
+    StoredValue,
 };
 use keystead_raft::{Confirmer, Group};
 use std::sync::Arc;
@@ -84,9 +85,9 @@ impl DirectReader {
     }
 
     /// Answers a get, or returns `None` if the executor has to. Never blocks on the disk.
-    pub(super) fn get(&self, map: &MapDescriptor, request: &Request, run_ended: impl Fn() -> bool) -> Option<Reply> {
-        let Op::Get { key, .. } = &request.op else { return None };
-        let slot = slot_in(request, key);
+    pub(super) fn get(&self, map: &MapDescriptor, request: &Command, run_ended: impl Fn() -> bool) -> Option<Reply> {
+        let Operation::Basic(Op::Get { key, .. }) = &request.op else { return None };
+        let slot = request.slot_of(key);
         // Eviction needs to know about reads, and only the executor records them.
         if map.options.eviction != Eviction::None || self.in_flight.any_in(slot) {
             return None;
@@ -114,7 +115,7 @@ impl DirectReader {
             return None;
         }
         count(&self.stats.commands);
-        self.heat.answered(request);
+        self.heat.record(|| request.op.footprint());
         let served = Served {
             node: self.node,
             term: self.term,

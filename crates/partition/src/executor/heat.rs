@@ -5,7 +5,7 @@
 
 use keystead_base::clock::Instant;
 use keystead_base::types::HotKey;
-use keystead_base::types::{Op, Request};
+use keystead_base::types::footprint::{Access, Footprint, Keys};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -44,13 +44,13 @@ pub struct Heat {
 }
 
 impl Heat {
-    /// Records an answered command.
-    pub fn answered(&self, request: &Request) {
+    /// Records an answered command. Its footprint is needed only if it is sampled.
+    pub(crate) fn record<'a>(&self, footprint: impl FnOnce() -> Footprint<'a>) {
         let number = self.commands.fetch_add(1, Relaxed);
         // Hash the counter so that sampling does not alias with periodic workloads.
         let drawn = scramble(number);
         if drawn.is_multiple_of(SAMPLE_ONE_IN) {
-            self.sample(Instant::now(), number, drawn / SAMPLE_ONE_IN, &request.op);
+            self.sample(Instant::now(), number, drawn / SAMPLE_ONE_IN, footprint());
         }
     }
 
@@ -59,12 +59,12 @@ impl Heat {
         self.refused.fetch_add(1, Relaxed);
     }
 
-    fn sample(&self, now: Instant, number: u64, drawn: u64, op: &Op) {
+    fn sample(&self, now: Instant, number: u64, drawn: u64, footprint: Footprint<'_>) {
         let mut spans = self.spans.lock().unwrap_or_else(PoisonError::into_inner);
         let refused = self.refused.load(Relaxed);
         let span = spans.at(now, number, refused);
         span.samples += 1;
-        if let Some((map, key)) = worked_on(op, drawn) {
+        if let Some((map, key)) = worked_on(footprint, drawn) {
             span.add(map, key);
         }
     }
@@ -85,17 +85,17 @@ impl Heat {
 }
 
 /// The entry that a command accesses: a random one if there are several, none for a scan.
-fn worked_on(op: &Op, drawn: u64) -> Option<(&str, &[u8])> {
+fn worked_on(footprint: Footprint<'_>, drawn: u64) -> Option<(&str, &[u8])> {
     let one_of = |count: usize| (drawn % count.max(1) as u64) as usize;
-    let key = match op {
-        Op::GetMany { keys, .. } => keys.get(one_of(keys.len())),
-        Op::PutMany { entries, .. } => entries.get(one_of(entries.len())).map(|(key, _)| key),
-        Op::Transact { writes, .. } if !writes.is_empty() => writes.get(one_of(writes.len())).map(|(key, _)| key),
-        op => op.routing_key(),
+    let key = match footprint.keys {
+        Keys::Many(keys) => keys.get(one_of(keys.len())),
+        Keys::Entries(entries) => entries.get(one_of(entries.len())).map(|(key, _)| key),
+        Keys::Checked(_, writes) if !writes.is_empty() => writes.get(one_of(writes.len())).map(|(key, _)| key),
+        keys => keys.first(),
     };
-    let of = match op {
-        Op::Task { name, .. } => name,
-        op => op.map()?,
+    let of = match footprint.access {
+        Access::Task(name) => name,
+        Access::Read | Access::Write => footprint.map?,
     };
     Some((of, key?))
 }
@@ -213,7 +213,7 @@ fn hottest(spans: &[&Span]) -> Vec<HotKey> {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use keystead_base::types::{AckLevel, ReadLevel};
+    use keystead_base::types::{AckLevel, Op, ReadLevel, Request};
 
     fn get(key: &str) -> Op {
         Op::Get { map: "m".to_owned(), key: Bytes::copy_from_slice(key.as_bytes()) }
@@ -228,7 +228,7 @@ mod tests {
             let number = heat.commands.fetch_add(1, Relaxed);
             let drawn = scramble(number);
             if drawn.is_multiple_of(SAMPLE_ONE_IN) {
-                heat.sample(now, number, drawn / SAMPLE_ONE_IN, &get(&key(at)));
+                heat.sample(now, number, drawn / SAMPLE_ONE_IN, get(&key(at)).footprint());
             }
         }
         now + step
@@ -290,9 +290,12 @@ mod tests {
     fn of_many_entries_each_has_its_chance_and_walks_have_no_key() {
         let keys = ["a", "b"].map(|key| Bytes::from_static(key.as_bytes())).to_vec();
         let many = Op::GetMany { map: "m".to_owned(), keys };
-        assert_eq!((worked_on(&many, 4), worked_on(&many, 5)), (Some(("m", &b"a"[..])), Some(("m", &b"b"[..]))));
+        assert_eq!(
+            (worked_on(many.footprint(), 4), worked_on(many.footprint(), 5)),
+            (Some(("m", &b"a"[..])), Some(("m", &b"b"[..])))
+        );
         let size = Op::Size { map: "m".to_owned(), slot: None };
-        assert_eq!(worked_on(&size, 4), None);
+        assert_eq!(worked_on(size.footprint(), 4), None);
         let heat = Heat::default();
         let request = Request {
             affinity: None,

@@ -10,7 +10,8 @@ use crate::operations::eviction::{AccessStats, MAX_TRACKED_ENTRIES, Share};
 use crate::state::indexes::MapSize;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Eviction, MapDescriptor, MapId, Op, Request};
+use keystead_base::types::footprint::Keys;
+use keystead_base::types::{Command, Eviction, MapDescriptor, MapId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most entries that one command evicts.
@@ -60,16 +61,17 @@ impl Run {
     }
 
     /// Records reads of a map with eviction.
-    pub(super) fn note_reads(&mut self, limited: &[MapDescriptor], request: &Request) {
+    pub(super) fn note_reads(&mut self, limited: &[MapDescriptor], request: &Command) {
         let evicting = limited.iter().find(|map| map.options.eviction != Eviction::None);
         let Some(map) = evicting.filter(|map| self.limited(map)) else { return };
-        let keys = match &request.op {
-            Op::Get { key, .. } => std::slice::from_ref(key),
-            Op::GetMany { keys, .. } => &keys[..],
+        let footprint = request.op.footprint();
+        let keys = match (footprint.is_read(), footprint.keys) {
+            (true, Keys::One(key)) => std::slice::from_ref(key),
+            (true, Keys::Many(keys)) => keys,
             _ => return,
         };
         for key in keys {
-            self.note_read(map, &rows::map_row(super::super::slot_in(request, key), map.id, key));
+            self.note_read(map, &rows::map_row(request.slot_of(key), map.id, key));
         }
     }
 

@@ -32,6 +32,7 @@ use super::operations::overlay::MapDirectory;
 use super::operations::user_code::TaskRunner;
 use super::sessions::SessionLimits;
 use super::state::replica::ReplicaState;
+pub use crate::compat::{Answer, Answered, Job};
 pub use crate::pacer::Pacer;
 use cancelled::Cancelled;
 use heat::{Heat, HeatReading};
@@ -40,12 +41,12 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::FlowControl;
 #[doc(hidden)]
 pub use keystead_base::flow::{CommitSummary as Lately, CommitTimes as Times};
-use keystead_base::types::{MapDescriptor, NodeId, Reply, Request, RunId};
+use keystead_base::types::{Command, MapDescriptor, NodeId, Reply, RunId};
 use keystead_raft::{Confirmer, Group, Leadership, Verdict};
 pub use port::Commit;
 pub use port::MapWrite;
 pub use port::RunPort;
-pub use reply::{Answer, Answered, ReplyTo, StreamReply};
+pub use reply::{ReplyTo, StreamAnswer, StreamOutcome, StreamReply};
 use run::{Ended, Run};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -132,9 +133,9 @@ pub(super) fn count(counter: &AtomicU64) {
 }
 
 /// A command for an executor.
-pub struct Job {
+pub struct QueuedJob {
     /// The request; its keys lie in this partition.
-    pub request: Request,
+    pub request: Command,
     /// The map that it names; `None` for a task.
     pub map: Option<MapDescriptor>,
     /// The number of peers that forwarded it.
@@ -149,7 +150,7 @@ pub struct Job {
 }
 
 /// A job has several hundred bytes and passes through up to eight queues, so the queues hold pointers.
-type BoxedJob = Box<Job>;
+type BoxedJob = Box<QueuedJob>;
 
 /// An executor's dependencies.
 pub struct ExecutorParts {
@@ -214,7 +215,7 @@ impl Executor {
     }
 
     /// Answers a linearizable get on the caller's thread, if that needs no waiting.
-    pub fn get_now(&self, map: &MapDescriptor, request: &Request) -> Option<Reply> {
+    pub fn get_now(&self, map: &MapDescriptor, request: &Command) -> Option<Reply> {
         let port = self.port.borrow();
         let port = port.as_ref()?;
         port.direct.get(map, request, || port.has_ended())
@@ -224,21 +225,21 @@ impl Executor {
     ///
     /// # Errors
     /// `Overloaded` when the mailbox is full, `ShuttingDown`.
-    pub fn submit(&self, job: Job) -> Result<()> {
+    pub fn enqueue(&self, job: QueuedJob) -> Result<()> {
         self.mailbox.try_send(Box::new(job)).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => self.full(),
             mpsc::error::TrySendError::Closed(_) => stopped(),
         })
     }
 
-    /// Like [`Executor::submit`], but sends the error as the command's reply.
-    pub fn submit_or_refuse(&self, job: Job) {
+    /// Like [`Executor::enqueue`], but sends the error as the command's reply.
+    pub fn enqueue_or_refuse(&self, job: QueuedJob) {
         let (job, error) = match self.mailbox.try_send(Box::new(job)) {
             Ok(()) => return,
             Err(mpsc::error::TrySendError::Full(job)) => (job, self.full()),
             Err(mpsc::error::TrySendError::Closed(job)) => (job, stopped()),
         };
-        job.reply.send(Err(error), job.request);
+        job.reply.deliver(Err(error), job.request);
     }
 
     /// The partition's recent load.

@@ -7,7 +7,7 @@ use super::run::{Ended, Run};
 use crate::state::cold::Pinned;
 use bytes::Bytes;
 use futures::StreamExt;
-use keystead_base::types::Op;
+use keystead_base::types::{Op, Operation};
 use std::collections::VecDeque;
 
 impl Run {
@@ -56,7 +56,7 @@ impl Run {
         for (number, job) in jobs.iter().enumerate() {
             let rows = match (&job.map, &job.request.op) {
                 (Some(map), _) => operations::rows_read(&self.view, map, &job.request),
-                (None, Op::Job { id, .. }) => vec![rows::job_row(*id)],
+                (None, Operation::Basic(Op::Job { id, .. })) => vec![rows::job_row(*id)],
                 (None, _) => continue,
             };
             for row in rows {

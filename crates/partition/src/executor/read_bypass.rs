@@ -32,17 +32,16 @@ pub(super) fn take(queue: &mut VecDeque<BoxedJob>) -> VecDeque<BoxedJob> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Job, ReplyTo};
+    use super::super::{QueuedJob, ReplyTo};
     use super::*;
     use keystead_base::clock::Instant;
-    use keystead_base::types::{AckLevel, Op, ReadLevel, Request, Slot, Value};
+    use keystead_base::types::{Command, Op, Slot, Value};
     use tokio::sync::oneshot;
 
     fn job(op: Op) -> BoxedJob {
-        let (read, ack) = (ReadLevel::Linearizable, AckLevel::default());
-        let request = Request { affinity: None, op, read, ack, stamp: None, deadline_ms: 1000 };
+        let request = Command::new(op, std::time::Duration::from_secs(1));
         let reply = ReplyTo::Caller(oneshot::channel().0);
-        Box::new(Job { request, map: None, hops: 0, expires: Instant::now(), flown: false, reply })
+        Box::new(QueuedJob { request, map: None, hops: 0, expires: Instant::now(), flown: false, reply })
     }
 
     /// `g` reads a key, `i` adds to it, `s` asks for the size, `b` is of unknown effect; the digit is the key.
@@ -61,12 +60,12 @@ mod tests {
 
     fn text(queue: &VecDeque<BoxedJob>) -> String {
         let word = |job: &BoxedJob| {
-            let key =
-                job.request.op.routing_key().map_or(String::new(), |key| String::from_utf8_lossy(key).into_owned());
-            let kind = match &job.request.op {
-                Op::Get { .. } => "g",
-                Op::Increment { .. } => "i",
-                Op::Size { .. } => "s",
+            let footprint = job.request.op.footprint();
+            let key = footprint.keys.first().map_or(String::new(), |key| String::from_utf8_lossy(key).into_owned());
+            let kind = match footprint.name {
+                "get" => "g",
+                "increment" => "i",
+                "size" => "s",
                 _ => "b",
             };
             format!("{kind}{key}")

@@ -2,27 +2,28 @@
 //! replies on one channel. A stream reply needs no allocation, timer or wake-up of its own. Every request gets exactly
 //! one reply: dropping a stream's handle sends `Dropped`.
 
+use crate::compat::Answered;
 use keystead_base::error::Result;
-use keystead_base::types::{Reply, Request};
+use keystead_base::types::{Command, Reply};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 /// The response to a stream's request.
 #[derive(Debug)]
-pub struct Answered {
+pub struct StreamAnswer {
     /// The request's number in the stream.
     pub ticket: u64,
     /// The outcome.
-    pub answer: Answer,
+    pub outcome: StreamOutcome,
 }
 
 /// The outcome of a stream's request.
 #[derive(Debug)]
-pub enum Answer {
+pub enum StreamOutcome {
     /// The reply.
     Done(Reply),
     /// It failed here. The request is returned so that it can be retried elsewhere.
-    Failed(keystead_base::error::Error, Box<Request>),
+    Failed(keystead_base::error::Error, Box<Command>),
     /// It was dropped: a write may have taken effect.
     Dropped,
 }
@@ -32,14 +33,25 @@ pub enum Answer {
 pub struct StreamReply {
     ticket: u64,
     /// Bounded by the stream's in-flight limit; `None` once answered.
-    sender: Option<mpsc::UnboundedSender<Answered>>,
+    sender: Option<Sender>,
     token: Option<Arc<()>>,
+}
+
+#[derive(Debug)]
+enum Sender {
+    Commands(mpsc::UnboundedSender<StreamAnswer>),
+    Requests(mpsc::UnboundedSender<Answered>),
 }
 
 impl StreamReply {
     /// A handle that sends the reply for `ticket` to `sender`.
+    pub fn for_command(ticket: u64, sender: mpsc::UnboundedSender<StreamAnswer>) -> Self {
+        StreamReply { ticket, sender: Some(Sender::Commands(sender)), token: None }
+    }
+
+    /// As [`StreamReply::for_command`], for a stream of the public API's requests.
     pub fn new(ticket: u64, sender: mpsc::UnboundedSender<Answered>) -> Self {
-        StreamReply { ticket, sender: Some(sender), token: None }
+        StreamReply { ticket, sender: Some(Sender::Requests(sender)), token: None }
     }
 
     /// Holds a reference to the token until the request is answered.
@@ -52,17 +64,20 @@ impl StreamReply {
         self.sender = None;
     }
 
-    fn answer(&mut self, answer: Answer) {
-        if let Some(sender) = self.sender.take() {
-            // The stream may have ended.
-            let _ = sender.send(Answered { ticket: self.ticket, answer });
+    fn answer(&mut self, outcome: StreamOutcome) {
+        let Some(sender) = self.sender.take() else { return };
+        let answer = StreamAnswer { ticket: self.ticket, outcome };
+        // The stream may have ended.
+        match sender {
+            Sender::Commands(sender) => drop(sender.send(answer)),
+            Sender::Requests(sender) => drop(sender.send(answer.into())),
         }
     }
 }
 
 impl Drop for StreamReply {
     fn drop(&mut self) {
-        self.answer(Answer::Dropped);
+        self.answer(StreamOutcome::Dropped);
     }
 }
 
@@ -77,12 +92,12 @@ pub enum ReplyTo {
 
 impl ReplyTo {
     /// Sends the reply, which is discarded if the receiver is gone.
-    pub fn send(self, outcome: Result<Reply>, request: Request) {
+    pub fn deliver(self, outcome: Result<Reply>, request: Command) {
         match self {
             ReplyTo::Caller(sender) => drop(sender.send(outcome)),
             ReplyTo::Stream(mut stream) => stream.answer(match outcome {
-                Ok(reply) => Answer::Done(reply),
-                Err(error) => Answer::Failed(error, Box::new(request)),
+                Ok(reply) => StreamOutcome::Done(reply),
+                Err(error) => StreamOutcome::Failed(error, Box::new(request)),
             }),
         }
     }
@@ -91,7 +106,11 @@ impl ReplyTo {
     pub fn is_closed(&self) -> bool {
         match self {
             ReplyTo::Caller(sender) => sender.is_closed(),
-            ReplyTo::Stream(stream) => stream.sender.as_ref().is_none_or(mpsc::UnboundedSender::is_closed),
+            ReplyTo::Stream(stream) => match &stream.sender {
+                Some(Sender::Commands(sender)) => sender.is_closed(),
+                Some(Sender::Requests(sender)) => sender.is_closed(),
+                None => true,
+            },
         }
     }
 }
@@ -99,9 +118,10 @@ impl ReplyTo {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::compat::Answer;
     use bytes::Bytes;
     use keystead_base::error::{Code, Error};
-    use keystead_base::types::{AckLevel, Op, ReadLevel};
+    use keystead_base::types::{AckLevel, Op, ReadLevel, Request};
 
     fn request() -> Request {
         let op = Op::Get { map: "m".into(), key: Bytes::new() };

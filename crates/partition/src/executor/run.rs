@@ -382,7 +382,7 @@ impl Run {
     /// Sends a reply.
     pub(super) fn answer(&self, waiting: Waiting) {
         count(&self.stats.commands);
-        self.heat.answered(&waiting.job.request);
+        self.heat.record(|| waiting.job.request.op.footprint());
         let Waiting { job, mut body } = waiting;
         if let Ok(ReplyBody::Revision(revision)) = &mut body {
             // All batches before the barrier are applied by now, including writes acknowledged at level `accepted`.
@@ -397,7 +397,7 @@ impl Run {
             applied: self.replica.applied_now(),
             ack,
         };
-        job.reply.send(body.map(|body| Reply { body, served }), job.request);
+        job.reply.deliver(body.map(|body| Reply { body, served }), job.request);
     }
 
     /// Returns the unanswered commands for the next run. A proposed write without a session fails instead, because it

@@ -7,13 +7,13 @@ use super::super::operations;
 use super::super::rows;
 use super::run::{Ended, Run};
 use super::turn::{Turn, slot_of};
-use super::{BoxedJob, Job, count};
+use super::{BoxedJob, QueuedJob, count};
 use crate::operations::user_code::{TaskCall, TaskOutcome};
 use crate::state::expiry::expires_at;
 use bytes::Bytes;
 use futures::StreamExt;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{MapDescriptor, Op, ReplyBody, SessionId, Slot, StoredValue};
+use keystead_base::types::{MapDescriptor, Op, Operation, ReplyBody, SessionId, Slot, StoredValue};
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
@@ -46,15 +46,15 @@ impl TaskGroup {
     }
 
     /// Whether the command is a retry of one in the group.
-    pub(super) fn repeats(&self, job: &Job) -> bool {
+    pub(super) fn repeats(&self, job: &QueuedJob) -> bool {
         job.request.stamp.as_ref().is_some_and(|stamp| self.holds(stamp.session, stamp.number))
     }
 }
 
 /// The slots that a task may read and write, first and last.
-fn slots_of(job: &Job) -> (Slot, Slot) {
+fn slots_of(job: &QueuedJob) -> (Slot, Slot) {
     match &job.request.op {
-        Op::PartitionTask { slots, .. } => *slots,
+        Operation::Basic(Op::PartitionTask { slots, .. }) => *slots,
         _ => (slot_of(job), slot_of(job)),
     }
 }
@@ -150,8 +150,9 @@ impl Run {
         later
     }
 
-    fn task_call(&self, job: &Job) -> Option<TaskCall> {
-        let (name, key, last_slot, payload) = match &job.request.op {
+    fn task_call(&self, job: &QueuedJob) -> Option<TaskCall> {
+        let Operation::Basic(op) = &job.request.op else { return None };
+        let (name, key, last_slot, payload) = match op {
             Op::Task { name, key, payload, .. } => (name, key.clone(), None, payload),
             Op::PartitionTask { name, slots, payload, .. } => (name, Bytes::new(), Some(slots.1), payload),
             _ => return None,
@@ -170,7 +171,7 @@ impl Run {
         })
     }
 
-    pub(super) fn is_cancelled(&self, job: &Job) -> bool {
+    pub(super) fn is_cancelled(&self, job: &QueuedJob) -> bool {
         job.request.op.task_id().is_some_and(|id| self.cancelled.contains(id))
     }
 

@@ -6,8 +6,8 @@ use crate::{Memory, ReplicaMachine};
 use bytes::Bytes;
 use keystead_base::clock::{SystemClock, SystemRandom, SystemThreads, timeout};
 use keystead_base::types::{
-    AckLevel, Condition, GroupId, HybridTime, KeyCodec, MapId, MapSpec, Op, ReadLevel, Reply, ReplyBody, SessionId,
-    SessionStamp, Value, ValueCodec,
+    AckLevel, Condition, GroupId, HybridTime, KeyCodec, MapId, MapSpec, Op, ReadLevel, Reply, ReplyBody, Request,
+    SessionId, SessionStamp, Value, ValueCodec,
 };
 use keystead_net::peer::Lane;
 use keystead_raft::network::{

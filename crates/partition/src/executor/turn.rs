@@ -9,13 +9,13 @@ use super::port::Waiter;
 use super::run::{Ended, InFlightBatch, Run, Waiting};
 use super::stamps;
 use super::tasks::{TaskGroup, cancelled};
-use super::{BoxedJob, Job};
+use super::{BoxedJob, QueuedJob};
 use crate::operations::jobs;
 use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error};
 use keystead_base::failpoint;
-use keystead_base::types::{AckLevel, MapDescriptor, Op, ReplyBody, Slot};
+use keystead_base::types::{AckLevel, MapDescriptor, Op, Operation, ReplyBody, Slot};
 use keystead_stream::engine::rows::Writes;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -98,7 +98,7 @@ impl Run {
                     && let Some(job) = self.admit(&mut turn, &group, job)
                 {
                     let what = "dirty rows have reached the memory limit, and their checkpoint took too long";
-                    job.reply.send(Err(Error::new(Code::MemoryFull, what)), job.request);
+                    job.reply.deliver(Err(Error::new(Code::MemoryFull, what)), job.request);
                 }
                 continue;
             }
@@ -116,7 +116,7 @@ impl Run {
             }
             if is_task {
                 group.add(job)
-            } else if job.request.op.redis_batch().is_some() {
+            } else if matches!(job.request.op, Operation::Redis(_)) {
                 self.execute_redis(&mut turn, job, &mut jobs).await?
             } else {
                 self.execute(&mut turn, job)
@@ -205,12 +205,12 @@ impl Run {
     }
 
     fn execute(&mut self, turn: &mut Turn, job: BoxedJob) {
-        if let Op::Forget { map, limit, .. } = job.request.op {
+        if let Operation::Basic(Op::Forget { map, limit, .. }) = job.request.op {
             let (body, writes) = self.forget(map, limit);
             self.record(turn, job, body, writes, &[]);
             return;
         }
-        if let Op::Job { id, step, .. } = &job.request.op {
+        if let Operation::Basic(Op::Job { id, step, .. }) = &job.request.op {
             let done = jobs::execute(&self.view, *id, step, self.time.ms());
             let (body, writes) = match done {
                 Ok(done) => (Ok(done.body), done.writes),
@@ -219,7 +219,7 @@ impl Run {
             self.record(turn, job, body, writes, &[]);
             return;
         }
-        if matches!(job.request.op, Op::Barrier { .. }) {
+        if matches!(job.request.op, Operation::Basic(Op::Barrier { .. })) {
             // The revision is filled in when the reply is sent: see `Run::answer`.
             self.record(turn, job, Ok(ReplyBody::Revision(0)), Vec::new(), &[]);
             return;
@@ -326,7 +326,7 @@ impl Run {
             return all;
         }
         let Waiting { job, body: Ok(_) } = read else { return all };
-        let (Op::Get { .. }, Some(map)) = (&job.request.op, &job.map) else { return all };
+        let (Operation::Basic(Op::Get { .. }), Some(map)) = (&job.request.op, &job.map) else { return all };
         let rows = operations::rows_read(&self.view, map, &job.request);
         // Expiry depends on the partition's time, which every batch advances.
         if rows.iter().any(|row| self.view.expiry(row).is_some_and(|at| at != 0)) {
@@ -336,8 +336,7 @@ impl Run {
     }
 }
 
-pub fn slot_of(job: &Job) -> Slot {
-    let addressed = job.request.op.slot();
-    let of_key = || job.request.op.routing_key().map(|key| operations::slot_in(&job.request, key));
-    addressed.or_else(of_key).unwrap_or(Slot(0))
+pub fn slot_of(job: &QueuedJob) -> Slot {
+    let keys = job.request.op.footprint().keys;
+    keys.slot().or_else(|| keys.first().map(|key| job.request.slot_of(key))).unwrap_or(Slot(0))
 }

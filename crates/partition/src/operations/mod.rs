@@ -20,16 +20,9 @@ use super::rows;
 use super::state::expiry::expires_at;
 use bytes::Bytes;
 use keystead_base::error::{Error, Result};
-use keystead_base::types::{MapDescriptor, Op, ReplyBody, Request, Slot, StoredValue, Value, affinity_of, slot_of};
+use keystead_base::types::footprint::Keys;
+use keystead_base::types::{Command, MapDescriptor, Op, Operation, ReplyBody, Slot, StoredValue, Value};
 use overlay::View;
-
-/// The slot of a request's key: that of the request's affinity if set, otherwise that of the key.
-pub fn slot_in(request: &Request, key: &[u8]) -> Slot {
-    match &request.affinity {
-        Some(affinity) => slot_of(affinity),
-        None => slot_of(affinity_of(key)),
-    }
-}
 
 /// The result of an operation.
 #[derive(Debug)]
@@ -50,14 +43,14 @@ impl Done {
 struct Scope<'a> {
     view: &'a View,
     map: &'a MapDescriptor,
-    request: &'a Request,
+    request: &'a Command,
     /// The partition's newest revision; raised once per operation that writes.
     revision: &'a mut u64,
 }
 
 impl Scope<'_> {
     fn slot(&self, key: &[u8]) -> Slot {
-        slot_in(self.request, key)
+        self.request.slot_of(key)
     }
 
     fn row(&self, key: &[u8]) -> Bytes {
@@ -107,9 +100,16 @@ impl Scope<'_> {
 ///
 /// # Errors
 /// `WrongCodec`, `NumberOverflow`, `CrossSlot`, `CorruptRow`: nothing is written.
-pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Request, revision: &mut u64) -> Result<Done> {
-    let mut scope = Scope { view, map, request, revision };
+pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Command, revision: &mut u64) -> Result<Done> {
+    let scope = Scope { view, map, request, revision };
     match &request.op {
+        Operation::Basic(op) => execute_basic(scope, op),
+        Operation::Redis(_) => Err(Error::internal("a batch of Redis commands was dispatched as a map operation")),
+    }
+}
+
+fn execute_basic(mut scope: Scope<'_>, op: &Op) -> Result<Done> {
+    match op {
         Op::Get { key, .. } => entries::get(&scope, key),
         Op::GetMany { keys, .. } => entries::get_many(&scope, keys),
         Op::Put { key, value, condition, previous, ttl_ms, .. } => {
@@ -135,20 +135,23 @@ pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Request, revis
 }
 
 /// The rows whose values a request will read, as far as its keys and the existing keys determine them.
-pub fn rows_read(view: &View, map: &MapDescriptor, request: &Request) -> Vec<Bytes> {
+pub fn rows_read(view: &View, map: &MapDescriptor, request: &Command) -> Vec<Bytes> {
     let scope = Scope { view, map, request, revision: &mut 0 };
     match &request.op {
-        Op::GetMany { keys, .. } => keys.iter().map(|key| scope.row(key)).collect(),
-        Op::Transact { checks, .. } => checks.iter().map(|(key, _)| scope.row(key)).collect(),
-        Op::Scan { prefix, from, until, limit, max_bytes, .. } => {
+        Operation::Basic(Op::Transact { checks, .. }) => checks.iter().map(|(key, _)| scope.row(key)).collect(),
+        Operation::Basic(Op::Scan { prefix, from, until, limit, max_bytes, .. }) => {
             let bounds = bulk::Bounds { limit: *limit, bytes: *max_bytes };
             // An invalid request is reported when it is executed.
             let page = bulk::page(&scope, prefix, from.as_ref(), *until, bounds);
             page.map(|(rows, _)| rows.into_iter().map(|found| found.row).collect()).unwrap_or_default()
         }
         // These at most check for existence, and keys are always in RAM.
-        Op::PutMany { .. } | Op::Task { .. } => Vec::new(),
-        op => op.routing_key().map(|key| scope.row(key)).into_iter().collect(),
+        Operation::Basic(Op::PutMany { .. }) => Vec::new(),
+        op => match op.footprint().keys {
+            Keys::One(key) => vec![scope.row(key)],
+            Keys::SlotOf(_) => Vec::new(),
+            keys => keys.iter().map(|key| scope.row(key)).collect(),
+        },
     }
 }
 
@@ -156,7 +159,7 @@ pub fn rows_read(view: &View, map: &MapDescriptor, request: &Request) -> Vec<Byt
 ///
 /// # Errors
 /// `InvalidRequest`, `CorruptRow`; `Internal` for a request that writes.
-pub fn read(view: &View, map: &MapDescriptor, request: &Request) -> Result<ReplyBody> {
+pub fn read(view: &View, map: &MapDescriptor, request: &Command) -> Result<ReplyBody> {
     if !request.op.is_read() {
         return Err(Error::internal("a write was dispatched to the read-only path"));
     }

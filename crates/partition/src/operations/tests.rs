@@ -5,7 +5,7 @@ use crate::{MapDirectory, Memory, ReplicaState};
 use keystead_base::clock::{SystemThreads, Threads};
 use keystead_base::error::Code;
 use keystead_base::types::{
-    AckLevel, Condition, Cursor, GroupId, KeyCodec, MapId, MapOptions, MapSpec, ReadLevel, SLOTS, ValueCodec,
+    Condition, Cursor, GroupId, KeyCodec, MapId, MapOptions, MapSpec, SLOTS, ValueCodec, affinity_of, slot_of,
 };
 use keystead_storage::backend::{MemoryBackend, ReplicaKey};
 use keystead_storage::disk::StdDisk;
@@ -44,14 +44,7 @@ impl Table {
     }
 
     fn run(&mut self, op: Op) -> Result<ReplyBody> {
-        let request = Request {
-            affinity: None,
-            op,
-            read: ReadLevel::Linearizable,
-            ack: AckLevel::MajorityFsync,
-            stamp: None,
-            deadline_ms: 1,
-        };
+        let request = Command::new(op, std::time::Duration::from_millis(1));
         let done = execute(&self.view, &self.map, &request, &mut self.revision)?;
         for write in done.writes {
             self.view.write(1, write.row.clone(), write.value().cloned());

@@ -11,10 +11,11 @@ use crate::routing::spans;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
-use keystead_base::types::{AckLevel, GroupId, MapDescriptor, NodeId, Reply, Request, Served};
+use keystead_base::types::{AckLevel, Command, GroupId, MapDescriptor, NodeId, Reply, Served};
 use keystead_net::peer::Lane;
-use keystead_partition::executor::{Job, ReplyTo};
-use keystead_partition::{View, read, rows_read};
+use keystead_partition::View;
+use keystead_partition::executor::{QueuedJob, ReplyTo};
+use keystead_partition::operations::{read, rows_read};
 use keystead_telemetry::spans::{Kind, traceparent};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -101,7 +102,7 @@ impl Router {
     pub(super) async fn attempt(
         &self,
         group: GroupId,
-        request: &Request,
+        request: &Command,
         map: Option<&MapDescriptor>,
         hops: u32,
         left: Duration,
@@ -153,7 +154,7 @@ impl Router {
     }
 
     /// The error for a write that cannot be executed here because the disk is full.
-    pub(super) fn disk_full_error(&self, group: GroupId, request: &Request) -> Option<Error> {
+    pub(super) fn disk_full_error(&self, group: GroupId, request: &Command) -> Option<Error> {
         if request.op.is_read() { None } else { availability::of_log(&self.hosting, group) }
     }
 
@@ -173,7 +174,7 @@ impl Router {
     async fn execute_here(
         &self,
         hosted: &Hosted,
-        request: &Request,
+        request: &Command,
         map: Option<&MapDescriptor>,
         hops: u32,
         time: Duration,
@@ -181,8 +182,8 @@ impl Router {
         let (reply, answer) = oneshot::channel();
         let expires = Instant::now() + time;
         let reply = ReplyTo::Caller(reply);
-        let job = Job { request: request.clone(), map: map.cloned(), hops, expires, flown: false, reply };
-        hosted.executor.submit(job)?;
+        let job = QueuedJob { request: request.clone(), map: map.cloned(), hops, expires, flown: false, reply };
+        hosted.executor.enqueue(job)?;
         let answer = tokio::select! {
             biased;
             answer = clock::timeout_at(expires, answer) => answer,
@@ -209,7 +210,7 @@ impl Router {
         &self,
         node: NodeId,
         group: GroupId,
-        request: &Request,
+        request: &Command,
         time: Duration,
         span: &Span,
     ) -> Result<Reply> {
@@ -232,7 +233,7 @@ impl Router {
     pub(super) async fn read_here(
         &self,
         group: GroupId,
-        request: &Request,
+        request: &Command,
         map: Option<&MapDescriptor>,
         hops: u32,
     ) -> Option<Result<Reply>> {

@@ -2,13 +2,13 @@
 
 use super::attempt::Route;
 use super::{META_MAP, Router};
-use keystead_base::types::{Op, ReadLevel, Reply, Request};
-use keystead_partition::{check_key, slot_in};
+use keystead_base::types::{Command, Op, Operation, ReadLevel, Reply};
+use keystead_partition::check_key;
 
 impl Router {
     /// Answers a get of a key that this peer leads, or returns `None` if the request has to be routed or queued.
-    pub(crate) fn get_now(&self, request: &Request) -> Option<Reply> {
-        let Op::Get { map, key } = &request.op else { return None };
+    pub(crate) fn get_now(&self, request: &Command) -> Option<Reply> {
+        let Operation::Basic(Op::Get { map, key }) = &request.op else { return None };
         if map == META_MAP || request.read != ReadLevel::Linearizable {
             return None;
         }
@@ -16,7 +16,7 @@ impl Router {
         // A replicated map ignores the slot that the client computed to order this read after its writes.
         let map = view.map(map).filter(|map| !map.options.replicated)?;
         check_key(map, key).ok()?;
-        match self.route(view.partition_of(slot_in(request, key))?.group(), 0) {
+        match self.route(view.partition_of(request.slot_of(key))?.group(), 0) {
             Route::Here(hosted) => hosted.executor.get_now(map, request),
             Route::There(_) | Route::Nowhere => None,
         }

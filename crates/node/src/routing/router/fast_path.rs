@@ -6,9 +6,9 @@ use super::{META_MAP, Router};
 use crate::replicas::hosting::Hosted;
 use keystead_base::clock::Instant;
 use keystead_base::types::footprint::Keys;
-use keystead_base::types::{GroupId, MapDescriptor, ReadLevel, Request};
-use keystead_partition::executor::{Job, ReplyTo, StreamReply};
-use keystead_partition::{check_key, slot_in};
+use keystead_base::types::{Command, GroupId, MapDescriptor, ReadLevel};
+use keystead_partition::check_key;
+use keystead_partition::executor::{QueuedJob, ReplyTo, StreamReply};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,21 +21,21 @@ impl Router {
     /// Returns both if the request does not qualify; the caller then uses [`Router::execute`].
     pub fn submit_here(
         &self,
-        request: Request,
+        request: Command,
         mut reply: StreamReply,
-    ) -> std::result::Result<GroupId, Box<(Request, StreamReply)>> {
+    ) -> std::result::Result<GroupId, Box<(Command, StreamReply)>> {
         let Some((hosted, map)) = self.fast_path(&request) else { return Err(Box::new((request, reply))) };
         if request.op.is_task() {
             reply.hold(&self.streamed_tasks);
         }
         let expires = Instant::now() + Duration::from_millis(u64::from(request.deadline_ms));
-        let job = Job { request, map, hops: 0, expires, flown: false, reply: ReplyTo::Stream(reply) };
+        let job = QueuedJob { request, map, hops: 0, expires, flown: false, reply: ReplyTo::Stream(reply) };
         // A rejection is sent as the response, and the stream then uses the routed path.
-        hosted.executor.submit_or_refuse(job);
+        hosted.executor.enqueue_or_refuse(job);
         Ok(hosted.group.id())
     }
 
-    fn fast_path(&self, request: &Request) -> Option<(Arc<Hosted>, Option<MapDescriptor>)> {
+    fn fast_path(&self, request: &Command) -> Option<(Arc<Hosted>, Option<MapDescriptor>)> {
         let footprint = request.op.footprint();
         let is_read = footprint.is_read();
         if (is_read && request.read == ReadLevel::Local) || (!is_read && request.stamp.is_none()) {
@@ -51,7 +51,7 @@ impl Router {
             }
             _ => return None,
         };
-        let group = view.partition_of(slot_in(request, key))?.group();
+        let group = view.partition_of(request.slot_of(key))?.group();
         match self.route(group, 0) {
             Route::Here(hosted) if self.disk_full_error(group, request).is_none() => Some((hosted, map.cloned())),
             _ => None,

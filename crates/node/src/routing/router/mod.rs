@@ -16,8 +16,9 @@ use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::Backoff;
+use keystead_base::types::footprint::Keys;
 use keystead_base::types::{
-    AckLevel, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, ReadLevel, Reply, Request, SlotSet,
+    AckLevel, Command, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, Operation, ReadLevel, Reply, SlotSet,
 };
 use keystead_net::peer::AddressBook;
 use keystead_partition::check_key;
@@ -133,7 +134,7 @@ impl Router {
     ///
     /// # Errors
     /// See the table of codes in `error`.
-    pub async fn execute(&self, request: Request, hops: u32) -> Result<Reply> {
+    pub async fn execute(&self, request: Command, hops: u32) -> Result<Reply> {
         if request.op.map() == Some(META_MAP) {
             return Err(Error::new(Code::InvalidName, "the internal metadata map does not accept requests"));
         }
@@ -159,7 +160,7 @@ impl Router {
     /// map.
     async fn recreated_map(
         &self,
-        request: &Request,
+        request: &Command,
         known: Option<MapId>,
         answer: &Result<Reply>,
     ) -> Result<Option<MapDescriptor>> {
@@ -171,15 +172,21 @@ impl Router {
 
     async fn execute_with(
         &self,
-        request: Request,
+        request: Command,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
     ) -> Result<Reply> {
         match (&request.op, &map) {
-            (Op::Scan { .. }, Some(map)) => return self.scan(request, map.clone(), hops, expires).await,
-            (Op::Clear { .. }, Some(map)) => return self.clear(request, map.clone(), hops, expires).await,
-            (Op::Size { slot: None, .. }, Some(map)) => return self.size(request, map.clone(), hops, expires).await,
+            (Operation::Basic(Op::Scan { .. }), Some(map)) => {
+                return self.scan(request, map.clone(), hops, expires).await;
+            }
+            (Operation::Basic(Op::Clear { .. }), Some(map)) => {
+                return self.clear(request, map.clone(), hops, expires).await;
+            }
+            (Operation::Basic(Op::Size { slot: None, .. }), Some(map)) => {
+                return self.size(request, map.clone(), hops, expires).await;
+            }
             _ => {}
         }
         let mut groups = self.groups_of(&request)?;
@@ -205,7 +212,7 @@ impl Router {
         }
     }
 
-    async fn map_of(&self, request: &Request) -> Result<Option<MapDescriptor>> {
+    async fn map_of(&self, request: &Command) -> Result<Option<MapDescriptor>> {
         let Some(name) = request.op.map() else { return Ok(None) };
         let known = || self.directory.view().map(name).cloned();
         let map = match known() {
@@ -215,9 +222,9 @@ impl Router {
                 known().ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))?
             }
         };
-        match &request.op {
-            Op::GetMany { keys, .. } => keys.iter().try_for_each(|key| check_key(&map, key))?,
-            op => op.routing_key().into_iter().try_for_each(|key| check_key(&map, key))?,
+        match request.op.footprint().keys {
+            Keys::Many(keys) => keys.iter().try_for_each(|key| check_key(&map, key))?,
+            keys => keys.first().into_iter().try_for_each(|key| check_key(&map, key))?,
         }
         Ok(Some(map))
     }
@@ -229,9 +236,9 @@ impl Router {
     /// Errors from the meta group; `NotReady` if the local copy is lagging.
     pub async fn catch_up(&self) -> Result<()> {
         let expires = Instant::now() + CATCH_UP;
-        let request = Request {
+        let request = Command {
             affinity: Some(Bytes::new()),
-            op: Op::Get { map: META_MAP.to_owned(), key: Bytes::from_static(b"grid") },
+            op: Op::Get { map: META_MAP.to_owned(), key: Bytes::from_static(b"grid") }.into(),
             read: ReadLevel::Linearizable,
             ack: AckLevel::MajorityFsync,
             stamp: None,
@@ -258,7 +265,7 @@ impl Router {
     pub async fn execute_in(
         &self,
         group: GroupId,
-        mut request: Request,
+        mut request: Command,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
@@ -284,7 +291,7 @@ impl Router {
     async fn execute_with_retries(
         &self,
         group: GroupId,
-        request: Request,
+        request: Command,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
@@ -425,7 +432,7 @@ pub(crate) fn map_unknown_error(name: &str, error: &Error) -> Error {
 }
 
 /// Applies the map's affinity: all keys of a replicated map are in one partition, whatever affinity the caller set.
-fn by_map(mut request: Request, map: Option<&MapDescriptor>) -> Request {
+fn by_map(mut request: Command, map: Option<&MapDescriptor>) -> Command {
     if let Some(affinity) = map.and_then(MapDescriptor::affinity) {
         request.affinity = Some(affinity);
     }

@@ -4,8 +4,7 @@ use super::{Router, not_ready};
 use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, MapDescriptor, Op, Reply, ReplyBody, Request};
-use keystead_partition::slot_in;
+use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, Reply, ReplyBody};
 use std::collections::BTreeMap;
 
 /// Maximum number of partitions that one request is split into.
@@ -13,10 +12,10 @@ const MAX_SPLIT: usize = 4096;
 
 impl Router {
     /// The groups of a request's keys, each with the positions of its keys in the request.
-    pub(super) fn groups_of(&self, request: &Request) -> Result<BTreeMap<GroupId, Vec<usize>>> {
+    pub(super) fn groups_of(&self, request: &Command) -> Result<BTreeMap<GroupId, Vec<usize>>> {
         let view = self.directory.view();
         let group_of = |key: &Bytes| {
-            let partition = view.partition_of(slot_in(request, key));
+            let partition = view.partition_of(request.slot_of(key));
             partition.map(|partition| partition.group()).ok_or_else(not_ready)
         };
         let keys = request.op.footprint().keys;
@@ -34,7 +33,7 @@ impl Router {
     /// Sends one request per partition concurrently and merges the responses. Atomic only within each partition.
     pub(super) async fn execute_split(
         &self,
-        request: Request,
+        request: Command,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
@@ -47,17 +46,17 @@ impl Router {
         let mut parts = Vec::new();
         for (group, positions) in groups {
             let op = match &request.op {
-                Op::GetMany { map, keys } => {
+                Operation::Basic(Op::GetMany { map, keys }) => {
                     let keys = positions.iter().filter_map(|position| keys.get(*position).cloned()).collect();
                     Op::GetMany { map: map.clone(), keys }
                 }
-                Op::PutMany { map, entries } => {
+                Operation::Basic(Op::PutMany { map, entries }) => {
                     let entries = positions.iter().filter_map(|position| entries.get(*position).cloned()).collect();
                     Op::PutMany { map: map.clone(), entries }
                 }
                 _ => return Err(Error::new(Code::CrossSlot, "the keys of the request belong to several slots")),
             };
-            let part = Request { op, ..request.clone() };
+            let part = Command { op: op.into(), ..request.clone() };
             let answer = self.execute_in(group, part, map.clone(), hops, expires);
             parts.push(async move { answer.await.map(|reply| (positions, reply)) });
         }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Eviction, MapDescriptor, MapId, Op, ReplyBody, Slot, redis};
+use keystead_base::types::{Eviction, MapDescriptor, MapId, Operation, ReplyBody, Slot, redis};
 use keystead_resp::limits::MAX_READ_BYTES;
 use keystead_resp::unit::{Answer, Unit, VERSION};
 use keystead_resp::{Entry, Environment, Outcome, Rows, Writes};
@@ -141,7 +141,7 @@ impl Run {
 
     fn units_of<'a>(&self, job: &'a BoxedJob) -> Result<(&'a MapDescriptor, Vec<Unit>)> {
         let invalid = || Error::new(Code::InvalidRequest, "a batch of Redis commands is malformed");
-        let ((batch, may_write), map) = job.request.op.redis_batch().zip(job.map.as_ref()).ok_or_else(invalid)?;
+        let (Operation::Redis(batch), Some(map)) = (&job.request.op, &job.map) else { return Err(invalid()) };
         self.check_not_dropped(map)?;
         if self.maps.active_version() < redis::FORMAT_VERSION {
             self.maps.request_newest_version();
@@ -151,14 +151,16 @@ impl Run {
             let what = "the map \"redis\" is replicated or has i64 keys, so it cannot hold Redis keys";
             return Err(Error::new(Code::WrongCodec, what).remedy("export and drop that map"));
         }
-        let slots = match job.request.op {
-            Op::PartitionTask { slots, .. } => slots.0.0..=slots.1.0,
-            _ => slot_of(job).0..=slot_of(job).0,
+        let slots = match batch.scope {
+            redis::Scope::Slots(first, last) => first.0..=last.0,
+            redis::Scope::Key(_) => slot_of(job).0..=slot_of(job).0,
         };
-        let (mut input, mut units) = (batch.slice_ref(batch.strip_prefix(&[VERSION]).ok_or_else(invalid)?), Vec::new());
+        let encoded = &batch.units.data;
+        let (mut input, mut units) =
+            (encoded.slice_ref(encoded.strip_prefix(&[VERSION]).ok_or_else(invalid)?), Vec::new());
         while !input.is_empty() {
             let is_allowed =
-                |unit: &Unit| (may_write || !unit.writes) && unit.slot.is_none_or(|slot| slots.contains(&slot));
+                |unit: &Unit| (batch.writes || !unit.writes) && unit.slot.is_none_or(|slot| slots.contains(&slot));
             units.push(Unit::decode(&mut input).filter(is_allowed).ok_or_else(invalid)?);
         }
         Ok((map, units))

@@ -5,8 +5,7 @@
 
 mod allowlist;
 mod blocking;
-#[doc(hidden)]
-pub mod csv;
+mod csv;
 mod decimal;
 #[cfg(feature = "elasticsearch")]
 pub mod elasticsearch;
@@ -34,4 +33,10 @@ pub use to_files::ToFiles;
 pub mod text {
     pub use crate::csv::is_formula;
     pub use crate::values::text::from_windows_1252;
+
+    /// Not at the crate's root, where `use keystead::stream::*` would let it shadow the crate `csv`.
+    #[doc(hidden)]
+    pub mod csv {
+        pub use crate::csv::*;
+    }
 }

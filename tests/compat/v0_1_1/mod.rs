@@ -21,6 +21,7 @@ mod connectors;
 #[cfg(all(feature = "sql", target_os = "linux"))]
 mod data;
 mod engine;
+mod globs;
 mod grid;
 mod paths;
 mod program;

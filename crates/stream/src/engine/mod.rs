@@ -23,8 +23,6 @@ pub mod varint;
 pub use crate::error::contain;
 pub use crate::join::untyped as join;
 pub use crate::pattern::untyped as pattern;
-#[doc(hidden)]
-pub use crate::window::arithmetic as windows;
 pub use budget::Budget;
 pub use cache::{Cache, Named, StateCodec};
 pub use context::{Context, Host, MapValue, StateId, StoredRow};
@@ -39,3 +37,9 @@ pub use output::{MAX_EVENT_BYTES, MAX_KEY_BYTES, Output, Port, Section, Seen, ev
 pub use record::{Cursor, Kind, Record, Scope};
 pub use stage::{Stage, StepIo};
 pub use timers::{TimeDomain, Timer};
+
+/// The window arithmetic that SQL's operators share.
+#[doc(hidden)]
+pub mod windows {
+    pub use crate::window::arithmetic::*;
+}

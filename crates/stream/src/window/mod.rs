@@ -1,6 +1,6 @@
 //! Windows of keyed streams: assigners put events into windows, triggers fire them, and functions give the results.
 
-pub mod arithmetic;
+pub(crate) mod arithmetic;
 mod assigner;
 mod combine;
 mod function;

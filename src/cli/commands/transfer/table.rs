@@ -8,7 +8,7 @@ use crate::cli::render::escape;
 use crate::error::{Code, Error, Result};
 use crate::types::{KeyCodec, MapDescriptor, Slot, ValueCodec};
 use keystead_connectors::Files;
-use keystead_connectors::csv::{Guard, Quoting, Style};
+use keystead_connectors::text::csv::{Guard, Quoting, Style};
 use keystead_stream::{Next, Source, SplitReader, Timestamp};
 use serde::Deserialize;
 use tempfile::NamedTempFile;

@@ -4,7 +4,7 @@ use super::columns::{Builder, Columns};
 use super::{Field, bad, in_column, scalar};
 use crate::data::{SqlType, Value};
 use crate::tables::Table;
-use keystead_connectors::csv::{self, Guard, Quoting, Splitter, Style};
+use keystead_connectors::text::csv::{self, Guard, Quoting, Splitter, Style};
 use keystead_stream::Result;
 
 pub(super) const OPTIONS: [&str; 10] = [

@@ -3,7 +3,7 @@
 use super::csv::Dialect;
 use super::{Field, in_column, scalar};
 use crate::data::{SqlType, Value};
-use keystead_connectors::csv::Unwritable;
+use keystead_connectors::text::csv::Unwritable;
 use keystead_stream::{Error, Result};
 
 /// Appends a row, without a line break.

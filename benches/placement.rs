@@ -137,15 +137,15 @@ fn large(count: u64, partitions: u32, gone: u64) -> Result<Duration, keystead::e
     let view = large_grid(count, partitions)?;
     let gone: BTreeSet<NodeId> = (1..=gone).map(id).collect();
     let alive = view.members.keys().copied().filter(|node| !gone.contains(node)).collect();
-    let standing = Liveness { alive, gone, ..Liveness::default() };
+    let liveness = Liveness { alive, gone, ..Liveness::default() };
     let defaults = Limits::default();
     let limits = MoveLimits { per_grid: defaults.moves_per_grid, per_node: defaults.moves_per_node };
     let start = Instant::now();
-    let plan = plan_moves(&view, &standing, &limits)?;
+    let plan = plan_moves(&view, &liveness, &limits)?;
     let took = start.elapsed();
     println!(
         "{count} nodes x {partitions} partitions, {} gone: {:.3} s; {} moves begin, {} wait",
-        standing.gone.len(),
+        liveness.gone.len(),
         took.as_secs_f64(),
         plan.begun.len(),
         plan.waiting

@@ -27,17 +27,17 @@ pub(super) struct DesiredPlacement<'a> {
 /// Computes the desired placement from the ring's target nodes, preferred leader first.
 pub(super) fn desired<'a>(
     view: &MetaView,
-    standing: &Liveness,
+    liveness: &Liveness,
     placed: &'a Versioned<PlacementRow>,
     mut wanted: Vec<NodeId>,
     replicas: usize,
 ) -> DesiredPlacement<'a> {
     let present = &placed.row.replicas;
-    replace_unreachable(view, standing, &mut wanted, present);
+    replace_unreachable(view, liveness, &mut wanted, present);
     let is_removing = |node: NodeId| view.member(node).is_none_or(|row| row.intent == MemberIntent::Removing);
     // With too few nodes, existing replicas stay even on unreachable or draining nodes; only a removal drops a replica
     // without a replacement. Live replicas are preferred.
-    let (there, away): (Vec<&_>, Vec<&_>) = present.iter().partition(|(_, node)| standing.alive.contains(node));
+    let (there, away): (Vec<&_>, Vec<&_>) = present.iter().partition(|(_, node)| liveness.alive.contains(node));
     for (_, node) in there.into_iter().chain(away) {
         if wanted.len() < replicas.min(present.len()) && !wanted.contains(node) && !is_removing(*node) {
             wanted.push(*node);
@@ -45,21 +45,21 @@ pub(super) fn desired<'a>(
     }
     // A live peer also keeps its replica while a temporarily unreachable peer could later replace it.
     let living: Vec<NodeId> = present.iter().map(|(_, node)| *node).filter(|node| is_removing(*node)).collect();
-    let living = living.into_iter().filter(|node| standing.alive.contains(node));
+    let living = living.into_iter().filter(|node| liveness.alive.contains(node));
     let short = replicas.min(present.len()).saturating_sub(wanted.len());
     if short > 0 {
-        let room = short.min(eligible_member_count(view, standing).saturating_sub(wanted.len()));
+        let room = short.min(eligible_member_count(view, liveness).saturating_sub(wanted.len()));
         wanted.extend(living.take(room));
     }
     let holds = |node: &NodeId| present.iter().any(|(_, at)| at == node);
-    let goes_dead = |(_, node): &(ReplicaId, NodeId)| !wanted.contains(node) && !standing.alive.contains(node);
+    let goes_dead = |(_, node): &(ReplicaId, NodeId)| !wanted.contains(node) && !liveness.alive.contains(node);
     if present.len() < wanted.len() || present.iter().any(goes_dead) {
-        redirect_to_available(view, standing, &mut wanted, holds);
+        redirect_to_available(view, liveness, &mut wanted, holds);
     }
     let coming: Vec<NodeId> = wanted.iter().copied().filter(|node| !holds(node)).collect();
     let leaving: Vec<_> = present.iter().copied().filter(|(_, node)| !wanted.contains(node)).collect();
-    let lost = |(_, node): &(ReplicaId, NodeId)| is_lost(view, standing, *node);
-    let lives = |(_, node): &(ReplicaId, NodeId)| standing.alive.contains(node);
+    let lost = |(_, node): &(ReplicaId, NodeId)| is_lost(view, liveness, *node);
+    let lives = |(_, node): &(ReplicaId, NodeId)| liveness.alive.contains(node);
     let drained =
         |(_, node): &(ReplicaId, NodeId)| view.member(*node).is_some_and(|row| row.intent != MemberIntent::Active);
     let (urgency, why) = match () {
@@ -76,9 +76,9 @@ pub(super) fn desired<'a>(
 /// Lets a joining peer replace an unreachable replica rather than a live one that would move only for balance, which
 /// restores full replication sooner. A peer started to replace the unreachable one takes all of its replicas, even
 /// beyond its share. Skipped if the replicas would span fewer zones.
-fn replace_unreachable(view: &MetaView, standing: &Liveness, wanted: &mut [NodeId], present: &[(ReplicaId, NodeId)]) {
+fn replace_unreachable(view: &MetaView, liveness: &Liveness, wanted: &mut [NodeId], present: &[(ReplicaId, NodeId)]) {
     let holds = |node: &NodeId| present.iter().any(|(_, at)| at == node);
-    let lives = |node: &NodeId| standing.alive.contains(node);
+    let lives = |node: &NodeId| liveness.alive.contains(node);
     let coming = wanted.iter().filter(|node| !holds(node) && lives(node)).count();
     let may_stay =
         |node: &NodeId| lives(node) && view.member(*node).is_some_and(|row| row.intent == MemberIntent::Active);
@@ -88,7 +88,7 @@ fn replace_unreachable(view: &MetaView, standing: &Liveness, wanted: &mut [NodeI
     let zone = |node: &NodeId| view.member(*node).and_then(|row| row.zone.clone()).ok_or(*node);
     let zones = |nodes: &[NodeId]| nodes.iter().map(zone).collect::<BTreeSet<_>>().len();
     let away: Vec<usize> = (0..wanted.len()).filter(|at| holds(&wanted[*at]) && !lives(&wanted[*at])).collect();
-    let heir = standing.heir.filter(|heir| may_stay(heir) && !wanted.contains(heir) && !going.contains(heir));
+    let heir = liveness.heir.filter(|heir| may_stay(heir) && !wanted.contains(heir) && !going.contains(heir));
     for (at, comes) in away.into_iter().zip(going.into_iter().take(coming).chain(heir)) {
         let before = (zones(wanted), std::mem::replace(&mut wanted[at], comes));
         if zones(wanted) < before.0 {
@@ -98,18 +98,18 @@ fn replace_unreachable(view: &MetaView, standing: &Liveness, wanted: &mut [NodeI
 }
 
 /// The number of members eligible for data, including temporarily unreachable ones.
-fn eligible_member_count(view: &MetaView, standing: &Liveness) -> usize {
+fn eligible_member_count(view: &MetaView, liveness: &Liveness) -> usize {
     let may =
-        |row: &&MemberRow| row.intent == MemberIntent::Active && row.weight > 0 && !standing.gone.contains(&row.node);
+        |row: &&MemberRow| row.intent == MemberIntent::Active && row.weight > 0 && !liveness.gone.contains(&row.node);
     view.members.values().map(|member| &member.row).filter(may).count()
 }
 
 /// Redirects repairs from a peer that is unreachable or out of disk space to one that is available. The result is an
 /// ordinary replica, which moves to the ring's target once that peer can accept it.
-fn redirect_to_available(view: &MetaView, standing: &Liveness, wanted: &mut [NodeId], holds: impl Fn(&NodeId) -> bool) {
+fn redirect_to_available(view: &MetaView, liveness: &Liveness, wanted: &mut [NodeId], holds: impl Fn(&NodeId) -> bool) {
     let zone = |node: &NodeId| view.member(*node).and_then(|row| row.zone.as_ref());
     for at in 0..wanted.len() {
-        let takes = standing.alive.contains(&wanted[at]) && !standing.full.contains(&wanted[at]);
+        let takes = liveness.alive.contains(&wanted[at]) && !liveness.full.contains(&wanted[at]);
         if holds(&wanted[at]) || takes {
             continue;
         }
@@ -117,7 +117,7 @@ fn redirect_to_available(view: &MetaView, standing: &Liveness, wanted: &mut [Nod
         let zones: BTreeSet<_> = others().map(zone).collect();
         let takes = |row: &&MemberRow| {
             let active = row.intent == MemberIntent::Active && row.weight > 0 && !wanted.contains(&row.node);
-            active && standing.alive.contains(&row.node) && !standing.full.contains(&row.node)
+            active && liveness.alive.contains(&row.node) && !liveness.full.contains(&row.node)
         };
         let burden = |row: &&MemberRow| view.held_by(row.node).count() as u64 * 1000 / u64::from(row.weight);
         let able = view.members.values().map(|member| &member.row).filter(takes);

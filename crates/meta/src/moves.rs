@@ -86,8 +86,8 @@ pub struct MovePlan {
 ///
 /// # Errors
 /// `NotReady` before bootstrap.
-pub fn plan_moves(view: &MetaView, standing: &Liveness, limits: &MoveLimits) -> Result<MovePlan> {
-    plan_moves_avoiding(view, standing, &Avoided::new(), limits)
+pub fn plan_moves(view: &MetaView, liveness: &Liveness, limits: &MoveLimits) -> Result<MovePlan> {
+    plan_moves_avoiding(view, liveness, &Avoided::new(), limits)
 }
 
 /// Per partition, the nodes that must not get a replica of it for now.
@@ -96,37 +96,37 @@ pub type Avoided = BTreeMap<GroupId, BTreeSet<NodeId>>;
 /// As [`plan_moves`]. A repair chooses another node than an avoided one; any other move waits, and takes no slot.
 pub fn plan_moves_avoiding(
     view: &MetaView,
-    standing: &Liveness,
+    liveness: &Liveness,
     avoided: &Avoided,
     limits: &MoveLimits,
 ) -> Result<MovePlan> {
-    plan(view, standing, avoided, limits, MAX_REORDERED)
+    plan(view, liveness, avoided, limits, MAX_REORDERED)
 }
 
-/// The standing for one partition: its avoided nodes count as full.
-fn standing_for<'a>(standing: &'a Liveness, avoided: &Avoided, group: GroupId) -> Cow<'a, Liveness> {
-    let mut standing = Cow::Borrowed(standing);
+/// The liveness for one partition: its avoided nodes count as full.
+fn liveness_for<'a>(liveness: &'a Liveness, avoided: &Avoided, group: GroupId) -> Cow<'a, Liveness> {
+    let mut liveness = Cow::Borrowed(liveness);
     if let Some(nodes) = avoided.get(&group) {
-        standing.to_mut().full.extend(nodes);
+        liveness.to_mut().full.extend(nodes);
     }
-    standing
+    liveness
 }
 
 /// Like [`plan_moves`] without limits, for previews.
-pub(super) fn plan_all(view: &MetaView, standing: &Liveness) -> Result<MovePlan> {
+pub(super) fn plan_all(view: &MetaView, liveness: &Liveness) -> Result<MovePlan> {
     let unlimited = MoveLimits { per_grid: usize::MAX, per_node: usize::MAX };
-    plan(view, standing, &Avoided::new(), &unlimited, usize::MAX)
+    plan(view, liveness, &Avoided::new(), &unlimited, usize::MAX)
 }
 
 fn plan(
     view: &MetaView,
-    standing: &Liveness,
+    liveness: &Liveness,
     avoided: &Avoided,
     limits: &MoveLimits,
     reordered_max: usize,
 ) -> Result<MovePlan> {
     let grid = view.grid.as_ref().ok_or_else(|| missing(&MetaKey::Grid))?;
-    let nodes = candidates(view, standing);
+    let nodes = candidates(view, liveness);
     if nodes.iter().all(|node| node.weight == 0) {
         return Ok(MovePlan::default());
     }
@@ -136,41 +136,41 @@ fn plan(
     for (partition, nodes) in (0..).map(PartitionId).zip(target) {
         let Some(placed) = view.placement.get(&partition.group()).filter(|placed| placed.row.formed) else { continue };
         if placed.row.is_moving() {
-            let otherwise = || desired(view, standing, placed, nodes, grid.row.replicas);
-            if should_abandon(view, standing, &placed.row) || is_obsolete(view, standing, &placed.row, otherwise) {
+            let otherwise = || desired(view, liveness, placed, nodes, grid.row.replicas);
+            if should_abandon(view, liveness, &placed.row) || is_obsolete(view, liveness, &placed.row, otherwise) {
                 plan.changes.push(abandoned(placed)?);
                 plan.abandoned.push(placed.row.group);
             }
             continue;
         }
-        let standing = standing_for(standing, avoided, placed.row.group);
-        placements.push(desired(view, &standing, placed, nodes, grid.row.replicas));
+        let liveness = liveness_for(liveness, avoided, placed.row.group);
+        placements.push(desired(view, &liveness, placed, nodes, grid.row.replicas));
     }
     reorder(&placements, reordered_max, &mut plan)?;
-    begin(view, standing, avoided, limits, placements, &mut plan)?;
+    begin(view, liveness, avoided, limits, placements, &mut plan)?;
     Ok(plan)
 }
 
 /// Members eligible for data: those that are alive, and those that have replicas and are not declared dead.
-fn candidates(view: &MetaView, standing: &Liveness) -> Vec<RingNode> {
+fn candidates(view: &MetaView, liveness: &Liveness) -> Vec<RingNode> {
     let partitions = view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META);
     let holders: BTreeSet<NodeId> = partitions.flat_map(PlacementRow::all).map(|(_, node)| node).collect();
-    let takes = |node: &NodeId| standing.alive.contains(node) && !standing.full.contains(node);
+    let takes = |node: &NodeId| liveness.alive.contains(node) && !liveness.full.contains(node);
     let stays =
-        |row: &&MemberRow| !standing.gone.contains(&row.node) && (takes(&row.node) || holders.contains(&row.node));
+        |row: &&MemberRow| !liveness.gone.contains(&row.node) && (takes(&row.node) || holders.contains(&row.node));
     let rows = view.members.values().map(|member| &member.row).filter(stays);
-    view.ring_nodes_of(rows, |node| !standing.gone.contains(&node))
+    view.ring_nodes_of(rows, |node| !liveness.gone.contains(&node))
 }
 
 /// Whether a move cannot complete and its new replicas are certainly not voters yet.
-fn should_abandon(view: &MetaView, standing: &Liveness, row: &PlacementRow) -> bool {
+fn should_abandon(view: &MetaView, liveness: &Liveness, row: &PlacementRow) -> bool {
     if row.switching {
         return false;
     }
     // A paused move would block the repair of its partition.
-    let holds_up = || !view.may_copy(row) && row.replicas.iter().any(|(_, node)| standing.gone.contains(node));
-    standing.stuck.contains(&row.group)
-        || row.learners.iter().any(|(_, node)| is_lost(view, standing, *node))
+    let holds_up = || !view.may_copy(row) && row.replicas.iter().any(|(_, node)| liveness.gone.contains(node));
+    liveness.stuck.contains(&row.group)
+        || row.learners.iter().any(|(_, node)| is_lost(view, liveness, *node))
         || (view.may_move(MoveReason::Lost) && holds_up())
 }
 
@@ -178,12 +178,12 @@ fn should_abandon(view: &MetaView, standing: &Liveness, row: &PlacementRow) -> b
 /// planned differently. The group's leader waits for that node before it removes other replicas.
 fn is_obsolete<'a>(
     view: &MetaView,
-    standing: &Liveness,
+    liveness: &Liveness,
     row: &PlacementRow,
     otherwise: impl FnOnce() -> DesiredPlacement<'a>,
 ) -> bool {
     let target = row.target();
-    if row.switching || !row.learners.is_empty() || !target.iter().any(|(_, node)| is_lost(view, standing, *node)) {
+    if row.switching || !row.learners.is_empty() || !target.iter().any(|(_, node)| is_lost(view, liveness, *node)) {
         return false;
     }
     let kept: BTreeSet<NodeId> = target.iter().map(|(_, node)| *node).collect();
@@ -191,8 +191,8 @@ fn is_obsolete<'a>(
 }
 
 /// Whether a node is declared dead or being removed.
-pub(super) fn is_lost(view: &MetaView, standing: &Liveness, node: NodeId) -> bool {
-    standing.gone.contains(&node) || view.member(node).is_none_or(|row| row.intent == MemberIntent::Removing)
+pub(super) fn is_lost(view: &MetaView, liveness: &Liveness, node: NodeId) -> bool {
+    liveness.gone.contains(&node) || view.member(node).is_none_or(|row| row.intent == MemberIntent::Removing)
 }
 
 /// Abandons a move. `None` when nothing moves, or when its new replicas may already be voters.
@@ -233,21 +233,21 @@ fn reorder(placements: &[DesiredPlacement<'_>], at_most: usize, plan: &mut MoveP
 /// Begins as many moves as the limits allow, the most urgent first.
 fn begin(
     view: &MetaView,
-    standing: &Liveness,
+    liveness: &Liveness,
     avoided: &Avoided,
     limits: &MoveLimits,
     placements: Vec<DesiredPlacement<'_>>,
     plan: &mut MovePlan,
 ) -> Result<()> {
-    let mut load = Load::of(view, standing);
+    let mut load = Load::of(view, liveness);
     let mut placements: Vec<DesiredPlacement<'_>> =
         placements.into_iter().filter(|desired| !(desired.coming.is_empty() && desired.leaving.is_empty())).collect();
     placements.sort_by_key(|desired| desired.urgency);
     let mut chosen = Vec::new();
     for desired in placements {
-        let standing = &*standing_for(standing, avoided, desired.placed.row.group);
-        let there = desired.coming.iter().all(|node| standing.alive.contains(node) && !standing.full.contains(node));
-        let there = there && has_quorum(standing, &desired.placed.row);
+        let liveness = &*liveness_for(liveness, avoided, desired.placed.row.group);
+        let there = desired.coming.iter().all(|node| liveness.alive.contains(node) && !liveness.full.contains(node));
+        let there = there && has_quorum(liveness, &desired.placed.row);
         let touched: Vec<NodeId> =
             desired.coming.iter().copied().chain(desired.leaving.iter().map(|(_, at)| *at)).collect();
         if there && view.may_move(desired.why) && load.has_room(limits, desired.why, &touched) {
@@ -284,8 +284,8 @@ fn begin(
 
 /// Whether a quorum of a partition's voters is alive. Without one, a move could wait forever and use up the limit that
 /// feasible moves need.
-fn has_quorum(standing: &Liveness, row: &PlacementRow) -> bool {
-    let alive = row.replicas.iter().filter(|(_, node)| standing.alive.contains(node)).count();
+fn has_quorum(liveness: &Liveness, row: &PlacementRow) -> bool {
+    let alive = row.replicas.iter().filter(|(_, node)| liveness.alive.contains(node)).count();
     alive * 2 > row.replicas.len()
 }
 
@@ -296,11 +296,11 @@ struct Load {
 }
 
 impl Load {
-    fn of(view: &MetaView, standing: &Liveness) -> Self {
+    fn of(view: &MetaView, liveness: &Liveness) -> Self {
         let mut load = Load { grid: 0, nodes: BTreeMap::new() };
         // Blocked moves do not count against the limits, so repairs proceed despite paused moves and partitions without
         // a quorum.
-        let moves = |row: &&PlacementRow| row.is_moving() && view.may_copy(row) && has_quorum(standing, row);
+        let moves = |row: &&PlacementRow| row.is_moving() && view.may_copy(row) && has_quorum(liveness, row);
         for row in view.placement.values().map(|placed| &placed.row).filter(moves) {
             let leaving = row.replicas.iter().filter(|(id, _)| row.leaving.contains(id));
             let touched: Vec<NodeId> = row.learners.iter().chain(leaving).map(|(_, node)| *node).collect();

@@ -86,17 +86,17 @@ pub struct Preview {
 /// `NotReady` before bootstrap; `NoSuchMember`; `InvalidRequest` for an invalid request.
 pub fn preview(
     view: &MetaView,
-    standing: &Liveness,
+    liveness: &Liveness,
     limits: &MoveLimits,
     what_if: &WhatIf,
     sizes: &BTreeMap<GroupId, u64>,
 ) -> Result<Preview> {
     let grid = view.grid.as_ref().ok_or_else(|| missing(&MetaKey::Grid))?;
-    let (mut simulated, mut standing) = (view.clone(), standing.clone());
+    let (mut simulated, mut liveness) = (view.clone(), liveness.clone());
     // A preview ignores any pause.
     simulated.pause = None;
     let new = add(&mut simulated, what_if)?;
-    standing.alive.extend(&new);
+    liveness.alive.extend(&new);
     for (members, intent) in [(&what_if.drain, MemberIntent::Draining), (&what_if.remove, MemberIntent::Removing)] {
         for member in members {
             let (_, changes) = intend(&simulated, member, intent)?;
@@ -104,7 +104,7 @@ pub fn preview(
         }
     }
     let under_way = finish(&mut simulated)?;
-    let moves = in_start_order(run(&mut simulated, &standing)?, limits);
+    let moves = in_start_order(run(&mut simulated, &liveness)?, limits);
     let one = |planned: PlannedMove| {
         let nodes = |replicas: &[(ReplicaId, NodeId)]| replicas.iter().map(|(_, node)| *node).collect::<Vec<_>>();
         let copies = planned.coming.len() as u64;
@@ -116,9 +116,9 @@ pub fn preview(
             bytes: if copies == 0 { Some(0) } else { sizes.get(&planned.group).map(|bytes| bytes * copies) },
         }
     };
-    let copies = simulated.table().iter().flatten().filter(|node| !standing.gone.contains(node)).count();
+    let copies = simulated.table().iter().flatten().filter(|node| !liveness.gone.contains(node)).count();
     Ok(Preview {
-        members: members(view, &simulated, &standing, &new),
+        members: members(view, &simulated, &liveness, &new),
         moves: moves.into_iter().map(one).collect(),
         under_way,
         missing: (grid.row.partitions as usize * grid.row.replicas).saturating_sub(copies),
@@ -183,10 +183,10 @@ fn finish(view: &mut MetaView) -> Result<usize> {
 }
 
 /// Plans and ends moves until nothing is left to do.
-fn run(view: &mut MetaView, standing: &Liveness) -> Result<Vec<PlannedMove>> {
+fn run(view: &mut MetaView, liveness: &Liveness) -> Result<Vec<PlannedMove>> {
     let mut begun = Vec::new();
     for _ in 0..ROUNDS_MAX {
-        let MovePlan { changes, begun: more, .. } = plan_all(view, standing)?;
+        let MovePlan { changes, begun: more, .. } = plan_all(view, liveness)?;
         if changes.is_empty() {
             break;
         }
@@ -220,15 +220,15 @@ fn in_start_order(moves: Vec<PlannedMove>, limits: &MoveLimits) -> Vec<PlannedMo
     ordered
 }
 
-fn members(before: &MetaView, after: &MetaView, standing: &Liveness, new: &[NodeId]) -> Vec<PreviewMember> {
-    let ((held, led), (then_held, then_led)) = (counts(before, standing), counts(after, standing));
+fn members(before: &MetaView, after: &MetaView, liveness: &Liveness, new: &[NodeId]) -> Vec<PreviewMember> {
+    let ((held, led), (then_held, then_led)) = (counts(before, liveness), counts(after, liveness));
     let count = |counts: &BTreeMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
     let member = |row: &MemberRow| PreviewMember {
         node: row.node,
         name: row.name.clone(),
         zone: row.zone.clone(),
         is_new: new.contains(&row.node),
-        is_away: !standing.alive.contains(&row.node),
+        is_away: !liveness.alive.contains(&row.node),
         replicas: (count(&held, row.node), count(&then_held, row.node)),
         leaders: (count(&led, row.node), count(&then_led, row.node)),
     };
@@ -239,11 +239,11 @@ fn members(before: &MetaView, after: &MetaView, standing: &Liveness, new: &[Node
 }
 
 /// Per node the replicas that it holds, and the partitions that it should lead: none without a quorum.
-fn counts(view: &MetaView, standing: &Liveness) -> (BTreeMap<NodeId, usize>, BTreeMap<NodeId, usize>) {
+fn counts(view: &MetaView, liveness: &Liveness) -> (BTreeMap<NodeId, usize>, BTreeMap<NodeId, usize>) {
     let (mut held, mut led) = (BTreeMap::new(), BTreeMap::new());
     for row in view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META) {
         row.replicas.iter().for_each(|(_, node)| *held.entry(*node).or_default() += 1);
-        let alive = || row.replicas.iter().map(|(_, node)| *node).filter(|node| standing.alive.contains(node));
+        let alive = || row.replicas.iter().map(|(_, node)| *node).filter(|node| liveness.alive.contains(node));
         if let Some(leader) = alive().next().filter(|_| alive().count() * 2 > row.replicas.len()) {
             *led.entry(leader).or_default() += 1;
         }

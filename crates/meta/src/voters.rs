@@ -33,10 +33,10 @@ pub fn spare_voters(alive: usize, voters: usize) -> isize {
 ///
 /// # Errors
 /// `NotReady` before bootstrap.
-pub fn meta_voters(view: &MetaView, standing: &Liveness, voters: &BTreeSet<ReplicaId>) -> Result<Option<RowChange>> {
+pub fn meta_voters(view: &MetaView, liveness: &Liveness, voters: &BTreeSet<ReplicaId>) -> Result<Option<RowChange>> {
     let key = MetaKey::Placement(GroupId::META);
     let Versioned { revision, row } = view.placement.get(&GroupId::META).ok_or_else(|| missing(&key))?;
-    let electorate = Electorate { view, standing, row, committed: voters };
+    let electorate = Electorate { view, liveness, row, committed: voters };
     let Some(next) = electorate.next() else { return Ok(None) };
     // The previous change may not be committed yet: it may be reverted, but not extended.
     let unmade = |all: &[Voter]| all.iter().filter(|(id, _)| !voters.contains(id)).count();
@@ -51,7 +51,7 @@ pub fn meta_voters(view: &MetaView, standing: &Liveness, voters: &BTreeSet<Repli
 /// The current voters and the candidates.
 struct Electorate<'a> {
     view: &'a MetaView,
-    standing: &'a Liveness,
+    liveness: &'a Liveness,
     row: &'a PlacementRow,
     /// The committed voters; the row may list others whose promotion is pending.
     committed: &'a BTreeSet<ReplicaId>,
@@ -82,9 +82,9 @@ impl Electorate<'_> {
     fn without(&self, unfit: &[Voter]) -> Option<Vec<Voter>> {
         let voters = &self.row.replicas;
         let goes = |voter: &Voter| self.is_leaving(voter.1) && !self.is_waited_for(voter.1);
-        let gone = unfit.iter().filter(|voter| self.standing.gone.contains(&voter.1)).count();
+        let gone = unfit.iter().filter(|voter| self.liveness.gone.contains(&voter.1)).count();
         let too_many_gone = voters.len() > FEW && gone > 1;
-        let is_lost = |voter: &Voter| goes(voter) || (too_many_gone && self.standing.gone.contains(&voter.1));
+        let is_lost = |voter: &Voter| goes(voter) || (too_many_gone && self.liveness.gone.contains(&voter.1));
         let mut staying: Vec<Voter> = voters.iter().copied().filter(|voter| !is_lost(voter)).collect();
         if staying.len() == voters.len() || staying.is_empty() {
             return None;
@@ -123,7 +123,7 @@ impl Electorate<'_> {
 
     /// The best member to add to `voters`: alive, from the least represented zone, and with the oldest replica.
     fn candidate(&self, voters: &[Voter]) -> Option<Voter> {
-        let is_fit = |(_, node): &Voter| self.standing.alive.contains(node) && self.may_vote(*node);
+        let is_fit = |(_, node): &Voter| self.liveness.alive.contains(node) && self.may_vote(*node);
         let others = self.row.all().filter(|replica| !self.row.replicas.contains(replica) && !voters.contains(replica));
         others.filter(is_fit).min_by_key(|(id, node)| (self.in_zone(voters, *node), *id))
     }
@@ -145,8 +145,8 @@ impl Electorate<'_> {
     fn may_vote(&self, node: NodeId) -> bool {
         let is_active = self.view.member(node).is_some_and(|row| row.intent == MemberIntent::Active);
         // A replacement member takes over the vote immediately, because the next failure may come soon.
-        let is_replaced = self.standing.heir.is_some() && !self.standing.alive.contains(&node);
-        is_active && !is_replaced && !self.standing.gone.contains(&node)
+        let is_replaced = self.liveness.heir.is_some() && !self.liveness.alive.contains(&node);
+        is_active && !is_replaced && !self.liveness.gone.contains(&node)
     }
 
     fn is_leaving(&self, node: NodeId) -> bool {
@@ -157,7 +157,7 @@ impl Electorate<'_> {
     fn is_waited_for(&self, voter: NodeId) -> bool {
         let votes = |node: &NodeId| self.row.replicas.iter().any(|(_, at)| at == node);
         let may_come = |node: &NodeId| !votes(node) && self.may_vote(*node);
-        self.standing.alive.contains(&voter) && self.view.members.keys().any(may_come)
+        self.liveness.alive.contains(&voter) && self.view.members.keys().any(may_come)
     }
 }
 

@@ -75,7 +75,7 @@ pub struct LeaderContact {
 
 #[derive(Debug, Default)]
 struct Known {
-    standing: LeaderContact,
+    contact: LeaderContact,
     /// The reason for the current campaign, if it was triggered explicitly.
     reason: Option<Reason>,
     /// The term in which this leader last handed over, when, and to whom.
@@ -125,13 +125,13 @@ impl Campaign {
         }
         let mut known = self.known();
         let Some((_, node)) = now.leader else {
-            known.standing.voted = Some(Instant::now());
+            known.contact.voted = Some(Instant::now());
             return;
         };
-        let silence = known.standing.heard.map(|at| at.elapsed().as_millis() as u64);
+        let silence = known.contact.heard.map(|at| at.elapsed().as_millis() as u64);
         let reason = known.reason.take().unwrap_or_default();
         let now_heard = Some(Instant::now());
-        known.standing = LeaderContact { heard: now_heard, spoke: now_heard, voted: None };
+        known.contact = LeaderContact { heard: now_heard, spoke: now_heard, voted: None };
         drop(known);
         self.stats.leader_changes.fetch_add(1, Relaxed);
         if !now.is_me {
@@ -202,18 +202,18 @@ impl Group {
         // A deposed leader may still send messages.
         if self.leadership_now().leader.is_some_and(|(_, leader)| leader == from) {
             let (now, mut known) = (Some(Instant::now()), self.campaign.known());
-            (known.standing.heard, known.standing.spoke) = (now, now);
+            (known.contact.heard, known.contact.spoke) = (now, now);
         }
     }
 
     /// Restarts the leader-silence timer, after a period in which no message was expected.
     pub fn listen_anew(&self) {
-        self.campaign.known().standing.heard = Some(Instant::now());
+        self.campaign.known().contact.heard = Some(Instant::now());
     }
 
     /// The times of the last leader contact and the last granted vote.
     pub fn standing(&self) -> LeaderContact {
-        self.campaign.known().standing
+        self.campaign.known().contact
     }
 
     /// How long a voter rejects other candidates after a message from its leader.

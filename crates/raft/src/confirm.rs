@@ -69,7 +69,7 @@ impl VoteQuery {
 }
 
 /// A leader's term and voters, as currently published by openraft.
-struct Standing {
+struct Electorate {
     term: u64,
     /// A quorum needs a majority of each set.
     configs: Vec<BTreeSet<ReplicaId>>,
@@ -77,7 +77,7 @@ struct Standing {
     nodes: BTreeMap<ReplicaId, NodeId>,
 }
 
-impl Standing {
+impl Electorate {
     /// `None` if the replica does not lead.
     fn of(group: &Group) -> Option<Self> {
         let metrics = group.raft().server_metrics();
@@ -87,7 +87,7 @@ impl Standing {
         }
         let members = metrics.membership_config.membership();
         let node = |id| Some((id, members.get_node(&id)?.node));
-        Some(Standing {
+        Some(Electorate {
             term: metrics.vote.leader_id.term,
             configs: members.get_joint_config().clone(),
             nodes: members.voter_ids().filter_map(node).collect(),
@@ -209,17 +209,17 @@ impl Confirmer {
         if let Some(term) = group.leads_by_lease(&self.awake) {
             return Ok(term);
         }
-        let Some(standing) = Standing::of(group) else {
+        let Some(electorate) = Electorate::of(group) else {
             return Err(Error::new(Code::NoLeader, "the local replica is not the leader"));
         };
         if planted(Bug::StaleRead) {
-            return Ok(standing.term);
+            return Ok(electorate.term);
         }
-        self.prove(group.id(), group.replica(), standing, group.saved_vote()).await
+        self.prove(group.id(), group.replica(), electorate, group.saved_vote()).await
     }
 
-    async fn prove(&self, group: GroupId, me: ReplicaId, standing: Standing, own: Option<Vote>) -> Result<u64> {
-        let Standing { term, configs, nodes } = standing;
+    async fn prove(&self, group: GroupId, me: ReplicaId, electorate: Electorate, own: Option<Vote>) -> Result<u64> {
+        let Electorate { term, configs, nodes } = electorate;
         let question = |replica| VoteQuery { group, replica, term, leader: me };
         let mut agreed = BTreeSet::new();
         if own.is_some_and(|vote| question(me).is_answered_by(&vote)) {

@@ -120,7 +120,7 @@ impl Host for PeerHost {
 
     async fn objects(&self) -> session::Result<BTreeMap<String, String>> {
         self.call(|node| async move {
-            node.facts.catch_up().await.map_err(|error| node.router.for_clients(error))?;
+            node.meta_store.catch_up().await.map_err(|error| node.router.for_clients(error))?;
             let view = node.directory.view();
             // The statement is checked next, so it sees a grant that was just given on another peer.
             node.access.follow(&view);
@@ -135,7 +135,7 @@ impl Host for PeerHost {
         self.call(|node| async move {
             let until = Instant::now() + REPORT_WAIT;
             loop {
-                match node.facts.change(|view| Ok(((), catalog::replace(view, name, old, new)?))).await {
+                match node.meta_store.change(|view| Ok(((), catalog::replace(view, name, old, new)?))).await {
                     Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {}
                     changed => return changed.map_err(|error| node.router.for_clients(error)),
                 }

@@ -34,16 +34,16 @@ fn all_alive(rows: &Rows) -> Liveness {
 }
 
 /// Checks the invariants of every row; `begun` is the number of moves that the latest plan started.
-fn check(view: &MetaView, standing: &Liveness, limits: &MoveLimits, begun: usize) {
+fn check(view: &MetaView, liveness: &Liveness, limits: &MoveLimits, begun: usize) {
     // Moves that regain their quorum may exceed the limit, so check it only when moves were started.
-    let moving = Load::of(view, standing).grid;
+    let moving = Load::of(view, liveness).grid;
     assert!(begun == 0 || moving <= limits.per_grid, "{moving} concurrent moves");
     for row in view.placement.values().map(|placed| &placed.row) {
         let nodes: Vec<NodeId> = row.all().map(|(_, node)| node).collect();
         assert_eq!(nodes.iter().collect::<BTreeSet<_>>().len(), nodes.len(), "two replicas on one node: {row:?}");
         let living = |replicas: &[(ReplicaId, NodeId)]| {
             let stays = |node: NodeId| view.member(node).is_some_and(|row| row.intent != MemberIntent::Removing);
-            replicas.iter().filter(|(_, node)| standing.alive.contains(node) && stays(*node)).count()
+            replicas.iter().filter(|(_, node)| liveness.alive.contains(node) && stays(*node)).count()
         };
         assert!(living(&row.target()) >= living(&row.replicas), "fewer live voters: {row:?}");
         assert!(!row.target().is_empty());
@@ -51,14 +51,14 @@ fn check(view: &MetaView, standing: &Liveness, limits: &MoveLimits, begun: usize
 }
 
 /// Plans and ends moves until nothing is left to do; gives how many moves began.
-fn settle(rows: &mut Rows, standing: &Liveness, limits: &MoveLimits) -> usize {
+fn settle(rows: &mut Rows, liveness: &Liveness, limits: &MoveLimits) -> usize {
     let mut begun = 0;
     for round in 0.. {
         assert!(round < 1000, "the plan never comes to an end");
-        let plan = plan_moves(&rows.view(), standing, limits).expect("a plan");
+        let plan = plan_moves(&rows.view(), liveness, limits).expect("a plan");
         begun += plan.begun.len();
         rows.write_all(&plan.changes);
-        check(&rows.view(), standing, limits, plan.begun.len());
+        check(&rows.view(), liveness, limits, plan.begun.len());
         let view = rows.view();
         let moving: Vec<GroupId> = view.placement.values().filter(|p| p.row.is_moving()).map(|p| p.row.group).collect();
         if moving.is_empty() && plan.changes.is_empty() {
@@ -105,8 +105,8 @@ fn nothing_moves_where_nothing_changed() {
 fn a_joiner_gets_its_share_of_replicas_and_leaderships_and_no_more_moves() {
     let mut rows = grid(3, 64, 3);
     join(&mut rows, 44, None);
-    let standing = all_alive(&rows);
-    let moves = settle(&mut rows, &standing, &LIMITS);
+    let liveness = all_alive(&rows);
+    let moves = settle(&mut rows, &liveness, &LIMITS);
     let view = rows.view();
     assert!((43..=53).contains(&held(&view)[&NodeId(44)]), "{:?}", held(&view));
     assert!((14..=18).contains(&led(&view)[&NodeId(44)]), "{:?}", led(&view));
@@ -118,8 +118,8 @@ fn a_grid_of_one_grows_to_two_and_to_three_copies() {
     let mut rows = grid(1, 8, 3);
     for (id, copies) in [(22, 2), (33, 3), (44, 3)] {
         join(&mut rows, id, None);
-        let standing = all_alive(&rows);
-        settle(&mut rows, &standing, &LIMITS);
+        let liveness = all_alive(&rows);
+        settle(&mut rows, &liveness, &LIMITS);
         assert!(rows.view().table().iter().all(|row| row.len() == copies), "{:?}", rows.view().table());
     }
 }
@@ -127,14 +127,14 @@ fn a_grid_of_one_grows_to_two_and_to_three_copies() {
 #[test]
 fn a_node_that_is_gone_is_replaced_where_there_is_another_and_stays_where_there_is_none() {
     let mut rows = grid(3, 16, 3);
-    let mut standing = all_alive(&rows);
-    standing.alive.remove(&NodeId(22));
-    assert_eq!(settle(&mut rows, &standing, &LIMITS), 0, "it may come back");
-    standing.gone.insert(NodeId(22));
-    assert_eq!(settle(&mut rows, &standing, &LIMITS), 0, "there is no other");
+    let mut liveness = all_alive(&rows);
+    liveness.alive.remove(&NodeId(22));
+    assert_eq!(settle(&mut rows, &liveness, &LIMITS), 0, "it may come back");
+    liveness.gone.insert(NodeId(22));
+    assert_eq!(settle(&mut rows, &liveness, &LIMITS), 0, "there is no other");
     join(&mut rows, 44, None);
-    standing.alive.insert(NodeId(44));
-    assert_eq!(settle(&mut rows, &standing, &LIMITS), 16);
+    liveness.alive.insert(NodeId(44));
+    assert_eq!(settle(&mut rows, &liveness, &LIMITS), 16);
     assert_eq!(held(&rows.view())[&NodeId(22)], 0);
 }
 
@@ -144,13 +144,13 @@ fn a_dead_node_that_was_drained_or_removed_is_replaced_immediately() {
         [(MemberIntent::Active, true), (MemberIntent::Draining, false), (MemberIntent::Removing, false)]
     {
         let mut rows = grid(4, 8, 3);
-        let mut standing = all_alive(&rows);
-        settle(&mut rows, &standing, &LIMITS);
+        let mut liveness = all_alive(&rows);
+        settle(&mut rows, &liveness, &LIMITS);
         let dead = NodeId(11);
         rows.write_all(&intend(&rows.view(), &dead.to_string(), intent).expect("planned").1);
         // Unreachable, but not yet declared dead.
-        standing.alive.remove(&dead);
-        let begun = plan_moves(&rows.view(), &standing, &LIMITS).expect("planned").begun;
+        liveness.alive.remove(&dead);
+        let begun = plan_moves(&rows.view(), &liveness, &LIMITS).expect("planned").begun;
         assert_eq!(begun.is_empty(), waits, "{intent:?}");
     }
 }
@@ -158,21 +158,21 @@ fn a_dead_node_that_was_drained_or_removed_is_replaced_immediately() {
 #[test]
 fn a_drained_peer_keeps_its_copy_where_only_a_dead_one_would_be_left_in_its_place() {
     let mut rows = grid(4, 16, 3);
-    let mut standing = all_alive(&rows);
-    settle(&mut rows, &standing, &LIMITS);
+    let mut liveness = all_alive(&rows);
+    settle(&mut rows, &liveness, &LIMITS);
     let (drained, dead) = (NodeId(11), NodeId(22));
     rows.write_all(&intend(&rows.view(), &drained.to_string(), MemberIntent::Draining).expect("planned").1);
-    standing.alive.remove(&dead);
-    standing.gone.insert(dead);
+    liveness.alive.remove(&dead);
+    liveness.gone.insert(dead);
     let holds = |row: &PlacementRow, node| row.group != GroupId::META && row.all().any(|(_, at)| at == node);
     let before = rows.view();
     let both: Vec<&PlacementRow> = before.placement.values().map(|placed| &placed.row).collect();
     let both: Vec<&PlacementRow> = both.into_iter().filter(|row| holds(row, drained) && holds(row, dead)).collect();
     assert!(!both.is_empty());
-    settle(&mut rows, &standing, &LIMITS);
+    settle(&mut rows, &liveness, &LIMITS);
     for row in both {
         let held: BTreeSet<NodeId> = rows.view().replicas(row.group).iter().map(|(_, node)| *node).collect();
-        assert_eq!(held, standing.alive, "three living copies");
+        assert_eq!(held, liveness.alive, "three living copies");
     }
 }
 
@@ -180,9 +180,9 @@ fn a_drained_peer_keeps_its_copy_where_only_a_dead_one_would_be_left_in_its_plac
 fn what_a_dead_node_held_moves_first() {
     let mut rows = grid(3, 64, 3);
     join(&mut rows, 44, None);
-    let mut standing = all_alive(&rows);
-    standing.alive.remove(&NodeId(22));
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let mut liveness = all_alive(&rows);
+    liveness.alive.remove(&NodeId(22));
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     assert_eq!(plan.begun.len(), LIMITS.per_grid, "more at a node than for other reasons");
     assert!(plan.begun.iter().all(|begun| begun.leaving[0].1 == NodeId(22)), "{:?}", plan.begun);
     assert!(plan.waiting > 0);
@@ -191,56 +191,56 @@ fn what_a_dead_node_held_moves_first() {
 #[test]
 fn partitions_that_lost_their_majority_take_no_place_from_those_that_can_be_repaired() {
     let mut rows = grid(5, 64, 3);
-    let mut standing = all_alive(&rows);
+    let mut liveness = all_alive(&rows);
     for dead in [11, 22].map(NodeId) {
-        standing.alive.remove(&dead);
-        standing.gone.insert(dead);
+        liveness.alive.remove(&dead);
+        liveness.gone.insert(dead);
     }
-    let living = |row: &PlacementRow| row.replicas.iter().filter(|(_, node)| standing.alive.contains(node)).count();
+    let living = |row: &PlacementRow| row.replicas.iter().filter(|(_, node)| liveness.alive.contains(node)).count();
     let with = |rows: &Rows, copies| {
         let view = rows.view();
         view.placement.values().filter(|p| p.row.group != GroupId::META && living(&p.row) == copies).count()
     };
-    let (stuck, begun) = (with(&rows, 1), settle(&mut rows, &standing, &MoveLimits { per_grid: 2, per_node: 1 }));
+    let (stuck, begun) = (with(&rows, 1), settle(&mut rows, &liveness, &MoveLimits { per_grid: 2, per_node: 1 }));
     assert!(stuck > 2 && begun > 0, "{stuck} {begun}");
     assert_eq!((with(&rows, 1), with(&rows, 2)), (stuck, 0), "every partition that has a majority has three copies");
     // A move that loses its quorum stops counting against the limit.
-    standing.alive.extend([11, 22].map(NodeId));
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    liveness.alive.extend([11, 22].map(NodeId));
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     rows.write_all(&plan.changes);
     assert!(!plan.begun.is_empty());
-    assert_eq!(Load::of(&rows.view(), &standing).grid, plan.begun.len());
-    standing.alive.clear();
-    assert_eq!(Load::of(&rows.view(), &standing).grid, 0);
+    assert_eq!(Load::of(&rows.view(), &liveness).grid, plan.begun.len());
+    liveness.alive.clear();
+    assert_eq!(Load::of(&rows.view(), &liveness).grid, 0);
 }
 
 #[test]
 fn nothing_moves_to_an_unreachable_node() {
     let mut rows = grid(3, 16, 3);
     join(&mut rows, 44, None);
-    let mut standing = all_alive(&rows);
-    standing.alive.remove(&NodeId(44));
-    assert_eq!(settle(&mut rows, &standing, &LIMITS), 0);
+    let mut liveness = all_alive(&rows);
+    liveness.alive.remove(&NodeId(44));
+    assert_eq!(settle(&mut rows, &liveness, &LIMITS), 0);
 }
 
 #[test]
 fn a_move_whose_target_is_lost_is_abandoned_and_replanned() {
     let mut rows = grid(3, 16, 3);
     join(&mut rows, 44, None);
-    let mut standing = all_alive(&rows);
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let mut liveness = all_alive(&rows);
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     rows.write_all(&plan.changes);
-    standing.alive.remove(&NodeId(44));
-    standing.stuck = plan.begun.iter().map(|begun| begun.group).collect();
-    let given_up = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    liveness.alive.remove(&NodeId(44));
+    liveness.stuck = plan.begun.iter().map(|begun| begun.group).collect();
+    let given_up = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     assert_eq!(given_up.abandoned.len(), plan.begun.len());
     rows.write_all(&given_up.changes);
     assert!(!rows.view().placement.values().any(|placed| placed.row.is_moving()));
     let joiner = plan.begun[0].coming[0].0;
     assert!(rows.view().is_given_up(plan.begun[0].group, joiner));
     assert!(!rows.view().is_given_up(plan.begun[0].group, 1_000_000), "an id unknown to this view");
-    standing = all_alive(&rows);
-    assert!(settle(&mut rows, &standing, &LIMITS) > 0);
+    liveness = all_alive(&rows);
+    assert!(settle(&mut rows, &liveness, &LIMITS) > 0);
 }
 
 #[test]
@@ -262,20 +262,20 @@ fn nothing_is_sent_to_a_peer_whose_disk_is_full() {
 fn lost_copies_go_where_there_is_room() {
     let mut rows = grid(5, 16, 3);
     let (lost, full) = (NodeId(11), NodeId(22));
-    let mut standing = all_alive(&rows);
+    let mut liveness = all_alive(&rows);
     let held_before = |rows: &Rows| rows.view().held_by(full).count();
     let before = held_before(&rows);
-    standing.alive.remove(&lost);
-    standing.gone.insert(lost);
-    standing.full.insert(full);
-    assert!(settle(&mut rows, &standing, &LIMITS) > 0);
+    liveness.alive.remove(&lost);
+    liveness.gone.insert(lost);
+    liveness.full.insert(full);
+    assert!(settle(&mut rows, &liveness, &LIMITS) > 0);
     let view = rows.view();
     let partitions = || view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META);
     assert!(partitions().all(|row| row.replicas.len() == 3 && row.replicas.iter().all(|(_, node)| *node != lost)));
     assert_eq!(held_before(&rows), before, "nothing came to the one that is full");
     // When it has room again it gets its share.
-    standing.full.clear();
-    assert!(settle(&mut rows, &standing, &LIMITS) > 0);
+    liveness.full.clear();
+    assert!(settle(&mut rows, &liveness, &LIMITS) > 0);
     assert!(held_before(&rows) > before);
 }
 
@@ -283,14 +283,14 @@ fn lost_copies_go_where_there_is_room() {
 fn a_new_replica_that_may_already_vote_is_not_abandoned() {
     let mut rows = grid(3, 16, 3);
     join(&mut rows, 44, None);
-    let mut standing = all_alive(&rows);
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let mut liveness = all_alive(&rows);
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     rows.write_all(&plan.changes);
     let group = plan.begun[0].group;
     // Two views of the same row: one of the writes comes first, and the other is refused.
-    standing.alive.remove(&NodeId(44));
-    standing.stuck = BTreeSet::from([group]);
-    let giving_up = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").changes;
+    liveness.alive.remove(&NodeId(44));
+    liveness.stuck = BTreeSet::from([group]);
+    let giving_up = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").changes;
     let mark = switching(&rows.view(), group, true).expect("encodes").expect("it moves");
     rows.write_all(std::slice::from_ref(&mark));
     assert!(giving_up.iter().any(|change| rows.write(change).is_err()));
@@ -301,15 +301,15 @@ fn a_new_replica_that_may_already_vote_is_not_abandoned() {
     let again = switching_still(&rows.view(), group).expect("encodes").expect("it is marked");
     rows.write_all(&[again]);
     assert!(rows.write(&late).is_err() && rows.view().placement_of(group).expect("a row").switching);
-    assert_eq!(plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").abandoned, []);
-    standing.gone = BTreeSet::from([NodeId(44)]);
-    let others = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").abandoned;
+    assert_eq!(plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").abandoned, []);
+    liveness.gone = BTreeSet::from([NodeId(44)]);
+    let others = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").abandoned;
     assert!(!others.is_empty() && !others.contains(&group), "even if its node is declared dead: {others:?}");
     assert!(!rows.view().is_given_up(group, plan.begun[0].coming[0].0));
 
     let unmark = switching(&rows.view(), group, false).expect("encodes").expect("it is marked");
     rows.write_all(&[unmark]);
-    let given_up = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let given_up = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     assert!(given_up.abandoned.contains(&group));
     rows.write_all(&given_up.changes);
     assert_eq!(switching(&rows.view(), group, true), Ok(None), "nothing moves");
@@ -321,8 +321,8 @@ fn a_new_replica_that_may_already_vote_is_not_abandoned() {
 fn the_mark_goes_with_the_move() {
     let mut rows = grid(3, 4, 3);
     join(&mut rows, 44, None);
-    let standing = all_alive(&rows);
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let liveness = all_alive(&rows);
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     rows.write_all(&plan.changes);
     let group = plan.begun[0].group;
     rows.write_all(&[switching(&rows.view(), group, true).expect("encodes").expect("it moves")]);
@@ -333,13 +333,13 @@ fn the_mark_goes_with_the_move() {
 #[test]
 fn a_removed_member_holds_nothing_and_leaves_a_note() {
     let mut rows = grid(4, 16, 3);
-    let standing = all_alive(&rows);
+    let liveness = all_alive(&rows);
     let before = rows.view();
     let (node, changes) = intend(&rows.view(), "n4", MemberIntent::Removing).expect("a member");
     rows.write_all(&changes);
     let voters = rows.view().replicas(GroupId::META).iter().map(|(_, node)| *node).collect();
     assert_eq!(removed(&rows.view(), &voters), Ok(Vec::new()), "it holds replicas");
-    settle(&mut rows, &standing, &LIMITS);
+    settle(&mut rows, &liveness, &LIMITS);
     let mut voters: BTreeSet<NodeId> = voters;
     assert_eq!(removed(&rows.view(), &voters), Ok(Vec::new()), "it votes");
     let mut changed = rows.view().placement_of(GroupId::META).expect("a row").clone();
@@ -376,29 +376,29 @@ fn a_removed_member_holds_nothing_and_leaves_a_note() {
 #[test]
 fn three_copies_become_two_when_a_third_of_the_grid_is_removed_and_drained_ones_wait() {
     let mut rows = grid(3, 8, 3);
-    let standing = all_alive(&rows);
+    let liveness = all_alive(&rows);
     let (_, changes) = intend(&rows.view(), "n2", MemberIntent::Draining).expect("a member");
     rows.write_all(&changes);
-    settle(&mut rows, &standing, &LIMITS);
+    settle(&mut rows, &liveness, &LIMITS);
     assert!(rows.view().table().iter().all(|row| row.len() == 3), "a drain takes no copy without another");
     assert_eq!(led(&rows.view())[&NodeId(22)], 0);
     let (_, changes) = intend(&rows.view(), "n2", MemberIntent::Removing).expect("a member");
     rows.write_all(&changes);
-    settle(&mut rows, &standing, &LIMITS);
+    settle(&mut rows, &liveness, &LIMITS);
     assert!(rows.view().table().iter().all(|row| row.len() == 2));
 }
 
 #[test]
 fn a_removal_that_keeps_a_replica_on_a_lost_peer_is_replanned() {
     let mut rows = grid(3, 8, 3);
-    let mut standing = all_alive(&rows);
+    let mut liveness = all_alive(&rows);
     let removing = |rows: &mut Rows, name| {
         let (node, changes) = intend(&rows.view(), name, MemberIntent::Removing).expect("a member");
         rows.write_all(&changes);
         node
     };
     removing(&mut rows, "n2");
-    rows.write_all(&plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").changes);
+    rows.write_all(&plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").changes);
     let row = |rows: &Rows, group| rows.view().placement_of(group).expect("a row").clone();
     let moving: Vec<GroupId> = rows
         .view()
@@ -412,18 +412,18 @@ fn a_removal_that_keeps_a_replica_on_a_lost_peer_is_replanned() {
     assert_eq!(row(&rows, group).target().len(), 2);
 
     // With no other member available, the move waits for the unreachable replica.
-    standing.alive.remove(&NodeId(11));
-    standing.gone.insert(NodeId(11));
-    assert_eq!(plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").abandoned, []);
+    liveness.alive.remove(&NodeId(11));
+    liveness.gone.insert(NodeId(11));
+    assert_eq!(plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").abandoned, []);
 
     join(&mut rows, 44, None);
-    standing.alive.insert(NodeId(44));
+    liveness.alive.insert(NodeId(44));
     rows.write_all(&[switching(&rows.view(), marked, true).expect("encodes").expect("it moves")]);
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     assert!(plan.abandoned.contains(&group) && !plan.abandoned.contains(&marked), "{:?}", plan.abandoned);
     rows.write_all(&plan.changes);
     end(&mut rows, marked);
-    settle(&mut rows, &standing, &LIMITS);
+    settle(&mut rows, &liveness, &LIMITS);
     let nodes = |rows: &Rows| -> BTreeSet<BTreeSet<NodeId>> {
         let table = rows.view().table();
         table.iter().map(|row| row.iter().copied().collect()).collect()
@@ -433,11 +433,11 @@ fn a_removal_that_keeps_a_replica_on_a_lost_peer_is_replanned() {
         [&[11, 33][..], &[33, 44], &[11, 33, 44]].map(|ids| ids.iter().copied().map(NodeId).collect());
     assert_eq!(nodes(&rows), BTreeSet::from([BTreeSet::clone(&stuck), three]));
     removing(&mut rows, "n1");
-    settle(&mut rows, &standing, &LIMITS);
+    settle(&mut rows, &liveness, &LIMITS);
     assert_eq!(nodes(&rows), BTreeSet::from([stuck, BTreeSet::clone(&two)]));
-    standing.alive.insert(NodeId(11));
-    standing.gone.clear();
-    settle(&mut rows, &standing, &LIMITS);
+    liveness.alive.insert(NodeId(11));
+    liveness.gone.clear();
+    settle(&mut rows, &liveness, &LIMITS);
     assert_eq!(nodes(&rows), BTreeSet::from([two]));
 }
 
@@ -445,24 +445,24 @@ fn a_removal_that_keeps_a_replica_on_a_lost_peer_is_replanned() {
 fn a_living_peer_that_is_removed_keeps_its_copies_while_one_that_may_take_them_is_away_for_a_moment() {
     let mut rows = grid(3, 8, 3);
     join(&mut rows, 44, None);
-    let mut standing = all_alive(&rows);
+    let mut liveness = all_alive(&rows);
     let joiner = NodeId(44);
-    standing.alive.remove(&joiner);
+    liveness.alive.remove(&joiner);
     let (removed, changes) = intend(&rows.view(), "n2", MemberIntent::Removing).expect("a member");
     rows.write_all(&changes);
-    assert_eq!(plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").begun, [], "all three copies stay");
-    assert_eq!(meta_voters(&rows.view(), &standing, &BTreeSet::from([1, 2, 3])), Ok(None), "so do the voters");
+    assert_eq!(plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").begun, [], "all three copies stay");
+    assert_eq!(meta_voters(&rows.view(), &liveness, &BTreeSet::from([1, 2, 3])), Ok(None), "so do the voters");
 
-    let mut back = standing.clone();
+    let mut back = liveness.clone();
     back.alive.insert(joiner);
     let plan = plan_moves(&rows.view(), &back, &LIMITS).expect("a plan");
     assert!(!plan.begun.is_empty() && plan.begun.iter().all(|begun| begun.coming.len() == 1), "{plan:?}");
     for lost in [&removed, &joiner] {
         // A dead peer's replica does not count, and a peer declared dead is not waited for.
-        let mut standing = standing.clone();
-        standing.alive.remove(lost);
-        standing.gone.extend((lost == &joiner).then_some(joiner));
-        let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+        let mut liveness = liveness.clone();
+        liveness.alive.remove(lost);
+        liveness.gone.extend((lost == &joiner).then_some(joiner));
+        let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
         assert!(!plan.begun.is_empty() && plan.begun.iter().all(|begun| begun.coming.is_empty()), "{plan:?}");
     }
 }
@@ -481,8 +481,8 @@ fn only_peers_with_all_tasks_registered_lead() {
     };
     carries(&mut rows, 11);
     carries(&mut rows, 22);
-    let standing = all_alive(&rows);
-    assert_eq!(settle(&mut rows, &standing, &LIMITS), 0, "no data moves");
+    let liveness = all_alive(&rows);
+    assert_eq!(settle(&mut rows, &liveness, &LIMITS), 0, "no data moves");
     let led = led(&rows.view());
     assert_eq!((led[&NodeId(11)] + led[&NodeId(22)], led[&NodeId(33)]), (160, 0), "{led:?}");
     assert!((72..=88).contains(&led[&NodeId(11)]), "{led:?}");
@@ -507,10 +507,10 @@ fn a_task_registered_only_on_a_dead_peer_does_not_block_leadership() {
     assert_eq!((may_lead(11, None), may_lead(22, None), may_lead(44, None)), (true, false, false));
     assert_eq!((may_lead(22, Some(11)), may_lead(44, Some(11))), (true, false));
     // Once it is declared dead, the peers that have the remaining tasks lead its partitions.
-    let mut standing = all_alive(&rows);
-    standing.alive.remove(&NodeId(11));
-    standing.gone.insert(NodeId(11));
-    settle(&mut rows, &standing, &LIMITS);
+    let mut liveness = all_alive(&rows);
+    liveness.alive.remove(&NodeId(11));
+    liveness.gone.insert(NodeId(11));
+    settle(&mut rows, &liveness, &LIMITS);
     let led = led(&rows.view());
     assert_eq!((led[&NodeId(22)], led[&NodeId(33)]), (8, 8), "{led:?}");
 }
@@ -519,22 +519,22 @@ fn a_task_registered_only_on_a_dead_peer_does_not_block_leadership() {
 fn only_repairs_proceed_while_movement_is_paused() {
     let mut rows = grid(4, 16, 3);
     join(&mut rows, 55, None);
-    let mut standing = all_alive(&rows);
-    rows.write_all(&plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").changes);
+    let mut liveness = all_alive(&rows);
+    rows.write_all(&plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").changes);
     let resting: Vec<PlacementRow> =
         rows.view().placement.values().map(|placed| placed.row.clone()).filter(PlacementRow::is_moving).collect();
     assert!(!resting.is_empty() && resting.iter().all(|row| row.why == Some(MoveReason::Share)));
     let pausing = super::super::pause(&rows.view(), "ann", 5, false).expect("encodes");
     rows.write_all(&pausing);
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     assert!(plan.begun.is_empty() && plan.abandoned.is_empty(), "moves in progress are only paused: {plan:?}");
     // A peer is lost: all its replicas are re-created, including those of partitions with a paused move.
-    standing.alive.remove(&NodeId(22));
-    standing.gone.insert(NodeId(22));
+    liveness.alive.remove(&NodeId(22));
+    liveness.gone.insert(NodeId(22));
     let lost = rows.view().held_by(NodeId(22)).filter(|(group, _)| *group != GroupId::META).count();
     let mut begun = 0;
     for _ in 0..20 {
-        let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+        let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
         assert!(plan.begun.iter().all(|planned| planned.why == MoveReason::Lost), "{:?}", plan.begun);
         begun += plan.begun.len();
         rows.write_all(&plan.changes);
@@ -545,11 +545,11 @@ fn only_repairs_proceed_while_movement_is_paused() {
     assert_eq!(begun, lost);
     assert!(rows.view().held_by(NodeId(22)).all(|(group, _)| group == GroupId::META));
     // With the repairs paused, too, nothing moves at all.
-    standing.alive.remove(&NodeId(33));
-    standing.gone.insert(NodeId(33));
+    liveness.alive.remove(&NodeId(33));
+    liveness.gone.insert(NodeId(33));
     let pausing = super::super::pause(&rows.view(), "ann", 5, true).expect("encodes");
     rows.write_all(&pausing);
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     assert!(plan.begun.is_empty() && plan.abandoned.is_empty() && plan.waiting > 0, "{plan:?}");
 }
 
@@ -559,10 +559,10 @@ mod random;
 #[test]
 fn an_abandoned_repair_goes_to_another_node_and_a_switching_move_is_never_abandoned() {
     let mut rows = grid(5, 8, 3);
-    let mut standing = all_alive(&rows);
-    standing.alive.remove(&NodeId(11));
-    standing.gone.insert(NodeId(11));
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let mut liveness = all_alive(&rows);
+    liveness.alive.remove(&NodeId(11));
+    liveness.gone.insert(NodeId(11));
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     rows.write_all(&plan.changes);
     let mut repairs = plan.begun.iter().filter(|planned| planned.why == MoveReason::Lost && planned.coming.len() == 1);
     let (first, second) = (repairs.next().expect("a repair"), repairs.next().expect("another"));
@@ -574,7 +574,7 @@ fn an_abandoned_repair_goes_to_another_node_and_a_switching_move_is_never_abando
     let change = abandon_move(&rows.view(), first.group).expect("encodes").expect("moves");
     rows.write_all(&[change]);
     let avoided = Avoided::from([(first.group, BTreeSet::from([first.coming[0].1]))]);
-    let plan = plan_moves_avoiding(&rows.view(), &standing, &avoided, &LIMITS).expect("a plan");
+    let plan = plan_moves_avoiding(&rows.view(), &liveness, &avoided, &LIMITS).expect("a plan");
     let again = plan.begun.iter().find(|planned| planned.group == first.group).expect("it is repaired");
     assert!(again.coming.iter().all(|(_, node)| *node != first.coming[0].1), "{again:?}");
 }

@@ -21,9 +21,9 @@ fn what_if(add: u32, drain: &[&str], remove: &[&str]) -> WhatIf {
     WhatIf { add, weight: 1, drain: names(drain), remove: names(remove), ..WhatIf::default() }
 }
 
-fn shown(rows: &Rows, standing: &Liveness, what_if: &WhatIf) -> Result<Preview> {
+fn shown(rows: &Rows, liveness: &Liveness, what_if: &WhatIf) -> Result<Preview> {
     let sizes = (0..64).map(|partition| (PartitionId(partition).group(), 100)).collect();
-    preview(&rows.view(), standing, &LIMITS, what_if, &sizes)
+    preview(&rows.view(), liveness, &LIMITS, what_if, &sizes)
 }
 
 fn then(preview: &Preview, name: &str) -> (usize, usize) {
@@ -33,17 +33,17 @@ fn then(preview: &Preview, name: &str) -> (usize, usize) {
 
 #[test]
 fn where_nothing_is_imagined_nothing_moves() {
-    let (rows, standing) = grid(3, 64);
-    let preview = shown(&rows, &standing, &what_if(0, &[], &[])).expect("a preview");
+    let (rows, liveness) = grid(3, 64);
+    let preview = shown(&rows, &liveness, &what_if(0, &[], &[])).expect("a preview");
     assert_eq!((preview.moves.len(), preview.missing, preview.under_way), (0, 0, 0));
     assert!(preview.members.iter().all(|member| member.replicas == (64, 64) && member.leaders.0 == member.leaders.1));
 }
 
 #[test]
 fn new_members_take_their_share_and_nothing_is_written() {
-    let (rows, standing) = grid(3, 64);
+    let (rows, liveness) = grid(3, 64);
     let before = rows.view();
-    let preview = shown(&rows, &standing, &what_if(2, &[], &[])).expect("a preview");
+    let preview = shown(&rows, &liveness, &what_if(2, &[], &[])).expect("a preview");
     assert_eq!(rows.view(), before);
     for name in ["new-1", "new-2"] {
         let (replicas, leaders) = then(&preview, name);
@@ -57,12 +57,12 @@ fn new_members_take_their_share_and_nothing_is_written() {
 
 #[test]
 fn the_moves_stand_in_the_order_in_which_the_planner_begins_them() {
-    let (mut rows, standing) = grid(4, 64);
-    let preview = shown(&rows, &standing, &what_if(0, &["n2"], &[])).expect("a preview");
+    let (mut rows, liveness) = grid(4, 64);
+    let preview = shown(&rows, &liveness, &what_if(0, &["n2"], &[])).expect("a preview");
     assert_eq!(then(&preview, "n2"), (0, 0));
     let (_, changes) = intend(&rows.view(), "n2", MemberIntent::Draining).expect("a member");
     rows.write_all(&changes);
-    let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
     let begun: Vec<PartitionId> = plan.begun.iter().filter_map(|planned| planned.group.partition()).collect();
     let shown: Vec<PartitionId> = preview.moves.iter().map(|planned| planned.partition).collect();
     assert_eq!(begun.len(), LIMITS.per_node);
@@ -71,32 +71,32 @@ fn the_moves_stand_in_the_order_in_which_the_planner_begins_them() {
 
 #[test]
 fn a_removal_without_a_replacement_reports_missing_replicas() {
-    let (rows, standing) = grid(3, 16);
-    let preview = shown(&rows, &standing, &what_if(0, &[], &["n3"])).expect("a preview");
+    let (rows, liveness) = grid(3, 16);
+    let preview = shown(&rows, &liveness, &what_if(0, &[], &["n3"])).expect("a preview");
     assert_eq!((preview.missing, then(&preview, "n3").0), (16, 0));
-    let replaced = shown(&rows, &standing, &what_if(1, &[], &["n3"])).expect("a preview");
+    let replaced = shown(&rows, &liveness, &what_if(1, &[], &["n3"])).expect("a preview");
     assert_eq!((replaced.missing, then(&replaced, "new-1").0), (0, 16));
 }
 
 #[test]
 fn a_preview_replaces_dead_members_and_completes_running_moves() {
-    let (mut rows, mut standing) = grid(4, 16);
+    let (mut rows, mut liveness) = grid(4, 16);
     let (_, changes) = intend(&rows.view(), "n1", MemberIntent::Draining).expect("a member");
     rows.write_all(&changes);
-    rows.write_all(&plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan").changes);
-    let preview = shown(&rows, &standing, &what_if(0, &[], &[])).expect("a preview");
+    rows.write_all(&plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").changes);
+    let preview = shown(&rows, &liveness, &what_if(0, &[], &[])).expect("a preview");
     assert_eq!(preview.under_way, LIMITS.per_node);
     assert_eq!(then(&preview, "n1").0, 0);
-    standing.alive.remove(&NodeId(22));
-    standing.gone.insert(NodeId(22));
-    let preview = shown(&rows, &standing, &what_if(2, &[], &[])).expect("a preview");
+    liveness.alive.remove(&NodeId(22));
+    liveness.gone.insert(NodeId(22));
+    let preview = shown(&rows, &liveness, &what_if(2, &[], &[])).expect("a preview");
     assert!(preview.members.iter().any(|member| member.is_away && member.node == NodeId(22) && member.replicas.1 == 0));
 }
 
 #[test]
 fn what_makes_no_sense_is_refused() {
-    let (rows, standing) = grid(3, 16);
-    let code = |what_if: &WhatIf| shown(&rows, &standing, what_if).expect_err("refused").code;
+    let (rows, liveness) = grid(3, 16);
+    let code = |what_if: &WhatIf| shown(&rows, &liveness, what_if).expect_err("refused").code;
     assert_eq!(code(&what_if(0, &["n9"], &[])), Code::NoSuchMember);
     assert_eq!(code(&what_if(0, &[], &["n1", "n2", "n3"])), Code::InvalidRequest);
     assert_eq!(code(&what_if(PREVIEW_ADDS_MAX + 1, &[], &[])), Code::InvalidRequest);
@@ -104,11 +104,11 @@ fn what_makes_no_sense_is_refused() {
 
 #[test]
 fn dead_members_lead_nothing_and_their_replicas_are_missing() {
-    let (rows, mut standing) = grid(3, 12);
+    let (rows, mut liveness) = grid(3, 12);
     for (dead, led, missing) in [(NodeId(22), 12, 12), (NodeId(33), 0, 24)] {
-        standing.alive.remove(&dead);
-        standing.gone.insert(dead);
-        let preview = shown(&rows, &standing, &what_if(0, &[], &[])).expect("a preview");
+        liveness.alive.remove(&dead);
+        liveness.gone.insert(dead);
+        let preview = shown(&rows, &liveness, &what_if(0, &[], &[])).expect("a preview");
         assert!(preview.members.iter().all(|member| !member.is_away || member.leaders == (0, 0)), "{preview:?}");
         let leaders: usize = preview.members.iter().map(|member| member.leaders.1).sum();
         assert_eq!((leaders, preview.missing), (led, missing));

@@ -11,15 +11,15 @@ use std::collections::BTreeMap;
 /// A bootstrapped grid with its member liveness.
 struct Grid {
     rows: Rows,
-    standing: Liveness,
+    liveness: Liveness,
 }
 
 impl Grid {
     /// Bootstraps one peer per entry of `zones`; `""` means no zone.
     fn of(zones: &[&str]) -> Grid {
-        let mut grid = Grid { rows: Rows::founded(zones.len() as u64), standing: Liveness::default() };
-        grid.standing.alive = grid.rows.view().members.keys().copied().collect();
-        let founders: Vec<NodeId> = grid.standing.alive.iter().copied().collect();
+        let mut grid = Grid { rows: Rows::founded(zones.len() as u64), liveness: Liveness::default() };
+        grid.liveness.alive = grid.rows.view().members.keys().copied().collect();
+        let founders: Vec<NodeId> = grid.liveness.alive.iter().copied().collect();
         founders.into_iter().zip(zones).for_each(|(node, zone)| grid.write_member(node.0, zone));
         grid
     }
@@ -36,7 +36,7 @@ impl Grid {
     /// Adds a member as a learner of the meta group.
     fn join(&mut self, id: u64, zone: &str) {
         self.write_member(id, zone);
-        self.standing.alive.insert(NodeId(id));
+        self.liveness.alive.insert(NodeId(id));
         let view = self.rows.view();
         let known = view.placement_of(GroupId::META).expect("a row").all().collect();
         let learners = super::super::missing_learners(&view, &known).expect("a grid");
@@ -49,8 +49,8 @@ impl Grid {
     }
 
     fn die(&mut self, id: u64) {
-        self.standing.alive.remove(&NodeId(id));
-        self.standing.gone.insert(NodeId(id));
+        self.liveness.alive.remove(&NodeId(id));
+        self.liveness.gone.insert(NodeId(id));
     }
 
     fn voters(&self) -> Vec<Voter> {
@@ -66,13 +66,13 @@ impl Grid {
     /// Makes and commits one change; returns whether there was one.
     fn step(&mut self) -> bool {
         let committed = self.voters().into_iter().map(|(id, _)| id).collect();
-        let change = meta_voters(&self.rows.view(), &self.standing, &committed).expect("a grid");
+        let change = meta_voters(&self.rows.view(), &self.liveness, &committed).expect("a grid");
         let before = self.voters();
         self.rows.write_all(change.as_slice());
         let spare = |voters: &[Voter]| {
             let counts = |node: &NodeId| {
                 let leaves = self.rows.view().member(*node).is_none_or(|row| row.intent == MemberIntent::Removing);
-                self.standing.alive.contains(node) && !leaves
+                self.liveness.alive.contains(node) && !leaves
             };
             spare_voters(voters.iter().filter(|(_, node)| counts(node)).count(), voters.len())
         };
@@ -101,9 +101,9 @@ impl Grid {
 fn a_replacement_for_an_unreachable_voter_votes_immediately() {
     let mut grid = Grid::of(&["", "", ""]);
     grid.join(44, "");
-    grid.standing.alive.remove(&NodeId(22));
+    grid.liveness.alive.remove(&NodeId(22));
     assert!(!grid.step(), "it is waited for");
-    grid.standing.heir = Some(NodeId(44));
+    grid.liveness.heir = Some(NodeId(44));
     assert!(grid.step());
     assert_eq!(grid.nodes(), [11, 33, 44]);
     assert!(!grid.step());
@@ -166,12 +166,12 @@ fn a_change_waits_for_the_previous_one_but_not_for_a_dead_pending_voter() {
     let mut grid = Grid::of(&["", "", ""]);
     (101..=104).for_each(|id| grid.join(id, ""));
     let committed: BTreeSet<ReplicaId> = grid.voters().into_iter().map(|(id, _)| id).collect();
-    let next = |grid: &Grid| meta_voters(&grid.rows.view(), &grid.standing, &committed).expect("a grid");
+    let next = |grid: &Grid| meta_voters(&grid.rows.view(), &grid.liveness, &committed).expect("a grid");
     grid.rows.write_all(next(&grid).as_slice());
     assert_eq!(grid.voters().len(), 5);
     grid.die(11);
     assert_eq!(next(&grid), None, "two promotions are already pending");
-    grid.standing.gone.clear();
+    grid.liveness.gone.clear();
     grid.die(101);
     grid.rows.write_all(next(&grid).as_slice());
     assert_eq!(grid.nodes(), [11, 22, 33, 102, 103]);
@@ -184,7 +184,7 @@ fn a_dead_pending_voter_does_not_block_replacing_a_lost_voter() {
     let mut committed: BTreeSet<ReplicaId> = grid.voters().into_iter().map(|(id, _)| id).collect();
     grid.die(33);
     let next = |grid: &Grid, committed: &BTreeSet<ReplicaId>| {
-        meta_voters(&grid.rows.view(), &grid.standing, committed).expect("a grid")
+        meta_voters(&grid.rows.view(), &grid.liveness, committed).expect("a grid")
     };
     grid.rows.write_all(next(&grid, &committed).as_slice());
     assert_eq!(grid.nodes(), [11, 22, 101]);
@@ -229,8 +229,8 @@ proptest! {
                 Event::Join(zone) => grid.join(1000 + at as u64, ["", "a", "b", "c"][usize::from(zone)]),
                 Event::Die(index) => grid.die(pick(index)),
                 Event::Return(index) => {
-                    grid.standing.gone.remove(&NodeId(pick(index)));
-                    grid.standing.alive.insert(NodeId(pick(index)));
+                    grid.liveness.gone.remove(&NodeId(pick(index)));
+                    grid.liveness.alive.insert(NodeId(pick(index)));
                 }
                 Event::Go(index, drain) => {
                     let intent = if drain { MemberIntent::Draining } else { MemberIntent::Removing };
@@ -241,7 +241,7 @@ proptest! {
             }
             grid.step();
         }
-        grid.standing = Liveness { alive: grid.rows.view().members.keys().copied().collect(), ..Liveness::default() };
+        grid.liveness = Liveness { alive: grid.rows.view().members.keys().copied().collect(), ..Liveness::default() };
         grid.settle();
         let view = grid.rows.view();
         let fit: Vec<&MemberRow> = view.members.values().map(|m| &m.row).filter(|m| m.intent == MemberIntent::Active).collect();

@@ -112,8 +112,8 @@ impl ConnectionLimiter {
 
     /// Acquires a permit, falling back to the reserved ones; `None` when all are taken.
     fn slot(&self) -> Option<ConnectionPermit> {
-        let of = |places: &Arc<Semaphore>, is_reserved| {
-            let permit = places.clone().try_acquire_owned().ok()?;
+        let of = |permits: &Arc<Semaphore>, is_reserved| {
+            let permit = permits.clone().try_acquire_owned().ok()?;
             Some(ConnectionPermit { _permit: permit, is_reserved })
         };
         of(&self.any, false).or_else(|| of(&self.reserved, true))

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// re-creates their replicas, but the caller wants to see the eventual result.
 pub(crate) async fn preview(node: &Node, what_if: &WhatIf) -> Result<Preview> {
     // The local metadata may not list a member that has just joined.
-    node.facts.refresh().await;
+    node.meta_store.refresh().await;
     let (partitions, members) = tokio::join!(node.status.partitions(), node.status.members());
     let partitions = partitions?;
     let known = partitions.iter().filter(|partition| partition.leader.is_some());

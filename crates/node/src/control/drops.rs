@@ -43,7 +43,7 @@ pub struct Drops {
     /// Routes requests to partitions.
     pub router: Arc<Router>,
     /// The cluster metadata.
-    pub facts: Arc<MetaStore>,
+    pub meta_store: Arc<MetaStore>,
 }
 
 impl Drops {
@@ -55,14 +55,14 @@ impl Drops {
     pub async fn drop_map(&self, name: &str, id: Option<MapId>) -> Result<(MapDescriptor, u32)> {
         // Another peer may just have created the map, or dropped and re-created it. Only metadata at least as new as
         // this request is authoritative.
-        self.facts.catch_up().await?;
+        self.meta_store.catch_up().await?;
         let known = meta::to_drop(&self.directory.view(), name, id)?;
         let plan = |view: &meta::MetaView| match view.map(name) {
             Some(map) if map.id == known.id => meta::drop_map(view, name).map(|dropped| ((), dropped.changes)),
             // Already dropped, by an earlier attempt whose response was lost or by another client.
             _ => Ok(((), Vec::new())),
         };
-        self.facts.change(plan).await?;
+        self.meta_store.change(plan).await?;
         let marked = self.in_all_partitions(|partition| self.delete_chunk(known.id, partition)).await;
         let pending = marked.iter().filter(|outcome| outcome.is_err()).count();
         Ok((known, pending as u32))
@@ -114,7 +114,7 @@ impl Drops {
     /// Removes a dropped map's tombstone.
     async fn remove_tombstone(&self, map: MapId) {
         let plan = |view: &meta::MetaView| Ok(((), meta::forgotten(view, map).into_iter().collect()));
-        if let Err(error) = self.facts.change(plan).await {
+        if let Err(error) = self.meta_store.change(plan).await {
             tracing::debug!(%map, %error, "could not remove a dropped map's tombstone yet");
         }
     }

@@ -141,7 +141,7 @@ pub struct Movement {
     /// This node's view of the grid.
     pub directory: Arc<Directory>,
     /// The cluster metadata.
-    pub facts: Arc<MetaStore>,
+    pub meta_store: Arc<MetaStore>,
     /// Limits and delays.
     pub config: MovementConfig,
     /// Counters for metrics.
@@ -189,11 +189,11 @@ impl Movement {
     /// Creates a controller with empty state.
     pub fn new(
         directory: Arc<Directory>,
-        facts: Arc<MetaStore>,
+        meta_store: Arc<MetaStore>,
         config: MovementConfig,
         stats: Arc<MovementStats>,
     ) -> Self {
-        Movement { directory, facts, config, stats, memory: Mutex::default() }
+        Movement { directory, meta_store, config, stats, memory: Mutex::default() }
     }
 
     /// Resets the state, because another peer now leads the meta group.
@@ -229,27 +229,27 @@ impl Movement {
     /// Errors from the write; the next step recomputes the change.
     pub async fn step(&self, status: &GroupStatus) -> Result<()> {
         let view = self.directory.view();
-        let (standing, settled) = self.observe(&view, status);
+        let (liveness, settled) = self.observe(&view, status);
         let voters: BTreeSet<NodeId> = status.voters.values().copied().collect();
         let removed = meta::removed(&view, &voters)?;
         if !removed.is_empty() {
             let keys: Vec<&str> = removed.iter().map(|change| change.key.as_str()).collect();
             tracing::info!(?keys, "a member being removed holds no more replicas; deleting its metadata rows");
-            return self.facts.write(removed).await;
+            return self.meta_store.write(removed).await;
         }
         if !settled {
             return Ok(());
         }
-        if let Some(change) = meta::meta_voters(&view, &standing, &status.voters.keys().copied().collect())? {
+        if let Some(change) = meta::meta_voters(&view, &liveness, &status.voters.keys().copied().collect())? {
             let voters: Vec<String> = voters.iter().map(|node| self.directory.name_of(*node)).collect();
             tracing::info!(
                 ?voters,
                 "changing the meta group's voters: a voter is unreachable or leaving, or members were added"
             );
-            return self.facts.write(vec![change]).await;
+            return self.meta_store.write(vec![change]).await;
         }
-        let avoided = self.memory().avoided(&view, &standing.alive, self.config.abandon_after * 2);
-        let seen = (view.version, standing, avoided);
+        let avoided = self.memory().avoided(&view, &liveness.alive, self.config.abandon_after * 2);
+        let seen = (view.version, liveness, avoided);
         if self.memory().last_empty_plan.as_ref() == Some(&seen) {
             return Ok(());
         }
@@ -261,7 +261,7 @@ impl Movement {
             self.memory().last_empty_plan = Some(seen);
             return Ok(());
         }
-        self.facts.write(plan.changes.clone()).await?;
+        self.meta_store.write(plan.changes.clone()).await?;
         self.report(&plan);
         Ok(())
     }

@@ -196,10 +196,10 @@ impl GridService for Node {
         }
         match self.directory.view().map(name).is_some() {
             // Another peer may just have created the map.
-            false => self.facts.refresh().await,
+            false => self.meta_store.refresh().await,
             // Another peer may just have dropped the map. Only metadata at least as new as this request proves that it
             // exists.
-            true => self.facts.catch_up().await.map_err(|error| self.router.for_clients(error))?,
+            true => self.meta_store.catch_up().await.map_err(|error| self.router.for_clients(error))?,
         }
         let plan = |view: &meta::MetaView| {
             let map = meta::new_map(view, &wanted)?;
@@ -210,11 +210,11 @@ impl GridService for Node {
             }
             Ok((map.descriptor, map.changes))
         };
-        self.facts.change(plan).await.map_err(|error| self.router.for_clients(error))
+        self.meta_store.change(plan).await.map_err(|error| self.router.for_clients(error))
     }
 
     async fn fresh_maps(&self) -> Result<Vec<MapDescriptor>> {
-        self.facts.catch_up().await.map_err(|error| self.router.for_clients(error))?;
+        self.meta_store.catch_up().await.map_err(|error| self.router.for_clients(error))?;
         Ok(self.maps())
     }
 
@@ -231,8 +231,8 @@ impl GridService for Node {
 
     async fn intend(&self, member: &str, intent: MemberIntent) -> Result<NodeId> {
         // Use the latest metadata: it orders concurrent requests, and only it lists a peer that has just joined.
-        self.facts.catch_up().await.map_err(|error| self.router.for_clients(error))?;
-        let change = self.facts.change(|view| meta::intend(view, member, intent)).await;
+        self.meta_store.catch_up().await.map_err(|error| self.router.for_clients(error))?;
+        let change = self.meta_store.change(|view| meta::intend(view, member, intent)).await;
         change.map_err(|error| self.router.for_clients(error))
     }
 
@@ -245,7 +245,7 @@ impl GridService for Node {
     }
 
     async fn pause(&self, wanted: Option<(String, bool)>) -> Result<Option<PauseInfo>> {
-        self.facts.catch_up().await.map_err(|error| self.router.for_clients(error))?;
+        self.meta_store.catch_up().await.map_err(|error| self.router.for_clients(error))?;
         let now = self.time().ms();
         let plan = |view: &meta::MetaView| {
             let changes = match &wanted {
@@ -254,7 +254,7 @@ impl GridService for Node {
             };
             Ok(((), changes))
         };
-        self.facts.change(plan).await.map_err(|error| self.router.for_clients(error))?;
+        self.meta_store.change(plan).await.map_err(|error| self.router.for_clients(error))?;
         match &wanted {
             Some((by, repairs_too)) => tracing::info!(by, repairs_too, "rebalancing paused"),
             None => tracing::info!("rebalancing resumed"),

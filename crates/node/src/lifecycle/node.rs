@@ -74,7 +74,7 @@ pub struct Node {
     pub router: Arc<Router>,
     pub(crate) watching: Arc<Watching>,
     pub(crate) replicated_maps: Arc<ReplicatedMaps>,
-    pub facts: Arc<MetaStore>,
+    pub meta_store: Arc<MetaStore>,
     pub(crate) status: Arc<Status>,
     pub settings: NodeSettings,
     pub(crate) bootstrap: Arc<Bootstrap>,
@@ -191,7 +191,7 @@ impl Node {
         let stop = CancellationToken::new();
         let watching = Watching::new(hosting.clone(), router.clone(), settings.watch.clone(), stop.clone());
         let replicated_maps = ReplicatedMaps::new(directory.clone(), watching.clone(), memory.clone());
-        let facts = Arc::new(MetaStore::new(directory.clone(), router.clone(), hosting.clone()));
+        let meta_store = Arc::new(MetaStore::new(directory.clone(), router.clone(), hosting.clone()));
         let status = Arc::new(Status {
             directory: directory.clone(),
             hosting: hosting.clone(),
@@ -236,7 +236,7 @@ impl Node {
         let jobs = Jobs::new(hosting.clone(), router.clone(), registry.clone());
         let movement = Arc::new(Movement::new(
             directory.clone(),
-            facts.clone(),
+            meta_store.clone(),
             settings.movement.clone(),
             Arc::new(MovementStats::default()),
         ));
@@ -250,11 +250,11 @@ impl Node {
             p99: Default::default(),
         });
         let pipelines =
-            crate::tasks::pipelines::runtime(hosting.clone(), router.clone(), facts.clone(), (kinds, savepoints));
+            crate::tasks::pipelines::runtime(hosting.clone(), router.clone(), meta_store.clone(), (kinds, savepoints));
         let redis = Arc::new(crate::redis::Peers::new(hosting.clone(), router.clone()));
         let stats = Arc::new(Stats::new(hosting.clone(), pipelines.clone()));
         let access = Arc::new(Access::new(access::Parts {
-            metadata: Arc::new(UserMetadata { store: facts.clone(), router: router.clone() }),
+            metadata: Arc::new(UserMetadata { store: meta_store.clone(), router: router.clone() }),
             clock: ports.clock.clone(),
             threads: ports.threads.clone(),
             node: directory.me(),
@@ -266,14 +266,14 @@ impl Node {
             directory: directory.clone(),
             access: access.clone(),
             hosting: hosting.clone(),
-            facts: facts.clone(),
+            meta_store: meta_store.clone(),
             bootstrap: bootstrap.clone(),
             transport: transport.clone(),
             absence: Absence::new(directory.clone(), hosting.clone(), settings.movement.replace_after),
             one: tokio::sync::Mutex::new(()),
             failed: Mutex::default(),
         });
-        let users = UserFollower { access: access.clone(), store: facts.clone(), ports: ports.clone(), copy };
+        let users = UserFollower { access: access.clone(), store: meta_store.clone(), ports: ports.clone(), copy };
         let node = Arc::new_cyclic(|myself| Node {
             access,
             stats,
@@ -283,7 +283,7 @@ impl Node {
             router,
             watching,
             replicated_maps,
-            facts,
+            meta_store,
             status,
             settings,
             bootstrap,
@@ -335,7 +335,7 @@ impl Node {
             hosting: self.hosting.clone(),
             router: self.router.clone(),
             watching: self.watching.clone(),
-            facts: self.facts.clone(),
+            meta_store: self.meta_store.clone(),
             status: self.status.clone(),
             mapper: self.mapper.clone(),
             doctor: self.doctor.clone(),

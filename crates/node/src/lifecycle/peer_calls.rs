@@ -38,7 +38,7 @@ pub struct PeerCalls {
     /// Forwarded requests.
     pub router: Arc<Router>,
     /// The cluster metadata.
-    pub facts: Arc<MetaStore>,
+    pub meta_store: Arc<MetaStore>,
     /// Serves the watches of other peers.
     pub watching: Arc<Watching>,
     /// Status reports.
@@ -152,7 +152,7 @@ impl PeerCalls {
 
     /// Rejects every request from a node that was removed, with an error that says so.
     fn refuse_removed(&self, from: &PeerIdentity) -> Result<()> {
-        let directory = self.facts.directory();
+        let directory = self.meta_store.directory();
         if from.grid.is_some() && directory.is_excluded(from.node) {
             return Err(Error::new(Code::NotReady, "the grid is being force-recovered without this peer"));
         }
@@ -168,7 +168,7 @@ impl PeerCalls {
 
     /// A process whose identity a later start has taken over has no say in any group.
     fn refuse_superseded(&self, from: &PeerIdentity) -> Result<()> {
-        match self.facts.directory().view().member(from.node) {
+        match self.meta_store.directory().view().member(from.node) {
             Some(row) if row.incarnation > from.incarnation => {
                 Err(Error::new(Code::NotReady, format!("the grid knows a later start of peer {}", row.name)))
             }
@@ -178,7 +178,7 @@ impl PeerCalls {
 
     /// Admits a node: writes its member row and waits for the id of its meta group replica.
     async fn admit(&self, join: Join) -> Result<Welcome> {
-        let directory = self.facts.directory();
+        let directory = self.meta_store.directory();
         let record = directory.record().ok_or_else(|| Error::new(Code::NotReady, "this peer has no grid yet"))?;
         let hello = join.hello;
         let node = hello.node;
@@ -194,9 +194,9 @@ impl PeerCalls {
             tasks: Vec::new(),
             extra: Default::default(),
         };
-        self.facts.change(|view| Ok(((), meta::joined(view, &row)?))).await?;
+        self.meta_store.change(|view| Ok(((), meta::joined(view, &row)?))).await?;
         if let Some(lost) = join.lost {
-            self.facts
+            self.meta_store
                 .change(|view| {
                     let replacement = meta::replacement(view, GroupId::META, lost)?;
                     Ok(((), replacement.map(|replacement| replacement.changes).unwrap_or_default()))

@@ -23,14 +23,14 @@ impl Node {
         if let Err(error) = self.enter_grid().await {
             return self.fail(error);
         }
-        let (facts, reconciler) = (self.facts.clone(), self.reconciler());
+        let (meta_store, reconciler) = (self.meta_store.clone(), self.reconciler());
         let (housekeeper, hosting, starter) = (self.housekeeper.clone(), self.clone(), self.clone());
         let (member, seeds) = (self.clone(), self.bootstrap.clone());
         let housekeeping = self.clone();
         let replicated_maps = self.replicated_maps.clone();
         let (removal, seeker) = (self.clone(), self.clone());
         self.keep(clock::spawn(async move { removal.watch_removal().await }));
-        self.keep(clock::spawn(async move { facts.follow().await }));
+        self.keep(clock::spawn(async move { meta_store.follow().await }));
         self.keep(clock::spawn(async move { replicated_maps.work().await }));
         self.keep(clock::spawn(async move { hosting.start_replicas().await }));
         let cleanup = self.hosting.clone();
@@ -72,7 +72,7 @@ impl Node {
         self.keep(clock::spawn(async move { pipelines.work().await }));
         let hosting = self.hosting.clone();
         self.keep(clock::spawn(async move { crate::tasks::pipelines::enforce_version(&hosting).await }));
-        let metadata = self.facts.clone();
+        let metadata = self.meta_store.clone();
         self.keep(clock::spawn(async move { crate::tasks::pipelines::raise_version_on_request(&metadata).await }));
         let drops = self.drops();
         self.keep(clock::spawn(async move { drops.work().await }));
@@ -93,7 +93,7 @@ impl Node {
             directory: self.directory.clone(),
             hosting: self.hosting.clone(),
             router: self.router.clone(),
-            facts: self.facts.clone(),
+            meta_store: self.meta_store.clone(),
         }
     }
 
@@ -101,7 +101,7 @@ impl Node {
         Reconciler {
             directory: self.directory.clone(),
             hosting: self.hosting.clone(),
-            facts: self.facts.clone(),
+            meta_store: self.meta_store.clone(),
             movement: self.movement.clone(),
             changing: Default::default(),
             marked: Default::default(),
@@ -196,7 +196,7 @@ impl Node {
             self.hosting.parts.gate.judge(view.member(row.node).map(|known| (known.incarnation, 0)))?;
             Ok(((), meta::member_change(view, &row)?))
         };
-        while let Err(error) = self.facts.change(report).await {
+        while let Err(error) = self.meta_store.change(report).await {
             if error.code == Code::MemberRemoved {
                 return self.fail(error);
             }
@@ -270,7 +270,7 @@ impl Node {
         }
         loop {
             let retired = self.hosting.retire_id(group, replica).await;
-            let replaced = self.facts.change(|view| {
+            let replaced = self.meta_store.change(|view| {
                 let replacement = meta::replacement(view, group, replica)?;
                 Ok(((), replacement.map(|replacement| replacement.changes).unwrap_or_default()))
             });

@@ -93,11 +93,11 @@ impl Server {
     }
 
     async fn prepare(&self) -> Result<()> {
-        self.node.facts.catch_up().await?;
-        self.node.facts.change(|view| Ok(((), activate(view, redis::FORMAT_VERSION)?))).await?;
+        self.node.meta_store.catch_up().await?;
+        self.node.meta_store.change(|view| Ok(((), activate(view, redis::FORMAT_VERSION)?))).await?;
         if self.node.directory.view().map(redis::MAP).is_none() {
             self.node.ensure_map(redis::map_spec()).await?;
         }
-        self.node.facts.catch_up().await
+        self.node.meta_store.catch_up().await
     }
 }

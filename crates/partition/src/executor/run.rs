@@ -47,15 +47,15 @@ pub(super) struct InFlightBatch {
     pub(super) waiting: Vec<Waiting>,
     /// How many of the waiting commands are writes.
     writes: usize,
-    pub(super) place: Option<Permit>,
+    pub(super) permit: Option<Permit>,
     /// The pipeline whose commit it is.
     pub(super) committer: Option<Waiter>,
 }
 
 impl InFlightBatch {
-    pub(super) fn new(number: u64, rows: Vec<Bytes>, waiting: Vec<Waiting>, place: Option<Permit>) -> Self {
+    pub(super) fn new(number: u64, rows: Vec<Bytes>, waiting: Vec<Waiting>, permit: Option<Permit>) -> Self {
         let writes = waiting.iter().filter(|waiting| !waiting.job.request.op.is_read()).count();
-        InFlightBatch { number, rows, waiting, writes, place, committer: None }
+        InFlightBatch { number, rows, waiting, writes, permit, committer: None }
     }
 }
 
@@ -77,7 +77,7 @@ pub(super) struct Run {
     pacer: Arc<Pacer>,
     _led: LeaderGuard,
     /// The permit for the next batch.
-    pub(super) place: Option<Permit>,
+    pub(super) permit: Option<Permit>,
     pending_permit: Option<BoxFuture<'static, Permit>>,
     pub(super) replica: Arc<ReplicaState>,
     pub(super) tasks: Arc<dyn TaskRunner>,
@@ -141,7 +141,7 @@ impl Run {
             confirmer: parts.confirmer.clone(),
             pacer: parts.pacer.clone(),
             _led: parts.pacer.led(),
-            place: None,
+            permit: None,
             pending_permit: None,
             tasks: parts.tasks.clone(),
             cancelled: parts.cancelled.clone(),
@@ -222,9 +222,9 @@ impl Run {
                         return Ended::LeadershipLost;
                     }
                 }
-                place = placed(&mut self.pending_permit), if self.pending_permit.is_some() => {
+                permit = acquired(&mut self.pending_permit), if self.pending_permit.is_some() => {
                     self.pending_permit = None;
-                    self.place = Some(place);
+                    self.permit = Some(permit);
                 }
                 Some((commit, waiter)) = self.commits.recv(), if free && !(ready && committed_last) => {
                     committed_last = true;
@@ -291,21 +291,21 @@ impl Run {
     fn should_start_turn(&self, backlog: &VecDeque<BoxedJob>) -> bool {
         let in_flight_writes: usize = self.in_flight_batches.iter().map(|flight| flight.writes).sum();
         let is_worth = || backlog.len() >= in_flight_writes || backlog.iter().all(|job| job.request.op.is_read());
-        !backlog.is_empty() && (self.place.is_some() || is_worth())
+        !backlog.is_empty() && (self.permit.is_some() || is_worth())
     }
 
     /// Whether the queued commands can be executed now. Writes need a permit.
     fn may_turn(&mut self, backlog: &VecDeque<BoxedJob>) -> bool {
-        if self.place.is_some() || backlog.iter().all(|job| job.request.op.is_read()) {
+        if self.permit.is_some() || backlog.iter().all(|job| job.request.op.is_read()) {
             return true;
         }
         if self.pending_permit.is_none() {
-            self.place = self.pacer.try_acquire();
-            if self.place.is_none() {
+            self.permit = self.pacer.try_acquire();
+            if self.permit.is_none() {
                 self.pending_permit = Some(Box::pin(self.pacer.clone().acquire()));
             }
         }
-        self.place.is_some()
+        self.permit.is_some()
     }
 
     fn begin_read_round(&mut self, pause: Duration) {
@@ -354,8 +354,8 @@ impl Run {
         count(&self.stats.batches);
         self.effective = flight.number;
         self.direct.note_applied(flight.number);
-        if let Some(place) = flight.place {
-            place.done();
+        if let Some(permit) = flight.permit {
+            permit.done();
         }
         self.view.settle(flight.number, &flight.rows);
         if let Some(committer) = flight.committer {
@@ -427,7 +427,7 @@ async fn take_jobs(jobs: &mut mpsc::Receiver<BoxedJob>, backlog: &mut VecDeque<B
     some
 }
 
-async fn placed(pending_permit: &mut Option<BoxFuture<'static, Permit>>) -> Permit {
+async fn acquired(pending_permit: &mut Option<BoxFuture<'static, Permit>>) -> Permit {
     match pending_permit {
         Some(pending_permit) => pending_permit.await,
         None => std::future::pending().await,

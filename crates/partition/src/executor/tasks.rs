@@ -74,7 +74,7 @@ impl Run {
     ) -> std::result::Result<(), Ended> {
         let group = std::mem::take(group);
         // Release the permit: user code can be slow and must not delay other partitions' batches.
-        self.place = None;
+        self.permit = None;
         let calls: Vec<TaskCall> = group.jobs.iter().filter_map(|job| self.task_call(job)).collect();
         let tasks = self.tasks.clone();
         let mut running = tasks.run(Arc::new(self.view.clone()), calls);

@@ -250,7 +250,7 @@ impl Run {
             self.put(&mut turn, write);
         }
         if turn.entries.is_empty() && turn.others.is_empty() && turn.commit.is_none() {
-            self.place = None;
+            self.permit = None;
             for waiting in turn.reads {
                 let saw = self.last_seen(&waiting);
                 self.reads.push(waiting, saw);
@@ -274,9 +274,9 @@ impl Run {
         self.next += 1;
         let mut waiting = turn.waiting;
         waiting.extend(self.split_reads(turn.reads, number));
-        let mut place = self.place.take_if(|_| committer.is_none());
-        if let Some(place) = &mut place {
-            place.begin();
+        let mut permit = self.permit.take_if(|_| committer.is_none());
+        if let Some(permit) = &mut permit {
+            permit.begin();
         }
         failpoint::reach("batch-before-propose");
         match self.group.propose(self.term, batch).await {
@@ -289,13 +289,13 @@ impl Run {
                 for accepted in waiting.extract_if(.., early).collect::<Vec<_>>() {
                     self.answer(accepted);
                 }
-                let mut flight = InFlightBatch::new(number, rows, waiting, place);
+                let mut flight = InFlightBatch::new(number, rows, waiting, permit);
                 flight.committer = committer;
                 self.in_flight_batches.push_back(flight);
                 Ok(())
             }
             Err(_) => {
-                self.in_flight_batches.push_back(InFlightBatch::new(number, rows, waiting, place));
+                self.in_flight_batches.push_back(InFlightBatch::new(number, rows, waiting, permit));
                 Err(Ended::ProposalFailed)
             }
         }

@@ -53,15 +53,15 @@ impl RaftTransport for Nodes {
     }
 }
 
-fn standing(configs: &[&[ReplicaId]]) -> Standing {
+fn electorate(configs: &[&[ReplicaId]]) -> Electorate {
     let configs: Vec<BTreeSet<ReplicaId>> = configs.iter().map(|voters| voters.iter().copied().collect()).collect();
     let nodes = configs.iter().flatten().map(|replica| (*replica, NodeId(*replica))).collect();
-    Standing { term: 5, configs, nodes }
+    Electorate { term: 5, configs, nodes }
 }
 
 /// Runs a confirmation for replica 1 as leader of term 5.
 async fn asked(nodes: Arc<Nodes>, configs: &[&[ReplicaId]], own: Option<Vote>) -> Result<u64> {
-    Confirmer::new(nodes).prove(G, 1, standing(configs), own).await
+    Confirmer::new(nodes).prove(G, 1, electorate(configs), own).await
 }
 
 const MINE: fn() -> Vote = || vote(5, 1, true);
@@ -97,7 +97,7 @@ async fn queries_made_during_a_request_share_the_next_frame() {
     let confirmer = Arc::new(Confirmer::new(nodes.clone()));
     let ask = || {
         let confirmer = confirmer.clone();
-        clock::spawn(async move { confirmer.prove(G, 1, standing(&[&[1, 2]]), Some(MINE())).await })
+        clock::spawn(async move { confirmer.prove(G, 1, electorate(&[&[1, 2]]), Some(MINE())).await })
     };
     let first = ask();
     while lock(&nodes.frames).is_empty() {
@@ -126,7 +126,7 @@ async fn decided_queries_are_not_sent_to_a_slow_node() {
     let confirmer = Confirmer::new(nodes.clone());
     let three: &[&[ReplicaId]] = &[&[1, 2, 3]];
     for _ in 0..MAX_QUESTIONS + 10 {
-        assert_eq!(confirmer.prove(G, 1, standing(three), Some(MINE())).await.ok(), Some(5));
+        assert_eq!(confirmer.prove(G, 1, electorate(three), Some(MINE())).await.ok(), Some(5));
     }
     let waiting = lock(&confirmer.pairs).pairs.get(&NodeId(3)).map_or(0, |pair| pair.waiting.len());
     assert!((1..=MAX_QUESTIONS).contains(&waiting), "{waiting} questions wait");
@@ -144,14 +144,14 @@ async fn no_more_are_asked_than_are_needed_and_silent_ones_last() {
     let alive = nodes(&[(2, MINE()), (3, MINE())], &[]);
     let confirmer = Confirmer::new(alive.clone());
     for _ in 0..10 {
-        assert_eq!(confirmer.prove(G, 1, standing(three), Some(MINE())).await.ok(), Some(5));
+        assert_eq!(confirmer.prove(G, 1, electorate(three), Some(MINE())).await.ok(), Some(5));
     }
     assert_eq!(lock(&alive.frames).len(), 10);
 
     let one_dead = nodes(&[(3, MINE())], &[2]);
     let confirmer = Confirmer::new(one_dead.clone());
     for _ in 0..10 {
-        assert_eq!(confirmer.prove(G, 1, standing(three), Some(MINE())).await.ok(), Some(5));
+        assert_eq!(confirmer.prove(G, 1, electorate(three), Some(MINE())).await.ok(), Some(5));
     }
     let asked = lock(&one_dead.frames).iter().filter(|(node, _)| *node == NodeId(2)).count();
     assert_eq!(asked, 1, "it did not answer the first time");

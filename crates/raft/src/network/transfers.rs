@@ -99,7 +99,7 @@ pub struct Transfers {
 #[derive(Clone, Debug)]
 struct NodePermits {
     /// Held until the snapshot is installed.
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// Held while sending chunks.
     sending: Arc<Semaphore>,
 }
@@ -107,21 +107,21 @@ struct NodePermits {
 impl NodePermits {
     fn new() -> Self {
         NodePermits {
-            places: Arc::new(Semaphore::new(MAX_TRANSFERS_PER_NODE)),
+            permits: Arc::new(Semaphore::new(MAX_TRANSFERS_PER_NODE)),
             sending: Arc::new(Semaphore::new(SENDING)),
         }
     }
 
     /// Acquires both permits. The semaphores are never closed.
     async fn next(self) -> Option<TransferPermit> {
-        let place = self.places.acquire_owned().await.ok()?;
-        Some(TransferPermit { _place: place, sending: Some(self.sending.acquire_owned().await.ok()?) })
+        let permit = self.permits.acquire_owned().await.ok()?;
+        Some(TransferPermit { _permit: permit, sending: Some(self.sending.acquire_owned().await.ok()?) })
     }
 }
 
 /// The permits of one transfer.
 pub(super) struct TransferPermit {
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
     sending: Option<OwnedSemaphorePermit>,
 }
 
@@ -203,7 +203,7 @@ impl Transfers {
         }
         let turns = {
             let mut all = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-            all.retain(|_, turns| Arc::strong_count(&turns.places) > 1);
+            all.retain(|_, turns| Arc::strong_count(&turns.permits) > 1);
             all.entry(to).or_insert_with(NodePermits::new).clone()
         };
         let (mut turn, mut before) = (pin!(turns.next()), self.progress(to));

@@ -5,54 +5,54 @@ use super::*;
 #[test]
 fn a_joining_peer_replaces_an_unreachable_one() {
     let mut rows = grid(3, 64, 3);
-    let mut standing = all_alive(&rows);
+    let mut liveness = all_alive(&rows);
     let away = NodeId(22);
-    standing.alive.remove(&away);
+    liveness.alive.remove(&away);
     join(&mut rows, 44, None);
-    standing.alive.insert(NodeId(44));
-    let begun = settle(&mut rows, &standing, &LIMITS);
+    liveness.alive.insert(NodeId(44));
+    let begun = settle(&mut rows, &liveness, &LIMITS);
     let before = held(&rows.view());
     assert_eq!((before[&NodeId(11)], before[&NodeId(33)]), (64, 64), "no live replica is removed");
     assert!(before[&NodeId(44)] == begun && begun >= 43, "{before:?}");
-    standing.gone.insert(away);
-    assert_eq!(begun + settle(&mut rows, &standing, &LIMITS), 64, "nothing is copied twice");
+    liveness.gone.insert(away);
+    assert_eq!(begun + settle(&mut rows, &liveness, &LIMITS), 64, "nothing is copied twice");
 }
 
 #[test]
 fn a_replacement_peer_takes_all_replicas_immediately() {
     let mut rows = grid(3, 64, 3);
-    let mut standing = all_alive(&rows);
-    standing.alive.remove(&NodeId(22));
+    let mut liveness = all_alive(&rows);
+    liveness.alive.remove(&NodeId(22));
     join(&mut rows, 44, None);
-    standing.alive.insert(NodeId(44));
-    standing.heir = Some(NodeId(44));
-    assert_eq!(settle(&mut rows, &standing, &LIMITS), 64);
+    liveness.alive.insert(NodeId(44));
+    liveness.heir = Some(NodeId(44));
+    assert_eq!(settle(&mut rows, &liveness, &LIMITS), 64);
     let held_now = held(&rows.view());
     assert_eq!([11, 33, 44].map(|id| held_now[&NodeId(id)]), [64; 3], "{held_now:?}");
-    assert_eq!(settle(&mut rows, &standing, &LIMITS), 0, "nothing moves back while the peer is unreachable");
+    assert_eq!(settle(&mut rows, &liveness, &LIMITS), 0, "nothing moves back while the peer is unreachable");
 
     // The peer returns, and every member gets its share again.
-    standing = all_alive(&rows);
-    settle(&mut rows, &standing, &LIMITS);
+    liveness = all_alive(&rows);
+    settle(&mut rows, &liveness, &LIMITS);
     assert!(held(&rows.view()).values().all(|count| (43..=53).contains(count)), "{:?}", held(&rows.view()));
 }
 
 #[test]
 fn lost_replicas_are_not_placed_on_an_unreachable_peer() {
     let mut rows = grid(4, 64, 3);
-    let mut standing = all_alive(&rows);
+    let mut liveness = all_alive(&rows);
     // Most of its replicas move away, which makes it the least loaded peer.
-    standing.alive.remove(&NodeId(22));
+    liveness.alive.remove(&NodeId(22));
     join(&mut rows, 55, None);
-    standing.alive.insert(NodeId(55));
-    settle(&mut rows, &standing, &LIMITS);
-    standing.alive.remove(&NodeId(33));
-    standing.gone.insert(NodeId(33));
-    settle(&mut rows, &standing, &LIMITS);
+    liveness.alive.insert(NodeId(55));
+    settle(&mut rows, &liveness, &LIMITS);
+    liveness.alive.remove(&NodeId(33));
+    liveness.gone.insert(NodeId(33));
+    settle(&mut rows, &liveness, &LIMITS);
     let view = rows.view();
     let partitions = view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META);
     let is_left =
-        |row: &PlacementRow| has_quorum(&standing, row) && row.replicas.iter().any(|(_, node)| *node == NodeId(33));
+        |row: &PlacementRow| has_quorum(&liveness, row) && row.replicas.iter().any(|(_, node)| *node == NodeId(33));
     assert_eq!(partitions.filter(|row| is_left(row)).count(), 0, "{:?}", held(&view));
 }
 
@@ -62,11 +62,11 @@ fn replicas_stay_on_the_unreachable_sole_peer_of_a_zone() {
     for (id, zone) in [(11, "a"), (22, "b"), (33, "c")] {
         join(&mut rows, id, Some(zone));
     }
-    let mut standing = all_alive(&rows);
-    settle(&mut rows, &standing, &LIMITS);
-    standing.alive.remove(&NodeId(22));
+    let mut liveness = all_alive(&rows);
+    settle(&mut rows, &liveness, &LIMITS);
+    liveness.alive.remove(&NodeId(22));
     join(&mut rows, 44, Some("a"));
-    standing.alive.insert(NodeId(44));
-    assert!(settle(&mut rows, &standing, &LIMITS) > 0);
+    liveness.alive.insert(NodeId(44));
+    assert!(settle(&mut rows, &liveness, &LIMITS) > 0);
     assert_eq!(held(&rows.view())[&NodeId(22)], 32);
 }

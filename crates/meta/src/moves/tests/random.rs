@@ -36,7 +36,7 @@ proptest! {
     #[test]
     fn the_placement_becomes_the_target_whatever_happens_on_the_way(founders in 1u64..=3, events in events()) {
         let mut rows = grid(founders, 12, 3);
-        let mut standing = all_alive(&rows);
+        let mut liveness = all_alive(&rows);
         for (at, event) in events.into_iter().enumerate() {
             let members: Vec<NodeId> = rows.view().members.keys().copied().collect();
             let pick = |index: usize| members[index % members.len()];
@@ -44,16 +44,16 @@ proptest! {
                 Event::Join(zone) => {
                     let id = 1000 + at as u64;
                     join(&mut rows, id, (zone > 0).then_some(["", "a", "b", "c"][zone as usize]));
-                    standing.alive.insert(NodeId(id));
+                    liveness.alive.insert(NodeId(id));
                 }
-                Event::Die(index) => drop(standing.alive.remove(&pick(index))),
+                Event::Die(index) => drop(liveness.alive.remove(&pick(index))),
                 Event::Return(index) => {
-                    standing.gone.remove(&pick(index));
-                    standing.alive.insert(pick(index));
+                    liveness.gone.remove(&pick(index));
+                    liveness.alive.insert(pick(index));
                 }
                 Event::Gone(index) => {
-                    standing.alive.remove(&pick(index));
-                    standing.gone.insert(pick(index));
+                    liveness.alive.remove(&pick(index));
+                    liveness.gone.insert(pick(index));
                 }
                 Event::Remove(index) | Event::Drain(index) => {
                     let intent =
@@ -70,18 +70,18 @@ proptest! {
                     }
                 }
             }
-            standing.stuck = rows.view().placement.values().filter(|placed| {
-                placed.row.learners.iter().any(|(_, node)| !standing.alive.contains(node))
+            liveness.stuck = rows.view().placement.values().filter(|placed| {
+                placed.row.learners.iter().any(|(_, node)| !liveness.alive.contains(node))
             }).map(|placed| placed.row.group).collect();
-            let plan = plan_moves(&rows.view(), &standing, &LIMITS).expect("a plan");
+            let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
             rows.write_all(&plan.changes);
         }
         // All unreachable peers return.
-        standing = all_alive(&rows);
-        settle(&mut rows, &standing, &LIMITS);
+        liveness = all_alive(&rows);
+        settle(&mut rows, &liveness, &LIMITS);
         let view = rows.view();
         let active: BTreeSet<NodeId> = view.members.values().filter(|m| m.row.intent == MemberIntent::Active).map(|m| m.row.node).collect();
-        let settled = plan_moves(&view, &standing, &LIMITS).expect("a plan");
+        let settled = plan_moves(&view, &liveness, &LIMITS).expect("a plan");
         prop_assert_eq!(settled, MovePlan::default());
         for row in view.table() {
             prop_assert!(row.len() >= 3.min(active.len()));

@@ -47,7 +47,7 @@ pub struct Reconciler {
     /// The node's replicas.
     pub hosting: Arc<Hosting>,
     /// The cluster metadata.
-    pub facts: Arc<MetaStore>,
+    pub meta_store: Arc<MetaStore>,
     /// Controls rebalancing on the meta group's leader.
     pub movement: Arc<Movement>,
     /// Groups with a voter change in flight, each with the term in which it was proposed.
@@ -207,7 +207,7 @@ impl Reconciler {
             status.voters.iter().chain(&status.learners).map(|(id, node)| (*id, *node)).collect();
         let learners = meta::missing_learners(&view, &members)?;
         if !learners.changes.is_empty() {
-            return self.facts.write(learners.changes).await;
+            return self.meta_store.write(learners.changes).await;
         }
         if let Some((id, node)) = learners.add.first() {
             return hosted.group.add_learner(*id, *node).await;
@@ -237,14 +237,14 @@ impl Reconciler {
         let Some(record) = self.directory.record() else { return Ok(()) };
         let rows = meta::bootstrap_rows(&record)?.into_iter();
         let absent = |(key, value)| RowChange { key, condition: Condition::Absent, value: Some(value) };
-        self.facts.write(rows.map(absent).collect()).await
+        self.meta_store.write(rows.map(absent).collect()).await
     }
 
     /// One step on a partition's leader: marks the partition as formed, and adds missing replicas.
     async fn partition(&self, group: GroupId, hosted: &Hosted) -> Result<()> {
         let view = self.directory.view();
         if let Some(change) = meta::formed(&view, group)? {
-            return self.facts.write(vec![change]).await;
+            return self.meta_store.write(vec![change]).await;
         }
         let Some(row) = view.placement_of(group) else { return Ok(()) };
         let status = hosted.group.status();
@@ -291,7 +291,7 @@ impl Reconciler {
                 // Confirm leadership first, because another leader may rely on the mark. A leader elected after the
                 // rows were read rewrites the mark, which makes this write fail.
                 self.hosting.confirmer.confirm(&hosted.group).await?;
-                self.facts.write(meta::switching(&view, group, false)?.into_iter().collect()).await
+                self.meta_store.write(meta::switching(&view, group, false)?.into_iter().collect()).await
             }
             Voters::Waiting => self.check_learners(hosted, &view, &status).await,
         }
@@ -303,7 +303,7 @@ impl Reconciler {
     async fn end_move(&self, group: GroupId, view: &MetaView, wanted: &BTreeSet<ReplicaId>) -> Result<()> {
         let Some(change) = meta::moved(view, group, wanted)? else { return Ok(()) };
         failpoint::reach("moved-before-row");
-        self.facts.write(vec![change]).await?;
+        self.meta_store.write(vec![change]).await?;
         failpoint::reach("moved-after-row");
         self.movement.stats.ended.fetch_add(1, Relaxed);
         let why = view.placement_of(group).map(reason);

@@ -81,7 +81,7 @@ impl Reconciler {
             return hosted.group.transfer_leadership(next).await.map(drop);
         }
         let Some(change) = meta::abandon_move(view, group)? else { return Ok(()) };
-        self.facts.write(vec![change]).await?;
+        self.meta_store.write(vec![change]).await?;
         self.silent.reset(group);
         self.silent.known().abandoned.insert(group, node);
         self.movement.stats.abandoned.fetch_add(1, Relaxed);

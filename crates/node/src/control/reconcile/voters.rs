@@ -42,7 +42,7 @@ impl Reconciler {
             None => meta::switching_still(view, group)?,
             change => change,
         };
-        self.facts.write(change.into_iter().collect()).await?;
+        self.meta_store.write(change.into_iter().collect()).await?;
         if let Some(placed) = self.directory.view().placement.get(&group).filter(|placed| placed.row.switching) {
             let mut marked = self.marked.lock().unwrap_or_else(PoisonError::into_inner);
             marked.insert(group, (term, placed.revision));
@@ -107,7 +107,7 @@ impl Reconciler {
     ) -> Result<()> {
         // Stale metadata may show a mark that has been cleared. The new replicas could then be retired and destroyed
         // while they become voters.
-        self.facts.catch_up().await?;
+        self.meta_store.catch_up().await?;
         if self.directory.view().placement_of(hosted.group.id()) != Some(row) {
             return Ok(());
         }

@@ -79,7 +79,7 @@ impl Recover {
         let me = self.directory.me();
         let plan =
             |view: &meta::MetaView| Ok(((), meta::force_recovered_meta(view, (begun.to, me), &begun.survivors)?));
-        while let Err(error) = self.facts.change(plan).await {
+        while let Err(error) = self.meta_store.change(plan).await {
             tracing::debug!(%error, "the new meta group is not available yet");
             clock::sleep(RETRY_BACKOFF).await;
         }
@@ -104,7 +104,7 @@ impl Recover {
         if old.is_empty() {
             return Ok(());
         }
-        while let Err(error) = self.facts.catch_up().await {
+        while let Err(error) = self.meta_store.catch_up().await {
             tracing::debug!(%error, "the new replica of the meta group has not caught up yet");
             clock::sleep(RETRY_BACKOFF).await;
         }

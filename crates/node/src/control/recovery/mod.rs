@@ -48,7 +48,7 @@ pub struct Recover {
     /// The node's replicas.
     pub(crate) hosting: Arc<Hosting>,
     /// The cluster metadata.
-    pub(crate) facts: Arc<MetaStore>,
+    pub(crate) meta_store: Arc<MetaStore>,
     /// Persists the identity and sends join requests.
     pub(crate) bootstrap: Arc<Bootstrap>,
     /// Connections to the other peers.
@@ -118,7 +118,7 @@ impl Recover {
         for some in survey.partitions.chunks(PARTITIONS_PER_WRITE) {
             let plan =
                 |view: &meta::MetaView| Ok(((), meta::force_recovered_partitions(view, some, &survey.survivors)?));
-            self.facts.change(plan).await?;
+            self.meta_store.change(plan).await?;
         }
         Ok(())
     }

@@ -111,14 +111,14 @@ impl Elections {
     fn followers(&self) -> Vec<Follower> {
         let follower = |(group, hosted): (GroupId, Arc<Hosted>)| {
             let leadership = hosted.leadership();
-            let standing = hosted.group.standing();
+            let contact = hosted.group.standing();
             (!leadership.is_me).then(|| Follower {
                 group,
                 leader: leadership.leader.map(|(_, node)| node),
-                heard: standing.heard,
-                spoke: standing.spoke,
+                heard: contact.heard,
+                spoke: contact.spoke,
                 lease: hosted.group.lease(),
-                voted: standing.voted.filter(|_| leadership.leader.is_none()),
+                voted: contact.voted.filter(|_| leadership.leader.is_none()),
             })
         };
         self.hosting.awake().into_iter().filter_map(follower).collect()

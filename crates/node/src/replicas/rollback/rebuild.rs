@@ -161,7 +161,7 @@ impl Node {
         if self.hosting.get(GroupId::META).is_none() && identity.promise.is_none() && identity.founds_anew.is_none() {
             self.hosting.ensure(GroupId::META, identity.meta_replica.unwrap_or(below)).await?;
         }
-        self.facts.catch_up().await?;
+        self.meta_store.catch_up().await?;
         let view = self.directory.view();
         let fenced = view.held_by(self.id()).filter(|(group, replica)| self.directory.is_fenced(*group, *replica));
         let (only, fenced): (Vec<_>, Vec<_>) =
@@ -170,7 +170,7 @@ impl Node {
         let checks: Vec<_> = fenced.into_iter().map(|(group, replica)| self.with_quorum(group, replica)).collect();
         let checked: Vec<_> = futures::stream::iter(checks).buffered(AT_ONCE).collect().await;
         for (group, replica) in checked.iter().flatten().copied() {
-            let replaced = self.facts.change(|view| {
+            let replaced = self.meta_store.change(|view| {
                 let replacement = meta::replacement(view, group, replica)?;
                 Ok(((), replacement.map(|replacement| replacement.changes).unwrap_or_default()))
             });

@@ -224,7 +224,7 @@ impl Run {
             return Ok(refusal("BUSY too many scripts are still running after their time limit"));
         }
         // Release the permit, so that other partitions' batches are not delayed.
-        self.place = None;
+        self.permit = None;
         let interrupt = Interrupt(Arc::default());
         let environment = Environment { budget: MAX_READ_BYTES, interrupt: Some(interrupt.0.clone()), ..environment };
         let (view, running) = (self.view.clone(), Running(interrupt.0.clone()));

@@ -62,14 +62,14 @@ async fn a_read_waits_for_writes_to_its_own_key_alone() {
 async fn a_read_bypasses_a_write_to_another_key_that_waits_for_a_permit() {
     let three = Three::start(ExecutorConfig { pace_patience: TIMEOUT * 2, ..ExecutorConfig::default() }).await;
     answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
-    let places: Vec<_> = std::iter::from_fn(|| three.pacer.try_acquire()).collect();
+    let permits: Vec<_> = std::iter::from_fn(|| three.pacer.try_acquire()).collect();
     let mut write = three.ask(put(2), later()).expect("taken");
     let mut own = three.ask(get_of(2), later()).expect("taken");
     let other = answer(three.ask(get_of(1), later()).expect("taken")).await.expect("read");
     assert!(matches!(other.body, ReplyBody::Entry(Some(_))), "{other:?}");
     let empty = Err(oneshot::error::TryRecvError::Empty);
     assert_eq!((write.try_recv(), own.try_recv()), (empty.clone(), empty), "the write has no permit");
-    drop(places);
+    drop(permits);
     answer(write).await.expect("written");
     let own = answer(own).await.expect("read");
     assert!(matches!(own.body, ReplyBody::Entry(Some(_))), "a read sent after the write sees it: {own:?}");

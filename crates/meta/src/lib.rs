@@ -18,6 +18,7 @@ pub mod catalog;
 mod codec;
 mod desired;
 mod drops;
+mod extensions;
 #[cfg(test)]
 mod fuzz;
 mod keys;
@@ -38,6 +39,7 @@ mod voters;
 pub use bootstrap::{BootstrapPeer, BootstrapRecord, MAX_BOOTSTRAP_PEERS, founder_list};
 pub use codec::Row;
 pub use drops::{DroppedMap, drop_map, forgotten, to_drop};
+pub use extensions::Extensions;
 pub use keys::MetaKey;
 pub use members::{find_member, intend, removed};
 pub use moves::Avoided;

@@ -4,7 +4,6 @@
 //! grid's active version to 2, which is possible only when every member has reported that version in its current
 //! incarnation.
 
-use super::catalog::Catalog;
 use super::codec::{Extra, Row};
 use super::keys::MetaKey;
 use super::planner::{RowChange, missing};
@@ -137,10 +136,6 @@ impl Capabilities {
 pub struct Pipelines {
     rows: BTreeMap<String, Versioned<PipelineRow>>,
     ids: Option<Versioned<IdsRow>>,
-    /// The tables and views of SQL.
-    pub catalog: Catalog,
-    /// The users. They are here because [`MetaView`] is released and cannot gain a field.
-    pub(super) access: super::access::AccessRow,
 }
 
 impl Pipelines {
@@ -151,8 +146,7 @@ impl Pipelines {
         } else if key == IDS {
             self.ids = read(key, revision, bytes)?;
         }
-        self.access.set(key, revision, bytes);
-        self.catalog.set(key, revision, bytes)
+        Ok(())
     }
 
     pub fn get(&self, name: &str) -> Option<&Versioned<PipelineRow>> {
@@ -180,7 +174,7 @@ impl MetaView {
     pub(super) fn runs_pipelines(&self, member: &MemberRow, counts: impl Fn(NodeId) -> bool) -> bool {
         let can_run = |member: &MemberRow, kind: &String| Capabilities::of(member).pipelines.contains(kind);
         let others = || self.members.values().map(|other| &other.row).filter(|other| counts(other.node));
-        let mut unfinished = self.pipelines.all().filter(|each| each.row.state != PipelineState::Finished);
+        let mut unfinished = self.extensions.pipelines.all().filter(|each| each.row.state != PipelineState::Finished);
         unfinished.all(|each| can_run(member, &each.row.kind) || !others().any(|other| can_run(other, &each.row.kind)))
     }
 
@@ -230,7 +224,7 @@ pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
 /// `ConditionFailed` when the name is taken; `Overloaded` at the limit; those of [`activate`].
 pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
     let name = &row.name;
-    if let Some(Versioned { row: present, .. }) = view.pipelines.get(name) {
+    if let Some(Versioned { row: present, .. }) = view.extensions.pipelines.get(name) {
         if (&present.kind, &present.arguments) == (&row.kind, &row.arguments) {
             return Ok(Vec::new());
         }
@@ -238,10 +232,10 @@ pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
         let remedy = format!("choose another name, or run `keystead pipeline cancel {name}` first");
         return Err(Error::new(Code::ConditionFailed, what).remedy(remedy));
     }
-    let issuer = view.pipelines.ids.as_ref();
+    let issuer = view.extensions.pipelines.ids.as_ref();
     let mut ids = issuer.map(|ids| ids.row.clone()).unwrap_or_default();
     let first = ids.next;
-    let end = first.checked_add(row.ids.len() as u32).filter(|_| view.pipelines.rows.len() < MAX_PIPELINES);
+    let end = first.checked_add(row.ids.len() as u32).filter(|_| view.extensions.pipelines.rows.len() < MAX_PIPELINES);
     ids.next = end.ok_or_else(|| {
         Error::new(Code::Overloaded, format!("a grid holds at most {MAX_PIPELINES} pipelines"))
             .remedy("cancel pipelines that have finished")

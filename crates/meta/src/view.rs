@@ -1,9 +1,9 @@
 //! A decoded view of all meta rows.
 
 use super::codec::Row;
+use super::extensions::Extensions;
 use super::keys::MetaKey;
 use super::pause::PauseRow;
-use super::pipelines::Pipelines;
 use super::rows::{
     DroppedRow, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, RemovedRow, ReplicaIdsRow,
 };
@@ -44,8 +44,8 @@ pub struct MetaView {
     pub map_ids: Option<Versioned<MapIdsRow>>,
     /// Present while movement is paused.
     pub pause: Option<Versioned<PauseRow>>,
-    /// The pipelines.
-    pub pipelines: Pipelines,
+    /// The pipelines, the SQL catalogue and the users.
+    pub extensions: Extensions,
 }
 
 impl MetaView {
@@ -67,7 +67,7 @@ impl MetaView {
     /// `CorruptRow`, naming the row; the view is then unchanged.
     pub fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
         match MetaKey::parse(key) {
-            None => self.pipelines.set(key, revision, bytes)?,
+            None => self.extensions.set(key, revision, bytes)?,
             Some(MetaKey::Grid) => self.grid = read(key, revision, bytes)?,
             Some(MetaKey::ReplicaIds) => self.replica_ids = read(key, revision, bytes)?,
             Some(MetaKey::MapIds) => self.map_ids = read(key, revision, bytes)?,

@@ -16,7 +16,7 @@ pub(super) async fn delete_cancelled(env: Arc<Env>) {
         let Some(port) = env.cluster.run(partition) else { continue };
         let view = env.cluster.view();
         let ids: Vec<u32> =
-            port.rows.pipeline_ids().into_iter().filter(|id| view.pipelines.is_cancelled(*id)).collect();
+            port.rows.pipeline_ids().into_iter().filter(|id| view.extensions.pipelines.is_cancelled(*id)).collect();
         if !ids.is_empty()
             && let Err(error) = delete(&env, partition, &port, &ids).await
         {

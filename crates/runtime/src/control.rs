@@ -39,7 +39,7 @@ impl PipelineService for Runtime {
 
     async fn list(&self) -> Result<Vec<PipelineInfo>> {
         self.env.cluster.refresh().await?;
-        Ok(self.env.cluster.view().pipelines.all().map(|each| info(&each.row)).collect())
+        Ok(self.env.cluster.view().extensions.pipelines.all().map(|each| info(&each.row)).collect())
     }
 
     async fn show(&self, name: &str) -> Result<PipelineReport> {
@@ -65,10 +65,11 @@ impl PipelineService for Runtime {
         let cluster = &self.env.cluster;
         cluster.refresh().await?;
         let row = find(&cluster.view(), name)?.row.clone();
-        let remove = |view: &MetaView| match view.pipelines.get(name).filter(|each| each.row.launch == row.launch) {
-            Some(present) => pipelines::replace(present, None),
-            None => Ok(Vec::new()),
-        };
+        let remove =
+            |view: &MetaView| match view.extensions.pipelines.get(name).filter(|each| each.row.launch == row.launch) {
+                Some(present) => pipelines::replace(present, None),
+                None => Ok(Vec::new()),
+            };
         cluster.change(&remove).await?;
         Ok(info(&row))
     }
@@ -226,7 +227,7 @@ impl Runtime {
 }
 
 pub(super) fn find<'a>(view: &'a MetaView, name: &str) -> Result<&'a Versioned<PipelineRow>> {
-    view.pipelines.get(name).ok_or_else(|| no_such_pipeline(name))
+    view.extensions.pipelines.get(name).ok_or_else(|| no_such_pipeline(name))
 }
 
 pub(super) fn no_such_pipeline(name: &str) -> Error {

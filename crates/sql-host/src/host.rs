@@ -47,7 +47,7 @@ fn unless_absent<T>(result: Result<T>) -> Result<()> {
 fn has_finished(node: &Node, name: &str) -> Result<bool> {
     let view = node.directory.view();
     let cancelled = || Error::new(Code::TaskCancelled, format!("the job {name} was cancelled"));
-    let row = &view.pipelines.get(name).ok_or_else(cancelled)?.row;
+    let row = &view.extensions.pipelines.get(name).ok_or_else(cancelled)?.row;
     match (&row.error, row.state) {
         // A final code, so that the call is not repeated.
         (Some(error), _) if error.code.retry() != Retry::Never => {
@@ -124,7 +124,7 @@ impl Host for PeerHost {
             let view = node.directory.view();
             // The statement is checked next, so it sees a grant that was just given on another peer.
             node.access.follow(&view);
-            Ok(view.pipelines.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect())
+            Ok(view.extensions.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect())
         })
         .await
     }

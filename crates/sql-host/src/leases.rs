@@ -48,7 +48,7 @@ impl Leases {
         let mut absent_since = BTreeMap::<NodeId, Instant>::new();
         loop {
             let view = views.borrow_and_update().clone();
-            let jobs = view.pipelines.all().map(|each| &each.row).filter(|row| row.kind == job::KIND);
+            let jobs = view.extensions.pipelines.all().map(|each| &each.row).filter(|row| row.kind == job::KIND);
             let owned: Vec<(&str, NodeId)> =
                 jobs.filter_map(|row| Some((row.name.as_str(), job::owner(&row.arguments)?.parse().ok()?))).collect();
             absent_since.retain(|absent, _| {

@@ -19,9 +19,9 @@ const TOKEN_HASH: &str = "token_hash";
 
 /// The row's revision and bytes, if it exists.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct AccessRow(Option<(u64, Bytes)>);
+pub(super) struct Users(Option<(u64, Bytes)>);
 
-impl AccessRow {
+impl Users {
     /// Applies a meta row if it is this one.
     pub(super) fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) {
         if key == KEY {
@@ -31,15 +31,15 @@ impl AccessRow {
 }
 
 /// Leaves out the hashes.
-impl fmt::Debug for AccessRow {
+impl fmt::Debug for Users {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("AccessRow").field(&self.0.as_ref().map(|(revision, _)| revision)).finish()
+        f.debug_tuple("Users").field(&self.0.as_ref().map(|(revision, _)| revision)).finish()
     }
 }
 
 /// The row's revision and bytes.
 pub fn stored(view: &MetaView) -> Option<(u64, &[u8])> {
-    view.pipelines.access.0.as_ref().map(|(revision, bytes)| (*revision, &bytes[..]))
+    view.extensions.users.0.as_ref().map(|(revision, bytes)| (*revision, &bytes[..]))
 }
 
 /// Replaces the row, on the condition that it has not changed.

@@ -27,11 +27,11 @@ impl Runtime {
         activate(&view, PIPELINES_VERSION)?;
 
         let mut pipelines = Vec::new();
-        let rows: Vec<PipelineRow> = view.pipelines.all().map(|each| each.row.clone()).collect();
+        let rows: Vec<PipelineRow> = view.extensions.pipelines.all().map(|each| each.row.clone()).collect();
         for row in rows.into_iter().filter(|row| !serves_a_client(row)) {
             activity.set(format!("saving pipeline {}", row.name));
             let saved = match self.create_savepoint(&row.name, Some(&below(url, SAVEPOINTS)), false).await {
-                Err(_) if cluster.view().pipelines.get(&row.name).is_none() => continue,
+                Err(_) if cluster.view().extensions.pipelines.get(&row.name).is_none() => continue,
                 saved => saved?,
             };
             let path = saved.url.split('?').next().unwrap_or_default().trim_end_matches('/');
@@ -54,7 +54,7 @@ impl Runtime {
             id: id.to_owned(),
             created_ms: self.env.clock.unix_ms(),
             maps: view.maps.values().map(|map| map.row.descriptor.clone()).collect(),
-            catalog: view.pipelines.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect(),
+            catalog: view.extensions.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect(),
             pipelines,
             files,
         };

@@ -83,7 +83,7 @@ impl Runtime {
     /// Checks that the grid is empty, and marks it.
     async fn begin_restore(&self, marker: &str, activity: &Activity) -> Result<()> {
         let check = |view: &MetaView| {
-            if view.pipelines.all().next().is_some() || view.pipelines.catalog.all().next().is_some() {
+            if view.extensions.pipelines.all().next().is_some() || view.extensions.catalog.all().next().is_some() {
                 return Err(not_empty("pipelines or SQL tables"));
             }
             if view.maps.keys().any(|name| name.starts_with(MARKER) && name != marker) {

@@ -173,7 +173,12 @@ impl Runtime {
         let until = Instant::now() + Duration::from_millis(query.timeout_ms).min(ATTEMPT);
         let find = || {
             let view = cluster.view();
-            let row = view.pipelines.get(&query.name).map(|each| &each.row).filter(|row| row.launch == query.launch)?;
+            let row = view
+                .extensions
+                .pipelines
+                .get(&query.name)
+                .map(|each| &each.row)
+                .filter(|row| row.launch == query.launch)?;
             Some((row.clone(), Layout::new(row, view.partitions())))
         };
         if find().is_none() {

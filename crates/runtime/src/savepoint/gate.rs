@@ -65,9 +65,9 @@ impl Gates {
 
     /// Forgets cancelled pipelines, ended runs and abandoned cuts.
     pub fn tidy(&self, view: &MetaView) {
-        lock(&self.epochs).retain(|id, _| !view.pipelines.is_cancelled(*id));
+        lock(&self.epochs).retain(|id, _| !view.extensions.pipelines.is_cancelled(*id));
         lock(&self.gates).retain(|gate| {
-            let is_live = !gate.port.has_ended() && !view.pipelines.is_cancelled(gate.layout.id(0));
+            let is_live = !gate.port.has_ended() && !view.extensions.pipelines.is_cancelled(gate.layout.id(0));
             gate.keep_captures(|_| is_live);
             is_live
         });
@@ -175,7 +175,8 @@ impl Gate {
         }
         self.store(CutRow { epoch, ..before }).await?;
         let view = env.cluster.view();
-        let has_checkpoints = view.pipelines.get(&self.layout.name).is_some_and(|it| it.row.checkpoints.is_some());
+        let has_checkpoints =
+            view.extensions.pipelines.get(&self.layout.name).is_some_and(|it| it.row.checkpoints.is_some());
         let capture = Capture {
             epochs: (before.epoch, epoch),
             images: Mutex::default(),

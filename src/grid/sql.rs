@@ -10,8 +10,8 @@ use crate::clock;
 use crate::compute::{Registry, SQL_STEP};
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
-use crate::net::Listener;
 use crate::net::grpc::Routes;
+use crate::net::{ACCEPT_PAUSE, Listener, next_connection};
 use crate::node::{Node, Ports};
 use crate::stream::{self, Kinds};
 use keystead_sql::functions::Functions;
@@ -20,13 +20,10 @@ use keystead_sql::session::{DEFAULT_MEMORY_BYTES, Engine, job};
 use keystead_sql_host::step::SqlStep;
 use keystead_sql_host::{PeerHost, PostgresLogin};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// With less, a sort cannot merge what it has spilled.
 const MIN_MEMORY_BYTES: usize = 8 << 20;
-/// The usual cause of a failed accept, running out of file descriptors, takes a while to clear.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What the builder has collected.
 pub(super) struct Setup {
@@ -111,14 +108,10 @@ impl Sql {
         let Ok(node) = self.host.node() else { return };
         let (server, access, acceptor) = (Server::new(self.engine.clone()), node.access.clone(), node.acceptor());
         clock::spawn(async move {
-            while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
-                let served = accepted.map_err(|error| error.to_string()).and_then(|(socket, from)| {
-                    let login = Box::new(PostgresLogin::new(access.clone(), acceptor.clone(), from));
-                    let stop = stop.clone().cancelled_owned();
-                    server.accept(Box::new(socket), login, stop).map_err(|error| error.to_string())
-                });
-                if let Err(error) = served {
-                    tracing::warn!(error, "a Postgres connection could not be accepted");
+            while let Some((io, from)) = stop.run_until_cancelled(next_connection(&mut *listener, "postgres")).await {
+                let login = Box::new(PostgresLogin::new(access.clone(), acceptor.clone(), from));
+                if let Err(error) = server.accept(Box::new(io), login, stop.clone().cancelled_owned()) {
+                    tracing::warn!(%error, "a Postgres connection could not be served");
                     clock::sleep(ACCEPT_PAUSE).await;
                 }
             }

@@ -75,11 +75,7 @@ pub async fn serve(mut listener: Box<dyn Listener>, processes: Box<dyn Processes
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let permit = permits.clone().acquire_owned().await;
-        let Ok((io, _)) = listener.accept().await else {
-            // The usual cause, running out of file descriptors, takes a while to clear.
-            clock::sleep(Duration::from_millis(100)).await;
-            continue;
-        };
+        let (io, _) = keystead_net::next_connection(&mut *listener, "http").await;
         let front = front.clone();
         clock::spawn(async move {
             let service = hyper::service::service_fn(|request: Request<hyper::body::Incoming>| {

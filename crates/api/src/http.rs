@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use keystead_net::{BoxIo, Listener};
+use keystead_net::{BoxIo, Listener, next_connection};
 use keystead_node::GridService;
 use std::future::Future;
 use std::io;
@@ -58,16 +58,7 @@ impl axum::serve::Listener for Port {
     type Addr = String;
 
     async fn accept(&mut self) -> (BoxIo, String) {
-        loop {
-            match self.listener.accept().await {
-                Ok(accepted) => return accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "an HTTP connection could not be accepted");
-                    // The usual cause, running out of file descriptors, takes a while to clear.
-                    keystead_base::clock::sleep(std::time::Duration::from_millis(100)).await;
-                }
-            }
-        }
+        next_connection(&mut *self.listener, "http").await
     }
 
     fn local_addr(&self) -> io::Result<String> {

@@ -5,6 +5,7 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 #![allow(missing_docs, reason = "most public items serve only the crates above")]
 
+mod accept;
 pub mod grpc;
 pub mod membership;
 pub mod memory;
@@ -12,6 +13,7 @@ pub mod peer;
 mod tcp;
 mod tls;
 
+pub use accept::{ACCEPT_PAUSE, next_connection};
 pub use tcp::{TcpFrom, TcpNetwork, open_files_limit};
 pub use tls::{Acceptor, ClientTls, Remote, TlsError, TlsMode, TlsNetwork, invalid_tls};
 

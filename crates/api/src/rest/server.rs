@@ -8,7 +8,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use keystead_base::clock;
-use keystead_net::{BoxIo, Listener, Remote, open_files_limit};
+use keystead_net::{BoxIo, Listener, Remote, next_connection, open_files_limit};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -23,8 +23,6 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_HEAD_BYTES: usize = 128 << 10;
 /// The time for requests in flight at a shutdown.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
-/// The usual cause of a failed accept, running out of file descriptors, takes a while to clear.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What the accept loop knows of a connection.
 #[derive(Default)]
@@ -52,15 +50,7 @@ pub async fn serve(mut listener: Box<dyn Listener>, site: Site, stop: Cancellati
     let site = Arc::new(site);
     let most = open_files_limit().map_or(MAX_CONNECTIONS, |files| (files / 8).clamp(1, MAX_CONNECTIONS));
     let mut open = VecDeque::<Arc<Slot>>::new();
-    while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
-        let (io, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "an HTTP connection could not be accepted");
-                clock::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+    while let Some((io, address)) = stop.run_until_cancelled(next_connection(&mut *listener, "http")).await {
         open.retain(|slot| !slot.closed.is_cancelled());
         if open.len() >= most {
             // Otherwise strangers could hold every slot, and the peer would fail its probes.

@@ -1,10 +1,10 @@
-//! The accept loop. It is written here rather than taken from tonic because tonic spawns each
+//! The gRPC server. It is written here rather than taken from tonic because tonic spawns each
 //! connection with `tokio::spawn`, outside the node's gate.
 
 use super::admission::{Admission, over_limit};
 use super::raw::{RawService, recognized};
 use super::{GatedIo, GrpcConfig, NodeExecutor};
-use crate::{Acceptor, BoxIo, Listener};
+use crate::{Acceptor, BoxIo, Listener, next_connection};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -16,9 +16,6 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
-
-/// Backoff after a failed accept: the usual cause, running out of file descriptors, takes time to clear.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Time for a connection beyond the limit to identify its protocol.
 const FIRST_CALL_OVER_LIMIT: Duration = Duration::from_secs(1);
@@ -70,9 +67,8 @@ pub async fn serve_with(
         let accepted = tokio::select! {
             biased;
             () = &mut shutdown => break,
-            accepted = accept(&mut listener) => accepted,
+            accepted = next_connection(&mut *listener, "grpc") => accepted,
         };
-        let Some(accepted) = accepted else { continue };
         let Some(slot) = limiter.slot() else {
             tracing::debug!("closed a connection: the connection limit is reached");
             continue;
@@ -117,20 +113,6 @@ impl ConnectionLimiter {
             Some(ConnectionPermit { _permit: permit, is_reserved })
         };
         of(&self.any, false).or_else(|| of(&self.reserved, true))
-    }
-}
-
-async fn accept(listener: &mut Box<dyn Listener>) -> Option<(BoxIo, String)> {
-    match listener.accept().await {
-        Ok((io, from)) => {
-            tracing::trace!(from, "connection accepted");
-            Some((io, from))
-        }
-        Err(error) => {
-            tracing::warn!(%error, "no connection could be accepted");
-            clock::sleep(ACCEPT_PAUSE).await;
-            None
-        }
     }
 }
 

@@ -16,7 +16,7 @@ use keystead_base::error::{Code, Result};
 use keystead_base::flow::Backoff;
 use keystead_base::types::redis;
 use keystead_meta::pipelines::activate;
-use keystead_net::Listener;
+use keystead_net::{Listener, next_connection};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -44,17 +44,12 @@ pub fn serve(node: Arc<Node>, mut listener: Box<dyn Listener>, stop: Cancellatio
     let (started, connections, lanes, preparing) = (Instant::now(), 0.into(), OnceLock::new(), Default::default());
     let server = Arc::new(Server { node, port, started, connections, lanes, preparing });
     clock::spawn(async move {
-        while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
-            match accepted {
-                Ok((mut io, _)) if server.connections.load(Ordering::Relaxed) >= server.max_connections() => {
-                    let refusal = io.write_all(b"-ERR max number of clients reached\r\n");
-                    let _ = clock::timeout(Duration::from_millis(10), refusal).await;
-                }
-                Ok((io, from)) => connection::start(&server, io, from, stop.clone()),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a Redis connection");
-                    clock::sleep(Duration::from_millis(100)).await;
-                }
+        while let Some((mut io, from)) = stop.run_until_cancelled(next_connection(&mut *listener, "redis")).await {
+            if server.connections.load(Ordering::Relaxed) >= server.max_connections() {
+                let refusal = io.write_all(b"-ERR max number of clients reached\r\n");
+                let _ = clock::timeout(Duration::from_millis(10), refusal).await;
+            } else {
+                connection::start(&server, io, from, stop.clone());
             }
         }
         server.node.redis.hub.close_all();

@@ -9,7 +9,7 @@ use crate::config::{Backend, Listeners, NodeConfig, Protocol, address_list, chec
 use crate::error::{Code, Error, Result};
 use crate::meta::TaskMark;
 use crate::net::open_files_limit;
-use crate::node::{Node, NodeSettings, Ports};
+use crate::node::{Node, NodeParts, NodeSettings, Ports};
 use crate::stream::engine::Factory;
 use crate::stream::{self, Kinds, Pipeline};
 use futures::future::BoxFuture;
@@ -349,15 +349,9 @@ impl GridBuilder {
             api::routes_with_pipelines(node.clone(), node.pipelines.clone(), sql.attach(&node, &limits), &limits)
                 .inspect(|routes| services = routes.clone())
         };
-        let node = Node::start_with_pipelines(
-            settings,
-            self.partitions_given,
-            ports.clone(),
-            tasks,
-            (registry, kinds, self.savepoints),
-            routes,
-        )
-        .await?;
+        let (partitions_given, savepoints) = (self.partitions_given, self.savepoints);
+        let parts = NodeParts { settings, partitions_given, ports: ports.clone(), tasks, registry, kinds, savepoints };
+        let node = Node::start_from(parts, routes).await?;
         let stop_listeners = CancellationToken::new();
         let http = http.map(|bound| bound.serve(&node, services, &node.acceptor(), stop_listeners.clone()));
         let in_process = Arc::new(api::InProcess::new(node.clone(), node.address(), &limits));

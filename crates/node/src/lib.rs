@@ -30,6 +30,7 @@ pub use keystead_partition::executor::{Answer, Answered, StreamAnswer, StreamOut
 pub use keystead_wire::{Stamped, Stamper};
 pub use leadership::elections::Elections;
 pub use leadership::parking::ParkingConfig;
+pub use lifecycle::assembly::NodeParts;
 pub use lifecycle::housekeeping::HousekeepingConfig;
 pub use lifecycle::node::{Ended, Node};
 pub use lifecycle::settings::NodeSettings;

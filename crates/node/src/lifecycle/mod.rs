@@ -1,5 +1,6 @@
 //! Starts a node, supervises its background tasks and shuts it down in order.
 
+pub(crate) mod assembly;
 pub(crate) mod catching_up;
 pub(crate) mod grid_service;
 pub(crate) mod housekeeping;

@@ -1,28 +1,26 @@
-//! A running peer: construction from its ports, supervision and orderly shutdown.
+//! A running peer: its components, its start and its orderly shutdown.
 
+use super::assembly::{NodeParts, assemble};
 use super::housekeeping::{Housekeeper, HousekeepingConfig};
-use super::opening::{backend_is_recorded, listen, open_backend, open_identity, open_log, open_spool, prepare_dir};
 use super::peer_calls::PeerCalls;
 use super::settings::NodeSettings;
-use crate::access::{self, Access};
+use crate::access::Access;
 use crate::admin::clock_watch::ClockWatch;
 use crate::admin::doctor::Doctor;
 use crate::admin::stats::Stats;
 use crate::admin::status::Status;
-use crate::cluster::bootstrap::{Bootstrap, BootstrapSettings};
+use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::directory::Directory;
 use crate::cluster::ports::Ports;
 use crate::control::meta_store::MetaStore;
-use crate::control::movement::{Movement, MovementStats};
-use crate::control::recovery::{Absence, Recover};
+use crate::control::movement::Movement;
+use crate::control::recovery::Recover;
 use crate::control::throttle::Throttle;
-use crate::control::users::{COPY_FILE, UserFollower, UserMetadata};
+use crate::control::users::{COPY_FILE, UserFollower};
 use crate::leadership::elections::Elections;
 use crate::leadership::parking::Parking;
-use crate::replicas::hosting::{Hosting, HostingParts};
+use crate::replicas::hosting::Hosting;
 use crate::replicas::memory_keeper::MemoryKeeper;
-use crate::replicas::rollback;
-use crate::replicas::rollback::Gate;
 use crate::routing::router::Router;
 use crate::tasks::cancelling::Canceller;
 use crate::tasks::jobs::Jobs;
@@ -30,17 +28,15 @@ use crate::tasks::scatter_step::Mapper;
 use crate::watch::Watching;
 use crate::watch::replicated_maps::ReplicatedMaps;
 use futures::future::BoxFuture;
-use keystead_base::clock::{self, ThreadKind, run_on};
-use keystead_base::config::DEFAULT_PARTITIONS;
+use keystead_base::clock;
 use keystead_base::error::{Error, Result};
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_net::Listener;
 use keystead_net::grpc::{self, Routes};
 use keystead_net::peer::PeerTransport;
+use keystead_partition::TaskRunner;
 use keystead_partition::compute::Registry;
-use keystead_partition::{FeedPool, Memory, TaskRunner};
-use keystead_raft::network::{IncomingSnapshots, Transfers};
-use keystead_runtime::{Kinds, Runtime};
+use keystead_runtime::{Kinds, Runtime, SavepointSettings};
 use keystead_storage::disk::DirLock;
 use keystead_storage::log::{Recovery, SharedLog};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -97,14 +93,14 @@ pub struct Node {
     pub allows_small_map_limits: std::sync::atomic::AtomicBool,
     /// A handle to this node, for background work that outlives the call that started it.
     pub(crate) myself: Weak<Node>,
-    transport: Arc<PeerTransport>,
+    pub(super) transport: Arc<PeerTransport>,
     pub(crate) log: SharedLog,
-    address: String,
+    pub(super) address: String,
     pub(crate) recovery: Recovery,
     pub stop: CancellationToken,
-    ended: watch::Sender<Option<Ended>>,
-    tasks: Mutex<Vec<clock::JoinHandle<()>>>,
-    lock: Mutex<Option<Box<dyn DirLock>>>,
+    pub(super) ended: watch::Sender<Option<Ended>>,
+    pub(super) tasks: Mutex<Vec<clock::JoinHandle<()>>>,
+    pub(super) lock: Mutex<Option<Box<dyn DirLock>>>,
 }
 
 impl Node {
@@ -120,209 +116,37 @@ impl Node {
         registry: Arc<Registry>,
         routes: impl FnOnce(Arc<Node>) -> Result<Routes>,
     ) -> Result<Arc<Self>> {
-        Box::pin(Node::start_with_pipelines(
-            settings,
-            false,
-            ports,
-            tasks,
-            (registry, Kinds::new(), Default::default()),
-            routes,
-        ))
-        .await
+        let (kinds, savepoints) = (Kinds::new(), SavepointSettings::default());
+        let parts = NodeParts { settings, partitions_given: false, ports, tasks, registry, kinds, savepoints };
+        Node::start_from(parts, routes).await
     }
 
-    /// As [`Node::start`], with the code of pipelines. The default partition count yields to the other founders'
-    /// unless `partitions_given` is set.
-    pub async fn start_with_pipelines(
-        settings: NodeSettings,
-        partitions_given: bool,
-        ports: Ports,
-        tasks: Arc<dyn TaskRunner>,
-        (registry, kinds, savepoints): (Arc<Registry>, Kinds, keystead_runtime::SavepointSettings),
-        routes: impl FnOnce(Arc<Node>) -> Result<Routes>,
-    ) -> Result<Arc<Self>> {
-        let lock = prepare_dir(&ports, &settings.data).await?;
-        let (file, mut identity) = open_identity(&ports, &settings.data).await?;
-        let spool = open_spool(&ports, &settings.data).await?;
-        // Open both concurrently: they account for most of the reads of a restart.
-        let opened =
-            futures::future::join(open_backend(&ports, &settings.data), open_log(&ports, &settings, &identity));
-        let (backend, log) = opened.await;
-        let (backend, (log, recovery)) = (backend?, log?);
-        backend_is_recorded(&identity, backend.name(), &settings.data)?;
-        (identity.log_created, identity.backend) = (true, Some(backend.name().to_owned()));
-        rollback::check_start(&mut identity, log.opened_at(), &settings, &ports).await?;
-        identity.history.address = Some(settings.advertise.clone().unwrap_or_else(|| settings.listen.clone()));
-        let (saved, copy) = (file.clone(), identity.clone());
-        run_on(&ports.threads, ThreadKind::Backend, move || saved.save(&copy)).await??;
-        let directory = Directory::new(&settings.name, identity);
-        let (listener, address) = listen(&settings, &ports, &directory).await?;
-        let greeting = directory.clone();
-        let transport = PeerTransport::new(
-            Arc::new(move || greeting.greeting()),
-            ports.network.clone(),
-            directory.clone(),
-            settings.peer.clone(),
-        );
-        transport.announce(log.acknowledged());
-        let memory = Memory::new(settings.memory);
-        let transfers = Arc::<Transfers>::default();
-        let hosting = Arc::new(Hosting::new(HostingParts {
-            memory: memory.clone(),
-            ports: ports.clone(),
-            directory: directory.clone(),
-            data: settings.data.clone(),
-            log: log.clone(),
-            backend,
-            transport: transport.clone(),
-            gate: Arc::new(Gate::new(directory.clone(), transport.clone())),
-            transfers: transfers.clone(),
-            receptions: IncomingSnapshots::new(settings.receptions.clone())
-                .spooling(spool, ports.threads.clone())
-                .counted(transfers.clone()),
-            tasks,
-            group_config: settings.group.clone(),
-            network_config: settings.raft_network.clone(),
-            executor_config: settings.executor.clone(),
-            max_concurrent_changes: settings.starts_at_once,
-            feeds: FeedPool::new(settings.watch.feed_limits(memory.limit()), memory.clone()),
-        }));
-        let router = Arc::new(Router::new(hosting.clone(), directory.clone()));
-        let stop = CancellationToken::new();
-        let watching = Watching::new(hosting.clone(), router.clone(), settings.watch.clone(), stop.clone());
-        let replicated_maps = ReplicatedMaps::new(directory.clone(), watching.clone(), memory.clone());
-        let meta_store = Arc::new(MetaStore::new(directory.clone(), router.clone(), hosting.clone()));
-        let status = Arc::new(Status {
-            directory: directory.clone(),
-            hosting: hosting.clone(),
-            router: router.clone(),
-            transport: transport.clone(),
-        });
-        let bootstrap = Arc::new(Bootstrap {
-            settings: BootstrapSettings {
-                name: settings.name.clone(),
-                address: address.clone(),
-                zone: settings.zone.clone(),
-                weight: settings.weight,
-                seeds: settings.seeds.clone(),
-                partitions: Some(settings.partitions).filter(|count| partitions_given || *count != DEFAULT_PARTITIONS),
-                replicas: settings.replicas,
-            },
-            directory: directory.clone(),
-            file,
-            transport: transport.clone(),
-            threads: ports.threads.clone(),
-            random: ports.random.clone(),
-            clock: ports.clock.clone(),
-            network: ports.network.clone(),
-            progress: Mutex::default(),
-            reported: Mutex::default(),
-            changing: tokio::sync::Mutex::new(()),
-        });
-        let clock_watch = Arc::new(ClockWatch::new(status.clone()));
-        let canceller = Arc::new(Canceller {
-            directory: directory.clone(),
-            transport: transport.clone(),
-            cancelled: hosting.cancelled.clone(),
-        });
-        let housekeeper = Arc::new(Housekeeper {
-            directory: directory.clone(),
-            hosting: hosting.clone(),
-            clock: clock_watch.clone(),
-            config: settings.housekeeping.clone(),
-        });
-        let mapper = Arc::new(Mapper::new(hosting.clone(), router.clone(), registry.clone()));
-        let elections = Arc::new(Elections::new(directory.clone(), hosting.clone(), transport.clone()));
-        let jobs = Jobs::new(hosting.clone(), router.clone(), registry.clone());
-        let movement = Arc::new(Movement::new(
-            directory.clone(),
-            meta_store.clone(),
-            settings.movement.clone(),
-            Arc::new(MovementStats::default()),
-        ));
-        let (seen, held, watched) = (directory.clone(), hosting.clone(), clock_watch.clone());
-        let doctor = Arc::new(Doctor::new(seen, held, watched, movement.clone(), transport.clone()));
-        let parking = Arc::new(Parking::new(elections.clone(), settings.parking.clone()));
-        let throttle = Arc::new(Throttle {
-            hosting: hosting.clone(),
-            directory: directory.clone(),
-            config: settings.budget.clone(),
-            p99: Default::default(),
-        });
-        let pipelines =
-            crate::tasks::pipelines::runtime(hosting.clone(), router.clone(), meta_store.clone(), (kinds, savepoints));
-        let redis = Arc::new(crate::redis::Peers::new(hosting.clone(), router.clone()));
-        let stats = Arc::new(Stats::new(hosting.clone(), pipelines.clone()));
-        let access = Arc::new(Access::new(access::Parts {
-            metadata: Arc::new(UserMetadata { store: meta_store.clone(), router: router.clone() }),
-            clock: ports.clock.clone(),
-            threads: ports.threads.clone(),
-            node: directory.me(),
-            data: settings.data.clone(),
-            requires_tls: ports.network.acceptor().requires_tls(),
-        })?);
-        let copy = settings.data.join(COPY_FILE);
-        let recover = Arc::new(Recover {
-            directory: directory.clone(),
-            access: access.clone(),
-            hosting: hosting.clone(),
-            meta_store: meta_store.clone(),
-            bootstrap: bootstrap.clone(),
-            transport: transport.clone(),
-            absence: Absence::new(directory.clone(), hosting.clone(), settings.movement.replace_after),
-            one: tokio::sync::Mutex::new(()),
-            failed: Mutex::default(),
-        });
-        let users = UserFollower { access: access.clone(), store: meta_store.clone(), ports: ports.clone(), copy };
-        let node = Arc::new_cyclic(|myself| Node {
-            access,
-            stats,
-            redis,
-            directory,
-            hosting,
-            router,
-            watching,
-            replicated_maps,
-            meta_store,
-            status,
-            settings,
-            bootstrap,
-            housekeeper,
-            clock_watch,
-            movement,
-            doctor,
-            throttle,
-            recover,
-            canceller,
-            mapper,
-            jobs,
-            elections,
-            parking,
-            pipelines,
-            registry,
-            allows_small_map_limits: false.into(),
-            myself: myself.clone(),
-            transport,
-            log,
-            address,
-            recovery,
-            stop,
-            ended: watch::Sender::new(None),
-            tasks: Mutex::default(),
-            lock: Mutex::new(Some(lock)),
-        });
+    /// As [`Node::start`], with everything that a peer can be given.
+    pub async fn start_from(parts: NodeParts, routes: impl FnOnce(Arc<Node>) -> Result<Routes>) -> Result<Arc<Self>> {
+        let (node, listener) = assemble(parts).await?;
         node.serve(listener, routes(node.clone())?);
-        node.keep(clock::spawn(async move { users.work().await }));
-        let jobs = node.jobs.clone();
-        node.keep(clock::spawn(async move { jobs.work().await }));
-        let throttle = node.throttle.clone();
-        node.keep(clock::spawn(async move { throttle.work().await }));
-        if memory.limit().is_some() {
-            node.keep(clock::spawn(MemoryKeeper::new(memory).work()));
-        }
-        let living = node.clone();
-        node.keep(clock::spawn(async move { living.supervise().await }));
+        node.spawn_workers();
         Ok(node)
+    }
+
+    fn spawn_workers(self: &Arc<Self>) {
+        let parts = &self.hosting.parts;
+        let users = UserFollower {
+            access: self.access.clone(),
+            store: self.meta_store.clone(),
+            ports: parts.ports.clone(),
+            copy: self.settings.data.join(COPY_FILE),
+        };
+        self.keep(clock::spawn(async move { users.work().await }));
+        let jobs = self.jobs.clone();
+        self.keep(clock::spawn(async move { jobs.work().await }));
+        let throttle = self.throttle.clone();
+        self.keep(clock::spawn(async move { throttle.work().await }));
+        if parts.memory.limit().is_some() {
+            self.keep(clock::spawn(MemoryKeeper::new(parts.memory.clone()).work()));
+        }
+        let node = self.clone();
+        self.keep(clock::spawn(async move { node.supervise().await }));
     }
 
     pub(crate) fn keep(&self, task: clock::JoinHandle<()>) {

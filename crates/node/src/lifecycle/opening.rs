@@ -4,6 +4,7 @@ use super::settings::NodeSettings;
 use crate::cluster::directory::Directory;
 use crate::cluster::identity::{Identity, IdentityFile};
 use crate::cluster::ports::{OpenBackend, Ports};
+use crate::replicas::rollback;
 use keystead_base::clock::{ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_net::Listener;
@@ -57,7 +58,34 @@ fn lock_holder(error: &io::Error) -> String {
     error.get_ref().map_or_else(String::new, |holder| format!(" ({holder})"))
 }
 
-pub(crate) async fn open_identity(ports: &Ports, data: &Path) -> Result<(Arc<IdentityFile>, Identity)> {
+/// The opened contents of a data directory.
+pub(crate) struct Stores {
+    pub(crate) identity_file: Arc<IdentityFile>,
+    pub(crate) identity: Identity,
+    pub(crate) spool: SpoolDir,
+    pub(crate) backend: Arc<dyn StateBackend>,
+    pub(crate) log: SharedLog,
+    pub(crate) recovery: Recovery,
+}
+
+/// Opens what a locked data directory holds, and records this start in its identity.
+pub(crate) async fn open_stores(ports: &Ports, settings: &NodeSettings) -> Result<Stores> {
+    let (identity_file, mut identity) = open_identity(ports, &settings.data).await?;
+    let spool = open_spool(ports, &settings.data).await?;
+    // Open both concurrently: they account for most of the reads of a restart.
+    let opened = futures::future::join(open_backend(ports, &settings.data), open_log(ports, settings, &identity));
+    let (backend, log) = opened.await;
+    let (backend, (log, recovery)) = (backend?, log?);
+    backend_is_recorded(&identity, backend.name(), &settings.data)?;
+    (identity.log_created, identity.backend) = (true, Some(backend.name().to_owned()));
+    rollback::check_start(&mut identity, log.opened_at(), settings, ports).await?;
+    identity.history.address = Some(settings.advertise.clone().unwrap_or_else(|| settings.listen.clone()));
+    let (file, copy) = (identity_file.clone(), identity.clone());
+    run_on(&ports.threads, ThreadKind::Backend, move || file.save(&copy)).await??;
+    Ok(Stores { identity_file, identity, spool, backend, log, recovery })
+}
+
+async fn open_identity(ports: &Ports, data: &Path) -> Result<(Arc<IdentityFile>, Identity)> {
     let file = Arc::new(IdentityFile::new(ports.disk.clone(), data));
     let (opened, random) = (file.clone(), ports.random.clone());
     let identity = run_on(&ports.threads, ThreadKind::Backend, move || opened.begin_incarnation(&*random)).await??;
@@ -68,7 +96,7 @@ pub(crate) async fn open_identity(ports: &Ports, data: &Path) -> Result<(Arc<Ide
 ///
 /// # Errors
 /// `InvalidConfig` when another one does.
-pub(crate) fn backend_is_recorded(identity: &Identity, name: &str, data: &Path) -> Result<()> {
+fn backend_is_recorded(identity: &Identity, name: &str, data: &Path) -> Result<()> {
     match identity.backend.as_deref() {
         Some(kept) if kept != name => {
             let what = format!("the data directory was written by the backend {kept}, but {name} was requested");
@@ -81,7 +109,7 @@ pub(crate) fn backend_is_recorded(identity: &Identity, name: &str, data: &Path) 
 
 /// Opens the state backend. A backend that is too damaged to open is moved aside for inspection and replaced by an
 /// empty one. Whether the log or other peers can restore its contents is determined later.
-pub(crate) async fn open_backend(ports: &Ports, data: &Path) -> Result<Arc<dyn StateBackend>> {
+async fn open_backend(ports: &Ports, data: &Path) -> Result<Arc<dyn StateBackend>> {
     let (open, disk, data) = (ports.backend.clone(), ports.disk.clone(), data.to_owned());
     let work = move || {
         let dir = data.join("state");
@@ -140,16 +168,12 @@ fn restore_files(disk: &dyn Disk, name: &str, aside: &Path, dir: &Path) -> io::R
     disk.sync_dir(aside)
 }
 
-pub(crate) async fn open_spool(ports: &Ports, data: &Path) -> Result<SpoolDir> {
+async fn open_spool(ports: &Ports, data: &Path) -> Result<SpoolDir> {
     let (disk, dir) = (ports.disk.clone(), data.join("incoming"));
     run_on(&ports.threads, ThreadKind::Backend, move || SpoolDir::open(disk, &dir)).await?
 }
 
-pub(crate) async fn open_log(
-    ports: &Ports,
-    settings: &NodeSettings,
-    identity: &Identity,
-) -> Result<(SharedLog, Recovery)> {
+async fn open_log(ports: &Ports, settings: &NodeSettings, identity: &Identity) -> Result<(SharedLog, Recovery)> {
     let (disk, threads, dir) = (ports.disk.clone(), ports.threads.clone(), settings.data.join("log"));
     let config = settings.log.clone();
     let open = {

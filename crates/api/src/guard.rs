@@ -84,8 +84,10 @@ async fn respond(guard: Guard, form: Form, request: Request, next: Next) -> Resp
         return wire::status(&overloaded(guard.most, "calls in flight")).into_http();
     };
     let (mut head, body) = request.into_parts();
-    if let Err(error) = access::admit(guard.access.as_ref(), &mut head).await {
-        return wire::status(&error).into_http();
+    match access::admit(guard.access.as_ref(), &mut head).await {
+        Ok(()) => {}
+        Err(denial) if denial.is_failed_login() => return wire::failed_login_status(&denial.error).into_http(),
+        Err(denial) => return wire::status(&denial.error).into_http(),
     }
     let response = next.run(Request::from_parts(head, body)).await;
     let refused = Status::from_header_map(response.headers()).and_then(|status| transport_error(&status));

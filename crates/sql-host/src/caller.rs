@@ -38,7 +38,9 @@ fn resource_of(resource: &Resource) -> access::Resource<'_> {
 #[async_trait::async_trait]
 impl session::Caller for SqlCaller {
     fn check(&self, role: Role, resource: &Resource) -> session::Result<()> {
-        self.access.check(&self.caller, role_of(role), resource_of(resource)).map_err(of_statement)
+        self.access
+            .check(&self.caller, role_of(role), resource_of(resource))
+            .map_err(|denial| of_statement(denial.into()))
     }
 
     fn allows(&self, role: Role, resource: &Resource) -> bool {

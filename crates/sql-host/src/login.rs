@@ -4,7 +4,7 @@ use super::caller::sql_caller;
 use super::errors::of_statement;
 use keystead_base::error::{Code, Error, Retry};
 use keystead_net::{Acceptor, Remote};
-use keystead_node::access::{Access, Credentials, Origin, Scram, is_rate_limited};
+use keystead_node::access::{Access, Credentials, Denial, DenialKind, Origin, Scram};
 use keystead_sql::postgres::{Login, Method, Refusal, Socket};
 use keystead_sql::session;
 use std::io;
@@ -25,11 +25,13 @@ pub struct PostgresLogin {
     scram: Option<Scram>,
 }
 
-fn refusal(error: Error) -> Refusal {
-    match error.code {
-        Code::Unauthorized if !is_rate_limited(&error) => Refusal::Credentials(of_statement(error)),
-        code if code.retry() != Retry::Never => Refusal::Unavailable(of_statement(error)),
-        _ => Refusal::Connection(of_statement(error)),
+fn refusal(Denial { kind, error }: Denial) -> Refusal {
+    let may_retry = error.code.retry() != Retry::Never;
+    let error = of_statement(*error);
+    match kind {
+        DenialKind::Unauthenticated | DenialKind::Forbidden => Refusal::Credentials(error),
+        DenialKind::Failed if may_retry => Refusal::Unavailable(error),
+        DenialKind::RateLimited | DenialKind::Failed => Refusal::Connection(error),
     }
 }
 
@@ -97,7 +99,7 @@ impl Login for PostgresLogin {
     }
 
     fn scram_finish(&mut self, client_final: &[u8]) -> Result<(Arc<dyn session::Caller>, Vec<u8>), Refusal> {
-        let scram = self.scram.take().ok_or_else(|| refusal(Error::internal("SCRAM has not been started")))?;
+        let scram = self.scram.take().ok_or_else(|| refusal(Error::internal("SCRAM has not been started").into()))?;
         let (caller, server_final) = self.access.scram_finish(scram, client_final).map_err(refusal)?;
         Ok((sql_caller(self.access.clone(), caller), server_final))
     }

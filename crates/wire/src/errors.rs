@@ -67,14 +67,29 @@ pub fn error_from_wire(error: v1::Error) -> Error {
     }
 }
 
+/// How the message of a failed login begins.
+pub const LOGIN_FAILED: &str = "authentication failed: ";
+
 /// The status of a unary call that failed.
 pub fn status(error: &Error) -> Status {
+    // A plain error has only its message to tell a failed login from a missing grant.
+    if error.code == Code::Unauthorized && error.what.starts_with(LOGIN_FAILED) {
+        return failed_login_status(error);
+    }
+    status_with(error.code.grpc().into(), error)
+}
+
+/// The status of a call whose credentials are missing or not valid.
+pub fn failed_login_status(error: &Error) -> Status {
+    status_with(tonic::Code::Unauthenticated, error)
+}
+
+fn status_with(code: tonic::Code, error: &Error) -> Status {
     let mut metadata = MetadataMap::new();
     if let Ok(code) = MetadataValue::try_from(error.code.to_string()) {
         metadata.insert(CODE_METADATA, code);
     }
     let details = error_to_wire(error).encode_to_vec().into();
-    let code = if is_unauthenticated(error) { tonic::Code::Unauthenticated } else { error.code.grpc().into() };
     Status::with_details_and_metadata(code, error.to_string(), details, metadata)
 }
 
@@ -105,12 +120,4 @@ pub fn error_from_status(status: &Status) -> Error {
         _ => Code::Internal,
     };
     Error::new(code, status.message().to_owned())
-}
-
-/// How the message of a failed login begins.
-pub const UNAUTHENTICATED: &str = "authentication failed: ";
-
-/// Whether the credentials are missing or not valid, as opposed to a missing grant.
-pub fn is_unauthenticated(error: &Error) -> bool {
-    error.code == Code::Unauthorized && error.what.starts_with(UNAUTHENTICATED)
 }

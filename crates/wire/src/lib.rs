@@ -48,7 +48,7 @@ pub use compute::{
 pub use doctor::{checkup_from_wire, checkup_to_wire};
 pub use errors::ERROR_TYPE_URL;
 pub use errors::{
-    CODE_METADATA, UNAUTHENTICATED, error_from_status, error_from_wire, error_to_wire, is_unauthenticated, status,
+    CODE_METADATA, LOGIN_FAILED, error_from_status, error_from_wire, error_to_wire, failed_login_status, status,
 };
 pub use in_process::{LocalPeer, Replies};
 pub use jobs::{job_from_wire, job_to_wire, start_job_from_wire, start_job_to_wire};

@@ -49,7 +49,9 @@ impl Requester {
     pub(super) async fn require(&self, role: Role, resource: Resource<'_>) -> Result<()> {
         match &self.access {
             // Boxed, so that the rare refusal does not enlarge every request's future.
-            Some(access) if !self.allows(role, resource) => Box::pin(access.permit(&self.caller, role, resource)).await,
+            Some(access) if !self.allows(role, resource) => {
+                Ok(Box::pin(access.permit(&self.caller, role, resource)).await?)
+            }
             _ => Ok(()),
         }
     }

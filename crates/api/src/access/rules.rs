@@ -6,7 +6,7 @@ use crate::kv;
 use http::request::Parts;
 use keystead_base::error::{Code, Error, Result};
 use keystead_net::Remote;
-use keystead_node::access::{Access, Caller, Credentials, Origin, Resource, Role};
+use keystead_node::access::{Access, Caller, Credentials, Denial, Origin, Resource, Role};
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]
@@ -100,7 +100,7 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
 ///
 /// # Errors
 /// Those of [`Access::authenticate`] and [`Access::check`].
-pub(crate) async fn admit(access: Option<&Arc<Access>>, request: &mut Parts) -> Result<()> {
+pub(crate) async fn admit(access: Option<&Arc<Access>>, request: &mut Parts) -> Result<(), Denial> {
     let path = request.uri.path();
     if let "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" = path {
         return Ok(());
@@ -122,9 +122,9 @@ pub(crate) async fn admit(access: Option<&Arc<Access>>, request: &mut Parts) -> 
                 Ok(credentials) => credentials,
                 // A grid without users ignores the header, which may be meant for a proxy.
                 Err(_) if !access.requires_login(&origin) => Credentials::None,
-                Err(error) => {
-                    access.audit(&Caller::anonymous(origin), "login", "grid", Err(&error));
-                    return Err(error);
+                Err(denial) => {
+                    access.audit(&Caller::anonymous(origin), "login", "grid", Err(&denial.error));
+                    return Err(denial);
                 }
             };
             access.authenticate(credentials, origin).await?
@@ -141,7 +141,8 @@ pub(crate) async fn admit(access: Option<&Arc<Access>>, request: &mut Parts) -> 
             access.check_login(&caller)?;
             if access.accounts().is_some() {
                 return Err(Error::new(Code::ProtocolMismatch, "this peer has no such method")
-                    .remedy("check the method's name, or upgrade the peer"));
+                    .remedy("check the method's name, or upgrade the peer")
+                    .into());
             }
         }
     }

@@ -68,8 +68,8 @@ impl Call {
     }
 
     /// The access check for what is read from the node directly instead of through a service.
-    pub(super) async fn check(&self, role: Role, resource: Resource<'_>) -> Result<()> {
-        self.site.node.access.permit(self.caller()?, role, resource).await
+    pub(super) async fn check(&self, role: Role, resource: Resource<'_>) -> Result<(), Failure> {
+        Ok(self.site.node.access.permit(self.caller()?, role, resource).await?)
     }
 
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {

@@ -15,7 +15,6 @@ use http::{Method, StatusCode, header};
 use keystead_base::clock;
 use keystead_base::error::{Code, Error};
 use keystead_node::GridService;
-use keystead_node::access;
 use keystead_web::assets::{ASSETS, Asset};
 use keystead_web::guard;
 use keystead_web::input::Query;
@@ -102,7 +101,7 @@ async fn answer(site: Arc<Site>, connection: &Connection, target: Target, head: 
             guard::check(&site.hosts, &head)?;
             if !asset.public {
                 match session::logged_in(&site, remote, &head.headers).await {
-                    Err(error) if access::is_unauthenticated(&error) && asset.path == "/" => {
+                    Err(denial) if denial.is_failed_login() && asset.path == "/" => {
                         return Ok(Redirect::to("/login").into_response());
                     }
                     other => other?,

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 /// The map in the path. The role is checked first, so that the answer does not reveal which maps exist.
-async fn named(call: &Call, role: Role) -> Result<MapDescriptor> {
+async fn named(call: &Call, role: Role) -> Result<MapDescriptor, Failure> {
     wire::check_name("map", &call.name)?;
     call.check(role, Resource::Map(&call.name)).await?;
     let node = &call.site.node;
@@ -28,6 +28,7 @@ async fn named(call: &Call, role: Role) -> Result<MapDescriptor> {
     found.ok_or_else(|| {
         Error::new(Code::NoSuchMap, format!("there is no map {:?}", call.name))
             .remedy("create it with PUT /api/v1/maps/NAME, or correct the name")
+            .into()
     })
 }
 

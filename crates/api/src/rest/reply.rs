@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use keystead_base::error::{Class, Code, Error, Retry};
-use keystead_node::access;
+use keystead_node::access::{Denial, DenialKind};
 use keystead_web::guard::Refusal;
 use keystead_web::input::Invalid;
 use keystead_wire as wire;
@@ -69,8 +69,6 @@ impl From<Error> for Failure {
             (Class::Exhausted, code) if code.retry() == Retry::SamePeer => StatusCode::TOO_MANY_REQUESTS,
             (Class::Exhausted, _) => StatusCode::INSUFFICIENT_STORAGE,
             (Class::UserCode, _) => StatusCode::UNPROCESSABLE_ENTITY,
-            (Class::Denied, _) if access::is_rate_limited(&error) => StatusCode::TOO_MANY_REQUESTS,
-            (Class::Denied, _) if access::is_unauthenticated(&error) => StatusCode::UNAUTHORIZED,
             (Class::Denied, _) => StatusCode::FORBIDDEN,
             (Class::DataLoss | Class::Internal, _) => StatusCode::INTERNAL_SERVER_ERROR,
         };
@@ -78,9 +76,23 @@ impl From<Error> for Failure {
     }
 }
 
+impl From<Denial> for Failure {
+    fn from(Denial { kind, error }: Denial) -> Self {
+        match kind {
+            DenialKind::Unauthenticated => Failure { status: StatusCode::UNAUTHORIZED, error },
+            DenialKind::RateLimited => Failure { status: StatusCode::TOO_MANY_REQUESTS, error },
+            DenialKind::Forbidden | DenialKind::Failed => (*error).into(),
+        }
+    }
+}
+
 impl From<tonic::Status> for Failure {
     fn from(status: tonic::Status) -> Self {
-        wire::error_from_status(&status).into()
+        let error = wire::error_from_status(&status);
+        match status.code() {
+            tonic::Code::Unauthenticated => Failure::new(StatusCode::UNAUTHORIZED, error),
+            _ => error.into(),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use http::{HeaderMap, StatusCode, header};
 use keystead_base::error::{Error, Result};
 use keystead_net::Remote;
-use keystead_node::access::{self, Caller, Credentials, Origin, Resource, Role};
+use keystead_node::access::{Caller, Credentials, Denial, Origin, Resource, Role};
 use keystead_web::sessions::{Cookie, Sessions};
 use serde::Deserialize;
 use serde_json::json;
@@ -21,7 +21,7 @@ fn sessions(site: &Site) -> MutexGuard<'_, Sessions<Caller>> {
     site.sessions.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn identify(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<Caller> {
+async fn identify(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<Caller, Denial> {
     if let Some(authorization) = headers.get(header::AUTHORIZATION) {
         let credentials = match Credentials::from_authorization(Some(authorization.as_bytes())) {
             // A grid without users ignores the header, which may be meant for a proxy.
@@ -36,18 +36,18 @@ async fn identify(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<C
 }
 
 /// The usual remedy for missing credentials names options of the command line.
-fn with_http_remedy(site: &Site, caller: &Caller, error: Error) -> Error {
-    match access::is_unauthenticated(&error) && caller.name().is_none() && site.node.access.accounts().is_some() {
-        true => error.remedy("send the header `Authorization: Bearer TOKEN`, or log in at /login"),
-        false => error,
+fn with_http_remedy(site: &Site, caller: &Caller, denial: Denial) -> Denial {
+    match denial.is_failed_login() && caller.name().is_none() && site.node.access.accounts().is_some() {
+        true => denial.remedy("send the header `Authorization: Bearer TOKEN`, or log in at /login"),
+        false => denial,
     }
 }
 
 /// The caller, if its credentials are still valid or the grid needs none.
-pub(super) async fn logged_in(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<Caller> {
+pub(super) async fn logged_in(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<Caller, Denial> {
     let caller = identify(site, remote, headers).await?;
     site.node.access.wait_until_known().await;
-    site.node.access.check_login(&caller).map_err(|error| with_http_remedy(site, &caller, error))?;
+    site.node.access.check_login(&caller).map_err(|denial| with_http_remedy(site, &caller, denial))?;
     Ok(caller)
 }
 
@@ -59,13 +59,13 @@ fn is_monitored_freely(site: &Site, remote: &Remote) -> bool {
         || access.allows(&Caller::anonymous(origin(remote)), Role::Read, Resource::Grid)
 }
 
-pub(super) async fn check_metrics(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<()> {
+pub(super) async fn check_metrics(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<(), Denial> {
     if is_monitored_freely(site, remote) {
         return Ok(());
     }
     let caller = identify(site, remote, headers).await?;
     let permitted = site.node.access.permit(&caller, Role::Read, Resource::Grid).await;
-    permitted.map_err(|error| with_http_remedy(site, &caller, error))
+    permitted.map_err(|denial| with_http_remedy(site, &caller, denial))
 }
 
 /// Whether the caller may learn why the peer is not ready. A probe without credentials is neither delayed nor audited.

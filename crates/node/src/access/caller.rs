@@ -1,9 +1,9 @@
 //! Callers, where they come from, and the credentials that they present.
 
+use super::Denial;
 use super::refusal::unauthenticated;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use keystead_base::error::Result;
 use keystead_net::Remote;
 use keystead_security::access::{TokenText, Verifier};
 use std::fmt;
@@ -44,7 +44,7 @@ impl Credentials {
     ///
     /// # Errors
     /// `Unauthorized` unless it is a well-formed `Bearer` or `Basic`.
-    pub fn from_authorization(header: Option<&[u8]>) -> Result<Credentials> {
+    pub fn from_authorization(header: Option<&[u8]>) -> Result<Credentials, Denial> {
         let Some(header) = header else { return Ok(Credentials::None) };
         Credentials::parse(header).ok_or_else(|| {
             let remedy = "send `Bearer TOKEN`, or `Basic` and the base64 of USER:PASSWORD";

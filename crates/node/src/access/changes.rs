@@ -1,7 +1,7 @@
 //! Changes users and tokens in the meta group.
 
 use super::caller::Identity;
-use super::{Access, Caller, Resource, Role, coded};
+use super::{Access, Caller, Denial, Resource, Role, coded};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_meta::{MetaView, RowChange, access as rows};
@@ -44,14 +44,14 @@ pub struct Changed {
 impl Access {
     /// Whether the caller may set a password or create a token for a user. Users need their password for that, or a
     /// stolen token could outlive its revocation.
-    pub fn check_issuer(&self, caller: &Caller, owner: &str) -> Result<()> {
+    pub fn check_issuer(&self, caller: &Caller, owner: &str) -> Result<(), Denial> {
         match caller.identity() {
             Identity::Password { user, .. } if user == owner => self.check_login(caller),
             _ => self.check(caller, Role::Admin, Resource::Grid),
         }
     }
 
-    fn check_change(&self, caller: &Caller, accounts: &Accounts, change: &Change) -> Result<()> {
+    fn check_change(&self, caller: &Caller, accounts: &Accounts, change: &Change) -> Result<(), Denial> {
         let is_own = |id: &str| accounts.tokens().get(id).is_some_and(|token| Some(&*token.user) == caller.name());
         match change {
             Change::SetPassword { user, .. } | Change::CreateToken { user, .. } => self.check_issuer(caller, user),

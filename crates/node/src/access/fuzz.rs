@@ -1,6 +1,6 @@
 //! Fuzz targets: the header `authorization`.
 
-use super::{Credentials, is_unauthenticated};
+use super::{Credentials, DenialKind};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use keystead_fuzz::Fuzz;
 use keystead_security::access::TokenText;
@@ -22,9 +22,9 @@ fn authorization_header() {
                 assert!(!user.contains(':') && text.trim_end().ends_with(encoded.as_str()));
                 "password".to_owned()
             }
-            Err(error) => {
-                assert!(is_unauthenticated(&error));
-                error.what
+            Err(denial) => {
+                assert_eq!(denial.kind, DenialKind::Unauthenticated);
+                denial.error.what
             }
         }
     });

@@ -2,7 +2,7 @@
 
 use super::caller::Identity;
 use super::refusal::Refusal;
-use super::{Access, Caller, Credentials, Origin, coded};
+use super::{Access, Caller, Credentials, Denial, Origin, coded};
 use keystead_base::clock::{Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_security::access::ScramExchange;
@@ -79,7 +79,7 @@ impl Access {
     ///
     /// # Errors
     /// `Unauthorized`; `NotReady` while this peer does not know the users; `Overloaded` when too many passwords wait.
-    pub async fn authenticate(&self, credentials: Credentials, origin: Origin) -> Result<Caller> {
+    pub async fn authenticate(&self, credentials: Credentials, origin: Origin) -> Result<Caller, Denial> {
         self.wait_until_known().await;
         let (token, password) = match credentials {
             Credentials::None => return Ok(Caller::anonymous(origin)),
@@ -193,13 +193,13 @@ impl Access {
         run_on(&self.parts.threads, ThreadKind::Bulk, job).await
     }
 
-    fn failed_login(&self, name: Option<&str>, origin: Origin, refusal: Refusal) -> Error {
+    fn failed_login(&self, name: Option<&str>, origin: Origin, refusal: Refusal) -> Denial {
         let caller = Caller::new(Identity::Anonymous, origin);
-        let error = refusal.error(&caller, None);
+        let denial = refusal.denial(&caller, None);
         // Any other name may be a password that was typed into the wrong field.
         let user = name.filter(|name| self.accounts().is_some_and(|accounts| accounts.users().contains_key(*name)));
-        self.record(&caller, user, "login", "grid", Err(&error));
-        error
+        self.record(&caller, user, "login", "grid", Err(&denial.error));
+        denial
     }
 }
 
@@ -209,9 +209,9 @@ impl Access {
     ///
     /// # Errors
     /// `Unauthorized` if the address is limited; `InvalidRequest` for a malformed message; `NotReady`.
-    pub fn scram_start(&self, user: &str, client_first: &[u8], origin: Origin) -> Result<(Scram, Vec<u8>)> {
+    pub fn scram_start(&self, user: &str, client_first: &[u8], origin: Origin) -> Result<(Scram, Vec<u8>), Denial> {
         let Some(accounts) = self.accounts().filter(|_| self.is_known()) else {
-            return Err(Refusal::NotKnown.error(&Caller::anonymous(origin), None));
+            return Err(Refusal::NotKnown.denial(&Caller::anonymous(origin), None));
         };
         if let Err(refusal) = self.logins.admit(&origin.remote.address, Login::Password(user), self.logins.now_ms()) {
             return Err(self.failed_login(Some(user), origin, refusal));
@@ -224,7 +224,7 @@ impl Access {
     ///
     /// # Errors
     /// `Unauthorized`; `InvalidRequest` for a malformed message.
-    pub fn scram_finish(&self, scram: Scram, client_final: &[u8]) -> Result<(Caller, Vec<u8>)> {
+    pub fn scram_finish(&self, scram: Scram, client_final: &[u8]) -> Result<(Caller, Vec<u8>), Denial> {
         let Scram { exchange, user, origin } = scram;
         let (address, now_ms) = (&origin.remote.address, self.logins.now_ms());
         let proved = exchange.finish(client_final).map_err(coded)?;

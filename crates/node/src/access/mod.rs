@@ -7,6 +7,7 @@
 mod audit;
 mod caller;
 mod changes;
+mod denial;
 #[cfg(test)]
 mod fuzz;
 mod known;
@@ -17,16 +18,15 @@ pub use caller::Caller;
 pub use caller::Credentials;
 pub use caller::Origin;
 pub(crate) use changes::{Metadata, Plan};
+pub use denial::{Denial, DenialKind};
 pub use keystead_security::access::Resource;
 pub use keystead_security::access::Role;
 pub use login::Scram;
 pub use refusal::coded;
-pub use refusal::is_rate_limited;
-pub use refusal::is_unauthenticated;
 
 use caller::Identity;
 use keystead_base::clock::{self, Instant, Threads, WallClock};
-use keystead_base::error::{Code, Error, Result};
+use keystead_base::error::{Error, Result};
 use keystead_base::types::NodeId;
 use keystead_security::access::{Accounts, AuditLog, Grant, TokenKind, TokenText, User};
 use known::Known;
@@ -124,13 +124,13 @@ impl Access {
     ///
     /// # Errors
     /// `Unauthorized`; `NotReady` while this peer does not know the users.
-    pub fn check(&self, caller: &Caller, role: Role, resource: Resource<'_>) -> Result<()> {
+    pub fn check(&self, caller: &Caller, role: Role, resource: Resource<'_>) -> Result<(), Denial> {
         let need = Some((role, resource));
         self.decide(caller, need).map_err(|refusal| self.refuse(caller, need, refusal))
     }
 
     /// As [`Access::check`], for what needs valid credentials but no grant.
-    pub fn check_login(&self, caller: &Caller) -> Result<()> {
+    pub fn check_login(&self, caller: &Caller) -> Result<(), Denial> {
         self.decide(caller, None).map_err(|refusal| self.refuse(caller, None, refusal))
     }
 
@@ -140,7 +140,7 @@ impl Access {
     }
 
     /// As [`Access::check`], but before a refusal it looks for a grant that was just given on another peer.
-    pub async fn permit(&self, caller: &Caller, role: Role, resource: Resource<'_>) -> Result<()> {
+    pub async fn permit(&self, caller: &Caller, role: Role, resource: Resource<'_>) -> Result<(), Denial> {
         match self.decide(caller, Some((role, resource))) {
             Ok(()) => return Ok(()),
             Err(Refusal::NotKnown) => self.wait_until_known().await,
@@ -151,7 +151,7 @@ impl Access {
     }
 
     /// The check for `recover`, which a grid without users must allow also where its metadata is lost.
-    pub async fn permit_recovery(&self, caller: &Caller) -> Result<()> {
+    pub async fn permit_recovery(&self, caller: &Caller) -> Result<(), Denial> {
         let has_no_metadata = matches!(self.rights(&self.known.borrow(), caller), Ok(Rights::Inspect));
         if has_no_metadata { Ok(()) } else { self.permit(caller, Role::Admin, Resource::Grid).await }
     }
@@ -172,7 +172,7 @@ impl Access {
             known.mark_unchanged();
             match self.decide(caller, need) {
                 Ok(()) | Err(Refusal::NotKnown) => {}
-                Err(refusal) => return self.refuse(caller, need, refusal),
+                Err(refusal) => return self.refuse(caller, need, refusal).into(),
             }
             let expires_ms = caller.token_id().and_then(|id| self.accounts()?.tokens().get(id)?.expires_ms);
             // `self` holds the sender, so `changed` does not fail.
@@ -250,14 +250,14 @@ impl Access {
         self.own_token.as_ref().is_some_and(|(own, _)| own == token) || known.peers.get(&token.id) == Some(&token.hash)
     }
 
-    /// The error for a refusal, which is also audited.
-    fn refuse(&self, caller: &Caller, need: Option<(Role, Resource<'_>)>, refusal: Refusal) -> Error {
-        let error = refusal.error(caller, need);
-        if error.code == Code::Unauthorized {
+    /// The denial for a refusal, which is also audited.
+    fn refuse(&self, caller: &Caller, need: Option<(Role, Resource<'_>)>, refusal: Refusal) -> Denial {
+        let denial = refusal.denial(caller, need);
+        if denial.kind != DenialKind::Failed {
             let action = caller.action().or(need.map(|(role, _)| role.name())).unwrap_or("login");
             let resource = need.map_or(Resource::Grid, |(_, resource)| resource);
-            self.record(caller, caller.name(), action, &resource.to_string(), Err(&error));
+            self.record(caller, caller.name(), action, &resource.to_string(), Err(&denial.error));
         }
-        error
+        denial
     }
 }

@@ -1,7 +1,7 @@
 //! Who is behind a Redis connection, and what it may do with the map of Redis's keys.
 
-use crate::access::{self, Access, Caller, Credentials, Origin, Resource, is_rate_limited, is_unauthenticated};
-use keystead_base::error::{Code, Error};
+use crate::access::{self, Access, Caller, Credentials, Denial, DenialKind, Origin, Resource};
+use keystead_base::error::Code;
 use keystead_base::types::redis;
 use keystead_net::Remote;
 use keystead_partition::executor::redis::error_text;
@@ -24,13 +24,13 @@ fn role_of(role: Role) -> access::Role {
     }
 }
 
-fn denied(error: &Error) -> Denied {
-    match error.code {
+fn denied(Denial { kind, error }: Denial) -> Denied {
+    match kind {
+        DenialKind::Forbidden => Denied::Role,
+        DenialKind::Unauthenticated => Denied::Credentials,
         // Clients know this word, and try again.
-        Code::NotReady => Denied::Other(format!("LOADING {}", error.what)),
-        Code::Unauthorized if !is_unauthenticated(error) => Denied::Role,
-        Code::Unauthorized if !is_rate_limited(error) => Denied::Credentials,
-        _ => Denied::Other(error_text(error)),
+        DenialKind::Failed if error.code == Code::NotReady => Denied::Other(format!("LOADING {}", error.what)),
+        DenialKind::RateLimited | DenialKind::Failed => Denied::Other(error_text(&error)),
     }
 }
 
@@ -41,7 +41,7 @@ impl Login {
     }
 
     pub(super) fn check(&self, role: Role) -> Result<(), Denied> {
-        self.access.check(&self.caller, role_of(role), KEYS).map_err(|error| denied(&error))
+        self.access.check(&self.caller, role_of(role), KEYS).map_err(denied)
     }
 
     pub(super) fn allows(&self, role: Role) -> bool {
@@ -64,7 +64,7 @@ impl Login {
 
     pub(super) async fn log_in(&mut self, user: &str, secret: &str) -> Result<(), Denied> {
         let credentials = Credentials::Password { user: user.to_owned(), password: secret.to_owned() };
-        let caller = self.access.authenticate(credentials, self.origin.clone()).await.map_err(|it| denied(&it))?;
+        let caller = self.access.authenticate(credentials, self.origin.clone()).await.map_err(denied)?;
         // A grid without users ignores credentials, but Redis says so.
         if self.access.accounts().is_none() {
             return Err(Denied::NoUsers);

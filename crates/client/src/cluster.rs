@@ -1,12 +1,12 @@
 //! Cluster queries and administration, served by any reachable peer.
 
 use super::Client;
-use super::core::Peer;
-use super::peers::{GridChannel, share};
+use super::peers::{CALL_TIMEOUT, GridChannel};
+use super::retry::{Failure, Order, Policy, Timeout};
 use bytes::Bytes;
 use grid_proto::keystead::v1;
 use keystead_base::clock::{self, Instant};
-use keystead_base::error::{Code, Error, Result, Retry};
+use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{HybridTime, KeyCodec, MapDescriptor, MapSpec, NodeId, ValueCodec};
 use keystead_meta::{Preview, WhatIf};
 use keystead_wire as wire;
@@ -21,29 +21,22 @@ const PARTITIONS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Client {
     /// Tries the known peers in turn, retrying as the error codes advise, until one responds or the deadline passes.
-    pub(super) async fn ask<T, F>(&self, call: impl Fn(ClusterClient<GridChannel>) -> F) -> Result<T>
+    pub(super) async fn ask<T, F>(&self, call: impl Fn(ClusterClient<GridChannel>) -> F + Sync) -> Result<T>
     where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        T: Send + 'static,
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
         let deadline = Instant::now() + self.shared.config.deadline;
-        loop {
-            let peers: Vec<Peer> =
-                self.shared.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default();
-            let mut last = Error::new(Code::PeerUnreachable, "no peer is known");
-            for (peer, further) in peers.iter().zip((0..peers.len()).rev()) {
-                match self.shared.peers.cluster(peer, share(deadline, further), &call).await {
-                    Ok(answer) => return Ok(answer),
-                    Err(error) if error.code.retry() == Retry::Never => return Err(error),
-                    // A reported loss of quorum is more informative than a later peer's error.
-                    Err(_) if last.code == Code::NoMajority => {}
-                    Err(error) => last = error,
-                }
-            }
-            if Instant::now() >= deadline {
-                return Err(last);
-            }
-            clock::sleep(self.shared.config.backoff_max).await;
-        }
+        let policy = Policy {
+            // A reported loss of quorum is more informative than a later peer's error.
+            keeps: |earlier, _| earlier.code == Code::NoMajority,
+            ..Policy::read(deadline, Order::Rounds, Timeout::Share { at_most: CALL_TIMEOUT })
+        };
+        let (peers, call) = (&*self.shared.peers, &call);
+        let answered = peers.call(policy, move |turn| async move {
+            Failure::of_reply(call(peers.cluster(&turn.peer).await.map_err(Failure::unsent)?).await)
+        });
+        Ok(answered.await?.1)
     }
 
     /// Lists all members, sorted by name.

@@ -4,7 +4,8 @@
 //! keeps its session stamp when it is retried through another peer, so it still runs once on each partition.
 
 use super::core::Peer;
-use super::peers::{GridChannel, error_of, share};
+use super::peers::{GridChannel, error_of};
+use super::retry::{Failure, Order, Policy, Timeout};
 use super::{Client, TaskAnswer};
 use bytes::Bytes;
 use grid_proto::keystead::v1;
@@ -275,17 +276,14 @@ impl Client {
 
     /// The peer for attempt number `turn`, in round-robin order.
     pub(super) fn peer(&self, turn: usize) -> Result<Peer> {
-        let peers: Vec<Peer> =
-            self.shared.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default();
+        let peers = self.shared.peers.known();
         let none = || Error::new(Code::PeerUnreachable, "no peer is known");
         if peers.is_empty() { Err(none()) } else { Ok(peers[turn % peers.len()].clone()) }
     }
 
     /// Drops the cached connection if `error` says that the peer is unreachable.
     pub(super) fn lost(&self, peer: &Peer, error: Error) -> Error {
-        if error.code == Code::PeerUnreachable {
-            self.shared.peers.forget(peer);
-        }
+        self.shared.peers.forget_if_unreachable(peer, &error);
         error
     }
 
@@ -293,34 +291,25 @@ impl Client {
     pub(super) async fn ask_tasks<T, F>(
         &self,
         expires: Instant,
-        call: impl Fn(TasksClient<GridChannel>) -> F,
+        call: impl Fn(TasksClient<GridChannel>) -> F + Sync,
     ) -> Result<T>
     where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        T: Send + 'static,
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
-        let mut turn = 0;
-        loop {
-            let peer = self.peer(turn)?;
-            let asked = async {
-                let answer = call(self.shared.peers.tasks(&peer).await?).await;
-                answer.map(tonic::Response::into_inner).map_err(|status| error_of(&status))
-            };
-            // A hung peer leaves half of the time for the next one. Its connection is dropped, since the machine may
-            // have lost power.
-            let further = self.known_peers().saturating_sub(turn + 1);
-            let error = match clock::timeout(share(expires, further), asked).await {
-                Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) => self.lost(&peer, error),
-                Err(clock::Elapsed) => self.lost(&peer, silent(&peer)),
-            };
-            if Instant::now() >= expires && error.code == Code::PeerUnreachable {
-                return Err(Error::new(Code::DeadlineExceeded, "no answer in time").at(&*peer));
+        let policy = Policy::read(expires, Order::Turns, Timeout::Share { at_most: Duration::MAX });
+        let (peers, call, mut last) = (&*self.shared.peers, &call, Peer::from(""));
+        let answered = peers.call(policy, |turn| {
+            last = turn.peer.clone();
+            async move { Failure::of_reply(call(peers.tasks(&turn.peer).await.map_err(Failure::unsent)?).await) }
+        });
+        let outcome = answered.await;
+        match outcome {
+            Ok((_, answer)) => Ok(answer),
+            Err(error) if error.code == Code::PeerUnreachable && Instant::now() >= expires => {
+                Err(Error::new(Code::DeadlineExceeded, "no answer in time").at(&*last))
             }
-            if error.code.retry() == Retry::Never || Instant::now() >= expires {
-                return Err(error);
-            }
-            turn += 1;
-            clock::sleep(self.shared.config.backoff_max).await;
+            Err(error) => Err(error),
         }
     }
 

@@ -27,6 +27,7 @@ mod peers;
 mod pipelines;
 mod recovery;
 mod results;
+mod retry;
 mod scans;
 mod security;
 mod sql;
@@ -67,6 +68,7 @@ use keystead_wire::LocalPeer;
 use keystead_wire::Stamper;
 use local::Local;
 use peers::{Peers, share};
+use retry::{Failure, Order, Policy, Timeout, Turn};
 use security::{Dialer, is_refusal};
 use std::sync::{Arc, RwLock};
 use tokio::sync::{mpsc, oneshot};
@@ -156,7 +158,8 @@ impl ClientBuilder {
         let endpoints: Vec<Peer> = endpoints.into_iter().map(Peer::from).collect();
         let routing_view = Arc::new(RwLock::new(RoutingView { boundaries: Vec::new(), peers: endpoints.clone() }));
         let dialer = Dialer::new(self.network, &self.options, &self.config, routing_view.clone())?;
-        let peers = Arc::new(Peers::new(dialer, self.options.authorization()?, &self.config, self.in_process.clone()));
+        let (authorization, local) = (self.options.authorization()?, self.in_process.clone());
+        let peers = Arc::new(Peers::new(dialer, routing_view.clone(), authorization, &self.config, local));
         let (routes, time) = find_peer(&peers, &endpoints, &self.config).await?;
         let timing = Timing {
             attempt: self.config.attempt_timeout,
@@ -186,30 +189,19 @@ impl ClientBuilder {
 /// Requests the time and placement from each endpoint in turn until one responds.
 async fn find_peer(peers: &Peers, endpoints: &[Peer], config: &ClientConfig) -> Result<(Routes, GridTime)> {
     let deadline = Instant::now() + config.connect_deadline;
-    loop {
-        let mut last = Error::internal("no endpoint was asked");
-        for (peer, further) in endpoints.iter().zip((0..endpoints.len()).rev()) {
-            let asked = async {
-                let time = peers.time(peer, share(deadline, further)).await?;
-                Ok((time, peers.placement(peer, share(deadline, further)).await?))
-            };
-            match asked.await {
-                Ok((time, table)) => {
-                    peers.bind_to_grid(table.grid);
-                    let time = GridTime::new(time, Instant::now());
-                    return Ok((Routes::new(endpoints.to_vec(), table), time));
-                }
-                Err(error) if is_refusal(&error) => return Err(error),
-                Err(error) => last = error,
-            }
+    let attempt = move |Turn { peer, further, .. }| async move {
+        let time = peers.time(&peer, share(deadline, further)).await.map_err(Failure::sent)?;
+        Ok((time, peers.placement(&peer, share(deadline, further)).await.map_err(Failure::sent)?))
+    };
+    match peers.call(Policy::probe(deadline, Order::Rounds, Timeout::PerStep), attempt).await {
+        Ok((_, (time, table))) => {
+            peers.bind_to_grid(table.grid);
+            Ok((Routes::new(endpoints.to_vec(), table), GridTime::new(time, Instant::now())))
         }
-        if Instant::now() >= deadline || last.code.retry() == keystead_base::error::Retry::Never {
-            let list: Vec<&str> = endpoints.iter().map(|peer| &**peer).collect();
-            return Err(Error::new(Code::PeerUnreachable, format!("no peer answers: {}", last.what))
-                .at(list.join(","))
-                .remedy("start a peer with `keystead start`, or name another with --endpoint"));
-        }
-        clock::sleep(config.backoff_max).await;
+        Err(error) if is_refusal(&error) => Err(error),
+        Err(error) => Err(Error::new(Code::PeerUnreachable, format!("no peer answers: {}", error.what))
+            .at(endpoints.join(","))
+            .remedy("start a peer with `keystead start`, or name another with --endpoint")),
     }
 }
 

@@ -2,15 +2,18 @@
 
 use super::config::ClientConfig;
 use super::core::Peer;
+use super::driver::RoutingView;
+use super::retry;
 use super::security::{Dialer, is_refusal};
 use grid_proto::keystead::v1;
-use keystead_base::clock::{self, Instant};
+use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::flow::Backoff;
 use keystead_base::types::{GridId, HybridTime};
 use keystead_wire::report::PlacementTable;
 use keystead_wire::{GRID_METADATA, LocalPeer};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
@@ -70,6 +73,8 @@ pub(super) fn is_rejected(status: &tonic::Status) -> bool {
 /// Connections by address, opened on first use.
 pub(super) struct Peers {
     dialer: Dialer,
+    routing_view: Arc<RwLock<RoutingView>>,
+    backoff: Backoff,
     max_message_bytes: usize,
     channels: Mutex<BTreeMap<Peer, Channel>>,
     metadata: CallMetadata,
@@ -80,6 +85,7 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn new(
         dialer: Dialer,
+        routing_view: Arc<RwLock<RoutingView>>,
         authorization: Option<MetadataValue<Ascii>>,
         config: &ClientConfig,
         in_process: Option<Arc<dyn LocalPeer>>,
@@ -87,11 +93,23 @@ impl Peers {
         let channels = Mutex::new(BTreeMap::new());
         Peers {
             dialer,
+            routing_view,
+            backoff: Backoff::new(config.backoff_min, config.backoff_max),
             max_message_bytes: config.max_message_bytes,
             channels,
             metadata: CallMetadata { grid: Arc::default(), authorization },
             in_process,
         }
+    }
+
+    /// The endpoints, followed by the other peers that lead a partition.
+    pub(super) fn known(&self) -> Vec<Peer> {
+        self.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default()
+    }
+
+    /// The pauses between the attempts of one call.
+    pub(super) fn backoff(&self) -> Backoff {
+        self.backoff
     }
 
     /// The peer's services if it runs in this process.
@@ -136,6 +154,12 @@ impl Peers {
         self.channels().remove(peer);
     }
 
+    pub(super) fn forget_if_unreachable(&self, peer: &Peer, error: &Error) {
+        if error.code == Code::PeerUnreachable {
+            self.forget(peer);
+        }
+    }
+
     pub(super) async fn kv(&self, peer: &Peer) -> Result<v1::kv_client::KvClient<GridChannel>> {
         let client = v1::kv_client::KvClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
@@ -167,8 +191,12 @@ impl Peers {
         Ok(client.max_decoding_message_size(self.max_message_bytes))
     }
 
+    pub(super) async fn cluster(&self, peer: &Peer) -> Result<ClusterClient<GridChannel>> {
+        Ok(ClusterClient::new(self.line(peer).await?).max_decoding_message_size(self.max_message_bytes))
+    }
+
     /// One call to a peer's `Cluster` service, within this time and [`CALL_TIMEOUT`].
-    pub(super) async fn cluster<T, F>(
+    async fn ask<T, F>(
         &self,
         peer: &Peer,
         within: Duration,
@@ -178,29 +206,21 @@ impl Peers {
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let asked = async {
-            let client = ClusterClient::new(self.line(peer).await?);
-            let client = client.max_decoding_message_size(self.max_message_bytes);
-            let answer = call(client).await.map_err(|status| error_of(&status))?;
+            let answer = call(self.cluster(peer).await?).await.map_err(|status| error_of(&status))?;
             Ok(answer.into_inner())
         };
-        let outcome = match clock::timeout(within.min(CALL_TIMEOUT), asked).await {
-            Ok(outcome) => outcome,
-            Err(clock::Elapsed) => Err(Error::new(Code::PeerUnreachable, "no answer in time").at(&**peer)),
-        };
-        if outcome.as_ref().is_err_and(|error| error.code == Code::PeerUnreachable) {
-            self.forget(peer);
-        }
-        outcome
+        let outcome = retry::within(peer, within.min(CALL_TIMEOUT), asked).await;
+        outcome.inspect_err(|error| self.forget_if_unreachable(peer, error))
     }
 
     pub(super) async fn placement(&self, peer: &Peer, within: Duration) -> Result<PlacementTable> {
         let ask =
             |mut client: ClusterClient<GridChannel>| async move { client.placement(v1::PlacementRequest {}).await };
-        self.cluster(peer, within, ask).await.and_then(keystead_wire::placement_from_wire)
+        self.ask(peer, within, ask).await.and_then(keystead_wire::placement_from_wire)
     }
 
     pub(super) async fn time(&self, peer: &Peer, within: Duration) -> Result<HybridTime> {
         let ask = |mut client: ClusterClient<GridChannel>| async move { client.time(v1::TimeRequest {}).await };
-        self.cluster(peer, within, ask).await.map(|reply| HybridTime(reply.time))
+        self.ask(peer, within, ask).await.map(|reply| HybridTime(reply.time))
     }
 }

@@ -4,7 +4,8 @@
 //! at a time, so a slow consumer buffers at most the connection's flow-control window.
 
 use super::core::Peer;
-use super::peers::{error_of, share};
+use super::peers::error_of;
+use super::retry::{self, Failure, Order, Policy, Timeout};
 use super::{Client, MapKey, TypedMap};
 use bytes::Bytes;
 use futures::Stream;
@@ -52,57 +53,34 @@ impl Client {
     /// # Errors
     /// `NoSuchMap`, `NoLocalCopy`, `DeadlineExceeded`, or `PeerUnreachable`.
     pub async fn get_local(&self, map: &str, key: impl AsRef<[u8]>, at_least: u64) -> Result<LocalEntry> {
-        let retry_until = Instant::now() + self.shared.config.deadline;
+        let (config, peers) = (&self.shared.config, &*self.shared.peers);
+        let deadline = Instant::now() + config.deadline;
+        let policy = match at_least {
+            0 => Policy {
+                // A peer that times out has no replica yet; another may.
+                is_final: |Failure { error, .. }, _| {
+                    error.code.retry() != Retry::OtherPeer && error.code != Code::DeadlineExceeded
+                },
+                ..Policy::read(deadline, Order::Rounds, Timeout::Share { at_most: config.attempt_timeout })
+            },
+            // A peer that waits for a revision may need all of the remaining time.
+            _ => Policy {
+                is_final: |Failure { error, .. }, _| error.code.retry() != Retry::OtherPeer,
+                ..Policy::read(deadline, Order::Rounds, Timeout::Remaining { grace: GRACE })
+            },
+        };
         let key = Bytes::copy_from_slice(key.as_ref());
-        loop {
-            let known: Vec<Peer> =
-                self.shared.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default();
-            let mut last = Error::new(Code::PeerUnreachable, "no peer is known");
-            for (peer, further) in known.iter().zip((0..known.len()).rev()) {
-                // A peer that waits for a revision may need all of the remaining time.
-                let within = match at_least {
-                    0 => share(retry_until, further).min(self.shared.config.attempt_timeout),
-                    _ => share(retry_until, 0),
-                };
-                match self.get_local_at(peer, map, &key, at_least, within).await {
-                    Err(error) if error.code.retry() == Retry::OtherPeer => last = error,
-                    // This peer has no replica yet; another may.
-                    Err(error) if at_least == 0 && error.code == Code::DeadlineExceeded => last = error,
-                    answer => return answer,
-                }
+        let answered = peers.call(policy, move |turn| {
+            // Let the peer time out first: its error is more informative than a client-side timeout.
+            let at_peer = if at_least == 0 { turn.within * 3 / 4 } else { turn.within };
+            let deadline_ms = u32::try_from(at_peer.as_millis()).unwrap_or(u32::MAX).max(1);
+            let request = v1::GetLocalRequest { map: map.to_owned(), key: key.clone(), at_least, deadline_ms };
+            async move {
+                let mut stub = peers.watch(&turn.peer).await.map_err(Failure::unsent)?;
+                Failure::of_reply(stub.get_local(request).await)
             }
-            if Instant::now() >= retry_until {
-                return Err(last);
-            }
-            clock::sleep(self.shared.config.backoff_max).await;
-        }
-    }
-
-    /// As [`Client::get_local`], from this peer's replica.
-    async fn get_local_at(
-        &self,
-        peer: &Peer,
-        map: &str,
-        key: &Bytes,
-        at_least: u64,
-        within: Duration,
-    ) -> Result<LocalEntry> {
-        // Let the peer time out first: its error is more informative than a client-side timeout.
-        let (at_peer, grace) = if at_least == 0 { (within * 3 / 4, Duration::ZERO) } else { (within, GRACE) };
-        let deadline_ms = u32::try_from(at_peer.as_millis()).unwrap_or(u32::MAX).max(1);
-        let request = v1::GetLocalRequest { map: map.to_owned(), key: key.clone(), at_least, deadline_ms };
-        let asked = async {
-            let answer = self.shared.peers.watch(peer).await?.get_local(request).await;
-            wire::local_entry_from_wire(answer.map_err(|status| error_of(&status))?.into_inner())
-        };
-        let answer = match clock::timeout(within + grace, asked).await {
-            Ok(answer) => answer,
-            Err(clock::Elapsed) => Err(Error::new(Code::PeerUnreachable, "no answer in time").at(&**peer)),
-        };
-        if answer.as_ref().is_err_and(|error| error.code == Code::PeerUnreachable) {
-            self.shared.peers.forget(peer);
-        }
-        answer
+        });
+        wire::local_entry_from_wire(answered.await?.1)
     }
 }
 
@@ -240,10 +218,7 @@ impl Watch {
 
     async fn connect(&self) -> Result<(Peer, Streaming<v1::WatchMessage>)> {
         let shared = &self.client.shared;
-        let known: Vec<Peer> =
-            shared.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default();
-        let peer = known.get(self.turn % known.len().max(1)).cloned();
-        let peer = peer.ok_or_else(|| Error::new(Code::PeerUnreachable, "no peer is known"))?;
+        let peer = self.client.peer(self.turn)?;
         let asked = async {
             let mut client = shared.peers.watch(&peer).await?;
             let mut request = tonic::Request::new(wire::watch_request_to_wire(&self.request));
@@ -253,19 +228,9 @@ impl Watch {
             let answer = client.watch(request).await;
             Ok::<_, Error>(answer.map_err(|status| error_of(&status))?.into_inner())
         };
-        match clock::timeout(shared.config.attempt_timeout, asked).await {
-            Ok(Ok(messages)) => Ok((peer, messages)),
-            Ok(Err(error)) => {
-                if error.code == Code::PeerUnreachable {
-                    shared.peers.forget(&peer);
-                }
-                Err(error)
-            }
-            Err(clock::Elapsed) => {
-                shared.peers.forget(&peer);
-                Err(Error::new(Code::PeerUnreachable, "no answer in time").at(&*peer))
-            }
-        }
+        let opened = retry::within(&peer, shared.config.attempt_timeout, asked).await;
+        let messages = opened.map_err(|error| self.client.lost(&peer, error))?;
+        Ok((peer, messages))
     }
 }
 

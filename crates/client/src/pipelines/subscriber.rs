@@ -4,6 +4,7 @@ use super::calls::is_final;
 use super::{RunningPipeline, SubscriptionToken};
 use crate::core::Peer;
 use crate::peers::error_of;
+use crate::retry::Delivery;
 use grid_proto::keystead::v1;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
@@ -185,5 +186,9 @@ async fn open(
     let request =
         v1::SubscribeRequest { pipeline: pipeline.name.clone(), sink: sink.to_owned(), token: token.page.clone() };
     let pipelines = &pipeline.pipelines;
-    pipelines.call_any(&request, |mut stub, request, _| Box::pin(async move { stub.subscribe(request).await })).await
+    pipelines
+        .attempts(Delivery::Read, request, |mut stub, request, _| {
+            Box::pin(async move { stub.subscribe(request).await })
+        })
+        .await
 }

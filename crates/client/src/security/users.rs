@@ -1,14 +1,14 @@
 //! Users, grants and tokens, through the `Access` service.
 
-use super::is_uncertain;
 use crate::Client;
 use crate::core::Peer;
 use crate::peers::{CALL_TIMEOUT, GridChannel, error_of};
+use crate::retry::{Delivery, Failure, Order, Policy, Timeout, Turn, within};
 use futures::future::BoxFuture;
 use grid_proto::keystead::v1;
 use grid_proto::keystead::v1::access_client::AccessClient;
-use keystead_base::clock::{self, Instant};
-use keystead_base::error::{Code, Error, Result, Retry};
+use keystead_base::clock::Instant;
+use keystead_base::error::{Code, Error, Result};
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -111,7 +111,7 @@ impl Users {
     /// # Errors
     /// `Unauthorized` for invalid credentials.
     pub async fn whoami(&self) -> Result<Identity> {
-        let (_, reply) = self.read(self.expiry(), v1::WhoAmIRequest {}, rpc!(who_am_i)).await?;
+        let reply = self.read(v1::WhoAmIRequest {}, rpc!(who_am_i)).await?;
         let v1::WhoAmIReply { user, grants, method, token_id, has_users } = reply;
         Ok(Identity { user, grants, method, token_id, has_users })
     }
@@ -133,7 +133,7 @@ impl Users {
     /// # Errors
     /// The grid's error, or `PeerUnreachable`.
     pub async fn list(&self) -> Result<Vec<UserInfo>> {
-        let (_, reply) = self.read(self.expiry(), v1::ListUsersRequest {}, rpc!(list_users)).await?;
+        let reply = self.read(v1::ListUsersRequest {}, rpc!(list_users)).await?;
         Ok(reply.users.into_iter().map(user_from_wire).collect())
     }
 
@@ -190,7 +190,7 @@ impl Users {
     /// The grid's error, or `PeerUnreachable`.
     pub async fn tokens(&self, user: Option<&str>) -> Result<Vec<TokenInfo>> {
         let request = v1::ListTokensRequest { user: user.map(str::to_owned) };
-        let (_, reply) = self.read(self.expiry(), request, rpc!(list_tokens)).await?;
+        let reply = self.read(request, rpc!(list_tokens)).await?;
         Ok(reply.tokens.into_iter().map(token_from_wire).collect())
     }
 
@@ -202,67 +202,59 @@ impl Users {
         token_of(self.change(v1::RevokeTokenRequest { id: id.to_owned() }, false, rpc!(revoke_token)).await?.token)
     }
 
-    fn expiry(&self) -> Instant {
-        Instant::now() + self.client.shared.config.deadline
+    fn policy(&self, timeout: Timeout) -> Policy<'static> {
+        Policy::read(Instant::now() + self.client.shared.config.deadline, Order::Turns, timeout)
     }
 
-    /// Tries the peers in turn until one answers a request that changes nothing, and names that peer.
-    async fn read<R: Clone, T>(&self, expires: Instant, request: R, send: Attempt<R, T>) -> Result<(Peer, T)> {
-        let mut turn = 0;
-        loop {
-            let peer = self.client.peer(turn)?;
-            let within = CALL_TIMEOUT.min(self.client.shared.config.deadline / 2);
-            let error = match self.once(&peer, within, request.clone(), send).await {
-                Ok(reply) => return Ok((peer, reply)),
-                Err(error) => error,
-            };
-            if error.code.retry() == Retry::Never || Instant::now() >= expires {
-                return Err(error);
-            }
-            turn += 1;
-            clock::sleep(self.client.shared.config.backoff_max).await;
-        }
+    fn read_timeout(&self) -> Duration {
+        CALL_TIMEOUT.min(self.client.shared.config.deadline / 2)
+    }
+
+    /// Tries the peers in turn until one answers a request that changes nothing.
+    async fn read<R: Clone + Send, T: Send + 'static>(&self, request: R, send: Attempt<R, T>) -> Result<T> {
+        let policy = self.policy(Timeout::Fixed(self.read_timeout()));
+        let answered = self.client.shared.peers.call(policy, move |turn| {
+            let request = request.clone();
+            async move { self.once(&turn.peer, request, send).await.map_err(Failure::sent) }
+        });
+        Ok(answered.await?.1)
     }
 
     /// Sends a change, and repeats it only after an error that proves it was not applied. `has_secret`: the request or
     /// its reply holds a password or a token.
-    async fn change<R: Clone, T>(&self, request: R, has_secret: bool, send: Attempt<R, T>) -> Result<T> {
+    async fn change<R, T>(&self, request: R, has_secret: bool, send: Attempt<R, T>) -> Result<T>
+    where
+        R: Clone + Send,
+        T: Send + 'static,
+    {
         let shared = &self.client.shared;
-        let expires = self.expiry();
-        loop {
-            // A connection to a dead peer looks open until it is used, so a harmless call goes first.
-            let (peer, _) = self.read(expires, v1::WhoAmIRequest {}, rpc!(who_am_i)).await?;
-            if has_secret {
-                shared.peers.check_confidential(&peer)?;
+        let remedy = "`keystead user list` and `keystead token list` show whether the change was made";
+        let policy = Policy { delivery: Delivery::AtMostOnce { remedy }, ..self.policy(Timeout::PerStep) };
+        let answered = shared.peers.call(policy, move |Turn { peer, .. }| {
+            let request = request.clone();
+            async move {
+                self.probe(&peer, has_secret).await.map_err(Failure::unsent)?;
+                within(&peer, shared.config.deadline, self.once(&peer, request, send)).await.map_err(Failure::sent)
             }
-            let error = match self.once(&peer, shared.config.deadline, request.clone(), send).await {
-                Ok(reply) => return Ok(reply),
-                Err(error) => error,
-            };
-            if is_uncertain(&error) {
-                return Err(Error { code: Code::OutcomeUnknown, ..error }
-                    .remedy("`keystead user list` and `keystead token list` show whether the change was made"));
-            }
-            if error.code.retry() == Retry::Never || Instant::now() >= expires {
-                return Err(error);
-            }
-            clock::sleep(shared.config.backoff_max).await;
-        }
+        });
+        Ok(answered.await?.1)
     }
 
-    async fn once<R, T>(&self, peer: &Peer, within: Duration, request: R, send: Attempt<R, T>) -> Result<T> {
-        let attempt = async {
-            match send(self.client.shared.peers.access(peer).await?, request).await {
-                Ok(reply) => Ok(reply.into_inner()),
-                Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    let error = Error::new(Code::ProtocolMismatch, "the peer runs a version of Keystead without users");
-                    Err(error.at(&**peer).remedy("upgrade every peer of the grid"))
-                }
-                Err(status) => Err(error_of(&status)),
+    /// Checks that a change can be sent to a peer. A connection to a dead peer looks open until it is used.
+    async fn probe(&self, peer: &Peer, has_secret: bool) -> Result<()> {
+        within(peer, self.read_timeout(), self.once(peer, v1::WhoAmIRequest {}, rpc!(who_am_i))).await?;
+        if has_secret { self.client.shared.peers.check_confidential(peer) } else { Ok(()) }
+    }
+
+    async fn once<R, T>(&self, peer: &Peer, request: R, send: Attempt<R, T>) -> Result<T> {
+        match send(self.client.shared.peers.access(peer).await?, request).await {
+            Ok(reply) => Ok(reply.into_inner()),
+            Err(status) if status.code() == tonic::Code::Unimplemented => {
+                let error = Error::new(Code::ProtocolMismatch, "the peer runs a version of Keystead without users");
+                Err(error.at(&**peer).remedy("upgrade every peer of the grid"))
             }
-        };
-        let silent = |clock::Elapsed| Err(Error::new(Code::PeerUnreachable, "no answer in time").at(&**peer));
-        clock::timeout(within, attempt).await.unwrap_or_else(silent).map_err(|error| self.client.lost(peer, error))
+            Err(status) => Err(error_of(&status)),
+        }
     }
 }
 

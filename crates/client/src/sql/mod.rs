@@ -9,11 +9,10 @@ pub use row::SqlRow;
 
 use super::Client;
 use super::peers::error_of;
-use super::security::is_refusal;
+use super::retry::{Failure, Order, Policy, Timeout, Turn};
 use grid_proto::keystead::v1;
-use keystead_base::clock::{self, Instant};
-use keystead_base::error::{Code, Error, Result, Retry};
-use keystead_base::flow::Backoff;
+use keystead_base::clock::Instant;
+use keystead_base::error::{Code, Error, Result};
 use std::sync::{Arc, Mutex, PoisonError};
 use tonic::Streaming;
 
@@ -73,41 +72,23 @@ impl SqlSession {
 
     /// Sends a request. It goes to another peer only if it has certainly not begun to run.
     async fn open(&self, request: v1::SqlRequest) -> Result<Streaming<v1::SqlReply>> {
-        let shared = &self.client.shared;
-        let expires = Instant::now() + shared.config.deadline;
-        let mut backoff = Backoff::new(shared.config.backoff_min, shared.config.backoff_max);
-        let mut turn = 0;
-        loop {
-            let known = shared.routing_view.read().map(|view| view.peers.clone()).unwrap_or_default();
-            let peer = known.get(turn % known.len().max(1));
-            let peer = peer.ok_or_else(|| Error::new(Code::PeerUnreachable, "no peer is known"))?;
-            turn += 1;
-            // A connection to a dead peer looks open until it is used, so an empty script goes first.
-            let probe = async {
-                let mut stub = shared.peers.sql(peer).await?;
-                match stub.execute(v1::SqlRequest::default()).await {
-                    Ok(_) => Ok(stub),
-                    Err(status) if status.code() == tonic::Code::Unimplemented => {
-                        let error = Error::new(Code::ProtocolMismatch, "the peer runs a Keystead without SQL");
-                        Err(error.at(&**peer).remedy("upgrade every peer, and build it with the feature sql"))
-                    }
-                    Err(status) => Err(error_of(&status)),
+        let (config, peers) = (&self.client.shared.config, &*self.client.shared.peers);
+        let policy =
+            Policy::probe(Instant::now() + config.deadline, Order::Turns, Timeout::Fixed(config.attempt_timeout));
+        // A connection to a dead peer looks open until it is used, so an empty script goes first.
+        let probed = peers.call(policy, move |Turn { peer, .. }| async move {
+            let mut stub = peers.sql(&peer).await.map_err(Failure::unsent)?;
+            match stub.execute(v1::SqlRequest::default()).await {
+                Ok(_) => Ok(stub),
+                Err(status) if status.code() == tonic::Code::Unimplemented => {
+                    let error = Error::new(Code::ProtocolMismatch, "the peer runs a Keystead without SQL").at(&*peer);
+                    Err(Failure::unsupported(error.remedy("upgrade every peer, and build it with the feature sql")))
                 }
-            };
-            let silent = |clock::Elapsed| Err(Error::new(Code::PeerUnreachable, "no answer in time").at(&**peer));
-            let error = match clock::timeout(shared.config.attempt_timeout, probe).await.unwrap_or_else(silent) {
-                Ok(mut stub) => return Ok(stub.execute(request).await.map_err(|status| broken(&status))?.into_inner()),
-                Err(error) => error,
-            };
-            if error.code == Code::PeerUnreachable {
-                shared.peers.forget(peer);
+                Err(status) => Err(Failure::sent(error_of(&status))),
             }
-            let is_final = is_refusal(&error) || error.code.retry() == Retry::Never && turn >= known.len();
-            if is_final || Instant::now() >= expires {
-                return Err(error);
-            }
-            clock::sleep(backoff.next_delay()).await;
-        }
+        });
+        let (_, mut stub) = probed.await?;
+        Ok(stub.execute(request).await.map_err(|status| broken(&status))?.into_inner())
     }
 }
 

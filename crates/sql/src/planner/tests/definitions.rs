@@ -7,13 +7,11 @@ const TABLE: &str = "CREATE TEMPORARY TABLE IF NOT EXISTS default_database.`odd 
   id BIGINT COMMENT 'it''s the key',
   twice AS id * 2 COMMENT 'computed',
   nested MAP<STRING, ARRAY<ROW<`a b` DECIMAL(5, 2), c INT>>>,
-  made TIMESTAMP_LTZ(3) METADATA FROM 'timestamp' VIRTUAL,
+  made TIMESTAMP_LTZ(3),
+  origin STRING METADATA FROM 'file.path' VIRTUAL,
   WATERMARK FOR made AS made - INTERVAL '1' SECOND,
   CONSTRAINT pk PRIMARY KEY (id) NOT ENFORCED
-) COMMENT 'all of it' WITH (
-  'connector' = 'upsert-kafka', 'topic' = 't', 'properties.bootstrap.servers' = 'localhost:1',
-  'key.format' = 'json', 'value.format' = 'json'
-)";
+) COMMENT 'all of it' WITH ('connector' = 'filesystem', 'path' = 't', 'format' = 'json')";
 
 fn defined(text: &str) -> Catalog {
     let mut script = Script::default();
@@ -33,18 +31,19 @@ fn show_create_gives_a_statement_that_defines_the_same() {
 fn describe_lists_columns_in_their_declared_order() {
     let rows: Vec<String> = defined(TABLE).entries["odd `name"].describe().iter().map(|row| row.join("|")).collect();
     assert_eq!(rows[..2], ["id|BIGINT|false|PRI(id)||", "twice|BIGINT|true||AS id * 2|"]);
-    assert_eq!(rows[3], "made|TIMESTAMP(3)|true||METADATA FROM 'timestamp' VIRTUAL|made - INTERVAL '1' SECOND");
+    assert_eq!(rows[3], "made|TIMESTAMP(3)|true|||made - INTERVAL '1' SECOND");
+    assert_eq!(rows[4], "origin|STRING|true||METADATA FROM 'file.path' VIRTUAL|");
 }
 
 #[test]
 fn like_takes_what_is_not_excluded() {
     let like = |rest: &str| defined(&format!("{TABLE}; CREATE TABLE copy {rest}")).entries["copy"].to_sql("copy");
-    let all = like("(more INT) WITH ('topic' = 'u') LIKE `odd ``name`");
-    for part in ["`twice` AS id * 2", "VIRTUAL,\n  `more` INT", "WATERMARK", "PRIMARY KEY (`id`)", "'topic' = 'u'"] {
+    let all = like("(more INT) WITH ('path' = 'u') LIKE `odd ``name`");
+    for part in ["`twice` AS id * 2", "VIRTUAL,\n  `more` INT", "WATERMARK", "PRIMARY KEY (`id`)", "'path' = 'u'"] {
         assert!(all.contains(part), "{part} in {all}");
     }
     let few =
         like("(twice AS id + id) WITH ('connector' = 'print') LIKE `odd ``name` (EXCLUDING ALL OVERWRITING GENERATED)");
     assert!(few.contains("NOT NULL,\n  `twice` AS id + id,\n  `nested`"), "{few}");
-    assert!(["made", "PRIMARY", "topic"].iter().all(|part| !few.contains(part)), "{few}");
+    assert!(["origin", "WATERMARK", "PRIMARY", "path"].iter().all(|part| !few.contains(part)), "{few}");
 }

@@ -7,21 +7,18 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 #![allow(missing_docs, reason = "most public items serve only the crates above")]
 
+mod admin;
 mod cluster;
 mod compat;
 mod compute;
-mod doctor;
 mod errors;
 #[cfg(test)]
 mod fuzz;
 mod in_process;
 mod jobs;
-mod movement;
 mod msgpack_json;
 mod options;
 pub mod pipelines;
-mod preview;
-mod recovery;
 mod replies;
 #[warn(missing_docs)]
 pub mod report;
@@ -33,6 +30,10 @@ mod values;
 pub mod view;
 mod watch;
 
+pub use admin::doctor::{checkup_from_wire, checkup_to_wire};
+pub use admin::movement::{pause_from_wire, pause_to_wire, rebalance_from_wire, rebalance_to_wire};
+pub use admin::preview::{preview_from_wire, preview_to_wire, what_if_from_wire, what_if_to_wire};
+pub use admin::recovery::{recovery_from_wire, recovery_to_wire};
 pub use cluster::{
     explanation_from_wire, explanation_to_wire, map_from_wire, map_spec_from_wire, map_spec_to_wire, map_to_wire,
     member_from_wire, member_to_wire, node_id, partition_from_wire, partition_to_wire, placement_from_wire,
@@ -45,17 +46,13 @@ pub use compute::{
     broadcast_from_wire, broadcast_to_wire, partition_answer_from_wire, partition_answer_to_wire,
     scatter_event_from_wire, scatter_event_to_wire, scatter_from_wire, scatter_to_wire,
 };
-pub use doctor::{checkup_from_wire, checkup_to_wire};
 pub use errors::ERROR_TYPE_URL;
 pub use errors::{
     CODE_METADATA, LOGIN_FAILED, error_from_status, error_from_wire, error_to_wire, failed_login_status, status,
 };
 pub use in_process::{LocalPeer, Replies};
 pub use jobs::{job_from_wire, job_to_wire, start_job_from_wire, start_job_to_wire};
-pub use movement::{pause_from_wire, pause_to_wire, rebalance_from_wire, rebalance_to_wire};
 pub use msgpack_json::msgpack_as_json;
-pub use preview::{preview_from_wire, preview_to_wire, what_if_from_wire, what_if_to_wire};
-pub use recovery::{recovery_from_wire, recovery_to_wire};
 pub use replies::delete_reply;
 pub use replies::get_many_reply;
 pub use replies::get_reply;

@@ -1,6 +1,6 @@
 //! Converts recovery reports to and from protobuf.
 
-use super::node_id;
+use crate::node_id;
 use crate::report::{LostMember, LostPartition, RecoveryReport};
 use grid_proto::keystead::v1;
 use keystead_base::error::Result;

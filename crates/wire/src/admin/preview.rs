@@ -1,7 +1,7 @@
 //! Converts rebalance previews to and from protobuf.
 
-use super::values::bad;
-use super::{check_name, node_id};
+use crate::values::bad;
+use crate::{check_name, node_id};
 use grid_proto::keystead::v1;
 use keystead_base::error::Result;
 use keystead_base::types::{NodeId, PartitionId};

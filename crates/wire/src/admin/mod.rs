@@ -1,0 +1,6 @@
+//! The messages of the calls that operators make: `doctor`, rebalancing and recovery.
+
+pub(crate) mod doctor;
+pub(crate) mod movement;
+pub(crate) mod preview;
+pub(crate) mod recovery;

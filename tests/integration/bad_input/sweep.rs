@@ -191,7 +191,7 @@ fn what_starts_peers_refuses_nonsense_before_it_starts_any() {
 #[test]
 fn the_sweep_names_every_command() {
     let said = keystead(["--help"]);
-    let listed = said.out.split("Commands:").nth(1).and_then(|rest| rest.split("\n\n").next()).expect("a list");
+    let listed = said.out.split("\nOptions:").next().expect("a list");
     let commands = |line: &str| line.strip_prefix("  ").filter(|line| !line.starts_with(' ')).map(str::to_owned);
     let all = listed.lines().filter_map(commands).filter_map(|line| line.split(' ').next().map(str::to_owned));
     let swept: std::collections::BTreeSet<&str> =

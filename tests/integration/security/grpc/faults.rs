@@ -2,7 +2,7 @@
 
 use super::harness::{PASSWORD, Peer, assert_refused, bearer, get, token_for, until};
 use grid_proto::keystead::v1;
-use keystead::client::ConnectOptions;
+use keystead::client::{Client, ConnectOptions};
 use keystead::types::{KeyCodec, Value, ValueCodec};
 use keystead_testkit::http_get;
 use prost::Message;
@@ -40,7 +40,11 @@ async fn until_revoked(peer: &Peer, token: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn users_outlive_failovers_restarts_and_joins() {
     let mut peers = Peer::grid::<3>().await;
-    let (admin, root) = peers[0].secure().await;
+    let (_, root) = peers[0].secure().await;
+    // A client knows only its endpoints and the leaders, and the first peer may lead both partitions.
+    let endpoints = peers.iter().map(|peer| peer.address.clone()).collect();
+    let admin =
+        Client::builder().options(ConnectOptions::new().token(&root)).connect(endpoints).await.expect("connects");
     admin.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("a map");
     let mut tokens = Vec::new();
     for (user, peer) in ["a", "b", "c"].into_iter().zip(&peers) {

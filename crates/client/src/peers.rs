@@ -94,7 +94,8 @@ impl Peers {
         Peers {
             dialer,
             routing_view,
-            backoff: Backoff::new(config.backoff_min, config.backoff_max),
+            // Zero would stay zero however often it is doubled.
+            backoff: Backoff::new(config.backoff_min.max(Duration::from_millis(1)), config.backoff_max),
             max_message_bytes: config.max_message_bytes,
             channels,
             metadata: CallMetadata { grid: Arc::default(), authorization },

@@ -120,3 +120,12 @@ async fn each_attempt_is_given_its_part_of_the_deadline() {
         assert_eq!(given, expected);
     }
 }
+
+#[test]
+fn a_minimum_backoff_of_zero_still_grows() {
+    let view = Arc::new(RwLock::new(RoutingView { boundaries: Vec::new(), peers: Vec::new() }));
+    let config = ClientConfig { backoff_min: Duration::ZERO, ..ClientConfig::default() };
+    let dialer = Dialer::new(Arc::new(MemoryNetwork::default()), &ConnectOptions::default(), &config, view.clone());
+    let peers = Peers::new(dialer.expect("a dialer"), view, None, &config, None);
+    assert_eq!(peers.backoff().delay(20), config.backoff_max);
+}

@@ -145,7 +145,6 @@ pub fn submit_reply(reply: Reply) -> Result<v1::SubmitReply> {
 pub type KvEncoder = fn(Reply) -> Result<WireResult>;
 
 impl Kind {
-    /// This enum is released and cannot grow: a new operation supplies its own function.
     pub(super) fn encoder(self) -> KvEncoder {
         match self {
             Kind::Get => |reply| get_reply(reply).map(WireResult::Get),

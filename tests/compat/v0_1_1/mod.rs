@@ -23,6 +23,7 @@ mod data;
 mod engine;
 mod globs;
 mod grid;
+mod grpc;
 mod paths;
 mod program;
 mod shapes;

@@ -129,9 +129,9 @@ impl Core {
         };
         // There is always an endpoint; without one the call waits for its deadline.
         let Some(peer) = peer else { return };
-        // A Redis batch travels as a task.
-        let is_task = matches!(pending.request.op, Operation::Basic(Op::Task { .. }) | Operation::Redis(_));
-        let kind = if is_task { LaneKind::Tasks } else { LaneKind::Kv };
+        // The messages of the `Kv` stream are released and cannot grow, so newer operations travel with the tasks.
+        let is_kv = matches!(&pending.request.op, Operation::Basic(op) if !matches!(op, Op::Task { .. }));
+        let kind = if is_kv { LaneKind::Kv } else { LaneKind::Tasks };
         let lane = (peer, kind);
         let epoch = self.epochs.get(&lane).copied().unwrap_or(0);
         pending.attempts += 1;

@@ -3,6 +3,7 @@
 
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
@@ -69,7 +70,11 @@ struct Front {
 }
 
 /// Serves until the future is dropped.
-pub async fn serve(mut listener: Box<dyn Listener>, processes: Box<dyn Processes>) -> Infallible {
+pub fn serve(listener: Box<dyn Listener>, processes: Box<dyn Processes>) -> BoxFuture<'static, Infallible> {
+    Box::pin(accept(listener, processes))
+}
+
+async fn accept(mut listener: Box<dyn Listener>, processes: Box<dyn Processes>) -> Infallible {
     let hosts = Hosts::new(Vec::<String>::new());
     let front = Arc::new(Front { processes, hosts, current: AtomicUsize::new(0), is_open: AtomicBool::new(true) });
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));

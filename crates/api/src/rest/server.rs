@@ -4,6 +4,7 @@ use super::{Site, front};
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::from_fn;
+use futures::future::BoxFuture;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -46,7 +47,12 @@ impl Connection {
 }
 
 /// Serves until `stop` is cancelled.
-pub async fn serve(mut listener: Box<dyn Listener>, site: Site, stop: CancellationToken) {
+pub fn serve(listener: Box<dyn Listener>, site: Site, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    // Boxed, so that the REST API is compiled in this crate and not in the caller's.
+    Box::pin(accept(listener, site, stop))
+}
+
+async fn accept(mut listener: Box<dyn Listener>, site: Site, stop: CancellationToken) {
     let site = Arc::new(site);
     let most = open_files_limit().map_or(MAX_CONNECTIONS, |files| (files / 8).clamp(1, MAX_CONNECTIONS));
     let mut open = VecDeque::<Arc<Slot>>::new();

@@ -18,7 +18,7 @@ pub(super) use pulls::{Pull, Pulled};
 
 use super::cluster::directory::Directory;
 use super::replicas::hosting::Hosting;
-use super::routing::router::{Router, map_unknown_error};
+use super::routing::router::{Router, map_unknown_error, removal_as_shutdown};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryFutureExt};
 use keystead_base::clock::Instant;
@@ -151,7 +151,9 @@ impl Watching {
         let permit = self.permits.clone().try_acquire_owned().map_err(|_| {
             Error::new(Code::TooManyWatches, format!("this peer already serves {} watches", self.config.max_watches))
         })?;
-        self.begin(request, Some(permit)).await
+        // This peer's removal must not end the client's watch, which another peer can continue.
+        let messages = self.begin(request, Some(permit)).await.map_err(removal_as_shutdown)?;
+        Ok(messages.map(|message| message.map_err(removal_as_shutdown)).boxed())
     }
 
     /// Starts an internal watch. It does not count against the limit for clients, and starts at the position of the

@@ -1,21 +1,31 @@
-//! A new peer that one leader cannot reach, while all other links work.
+//! A peer that others cannot reach, while its own connections work.
 
 use super::*;
+use futures::TryStreamExt;
 use keystead::config::Backend;
 use keystead::net::{BoxIo, Listener, Network, TcpNetwork};
 use keystead::node::Ports;
+use keystead::types::WatchRequest;
 use std::io;
+use tokio_util::sync::CancellationToken;
 
-/// TCP, except that one address cannot be reached.
-struct Blocked(String);
+/// TCP, except that one address cannot be reached once the token is cancelled.
+struct Blocked(String, CancellationToken);
 
 #[async_trait::async_trait]
 impl Network for Blocked {
     async fn connect(&self, address: &str) -> io::Result<BoxIo> {
-        if address == self.0 {
+        if address != self.0 {
+            return TcpNetwork.connect(address).await;
+        }
+        if self.1.is_cancelled() {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        TcpNetwork.connect(address).await
+        let mut socket = TcpNetwork.connect(address).await?;
+        let (near, mut far) = tokio::io::duplex(64 << 10);
+        let relay = async move { tokio::io::copy_bidirectional(&mut far, &mut socket).await };
+        clock::spawn(self.1.clone().run_until_cancelled_owned(relay));
+        Ok(Box::new(near))
     }
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
@@ -25,12 +35,13 @@ impl Network for Blocked {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_move_to_a_peer_that_its_leader_cannot_reach_is_abandoned_and_then_completed_by_another() {
-    let listen = addresses(&free_ports(4));
+    let (listen, cut) = (addresses(&free_ports(4)), CancellationToken::new());
+    cut.cancel();
     let mut peers = Vec::new();
     for (at, address) in listen.iter().enumerate() {
         let mut ports = Ports::with_backend(Backend::Memory, None);
         if at == 2 {
-            ports.network = Arc::new(Blocked(listen[3].clone()));
+            ports.network = Arc::new(Blocked(listen[3].clone(), cut.clone()));
         }
         if at == 3 {
             let is_even = |all: &[PartitionInfo]| have_replicas(all, 3) && shares(all).1.len() == 3;
@@ -50,6 +61,49 @@ async fn a_move_to_a_peer_that_its_leader_cannot_reach_is_abandoned_and_then_com
     let is_drained = |all: &[PartitionInfo]| !is_moving(all) && !shares(all).0.contains_key("n2");
     let partitions = until(&peers[0], "n2 is drained", is_drained).await;
     assert_eq!(shares(&partitions).0["n4"], PARTITIONS as usize);
+    for peer in peers {
+        peer.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_has_not_heard_of_its_removal_sends_watches_elsewhere() {
+    let (listen, cut) = (addresses(&free_ports(4)), CancellationToken::new());
+    let mut peers: Vec<Grid> = Vec::new();
+    for (at, address) in listen.iter().enumerate() {
+        if at == 3 {
+            until(&peers[0], "the grid has bootstrapped", |all| have_replicas(all, 3)).await;
+            // n4 must hold no partition, so that it asks the others where a watch starts.
+            peers[0].node().pause(Some(("test".to_owned(), false))).await.expect("pauses");
+        }
+        let mut ports = Ports::with_backend(Backend::Memory, None);
+        ports.network = Arc::new(Blocked(listen[3].clone(), cut.clone()));
+        let builder = peer(&format!("n{}", at + 1), address, &listen[..3], Path::new("")).memory().ports(ports);
+        peers.push(builder.start().await.expect("starts"));
+    }
+    peers[3].wait_ready(TIMEOUT).await.expect("serves");
+    peers[3].map::<str, u64>("m").await.expect("opens");
+    let watch = async || {
+        let request = WatchRequest { map: "m".to_owned(), ..WatchRequest::default() };
+        peers[3].node().watch(request).await?.try_next().await
+    };
+    watch().await.expect("starts");
+
+    // From here on, n4 receives no metadata.
+    cut.cancel();
+    peers[0].client().await.expect("connects").remove_member("n4").await.expect("is accepted");
+    peers[0].node().pause(None).await.expect("resumes");
+    let refused = async {
+        loop {
+            match watch().await {
+                Ok(_) => clock::sleep(Duration::from_millis(20)).await,
+                Err(error) => return error,
+            }
+        }
+    };
+    let error = clock::timeout(TIMEOUT, refused).await.expect("the others refuse n4");
+    assert!(error.what.contains("(n4) was removed"), "not the refusal of another peer: {error}");
+    assert_eq!(error.code, Code::ShuttingDown, "a client must go on to another peer: {error}");
     for peer in peers {
         peer.shutdown().await;
     }

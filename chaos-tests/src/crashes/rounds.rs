@@ -82,15 +82,17 @@ pub async fn run(options: &Options, mut told: impl FnMut(&Row)) -> anyhow::Resul
 
 /// A round that must crash during a move; retried if the move finished just before.
 async fn moving_round(grid: &mut Grid, load: &mut Load, planned: &Planned, all: bool) -> Row {
-    let mut tries = 0;
+    let (mut planned, mut tries) = (*planned, 0);
     loop {
         tries += 1;
         grid.start_moves().await;
-        let mut row = round(grid, load, planned, all).await;
+        let mut row = round(grid, load, &planned, all).await;
         if row.amid || tries == TRIES || !row.findings.is_empty() {
             row.findings.extend((!row.amid).then(|| "nothing moved when the peer died".to_owned()));
             return row;
         }
+        // After the same number of hits, the crash would fall into the same pause between two moves.
+        planned.skip /= 2;
     }
 }
 

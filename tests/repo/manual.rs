@@ -107,3 +107,14 @@ fn the_profile_for_embedders_is_that_of_the_workspace() {
     assert!(differing.is_empty(), "only one of docs/EMBEDDING.md and Cargo.toml has {differing:?}");
     assert!(ours.contains("datafusion"));
 }
+
+#[test]
+fn the_dist_profile_optimises_every_package_fully() {
+    let manifest: toml::Table = read("Cargo.toml").parse().expect("TOML");
+    let level = |profile: &str, package: &str| manifest["profile"][profile]["package"].get(package)?.get("opt-level");
+    for package in manifest["profile"]["release"]["package"].as_table().expect("a table").keys() {
+        if level("release", package).is_some() {
+            assert_eq!(level("dist", package), Some(&toml::Value::Integer(3)), "`dist` inherits {package}'s level");
+        }
+    }
+}

@@ -14,6 +14,7 @@ use super::savepoint::{self, Gates, Operations, SavepointSettings};
 use super::stored::ProgressRow;
 use super::{cleanup, lock};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use keystead_base::clock::{self, Random, Threads, WallClock};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{NodeId, RunId};
@@ -120,30 +121,32 @@ impl Runtime {
     }
 
     /// Follows the metadata and the leaderships until it is dropped.
-    pub async fn work(&self) {
-        let cluster = &self.env.cluster;
-        let mut views = cluster.watch_view();
-        let (mut cleaning, mut advertising): (Option<Task>, Option<Task>) = (None, None);
-        let _stop = StopOnDrop(self);
-        loop {
-            let view = views.borrow_and_update().clone();
-            let were_used = view.extensions.pipelines.were_used();
-            if were_used {
-                self.reconcile(&view);
-                if cleaning.as_ref().is_none_or(Task::is_finished) {
-                    cleaning = Some(spawn(cleanup::delete_cancelled(self.env.clone())));
+    pub fn work(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let cluster = &self.env.cluster;
+            let mut views = cluster.watch_view();
+            let (mut cleaning, mut advertising): (Option<Task>, Option<Task>) = (None, None);
+            let _stop = StopOnDrop(self);
+            loop {
+                let view = views.borrow_and_update().clone();
+                let were_used = view.extensions.pipelines.were_used();
+                if were_used {
+                    self.reconcile(&view);
+                    if cleaning.as_ref().is_none_or(Task::is_finished) {
+                        cleaning = Some(spawn(cleanup::delete_cancelled(self.env.clone())));
+                    }
+                    if advertising.as_ref().is_none_or(Task::is_finished) {
+                        advertising = self.advertise(&view);
+                    }
                 }
-                if advertising.as_ref().is_none_or(Task::is_finished) {
-                    advertising = self.advertise(&view);
+                tokio::select! {
+                    biased;
+                    changed = views.changed() => if changed.is_err() { return },
+                    () = cluster.run_began(), if were_used => {}
+                    () = clock::sleep(CLEAN_EVERY), if were_used => {}
                 }
             }
-            tokio::select! {
-                biased;
-                changed = views.changed() => if changed.is_err() { return },
-                () = cluster.run_began(), if were_used => {}
-                () = clock::sleep(CLEAN_EVERY), if were_used => {}
-            }
-        }
+        })
     }
 
     fn reconcile(&self, view: &MetaView) {

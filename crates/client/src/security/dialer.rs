@@ -4,6 +4,7 @@ use super::ConnectOptions;
 use crate::ClientConfig;
 use crate::core::Peer;
 use crate::driver::RoutingView;
+use futures::future::BoxFuture;
 use keystead_base::clock::Instant;
 use keystead_base::config::is_loopback;
 use keystead_base::error::{Code, Error, Result};
@@ -52,21 +53,23 @@ impl Dialer {
     ///
     /// A bad certificate or an unprotected address concerns one peer, and any other can serve its requests. Such a
     /// refusal is therefore reported as `PeerUnreachable`, and is final only once every known peer has failed.
-    pub(crate) async fn channel(&self, peer: &Peer, has_credentials: bool) -> Result<Channel> {
-        let opened = self.open(peer, has_credentials).await;
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        let Err(error) = opened else {
-            failures.remove(peer);
-            return opened;
-        };
-        let now = Instant::now();
-        failures.retain(|_, at| now < *at + FAILURE_TTL);
-        failures.insert(peer.clone(), now);
-        let view = self.routing_view.read().unwrap_or_else(PoisonError::into_inner);
-        if super::is_refusal(&error) && view.peers.iter().any(|other| !failures.contains_key(other)) {
-            return Err(Error { code: Code::PeerUnreachable, ..error });
-        }
-        Err(error)
+    pub(crate) fn channel<'a>(&'a self, peer: &'a Peer, has_credentials: bool) -> BoxFuture<'a, Result<Channel>> {
+        Box::pin(async move {
+            let opened = self.open(peer, has_credentials).await;
+            let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+            let Err(error) = opened else {
+                failures.remove(peer);
+                return opened;
+            };
+            let now = Instant::now();
+            failures.retain(|_, at| now < *at + FAILURE_TTL);
+            failures.insert(peer.clone(), now);
+            let view = self.routing_view.read().unwrap_or_else(PoisonError::into_inner);
+            if super::is_refusal(&error) && view.peers.iter().any(|other| !failures.contains_key(other)) {
+                return Err(Error { code: Code::PeerUnreachable, ..error });
+            }
+            Err(error)
+        })
     }
 
     async fn open(&self, peer: &Peer, has_credentials: bool) -> Result<Channel> {

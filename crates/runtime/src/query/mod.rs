@@ -19,7 +19,7 @@ use super::runtime::Runtime;
 use super::savepoint::{Order, Saving};
 use super::service::Push;
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::Backoff;
@@ -161,11 +161,13 @@ impl Runtime {
     }
 
     /// Answers another peer's query.
-    pub async fn answer_query(&self, payload: &[u8]) -> Result<Bytes> {
-        if payload.first() == Some(&super::backup::MESSAGE_TAG) {
-            return self.answer_backup(payload).await;
-        }
-        encode(&self.answer(decode(payload)?).await?)
+    pub fn answer_query<'a>(&'a self, payload: &'a [u8]) -> BoxFuture<'a, Result<Bytes>> {
+        Box::pin(async move {
+            if payload.first() == Some(&super::backup::MESSAGE_TAG) {
+                return self.answer_backup(payload).await;
+            }
+            encode(&self.answer(decode(payload)?).await?)
+        })
     }
 
     async fn answer(&self, query: Query) -> Result<Vec<Result<Answer>>> {

@@ -6,6 +6,7 @@ use super::{RETRY_FOR, RETRY_PAUSE, may_pass};
 use crate::control::{find, info};
 use crate::runtime::Runtime;
 use crate::{PipelineInfo, lock};
+use futures::future::BoxFuture;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 pub(crate) use keystead_wire::report::SavepointStatus as Status;
@@ -95,17 +96,24 @@ impl Runtime {
     }
 
     /// Repeats work while the grid or the store is not available.
-    async fn perform(&self, id: &str, work: &Work, progress: &Reporter) -> Result<SavepointInfo> {
-        let until = Instant::now() + RETRY_FOR;
-        loop {
-            match self.perform_once(id, work, progress).await {
-                Err(error) if may_pass(&error) && Instant::now() < until => {
-                    progress.set(&format!("trying again: {}", error.brief()), 0, 0);
-                    clock::sleep(RETRY_PAUSE).await;
+    fn perform<'a>(
+        &'a self,
+        id: &'a str,
+        work: &'a Work,
+        progress: &'a Reporter,
+    ) -> BoxFuture<'a, Result<SavepointInfo>> {
+        Box::pin(async move {
+            let until = Instant::now() + RETRY_FOR;
+            loop {
+                match self.perform_once(id, work, progress).await {
+                    Err(error) if may_pass(&error) && Instant::now() < until => {
+                        progress.set(&format!("trying again: {}", error.brief()), 0, 0);
+                        clock::sleep(RETRY_PAUSE).await;
+                    }
+                    outcome => return outcome,
                 }
-                outcome => return outcome,
             }
-        }
+        })
     }
 
     async fn perform_once(&self, id: &str, work: &Work, progress: &Reporter) -> Result<SavepointInfo> {

@@ -25,7 +25,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 const ATTEMPT: Duration = Duration::from_millis(700);
 
 /// The period and length of bursts, when clients pause between them.
-const CYCLE_MS: u64 = 1500;
+pub(super) const CYCLE_MS: u64 = 1500;
 const BURST_MS: u64 = 300;
 
 /// The number of the client that reads everything in the end.

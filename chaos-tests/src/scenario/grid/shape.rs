@@ -7,6 +7,8 @@ use keystead::partition::MemoryLimit;
 const PORT: u16 = 7401;
 /// Copies of a partition where there are enough peers.
 pub(super) const COPIES: usize = 3;
+/// When faults begin in a run that bootstraps undisturbed.
+pub(super) const CALM_MS: u64 = 2500;
 
 /// A peer that dies and never comes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +118,7 @@ impl Shape {
             moves_at_once: 32,
             continuous_moves: false,
             plain: None,
-            calm_ms: 2500,
+            calm_ms: CALM_MS,
             hot_per_mille: 0,
             slow_ms: 0,
             value_bytes: 512 << 10,
@@ -183,7 +185,7 @@ impl Shape {
     /// Disables the settings that only harsh runs use.
     pub(super) fn make_plain(&mut self) {
         self.removals.truncate(1);
-        (self.calm_ms, self.hot_per_mille, self.slow_ms) = (2500, 0, 0);
+        (self.calm_ms, self.hot_per_mille, self.slow_ms) = (CALM_MS, 0, 0);
         (self.value_bytes, self.big) = (512 << 10, false);
     }
 

@@ -1,6 +1,7 @@
 //! Variants of the grid scenario that each stress a situation that the general one rarely reaches.
 
-use super::shape::Shape;
+use super::clients::CYCLE_MS;
+use super::shape::{CALM_MS, Shape};
 use super::{QUIET_FROM, Records, churn, elastic, pipelines};
 use crate::checks::Violation;
 use crate::dice::Dice;
@@ -47,6 +48,9 @@ const LOSE_EVERY: u64 = 20;
 
 /// The longest delay of a message in `Moves`.
 const DELAY: Duration = Duration::from_millis(60);
+
+/// When the first fault of `Idle` begins: partitions have had the longest time to park.
+const END_OF_A_PAUSE_MS: u64 = 3 * CYCLE_MS - 100;
 
 /// Minimum counts for a run of the matching kind.
 const LOCAL_READS: u64 = 1000;
@@ -103,9 +107,19 @@ impl Kind {
             Kind::HarshMoving => shape = churn::shape(shape, &mut dice),
             Kind::Pipelines => shape = pipelines::shape(shape, &mut dice),
             Kind::Idle => {
-                shape.partitions = dice.between(6, 10) as u32;
+                // Clients work only a fifth of the time.
+                (shape.partitions, shape.clients) = (dice.between(6, 10) as u32, 6);
                 (shape.park_after_ms, shape.naps) = (dice.between(50, 300), true);
+                shape.calm_ms = END_OF_A_PAUSE_MS;
+                // The moves of a join would keep partitions awake until the first fault.
+                for start in shape.starts_ms.iter_mut().filter(|start| **start > CYCLE_MS) {
+                    *start = END_OF_A_PAUSE_MS.max(*start);
+                }
             }
+        }
+        if matches!(self, Kind::LateProposals | Kind::LocalReads) {
+            // Bootstrap needs every founder, so early faults could prevent it for the whole run.
+            shape.calm_ms = shape.calm_ms.max(CALM_MS);
         }
         shape
     }
@@ -144,6 +158,8 @@ impl Kind {
             Kind::CatchUp => plan.faults = outages(shape, &mut dice),
             Kind::DamagedLog => plan.faults = damage(shape, &mut dice),
             Kind::SlowJoins => plan.faults = slow_joins(shape, &mut dice),
+            // Later faults may find a grid that is still recovering, and thus not parked.
+            Kind::Idle => plan.faults[0].from = Duration::from_millis(shape.calm_ms),
             _ => {}
         }
         plan

@@ -68,6 +68,18 @@ async fn a_move_to_a_peer_that_its_leader_cannot_reach_is_abandoned_and_then_com
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_has_not_heard_of_its_removal_sends_watches_elsewhere() {
+    // The peer also asks periodically whether it is a member, and may thus stop before any watch is refused.
+    for _ in 0..5 {
+        let error = error_of_a_watch_on_a_removed_peer().await;
+        assert_eq!(error.code, Code::ShuttingDown, "a client must go on to another peer: {error}");
+        if error.what.contains("(n4) was removed") {
+            return;
+        }
+    }
+    panic!("no other peer refused a watch");
+}
+
+async fn error_of_a_watch_on_a_removed_peer() -> keystead::error::Error {
     let (listen, cut) = (addresses(&free_ports(4)), CancellationToken::new());
     let mut peers: Vec<Grid> = Vec::new();
     for (at, address) in listen.iter().enumerate() {
@@ -102,9 +114,8 @@ async fn a_peer_that_has_not_heard_of_its_removal_sends_watches_elsewhere() {
         }
     };
     let error = clock::timeout(TIMEOUT, refused).await.expect("the others refuse n4");
-    assert!(error.what.contains("(n4) was removed"), "not the refusal of another peer: {error}");
-    assert_eq!(error.code, Code::ShuttingDown, "a client must go on to another peer: {error}");
     for peer in peers {
         peer.shutdown().await;
     }
+    error
 }

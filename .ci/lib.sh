@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TERM_COLOR=never
 # rustc allocates with jemalloc, and takes about a tenth less CPU time with huge pages.
 if grep -qsF '[madvise]' /sys/kernel/mm/transparent_hugepage/enabled; then
-  export MALLOC_CONF=thp:always,metadata_thp:always
+  export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always}
 fi
 
 durations=$(mktemp) skips=$(mktemp) exports=$(mktemp)

@@ -38,7 +38,7 @@ pub(super) struct Hold {
 }
 
 impl Hold {
-    /// Waits until a sync waits.
+    /// Waits until a sync waits. The log must not seal by itself, or that may be the seal's sync.
     pub(super) async fn reached(&self) {
         self.reached.clone().changed().await.expect("the disk lives");
     }
@@ -65,9 +65,10 @@ impl FaultyDisk {
         self.faults.syncs.load(Ordering::SeqCst)
     }
 
-    pub(super) async fn synced(&self, number: u64) {
+    /// Checks the condition now and at each sync.
+    pub(super) async fn wait_until(&self, condition: impl Fn() -> bool) {
         let mut reached = self.reached.subscribe();
-        reached.wait_for(|_| self.syncs() >= number).await.expect("the disk lives");
+        reached.wait_for(|_| condition()).await.expect("the disk lives");
     }
 
     fn room(&self, room: Option<u64>) {
@@ -161,7 +162,7 @@ impl Disk for FaultyDisk {
 async fn a_failed_sync_stops_the_log_permanently() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
-    let (log, _) = open_on(disk.clone(), dir.path(), LogConfig::default());
+    let (log, _) = open_on(disk.clone(), dir.path(), unsealed());
     let one = group(&log, 1).await;
     append(&one, entries(1..3, "a")).await.expect("durable");
     disk.faults.fail_sync.store(true, Ordering::SeqCst);
@@ -179,7 +180,7 @@ async fn a_failed_sync_stops_the_log_permanently() {
 async fn a_failed_write_stops_the_log_permanently() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
-    let (log, _) = open_on(disk.clone(), dir.path(), LogConfig::default());
+    let (log, _) = open_on(disk.clone(), dir.path(), unsealed());
     let one = group(&log, 1).await;
     disk.faults.fail_write.store(true, Ordering::SeqCst);
     append(&one, entries(1..2, "a")).await.expect_err("was acknowledged without a write");
@@ -232,7 +233,7 @@ async fn a_full_disk_loses_nothing_and_recovers() {
 async fn entries_on_top_of_unwritten_ones_fail_with_them() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
-    let (log, _) = open_on(disk.clone(), dir.path(), LogConfig::default());
+    let (log, _) = open_on(disk.clone(), dir.path(), unsealed());
     let one = group(&log, 1).await;
     let hold = disk.hold();
     let first = begin(&one, entries(1..2, "a")).await;

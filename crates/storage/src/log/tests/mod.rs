@@ -20,15 +20,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
+/// No automatic seal, so that only a test's own requests reach the disk.
+pub(super) fn unsealed() -> LogConfig {
+    LogConfig { seal_after: Duration::from_secs(3600), ..LogConfig::default() }
+}
+
 /// Small segments, no cache, and no automatic seal.
 pub(super) fn small() -> LogConfig {
-    LogConfig {
-        segment_bytes: 2048,
-        cache_bytes: 0,
-        prepare_bytes: 0,
-        seal_after: Duration::from_secs(3600),
-        ..LogConfig::default()
-    }
+    LogConfig { segment_bytes: 2048, cache_bytes: 0, prepare_bytes: 0, ..unsealed() }
 }
 
 pub(super) fn open_on(disk: Arc<dyn Disk>, dir: &Path, config: LogConfig) -> (SharedLog, Recovery) {

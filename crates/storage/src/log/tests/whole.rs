@@ -1,7 +1,9 @@
 //! The handles' guarantees without faults: group commit, ordering, restarts, compaction.
 
 use super::faults::FaultyDisk;
+use super::memory::batches;
 use super::*;
+use crate::log::format::SEAL;
 use keystead_base::clock::Inline;
 
 #[tokio::test]
@@ -43,7 +45,7 @@ async fn everything_is_there_after_a_restart() {
 async fn entries_are_readable_before_they_are_durable_and_one_sync_serves_many() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
-    let (log, _) = open_on(disk.clone(), dir.path(), LogConfig::default());
+    let (log, _) = open_on(disk.clone(), dir.path(), unsealed());
     let mut groups = Vec::new();
     for number in 0..50 {
         groups.push(group(&log, number).await);
@@ -70,7 +72,7 @@ async fn entries_are_readable_before_they_are_durable_and_one_sync_serves_many()
 async fn votes_and_appends_keep_their_order_on_disk() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
-    let (log, _) = open_on(disk.clone(), dir.path(), LogConfig::default());
+    let (log, _) = open_on(disk.clone(), dir.path(), unsealed());
     let one = group(&log, 1).await;
     let hold = disk.hold();
     let first = begin(&one, entries(1..2, "a")).await;
@@ -100,12 +102,14 @@ async fn a_quiet_log_is_sealed_once() {
     let (log, _) = open_on(disk.clone(), dir.path(), config);
     let one = group(&log, 1).await;
     append(&one, entries(1..2, "a")).await.expect("durable");
-    let sealed = disk.syncs() + 1;
-    disk.synced(sealed).await;
-    let length = std::fs::metadata(dir.path().join("0000000000000001.log")).expect("is there").len();
-    tokio::task::yield_now().await;
+    // Counted in the file, because the seal may be synced before this test runs again.
+    let trailing_seals = || {
+        let segment = std::fs::read(dir.path().join("0000000000000001.log")).expect("reads");
+        batches(&segment, 1).iter().rev().take_while(|batch| batch.flags & SEAL != 0).count()
+    };
+    disk.wait_until(|| trailing_seals() > 0).await;
     log.shutdown().await;
-    assert_eq!(std::fs::metadata(dir.path().join("0000000000000001.log")).expect("is there").len(), length);
+    assert_eq!(trailing_seals(), 1);
 }
 
 #[tokio::test]
@@ -129,7 +133,7 @@ async fn an_append_that_leaves_a_hole_is_refused() {
 async fn a_full_queue_makes_writers_wait() {
     let dir = tempfile::tempdir().expect("directory");
     let disk = FaultyDisk::new();
-    let config = LogConfig { queue_bytes: 4096, queue_requests: 8, ..LogConfig::default() };
+    let config = LogConfig { queue_bytes: 4096, queue_requests: 8, ..unsealed() };
     let (log, _) = open_on(disk.clone(), dir.path(), config);
     let one = group(&log, 1).await;
     let hold = disk.hold();

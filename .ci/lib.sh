@@ -9,9 +9,10 @@ if grep -qsF '[madvise]' /sys/kernel/mm/transparent_hugepage/enabled; then
   export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always}
 fi
 
-durations=$(mktemp) skips=$(mktemp) exports=$(mktemp)
+durations=$(mktemp) skips=$(mktemp) failed_tests=$(mktemp) exports=$(mktemp)
 failures=()
 servers=()
+test_minutes=25
 background='' background_output='' label_suffix=''
 
 # record SECONDS LABEL: adds a row to the table.
@@ -92,27 +93,35 @@ note_skips() {
 # Fails if no test ran, which means that a filter is out of date.
 time_executables() {
   local line executable='' started=0 previous=$SECONDS results=0
-  local running='^ +(Running|Doc-tests) (.*)$' result='^test .* \.\.\. (ok|FAILED)$'
+  local running='^ +(Running|Doc-tests) (.*)$' result='^test (.*) \.\.\. (ok|FAILED)$'
+  local slow='^test (.*) has been running for over'
+  local -A unfinished=()
   while IFS= read -r line || [[ -n $line ]]; do
     if [[ $line =~ $running ]]; then
       if [[ -n $executable ]]; then record $((SECONDS - started)) "    $executable"; fi
       executable=${BASH_REMATCH[2]} started=$SECONDS previous=$SECONDS
       if [[ ${BASH_REMATCH[1]} == Doc-tests ]]; then executable="doctests $executable"; fi
+    elif [[ $line =~ $slow ]]; then
+      unfinished[${BASH_REMATCH[1]}]=1
     elif [[ $line =~ $result ]]; then
+      unset 'unfinished[${BASH_REMATCH[1]}]'
+      if [[ ${BASH_REMATCH[2]} == FAILED ]]; then printf '%s\n' "${BASH_REMATCH[1]}" >>"$failed_tests"; fi
       if ((SECONDS - previous >= 5)); then line+=" (+$((SECONDS - previous)) s)"; fi
       previous=$SECONDS results=$((results + 1))
     fi
     printf '%s\n' "$line"
   done
   if [[ -n $executable ]]; then record $((SECONDS - started)) "    $executable"; fi
+  for line in "${!unfinished[@]}"; do printf '%s (did not finish)\n' "$line" >>"$failed_tests"; done
   if ((results == 0)); then printf 'error: no test ran\n' && return 1; fi
 }
 
 # cargo_test ARGUMENTS...: `cargo test`, timed by executable. It has one thread more than there are cores, because many
-# tests wait for elections and timeouts.
+# tests wait for elections and timeouts. An executable is ended after `test_minutes`, so that a hung test is reported.
 cargo_test() {
   local threads=${RUST_TEST_THREADS:-$(($(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1))}
-  RUST_TEST_THREADS=$threads note_skips cargo test --no-fail-fast "$@" | time_executables
+  local limit="target.'cfg(all())'.runner='timeout --verbose --kill-after=10 ${test_minutes}m'"
+  RUST_TEST_THREADS=$threads note_skips cargo test --config "$limit" --no-fail-fast "$@" | time_executables
 }
 
 # For clean builds, which are faster without incremental state and debug information. Panics still name
@@ -189,7 +198,8 @@ report() {
   record "$SECONDS" total
   cat "$durations"
   if [[ -s $skips ]]; then printf '\n== Skipped\n' && sort -u "$skips"; fi
-  rm -f "$durations" "$skips" "$exports" "$background_output"
+  if [[ -s $failed_tests ]]; then printf '\n== Failed tests\n' && cat "$failed_tests"; fi
+  rm -f "$durations" "$skips" "$failed_tests" "$exports" "$background_output"
   if ((${#failures[@]} > 0)); then
     printf '\n'
     printf 'FAILED: %s\n' "${failures[@]}"

@@ -50,6 +50,13 @@ pub trait SplitReader<T>: Send {
         false
     }
 
+    /// Gets the watermark of each event that was held, and [`Timestamp::MIN`] after `Pending`. Returns the highest of
+    /// them once it may be announced. It belongs in the checkpoint.
+    #[doc(hidden)]
+    fn held_watermark(&mut self, _proposed: Timestamp) -> Timestamp {
+        Timestamp::MIN
+    }
+
     /// For a split that interleaves several ordered inputs, such as Kafka partitions: the input of the last event.
     /// Each input then has a watermark of its own.
     fn lane(&self) -> Option<Lane<'_>> {
@@ -116,7 +123,8 @@ pub struct Progress {
     pub total: u64,
 }
 
-/// Names one batch of a sink's input. A batch's content is committed before the sink sees it and never changes.
+/// Names one batch of a sink's input. A batch's content is committed before the sink sees it, and changes only by
+/// [`Sink::find_refused`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchId {
     /// The pipeline's name.
@@ -151,6 +159,15 @@ pub trait Sink<T>: Send + Sync + 'static {
     }
 
     /// Writes a batch durably. May block. An error of kind `Unavailable` is retried with backoff; any other stops
-    /// the pipeline.
+    /// the pipeline, unless [`Sink::find_refused`] names the events that caused it.
     fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()>;
+
+    /// The indexes of events that the other system refuses, each with its reason. May block.
+    ///
+    /// It is called under the policy `DeadLetter` when [`Sink::publish`] has failed. The events become dead letters, and
+    /// the batch is published again without them, under the same id. It need not find all of them at once. A sink
+    /// whose failed attempt may have written some events must recognise them by more than their index.
+    fn find_refused(&self, _id: &BatchId, _events: Vec<(Timestamp, T)>) -> Result<Vec<(usize, Error)>> {
+        Ok(Vec::new())
+    }
 }

@@ -5,6 +5,7 @@ mod backups;
 mod errors;
 mod peers;
 mod placement;
+mod refusing_sinks;
 mod reviews;
 mod savepoints;
 #[cfg(feature = "sql")]

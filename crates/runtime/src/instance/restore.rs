@@ -2,6 +2,7 @@
 //!
 //! A last commit marks the partition as restored. Until then a new leader begins again and writes the same rows.
 
+use super::publish::{Refused, publish};
 use super::{Instance, Stop};
 use crate::exchange::Chunk;
 use crate::savepoint::Folder;
@@ -10,9 +11,9 @@ use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_meta::pipelines::RestoreRow;
 use keystead_partition::executor::Commit;
+use keystead_stream::engine::Code as NodeCode;
 use keystead_stream::engine::rows::Writes;
 use keystead_stream::engine::savepoint::{NodeRows, Pending, Plan, Remainder, Restorer};
-use keystead_stream::engine::{Code as NodeCode, contain};
 use keystead_stream::{BatchId, ErrorKind, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,13 +66,18 @@ async fn load_all(instance: &Instance, restore: &RestoreRow) -> Result<(), Stop>
         }
     }
     let Remainder { pending, positions } = pipeline.pool.io(move || restorer.finish()).await?;
+    let mut dead_letters = vec![0; layout.graph.nodes.len()];
     for pending in pending {
-        hand_over(instance, &plan, pending).await?;
+        let node = layout.graph.edges[pending.edge].to;
+        dead_letters[node] += hand_over(instance, &plan, pending).await?;
     }
     for position in positions {
         let (mut writes, id, sender) = (Writes::default(), layout.progress(position.node), position.sender);
         stored::store_seen(id, sender, &position.seen, &mut writes)?;
-        ProgressRow::restored(position).store(id, sender, &mut writes)?;
+        let refused = dead_letters[position.node];
+        let mut progress = ProgressRow::restored(position);
+        progress.dead_letters += refused;
+        progress.store(id, sender, &mut writes)?;
         commit(instance, writes).await?;
     }
     let mut writes = Writes::default();
@@ -91,8 +97,9 @@ async fn wait_for_memory(instance: &Instance) {
     }
 }
 
-/// Stores records that were in flight for their stage or subscription, or publishes them to their sink.
-async fn hand_over(instance: &Instance, plan: &Plan, pending: Pending) -> Result<(), Stop> {
+/// Stores records that were in flight for their stage or subscription, or publishes them to their sink. Returns how
+/// many of them became dead letters.
+async fn hand_over(instance: &Instance, plan: &Plan, pending: Pending) -> Result<u64, Stop> {
     let (layout, receiver) = (instance.layout(), instance.endpoint.partition);
     let Pending { edge, origin, end, count, records } = pending;
     let node = layout.graph.edges[edge].to;
@@ -106,7 +113,8 @@ async fn hand_over(instance: &Instance, plan: &Plan, pending: Pending) -> Result
             true => row.store(id, &mut writes),
             false => row.store_as(&OutboxRow::inherited_key(id, edge, end), &mut writes),
         }
-        return Ok(commit(instance, writes).await?);
+        commit(instance, writes).await?;
+        return Ok(0);
     };
     let sink = layout.graph.nodes[node].uid.clone();
     let id = match sealed {
@@ -116,10 +124,18 @@ async fn hand_over(instance: &Instance, plan: &Plan, pending: Pending) -> Result
         }
         None => BatchId { pipeline: layout.name.clone(), launch: !layout.launch, sink, partition, number: 0 },
     };
-    let publisher = publisher.clone();
-    match instance.pipeline.pool.io(move || contain(|| super::sink::publish(&*publisher, &id, &[row]))).await? {
-        Ok(()) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::Unavailable => Err(Stop::Restart(crate::errors::coded(&error))),
-        Err(error) => Err(instance.failure(node, &error)),
+    let (mut batch, mut dead_letters) = (Arc::new(vec![row]), 0);
+    loop {
+        match publish(instance, publisher, &id, &batch).await? {
+            Ok(None) => return Ok(dead_letters),
+            Ok(Some(Refused { rest, letters, commit })) => {
+                instance.commit(commit).await?;
+                (batch, dead_letters) = (Arc::new(rest), dead_letters + letters);
+            }
+            Err(error) if error.kind() == ErrorKind::Unavailable => {
+                return Err(Stop::Restart(crate::errors::coded(&error)));
+            }
+            Err(error) => return Err(instance.failure(node, &error)),
+        }
     }
 }

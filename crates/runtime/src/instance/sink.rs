@@ -1,15 +1,17 @@
 //! Hands one partition's committed output to a sink, in batches whose content is fixed before they are published.
 //!
 //! One commit seals a batch; then it is published; a second commit deletes it. A new leader that finds a sealed batch
-//! publishes exactly that batch again, so an idempotent sink sees every record once.
+//! publishes exactly that batch again, so an idempotent sink sees every record once. Records that the sink refuses leave
+//! the sealed batch in the commit that makes them dead letters.
 
+use super::publish::{Refused, publish};
 use super::{Instance, RETRY, Stop};
 use crate::stored::{OutboxRow, ProgressRow};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Result;
 use keystead_base::planted::{Bug, planted};
 use keystead_partition::executor::Commit;
-use keystead_stream::engine::{Cursor, Publisher, Role, contain};
+use keystead_stream::engine::{Publisher, Role};
 use keystead_stream::{BatchId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,19 +40,34 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
         }
         let (pipeline, sink) = (layout.name.clone(), layout.graph.nodes[node].uid.clone());
         let id = BatchId { pipeline, launch: layout.launch, sink, partition, number: progress.batches };
-        let (batch, mut backoff) = (Arc::new(batch), RETRY);
+        let (mut batch, mut backoff) = (Arc::new(batch), RETRY);
         loop {
-            let (publisher, id, batch) = (publisher.clone(), id.clone(), batch.clone());
-            match instance.pipeline.pool.io(move || contain(|| publish(&*publisher, &id, &batch))).await? {
-                Ok(()) => break,
-                Err(error) => instance.retry_or_fail((node, partition), &error, &mut backoff).await?,
-            }
+            let Refused { rest, letters, mut commit } = match publish(instance, &publisher, &id, &batch).await? {
+                Ok(None) => break,
+                Ok(Some(refused)) => refused,
+                Err(error) => {
+                    instance.retry_or_fail((node, partition), &error, &mut backoff).await?;
+                    continue;
+                }
+            };
+            let (events_in, dead_letters) = (progress.events_in + letters, progress.dead_letters + letters);
+            let counted = ProgressRow { events_in, dead_letters, sealed: Some(end), ..progress.clone() };
+            counted.store(layout.progress(node), partition, &mut commit.writes)?;
+            rest.iter().for_each(|row| row.store(layout.outbox(node), &mut commit.writes));
+            instance.commit(commit).await?;
+            instance.count(node, &progress, &counted);
+            (progress, batch) = (counted, Arc::new(rest));
         }
         instance.endpoint.set_error(node, partition, None);
-        let events = progress.events_in + batch.iter().map(OutboxRow::count).sum::<u64>();
-        let batches = progress.batches + 1;
-        let published =
-            ProgressRow { position: end, events_in: events, events_out: events, batches, ..ProgressRow::default() };
+        let events = batch.iter().map(OutboxRow::count).sum::<u64>();
+        let published = ProgressRow {
+            position: end,
+            events_in: progress.events_in + events,
+            events_out: progress.events_out + events,
+            dead_letters: progress.dead_letters,
+            batches: progress.batches + 1,
+            ..ProgressRow::default()
+        };
         let mut commit = store(&published)?;
         batch.iter().for_each(|row| commit.writes.delete(&OutboxRow::key(layout.outbox(node), row.end)));
         instance.commit(commit).await?;
@@ -83,15 +100,4 @@ async fn wait_for_batch(instance: &Instance, node: usize) {
             return;
         }
     }
-}
-
-pub(super) fn publish(publisher: &dyn Publisher, id: &BatchId, batch: &[OutboxRow]) -> keystead_stream::Result<()> {
-    let mut records = Vec::new();
-    for chunk in batch.iter().flat_map(|row| &row.chunks) {
-        let mut cursor = Cursor::default();
-        while let Some(record) = cursor.read(&chunk.records)? {
-            records.push(record);
-        }
-    }
-    publisher.publish(id, &records)
 }

@@ -7,6 +7,7 @@ mod budget;
 mod cache;
 mod context;
 mod dataflow;
+mod dead_letters;
 mod graph;
 mod memory;
 mod metrics;
@@ -27,6 +28,8 @@ pub use budget::Budget;
 pub use cache::{Cache, Named, StateCodec};
 pub use context::{Context, Host, MapValue, StateId, StoredRow};
 pub use dataflow::{Code, Dataflow, Factory, JsonKeys, StateView};
+#[doc(hidden)]
+pub use dead_letters::publish_or_refuse;
 pub use graph::{DEAD_LETTERS, Edge, ErrorPolicy, Graph, MapCodec, Node, Role, Routing, StateSpec};
 pub use memory::MemoryHost;
 pub use metrics::Metrics;

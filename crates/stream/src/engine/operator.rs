@@ -5,7 +5,7 @@ use super::output::Output;
 use super::record::Record;
 use super::timers::Timer;
 use crate::connector::{BatchId, Progress};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::time::Timestamp;
 use std::time::Duration;
 
@@ -83,4 +83,14 @@ pub trait Reader: Send {
 pub trait Publisher: Send + Sync {
     /// Writes one batch durably.
     fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()>;
+
+    /// See `Sink::find_refused`.
+    fn find_refused(&self, _id: &BatchId, _records: &[Record<'_>]) -> Result<Vec<(usize, Error)>> {
+        Ok(Vec::new())
+    }
+
+    /// A record as text, for its dead letter.
+    fn describe_refused(&self, record: &Record<'_>) -> String {
+        String::from_utf8_lossy(record.payload).into_owned()
+    }
 }

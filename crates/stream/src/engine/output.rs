@@ -1,5 +1,6 @@
 //! Gathers the records that a source or stage emits, already divided by edge and receiving partition.
 
+use super::dead_letters::dead_letter;
 use super::graph::Routing;
 use super::metrics::Metrics;
 use super::record::{Cursor, Kind, Record, SLOTS, Scope};
@@ -13,8 +14,6 @@ pub const MAX_EVENT_BYTES: usize = 1 << 20;
 pub const MAX_KEY_BYTES: usize = 4 << 10;
 /// The output of one source event, or of one step. It must fit into a log entry and into a frame between peers.
 const MAX_OUTPUT_BYTES: usize = 6 << 20;
-/// A dead letter keeps this much of its input and of its error.
-const DEAD_LETTER_TEXT: usize = 64 << 10;
 /// The low bits of a source's positions number the outputs of one input event.
 pub(super) const INDEX_BITS: u32 = 16;
 
@@ -181,15 +180,10 @@ impl Output {
         let port = self.ports.iter().position(|port| port.dead_letters).filter(|_| error.is_about_one_event());
         let Some(port) = port else { return Err(error) };
         let key = format!("{}/{:020}", self.origin, self.position);
-        let letter = serde_json::json!({
-            "error": cut(error.cause()),
-            "location": cut(error.location()),
-            "input": cut(input),
-            "truncated": input.len() > DEAD_LETTER_TEXT,
-        });
+        let letter = dead_letter(&error, input);
         // An event that failed for having too many outputs still has room for its dead letter.
         self.position_limit = self.position_limit.saturating_add(1);
-        self.route(port, Kind::Insert, Timestamp::MIN, key.as_bytes(), letter.to_string().as_bytes())?;
+        self.route(port, Kind::Insert, Timestamp::MIN, key.as_bytes(), letter.as_bytes())?;
         self.rejected += 1;
         Ok(())
     }
@@ -349,11 +343,6 @@ fn too_large(key: usize, payload: usize) -> Error {
 fn too_much_output() -> Error {
     Error::new(ErrorKind::TooLarge, format!("the output for one event exceeds {MAX_OUTPUT_BYTES} bytes"))
         .with_remedy("emit smaller or fewer events")
-}
-
-fn cut(text: &str) -> &str {
-    let end = (0..=text.len().min(DEAD_LETTER_TEXT)).rfind(|end| text.is_char_boundary(*end));
-    &text[..end.unwrap_or(0)]
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ pub use stdout::Stdout;
 use crate::collector::Data;
 use crate::connector::{BatchId, Sink};
 use crate::engine::{Code, Publisher, Record, Role, Routing};
-use crate::error::Result;
-use crate::event::{check_value, decode_event};
+use crate::error::{Error, Result};
+use crate::event::{check_value, decode_event, describe_event};
 use crate::stream::Stream;
-use crate::time::millis;
+use crate::time::{Timestamp, millis};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -60,9 +60,20 @@ struct TypedPublisher<S, T> {
 
 impl<T: Data, S: Sink<T>> Publisher for TypedPublisher<S, T> {
     fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
-        let events = records.iter().map(|record| Ok((record.time, decode_event(record.payload)?)));
-        self.sink.publish(id, events.collect::<Result<_>>()?)
+        self.sink.publish(id, decode_all(records)?)
     }
+
+    fn find_refused(&self, id: &BatchId, records: &[Record<'_>]) -> Result<Vec<(usize, Error)>> {
+        self.sink.find_refused(id, decode_all(records)?)
+    }
+
+    fn describe_refused(&self, record: &Record<'_>) -> String {
+        describe_event::<T>(record)
+    }
+}
+
+fn decode_all<T: Data>(records: &[Record<'_>]) -> Result<Vec<(Timestamp, T)>> {
+    records.iter().map(|record| Ok((record.time, decode_event(record.payload)?))).collect()
 }
 
 /// A sink that keeps events, as JSON, until a subscriber has acknowledged them. A subscriber that reconnects resumes

@@ -4,8 +4,8 @@ use super::Setup;
 use super::host::Maps;
 use super::instance::{Instance, Queued, Surroundings};
 use crate::connector::BatchId;
-use crate::engine::{Code, Dataflow, Kind, MapValue, Output, Reader, Role, Section};
-use crate::error::{Error, ErrorKind, Result, contain};
+use crate::engine::{Code, Dataflow, Kind, MapCodec, MapValue, Output, Reader, Role, Section, publish_or_refuse};
+use crate::error::{Error, ErrorKind, Result};
 use crate::pipeline::Pipeline;
 use crate::time::Timestamp;
 use bytes::Bytes;
@@ -122,7 +122,7 @@ impl Harness {
         let graph = self.dataflow.graph();
         let Some(edge) = graph.outputs(from).nth(section.port) else { return Ok(()) };
         let to = graph.edges[edge].to;
-        let records = Queued::read_all(section, graph.inputs(to).take_while(|input| *input != edge).count())?;
+        let mut records = Queued::read_all(section, graph.inputs(to).take_while(|input| *input != edge).count())?;
         let (receiver, partition) = (&mut self.nodes[to], section.receiver as usize);
         match (&graph.nodes[to].role, &self.dataflow.code()[to]) {
             (Role::Operator, _) => receiver.instances[partition].queue.extend(records),
@@ -140,7 +140,19 @@ impl Harness {
                 let (pipeline, sink, number) =
                     ("test".to_owned(), graph.nodes[to].uid.clone(), receiver.batches[partition]);
                 let id = BatchId { pipeline, launch: 1, sink, partition: section.receiver, number };
-                contain(|| publisher.publish(&id, &records.iter().map(Queued::record).collect::<Vec<_>>()))?;
+                loop {
+                    let batch: Vec<_> = records.iter().map(Queued::record).collect();
+                    let letters = publish_or_refuse(&**publisher, &id, &batch, graph.on_error)?;
+                    if letters.is_empty() {
+                        break;
+                    }
+                    records.retain(|queued| !letters.contains_key(&queued.record().position));
+                    for (position, letter) in letters {
+                        let key = format!("{}/{partition}/{position:020}", id.sink).into_bytes();
+                        let value = MapValue { codec: MapCodec::Json, data: letter.into() };
+                        self.maps.entries.entry(String::new()).or_default().insert(key, value);
+                    }
+                }
                 receiver.batches[partition] += 1;
                 receiver.received.extend(records);
             }

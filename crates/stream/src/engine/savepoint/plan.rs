@@ -5,7 +5,7 @@ use super::metadata::{Metadata, Part, Position};
 use super::schema::Schema;
 use super::{damaged, refused};
 use crate::engine::output::INDEX_BITS;
-use crate::engine::{Dataflow, Graph, Node, Role, Routing, Seen, StateSpec, record::SLOTS};
+use crate::engine::{Dataflow, ErrorPolicy, Graph, Node, Role, Routing, Seen, StateSpec, record::SLOTS};
 use crate::error::{Error, Result, contain};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -221,7 +221,10 @@ impl Plan {
     /// Other outputs number an event's records differently, so a replay can then skip only whole events, by key.
     fn check_replay(&self, split: Position) -> Result<()> {
         let (old, new) = (&self.saved.graph, self.nodes[split.node].unwrap_or(usize::MAX));
-        if old.outputs(split.node).map(|edge| self.edges[edge]).eq(self.graph.outputs(new).map(Some)) {
+        // A new error policy adds the last output, which only an event that used to fail writes to.
+        let gains_dead_letters = (old.on_error, self.graph.on_error) == (ErrorPolicy::Stop, ErrorPolicy::DeadLetter);
+        let outputs = self.graph.outputs(new).count().saturating_sub(usize::from(gains_dead_letters));
+        if old.outputs(split.node).map(|edge| self.edges[edge]).eq(self.graph.outputs(new).take(outputs).map(Some)) {
             return Ok(());
         }
         let first = split.counts[0] << INDEX_BITS;

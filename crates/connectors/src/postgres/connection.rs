@@ -1,5 +1,6 @@
 //! A database's address, a small pool of connections to it, and which of its errors are retried.
 
+use super::parameters::Parameters;
 use super::tls;
 use crate::Allowlist;
 use crate::options::invalid;
@@ -40,26 +41,11 @@ impl Postgres {
             return Err(wrong("the URL is not one of PostgreSQL, the only database that is supported".to_owned()));
         }
         let (address, query) = url.split_once('?').unwrap_or((url, ""));
-        let (mut kept, mut mode, mut authorities, mut schema, mut name) = (Vec::new(), None, None, None, None);
-        for pair in query.split('&') {
-            let Some((key, value)) = url::form_urlencoded::parse(pair.as_bytes()).next() else { continue };
-            match &*key {
-                "sslmode" => mode = Some(value.into_owned()),
-                "ssl" if value != "false" => mode = mode.or(Some("verify-full".to_owned())),
-                "sslrootcert" => authorities = Some(value.into_owned()),
-                "currentSchema" => schema = Some(value.into_owned()),
-                "ApplicationName" => name = Some(value.into_owned()),
-                // These tune the Java driver.
-                "ssl" | "reWriteBatchedInserts" | "stringtype" => {}
-                _ => kept.push(pair),
-            }
-        }
+        let Parameters { libpq, mode, authorities, schema, name } = Parameters::parse(query)?;
         // The parser's message may quote a part of a password.
-        let mut config: Config = format!("{address}?{}", kept.join("&")).parse().map_err(|_| {
-            wrong(
-                "the URL is malformed or has an unknown parameter; special characters need percent-encoding".to_owned(),
-            )
-        })?;
+        let mut config: Config = format!("{address}?{}", libpq.join("&"))
+            .parse()
+            .map_err(|_| wrong("the URL is malformed; special characters need percent-encoding".to_owned()))?;
         if config.get_hosts().is_empty() {
             return Err(wrong("the URL names no host".to_owned()));
         }
@@ -194,6 +180,18 @@ impl Pool {
     }
 }
 
+/// Whether a value causes an error: a data exception, a constraint, a view's check option, a trigger's `RAISE`, or an
+/// index entry that is too large.
+pub(super) fn is_about_a_row(error: &tokio_postgres::Error) -> bool {
+    let code = error.code().map_or("", |code| code.code());
+    matches!(code.get(..2), Some("22" | "23" | "44")) || matches!(code, "P0001" | "54000")
+}
+
+/// The error of one row, to which the error policy applies.
+pub(super) fn row_failed(error: tokio_postgres::Error) -> Error {
+    Error::failed(failed(error).cause())
+}
+
 /// Only errors that may go away by themselves are retried.
 pub(super) fn failed(error: tokio_postgres::Error) -> Error {
     let Some(refusal) = error.as_db_error() else {
@@ -212,6 +210,9 @@ pub(super) fn failed(error: tokio_postgres::Error) -> Error {
         "08" | "25" | "40" | "53" | "57" | "58" => "",
         _ if code == "55P03" => "",
         "28" | "3D" => "check the database, the user and the password",
+        _ if is_about_a_row(&error) => {
+            "correct the table and resume the pipeline, or launch it from a savepoint with the error policy dead-letter"
+        }
         _ if code == "42P10" => "give the table a primary key or unique index on the key's columns",
         _ => "change the table or its permissions, and resume the pipeline",
     };
@@ -237,6 +238,23 @@ mod tests {
         {
             let error = Postgres::new(url).unwrap_err();
             assert!(error.kind() == ErrorKind::Invalid && !error.to_string().contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn parameters_of_the_java_driver_are_taken_or_named() {
+        let parse = |query: &str| Postgres::new(&format!("jdbc:postgresql://db/shop?{query}"));
+        let taken = "connectTimeout=3&socketTimeout=30&tcpKeepAlive=false&prepareThreshold=0&targetServerType=primary";
+        let config = parse(taken).unwrap().config;
+        assert_eq!((config.get_connect_timeout(), config.get_keepalives()), (Some(&Duration::from_secs(3)), false));
+        assert_eq!(config.get_target_session_attrs(), tokio_postgres::config::TargetSessionAttrs::ReadWrite);
+        for (query, said) in [
+            ("sslcert=a.pem", "`sslcert`"),
+            ("connectTimeout=soon", "`connectTimeout`"),
+            ("connect_timeout=soon", "`connect_timeout`"),
+            ("user=a&surprise=1", "parameter 2"),
+        ] {
+            assert!(parse(query).unwrap_err().cause().contains(said), "{query}");
         }
     }
 }

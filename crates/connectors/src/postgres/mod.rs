@@ -4,7 +4,10 @@
 //! [`FromPostgres`] and [`ToPostgres`] are for pipelines. They build on [`PostgresTable`], which SQL uses too.
 
 mod connection;
+mod parameters;
+mod positions;
 mod scan;
+mod statement;
 mod table;
 mod tls;
 mod typed;

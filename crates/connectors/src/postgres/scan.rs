@@ -8,6 +8,7 @@ use super::table::{Column, PostgresTable, Schema, TIMEOUT, key_lists};
 use crate::options::invalid;
 use keystead_stream::{Error, ErrorKind, Next, Result};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use tokio_postgres::types::Type;
 
 const VERSION: u8 = 1;
@@ -15,6 +16,14 @@ const VERSION: u8 = 1;
 const PAGE_BYTES: usize = 900 << 10;
 /// A table without a key is read in ranges of this many blocks.
 const BLOCKS: u64 = 128;
+/// The address before a table's first row.
+const START: &str = "(0,0)";
+/// The table `$1` and all that inherit from it: the object id, and the number of blocks or nothing for a foreign table.
+const FAMILY: &str = "WITH RECURSIVE f(id) AS (SELECT $1::regclass::oid UNION \
+    SELECT inhrelid FROM pg_inherits JOIN f ON inhparent = id) \
+    SELECT id::text, CASE WHEN relkind = 'f' THEN '' \
+    ELSE (pg_relation_size(id) / current_setting('block_size')::int)::text END \
+    FROM f JOIN pg_class c ON c.oid = id ORDER BY id <> $1::regclass::oid, id";
 
 /// A scan of a table, as JSON objects.
 pub struct PostgresScan {
@@ -33,7 +42,8 @@ struct Page {
     first: u64,
     /// `None` stands for a row that is too large.
     rows: Vec<Option<String>>,
-    /// The key of its last row as a JSON array, or that row's physical address.
+    /// The key of its last row as a JSON array, or that row's physical address, which in an inheriting table follows
+    /// that table's object id.
     cursor: Option<String>,
 }
 
@@ -62,9 +72,6 @@ impl PostgresScan {
         let mut bytes = 0;
         for (row, cursor) in self.table.with_schema(TIMEOUT, |schema| self.fetch(schema))? {
             bytes += row.len() + 8;
-            if bytes > PAGE_BYTES && !page.rows.is_empty() {
-                break;
-            }
             page.rows.push(Some(row).filter(|row| row.len() <= PAGE_BYTES));
             page.cursor = Some(cursor);
         }
@@ -102,39 +109,91 @@ impl PostgresScan {
         format!("{}, row {}", self.table, self.page.first + (self.taken + ahead) as u64 + 1)
     }
 
-    /// The next rows, each with the cursor after it.
+    /// The rows of the next page, each with the cursor after it.
     fn fetch(&self, schema: &Schema) -> Result<Vec<(String, String)>> {
-        let (row, table, limit) = (schema.row_as_json(self.columns.as_deref())?, &schema.name, self.limit);
+        let (row, table) = (schema.row_as_json(self.columns.as_deref(), &self.table.documents)?, &schema.name);
         let mut key: Vec<&Column> = schema.columns.iter().filter(|column| column.in_key.is_some()).collect();
         key.sort_by_key(|column| column.in_key);
-        if key.is_empty() && schema.is_heap {
-            return self.fetch_by_address(&row, table);
-        } else if key.is_empty() {
+        let is_declared = key.is_empty();
+        if is_declared && schema.is_heap {
+            let mut rows = self.fetch_by_address(&row, table)?;
+            rows.truncate(self.page_length(&rows));
+            return Ok(rows);
+        } else if is_declared {
             key = self.key.iter().map(|name| schema.column(name)).collect::<Result<_>>()?;
         }
         if key.is_empty() {
-            let remedy = "declare columns that are unique and not null as its key";
-            return Err(invalid(format!("the {} has no key to read it by", self.table)).with_remedy(remedy));
+            return Err(self.needs_key("has no key to read it by"));
         }
+        let address = [("tableoid", "oid"), ("ctid", "tid")].map(|(name, ty)| Column {
+            name: name.to_owned(),
+            ty: ty.to_owned(),
+            base_type: ty.to_owned(),
+            in_key: None,
+        });
+        key.extend(address.iter().filter(|_| schema.has_heirs));
         let (key, after) = key_lists(&key);
         let filter = if self.page.cursor.is_some() { format!("({key}) > ({after})") } else { "$1 = ''".to_owned() };
         let select = format!("SELECT {row}, json_build_array({key})::text FROM {table} t");
-        self.query(format!("{select} WHERE {filter} ORDER BY {key} LIMIT {limit}"), self.page.cursor.clone())
+        // One row more shows whether the page would end among rows with the same key.
+        let select = format!("{select} WHERE {filter} ORDER BY {key} LIMIT {}", self.limit + 1);
+        let mut rows = self.query(select, self.page.cursor.clone())?;
+        let Some((_, next)) = rows.get(self.page_length(&rows)) else { return Ok(rows) };
+        let length = rows.iter().take_while(|(_, cursor)| cursor != next).count();
+        if length == 0 {
+            return Err(self.needs_key("has too many rows with the same key"));
+        }
+        if is_declared && self.page.cursor.is_none() {
+            let nulls = format!("SELECT '', '' FROM {table} t WHERE $1 = '' AND NOT (({key}) IS NOT NULL) LIMIT 1");
+            if !self.query(nulls, None)?.is_empty() {
+                return Err(self.needs_key("has NULL in its key"));
+            }
+        }
+        rows.truncate(length);
+        Ok(rows)
+    }
+
+    /// How many of these rows fit into a page.
+    fn page_length(&self, rows: &[(String, String)]) -> usize {
+        let mut bytes = 0;
+        let fits = |(row, _): &&(String, String)| {
+            bytes += row.len() + 8;
+            bytes <= PAGE_BYTES
+        };
+        rows.iter().take_while(fits).count().clamp(1, self.limit)
+    }
+
+    fn needs_key(&self, fault: &str) -> Error {
+        let remedy = "declare columns that are unique and not null as its key";
+        invalid(format!("the {} {fault}", self.table)).with_remedy(remedy)
     }
 
     /// The server does not know that a scan by address is ordered, so each query sorts only a range of blocks.
     fn fetch_by_address(&self, row: &str, table: &str) -> Result<Vec<(String, String)>> {
-        let size = "SELECT (pg_relation_size($1::regclass) / current_setting('block_size')::int)::text, ''";
-        let size = self.query(size.to_owned(), Some(table.to_owned()))?;
-        let blocks: u64 = size.first().and_then(|(blocks, _)| blocks.parse().ok()).unwrap_or(0);
-        let after = self.page.cursor.clone().unwrap_or_else(|| "(0,0)".to_owned());
-        let first: u64 = after.trim_start_matches('(').split(',').next().and_then(|n| n.parse().ok()).unwrap_or(0);
-        for start in (first..blocks).step_by(BLOCKS as usize) {
-            let range = format!("t.ctid > greatest($1::tid, '({start},0)') AND t.ctid < '({},0)'", start + BLOCKS);
-            let select = format!("SELECT {row}, t.ctid::text FROM {table} t WHERE {range}");
-            let rows = self.query(format!("{select} ORDER BY t.ctid LIMIT {}", self.limit), Some(after.clone()))?;
-            if !rows.is_empty() {
-                return Ok(rows);
+        let cursor = self.page.cursor.as_deref().unwrap_or(START);
+        let (heir, address) = cursor.split_at(cursor.find('(').unwrap_or(0));
+        let reached: u64 = heir.parse().unwrap_or(0);
+        for (at, (id, blocks)) in self.query(FAMILY.to_owned(), Some(table.to_owned()))?.iter().enumerate() {
+            let blocks: u64 = blocks.parse().map_err(|_| {
+                invalid(format!("a foreign table inherits from the {}, which has no primary key", self.table))
+                    .with_remedy("read it through a view, and declare a key for that")
+            })?;
+            let prefix = if at == 0 { "" } else { id.as_str() };
+            let after = match prefix.parse().unwrap_or(0).cmp(&reached) {
+                Ordering::Less => continue,
+                Ordering::Equal => address,
+                Ordering::Greater => START,
+            };
+            let first: u64 = after.trim_start_matches('(').split(',').next().and_then(|n| n.parse().ok()).unwrap_or(0);
+            for start in (first..blocks).step_by(BLOCKS as usize) {
+                let range = format!("t.ctid > greatest($1::tid, '({start},0)') AND t.ctid < '({},0)'", start + BLOCKS);
+                // Through the parent, because only its grants and policies apply.
+                let select = format!("SELECT {row}, '{prefix}' || t.ctid::text FROM {table} t WHERE t.tableoid = {id}");
+                let select = format!("{select} AND {range} ORDER BY t.ctid LIMIT {}", self.limit);
+                let rows = self.query(select, Some(after.to_owned()))?;
+                if !rows.is_empty() {
+                    return Ok(rows);
+                }
             }
         }
         Ok(Vec::new())

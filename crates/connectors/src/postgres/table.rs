@@ -2,10 +2,11 @@
 //!
 //! Only names from the catalogue and quoted identifiers become part of a statement.
 
-use super::connection::{Pool, Postgres, failed};
+use super::connection::{Pool, Postgres, failed, is_about_a_row, row_failed};
 use crate::values::{listed, quoted};
 use keystead_stream::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +18,12 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_MATCHES: usize = 10_000;
 
+/// The last but one is a column's type without its domains and its length or precision, a cast to which loses nothing.
 const COLUMNS: &str = "SELECT c.oid::regclass::text, c.relkind IN ('r', 'm'), a.attname::text, \
-    format_type(a.atttypid, a.atttypmod), array_position(i.indkey::int2[], a.attnum) \
+    format_type(a.atttypid, a.atttypmod), array_position(i.indkey::int2[], a.attnum), \
+    (WITH RECURSIVE b(id, depth) AS (SELECT a.atttypid, 0 UNION ALL \
+        SELECT y.typbasetype, depth + 1 FROM b JOIN pg_type y ON y.oid = b.id AND y.typtype = 'd') \
+    SELECT format_type(id, -1) FROM b ORDER BY depth DESC LIMIT 1), c.relkind = 'r' AND c.relhassubclass \
     FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid \
     LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisprimary \
     WHERE c.oid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
@@ -29,21 +34,40 @@ pub struct PostgresTable {
     pub(super) pool: Arc<Pool>,
     name: String,
     schema: Arc<Mutex<Option<Arc<Schema>>>>,
+    /// See [`PostgresTable::json_as_text`].
+    pub(super) documents: Vec<String>,
+    pub(super) stores_positions: bool,
+    /// By writer: the batch that conflicts with other rows, and how often it has been tried.
+    pub(super) conflicts: Arc<Mutex<BTreeMap<String, (i64, u32)>>>,
 }
 
 pub(super) struct Schema {
     /// The table's name, quoted by the server.
     pub(super) name: String,
-    /// Whether rows have a physical address that is unique in it.
+    /// Whether it is a table or a materialized view that stores rows itself.
     pub(super) is_heap: bool,
+    /// Whether other tables may inherit from it. Its primary key does not hold for their rows.
+    pub(super) has_heirs: bool,
     pub(super) columns: Vec<Column>,
 }
 
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) ty: String,
+    pub(super) base_type: String,
     /// Its place in the primary key.
     pub(super) in_key: Option<i32>,
+}
+
+impl Column {
+    /// The type that holds the text of its documents, if it is a JSON column.
+    pub(super) fn text_type(&self) -> Option<&'static str> {
+        match self.base_type.as_str() {
+            "json" | "jsonb" => Some("text"),
+            "json[]" | "jsonb[]" => Some("text[]"),
+            _ => None,
+        }
+    }
 }
 
 pub(super) fn identifier(name: &str) -> String {
@@ -61,9 +85,13 @@ impl Schema {
     }
 
     /// An expression for a row of `t` as a JSON object with these members, or with all columns.
-    pub(super) fn row_as_json(&self, names: Option<&[String]>) -> Result<String> {
+    pub(super) fn row_as_json(&self, names: Option<&[String]>, documents: &[String]) -> Result<String> {
         let Some(names) = names else { return Ok("row_to_json(t.*)::text".to_owned()) };
-        let member = |name: &String| Ok(format!("t.{} AS {}", identifier(&self.column(name)?.name), identifier(name)));
+        let member = |name: &String| {
+            let column = self.column(name)?;
+            let cast = column.text_type().filter(|_| documents.contains(name)).map(|ty| format!("::{ty}"));
+            Ok(format!("t.{}{} AS {}", identifier(&column.name), cast.unwrap_or_default(), identifier(name)))
+        };
         let members = names.iter().map(member).collect::<Result<Vec<_>>>()?.join(", ");
         Ok(format!("(SELECT row_to_json(r.*)::text FROM (SELECT {members}) r)"))
     }
@@ -73,7 +101,7 @@ impl Schema {
 pub(super) fn key_lists(key: &[&Column]) -> (String, String) {
     let columns: Vec<String> = key.iter().map(|column| format!("t.{}", identifier(&column.name))).collect();
     let values: Vec<String> =
-        key.iter().zip(0..).map(|(column, at)| format!("($1::json->>{at})::{}", column.ty)).collect();
+        key.iter().zip(0..).map(|(column, at)| format!("($1::json->>{at})::{}", column.base_type)).collect();
     (columns.join(", "), values.join(", "))
 }
 
@@ -84,7 +112,28 @@ impl std::panic::RefUnwindSafe for PostgresTable {}
 impl PostgresTable {
     /// The table with this name, as it would be written in a statement: `orders`, `shop.orders` or `"Orders"`.
     pub fn new(database: Postgres, name: impl Into<String>) -> Self {
-        PostgresTable { pool: Pool::new(database), name: name.into(), schema: Arc::default() }
+        PostgresTable {
+            pool: Pool::new(database),
+            name: name.into(),
+            schema: Arc::default(),
+            documents: Vec::new(),
+            stores_positions: true,
+            conflicts: Arc::default(),
+        }
+    }
+
+    /// Writes without the table `keystead_sink_positions`, for a user who may not create or change it. After a
+    /// failover a batch can then be written twice, and after a newer one.
+    #[must_use]
+    pub fn at_least_once(self) -> Self {
+        PostgresTable { stores_positions: false, ..self }
+    }
+
+    /// Those of these columns that hold JSON, or arrays of it, are read and written as the text of their documents.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn json_as_text(self, documents: Vec<String>) -> Self {
+        PostgresTable { documents, ..self }
     }
 
     /// Contacts the server from this machine, to report a wrong password or a missing table or column before a
@@ -98,18 +147,24 @@ impl PostgresTable {
     pub fn lookup(&self, columns: &[String], key: &[String], values: &str) -> Result<Vec<String>> {
         self.with_schema(LOOKUP_TIMEOUT, |schema| {
             let (key, wanted) = key_lists(&key.iter().map(|name| schema.column(name)).collect::<Result<Vec<_>>>()?);
-            let (row, table, limit) = (schema.row_as_json(Some(columns))?, &schema.name, MAX_MATCHES + 1);
+            let (row, table, limit) =
+                (schema.row_as_json(Some(columns), &self.documents)?, &schema.name, MAX_MATCHES + 1);
             let query = format!("SELECT {row} FROM {table} t WHERE ({key}) = ({wanted}) LIMIT {limit}");
             let values = values.to_owned();
             let rows = self.pool.run(LOOKUP_TIMEOUT, |client| async move {
-                match client.query_typed(&query, &[(&values, Type::TEXT)]).await {
-                    // A value that the column's type cannot hold matches no row.
-                    Err(error) if error.code().is_some_and(|code| code.code().starts_with("22")) => {
-                        Ok((client, Vec::new()))
-                    }
-                    rows => Ok((client, rows.map_err(failed)?)),
+                let error = match client.query_typed(&query, &[(&values, Type::TEXT)]).await {
+                    Ok(rows) => return Ok((client, Ok(rows))),
+                    Err(error) if is_about_a_row(&error) => error,
+                    Err(error) => return Err(failed(error)),
+                };
+                // A value that the column's type cannot hold matches no row. Any other error is the view's.
+                match client.query_typed(&format!("SELECT {wanted}"), &[(&values, Type::TEXT)]).await {
+                    Ok(_) => Ok((client, Err(row_failed(error)))),
+                    Err(error) if is_about_a_row(&error) => Ok((client, Ok(Vec::new()))),
+                    Err(error) => Err(failed(error)),
                 }
             })?;
+            let rows = rows.map_err(|error| error.at(self.to_string()))?;
             if rows.len() > MAX_MATCHES {
                 let error = Error::new(ErrorKind::TooLarge, format!("a lookup finds more than {MAX_MATCHES} rows"));
                 return Err(error.with_remedy("join on a more selective key"));
@@ -138,10 +193,20 @@ impl PostgresTable {
             })?;
             let read = || {
                 let column = |row: &tokio_postgres::Row| {
-                    Ok(Column { name: row.try_get(2)?, ty: row.try_get(3)?, in_key: row.try_get(4)? })
+                    Ok(Column {
+                        name: row.try_get(2)?,
+                        ty: row.try_get(3)?,
+                        in_key: row.try_get(4)?,
+                        base_type: row.try_get(5)?,
+                    })
                 };
                 let columns = rows.iter().map(column).collect::<Result<_, tokio_postgres::Error>>()?;
-                Ok(Schema { name: first.try_get(0)?, is_heap: first.try_get(1)?, columns })
+                Ok(Schema {
+                    name: first.try_get(0)?,
+                    is_heap: first.try_get(1)?,
+                    has_heirs: first.try_get(6)?,
+                    columns,
+                })
             };
             Ok((client, read().map_err(failed)?))
         })

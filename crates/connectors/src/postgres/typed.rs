@@ -126,23 +126,48 @@ impl<T: Serialize + 'static> Sink<T> for ToPostgres<T> {
     }
 
     fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()> {
+        let (columns, changes) = self.changes(&events)?;
+        if events.is_empty() {
+            return Ok(());
+        }
+        self.table.publish(id, &columns, &self.key, changes)
+    }
+
+    fn find_refused(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<Vec<(usize, Error)>> {
+        let unfit = |(at, (_, event)): (usize, &(Timestamp, T))| Some((at, row_of(event).err()?));
+        let unfit: Vec<(usize, Error)> = events.iter().enumerate().filter_map(unfit).collect();
+        if !unfit.is_empty() {
+            return Ok(unfit);
+        }
+        let (columns, changes) = self.changes(&events)?;
+        self.table.find_refused(id, &columns, &self.key, changes)
+    }
+}
+
+impl<T: Serialize> ToPostgres<T> {
+    /// The events as changes, and the columns that they have.
+    fn changes(&self, events: &[(Timestamp, T)]) -> Result<(Vec<String>, PostgresChanges)> {
         if self.deletes.is_some() && self.key.is_empty() {
             return Err(Error::new(ErrorKind::Invalid, "deletes need a key").with_remedy("call ToPostgres::key"));
         }
-        let unfit = |error| Error::new(ErrorKind::Fatal, format!("an event cannot be written as a row: {error}"));
-        let (mut changes, mut columns) = (PostgresChanges::default(), BTreeMap::<String, IgnoredAny>::new());
-        for (_, event) in &events {
-            let row = serde_json::to_string(event).map_err(unfit)?;
-            columns.extend(serde_json::from_str::<BTreeMap<String, IgnoredAny>>(&row).map_err(unfit)?);
+        let (mut changes, mut columns) = (PostgresChanges::default(), BTreeMap::new());
+        for (_, event) in events {
+            let (row, members) = row_of(event)?;
+            columns.extend(members);
             if self.deletes.as_ref().is_some_and(|test| test(event)) {
                 changes.delete(&row)
             } else {
                 changes.upsert(&row)
             }
         }
-        if events.is_empty() {
-            return Ok(());
-        }
-        self.table.publish(id, &Vec::from_iter(columns.into_keys()), &self.key, changes)
+        Ok((columns.into_keys().collect(), changes))
     }
+}
+
+/// An event as a JSON object, and the names of its members.
+fn row_of(event: &impl Serialize) -> Result<(String, BTreeMap<String, IgnoredAny>)> {
+    let unfit = |error| Error::new(ErrorKind::Fatal, format!("an event cannot be written as a row: {error}"));
+    let row = serde_json::to_string(event).map_err(unfit)?;
+    let members = serde_json::from_str(&row).map_err(unfit)?;
+    Ok((row, members))
 }

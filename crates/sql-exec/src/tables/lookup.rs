@@ -21,6 +21,8 @@ pub(super) type Find = Arc<dyn Fn(&[u8], &Context<'_>) -> Result<Vec<Row>> + Sen
 pub(super) struct Lookup {
     pub(super) key: KeyWriter,
     pub(super) find: Find,
+    /// Whether text in a key matches by the rules of the other side, which may ignore padding or case.
+    pub(super) compares_text: bool,
 }
 
 /// The operator for the `LookupJoin` at `node`, and the key of its input.
@@ -29,10 +31,11 @@ pub(crate) fn lookup(plan: &Plan, node: usize, functions: &Functions) -> Result<
     let Op::LookupJoin(join) = &node.op else {
         return Err(Error::new(ErrorKind::Fatal, "the plan's node is not a lookup join"));
     };
-    let Lookup { key, find } = connectors::find(&join.table)?.lookup(&join.table, &join.keys)?;
+    let Lookup { key, find, compares_text } = connectors::find(&join.table)?.lookup(&join.table, &join.keys)?;
     let types: Vec<SqlType> = node.columns.iter().map(|column| column.ty.clone()).collect();
     let spec = Arc::new(Spec {
         find,
+        compares_text,
         keys: join.keys.clone(),
         condition: join.condition.as_ref().map(|test| RowEvaluator::new(test, &types, functions)).transpose()?,
         padding: join.outer.then(|| vec![Value::Null; join.table.physical().len()]),
@@ -50,6 +53,7 @@ pub(crate) fn lookup(plan: &Plan, node: usize, functions: &Functions) -> Result<
 
 struct Spec {
     find: Find,
+    compares_text: bool,
     keys: Vec<(usize, usize)>,
     condition: Option<RowEvaluator>,
     /// Stands in for the match of a row that has none, in an outer join.
@@ -63,7 +67,10 @@ impl Spec {
         let mut matches = Vec::new();
         if self.keys.iter().all(|(input, _)| !change.row[*input].is_null()) {
             for found in (self.find)(change.scope.key, cx)? {
-                if self.keys.iter().all(|(input, table)| change.row[*input] == found[*table])
+                let is_equal = |(input, table): &(usize, usize)| {
+                    self.compares_text && matches!(found[*table], Value::Text(_)) || change.row[*input] == found[*table]
+                };
+                if self.keys.iter().all(is_equal)
                     && self.condition.as_ref().map_or(Ok(true), |test| test.test_pair(change.row, &found))?
                 {
                     matches.push(found);

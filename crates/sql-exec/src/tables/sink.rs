@@ -84,7 +84,10 @@ pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool) -> Result<Sink> {
             Some((Routing::Keyed, stage(&uid, "numbers equal rows", &Duplicates::STATES, create)))
         }
         Mode::Upserts(_) if materializes => {
-            let create = || -> Box<dyn Operator> { Box::new(Materializer::new()) };
+            let create: fn() -> Box<dyn Operator> = match connector.orders_keys() {
+                true => || Box::new(Materializer::new(true)),
+                false => || Box::new(Materializer::new(false)),
+            };
             Some((Routing::Keyed, stage(&uid, "keeps each key's latest row", &Materializer::STATES, create)))
         }
         Mode::Upserts(_) if routing == Routing::Forward => Some(pass(Routing::Keyed)),

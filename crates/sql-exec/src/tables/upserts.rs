@@ -35,6 +35,8 @@ pub(super) struct Materializer {
     hidden: OrderedState,
     /// The last change of each key in this step.
     changed: BTreeMap<Vec<u8>, (Kind, Timestamp, Vec<u8>)>,
+    /// Whether a key's change is emitted before that of another key is taken.
+    keeps_order: bool,
 }
 
 /// A key's newest row. Stored as three varints and the row.
@@ -65,8 +67,16 @@ impl StateCodec<Shown> for Shown {
 impl Materializer {
     pub(super) const STATES: [(&str, &str); 2] = [("shown", "sql-upsert/1"), ("hidden", "sql-upsert-rows/1")];
 
-    pub(super) fn new() -> Self {
-        Materializer { shown: Cache::new(StateId(0)), hidden: OrderedState::new(StateId(1)), changed: BTreeMap::new() }
+    pub(super) fn new(keeps_order: bool) -> Self {
+        let (shown, hidden) = (Cache::new(StateId(0)), OrderedState::new(StateId(1)));
+        Materializer { shown, hidden, changed: BTreeMap::new(), keeps_order }
+    }
+
+    fn emit(&mut self, cx: &mut Context<'_>) -> Result<()> {
+        for (key, (kind, time, row)) in std::mem::take(&mut self.changed) {
+            cx.output().emit(0, kind, time, &key, &row)?;
+        }
+        Ok(())
     }
 
     /// Adds a row; `true` if it replaces the one shown.
@@ -155,15 +165,16 @@ impl Operator for Materializer {
             false => self.retract(cx, record.scope, record.payload)?,
         };
         if let Some((kind, row)) = change {
+            if self.keeps_order && !self.changed.contains_key(record.scope.key) {
+                self.emit(cx)?;
+            }
             self.changed.insert(record.scope.key.to_vec(), (kind, record.time, row));
         }
         Ok(())
     }
 
     fn flush(&mut self, cx: &mut Context<'_>) -> Result<()> {
-        for (key, (kind, time, row)) in std::mem::take(&mut self.changed) {
-            cx.output().emit(0, kind, time, &key, &row)?;
-        }
+        self.emit(cx)?;
         self.shown.flush(cx)?;
         self.hidden.flush(cx)
     }

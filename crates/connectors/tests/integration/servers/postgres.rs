@@ -143,3 +143,117 @@ fn tls_works_and_each_mistake_is_named_without_the_password() {
         );
     }
 }
+
+fn ids(source: &FromPostgres<Item>) -> keystead_stream::Result<Vec<i64>> {
+    let (mut reader, mut ids) = (source.open(0, None)?, Vec::new());
+    while let found @ [_, ..] = &take(&mut *reader, 70)?[..] {
+        ids.extend(found.iter().map(|item| item.id));
+        reader = source.open(0, Some(&reader.checkpoint()?))?;
+    }
+    ids.sort_unstable();
+    Ok(ids)
+}
+
+#[test]
+fn a_scan_has_the_rows_of_inheriting_tables_although_their_keys_repeat() {
+    for constraint in ["PRIMARY KEY", ""] {
+        let Some(table) = Table::new("family", constraint) else { return };
+        table.run("CREATE TABLE @_a () INHERITS (@); CREATE TABLE @_b () INHERITS (@_a)");
+        for member in ["@", "@_a", "@_b"] {
+            table.run(&format!("INSERT INTO {member} SELECT generate_series(1, 150)"));
+        }
+        let expected = Vec::from_iter((1..=150).flat_map(|id| [id; 3]));
+        assert_eq!(ids(&FromPostgres::new(table.remote())).unwrap(), expected, "{constraint}");
+    }
+}
+
+#[test]
+fn a_scan_loses_no_row_of_a_view_whose_declared_key_repeats_or_is_null() {
+    let Some(table) = Table::new("viewed", "") else { return };
+    table.run("INSERT INTO @ SELECT generate_series(1, 300); CREATE VIEW @_v AS SELECT *, id / 3 AS third, nullif(id, 7) AS gap, 1 AS one FROM @");
+    let view = PostgresTable::new(Postgres::new(&table.url).unwrap(), format!("{}_v", table.name));
+    let by = |key| ids(&FromPostgres::new(view.clone()).key([key]));
+    assert_eq!(by("third").unwrap(), Vec::from_iter(1..=300));
+    assert!(by("gap").unwrap_err().cause().contains("NULL in its key"));
+    assert!(by("one").unwrap_err().cause().contains("the same key"));
+}
+
+#[test]
+fn a_lookup_neither_shortens_its_key_nor_hides_an_error_of_its_view() {
+    let Some(table) = Table::new("looked", "") else { return };
+    table.run("INSERT INTO @ VALUES (0, 'abc'), (1, 'xyz')");
+    table.run(r#"CREATE VIEW @_v AS SELECT id, "Na""me); --"::varchar(3) AS code, 1 / id AS share FROM @"#);
+    let view = PostgresTable::new(Postgres::new(&table.url).unwrap(), format!("{}_v", table.name));
+    let lookup = |key: &str, values| view.lookup(&["share".to_owned()], &[key.to_owned()], values);
+    assert_eq!(lookup("code", r#"["xyz"]"#).unwrap(), [r#"{"share":1}"#]);
+    assert_eq!([lookup("code", r#"["xyz!"]"#), lookup("id", "[9999999999]")], [Ok(vec![]), Ok(vec![])]);
+    let error = lookup("id", "[0]").unwrap_err();
+    assert!(error.is_about_one_event() && error.cause().contains("division by zero"), "{error}");
+}
+
+/// A table whose names are unique too, and a sink that deletes the rows without a name.
+fn seats() -> Option<(Table, ToPostgres<Item>)> {
+    let table = Table::new("seats", "PRIMARY KEY")?;
+    table.run(r#"ALTER TABLE @ ADD UNIQUE ("Na""me); --"); INSERT INTO @ VALUES (1, 'a'), (2, 'b')"#);
+    let sink = ToPostgres::new(table.remote()).key(["id"]).delete_if(|item: &Item| item.name.is_none());
+    Some((table, sink))
+}
+
+#[test]
+fn changes_that_are_valid_in_their_order_pass_a_second_unique_index() {
+    let Some((table, sink)) = seats() else { return };
+    let publish = |number, items: &[Item]| sink.publish(&batch(&table.name, number), timed(items.to_vec())).unwrap();
+    publish(0, &[item(1, "spare"), item(2, "a"), item(1, "b")]);
+    assert_eq!(table.items(), [item(1, "b"), item(2, "a")]);
+    publish(1, &[item(1, ""), item(0, "b")]);
+    assert_eq!(table.items(), [item(0, "b"), item(2, "a")]);
+}
+
+#[test]
+fn partitions_that_wait_for_each_others_deletes_both_finish() {
+    let Some((table, sink)) = seats() else { return };
+    let publish = |partition, items: [Item; 2]| {
+        sink.publish(&keystead_stream::BatchId { partition, ..batch(&table.name, 0) }, timed(items))
+    };
+    let first = [item(1, ""), item(3, "b")];
+    assert_eq!(publish(0, first.clone()).unwrap_err().kind(), ErrorKind::Unavailable);
+    publish(1, [item(2, ""), item(4, "a")]).unwrap();
+    publish(0, first).unwrap();
+    assert_eq!(table.items(), [item(3, "b"), item(4, "a")]);
+}
+
+#[test]
+fn a_lasting_conflict_and_bad_values_are_named_and_the_rest_is_written() {
+    let Some((table, sink)) = seats() else { return };
+    let id = batch(&table.name, 0);
+    let mut items = vec![item(3, "c"), item(1 << 40, "d"), item(4, "a"), item(5, "\0"), item(6, "e")];
+    for expected in [&[(1, "22003"), (3, "22P05")][..], &[(1, "23505")]] {
+        let attempts = std::iter::repeat_with(|| sink.publish(&id, timed(items.clone())).unwrap_err().kind());
+        assert!(attempts.take(20).any(|kind| kind == ErrorKind::Fatal));
+        let refused = sink.find_refused(&id, timed(items.clone())).unwrap();
+        assert_eq!(refused.len(), expected.len());
+        for ((at, error), (index, code)) in refused.iter().zip(expected).rev() {
+            assert!(at == index && error.cause().contains(code), "{at}: {error}");
+            items.remove(*at);
+        }
+    }
+    sink.publish(&id, timed(items)).unwrap();
+    assert_eq!(table.items(), [item(1, "a"), item(2, "b"), item(3, "c"), item(6, "e")]);
+}
+
+#[test]
+fn a_user_with_only_a_grant_on_the_table_is_told_what_else_is_needed() {
+    let Some(table) = Table::new("granted", "") else { return };
+    table.run("CREATE SCHEMA @_s; CREATE TABLE @_s.t (LIKE @); CREATE ROLE @_r; GRANT @_r TO CURRENT_USER");
+    table.run("GRANT USAGE ON SCHEMA @_s TO @_r; GRANT ALL ON @_s.t TO @_r");
+    let url = format!("{0}?currentSchema={1}_s&options=-c%20role%3D{1}_r", table.url, table.name);
+    let remote = PostgresTable::new(Postgres::new(&url).unwrap(), "t");
+    let publish = |remote| ToPostgres::new(remote).publish(&batch(&table.name, 0), timed([item(1, "a")]));
+    for error in [remote.check_writable().unwrap_err(), publish(remote.clone()).unwrap_err()] {
+        assert!(error.remedy().contains("CREATE TABLE IF NOT EXISTS keystead_sink_positions"), "{error}");
+    }
+    remote.clone().at_least_once().check_writable().unwrap();
+    publish(remote.clone().at_least_once()).unwrap();
+    assert_eq!(ids(&FromPostgres::new(remote)).unwrap(), [1]);
+    table.remote().check_writable().unwrap();
+}

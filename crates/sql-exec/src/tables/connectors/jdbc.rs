@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const OPTIONS: [&str; 12] = [
+const OPTIONS: [&str; 13] = [
     "url",
     "table-name",
     "driver",
@@ -30,6 +30,7 @@ const OPTIONS: [&str; 12] = [
     "lookup.partial-cache.expire-after-write",
     "lookup.partial-cache.cache-missing-key",
     "sink.buffer-flush.interval",
+    "sink.delivery-guarantee",
 ];
 /// Flink's numbers for what is not chosen here: pages and batches close at a size in bytes, and retries never end.
 const WITHOUT_EFFECT: [&str; 4] =
@@ -50,7 +51,17 @@ fn remote(table: &Table) -> Result<PostgresTable> {
     if let Some(password) = table.option("password") {
         database = database.password(password);
     }
-    Ok(PostgresTable::new(database, table.required("table-name")?))
+    let documents = table.columns.iter().filter(|column| is_text(&column.ty)).map(|column| column.name.clone());
+    let remote = PostgresTable::new(database, table.required("table-name")?).json_as_text(documents.collect());
+    let guarantee = table.choice("sink.delivery-guarantee", &["exactly-once", "at-least-once"])?;
+    Ok(if guarantee == Some("at-least-once") { remote.at_least_once() } else { remote })
+}
+
+fn is_text(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Array(element) => is_text(element),
+        ty => *ty == SqlType::String,
+    }
 }
 
 fn column_names(table: &Table, columns: &[usize]) -> Vec<String> {
@@ -138,6 +149,7 @@ impl Connector for Jdbc {
             remote.lookup(&columns, &key, &String::from_utf8_lossy(values))?.iter().map(decode).collect()
         };
         Ok(Lookup {
+            compares_text: true,
             // A key that cannot be written is not valid JSON, which matches no row.
             key: Arc::new(move |row, out| drop(write_key(row, out))),
             find: Arc::new(move |key, cx| match &cache {
@@ -147,8 +159,14 @@ impl Connector for Jdbc {
         })
     }
 
-    fn probe(&self, table: &Table, _: Access) -> Result<()> {
-        remote(table)?.check(&column_names(table, &table.written()))
+    fn orders_keys(&self) -> bool {
+        true
+    }
+
+    fn probe(&self, table: &Table, access: Access) -> Result<()> {
+        let remote = remote(table)?;
+        remote.check(&column_names(table, &table.written()))?;
+        if access == Access::Write { remote.check_writable() } else { Ok(()) }
     }
 }
 
@@ -214,13 +232,21 @@ struct Writer {
 
 impl Publisher for Writer {
     fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
-        let mut changes = PostgresChanges::default();
-        for record in records {
-            let row = str::from_utf8(record.payload)?;
-            if record.kind == Kind::Delete { changes.delete(row) } else { changes.upsert(row) }
-        }
-        self.remote.publish(id, &self.columns, &self.key, changes)
+        self.remote.publish(id, &self.columns, &self.key, changes(records)?)
     }
+
+    fn find_refused(&self, id: &BatchId, records: &[Record<'_>]) -> Result<Vec<(usize, Error)>> {
+        self.remote.find_refused(id, &self.columns, &self.key, changes(records)?)
+    }
+}
+
+fn changes(records: &[Record<'_>]) -> Result<PostgresChanges> {
+    let mut changes = PostgresChanges::default();
+    for record in records {
+        let row = str::from_utf8(record.payload)?;
+        if record.kind == Kind::Delete { changes.delete(row) } else { changes.upsert(row) }
+    }
+    Ok(changes)
 }
 
 /// The results of recent lookups on one peer.

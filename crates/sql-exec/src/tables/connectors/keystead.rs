@@ -211,6 +211,7 @@ impl Connector for Keystead {
         })?;
         let writer = Arc::clone(&format);
         Ok(Lookup {
+            compares_text: false,
             key: Arc::new(move |row, out| {
                 // No entry has a key that cannot be written, and the join compares what it finds.
                 let _ = writer.write_key_of(inputs.iter().map(|at| &row[*at]), out);

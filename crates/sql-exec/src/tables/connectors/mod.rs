@@ -99,6 +99,11 @@ pub(super) trait Connector: Sync {
         Err(unable(table, "written"))
     }
 
+    /// Whether the order of changes to different keys matters, as it does under a second unique index.
+    fn orders_keys(&self) -> bool {
+        false
+    }
+
     /// Looks rows up by pairs of an input's column and the table's.
     fn lookup(&self, table: &Table, _keys: &[(usize, usize)]) -> Result<Lookup> {
         Err(unable(table, "used in a lookup join"))

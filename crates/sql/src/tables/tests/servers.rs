@@ -39,6 +39,63 @@ fn postgres_takes_upserts_of_every_type_and_gives_them_back_in_scans_and_lookups
     assert_eq!(rows, ["')|NULL", "--x|NULL", "b|1", "b|1"]);
 }
 
+/// Runs statements in which `@` stands for a name, and returns what `psql` prints.
+fn psql(url: &str, name: &str, statements: &str) -> String {
+    let output = Command::new("psql").args([url, "-XqAtc", &statements.replace('@', name)]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn jdbc(url: &str, name: &str, columns: &str) -> String {
+    format!("CREATE TABLE {name} ({columns}) WITH ('connector' = 'jdbc', 'url' = '{url}', 'table-name' = '{name}');")
+}
+
+#[test]
+fn postgres_documents_are_copied_as_they_are() {
+    let Some(url) = server("KEYSTEAD_TEST_POSTGRES") else { return };
+    let name = unique("documents");
+    let values = r#"VALUES ('"123"'::jsonb), ('null'), ('{"a": 1}'), (NULL)"#;
+    psql(
+        &url,
+        &name,
+        &format!("CREATE TABLE @ AS SELECT v, ARRAY[v] AS list FROM ({values}) s(v); CREATE TABLE @_c (LIKE @)"),
+    );
+    let tables = [&name, &format!("{name}_c")].map(|name| jdbc(&url, name, "v STRING, list ARRAY<STRING>")).concat();
+    insert(&format!("{tables} INSERT INTO {name}_c SELECT * FROM {name}"));
+    assert_eq!(psql(&url, &name, "SELECT count(*) FROM (TABLE @ INTERSECT TABLE @_c) s"), "4\n");
+}
+
+#[test]
+fn postgres_finds_padded_keys() {
+    let Some(url) = server("KEYSTEAD_TEST_POSTGRES") else { return };
+    let name = unique("padded");
+    psql(&url, &name, "CREATE TABLE @ (code char(4), n int); INSERT INTO @ VALUES ('ab', 1), ('abcd', 2)");
+    let (keys, table) =
+        (changelog("k", "s STRING, p AS PROCTIME()", "+I,ab; +I,abcde"), jdbc(&url, &name, "code STRING, n INT"));
+    let join = format!("SELECT s, n FROM k LEFT JOIN {name} FOR SYSTEM_TIME AS OF k.p AS t ON s = code");
+    assert_eq!(query_in(&format!("{keys} {table} {join}"), Setup::batched()).unwrap(), ["ab|1", "abcde|NULL"]);
+}
+
+#[test]
+fn postgres_gets_the_changes_of_different_keys_in_order_and_its_refusals_are_dead_letters() {
+    let Some(url) = server("KEYSTEAD_TEST_POSTGRES") else { return };
+    let name = unique("seats");
+    psql(
+        &url,
+        &name,
+        "CREATE TABLE @ (k int PRIMARY KEY, seat varchar(1) UNIQUE); INSERT INTO @ VALUES (1, 'a'), (2, 'b')",
+    );
+    let source = changelog("s", "k INT, seat STRING", "-U,1,a; +U,1,x; -U,2,b; +U,2,a; +I,3,long; -U,1,x; +U,1,b");
+    let table = jdbc(&url, &name, "k INT PRIMARY KEY NOT ENFORCED, seat STRING");
+    let plan = super::plan(&format!("{source} {table} INSERT INTO {name} SELECT * FROM s")).unwrap();
+    let plan = crate::plan::Plan { on_error: keystead_stream::ErrorPolicy::DeadLetter, ..plan };
+    let mut harness = super::start(&plan, Setup::batched().partitions(1)).unwrap();
+    harness.run_to_end().unwrap();
+    assert_eq!(psql(&url, &name, "TABLE @ ORDER BY k"), "1|b\n2|a\n");
+    let letters = harness.dead_letters().unwrap();
+    assert!(matches!(&letters[..], [one] if one.input.contains("long") && one.error.contains("22001")), "{letters:?}");
+}
+
 #[cfg(feature = "kafka")]
 mod kafka {
     use super::super::{plan, result, start};

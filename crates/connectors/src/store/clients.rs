@@ -5,6 +5,7 @@
 
 use super::address::{Address, is_secret};
 use super::local::Local;
+use super::odd_keys::TolerantListings;
 use super::remote::Remote;
 use super::{Backend, invalid};
 use keystead_stream::{Error, Result};
@@ -115,6 +116,7 @@ fn s3(address: &Address, settings: &mut Settings, variables: &Variables) -> Resu
         || has(Key::WebIdentityTokenFile) && has(Key::RoleArn)
         || builder.get_config_value(&Key::SkipSignature).is_some_and(|skip| skip == "true");
     settings.require_credentials(has_credentials, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for every peer")?;
+    let builder = builder.with_http_connector(TolerantListings);
     let client = builder.with_bucket_name(&address.authority).with_retry(settings.retry()).build();
     Ok(Arc::new(client.map_err(|error| settings.refused(error))?))
 }

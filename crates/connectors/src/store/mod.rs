@@ -9,6 +9,7 @@ mod clients;
 mod hdfs;
 mod local;
 mod memory;
+mod odd_keys;
 mod remote;
 #[cfg(test)]
 mod tests;

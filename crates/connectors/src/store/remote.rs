@@ -15,6 +15,18 @@ use std::time::Duration;
 /// A call that takes longer, with its retries, is given up.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(180);
 const MAX_CAUSE_CHARS: usize = 600;
+/// Errors that have the status of a client's fault, but pass when the request is sent and signed again.
+const TRANSIENT_CODES: [&str; 9] = [
+    "RequestTimeout",
+    "IncompleteBody",
+    "BadDigest",
+    "XAmzContentSHA256Mismatch",
+    "OperationAborted",
+    "ConditionalRequestConflict",
+    "RequestTimeTooSkewed",
+    "Throttling",
+    "SlowDown",
+];
 
 pub(super) struct Remote {
     pub client: Arc<dyn ObjectStore>,
@@ -38,12 +50,16 @@ impl Remote {
     }
 
     fn explain(&self, error: &StoreError) -> Error {
-        let text = hide(&error.to_string(), &self.secrets);
+        let whole = error.to_string();
+        let text = hide(&whole, &self.secrets);
         // Listings report every status as a generic error.
         let says = |statuses: &[&str]| statuses.iter().any(|status| text.contains(status));
         let (kind, what, remedy) = match error {
             _ if says(&["NoSuchBucket", "ContainerNotFound", "404 Not Found"]) => {
                 (ErrorKind::Fatal, "the bucket does not exist", "create it, or correct the URL")
+            }
+            _ if TRANSIENT_CODES.iter().any(|code| whole.contains(&format!("<Code>{code}</Code>"))) => {
+                (ErrorKind::Unavailable, "the store has given up a request", "check the network and this peer's clock")
             }
             _ if matches!(error, StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. })
                 || says(&["401 Unauthorized", "403 Forbidden", "PermissionDenied"]) =>

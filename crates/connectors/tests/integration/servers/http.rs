@@ -12,7 +12,8 @@ pub fn curl(arguments: &[&str]) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
 
-/// Starts a server that answers a request's head and body with a status and JSON, and returns its URL.
+/// Starts a server that answers a request's head and body with a status and JSON, and returns its URL. A JSON
+/// string is sent as its text.
 pub fn scripted(mut answer: impl FnMut(&str, &str) -> (u16, Value) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -20,7 +21,7 @@ pub fn scripted(mut answer: impl FnMut(&str, &str) -> (u16, Value) + Send + 'sta
         for mut connection in listener.incoming().flatten() {
             let Some((head, body)) = request(&connection) else { continue };
             let (status, body) = answer(&head, &body);
-            let body = body.to_string();
+            let body = body.as_str().map_or_else(|| body.to_string(), str::to_owned);
             let headers =
                 format!("Connection: close\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
             drop(write!(connection, "HTTP/1.1 {status} Status\r\n{headers}\r\n\r\n{body}"));

@@ -95,3 +95,37 @@ fn a_store_that_is_down_is_waited_for_and_file_urls_are_paths() {
     assert!(directory.path().join("a b").is_dir());
     assert_eq!(take(&mut *Files::<u32>::json(&url).open(0, None).unwrap(), 9).unwrap(), [1]);
 }
+
+fn scripted_store(answer: impl FnMut(&str, &str) -> (u16, serde_json::Value) + Send + 'static) -> Store {
+    let options = "region=test&access_key_id=test-id&secret_access_key=test-secret&retries=0";
+    Store::open(&format!("s3://bucket?endpoint={}&{options}", super::http::scripted(answer))).unwrap()
+}
+
+#[test]
+fn a_request_that_the_store_gives_up_is_retried_and_a_wrong_one_is_not() {
+    for (code, kind) in [("RequestTimeout", ErrorKind::Unavailable), ("InvalidArgument", ErrorKind::Fatal)] {
+        let store = scripted_store(move |_, _| (400, format!("<Error><Code>{code}</Code></Error>").into()));
+        assert_eq!(store.put("a", "1".into()).unwrap_err().kind(), kind);
+    }
+}
+
+#[test]
+fn odd_keys_do_not_fail_the_listing_of_their_folder() {
+    let store = scripted_store(|_, _| {
+        let object = |key| {
+            format!(
+                "<Contents><Key>{key}</Key><Size>2</Size><LastModified>2024-01-31T08:00:00Z</LastModified></Contents>"
+            )
+        };
+        let objects = ["in/a&amp;b&#233;.csv", "in//b.csv", "in/../c.csv", "in/d&#x9;.csv"].map(object).concat();
+        (
+            200,
+            format!(
+                "<ListBucketResult>{objects}<CommonPrefixes><Prefix>in//</Prefix></CommonPrefixes></ListBucketResult>"
+            )
+            .into(),
+        )
+    });
+    let objects = store.child("in").unwrap().list().unwrap();
+    assert!(objects.len() == 4 && objects.iter().any(|object| object.name.ends_with("a&bé.csv")), "{objects:?}");
+}

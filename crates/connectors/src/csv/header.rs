@@ -1,7 +1,7 @@
 //! Finds a file's delimiter and header row.
 //!
 //! Where a header is required, [`find`] takes the likeliest of the first rows. Where it is optional, a wrong guess would
-//! drop data, so [`match_first_row`] accepts only a first row that names every column.
+//! drop data, so [`match_first_row`] asks for more.
 
 use super::record::Record;
 use super::{DELIMITERS, Dialect, Splitter};
@@ -10,6 +10,7 @@ use crate::options::is_delimiter;
 use crate::values::names::alike;
 use crate::values::text;
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 /// The delimiter that a line such as `sep=;` announces.
 pub(crate) fn announced_delimiter(line: &[u8]) -> Option<u8> {
@@ -64,37 +65,85 @@ fn candidates(sample: (&[u8], bool), delimiter: u8, wanted: &[&str]) -> Vec<Cand
     rows
 }
 
-/// A first row that is a header.
+/// The header of a file that need not have one.
 pub struct FirstRow {
     /// The dialect with the delimiter that the row uses.
     pub dialect: Dialect,
-    /// Its length, with the first byte of its line break.
+    /// Where it ends, with the first byte of its line break.
     pub length: usize,
     /// For each cell up to the last that has a name, the index of its column.
     pub columns: Vec<Option<usize>>,
+    /// The text of those cells.
+    pub names: Vec<String>,
+    /// Whether a blank follows each delimiter.
+    pub is_padded: bool,
 }
 
-/// The record that starts the text, if it has a cell for each of the `columns`. Names are compared exactly, or else
-/// without letter case, blanks, `_` and `-`.
+impl FirstRow {
+    /// The number of columns that it names.
+    pub fn matches(&self) -> usize {
+        self.columns.iter().flatten().count()
+    }
+}
+
+/// The row that names the most `columns`, if it looks like a header.
+///
+/// It must name all of them, or else at least half of them or two, and have no number. Only titles may precede it,
+/// which have fewer cells than it has and than there are columns.
 pub fn match_first_row(text: &[u8], dialect: Dialect, detects_delimiter: bool, columns: &[&str]) -> Option<FirstRow> {
     let delimiters = if detects_delimiter { &DELIMITERS[..] } else { std::slice::from_ref(&dialect.delimiter) };
-    delimiters.iter().find_map(|&delimiter| {
-        let mut splitter = Splitter::new(Dialect { delimiter, ..dialect });
-        let length = splitter.split(text, true)?;
-        let name = |cell| text::decode(&splitter.text(text, cell), false).map(|name| name.trim().to_owned());
-        let names: Vec<String> = splitter.cells().iter().map(|cell| name(cell).unwrap_or_default()).collect();
-        Some(FirstRow { dialect: splitter.dialect(), length, columns: place(columns, &names)? })
-    })
+    let rows_by = |delimiter: u8| {
+        let (mut splitter, mut start) = (Splitter::new(Dialect { delimiter, ..dialect }), 0);
+        std::iter::from_fn(move || {
+            let rest = Some(&text[start..]).filter(|rest| !rest.is_empty())?;
+            let length = splitter.split(rest, true)?;
+            start += length;
+            let name = |cell| text::decode(&splitter.text(rest, cell), false).map(|name| name.trim().to_owned());
+            let mut names: Vec<String> = splitter.cells().iter().map(|cell| name(cell).unwrap_or_default()).collect();
+            names.truncate(names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
+            let is_padded = splitter.is_padded(rest, names.len());
+            Some(FirstRow {
+                dialect: splitter.dialect(),
+                length: start,
+                columns: place(columns, &names),
+                names,
+                is_padded,
+            })
+        })
+    };
+    let filled = |row: &FirstRow| row.names.iter().filter(|name| !name.is_empty()).count();
+    let header_by = |delimiter: &u8| {
+        let mut widest_title = 0;
+        for row in rows_by(*delimiter).filter(|row| filled(row) > 0).take(HEADER_ROWS) {
+            let has_number = || row.names.iter().any(|name| name.parse().is_ok_and(f64::is_finite));
+            let is_partial =
+                (row.matches() >= 2 || row.matches() * 2 >= columns.len()) && filled(&row) > 1 && !has_number();
+            if (row.matches() == columns.len() || is_partial) && filled(&row) > widest_title {
+                return Some(row);
+            }
+            widest_title = widest_title.max(filled(&row));
+            if widest_title >= columns.len().max(2) {
+                break;
+            }
+        }
+        None
+    };
+    delimiters.iter().filter_map(header_by).min_by_key(|row| Reverse(row.matches()))
 }
 
-/// The column of each name. `None` if a column has no name, or shares one with another.
-fn place(columns: &[&str], names: &[String]) -> Option<Vec<Option<usize>>> {
+/// The column of each name. Exact names go first, then those that differ in letter case, blanks, `_` and `-`, and then
+/// those that differ in any punctuation.
+fn place(columns: &[&str], names: &[String]) -> Vec<Option<usize>> {
     let plain = |name: &str| name.to_lowercase().replace([' ', '_', '-'], "");
-    let mut placed = vec![None; names.iter().rposition(|name| !name.is_empty())? + 1];
-    for (at, column) in columns.iter().enumerate() {
-        let exact = names.iter().position(|name| name == column);
-        let cell = exact.or_else(|| names.iter().position(|name| plain(name) == plain(column)))?;
-        placed.get_mut(cell)?.replace(at).is_none().then_some(())?;
+    let letters = |name: &str| name.to_lowercase().replace(|character: char| !character.is_alphanumeric(), "");
+    let (mut placed, mut open) = (vec![None; names.len()], Vec::from_iter(0..columns.len()));
+    for form in [&str::to_owned as &dyn Fn(&str) -> String, &plain, &letters] {
+        let mut cells = HashMap::new();
+        for (cell, name) in names.iter().enumerate().rev().filter(|(cell, _)| placed[*cell].is_none()) {
+            cells.insert(form(name), cell);
+        }
+        cells.remove("");
+        open.retain(|at| cells.remove(&form(columns[*at])).map(|cell| placed[cell] = Some(*at)).is_none());
     }
-    Some(placed)
+    placed
 }

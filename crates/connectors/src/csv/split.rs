@@ -25,10 +25,16 @@ impl Cell {
         self.text.is_empty()
     }
 
+    /// Whether it is in quotes.
+    #[inline]
+    pub fn is_quoted(&self) -> bool {
+        self.text.end < self.end
+    }
+
     /// What stands between the closing quote and the cell's end. `None` if the cell has no quotes.
     #[inline]
     pub(super) fn after_quote(&self) -> Option<Range<usize>> {
-        (self.text.end < self.end).then_some(self.text.end + 1..self.end)
+        self.is_quoted().then_some(self.text.end + 1..self.end)
     }
 }
 
@@ -57,6 +63,11 @@ impl Splitter {
     #[inline]
     pub fn dialect(&self) -> Dialect {
         self.dialect
+    }
+
+    /// Whether the last record has several cells among its first `width`, with a blank after each delimiter.
+    pub(super) fn is_padded(&self, record: &[u8], width: usize) -> bool {
+        width > 1 && self.cells[..width - 1].iter().all(|cell| record.get(cell.end + 1) == Some(&b' '))
     }
 
     /// Splits the record that starts the text, and returns its length with the first byte of its line break.

@@ -61,7 +61,7 @@ fn text_after_a_closing_quote_is_reported_and_a_record_keeps_it() {
 }
 
 #[test]
-fn an_optional_header_must_be_first_and_name_every_column_once() {
+fn an_optional_header_follows_only_titles_and_names_each_column_once() {
     let found = |text: &str, detects_delimiter| {
         let header = match_first_row(text.as_bytes(), PADDED, detects_delimiter, &["user_id", "n"])?;
         Some((header.dialect.delimiter, header.length, header.columns))
@@ -69,7 +69,9 @@ fn an_optional_header_must_be_first_and_name_every_column_once() {
     assert_eq!(found("N;x; \"User ID\";\n1;2;3\n", true), Some((b';', 16, vec![Some(1), None, Some(0)])));
     assert_eq!(found("N,n,user-id", false), Some((b',', 11, vec![None, Some(1), Some(0)])));
     assert_eq!(found("n;user_id\n", false), None);
-    for text in ["user_id,x\n", "Title\nuser_id,n\n", "user.id,n\n", ""] {
+    assert_eq!(found("Title,\n\nuser.id,n\n", true), Some((b',', 18, vec![Some(0), Some(1)])));
+    assert_eq!(found("user_id,x\n", true), Some((b',', 10, vec![Some(0), None])));
+    for text in ["7,n\n", "a,b\nuser_id,n\n", ""] {
         assert_eq!(found(text, true), None, "{text}");
     }
     assert!(match_first_row(b"ab\n", PADDED, true, &["ab", "a_b"]).is_none());

@@ -38,6 +38,15 @@ impl Guard {
         }
     }
 
+    /// As [`Guard::remove`], for bytes that need not be UTF-8.
+    #[inline]
+    pub fn remove_from(self, text: &[u8]) -> &[u8] {
+        match text {
+            [b'\'', rest @ ..] if self.applies_to(&String::from_utf8_lossy(rest)) => rest,
+            _ => text,
+        }
+    }
+
     /// The text without the apostrophe that this guard would have added.
     pub fn remove(self, text: &str) -> &str {
         text.strip_prefix('\'').filter(|rest| self.applies_to(rest)).unwrap_or(text)

@@ -10,6 +10,8 @@ pub(crate) const HEADER_ROWS: usize = 100;
 pub(super) const SAMPLE_ROWS: usize = 1_000;
 /// The most files in a checkpoint. With [`NAME_BYTES`] it keeps a checkpoint under 1 MiB.
 pub(super) const FILES: usize = 10_000;
+/// The most files in a listing.
+pub(super) const LISTED_FILES: usize = 1_000_000;
 /// The most bytes of file names in a checkpoint.
 pub(super) const NAME_BYTES: usize = 640 << 10;
 /// The most bytes of a bad row that go into its dead letter.

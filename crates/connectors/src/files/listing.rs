@@ -1,9 +1,8 @@
 //! Finds the files that a path names: one file, the files in a directory, or the matches of a glob.
 
-use super::errors::{io_error, shown};
-use super::limits::FILES;
+use super::errors::{fatal, io_error, shown};
+use super::limits::LISTED_FILES;
 use super::place;
-use super::position::too_many_files;
 use crate::options::invalid;
 use crate::store::Store;
 use keystead_stream::{Error, Result};
@@ -47,6 +46,16 @@ fn is_ignored(name: &OsStr) -> bool {
         || TEMPORARY_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
+/// Whether a listed file is ignored, given the end of its path in reverse. A directory such as `kind=spare.part` holds a
+/// value, and is not temporary.
+fn is_in_ignored<'a>(mut names: impl Iterator<Item = &'a OsStr>) -> bool {
+    let is_value = |name: &OsStr| {
+        let name = name.to_string_lossy();
+        name.contains('=') && !HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    };
+    names.next().is_some_and(is_ignored) || names.any(|name| is_ignored(name) && !is_value(name))
+}
+
 /// The files by their names relative to [`base`]. An existing path is taken literally, whatever characters it has.
 pub(super) fn list(path: &Path) -> Result<BTreeMap<String, Stamp>> {
     let mut found = Found { path, files: BTreeMap::new() };
@@ -86,12 +95,12 @@ pub(super) fn list_objects(bucket: &Store, name: &str, path: &Path) -> Result<BT
         let mut objects = bucket.objects_in(&folder, rest.contains('/') || rest == "**")?;
         objects.retain(|object| {
             let inner = object.name.get(folder.len()..).unwrap_or_default().trim_start_matches('/');
-            let is_hidden = inner.split('/').any(|segment| is_ignored(OsStr::new(segment)));
+            let is_hidden = is_in_ignored(inner.rsplit('/').map(OsStr::new));
             object.bytes > 0 && !inner.is_empty() && !is_hidden && pattern.matches_with(inner, options)
         });
         objects
     };
-    if objects.len() > FILES {
+    if objects.len() > LISTED_FILES {
         return Err(too_many_files(path));
     }
     let skipped = base(Path::new(name)).as_os_str().len();
@@ -103,6 +112,11 @@ pub(super) fn no_match(path: &Path) -> Error {
     invalid(format!("no file matches {}", shown(path))).with_remedy(
         "check the path, which every peer must see; hidden and temporary files and subdirectories are not read",
     )
+}
+
+fn too_many_files(path: &Path) -> Error {
+    let remedy = "narrow the path, or move files that have been read out of a watched directory";
+    fatal(format!("there are more than {LISTED_FILES} files"), remedy).at(shown(path))
 }
 
 struct Found<'a> {
@@ -124,7 +138,7 @@ impl Found<'_> {
         let relative = file.strip_prefix(base).or_else(|_| file.strip_prefix(base.strip_prefix(".").unwrap_or(base)));
         let name = relative.unwrap_or(file).to_str().ok_or_else(|| not_unicode(file))?;
         self.files.insert(name.to_owned(), Stamp::of(&metadata));
-        if self.files.len() > FILES { Err(too_many_files(self.path)) } else { Ok(()) }
+        if self.files.len() > LISTED_FILES { Err(too_many_files(self.path)) } else { Ok(()) }
     }
 
     fn add_matches(&mut self) -> Result<()> {
@@ -141,7 +155,7 @@ impl Found<'_> {
         let depth = |path: &Path| path.iter().filter(|name| *name != ".").count();
         for file in matches {
             let file = file.map_err(|error| io_error(error.path(), error.error()))?;
-            if !file.iter().rev().take(depth(&file).saturating_sub(depth(literal))).any(is_ignored) {
+            if !is_in_ignored(file.iter().rev().take(depth(&file).saturating_sub(depth(literal)))) {
                 self.add(&file)?;
             }
         }

@@ -3,6 +3,7 @@
 mod columns;
 mod decode;
 pub(crate) mod errors;
+mod folded;
 mod input;
 mod item;
 pub(crate) mod limits;

@@ -1,15 +1,19 @@
 //! The checkpoint of the file source: the committed list of files and the position in it.
 
 use super::errors::{fatal, shown};
+use super::folded::Folded;
 use super::limits::{CUT_BYTES, FILES, NAME_BYTES};
 use super::listing::Stamp;
-use keystead_stream::{Error, Result};
+use keystead_stream::Result;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 
-/// The first byte of a checkpoint. The rest is [`Position`] and [`Mark`] as positional MessagePack.
+/// The first byte of a checkpoint. [`Position`] and [`Mark`] follow as one value of positional MessagePack, and then
+/// the [`Extension`] unless it is empty. Version 0.1.1 reads the first value only.
 const VERSION: u8 = 1;
+/// The same, where ignoring the extension would lose or repeat files.
+const VERSION_FOR_MANY_FILES: u8 = 2;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Position {
@@ -20,6 +24,25 @@ pub(super) struct Position {
     /// Data rows so far, in all files.
     pub(super) rows: u64,
     /// Bytes of the files before the current one.
+    pub(super) bytes: u64,
+    #[serde(skip)]
+    pub(super) extension: Extension,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Extension {
+    /// The highest watermark of the rows that were read while it was held.
+    pub(super) held_ms: Option<i64>,
+    pub(super) backlog: Option<Backlog>,
+    pub(super) folded: Vec<Folded>,
+}
+
+/// The files that were listed, but did not fit into the checkpoint.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Backlog {
+    /// The lowest of their names.
+    pub(super) first: String,
+    pub(super) files: u64,
     pub(super) bytes: u64,
 }
 
@@ -55,13 +78,24 @@ pub(super) struct Finished {
 
 impl Position {
     pub(super) fn encode(&self, mark: Mark) -> Result<Vec<u8>> {
-        let mut bytes = vec![VERSION];
+        let has_many = self.extension.backlog.is_some() || !self.extension.folded.is_empty();
+        let mut bytes = vec![if has_many { VERSION_FOR_MANY_FILES } else { VERSION }];
         rmp_serde::encode::write(&mut bytes, &(self, mark))?;
+        if self.extension != Extension::default() {
+            rmp_serde::encode::write(&mut bytes, &self.extension)?;
+        }
         Ok(bytes)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<(Position, Mark)> {
-        let decoded = bytes.strip_prefix(&[VERSION]).and_then(|rest| rmp_serde::from_slice(rest).ok());
+        let read = |mut rest: &[u8]| {
+            let (mut position, mark): (Position, Mark) = rmp_serde::from_read(&mut rest).ok()?;
+            if !rest.is_empty() {
+                position.extension = rmp_serde::from_slice(rest).ok()?;
+            }
+            Some((position, mark))
+        };
+        let decoded = if let [VERSION | VERSION_FOR_MANY_FILES, rest @ ..] = bytes { read(rest) } else { None };
         decoded.ok_or_else(|| {
             fatal(
                 "the checkpoint was not written by this version of the file source",
@@ -70,24 +104,50 @@ impl Position {
         })
     }
 
-    /// Forgets removed files if the checkpoint would be too large with them, and fails if it still is.
-    pub(super) fn fit(&mut self, path: &Path) -> Result<()> {
-        if !self.fits() {
-            self.finished.retain(|_, file| !file.gone);
-        }
-        if self.fits() { Ok(()) } else { Err(too_many_files(path)) }
+    /// How many of these files, given by name and size, the checkpoint has room for.
+    pub(super) fn room_for(&self, files: &[(String, u64)]) -> usize {
+        let ranges = self.extension.folded.iter().flat_map(|range| [&range.first, &range.last]);
+        let names = self.pending.iter().map(|(name, _)| name).chain(self.finished.keys()).chain(ranges);
+        let (count, mut bytes) = names.fold((0, 0), |(count, bytes), name| (count + 1, bytes + name.len()));
+        let fits = |(name, _): &&(String, u64)| {
+            bytes += name.len();
+            bytes <= NAME_BYTES
+        };
+        files.iter().take(FILES.saturating_sub(count)).take_while(fits).count()
     }
 
-    fn fits(&self) -> bool {
-        let names = self.pending.iter().map(|(name, _)| name).chain(self.finished.keys());
-        self.pending.len() + self.finished.len() <= FILES && names.map(String::len).sum::<usize>() <= NAME_BYTES
+    /// Queues as many of these files as fit, in the order of their names. The others are the backlog.
+    pub(super) fn enqueue(&mut self, mut files: Vec<(String, u64)>, path: &Path) -> Result<()> {
+        let rest = files.split_off(self.room_for(&files));
+        if files.is_empty() && !rest.is_empty() {
+            let cause = "the checkpoint has no room for another file's name";
+            return Err(fatal(cause, "move files that have been read out of the directory").at(shown(path)));
+        }
+        self.pending.extend(files);
+        let (count, bytes) = (rest.len() as u64, rest.iter().map(|(_, size)| size).sum());
+        self.extension.backlog = rest.into_iter().next().map(|(first, _)| Backlog { first, files: count, bytes });
+        Ok(())
     }
 }
 
-pub(super) fn too_many_files(path: &Path) -> Error {
-    fatal(
-        format!("there are more than {FILES} files, or their names take more than {} KiB", NAME_BYTES >> 10),
-        "narrow the path, join small files, or move files that have been read out of a watched directory",
-    )
-    .at(shown(path))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_extension_has_golden_bytes_behind_the_first_format() {
+        let first = b"\x01\x92\x94\x91\x92\xa1a\x02\x80\x03\x04\x93\0\0\x92\0\0";
+        let (mut position, mark) = Position::decode(first).unwrap();
+        assert_eq!((position.rows, position.encode(mark).unwrap()), (3, first.to_vec()));
+        position.extension.held_ms = Some(5);
+        let held = position.encode(mark).unwrap();
+        assert_eq!(held, [&first[..], b"\x93\x05\xc0\x90"].concat());
+        assert!(rmp_serde::from_slice::<(Position, Mark)>(&held[1..]).is_ok(), "version 0.1.1 cannot read it");
+        position.extension.backlog = Some(Backlog { first: "b".to_owned(), files: 6, bytes: 7 });
+        position.extension.folded =
+            vec![Folded { first: "c".into(), last: "d".into(), count: 8, sum: 9, newest_ns: 1 }];
+        let many = position.encode(mark).unwrap();
+        assert_eq!(many, [b"\x02", &first[1..], b"\x93\x05\x93\xa1b\x06\x07\x91\x95\xa1c\xa1d\x08\x09\x01"].concat());
+        assert_eq!(Position::decode(&many).unwrap().0.extension, position.extension);
+    }
 }

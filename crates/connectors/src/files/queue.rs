@@ -4,10 +4,11 @@ use super::errors::{fatal, io_error, shown};
 use super::input::Input;
 use super::listing::{self, Stamp};
 use super::place::Place;
-use super::position::{Finished, Mark, Position};
+use super::position::{Extension, Finished, Mark, Position};
 use super::watch::Watch;
 use crate::options::FileOptions;
 use keystead_stream::{Next, Progress, Result, Timestamp};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ pub(super) struct Queue {
     total_bytes: u64,
     must_commit: bool,
     watch: Option<Watch>,
+    /// A file has been finished since the reader last returned `Pending`.
+    has_read: bool,
 }
 
 impl Queue {
@@ -32,7 +35,8 @@ impl Queue {
         let queue = Queue {
             place,
             options: options.clone(),
-            total_bytes: position.bytes + position.pending.iter().map(|(_, size)| size).sum::<u64>(),
+            total_bytes: total_bytes(&position),
+            has_read: false,
             must_commit: checkpoint.is_none() && watch.is_none(),
             position,
             watch,
@@ -62,9 +66,27 @@ impl Queue {
 
     /// What a reader returns when the queue is empty.
     pub(super) fn refill<T>(&mut self, now: Timestamp) -> Result<Next<T>> {
-        let Some(watch) = &mut self.watch else { return Ok(Next::End) };
+        let Some(watch) = &mut self.watch else { return self.continue_list() };
+        // A held watermark is announced at `Pending`, so one must come before the next list.
+        let Extension { held_ms, backlog, .. } = &self.position.extension;
+        if std::mem::take(&mut self.has_read) && held_ms.is_some() && backlog.is_none() {
+            return Ok(Next::Pending);
+        }
         let changed = watch.scan(now, &self.place, &self.options, &mut self.position)?;
         Ok(if changed { Next::Commit } else { Next::Pending })
+    }
+
+    /// Queues more files of a bounded source, if its list did not fit into a checkpoint.
+    fn continue_list<T>(&mut self) -> Result<Next<T>> {
+        let Some(backlog) = &self.position.extension.backlog else { return Ok(Next::End) };
+        let files = self.place.list()?.split_off(&backlog.first);
+        if (files.len() as u64) < backlog.files {
+            let remedy = "restore them and resume the pipeline, or launch it again to start over";
+            return Err(fatal("files have vanished before they were read", remedy).at(shown(&self.place.path)));
+        }
+        self.position.enqueue(sizes(files), &self.place.path)?;
+        self.total_bytes = total_bytes(&self.position);
+        Ok(Next::Commit)
     }
 
     /// Moves on from a text file that has been read to its end.
@@ -80,6 +102,7 @@ impl Queue {
         })?;
         if let Some((name, size)) = self.position.pending.pop_front() {
             self.position.bytes += size;
+            self.has_read = true;
             if self.watch.is_some() {
                 self.position.finished.insert(name, Finished { stamp, digest, gone: false });
             }
@@ -94,8 +117,31 @@ impl Queue {
     }
 
     pub(super) fn holds_watermark(&self) -> bool {
-        self.position.pending.len() > 1
+        self.position.pending.len() > 1 || self.position.extension.backlog.is_some()
     }
+
+    /// The watermark after a row that proposes one. Those that were held count once the whole list has been read: any
+    /// sooner, they would make the rest of the last file late.
+    #[inline]
+    pub(super) fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
+        if self.holds_watermark() {
+            let held = &mut self.position.extension.held_ms;
+            // The end of a bounded source passes every watermark.
+            *held = (*held).max(Some(proposed.0).filter(|_| self.watch.is_some()));
+            return Timestamp::MIN;
+        }
+        let held = self.position.extension.held_ms.take_if(|_| self.position.pending.is_empty());
+        held.map_or(proposed, |held| proposed.max(Timestamp(held)))
+    }
+}
+
+fn total_bytes(position: &Position) -> u64 {
+    let backlog = position.extension.backlog.as_ref().map_or(0, |backlog| backlog.bytes);
+    position.bytes + position.pending.iter().map(|(_, size)| size).sum::<u64>() + backlog
+}
+
+fn sizes(files: BTreeMap<String, Stamp>) -> Vec<(String, u64)> {
+    files.into_iter().map(|(name, stamp)| (name, stamp.size)).collect()
 }
 
 /// A bounded source lists its files once. A watching one starts with none, but its directory must exist.
@@ -106,8 +152,7 @@ fn first_position(place: &Place, watches: bool) -> Result<Position> {
         if files.is_empty() {
             return Err(listing::no_match(path));
         }
-        position.pending = files.into_iter().map(|(name, stamp)| (name, stamp.size)).collect();
-        position.fit(path)?;
+        position.enqueue(sizes(files), path)?;
     }
     Ok(position)
 }

@@ -113,6 +113,11 @@ impl TextFiles {
     pub fn holds_watermark(&self) -> bool {
         self.queue.holds_watermark()
     }
+
+    /// The watermark after a row that proposes one. Those of earlier files count once all listed files have been read.
+    pub fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
+        self.queue.watermark(proposed)
+    }
 }
 
 /// A list of files whose reader counts rows, such as Parquet files.
@@ -165,6 +170,11 @@ impl BinaryFiles {
     /// Whether another file follows, whose event times may be earlier.
     pub fn holds_watermark(&self) -> bool {
         self.queue.holds_watermark()
+    }
+
+    /// The watermark after a row that proposes one. Those of earlier files count once all listed files have been read.
+    pub fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
+        self.queue.watermark(proposed)
     }
 }
 

@@ -94,4 +94,8 @@ impl<T: DeserializeOwned> SplitReader<T> for Reader {
     fn holds_watermark(&self) -> bool {
         self.queue.holds_watermark()
     }
+
+    fn held_watermark(&mut self, proposed: Timestamp) -> Timestamp {
+        self.queue.watermark(proposed)
+    }
 }

@@ -5,8 +5,8 @@ use super::errors::{Stop, fatal};
 use super::input::Input;
 use super::item::{Count, Item};
 use super::limits::{COLUMNS, ROW_BYTES};
-use crate::csv::header;
 use crate::csv::record::{Record, Split};
+use crate::csv::{Guard, header};
 use crate::options::FileOptions;
 use crate::values::cell::Cell;
 use crate::values::row::{Member, Row};
@@ -128,7 +128,7 @@ impl Table {
         let cells = self.bindings.iter().map(|bound| Member {
             field: plain(bound.field.as_bytes()),
             column: &self.names[bound.index],
-            value: Cell { bytes: record.cell(bound.index), rules: &bound.rules },
+            value: Cell { bytes: Guard::Reversible.remove_from(record.cell(bound.index)), rules: &bound.rules },
         });
         let number = self.row_field.iter().map(|field| Member {
             field: plain(field.as_bytes()),

@@ -1,13 +1,12 @@
 //! Looks for new files in a watched directory, and for changes to those that have been read.
 
 use super::errors::{fatal, io_error, shown};
+use super::folded::{self, Files};
 use super::input::Input;
-use super::listing::Stamp;
 use super::place::Place;
 use super::position::Position;
 use crate::options::FileOptions;
-use keystead_stream::{Result, Timestamp};
-use std::collections::BTreeMap;
+use keystead_stream::{Error, Result, Timestamp};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -16,12 +15,14 @@ pub(super) struct Watch {
     interval: Duration,
     last_scan: Option<Timestamp>,
     /// What the last scan found.
-    seen: BTreeMap<String, Stamp>,
+    seen: Files,
+    /// The files that the checkpoint's ranges stand for, from the first scan on.
+    folded: Option<Files>,
 }
 
 impl Watch {
     pub(super) fn new(interval: Duration) -> Watch {
-        Watch { interval, last_scan: None, seen: BTreeMap::new() }
+        Watch { interval, last_scan: None, seen: Files::new(), folded: None }
     }
 
     /// Scans if it is time to. Returns whether the position has changed, so that it must be committed.
@@ -32,17 +33,27 @@ impl Watch {
         options: &FileOptions,
         position: &mut Position,
     ) -> Result<bool> {
-        if self.last_scan.is_some_and(|last| last <= now && now < last + self.interval) {
+        let has_backlog = position.extension.backlog.is_some();
+        if !has_backlog && self.last_scan.is_some_and(|last| last <= now && now < last + self.interval) {
             return Ok(false);
         }
         self.last_scan = Some(now);
         let found = place.list()?;
-        let mut changed = false;
+        let (mut folded, mut new) = (self.take_folded(&found, position)?, Vec::new());
+        folded.retain(|name, _| found.contains_key(name));
+        let has_lost_folded =
+            position.extension.folded.iter().map(|range| range.count).sum::<u64>() > folded.len() as u64;
+        let mut changed = has_backlog || has_lost_folded;
         for (name, file) in &mut position.finished {
             changed |= !file.gone && !found.contains_key(name);
             file.gone |= !found.contains_key(name);
         }
         for (name, &stamp) in &found {
+            match folded.get(name) {
+                Some(known) if *known == stamp => continue,
+                Some(_) => return Err(has_changed(&place.file(name))),
+                None => {}
+            }
             // A file that was modified within the last interval may still be being written.
             let modified = Timestamp((stamp.modified_ns / 1_000_000) as i64);
             if self.seen.get(name) != Some(&stamp) && modified + self.interval > now {
@@ -57,18 +68,42 @@ impl Watch {
                     continue;
                 }
                 if !known.gone {
-                    let remedy = "move it away and resume the pipeline; put new rows into a file with a new name";
-                    return Err(fatal("the file has changed after it was read", remedy).at(shown(&file())));
+                    return Err(has_changed(&file()));
                 }
                 position.finished.remove(name);
             }
-            position.pending.push_back((name.clone(), stamp.size));
+            new.push((name.clone(), stamp.size));
             changed = true;
         }
-        self.seen = found;
-        position.fit(&place.path)?;
+        if position.room_for(&new) < new.len() {
+            position.finished.retain(|_, file| !file.gone);
+        }
+        let is_full = position.room_for(&new) < new.len();
+        if is_full {
+            let unchanged = position.finished.iter().filter(|(name, file)| found.get(*name) == Some(&file.stamp));
+            folded.extend(unchanged.map(|(name, file)| (name.clone(), file.stamp)));
+            position.finished.retain(|name, _| !folded.contains_key(name));
+        }
+        if is_full || has_lost_folded {
+            position.extension.folded = folded::fold(&folded, &found);
+        }
+        position.enqueue(new, &place.path)?;
+        (self.seen, self.folded) = (found, Some(folded));
         Ok(changed)
     }
+
+    fn take_folded(&mut self, found: &Files, position: &Position) -> Result<Files> {
+        if let Some(folded) = self.folded.take() {
+            return Ok(folded);
+        }
+        let unnamed = found.iter().filter(|(name, _)| !position.finished.contains_key(*name));
+        folded::unfold(&position.extension.folded, &unnamed.map(|(name, stamp)| (name.clone(), *stamp)).collect())
+    }
+}
+
+fn has_changed(file: &Path) -> Error {
+    let remedy = "move it away and resume the pipeline; put new rows into a file with a new name";
+    fatal("the file has changed after it was read", remedy).at(shown(file))
 }
 
 /// The digest of a file's whole text; `None` if it has just been removed.

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 /// Every row has a cell for every column, so maps with ever new keys would make a file grow quadratically.
 const MAX_COLUMNS: usize = 1_024;
 /// A `Decimal` such as `-4.95` is text in JSON, and stays a number in this style.
-const STYLE: Style = Style { quoting: Quoting::Portable, guard: Guard::Formulas };
+const STYLE: Style = Style { quoting: Quoting::Portable, guard: Guard::Reversible };
 
 /// One row for each JSON value, under a header with every column that any of them has.
 pub(super) fn table(values: &[String]) -> Result<Vec<u8>> {

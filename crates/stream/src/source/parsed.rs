@@ -72,6 +72,10 @@ impl<Raw: Serialize, T> SplitReader<T> for ParsedSplit<Raw, T> {
         self.split.holds_watermark()
     }
 
+    fn held_watermark(&mut self, proposed: Timestamp) -> Timestamp {
+        self.split.held_watermark(proposed)
+    }
+
     fn lane(&self) -> Option<Lane<'_>> {
         self.split.lane()
     }

@@ -55,6 +55,9 @@ impl<T: Data> Reader for TypedReader<T> {
             Next::Event(event) => {
                 let (copy, holds) = (self.keeps_input.then(|| event.clone()), self.split.holds_watermark());
                 match contain(|| self.clock.emit(event, now, holds, self.next.as_mut(), out)) {
+                    Ok(Some(watermark)) if holds && matches!(self.clock, SplitClock::Event(_)) => {
+                        out.advance_watermark(self.split.held_watermark(watermark));
+                    }
                     Ok(Some(watermark)) => out.advance_watermark(self.lanes.advance(self.split.lane(), watermark)),
                     Ok(None) => {}
                     Err(error) => {
@@ -69,6 +72,7 @@ impl<T: Data> Reader for TypedReader<T> {
                 if matches!(self.clock, SplitClock::Ingestion) {
                     out.advance_watermark(now);
                 }
+                out.advance_watermark(self.split.held_watermark(Timestamp::MIN));
                 // A lane may have become idle.
                 out.advance_watermark(self.lanes.advance(self.split.lane(), Timestamp::MIN));
                 Ok(Read::Pending)

@@ -143,7 +143,9 @@ where
     fn assign(&mut self, event: &T, holds_watermark: bool) -> (Timestamp, Option<Timestamp>) {
         let (time_of, generator) = &*self.code;
         let time = time_of(event);
-        (time, if holds_watermark { None } else { generator.on_event(&mut self.state, event, time) })
+        // A held event must not raise the watermarks of the events after it.
+        let state = if holds_watermark { &mut self.state.clone() } else { &mut self.state };
+        (time, generator.on_event(state, event, time))
     }
 
     fn save(&self, out: &mut Vec<u8>) -> Result<()> {

@@ -3,6 +3,7 @@
 mod bad_rows;
 mod decimal;
 mod json;
+mod many;
 mod real_data;
 mod replay;
 mod saved;

@@ -199,5 +199,5 @@ fn the_checkpoint_format_is_stable() {
         [&b"\x01\x92\x94\x91\x92\xA1a\x04\x80\x01\x00\x93\x02\xCF"[..], &read, b"\x92\x04\xCF", &ending].concat();
     assert_eq!(checkpoint_after(&files, 1), golden);
     assert_eq!(resume(&files, &golden).unwrap(), ["2"]);
-    assert_says(&resume(&files, &[&[2], &golden[1..]].concat()).unwrap_err(), &["version"]);
+    assert_says(&resume(&files, &[&[3], &golden[1..]].concat()).unwrap_err(), &["version"]);
 }

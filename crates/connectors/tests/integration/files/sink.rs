@@ -143,3 +143,12 @@ fn a_file_in_place_of_the_directory_stops_the_pipeline() {
     assert_says(&error, &["cannot be written", "out"]);
     assert_eq!(error.kind(), ErrorKind::Fatal);
 }
+
+#[test]
+fn text_that_is_guarded_against_spreadsheets_is_read_back_as_it_was() {
+    let folder = Folder::new();
+    let sales = ["+47 22", "=A1", "'=A1", "'tis", "-5"].map(|item| sale(None, item, "-1.5"));
+    let id = BatchId { pipeline: "p".to_owned(), launch: 1, sink: "out".to_owned(), partition: 0, number: 0 };
+    ToFiles::csv(folder.path()).publish(&id, sales.iter().map(|sale| (sale.at, sale.clone())).collect()).unwrap();
+    assert_eq!(events(&keystead_connectors::Files::<Sale>::csv(folder.path())).unwrap(), sales);
+}

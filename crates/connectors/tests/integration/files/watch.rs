@@ -96,8 +96,31 @@ fn the_checkpoint_is_limited_and_removed_files_make_room() {
     let per_file = checkpoint.len().div_ceil(2621) - 250;
     assert!((per_file + 8) * 10_000 + (640 << 10) < 1 << 20, "{per_file}");
     folder.write(&name(2621), "new");
-    assert_says(&watcher.scan().unwrap_err(), &["640 KiB", "move files"]);
+    assert_eq!(watcher.scan().unwrap(), ["new"]);
+    assert!(watcher.reader.checkpoint().unwrap().len() < checkpoint.len(), "the read files were not folded");
     std::fs::remove_file(&paths[0]).unwrap();
     watcher.reader = watcher.files.open(0, Some(&checkpoint)).unwrap();
     assert_eq!(watcher.scan().unwrap(), ["new"]);
+    assert_eq!(watcher.reader.checkpoint().unwrap()[0], 1, "version 0.1.1 cannot read it");
+}
+
+#[test]
+fn held_watermarks_survive_a_restart_and_count_when_the_listed_files_are_read() {
+    let folder = Folder::new();
+    ["900", "100"].iter().zip(["a", "b"]).for_each(|(time, name)| drop(folder.write(name, time)));
+    let files = Files::lines(folder.path()).watch(SECOND);
+    for setup in keystead_stream::testing::Setup::both() {
+        let time = |line: &String| Timestamp(line.parse().unwrap());
+        let mut harness = setup
+            .pipeline(|p| {
+                let lines = p.source("in", files.clone()).event_time(time, keystead_stream::Disorder::none());
+                lines.key_by(|_| 0_u64).aggregate("all", keystead_stream::count());
+            })
+            .unwrap();
+        harness.advance_time(std::time::Duration::from_secs(1 << 34)).unwrap();
+        harness.read("in", 2).unwrap();
+        assert_eq!(harness.watermark("in"), Ok(Timestamp(100)));
+        harness.read("in", 1).unwrap();
+        assert_eq!(harness.watermark("in"), Ok(Timestamp(900)));
+    }
 }

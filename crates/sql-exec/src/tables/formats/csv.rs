@@ -4,10 +4,11 @@ use super::columns::{Builder, Columns};
 use super::{Field, bad, in_column, scalar};
 use crate::data::{SqlType, Value};
 use crate::tables::Table;
+use crate::tables::options::printable;
 use keystead_connectors::text::csv::{self, Guard, Quoting, Splitter, Style};
-use keystead_stream::Result;
+use keystead_stream::{Error, ErrorKind, Result};
 
-pub(super) const OPTIONS: [&str; 10] = [
+pub(super) const OPTIONS: [&str; 11] = [
     "field-delimiter",
     "quote-character",
     "disable-quote-character",
@@ -16,6 +17,7 @@ pub(super) const OPTIONS: [&str; 10] = [
     "null-literal",
     "allow-comments",
     "ignore-parse-errors",
+    "header",
     "write-header",
     "escape-formulas",
 ];
@@ -28,6 +30,8 @@ pub(super) struct Dialect {
     pub(super) element_delimiter: u8,
     pub(super) null: Option<String>,
     comments: bool,
+    /// Whether files start with a header; `None` if that is detected.
+    has_header: Option<bool>,
     pub(super) writes_header: bool,
     pub(super) style: Style,
 }
@@ -56,14 +60,15 @@ impl Dialect {
             // As in Flink, blanks may stand around a quoted cell.
             padded: true,
         };
-        let guard = |is_on| if is_on { Guard::Formulas } else { Guard::Off };
+        let guard = |is_on| if is_on { Guard::Reversible } else { Guard::Off };
         let dialect = Dialect {
             syntax,
             detects_delimiter: delimiter.is_none(),
             element_delimiter: character("array-element-delimiter")?.unwrap_or(b';'),
             null: table.option(&format!("{prefix}null-literal")).map(str::to_owned),
             comments: flag("allow-comments")?.unwrap_or(false),
-            writes_header: flag("write-header")?.unwrap_or(false),
+            has_header: flag("header")?,
+            writes_header: flag("write-header")?.or(flag("header")?).unwrap_or(false),
             style: Style {
                 quoting: Quoting::Sparing,
                 guard: guard(flag("escape-formulas")?.unwrap_or(table.connector() == "filesystem")),
@@ -87,6 +92,14 @@ fn fits(ty: &SqlType) -> bool {
     }
 }
 
+fn lacks_column(name: &str, header: &[String]) -> Error {
+    let cause = format!("the header has no column '{}'; it has '{}'", printable(name), printable(&header.join("', '")));
+    Error::new(ErrorKind::Fatal, cause).with_remedy(
+        "name the columns as the file does; or take the cells in order, with 'csv.header' = 'true' to skip this row \
+        or 'false' to read it",
+    )
+}
+
 pub(in crate::tables) struct Decoder {
     dialect: Dialect,
     fields: Vec<Field>,
@@ -97,6 +110,10 @@ pub(in crate::tables) struct Decoder {
     splitter: Splitter,
     /// Whether the splitter has the cells of the record that is decoded next.
     is_split: bool,
+    /// Whether the current file's header has blanks after its delimiters, which are then no part of any cell.
+    is_padded: bool,
+    /// Whether rows without any text are left out, as spreadsheets write them between tables.
+    skips_empty: bool,
 }
 
 impl Decoder {
@@ -108,24 +125,44 @@ impl Decoder {
             layout: (0..fields.len()).map(Some).collect(),
             lenient,
             is_split: false,
+            is_padded: false,
+            skips_empty: false,
         }
     }
 
-    /// Starts a file with its first text, and returns the length of its header. The first record is a header if it
-    /// has the names of all columns; the cells are then matched to the columns by name.
-    pub(in crate::tables) fn begin_file(&mut self, text: &[u8]) -> usize {
+    /// Starts a file with its first text, and returns the length of its titles and header.
+    pub(in crate::tables) fn begin_file(&mut self, text: &[u8]) -> Result<usize> {
         let mut start = 0;
         while let Some(length) = self.ignored_line(&text[start..], true).filter(|length| *length > 0) {
             start += length;
         }
-        let Dialect { syntax, detects_delimiter, .. } = self.dialect;
+        let Dialect { syntax, detects_delimiter, has_header, writes_header, .. } = self.dialect;
         let names: Vec<&str> = self.fields.iter().map(|field| field.column.name.as_str()).collect();
-        let (syntax, layout, length) = match csv::match_first_row(&text[start..], syntax, detects_delimiter, &names) {
-            Some(header) => (header.dialect, header.columns, start + header.length),
-            None => (syntax, (0..names.len()).map(Some).collect(), 0),
+        (self.splitter, self.layout) = (Splitter::new(syntax), (0..names.len()).map(Some).collect());
+        (self.is_split, self.is_padded, self.skips_empty) = (false, false, false);
+        let header = csv::match_first_row(&text[start..], syntax, detects_delimiter, &names);
+        let Some(header) = header.filter(|_| has_header != Some(false)) else {
+            let first_row = self.splitter.split(&text[start..], true).filter(|_| has_header == Some(true));
+            return Ok(first_row.map_or(0, |length| start + length));
         };
-        (self.splitter, self.layout, self.is_split) = (Splitter::new(syntax), layout, false);
-        length
+        let is_in_order = header.columns.iter().enumerate().all(|(cell, column)| column.is_none_or(|at| at == cell));
+        match (0..names.len()).find(|at| !header.columns.contains(&Some(*at))) {
+            None => self.layout = header.columns,
+            Some(_) if is_in_order && has_header == Some(true) => {}
+            // Flink's jobs get past a header with this option.
+            Some(_) if is_in_order && self.lenient => return Ok(0),
+            Some(missing) => return Err(lacks_column(names[missing], &header.names)),
+        }
+        (self.splitter, self.is_padded) = (Splitter::new(header.dialect), header.is_padded);
+        // A table that writes a header writes a row of NULLs like this.
+        self.skips_empty = !writes_header && names.len() > 1;
+        Ok(start + header.length)
+    }
+
+    /// Whether the record that has just been split is left out.
+    #[inline]
+    pub(in crate::tables) fn is_skipped(&self) -> bool {
+        self.skips_empty && self.splitter.cells().iter().all(|cell| cell.is_empty() && !cell.is_quoted())
     }
 
     /// The length of the blank line or comment that starts the text: 0 if there is none, `None` if it is incomplete.
@@ -177,7 +214,9 @@ impl Decoder {
         for (cell, field) in cells.iter().zip(&self.layout) {
             let Some(slot) = field.and_then(|field| self.fields[field].slot) else { continue };
             let builder = &mut out.builders[slot];
-            if let Err(error) = self.convert(&self.splitter.text(record, cell), builder)
+            let text = self.splitter.text(record, cell);
+            let text = if self.is_padded && !cell.is_quoted() { text.trim_ascii() } else { &text };
+            if let Err(error) = self.convert(self.dialect.style.guard.remove_from(text), builder)
                 && !self.lenient
             {
                 return Err(in_column(error, &builder.column.name));

@@ -13,11 +13,11 @@ fn table(columns: &str, path: &Path, options: &str) -> String {
 #[test]
 fn each_file_may_have_a_header_that_orders_its_cells() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("a.csv"), " 1,one\r\n\r\n  \r\n2,\"two\r\n\"\"lines\"\"\"").unwrap();
+    fs::write(dir.path().join("a.csv"), " 1,one\r\n,\r\n\r\n  \r\n2,\"two\r\n\"\"lines\"\"\"").unwrap();
     fs::write(dir.path().join("b.csv"), "\u{feff}Name;extra;ID\nthree, too;x;3\n").unwrap();
     fs::write(dir.path().join("c.csv"), b"id,name\n4,caf\xe9\n,\n").unwrap();
     let table = table("id INT, name STRING, f STRING METADATA FROM 'file.name'", dir.path(), "'format' = 'csv'");
-    let expected = ["NULL||c.csv", "1|one|a.csv", "2|two\r\n\"lines\"|a.csv", "3|three, too|b.csv", "4|café|c.csv"];
+    let expected = ["NULL||a.csv", "1|one|a.csv", "2|two\r\n\"lines\"|a.csv", "3|three, too|b.csv", "4|café|c.csv"];
     assert_eq!(query(&format!("{table} SELECT * FROM t")).unwrap(), expected);
 }
 
@@ -101,4 +101,97 @@ fn debezium_events_are_a_changelog() {
     fs::write(dir.path().join("events"), events).unwrap();
     let table = table("id INT, n INT", dir.path(), "'format' = 'debezium-json'");
     assert_eq!(query(&format!("{table} SELECT * FROM t")).unwrap(), ["1|11"]);
+}
+
+#[test]
+fn a_header_is_never_read_as_a_row() {
+    let dir = tempfile::tempdir().unwrap();
+    let read = |text: &str, options: &str| {
+        fs::write(dir.path().join("in.csv"), text).unwrap();
+        let table = table("name STRING, city STRING, email STRING", dir.path(), &format!("'format' = 'csv'{options}"));
+        query(&format!("{table} SELECT * FROM t"))
+    };
+    for text in ["Customers,,\n\nCity,Name,E-mail\nOslo,Ann,a\n,,\n", "sep=;\nname; city; email\nAnn; Oslo; a\n"] {
+        assert_eq!(read(text, "").unwrap(), ["Ann|Oslo|a"], "{text}");
+    }
+    let renamed = "name,city,mail address\nAnn,Oslo,a\n";
+    assert!(read(renamed, "").unwrap_err().cause().contains("no column 'email'"));
+    for text in [renamed, "x,y,z\nAnn,Oslo,a\n"] {
+        assert_eq!(read(text, ", 'csv.header' = 'true'").unwrap(), ["Ann|Oslo|a"]);
+    }
+    assert_eq!(read("name,city,email\n", ", 'csv.header' = 'false'").unwrap(), ["name|city|email"]);
+}
+
+#[test]
+fn text_that_is_guarded_against_spreadsheets_is_read_back_as_it_was() {
+    let dir = tempfile::tempdir().unwrap();
+    let rows = "VALUES ('+47 22', ARRAY[-1, 2]), ('''=A1', ARRAY[3]), ('=A1', ARRAY[4]), ('''tis', ARRAY[5])";
+    let table = table("s STRING, a ARRAY<INT>", dir.path(), "'format' = 'csv'");
+    insert(&format!("{table} INSERT INTO t {rows}"));
+    assert_eq!(query(&format!("{table} SELECT s, a[1] FROM t")).unwrap(), ["'=A1|3", "'tis|5", "+47 22|-1", "=A1|4"]);
+    let files = fs::read_dir(dir.path()).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
+    assert!(files.collect::<String>().lines().all(|line| line.starts_with('\'')));
+}
+
+#[test]
+fn the_directories_of_other_programs_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    for (id, folder) in ["k=__HIVE_DEFAULT_PARTITION__", "k=a.tmp", "k=NULL"].into_iter().enumerate() {
+        fs::create_dir(dir.path().join(folder)).unwrap();
+        ["0.csv", "1.csv.tmp"]
+            .iter()
+            .for_each(|name| fs::write(dir.path().join(folder).join(name), id.to_string()).unwrap());
+    }
+    let table = table("id INT, k STRING", dir.path(), "'format' = 'csv', 'partition.keys' = 'k'");
+    assert_eq!(query(&format!("{table} SELECT id, k IS NULL FROM t")).unwrap(), ["0|TRUE", "1|FALSE", "2|FALSE"]);
+}
+
+#[test]
+fn the_watermark_of_earlier_files_counts_once_the_last_has_been_read() {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, times) in [("a", "10:00:01\n2024-01-01 11:00:00"), ("b", "10:00:02\n2024-01-01 10:00:03")] {
+        fs::write(dir.path().join(name), format!("2024-01-01 {times}")).unwrap();
+    }
+    let options = "'format' = 'csv', 'source.monitor-interval' = '1 s'";
+    let table = table("ts TIMESTAMP(3), WATERMARK FOR ts AS ts", dir.path(), options);
+    let windows = "TABLE(TUMBLE(TABLE t, DESCRIPTOR(ts), INTERVAL '1' MINUTE))";
+    let plan = plan(&format!("{table} SELECT COUNT(*) FROM {windows} GROUP BY window_start, window_end")).unwrap();
+    for setup in Setup::both() {
+        let mut harness = start(&plan, setup).unwrap();
+        harness.advance_time(std::time::Duration::from_secs(1 << 34)).unwrap();
+        assert_eq!((0..3).map(|_| harness.read("scan-t", 100).unwrap()).sum::<u64>(), 4);
+        assert_eq!(result(&mut harness, &plan), ["3"]);
+    }
+}
+
+/// A table of some of the files that `parquet/generate.py` writes.
+fn samples(columns: &str, pattern: &str) -> String {
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tables/tests/parquet").join(format!("{pattern}.parquet"));
+    table(columns, &path, "'format' = 'parquet'")
+}
+
+#[test]
+fn parquet_fields_are_matched_by_name_at_every_depth() {
+    let select = |columns, list| query(&format!("{} SELECT {list} FROM t", samples(columns, "nested")));
+    let place = "ROW<lat DOUBLE, lon DOUBLE, height INT>";
+    let columns = format!("place {place}, route ARRAY<{place}>, named MAP<STRING, {place}>");
+    let list = "place.lat, place.height, route[1], named['home']";
+    assert_eq!(select(&*columns, list).unwrap(), ["59.9|NULL|(59.9, 10.7, NULL)|(59.9, 10.7, NULL)"]);
+    for (columns, said) in [("place ROW<lat DOUBLE, lonn DOUBLE>", "no field lonn"), ("place ROW<lat INT>", "Float64")]
+    {
+        assert!(select(columns, "place").unwrap_err().cause().contains(said), "{said}");
+    }
+}
+
+#[test]
+fn parquet_files_of_other_programs_are_read_whole() {
+    let all = |columns, pattern| query(&format!("{} SELECT * FROM t", samples(columns, pattern)));
+    let far = "1|9999-12-31 00:00:00.000|[0001-01-01 00:00:00.000]";
+    assert_eq!(all("id INT, until TIMESTAMP(3), since ARRAY<TIMESTAMP(3)>", "int96").unwrap(), [far]);
+    let added = ["1|NULL", "2|123e4567-e89b-12d3-a456-426614174000"];
+    assert_eq!(all("id INT, token STRING", "added-*").unwrap(), added);
+    assert!(all("id INT, token STRING NOT NULL", "added-*").unwrap_err().cause().contains("no column \"token\""));
+    assert_eq!(all("id INT", "count-0").unwrap(), ["1", "2", "3"]);
+    assert!(all("id INT", "count-5").unwrap_err().cause().contains("claims 5 rows"));
 }

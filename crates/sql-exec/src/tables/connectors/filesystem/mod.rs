@@ -1,6 +1,8 @@
 //! The connector `filesystem`: files in CSV, JSON or Parquet, read in name order and written exactly once.
 
 mod parquet;
+mod parquet_footer;
+mod parquet_types;
 mod partitions;
 mod sink;
 mod text;

@@ -1,12 +1,13 @@
 //! Reads and writes Parquet files. Columns are matched by name and converted to their declared types.
 
-use super::{Scan, unreadable};
+use super::parquet_types::{convert, mistaken, position};
+use super::{Scan, parquet_footer, unreadable};
 use crate::data::{Column, Row, Value, arrow};
 use crate::tables::Table;
 use crate::tables::options::suggestion;
 use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, event_of};
 use ::arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
-use ::arrow::compute::{CastOptions, cast_with_options};
+use ::arrow::error::ArrowError;
 use keystead_connectors::BinaryFiles;
 use keystead_stream::{Error, Next, Progress, Result, Timestamp};
 use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
@@ -64,20 +65,28 @@ fn damaged(path: &Path, error: impl Display) -> Error {
 
 impl OpenFile {
     fn open(scan: &Scan, path: PathBuf, file: File, done: u64) -> Result<OpenFile> {
-        let builder = ParquetRecordBatchReaderBuilder::try_new(file).map_err(|error| damaged(&path, error))?;
-        let names: Vec<&str> = builder.schema().fields().iter().map(|field| field.name().as_str()).collect();
+        let footer = parquet_footer::load(&file).map_err(|error| damaged(&path, error))?;
+        let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(file, footer);
+        let fields = builder.schema().fields();
+        let declared: Vec<&str> = scan.spec.stored.iter().map(|at| scan.table.columns[*at].name.as_str()).collect();
         let (constants, mut origins, mut roots) = (scan.constants(&path)?, Vec::new(), Vec::new());
-        for (slot, Column { name, .. }) in scan.columns().enumerate() {
+        for (slot, Column { name, nullable, .. }) in scan.columns().enumerate() {
             if let Some((_, value)) = constants.iter().find(|(constant, _)| *constant == slot) {
                 origins.push(Err(value.clone()));
-                continue;
+            } else if let Some(root) = position(fields, &name) {
+                origins.push(Ok(fields[root].name().clone()));
+                roots.push(root);
+            } else {
+                let remedy = match mistaken(fields, &declared, &name) {
+                    Some(others) => suggestion(&name, others).escape_debug().to_string().replace("\\'", "'"),
+                    None if !nullable => "declare it without NOT NULL, to read it as NULL".to_owned(),
+                    None => {
+                        origins.push(Err(Value::Null));
+                        continue;
+                    }
+                };
+                return Err(unreadable(&path, format!("the file has no column {name:?}"), remedy));
             }
-            let exact = names.iter().position(|known| *known == name);
-            let root = exact.or_else(|| names.iter().position(|known| known.eq_ignore_ascii_case(&name)));
-            let remedy = || suggestion(&name, names.iter().copied()).escape_debug().to_string().replace("\\'", "'");
-            let root = root.ok_or_else(|| unreadable(&path, format!("the file has no column {name:?}"), remedy()))?;
-            origins.push(Ok(names[root].to_owned()));
-            roots.push(root);
         }
         let total = builder.metadata().file_metadata().num_rows().max(0).cast_unsigned();
         let projection = ProjectionMask::roots(builder.parquet_schema(), roots);
@@ -97,14 +106,13 @@ impl OpenFile {
             unreadable(&self.path, cause, "declare the column as the file has it, and convert it in the query")
         };
         let array = stored.column_by_name(name).ok_or_else(|| refuse(&"it is missing"))?;
-        let (from, to) = (array.data_type(), column.ty.to_arrow());
-        // Arrow would drop a fraction, or guess the unit of a time.
-        if (to.is_integer() && from.is_numeric() && !from.is_integer()) || (to.is_temporal() && from.is_numeric()) {
-            return Err(refuse(&format_args!("it has the type {from}")));
-        } else if !column.nullable && array.logical_null_count() > 0 {
+        if !column.nullable && array.logical_null_count() > 0 {
             return Err(refuse(&"it has NULL, but is declared NOT NULL"));
         }
-        cast_with_options(array, &to, &CastOptions { safe: false, ..CastOptions::default() }).map_err(|e| refuse(&e))
+        convert(array, &column.ty.to_arrow()).map_err(|error| match error {
+            ArrowError::CastError(why) => refuse(&why),
+            error => refuse(&error),
+        })
     }
 }
 
@@ -130,7 +138,11 @@ impl BatchReader for Reader {
                 let rows = RecordBatch::try_new_with_options(arrow::schema(&columns), arrays, &options)?;
                 return Ok(Next::Event(Batch { rows, kinds: Vec::new() }));
             }
-            self.file = None;
+            if let Some(OpenFile { path, total, done, batch, .. }) = self.file.take()
+                && done + batch != total
+            {
+                return Err(damaged(&path, format!("it claims {total} rows, and has {}", done + batch)));
+            }
             match event_of(self.files.advance(now)?) {
                 Ok((path, file, done)) => self.file = Some(OpenFile::open(&self.scan, path, file, done)?),
                 Err(other) => return Ok(other),
@@ -143,7 +155,7 @@ impl BatchReader for Reader {
     }
 
     fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
-        if self.files.holds_watermark() { Timestamp::MIN } else { proposed }
+        self.files.watermark(proposed)
     }
 
     fn location(&self, row: usize) -> String {

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 /// The longest name of a directory on common file systems.
 const NAME_BYTES: usize = 255;
+/// The name for `NULL` in Hive, Spark, Arrow and Polars.
+const HIVE_NULL: &[u8] = b"__HIVE_DEFAULT_PARTITION__";
 
 #[derive(Clone)]
 pub(super) struct Partitions {
@@ -57,7 +59,9 @@ impl Partitions {
         let mut directories = self.columns.iter().rev().zip(file.iter().rev().skip(1));
         let Some(((_, column), name)) = directories.find(|((at, _), _)| *at == column) else { return Ok(Value::Null) };
         match unescape(name.to_string_lossy().split_once('=').unwrap_or_default().1.as_bytes()) {
-            text if text == self.default_name.as_bytes() => Ok(Value::Null),
+            text if text == self.default_name.as_bytes() || text == HIVE_NULL => Ok(Value::Null),
+            // As older versions of DuckDB write it.
+            text if text == b"NULL" && column.ty != SqlType::String => Ok(Value::Null),
             text => scalar::parse(&text, &column.ty),
         }
     }
@@ -72,7 +76,7 @@ impl Partitions {
             escape(out, column.name.as_bytes());
             out.push(b'=');
             escape(out, if text.is_empty() { self.default_name.as_bytes() } else { &text });
-            // Readers skip names that end like a temporary file's.
+            // Some readers skip names that end like a temporary file's.
             let lower = out[start..].to_ascii_lowercase();
             if let Some(dot) = lower.iter().rposition(|byte| *byte == b'.')
                 && lower.get(dot + 1).is_some_and(u8::is_ascii_alphabetic)

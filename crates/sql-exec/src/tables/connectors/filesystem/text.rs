@@ -1,7 +1,7 @@
 //! Reads files of CSV records or of lines. A batch is decoded in the file's window, which moves on only when the
 //! batch is used up, so that any of its rows can be a checkpoint.
 
-use super::Scan;
+use super::{Scan, unreadable};
 use crate::data::Value;
 use crate::tables::formats::columns::Columns;
 use crate::tables::formats::{Decoder, Format, bad, located};
@@ -58,7 +58,7 @@ impl Reader {
             let (length, record) = match self.decoder.csv() {
                 Some(csv) => match csv.ignored_line(text, at_end) {
                     Some(0) => match csv.split(text, at_end) {
-                        Some(length) => (length, Some(&text[..length])),
+                        Some(length) => (length, Some(&text[..length]).filter(|_| !csv.is_skipped())),
                         None => return Stop::Incomplete,
                     },
                     Some(length) => (length, None),
@@ -117,7 +117,8 @@ impl BatchReader for Reader {
             self.files.consume(std::mem::take(&mut self.used));
             let advanced = self.files.advance(now, |path, start| {
                 self.constants = self.scan.constants(path)?;
-                Ok(self.decoder.csv().map_or(0, |csv| csv.begin_file(start)))
+                let begun = self.decoder.csv().map_or(Ok(0), |csv| csv.begin_file(start));
+                begun.map_err(|error| unreadable(path, error.cause(), error.remedy()))
             })?;
             if let Err(other) = event_of(advanced) {
                 return Ok(other);
@@ -146,7 +147,7 @@ impl BatchReader for Reader {
     }
 
     fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
-        if self.files.holds_watermark() { Timestamp::MIN } else { proposed }
+        self.files.watermark(proposed)
     }
 
     fn location(&self, row: usize) -> String {

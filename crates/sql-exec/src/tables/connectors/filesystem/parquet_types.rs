@@ -1,0 +1,80 @@
+//! Converts the columns of a Parquet file to their declared types. Fields are matched by name at every depth.
+
+use crate::tables::options::printable;
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StringArray, StructArray, new_null_array};
+use arrow::compute::{CastOptions, cast_with_options};
+use arrow::datatypes::{DataType, Fields};
+use arrow::error::ArrowError;
+use std::sync::Arc;
+
+/// The index of the field with this name, exactly or else in another case.
+pub(super) fn position(fields: &Fields, name: &str) -> Option<usize> {
+    let exact = fields.iter().position(|field| field.name() == name);
+    exact.or_else(|| fields.iter().position(|field| field.name().eq_ignore_ascii_case(name)))
+}
+
+/// Why a missing field is not read as `NULL`, as one that later files have added is: a field that nothing reads has
+/// nearly its name, or no declared one is there at all. Returns the names that may be meant.
+pub(super) fn mistaken<'a>(stored: &'a Fields, declared: &[&str], name: &str) -> Option<Vec<&'a str>> {
+    let is_read = |at: &usize| declared.iter().any(|name| position(stored, name) == Some(*at));
+    let unread: Vec<&str> = (0..stored.len()).filter(|at| !is_read(at)).map(|at| stored[at].name().as_str()).collect();
+    let has_near = keystead_util::nearest(name, unread.iter().copied()).is_some();
+    (has_near || unread.len() == stored.len()).then_some(unread)
+}
+
+pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> {
+    let cast = |to| cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() });
+    Ok(match (array.data_type(), to) {
+        (from, to) if from == to => Arc::clone(array),
+        (DataType::Dictionary(_, values), _) => convert(&cast(values)?, to)?,
+        (DataType::Struct(_), DataType::Struct(fields)) => Arc::new(convert_row(array.as_struct(), fields)?),
+        (DataType::LargeList(element) | DataType::FixedSizeList(element, _), DataType::List(_)) => {
+            convert(&cast(&DataType::List(Arc::clone(element)))?, to)?
+        }
+        (DataType::List(_), DataType::List(element)) => {
+            let list = array.as_list::<i32>();
+            let values = convert(list.values(), element.data_type())?;
+            Arc::new(ListArray::try_new(Arc::clone(element), list.offsets().clone(), values, list.nulls().cloned())?)
+        }
+        (DataType::Map(..), DataType::Map(entry, is_sorted)) => {
+            let (map, DataType::Struct(pair)) = (array.as_map(), entry.data_type()) else { return cast(to) };
+            let sides = map.entries().columns().iter().zip(pair).map(|(side, field)| convert(side, field.data_type()));
+            let entries = StructArray::try_new(pair.clone(), sides.collect::<Result<_, _>>()?, None)?;
+            let (offsets, nulls) = (map.offsets().clone(), map.nulls().cloned());
+            Arc::new(MapArray::try_new(Arc::clone(entry), offsets, entries, nulls, *is_sorted)?)
+        }
+        (DataType::FixedSizeBinary(16), DataType::Utf8) => {
+            Arc::new(array.as_fixed_size_binary().iter().map(|bytes| bytes.map(uuid)).collect::<StringArray>())
+        }
+        // Arrow would drop a fraction, or guess the unit of a time.
+        (from, to) if from.is_numeric() && (to.is_temporal() || to.is_integer() && !from.is_integer()) => {
+            return Err(ArrowError::CastError(format!("it has the type {from}")));
+        }
+        _ => cast(to)?,
+    })
+}
+
+fn convert_row(row: &StructArray, declared: &Fields) -> Result<StructArray, ArrowError> {
+    let names: Vec<&str> = declared.iter().map(|field| field.name().as_str()).collect();
+    let columns = declared.iter().map(|field| match position(row.fields(), field.name()) {
+        Some(at) => convert(row.column(at), field.data_type()),
+        None => match mistaken(row.fields(), &names, field.name()) {
+            None => Ok(new_null_array(field.data_type(), row.len())),
+            Some(others) => {
+                let (name, others) = (printable(field.name()), printable(&others.join(", ")));
+                Err(ArrowError::CastError(format!("it has no field {name}, but {others}")))
+            }
+        },
+    });
+    StructArray::try_new_with_length(
+        declared.clone(),
+        columns.collect::<Result<_, _>>()?,
+        row.nulls().cloned(),
+        row.len(),
+    )
+}
+
+fn uuid(bytes: &[u8]) -> String {
+    let hex = format!("{:032x}", bytes.iter().fold(0_u128, |number, byte| number << 8 | u128::from(*byte)));
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+}

@@ -8,6 +8,7 @@ mod keys;
 mod memory;
 mod names;
 mod partial;
+mod shadowing;
 mod table;
 
 pub(crate) use infer::KEY_COLUMN;
@@ -73,7 +74,7 @@ impl Batch {
     /// The result's columns and the optimised plan.
     fn plan(&self, query: &Query, parameters: &[Parameter]) -> Result<(Vec<Column>, LogicalPlan)> {
         let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, Some(parameters))?;
-        let plan = partial::push_down(self.state.optimize(&logical)?)?;
+        let plan = partial::push_down(self.state.optimize(&shadowing::separate(logical)?)?)?;
         Ok((arrow::columns(plan.schema().as_arrow())?, plan))
     }
 

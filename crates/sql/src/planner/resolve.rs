@@ -20,6 +20,9 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// The options that decide what a batch query reads from a table. Others do not affect it.
+const MAP_OPTIONS: [&str; 4] = ["connector", "map", "key.format", "value.format"];
+
 pub(super) struct Resolver<'a> {
     pub(super) environment: &'a Arc<Environment>,
     pub(super) catalog: &'a Catalog,
@@ -102,6 +105,9 @@ impl<'a> Resolver<'a> {
         if self.environment.is_streaming {
             relations
                 .push(Arc::new(FlinkRelations { environment: Arc::clone(self.environment), query: query.clone() }));
+        } else if let Some((name, _)) = query.all_options().find(|(name, _)| MAP_OPTIONS.contains(&name.as_str())) {
+            let cause = format!("a query over the grid cannot change the option '{name}' with a hint");
+            return Err(query.locate(refuse(cause, "create a temporary table with that option")));
         }
         let provider = Provider { environment: self.environment, sources: &sources, relations };
         let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));

@@ -3,6 +3,7 @@
 use super::{Error, Result};
 use crate::catalog::Entry;
 use crate::planner::Settings;
+use keystead_connectors::store;
 use keystead_stream::ErrorKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -95,10 +96,24 @@ impl State {
         Ok(settings)
     }
 
-    /// Every setting with its value, by name.
+    /// Every setting with its value, by name, without secrets.
     pub(super) fn list(&self) -> Result<BTreeMap<String, String>> {
-        let own =
-            OWN.iter().map(|(name, _, default)| ((*name).to_owned(), self.get(name).unwrap_or(default).to_owned()));
+        let shown = |value: &str| if store::is_url(value) { store::redact(value) } else { value.to_owned() };
+        let own = OWN.iter().map(|(name, _, default)| ((*name).to_owned(), shown(self.get(name).unwrap_or(default))));
         Ok(self.planning()?.list().into_iter().chain(own).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_has_no_secret_of_a_url() {
+        let mut state = State::default();
+        for key in [RECOVERY_PATH, SAVEPOINT_DIRECTORY] {
+            state.set(key, "s3://bucket/dir?region=eu&secret_access_key=hush").unwrap();
+            assert_eq!(state.list().unwrap()[key], "s3://bucket/dir?region=eu");
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::Expr;
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect};
+use datafusion::sql::sqlparser::keywords::Keyword::{DISTINCT, FROM, IS, NOT};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use std::any::TypeId;
 use std::cell::Cell;
@@ -45,8 +46,16 @@ impl Dialect for Flink {
         crate::expr::rewrite::parse_json_call(parser)
     }
 
-    fn parse_infix(&self, parser: &mut Parser, operand: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
-        crate::expr::rewrite::parse_is_json(parser, operand)
+    fn parse_infix(&self, parser: &mut Parser, operand: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+        // sqlparser would take all that follows, including AND and OR, as the right operand.
+        let build = if parser.parse_keywords(&[IS, DISTINCT, FROM]) {
+            Expr::IsDistinctFrom
+        } else if parser.parse_keywords(&[IS, NOT, DISTINCT, FROM]) {
+            Expr::IsNotDistinctFrom
+        } else {
+            return crate::expr::rewrite::parse_is_json(parser, operand);
+        };
+        Some(parser.parse_subexpr(precedence).map(|right| build(Box::new(operand.clone()), Box::new(right))))
     }
 
     enable! {

@@ -128,3 +128,18 @@ async fn sorts_and_joins_larger_than_the_memory_limit_spill() {
     assert_eq!(rows::<(u32,)>(&client, &join).await, [(ROWS,)]);
     grid.shutdown().await;
 }
+
+#[tokio::test]
+async fn nested_selects_that_are_written_alike_all_count_and_a_hint_is_not_ignored() {
+    let (_grid, client) = one_peer(|builder| builder).await;
+    let table = "CREATE TABLE m (a BIGINT PRIMARY KEY NOT ENFORCED, b BIGINT) WITH ('connector' = 'keystead')";
+    run(&client, &format!("SET 'table.dml-sync' = 'true'; {table}; INSERT INTO m VALUES (1, 10)")).await;
+    for (list, expected) in
+        [("a + 1 AS a, b", (5, 10)), ("b AS a, a AS b", (1, 10)), ("a * 2 AS a, a + b AS b", (16, 25))]
+    {
+        let query = (0..4).fold("m".to_owned(), |from, _| format!("(SELECT {list} FROM {from})"));
+        assert_eq!(rows::<(i64, i64)>(&client, &format!("SELECT * FROM {query}")).await, [expected], "{list}");
+    }
+    let said = refusal(&client, "SELECT a FROM m /*+ OPTIONS('map' = 'other') */").await;
+    assert!(said.contains("option 'map'"), "{said}");
+}

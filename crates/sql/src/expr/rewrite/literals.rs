@@ -21,6 +21,7 @@ pub(crate) fn literal(value: &Value, ty: &SqlType) -> Expr {
 pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
     let constant = match &*expr {
         Expr::TypedString(typed) => match (sql_type(&typed.data_type), typed.value.clone().into_string()) {
+            (Ok(SqlType::Decimal(..)), Some(text)) if has_no_digits(&typed.data_type) => Some(exact(text.trim())?),
             (Ok(ty), Some(text)) => {
                 let has_no_precision = matches!(typed.data_type, DataType::Timestamp(None, _));
                 let digits =
@@ -37,6 +38,11 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
         *expr = literal(&value, &ty);
     }
     Ok(())
+}
+
+fn has_no_digits(ty: &DataType) -> bool {
+    use ast::ExactNumberInfo::None as Open;
+    matches!(ty, DataType::Decimal(Open) | DataType::Dec(Open) | DataType::Numeric(Open))
 }
 
 fn signed_number(expr: &Expr) -> Option<String> {
@@ -58,14 +64,23 @@ fn number(text: &str) -> Result<(Value, SqlType)> {
         let number = text.parse::<f64>().ok().filter(|number| number.is_finite()).ok_or_else(out_of_range)?;
         return Ok((Value::Float(number), SqlType::Double));
     }
-    let unsigned = text.trim_start_matches('-');
+    exact(text)
+}
+
+/// A decimal with the digits that it is written with.
+fn exact(text: &str) -> Result<(Value, SqlType)> {
+    let unfit = || invalid(format!("the number {} is out of range or malformed", quoted(text)));
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let exponent = isize::from(exponent.parse::<i8>().map_err(|_| unfit())?);
+    let unsigned = mantissa.trim_start_matches(['-', '+']);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let (whole, scale) = (whole.trim_start_matches('0').len(), fraction.len());
+    let whole = whole.trim_start_matches('0').len().saturating_add_signed(exponent);
+    let scale = fraction.len().saturating_add_signed(-exponent);
     if whole + scale > decimal::MAX_PRECISION.into() {
-        return Err(out_of_range());
+        return Err(unfit());
     }
     let precision = ((whole.max(1) + scale) as u8).min(decimal::MAX_PRECISION);
-    let digits = decimal::parse(text, precision, scale as i8).ok_or_else(out_of_range)?;
+    let digits = decimal::parse(text, precision, scale as i8).ok_or_else(unfit)?;
     Ok((Value::Decimal(digits), SqlType::Decimal(precision, scale as i8)))
 }
 

@@ -95,3 +95,12 @@ fn a_value_that_differs_from_its_schema_is_found() {
     ];
     assert!(wrong.iter().all(|value| conforms(&schema, value).is_err()));
 }
+
+/// A generated client sends a content type only with a body, and the peer refuses these methods without one.
+#[test]
+fn every_post_and_put_requires_a_json_body() {
+    for (method, path, operation) in operations().into_iter().filter(|(method, ..)| method.starts_with('P')) {
+        let body = &operation["requestBody"];
+        assert!(body["required"] == true && body["content"]["application/json"].is_object(), "{method} {path}");
+    }
+}

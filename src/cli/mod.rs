@@ -10,7 +10,7 @@ mod completions;
 mod connect;
 mod counter;
 pub(crate) mod demo;
-mod dev;
+pub(crate) mod dev;
 #[cfg(test)]
 mod fuzz;
 mod help;

@@ -35,7 +35,7 @@ pub(crate) enum Command {
     /// Start a peer
     Start(Box<start::Start>),
     /// Run a local grid of three peers with a live table; type `kill 2` or `add`
-    Dev(args::DevArgs),
+    Dev(dev::Dev),
     /// Run a rolling total on three peers, kill one, add one, and verify every output
     Demo(demo::Demo),
     /// Write an entry; the first write to a map creates it with utf8 keys and values

@@ -10,6 +10,7 @@ use crate::cli::commands::entries::{Incr, Put};
 use crate::cli::commands::scan_args::{ClearArgs, DropArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
 use crate::cli::commands::start::Start;
 use crate::cli::demo::Demo;
+use crate::cli::dev::Dev;
 use crate::cli::tree;
 use crate::error::Result;
 use clap::{Parser, Subcommand};
@@ -153,7 +154,7 @@ impl From<Command> for tree::Command {
             Command::Cancel(args) => Self::Cancel(args.into()),
             Command::Bench(args) => Self::Bench(Bench { size: args, load: LoadArgs::default() }.into()),
             Command::Demo(args) => Self::Demo(Demo { data: args, tasks: false }),
-            Command::Dev(args) => Self::Dev(args),
+            Command::Dev(args) => Self::Dev(Dev { args, port: None }),
         }
     }
 }

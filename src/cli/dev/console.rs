@@ -60,12 +60,16 @@ impl Processes for Control {
     }
 }
 
-/// Listens on the console's address.
-pub(super) async fn listen() -> Result<Box<dyn Listener>> {
-    match TcpNetwork.listen(ADDRESS).await {
-        Ok(listener) => Ok(listener),
-        Err(_) => TcpNetwork.listen(ANY_PORT).await.map_err(|error| Error::cannot_listen("TCP", &error).at("console")),
-    }
+/// Listens on a chosen port, or else on the console's usual address or any.
+pub(super) async fn listen(port: Option<u16>) -> Result<Box<dyn Listener>> {
+    let listener = match port {
+        Some(port) => TcpNetwork.listen(&format!("127.0.0.1:{port}")).await,
+        None => match TcpNetwork.listen(ADDRESS).await {
+            Err(_) => TcpNetwork.listen(ANY_PORT).await,
+            usual => usual,
+        },
+    };
+    listener.map_err(|error| Error::cannot_listen("TCP", &error).at("console"))
 }
 
 /// Launches the sample pipeline, and describes the outcome.

@@ -54,6 +54,8 @@ pub(super) struct Peers {
     seeds: Vec<String>,
     /// The other protocols that every peer serves.
     protocols: Vec<Protocol>,
+    /// The first peer's first port, if the user has chosen it.
+    first_port: Option<u16>,
     peers: RwLock<Vec<Arc<Peer>>>,
     directory: Mutex<Option<TempDir>>,
 }
@@ -64,19 +66,28 @@ impl Peers {
     /// # Errors
     /// `Internal` if no port is free, or the directory or a process cannot be created.
     pub(super) fn start() -> Result<Peers> {
-        Peers::serving(Vec::new())
+        Peers::serving(Vec::new(), None)
     }
 
     /// As [`Peers::start`], with a listener for each of these protocols on every peer.
-    pub(super) fn serving(protocols: Vec<Protocol>) -> Result<Peers> {
+    pub(super) fn serving(protocols: Vec<Protocol>, first_port: Option<u16>) -> Result<Peers> {
         let directory =
             tempfile::Builder::new().prefix("keystead-peers-").tempdir().map_err(cannot("temporary directory"))?;
         let program = std::env::current_exe().map_err(cannot("own program file"))?;
         let each = OWN_PORTS + protocols.len();
-        let ports = free_ports(each * BOOTSTRAP_PEERS, &[])?;
+        let ports = match first_port {
+            Some(first) => chosen_ports(first, 0..BOOTSTRAP_PEERS, &protocols)?,
+            None => free_ports(each * BOOTSTRAP_PEERS, &[])?,
+        };
         let seeds: Vec<String> = ports.chunks(each).map(|ports| loopback(ports[0])).collect();
-        let started =
-            Peers { program, seeds, protocols, peers: RwLock::default(), directory: Mutex::new(Some(directory)) };
+        let started = Peers {
+            program,
+            seeds,
+            protocols,
+            first_port,
+            peers: RwLock::default(),
+            directory: Mutex::new(Some(directory)),
+        };
         for ports in ports.chunks(each) {
             started.spawn_next(ports)?;
         }
@@ -89,6 +100,9 @@ impl Peers {
     /// As [`Peers::start`].
     pub(super) fn add(&self) -> Result<String> {
         let all = self.all();
+        if let Some(first) = self.first_port {
+            return self.spawn_next(&chosen_ports(first, all.len()..all.len() + 1, &self.protocols)?);
+        }
         let used = all.iter().flat_map(|peer| [&peer.address, &peer.http].into_iter().chain(peer.listeners.values()));
         self.spawn_next(&free_ports(OWN_PORTS + self.protocols.len(), &used.cloned().collect::<Vec<_>>())?)
     }
@@ -291,6 +305,21 @@ fn free_ports(count: usize, used: &[String]) -> Result<Vec<u16>> {
     if free.len() == count { Ok(free) } else { Err(cannot("port")(ErrorKind::AddrInUse.into())) }
 }
 
+/// The ports of some peers, counted from the first peer's. A protocol that this build lacks leaves a gap.
+fn chosen_ports(first: u16, peers: std::ops::Range<usize>, protocols: &[Protocol]) -> Result<Vec<u16>> {
+    let served = Protocol::ALL.iter().enumerate().filter(|(_, protocol)| protocols.contains(protocol));
+    let offsets: Vec<usize> = (0..OWN_PORTS).chain(served.map(|(at, _)| OWN_PORTS + at)).collect();
+    let starts = peers.map(|peer| usize::from(first) + peer * (OWN_PORTS + Protocol::ALL.len()));
+    let take = |port: usize| {
+        u16::try_from(port).ok().filter(|port| is_free(*port)).ok_or_else(|| {
+            Error::cannot_listen("TCP", &ErrorKind::AddrInUse.into())
+                .at(format!("port {port}"))
+                .remedy("choose another --port")
+        })
+    };
+    starts.flat_map(|start| offsets.iter().map(move |offset| start + offset)).map(take).collect()
+}
+
 fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() && UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
@@ -320,6 +349,14 @@ mod tests {
         assert_eq!(unique.len(), 6);
     }
 
+    #[test]
+    fn a_chosen_port_that_is_taken_is_named() {
+        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("free");
+        let port = taken.local_addr().expect("an address").port();
+        let error = chosen_ports(port - 8, 2..3, &[]).expect_err("taken");
+        assert_eq!(error.place, format!("port {port}"));
+    }
+
     fn sleeper(name: &str) -> Arc<Peer> {
         let child = Command::new("sleep").arg("600").stdin(Stdio::piped()).spawn().expect("sleep starts");
         let (address, http, listeners) = Default::default();
@@ -333,6 +370,7 @@ mod tests {
         let peers = Peers {
             program: PathBuf::from("true"),
             seeds: Vec::new(),
+            first_port: None,
             protocols: Vec::new(),
             peers: RwLock::new(vec![sleeper("n1"), sleeper("n2")]),
             directory: Mutex::new(Some(directory)),

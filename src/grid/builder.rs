@@ -38,7 +38,6 @@ pub struct GridBuilder {
     savepoints: stream::SavepointSettings,
     ports: Option<Ports>,
     temporary: bool,
-    small_map_limits: bool,
     adjust: Option<Adjust>,
     log_limit: Option<u64>,
     listeners: Listeners,
@@ -60,7 +59,6 @@ impl Default for GridBuilder {
             savepoints: Default::default(),
             ports: None,
             temporary: false,
-            small_map_limits: false,
             adjust: None,
             log_limit: None,
             listeners: Listeners::new(),
@@ -275,11 +273,10 @@ impl GridBuilder {
         self
     }
 
-    /// Lets this peer create maps with limits below 64 entries or 64 KiB per partition. Such limits are coarse: the map
-    /// may refuse or evict long before its limit, and exceed it by up to one entry or byte per partition.
+    /// Does nothing.
+    #[deprecated(since = "0.1.2", note = "every peer accepts small limits")]
     #[must_use]
-    pub fn allow_small_map_limits(mut self) -> Self {
-        self.small_map_limits = true;
+    pub fn allow_small_map_limits(self) -> Self {
         self
     }
 
@@ -345,7 +342,6 @@ impl GridBuilder {
         let mut services = crate::net::grpc::Routes::default();
         let routes = |node: Arc<Node>| {
             node.access.configure(access);
-            node.allows_small_map_limits.store(self.small_map_limits, std::sync::atomic::Ordering::Relaxed);
             api::routes_with_pipelines(node.clone(), node.pipelines.clone(), sql.attach(&node, &limits), &limits)
                 .inspect(|routes| services = routes.clone())
         };

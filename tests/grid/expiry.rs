@@ -38,7 +38,7 @@ impl WallClock for SetClock {
 async fn alone(clock: &SetClock) -> (Grid, Client) {
     let ports = Ports { clock: Arc::new(clock.clone()), ..Ports::with_backend(Backend::Memory, None) };
     let builder = Grid::builder().name("n1").listen("127.0.0.1:0").partitions(2).memory();
-    let grid = builder.ports(ports).allow_small_map_limits().start().await.expect("starts");
+    let grid = builder.ports(ports).start().await.expect("starts");
     grid.wait_ready(TIMEOUT).await.expect("serves");
     let client = grid.client().await.expect("connects");
     (grid, client)
@@ -231,30 +231,22 @@ async fn a_leader_with_a_slow_clock_shows_nothing_again_and_hides_nothing_early(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn small_limits_are_refused_for_new_maps_only_and_accepted_limits_hold() {
-    let (dir, listen) = (tempfile::tempdir().expect("a directory"), addresses(&free_ports(1)).remove(0));
-    let builder = || Grid::builder().name("n1").listen(&listen).data(dir.path()).partitions(4);
-    let small = MapOptions::default().max_entries(10).max_bytes(4_000).eviction(Eviction::Lru);
-    let grid = builder().allow_small_map_limits().start().await.expect("starts");
-    grid.wait_ready(TIMEOUT).await.expect("serves");
-    create(&grid.client().await.expect("connects"), "old", small.clone()).await;
-    grid.shutdown().await;
-
-    let grid = builder().start().await.expect("starts again");
+async fn small_limits_are_accepted_and_doctor_states_their_bounds() {
+    let grid = Grid::builder().listen("127.0.0.1:0").memory().partitions(4).start().await.expect("starts");
     grid.wait_ready(TIMEOUT).await.expect("serves");
     let client = grid.client().await.expect("connects");
-    create(&client, "old", small.clone()).await;
-    let spec = MapSpec::new("new", KeyCodec::Utf8, ValueCodec::Utf8).options(small.clone());
-    let refused = client.create_map_as(&spec).await.expect_err("too small");
-    assert_eq!(refused.code, Code::InvalidRequest);
-    assert!(refused.remedy.contains("at least max_entries 256 and max_bytes 262144"), "{refused}");
-
+    let small = MapOptions::default().max_entries(10).max_bytes(4_000).eviction(Eviction::Lru);
+    create(&client, "small", small.clone()).await;
     create(&client, "exact", small.replicated()).await;
     create(&client, "large", MapOptions::default().max_entries(259).eviction(Eviction::Lru)).await;
-    for (map, entries) in [("old", 12), ("exact", 10), ("large", 256)] {
+    for (map, entries) in [("small", 12), ("exact", 10), ("large", 256)] {
         let put = |key| client.put(map, format!("k{key}"), Value::utf8("v"));
         futures::future::try_join_all((0..500).map(put)).await.expect("evicts an entry");
         assert_eq!(client.size(map).await.expect("counts").entries, entries, "{map}");
     }
+    let findings = client.doctor().await.expect("answers").findings;
+    let coarse = findings.iter().find(|finding| finding.kind == "coarse_map_limits").expect("a note");
+    let is_stated = |text: &String| text.contains("small") && text.contains("between 3 and 12");
+    assert!(matches!(&coarse.evidence[..], [only] if is_stated(only)), "{coarse:?}");
     grid.shutdown().await;
 }

@@ -24,6 +24,13 @@ fn spec(args: &CreateMapArgs) -> Result<MapSpec> {
 pub(crate) async fn create(args: &CreateMapArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let client = &security.connect(&args.connection).await?;
     let map = client.create_map_as(&spec(args)?).await?;
+    // The map exists, so a failure to count the partitions only costs the warning.
+    if map.options.is_limited()
+        && let Ok(partitions) = client.partitions().await
+        && let Some(bounds) = map.options.coarse_limits(partitions.len() as u32)
+    {
+        drop(writeln!(std::io::stderr(), "warning: {bounds}; the limits of a replicated map are exact"));
+    }
     if args.connection.json {
         return output::json(out, &json!(MapView::of(&map)));
     }

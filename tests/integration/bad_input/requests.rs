@@ -18,7 +18,7 @@ pub async fn start(limits: Limits) -> (tempfile::TempDir, Grid) {
     let dir = tempfile::tempdir().expect("a directory");
     let listen = "127.0.0.1:0".to_owned();
     let config = NodeConfig { listen, data: dir.path().to_owned(), partitions: 2, limits, ..NodeConfig::default() };
-    let peer = Grid::builder().config(config).allow_small_map_limits().start().await.expect("starts");
+    let peer = Grid::builder().config(config).start().await.expect("starts");
     peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
     client.create_map("m", KeyCodec::Bytes, ValueCodec::Bytes, 0).await.expect("creates");

@@ -52,6 +52,9 @@ async fn a_panic_stops_the_pipeline_in_front_of_the_event_and_a_resume_loses_not
     );
     let state: Option<(u64, u64)> = running.state("sum").get(&7_u64).await.expect("answers");
     assert_eq!(state, Some((total(7, |number| number < 777), 767)));
+    let checkup = peers.client().await.doctor().await.expect("answers");
+    let failed = checkup.findings.iter().find(|finding| finding.kind == "pipeline_failed").expect("a finding");
+    assert!(!checkup.is_well() && failed.what.contains("sums") && failed.evidence[0].contains("poison"), "{failed:?}");
 
     is_broken.store(false, SeqCst);
     running.resume().await.expect("resumes");
@@ -83,7 +86,7 @@ async fn a_full_map_stops_the_pipeline_and_a_larger_one_takes_the_rest() {
     let fill = |p: &Pipeline, (): ()| {
         p.source("numbers", Generator::new(Some(200), |number| (number, number))).sink("fill", ToMap::new("small"));
     };
-    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill).allow_small_map_limits()).await;
+    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill)).await;
     let options = TypedOptions { map: Some(MapOptions::default().max_entries(8)), ..TypedOptions::default() };
     peers.grid(0).map_with::<u64, u64, keystead::client::Msgpack>("small", options).await.expect("creates");
     let running = peers.grid(0).launch("fill", &()).await.expect("launches");
@@ -142,7 +145,7 @@ async fn an_evicting_map_takes_more_keys_in_one_step_than_it_holds() {
     let fill = |p: &Pipeline, (): ()| {
         p.source("numbers", Generator::new(Some(2_000), |number| (number, number))).sink("fill", ToMap::new("cache"));
     };
-    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill).allow_small_map_limits()).await;
+    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill)).await;
     let map = Some(MapOptions::default().max_entries(80).eviction(keystead::types::Eviction::Lru));
     let options = TypedOptions { map, ..TypedOptions::default() };
     let cache = peers.grid(0).map_with::<u64, u64, keystead::client::Msgpack>("cache", options).await.expect("creates");

@@ -1,4 +1,4 @@
-//! `keystead savepoint`, `pipeline stop`, `pipeline checkpoints` and `pipeline run --from-savepoint`.
+//! `keystead restore`, `savepoint`, `pipeline stop`, `pipeline checkpoints` and `pipeline run --from-savepoint`.
 
 use crate::common::process::peers;
 use crate::common::until;
@@ -52,4 +52,19 @@ async fn a_word_count_is_stopped_and_continues_on_another_grid() {
     shell.write("b.txt", "to the end\n");
     has_counted(&shell, "3").await;
     assert!(!shell.text("savepoint list").contains(url));
+}
+
+#[tokio::test]
+async fn a_restore_and_a_small_map_limit_come_with_warnings() {
+    let (dir, store) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let mut peer = peers(1, dir.path(), &["--partitions", "4"]).remove(0);
+    peer.start();
+    peer.ready().await;
+    let shell = Shell::new(&peer.address);
+    let warning = |line: &str| String::from_utf8_lossy(&shell.run(line, "").stderr).into_owned();
+    shell.text(&format!("backup {}", store.path().display()));
+    let said = warning(&format!("restore {}", store.path().display()));
+    assert!(said.contains("holds no users"), "{said}");
+    let said = warning("create-map small --max-entries 10");
+    assert!(said.contains("full at between 3 and 12"), "{said}");
 }

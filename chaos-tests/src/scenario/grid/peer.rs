@@ -79,7 +79,6 @@ pub(super) async fn run_with(
     let observer = observe(&life, records.leaders.clone());
     let witness = records.witnessed.on(&life.name);
     let mut builder = Grid::builder().config(config).ports(ports(&life, &shape)).scatter("count-marks", CountMarks);
-    builder = builder.allow_small_map_limits();
     if shape.plain != Some(at) {
         builder = builder.task("append", append).job(jobs::NAME, jobs::steps);
         builder = builder.partition_task("mark", mark);

@@ -155,24 +155,23 @@ impl MapOptions {
         (share(self.max_entries, MIN_SHARE_ENTRIES), share(self.max_bytes, MIN_SHARE_BYTES))
     }
 
-    /// Refuses limits that are too small to be divided among the partitions, and names the smallest that work.
+    /// A warning with the real bounds, if a limit is too small to be divided evenly among the partitions.
     #[doc(hidden)]
-    pub fn check_shares(&self, partitions: u32) -> Result<()> {
-        let partitions = self.spread_over(partitions);
-        let limits =
-            [("max_entries", self.max_entries, MIN_SHARE_ENTRIES), ("max_bytes", self.max_bytes, MIN_SHARE_BYTES)];
-        let (asked, needed): (Vec<String>, Vec<String>) = limits
-            .into_iter()
-            .filter(|(_, limit, least)| partitions > 1 && (1..least * partitions).contains(limit))
-            .map(|(name, limit, least)| (format!("{name} {limit}"), format!("{name} {}", least * partitions)))
-            .unzip();
-        if asked.is_empty() {
-            return Ok(());
-        }
-        let (asked, needed) = (asked.join(" and "), needed.join(" and "));
-        let what = format!("a limit of {asked} is too small to be shared among {partitions} partitions");
-        let remedy = format!("use at least {needed}, or create a replicated map, whose limits are exact");
-        Err(Error::new(Code::InvalidRequest, what).remedy(remedy))
+    pub fn coarse_limits(&self, partitions: u32) -> Option<String> {
+        let ((entries, bytes), partitions) = (self.shares(partitions), self.spread_over(partitions));
+        let limits = [
+            ("max_entries", self.max_entries, entries, MIN_SHARE_ENTRIES),
+            ("max_bytes", self.max_bytes, bytes, MIN_SHARE_BYTES),
+        ];
+        let coarse =
+            limits.into_iter().filter(|(_, limit, _, least)| partitions > 1 && (1..least * partitions).contains(limit));
+        let describe = |(name, limit, share, _)| {
+            let most = share * partitions;
+            format!(
+                "{name} {limit} is shared among {partitions} partitions, so the map is full at between {share} and {most}"
+            )
+        };
+        Some(coarse.map(describe).collect::<Vec<_>>().join("; ")).filter(|warning| !warning.is_empty())
     }
 }
 
@@ -282,17 +281,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_of_an_accepted_limit_never_exceed_it_and_those_of_a_smaller_one_are_never_zero() {
+    fn shares_of_a_large_limit_never_exceed_it_and_those_of_a_smaller_one_are_never_zero() {
         for partitions in [1, 2, 12, 64] {
             for limit in 1..5_000 {
                 let options = MapOptions::default().max_entries(limit).max_bytes(limit << 10);
                 let ((entries, bytes), count) = (options.shares(partitions), u64::from(partitions));
-                assert_eq!(options.check_shares(partitions).is_ok(), partitions == 1 || limit >= 64 * count);
-                match options.check_shares(partitions) {
-                    Ok(()) => assert!(
+                assert_eq!(options.coarse_limits(partitions).is_none(), partitions == 1 || limit >= 64 * count);
+                match options.coarse_limits(partitions) {
+                    None => assert!(
                         entries * count <= limit && limit < (entries + 1) * count && bytes * count <= limit << 10
                     ),
-                    Err(_) => assert_eq!((entries, bytes), (limit.div_ceil(count), (limit << 10).div_ceil(count))),
+                    Some(_) => assert_eq!((entries, bytes), (limit.div_ceil(count), (limit << 10).div_ceil(count))),
                 }
             }
         }

@@ -174,7 +174,6 @@ impl Core {
             pipelines,
             recovery,
             stop,
-            allows_small_map_limits: false.into(),
             myself: myself.clone(),
             ended: watch::Sender::new(None),
             tasks: Mutex::default(),

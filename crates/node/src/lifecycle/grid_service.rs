@@ -29,7 +29,6 @@ use keystead_meta::{self as meta, MemberIntent, Preview, WhatIf};
 use keystead_partition::compute::ResultMap;
 use keystead_partition::executor::StreamReply;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -203,10 +202,10 @@ impl GridService for Node {
         }
         let plan = |view: &meta::MetaView| {
             let map = meta::new_map(view, &wanted)?;
-            // An existing map opens whatever its limits are.
-            if !map.changes.is_empty() && !self.allows_small_map_limits.load(Relaxed) {
-                let checked = map.descriptor.options.check_shares(view.partitions());
-                checked.map_err(|error| error.at(format!("map {name:?}")))?;
+            if let Some(bounds) =
+                map.descriptor.options.coarse_limits(view.partitions()).filter(|_| !map.changes.is_empty())
+            {
+                tracing::warn!(map = name, "{bounds}");
             }
             Ok((map.descriptor, map.changes))
         };

@@ -89,8 +89,6 @@ pub struct Node {
     pub(crate) parking: Arc<Parking>,
     pub pipelines: Arc<Runtime>,
     pub(crate) redis: Arc<crate::redis::Peers>,
-    /// Set by `GridBuilder::allow_small_map_limits`.
-    pub allows_small_map_limits: std::sync::atomic::AtomicBool,
     /// A handle to this node, for background work that outlives the call that started it.
     pub(crate) myself: Weak<Node>,
     pub(super) transport: Arc<PeerTransport>,

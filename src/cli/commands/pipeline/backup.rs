@@ -10,6 +10,7 @@ use crate::error::Result;
 use clap::Args;
 use parking_lot::Mutex;
 use serde_json::json;
+use std::io::Write;
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
@@ -45,7 +46,8 @@ pub(crate) async fn restore(target: &BackupTarget, security: &SecurityArgs, out:
 async fn run(action: Action, target: &BackupTarget, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
     let (url, display) = (location(&target.url)?, Mutex::new(Display::new()));
     let show = move |activity: &str| display.lock().show(activity);
-    let backups = security.connect(&target.connection).await?.backups().on_progress(show);
+    let client = security.connect(&target.connection).await?;
+    let backups = client.backups().on_progress(show);
     let (verb, info) = match action {
         Action::Verify => ("Verified", backups.verify(&url).await?),
         Action::Create => ("Saved", backups.create(&url).await?),
@@ -53,6 +55,10 @@ async fn run(action: Action, target: &BackupTarget, security: &SecurityArgs, out
     };
     // This ends the line of progress.
     drop(backups);
+    if matches!(action, Action::Restore) && client.users().whoami().await.is_ok_and(|caller| !caller.has_users) {
+        let warning = "a backup holds no users and this grid has none, so anyone who reaches it may read and write";
+        drop(writeln!(std::io::stderr(), "warning: {warning}; add some with `keystead user create`"));
+    }
     if target.connection.json {
         return print_json(out, &json!(info));
     }

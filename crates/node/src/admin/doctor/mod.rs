@@ -19,6 +19,7 @@ use history::{ProblemTracker, Problems};
 use keystead_base::clock::{self, ThreadKind, run_on};
 use keystead_base::error::Error;
 use keystead_base::types::{GroupId, NodeId, PartitionId};
+use keystead_meta::pipelines::PipelineState;
 use keystead_meta::{MetaView, PlacementRow};
 use keystead_net::peer::{AddressBook, Lane, PeerTransport};
 use keystead_partition::HeatReading;
@@ -172,6 +173,8 @@ impl Doctor {
             meta_voters: view.replicas(GroupId::META).iter().map(|(_, node)| *node).collect(),
             replace_after_ms: self.movement.config.replace_after.as_millis() as u64,
             paused_by: view.pause.as_ref().map(|pause| pause.row.by.clone()),
+            failed_pipelines: failed_pipelines(&view),
+            coarse_maps: coarse_maps(&view),
         };
         checkup(&observations)
     }
@@ -192,6 +195,17 @@ fn busiest(led: &[(GroupId, Arc<Hosted>)]) -> (u64, Vec<Busy>) {
         keys: heat.keys,
     };
     (all, named.map(shown).collect())
+}
+
+fn failed_pipelines(view: &MetaView) -> Vec<(String, String)> {
+    let rows = view.extensions.pipelines.all().map(|pipeline| &pipeline.row);
+    let failed = rows.filter(|row| row.state == PipelineState::Failed);
+    failed.map(|row| (row.name.clone(), row.error.as_ref().map(Error::brief).unwrap_or_default())).collect()
+}
+
+fn coarse_maps(view: &MetaView) -> Vec<(String, String)> {
+    let maps = view.maps.values().map(|map| &map.row.descriptor);
+    maps.filter_map(|map| Some((map.name.clone(), map.options.coarse_limits(view.partitions())?))).collect()
 }
 
 fn partitions(view: &MetaView) -> Vec<PartitionObservations> {

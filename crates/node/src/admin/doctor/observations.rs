@@ -145,6 +145,10 @@ pub struct GridObservations {
     pub replace_after_ms: u64,
     /// The user who paused rebalancing, if it is paused.
     pub paused_by: Option<String>,
+    /// The pipelines that have failed, each with its error.
+    pub failed_pipelines: Vec<(String, String)>,
+    /// The maps whose limits are too small to be divided evenly, each with its real bounds.
+    pub coarse_maps: Vec<(String, String)>,
 }
 
 impl GridObservations {

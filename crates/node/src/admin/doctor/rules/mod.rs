@@ -5,6 +5,7 @@ mod load;
 mod movement;
 mod partitions;
 mod peers;
+mod pipelines;
 mod sizing;
 
 #[cfg(test)]
@@ -39,8 +40,10 @@ const RULES: &[Rule] = &[
     movement::stuck,
     movement::uneven_leaders,
     movement::leaving,
+    pipelines::failed,
     load::hot,
     sizing::outgrown,
+    sizing::coarse_map_limits,
 ];
 
 /// All findings, most severe first. Within a severity, causes precede their consequences.

@@ -1,6 +1,6 @@
-//! Whether the grid has outgrown its partition count. These are notes: the count cannot be changed in place.
+//! Whether the partition count fits the grid and its maps. These are notes: the count cannot be changed in place.
 
-use super::{bytes, counted};
+use super::{LISTED, bytes, counted};
 use crate::admin::doctor::observations::GridObservations;
 use keystead_base::config::MAX_PARTITIONS;
 use keystead_meta::MemberIntent;
@@ -43,4 +43,16 @@ pub fn outgrown(observations: &GridObservations) -> Vec<Finding> {
         findings.push(Finding::new(Severity::Note, "large_partitions", what, remedy).shown_by(evidence));
     }
     findings
+}
+
+/// Maps whose limits are too small to be divided evenly among the partitions.
+pub fn coarse_map_limits(observations: &GridObservations) -> Vec<Finding> {
+    let maps = &observations.coarse_maps;
+    if maps.is_empty() {
+        return Vec::new();
+    }
+    let what = format!("the limits of {} are approximate", counted(maps.len(), "map"));
+    let remedy = "use a larger limit, or a replicated map, whose limits are exact";
+    let finding = Finding::new(Severity::Note, "coarse_map_limits", what, remedy);
+    vec![maps.iter().take(LISTED).fold(finding, |finding, (map, bounds)| finding.shown_by(format!("{map}: {bounds}")))]
 }

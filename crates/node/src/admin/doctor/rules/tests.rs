@@ -47,7 +47,7 @@ fn healthy() -> GridObservations {
         partitions: (0..PARTITIONS).map(partition).collect(),
         meta_voters: (1..=3).map(NodeId).collect(),
         replace_after_ms: 60_000,
-        paused_by: None,
+        ..GridObservations::default()
     }
 }
 

@@ -1,0 +1,15 @@
+//! Pipelines that need an operator.
+
+use crate::admin::doctor::observations::GridObservations;
+use keystead_wire::report::{Finding, Severity};
+
+/// A pipeline has stopped in front of an error.
+pub fn failed(observations: &GridObservations) -> Vec<Finding> {
+    let finding = |(name, error): &(String, String)| {
+        let what = format!("the pipeline {name} has failed, so its maps, views and sinks are out of date");
+        Finding::new(Severity::Warning, "pipeline_failed", what, "correct the cause and resume it, or cancel it")
+            .shown_by(error)
+            .run(format!("keystead pipeline resume {name}"))
+    };
+    observations.failed_pipelines.iter().map(finding).collect()
+}

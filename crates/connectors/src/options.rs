@@ -72,6 +72,9 @@ pub struct FileOptions {
     pub skip_lines: u32,
     /// The CSV files have no header: their columns are the event's fields, in order.
     pub no_header: bool,
+    /// Set by [`Files::keep_apostrophes`](crate::Files::keep_apostrophes).
+    #[serde(skip)]
+    pub(crate) keeps_apostrophes: bool,
     /// The decimal mark.
     pub decimal: Option<DecimalMark>,
     /// Whether the day or the month comes first.

@@ -112,23 +112,33 @@ pub fn match_first_row(text: &[u8], dialect: Dialect, detects_delimiter: bool, c
         })
     };
     let filled = |row: &FirstRow| row.names.iter().filter(|name| !name.is_empty()).count();
-    let header_by = |delimiter: &u8| {
+    let first_rows = |delimiter| rows_by(delimiter).take(2 * HEADER_ROWS).filter(|row| filled(row) > 0);
+    // A row that fills the table's columns as it is may be the header, but is no title under any delimiter.
+    let titles_end = first_rows(dialect.delimiter).take_while(|row| filled(row) < columns.len()).last();
+    let titles_end = titles_end.map_or(0, |title| title.length);
+    let mut partial: Option<FirstRow> = None;
+    for delimiter in delimiters {
         let mut widest_title = 0;
-        for row in rows_by(*delimiter).filter(|row| filled(row) > 0).take(HEADER_ROWS) {
-            let has_number = || row.names.iter().any(|name| name.parse().is_ok_and(f64::is_finite));
-            let is_partial =
-                (row.matches() >= 2 || row.matches() * 2 >= columns.len()) && filled(&row) > 1 && !has_number();
-            if (row.matches() == columns.len() || is_partial) && filled(&row) > widest_title {
+        for row in first_rows(*delimiter) {
+            let (matches, width, is_narrow) = (row.matches(), filled(&row), row.length <= titles_end);
+            if matches == columns.len() && width > widest_title {
                 return Some(row);
             }
-            widest_title = widest_title.max(filled(&row));
-            if widest_title >= columns.len().max(2) {
+            let is_partial = (matches >= 2 || matches * 2 >= columns.len() && widest_title == 0)
+                && width > widest_title.max(1)
+                && (is_narrow || *delimiter == dialect.delimiter)
+                && !row.names.iter().any(|name| name.parse().is_ok_and(f64::is_finite));
+            if is_partial {
+                partial = partial.filter(|best| best.matches() >= matches).or(Some(row));
+                break;
+            }
+            widest_title = widest_title.max(width);
+            if !is_narrow || widest_title >= columns.len() {
                 break;
             }
         }
-        None
-    };
-    delimiters.iter().filter_map(header_by).min_by_key(|row| Reverse(row.matches()))
+    }
+    partial
 }
 
 /// The column of each name. Exact names go first, then those that differ in letter case, blanks, `_` and `-`, and then

@@ -71,7 +71,7 @@ fn an_optional_header_follows_only_titles_and_names_each_column_once() {
     assert_eq!(found("n;user_id\n", false), None);
     assert_eq!(found("Title,\n\nuser.id,n\n", true), Some((b',', 18, vec![Some(0), Some(1)])));
     assert_eq!(found("user_id,x\n", true), Some((b',', 10, vec![Some(0), None])));
-    for text in ["7,n\n", "a,b\nuser_id,n\n", ""] {
+    for text in ["7,n\n", "a,b\nuser_id,n\n", "1,a\n2,\"user id; n\"\n", "1,\"see above; n\"\n", ""] {
         assert_eq!(found(text, true), None, "{text}");
     }
     assert!(match_first_row(b"ab\n", PADDED, true, &["ab", "a_b"]).is_none());

@@ -29,12 +29,12 @@ fn hash(name: &str) -> u64 {
     xxh3_64(name.as_bytes())
 }
 
-/// Ranges for the `read` files. Those of the other `found` files that fall into a range are newer than its members.
-pub(super) fn fold(read: &Files, found: &Files) -> Vec<Folded> {
+/// Ranges for the `read` files. Any other `unnamed` file that falls into a range is newer than its members.
+pub(super) fn fold<'a>(read: &Files, unnamed: impl Iterator<Item = (&'a String, &'a Stamp)>) -> Vec<Folded> {
     let (mut ranges, size) = (Vec::<Folded>::new(), read.len().div_ceil(RANGES) as u64);
     // Of the unread files since the start of the last range.
     let mut oldest_unread = u64::MAX;
-    for (name, &Stamp { modified_ns, .. }) in found {
+    for (name, &Stamp { modified_ns, .. }) in unnamed {
         if !read.contains_key(name) {
             oldest_unread = oldest_unread.min(modified_ns);
             continue;

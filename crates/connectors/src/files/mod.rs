@@ -136,6 +136,12 @@ impl<T> Files<T> {
         self.with(|options| options.no_header = true)
     }
 
+    /// Keeps a CSV cell's first `'` even before text that a spreadsheet would evaluate.
+    #[must_use]
+    pub fn keep_apostrophes(self) -> Self {
+        self.with(|options| options.keeps_apostrophes = true)
+    }
+
     /// Sets the decimal mark, which settles `1,234`.
     #[must_use]
     pub fn decimal(self, mark: DecimalMark) -> Self {

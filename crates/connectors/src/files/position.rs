@@ -1,13 +1,12 @@
 //! The checkpoint of the file source: the committed list of files and the position in it.
 
-use super::errors::{fatal, shown};
+use super::errors::fatal;
 use super::folded::Folded;
 use super::limits::{CUT_BYTES, FILES, NAME_BYTES};
 use super::listing::Stamp;
 use keystead_stream::Result;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
-use std::path::Path;
 
 /// The first byte of a checkpoint. [`Position`] and [`Mark`] follow as one value of positional MessagePack, and then
 /// the [`Extension`] unless it is empty. Version 0.1.1 reads the first value only.
@@ -116,17 +115,13 @@ impl Position {
         files.iter().take(FILES.saturating_sub(count)).take_while(fits).count()
     }
 
-    /// Queues as many of these files as fit, in the order of their names. The others are the backlog.
-    pub(super) fn enqueue(&mut self, mut files: Vec<(String, u64)>, path: &Path) -> Result<()> {
-        let rest = files.split_off(self.room_for(&files));
-        if files.is_empty() && !rest.is_empty() {
-            let cause = "the checkpoint has no room for another file's name";
-            return Err(fatal(cause, "move files that have been read out of the directory").at(shown(path)));
-        }
+    /// Queues the first `count` of these files, which are in the order of their names. Returns the others, the backlog.
+    pub(super) fn enqueue(&mut self, mut files: Vec<(String, u64)>, count: usize) -> Vec<(String, u64)> {
+        let rest = files.split_off(count);
         self.pending.extend(files);
-        let (count, bytes) = (rest.len() as u64, rest.iter().map(|(_, size)| size).sum());
-        self.extension.backlog = rest.into_iter().next().map(|(first, _)| Backlog { first, files: count, bytes });
-        Ok(())
+        let (files, bytes) = (rest.len() as u64, rest.iter().map(|(_, size)| size).sum());
+        self.extension.backlog = rest.first().map(|(first, _)| Backlog { first: first.clone(), files, bytes });
+        rest
     }
 }
 

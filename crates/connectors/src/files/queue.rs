@@ -21,6 +21,8 @@ pub(super) struct Queue {
     watch: Option<Watch>,
     /// A file has been finished since the reader last returned `Pending`.
     has_read: bool,
+    /// The files of a bounded source's backlog, once they have been listed again.
+    backlog: Vec<(String, u64)>,
 }
 
 impl Queue {
@@ -37,6 +39,7 @@ impl Queue {
             options: options.clone(),
             total_bytes: total_bytes(&position),
             has_read: false,
+            backlog: Vec::new(),
             must_commit: checkpoint.is_none() && watch.is_none(),
             position,
             watch,
@@ -79,12 +82,16 @@ impl Queue {
     /// Queues more files of a bounded source, if its list did not fit into a checkpoint.
     fn continue_list<T>(&mut self) -> Result<Next<T>> {
         let Some(backlog) = &self.position.extension.backlog else { return Ok(Next::End) };
-        let files = self.place.list()?.split_off(&backlog.first);
+        let files = match std::mem::take(&mut self.backlog) {
+            files if files.is_empty() => sizes(self.place.list()?.split_off(&backlog.first)),
+            files => files,
+        };
         if (files.len() as u64) < backlog.files {
             let remedy = "restore them and resume the pipeline, or launch it again to start over";
             return Err(fatal("files have vanished before they were read", remedy).at(shown(&self.place.path)));
         }
-        self.position.enqueue(sizes(files), &self.place.path)?;
+        let room = self.position.room_for(&files);
+        self.backlog = self.position.enqueue(files, room);
         self.total_bytes = total_bytes(&self.position);
         Ok(Next::Commit)
     }
@@ -152,7 +159,9 @@ fn first_position(place: &Place, watches: bool) -> Result<Position> {
         if files.is_empty() {
             return Err(listing::no_match(path));
         }
-        position.enqueue(sizes(files), path)?;
+        let files = sizes(files);
+        let room = position.room_for(&files);
+        position.enqueue(files, room);
     }
     Ok(position)
 }

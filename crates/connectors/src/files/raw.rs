@@ -69,6 +69,12 @@ impl TextFiles {
         }
     }
 
+    /// Whether the next file that is opened has been read in part.
+    #[doc(hidden)]
+    pub fn is_resuming(&self) -> bool {
+        self.mark.offset > 0
+    }
+
     /// The text that has not been consumed, and whether it reaches the end of its file.
     pub fn window(&self) -> (&[u8], bool) {
         self.file.as_ref().map_or((&[], true), |(_, input)| (input.window(), input.at_end()))

@@ -24,6 +24,7 @@ pub(super) struct Table {
     row_field: Option<String>,
     row_text: Vec<u8>,
     rules: Rules,
+    guard: Guard,
 }
 
 impl Table {
@@ -75,7 +76,8 @@ impl Table {
         columns::settle(&mut bindings, &mut record, input.sample()?);
         let named = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         let row_field = options.row_number.clone();
-        Ok(Some(Table { record, names, named, header_line, bindings, row_field, row_text: Vec::new(), rules }))
+        let guard = if options.keeps_apostrophes { Guard::Off } else { Guard::Reversible };
+        Ok(Some(Table { record, names, named, header_line, bindings, row_field, row_text: Vec::new(), rules, guard }))
     }
 
     pub(super) fn next<T: DeserializeOwned>(&mut self, input: &mut Input, count: &mut Count) -> Result<Item<T>, Stop> {
@@ -128,7 +130,7 @@ impl Table {
         let cells = self.bindings.iter().map(|bound| Member {
             field: plain(bound.field.as_bytes()),
             column: &self.names[bound.index],
-            value: Cell { bytes: Guard::Reversible.remove_from(record.cell(bound.index)), rules: &bound.rules },
+            value: Cell { bytes: self.guard.remove_from(record.cell(bound.index)), rules: &bound.rules },
         });
         let number = self.row_field.iter().map(|field| Member {
             field: plain(field.as_bytes()),

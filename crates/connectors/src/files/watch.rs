@@ -84,10 +84,21 @@ impl Watch {
             folded.extend(unchanged.map(|(name, file)| (name.clone(), file.stamp)));
             position.finished.retain(|name, _| !folded.contains_key(name));
         }
+        let mut count = new.len();
         if is_full || has_lost_folded {
-            position.extension.folded = folded::fold(&folded, &found);
+            // Half of the room is for the ranges.
+            position.extension.folded.clear();
+            count = if is_full { position.room_for(&new).div_ceil(2) } else { count };
+            let is_queued = |name: &String| new[..count].binary_search_by(|(queued, _)| queued.cmp(name)).is_ok();
+            let unnamed = found.iter().filter(|(name, _)| !position.finished.contains_key(*name) && !is_queued(name));
+            position.extension.folded = folded::fold(&folded, unnamed);
+            if position.room_for(&new) < count.max(new.len().min(1)) {
+                let cause = "too many new files are older than the read files whose names are next to theirs";
+                let remedy = "set the new files' modification time to now, and resume the pipeline";
+                return Err(fatal(cause, remedy).at(shown(&place.path)));
+            }
         }
-        position.enqueue(new, &place.path)?;
+        position.enqueue(new, count);
         (self.seen, self.folded) = (found, Some(folded));
         Ok(changed)
     }

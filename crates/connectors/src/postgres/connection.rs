@@ -245,6 +245,7 @@ mod tests {
     fn parameters_of_the_java_driver_are_taken_or_named() {
         let parse = |query: &str| Postgres::new(&format!("jdbc:postgresql://db/shop?{query}"));
         let taken = "connectTimeout=3&socketTimeout=30&tcpKeepAlive=false&prepareThreshold=0&targetServerType=primary";
+        assert!(Postgres::new("postgresql://app@db/shop?password=p@ss:w0rd").is_ok());
         let config = parse(taken).unwrap().config;
         assert_eq!((config.get_connect_timeout(), config.get_keepalives()), (Some(&Duration::from_secs(3)), false));
         assert_eq!(config.get_target_session_attrs(), tokio_postgres::config::TargetSessionAttrs::ReadWrite);

@@ -3,6 +3,7 @@
 //! Rows travel as JSON in both directions, so the server converts the types, and every value is a bound parameter.
 //! [`FromPostgres`] and [`ToPostgres`] are for pipelines. They build on [`PostgresTable`], which SQL uses too.
 
+mod changes;
 mod connection;
 mod parameters;
 mod positions;
@@ -13,8 +14,8 @@ mod tls;
 mod typed;
 mod write;
 
+pub use changes::PostgresChanges;
 pub use connection::Postgres;
 pub use scan::PostgresScan;
 pub use table::PostgresTable;
 pub use typed::{FromPostgres, ToPostgres};
-pub use write::PostgresChanges;

@@ -57,7 +57,7 @@ impl Parameters {
                             invalid(format!("parameter {number} of the URL is unknown"))
                                 .with_remedy("check its spelling; special characters in a value need percent-encoding")
                         })?;
-                    if format!("postgresql://?{pair}").parse::<Config>().is_err() {
+                    if format!("postgresql://user@host/database?{pair}").parse::<Config>().is_err() {
                         return Err(invalid(format!("the URL's parameter `{key}` has a value that is not supported")));
                     }
                     parameters.libpq.push(pair);

@@ -117,7 +117,7 @@ impl PostgresScan {
         let is_declared = key.is_empty();
         if is_declared && schema.is_heap {
             let mut rows = self.fetch_by_address(&row, table)?;
-            rows.truncate(self.page_length(&rows));
+            rows.truncate(page_length(&rows));
             return Ok(rows);
         } else if is_declared {
             key = self.key.iter().map(|name| schema.column(name)).collect::<Result<_>>()?;
@@ -125,24 +125,22 @@ impl PostgresScan {
         if key.is_empty() {
             return Err(self.needs_key("has no key to read it by"));
         }
-        let address = [("tableoid", "oid"), ("ctid", "tid")].map(|(name, ty)| Column {
-            name: name.to_owned(),
-            ty: ty.to_owned(),
-            base_type: ty.to_owned(),
-            in_key: None,
-        });
-        key.extend(address.iter().filter(|_| schema.has_heirs));
         let (key, after) = key_lists(&key);
         let filter = if self.page.cursor.is_some() { format!("({key}) > ({after})") } else { "$1 = ''".to_owned() };
         let select = format!("SELECT {row}, json_build_array({key})::text FROM {table} t");
-        // One row more shows whether the page would end among rows with the same key.
-        let select = format!("{select} WHERE {filter} ORDER BY {key} LIMIT {}", self.limit + 1);
-        let mut rows = self.query(select, self.page.cursor.clone())?;
-        let Some((_, next)) = rows.get(self.page_length(&rows)) else { return Ok(rows) };
-        let length = rows.iter().take_while(|(_, cursor)| cursor != next).count();
-        if length == 0 {
-            return Err(self.needs_key("has too many rows with the same key"));
-        }
+        // A key repeats in a view or in inheriting tables. One row more shows whether the page would end within it.
+        let mut limit = self.limit;
+        let (mut rows, length) = loop {
+            let select = format!("{select} WHERE {filter} ORDER BY {key} LIMIT {}", limit + 1);
+            let rows = self.query(select, self.page.cursor.clone())?;
+            let fitting = page_length(&rows).min(limit);
+            let Some((_, next)) = rows.get(fitting) else { return Ok(rows) };
+            match rows.iter().take_while(|(_, cursor)| cursor != next).count() {
+                0 if fitting == limit => limit *= 2,
+                0 => return Err(self.needs_key("has more rows with the same key than fit into a page")),
+                length => break (rows, length),
+            }
+        };
         if is_declared && self.page.cursor.is_none() {
             let nulls = format!("SELECT '', '' FROM {table} t WHERE $1 = '' AND NOT (({key}) IS NOT NULL) LIMIT 1");
             if !self.query(nulls, None)?.is_empty() {
@@ -151,16 +149,6 @@ impl PostgresScan {
         }
         rows.truncate(length);
         Ok(rows)
-    }
-
-    /// How many of these rows fit into a page.
-    fn page_length(&self, rows: &[(String, String)]) -> usize {
-        let mut bytes = 0;
-        let fits = |(row, _): &&(String, String)| {
-            bytes += row.len() + 8;
-            bytes <= PAGE_BYTES
-        };
-        rows.iter().take_while(fits).count().clamp(1, self.limit)
     }
 
     fn needs_key(&self, fault: &str) -> Error {
@@ -206,6 +194,16 @@ impl PostgresScan {
             Ok((client, pairs.map_err(failed)?))
         })
     }
+}
+
+/// How many of these rows fit into a page. The first always does.
+fn page_length(rows: &[(String, String)]) -> usize {
+    let mut bytes = 0;
+    let fits = |(row, _): &&(String, String)| {
+        bytes += row.len() + 8;
+        bytes <= PAGE_BYTES
+    };
+    rows.iter().take_while(fits).count().max(1)
 }
 
 #[cfg(test)]

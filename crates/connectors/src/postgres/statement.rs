@@ -1,6 +1,6 @@
 //! The statement that applies a sink's changes.
 
-use super::table::{Schema, identifier};
+use super::table::{Documents, Schema, identifier};
 use keystead_stream::{Error, ErrorKind, Result};
 
 /// The statement that applies the changes in `$1`. Of several changes to one key only the last counts.
@@ -8,7 +8,7 @@ pub(super) fn statement(
     schema: &Schema,
     columns: &[String],
     key: &[String],
-    documents: &[String],
+    documents: &Documents,
     has_deletes: bool,
 ) -> Result<String> {
     let list = |items: Vec<String>| items.join(", ");
@@ -16,8 +16,7 @@ pub(super) fn statement(
     for (at, name) in columns.iter().enumerate() {
         let column = schema.column(name)?;
         // Text that goes into a JSON column is a document, not a JSON string.
-        let is_text = |ty: &&str| documents.contains(name) || matches!((*ty, &*column.ty), ("text", "json" | "jsonb"));
-        let ty = column.text_type().filter(is_text).unwrap_or(&column.ty);
+        let ty = documents.text_type(name, column).unwrap_or(if column.is_plain_json() { "text" } else { &column.ty });
         fields.push(format!("{} {ty}", identifier(name)));
         values.push(format!("r.{}::{} AS c{at}", identifier(name), column.ty));
         targets.push(identifier(&column.name));
@@ -45,18 +44,21 @@ pub(super) fn statement(
         assignments if assignments.is_empty() => "NOTHING".to_owned(),
         assignments => format!("UPDATE SET {assignments}"),
     };
+    // Reading `deleted` makes the deletes run first, so that they free their values in other unique indexes.
+    let (returning, after_deletes) = match has_deletes && !schema.has_delete_rule {
+        true => (" RETURNING 1", " AND (SELECT count(*) FROM deleted) >= 0"),
+        false => ("", ""),
+    };
     // Without deletes the statement needs no permission for them.
     let delete = match has_deletes {
         true => format!(
-            ", deleted AS (DELETE FROM {table} t USING changes c WHERE c.deletes AND ({}) = ({}) RETURNING 1)",
+            ", deleted AS (DELETE FROM {table} t USING changes c WHERE c.deletes AND ({}) = ({}){returning})",
             of_key(&|at| format!("t.{}", targets[at])),
             of_key(&|at| format!("c.c{at}"))
         ),
         false => String::new(),
     };
     let changes = format!("SELECT DISTINCT ON ({sources}) * FROM ({rows}) s ORDER BY {sources}, n DESC");
-    // Reading `deleted` makes the deletes run first, so that they free their values in other unique indexes.
-    let after_deletes = if has_deletes { " AND (SELECT count(*) FROM deleted) >= 0" } else { "" };
     Ok(format!(
         "WITH changes AS ({changes}){delete} {insert}{after_deletes} ORDER BY n ON CONFLICT ({keys}) DO {action}"
     ))

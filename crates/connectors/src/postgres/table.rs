@@ -23,7 +23,8 @@ const COLUMNS: &str = "SELECT c.oid::regclass::text, c.relkind IN ('r', 'm'), a.
     format_type(a.atttypid, a.atttypmod), array_position(i.indkey::int2[], a.attnum), \
     (WITH RECURSIVE b(id, depth) AS (SELECT a.atttypid, 0 UNION ALL \
         SELECT y.typbasetype, depth + 1 FROM b JOIN pg_type y ON y.oid = b.id AND y.typtype = 'd') \
-    SELECT format_type(id, -1) FROM b ORDER BY depth DESC LIMIT 1), c.relkind = 'r' AND c.relhassubclass \
+    SELECT format_type(id, -1) FROM b ORDER BY depth DESC LIMIT 1), \
+    EXISTS (SELECT FROM pg_rewrite WHERE ev_class = c.oid AND ev_type = '4') \
     FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid \
     LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisprimary \
     WHERE c.oid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
@@ -35,7 +36,7 @@ pub struct PostgresTable {
     name: String,
     schema: Arc<Mutex<Option<Arc<Schema>>>>,
     /// See [`PostgresTable::json_as_text`].
-    pub(super) documents: Vec<String>,
+    pub(super) documents: Documents,
     pub(super) stores_positions: bool,
     /// By writer: the batch that conflicts with other rows, and how often it has been tried.
     pub(super) conflicts: Arc<Mutex<BTreeMap<String, (i64, u32)>>>,
@@ -46,8 +47,7 @@ pub(super) struct Schema {
     pub(super) name: String,
     /// Whether it is a table or a materialized view that stores rows itself.
     pub(super) is_heap: bool,
-    /// Whether other tables may inherit from it. Its primary key does not hold for their rows.
-    pub(super) has_heirs: bool,
+    pub(super) has_delete_rule: bool,
     pub(super) columns: Vec<Column>,
 }
 
@@ -59,14 +59,28 @@ pub(super) struct Column {
     pub(super) in_key: Option<i32>,
 }
 
-impl Column {
-    /// The type that holds the text of its documents, if it is a JSON column.
-    pub(super) fn text_type(&self) -> Option<&'static str> {
-        match self.base_type.as_str() {
-            "json" | "jsonb" => Some("text"),
-            "json[]" | "jsonb[]" => Some("text[]"),
+/// The columns that the caller has as text, and as arrays of text.
+#[derive(Clone, Default)]
+pub(super) struct Documents {
+    texts: Vec<String>,
+    lists: Vec<String>,
+}
+
+impl Documents {
+    /// The type that holds the text of a column's documents, if it has JSON in the caller's shape.
+    pub(super) fn text_type(&self, name: &String, column: &Column) -> Option<&'static str> {
+        match column.base_type.as_str() {
+            "json" | "jsonb" if self.texts.contains(name) => Some("text"),
+            "json[]" | "jsonb[]" if self.lists.contains(name) => Some("text[]"),
             _ => None,
         }
+    }
+}
+
+impl Column {
+    /// Whether its type is `json` or `jsonb` itself. Text that is written to it must be a document.
+    pub(super) fn is_plain_json(&self) -> bool {
+        matches!(self.ty.as_str(), "json" | "jsonb")
     }
 }
 
@@ -85,11 +99,11 @@ impl Schema {
     }
 
     /// An expression for a row of `t` as a JSON object with these members, or with all columns.
-    pub(super) fn row_as_json(&self, names: Option<&[String]>, documents: &[String]) -> Result<String> {
+    pub(super) fn row_as_json(&self, names: Option<&[String]>, documents: &Documents) -> Result<String> {
         let Some(names) = names else { return Ok("row_to_json(t.*)::text".to_owned()) };
         let member = |name: &String| {
             let column = self.column(name)?;
-            let cast = column.text_type().filter(|_| documents.contains(name)).map(|ty| format!("::{ty}"));
+            let cast = documents.text_type(name, column).map(|ty| format!("::{ty}"));
             Ok(format!("t.{}{} AS {}", identifier(&column.name), cast.unwrap_or_default(), identifier(name)))
         };
         let members = names.iter().map(member).collect::<Result<Vec<_>>>()?.join(", ");
@@ -116,7 +130,7 @@ impl PostgresTable {
             pool: Pool::new(database),
             name: name.into(),
             schema: Arc::default(),
-            documents: Vec::new(),
+            documents: Documents::default(),
             stores_positions: true,
             conflicts: Arc::default(),
         }
@@ -132,8 +146,8 @@ impl PostgresTable {
     /// Those of these columns that hold JSON, or arrays of it, are read and written as the text of their documents.
     #[doc(hidden)]
     #[must_use]
-    pub fn json_as_text(self, documents: Vec<String>) -> Self {
-        PostgresTable { documents, ..self }
+    pub fn json_as_text(self, texts: Vec<String>, lists: Vec<String>) -> Self {
+        PostgresTable { documents: Documents { texts, lists }, ..self }
     }
 
     /// Contacts the server from this machine, to report a wrong password or a missing table or column before a
@@ -204,7 +218,7 @@ impl PostgresTable {
                 Ok(Schema {
                     name: first.try_get(0)?,
                     is_heap: first.try_get(1)?,
-                    has_heirs: first.try_get(6)?,
+                    has_delete_rule: first.try_get(6)?,
                     columns,
                 })
             };

@@ -3,13 +3,12 @@
 //! A batch is one statement. If a row makes it fail, it is applied in halves, down to single changes. That keeps the
 //! order of changes which depend on each other, and finds those that the server refuses.
 
+use super::changes::{Change, PostgresChanges, last_of_key, to_json};
 use super::connection::{failed, is_about_a_row, row_failed};
 use super::positions::{self, Position};
 use super::statement::statement;
 use super::table::{PostgresTable, TIMEOUT};
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
-use serde_json::value::RawValue;
-use std::collections::{HashMap, HashSet};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
@@ -18,47 +17,6 @@ const MAX_REFUSED: usize = 1_000;
 /// How often a batch is tried again while it conflicts with rows that another partition may be about to change. With
 /// the runtime's backoff this takes about ten seconds.
 const CONFLICT_RETRIES: u32 = 7;
-
-/// The changes of one batch, in order. Rows are JSON objects.
-#[derive(Clone, Debug, Default)]
-pub struct PostgresChanges {
-    /// Each row, and whether it is deleted.
-    rows: Vec<(String, bool)>,
-}
-
-impl PostgresChanges {
-    /// Inserts a row, or replaces the one with its key.
-    pub fn upsert(&mut self, row: &str) {
-        self.rows.push((row.to_owned(), false));
-    }
-
-    /// Deletes the row with this row's key.
-    pub fn delete(&mut self, row: &str) {
-        self.rows.push((row.to_owned(), true));
-    }
-
-    /// Some of the changes as a JSON array of `[deletes, row]`.
-    fn json(&self, indexes: impl Iterator<Item = usize>) -> String {
-        let mut json = "[".to_owned();
-        for (row, deletes) in indexes.map(|at| &self.rows[at]) {
-            json.extend([if json.len() > 1 { "," } else { "" }, if *deletes { "[true," } else { "[false," }, row, "]"]);
-        }
-        json + "]"
-    }
-
-    /// For each change, whether a later one has the same key.
-    fn superseded(&self, key: &[String]) -> Vec<bool> {
-        let key_of = |row: &str| -> Option<Vec<String>> {
-            let members: HashMap<String, &RawValue> = serde_json::from_str(row).ok().filter(|_| !key.is_empty())?;
-            key.iter().map(|name| Some(members.get(name)?.get().to_owned())).collect()
-        };
-        let mut seen = HashSet::new();
-        let rows = self.rows.iter().rev();
-        let mut superseded: Vec<bool> = rows.map(|(row, _)| key_of(row).is_some_and(|key| !seen.insert(key))).collect();
-        superseded.reverse();
-        superseded
-    }
-}
 
 impl PostgresTable {
     /// Contacts the server from this machine, to report before a launch that the user may not store the numbers of
@@ -115,14 +73,19 @@ impl PostgresTable {
         id: &BatchId,
         columns: &[String],
         key: &[String],
-        changes: PostgresChanges,
+        mut changes: PostgresChanges,
         work: impl FnOnce(Client, Batch) -> F + Send + 'static,
     ) -> Result<T> {
         self.with_schema(TIMEOUT, |schema| {
-            let has_deletes = changes.rows.iter().any(|(_, deletes)| *deletes);
+            let has_deletes = changes.all.iter().any(|change| change.deletes);
+            // An array of JSON and a domain over it take any text.
+            let takes_text = |name: &&String| {
+                schema.column(name).is_ok_and(|it| !it.is_plain_json() && self.documents.text_type(name, it).is_some())
+            };
+            changes.quote_plain_text(&Vec::from_iter(columns.iter().filter(takes_text)));
             let statement = statement(schema, columns, key, &self.documents, has_deletes)?;
             let position = self.stores_positions.then(|| Position::of(id));
-            let batch = Batch { position, statement, key: key.to_vec(), changes };
+            let batch = Batch { position, statement, key: key.to_vec(), changes: changes.all };
             self.pool.run(TIMEOUT, move |client| work(client, batch))
         })
     }
@@ -132,7 +95,7 @@ struct Batch {
     position: Option<Position>,
     statement: String,
     key: Vec<String>,
-    changes: PostgresChanges,
+    changes: Vec<Change>,
 }
 
 impl Batch {
@@ -150,7 +113,7 @@ impl Batch {
         let is_new = self.begin(client).await?;
         let whole = async {
             if is_new {
-                self.apply(client, self.changes.json(0..self.changes.rows.len())).await?;
+                self.apply(client, to_json(&self.changes)).await?;
             }
             client.batch_execute("COMMIT").await
         };
@@ -160,7 +123,7 @@ impl Batch {
         }
         let refused = if self.begin(client).await? { self.apply_in_parts(client).await? } else { Vec::new() };
         let conflict = match refused.into_iter().next() {
-            Some((_, error)) if !may_wait || !self.may_pass(&error) => return Err(failed(error)),
+            Some((_, error)) if !may_wait || self.key.is_empty() || !is_conflict(&error) => return Err(failed(error)),
             refused => refused.map(|(_, error)| failed(error)),
         };
         // Another partition may wait for the other changes. With a key, applying them twice does no harm.
@@ -175,38 +138,63 @@ impl Batch {
         client.query_typed(&self.statement, &[(&json, Type::TEXT)]).await.map(drop)
     }
 
-    /// Whether a change to another row may remove an error: a unique, foreign key or exclusion constraint.
-    fn may_pass(&self, error: &tokio_postgres::Error) -> bool {
-        !self.key.is_empty() && matches!(error.code().map(|code| code.code()), Some("23505" | "23503" | "23P01"))
+    /// Applies groups of changes, all or none. Returns the error of a row that prevents it.
+    async fn attempt(&self, client: &Client, groups: &[String]) -> Result<Option<tokio_postgres::Error>> {
+        for json in groups {
+            match self.apply(client, json.clone()).await {
+                Ok(()) => {}
+                Err(error) if is_about_a_row(&error) => {
+                    return client.batch_execute("ROLLBACK TO part").await.map(|()| Some(error)).map_err(failed);
+                }
+                Err(error) => return Err(failed(error)),
+            }
+        }
+        client.batch_execute("RELEASE part; SAVEPOINT part").await.map(|()| None).map_err(failed)
     }
 
     /// Applies the changes that the server takes, and returns the others. Conflicts are returned only if nothing else
     /// is wrong.
     async fn apply_in_parts(&self, client: &Client) -> Result<Vec<(usize, tokio_postgres::Error)>> {
         client.batch_execute("SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT part").await.map_err(failed)?;
-        let superseded = self.changes.superseded(&self.key);
+        let (changes, last) = (&self.changes, last_of_key(&self.changes, &self.key));
+        let json = |indexes: &[usize]| to_json(indexes.iter().map(|at| &changes[*at]));
         // A delete before an upsert of its key would cascade, and reset the columns that the sink does not write.
-        let indexes = Vec::from_iter((0..superseded.len()).filter(|at| !superseded[*at] || !self.changes.rows[*at].1));
+        let (left_out, indexes): (Vec<usize>, Vec<usize>) =
+            (0..changes.len()).partition(|at| changes[*at].deletes && last[*at] != *at);
         let (mut parts, mut refused) = (vec![&indexes[..]], Vec::new());
         while let Some(part) = parts.pop().filter(|_| refused.len() < MAX_REFUSED) {
-            let error = match self.apply(client, self.changes.json(part.iter().copied())).await {
-                Ok(()) => {
-                    client.batch_execute("RELEASE part; SAVEPOINT part").await.map_err(failed)?;
-                    continue;
-                }
-                Err(error) if is_about_a_row(&error) && !part.is_empty() => error,
-                Err(error) => return Err(failed(error)),
-            };
-            client.batch_execute("ROLLBACK TO part").await.map_err(failed)?;
+            let Some(error) = self.attempt(client, &[json(part)]).await? else { continue };
             match *part {
-                [at] if superseded[at] => {}
+                [] => return Err(failed(error)),
+                [at] if last[at] != at => {}
+                // A row that was refused for one of its values is refused again when it is deleted.
+                [at] if changes[at].deletes => {
+                    let key = changes[at].only_key(&self.key);
+                    let error = if key.is_some() { self.attempt(client, &[to_json(&key)]).await? } else { Some(error) };
+                    refused.extend(error.map(|error| (at, error)));
+                }
                 [at] => refused.push((at, error)),
                 _ => parts.extend([&part[part.len() / 2..], &part[..part.len() / 2]]),
             }
         }
-        if refused.iter().any(|(_, error)| !self.may_pass(error)) {
-            refused.retain(|(_, error)| !self.may_pass(error));
+        if refused.iter().any(|(_, error)| !is_conflict(error)) {
+            refused.retain(|(_, error)| !is_conflict(error));
+            return Ok(refused);
+        }
+        // Rows that swap values need their deletes after all.
+        let conflicting: Vec<usize> = refused.iter().map(|(at, _)| *at).collect();
+        let deletes = Vec::from_iter(left_out.into_iter().filter(|at| conflicting.contains(&last[*at])));
+        if !deletes.is_empty()
+            && refused.len() < MAX_REFUSED
+            && self.attempt(client, &[json(&deletes), json(&conflicting)]).await?.is_none()
+        {
+            refused.clear();
         }
         Ok(refused)
     }
+}
+
+/// Whether a change to another row may remove an error: a unique, foreign key or exclusion constraint.
+fn is_conflict(error: &tokio_postgres::Error) -> bool {
+    matches!(error.code().map(|code| code.code()), Some("23505" | "23503" | "23P01"))
 }

@@ -90,7 +90,10 @@ fn letter_write(
     letter: String,
 ) -> Result<MapWrite> {
     let slots = slot_range(PartitionId(instance.endpoint.partition), instance.layout().partitions);
-    let key = |suffix| format!("{}/{:016x}/{}/{position:020}-{suffix}", id.sink, id.launch, id.partition);
+    let launch = instance.layout().launch;
+    // A restore numbers the records of each inherited batch from 0.
+    let origin = if id.launch == launch { String::new() } else { format!("{:016x}/", id.launch) };
+    let key = |suffix| format!("{}/{launch:016x}/{origin}{}/{position:020}-{suffix}", id.sink, id.partition);
     let mut keys = (0..SUFFIXES).map(key).map(|key| (slot_in(map, key.as_bytes()), key));
     let (slot, key) = keys.find(|(slot, _)| slots.contains(&slot.0)).ok_or_else(|| {
         Error::new(

@@ -76,7 +76,7 @@ async fn load_all(instance: &Instance, restore: &RestoreRow) -> Result<(), Stop>
         stored::store_seen(id, sender, &position.seen, &mut writes)?;
         let refused = dead_letters[position.node];
         let mut progress = ProgressRow::restored(position);
-        progress.dead_letters += refused;
+        progress.events_in += refused;
         progress.store(id, sender, &mut writes)?;
         commit(instance, writes).await?;
     }

@@ -50,12 +50,12 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
                     continue;
                 }
             };
-            let (events_in, dead_letters) = (progress.events_in + letters, progress.dead_letters + letters);
-            let counted = ProgressRow { events_in, dead_letters, sealed: Some(end), ..progress.clone() };
+            let counted =
+                ProgressRow { events_in: progress.events_in + letters, sealed: Some(end), ..progress.clone() };
             counted.store(layout.progress(node), partition, &mut commit.writes)?;
             rest.iter().for_each(|row| row.store(layout.outbox(node), &mut commit.writes));
             instance.commit(commit).await?;
-            instance.count(node, &progress, &counted);
+            instance.count(node, &progress, &ProgressRow { dead_letters: letters, ..counted.clone() });
             (progress, batch) = (counted, Arc::new(rest));
         }
         instance.endpoint.set_error(node, partition, None);
@@ -64,7 +64,6 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
             position: end,
             events_in: progress.events_in + events,
             events_out: progress.events_out + events,
-            dead_letters: progress.dead_letters,
             batches: progress.batches + 1,
             ..ProgressRow::default()
         };

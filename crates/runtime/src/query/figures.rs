@@ -74,7 +74,8 @@ impl Figures {
         report.events_out = events_out;
         report.rate = rate;
         report.late = late;
-        report.dead_letters = dead_letters;
+        let is_sink = matches!(node.role, keystead_stream::engine::Role::Sink { .. });
+        report.dead_letters = if is_sink { events_in.saturating_sub(events_out) } else { dead_letters };
         report.watermark = watermark;
         report.watermark_lag_ms = watermark.filter(|watermark| *watermark < Timestamp::MAX).map(lag);
         report.state_bytes = state_bytes;

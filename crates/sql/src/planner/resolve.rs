@@ -96,6 +96,9 @@ impl<'a> Resolver<'a> {
         let (mut sources, mut views) = (Sources::new(), 0);
         let size = query.measure(&mut |parts, name| {
             let resolved = self.table(&parts, &name)?;
+            if !self.environment.is_streaming {
+                self.check_batch_hint(&parts, &name, query.options_at(&name))?;
+            }
             sources.insert(parts, resolved.source);
             views = resolved.views.max(views);
             Ok(resolved.size)
@@ -105,14 +108,27 @@ impl<'a> Resolver<'a> {
         if self.environment.is_streaming {
             relations
                 .push(Arc::new(FlinkRelations { environment: Arc::clone(self.environment), query: query.clone() }));
-        } else if let Some((name, _)) = query.all_options().find(|(name, _)| MAP_OPTIONS.contains(&name.as_str())) {
-            let cause = format!("a query over the grid cannot change the option '{name}' with a hint");
-            return Err(query.locate(refuse(cause, "create a temporary table with that option")));
         }
         let provider = Provider { environment: self.environment, sources: &sources, relations };
         let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));
         let plan = plan.map_err(|error| query.locate(suggest_function(self.environment, explain_error(error))))?;
         Ok((plan, size, views))
+    }
+
+    /// A batch query has one source for each name, so a hint must not change what it reads.
+    fn check_batch_hint(&self, parts: &[String], name: &Name, hint: &[(String, String)]) -> Result<()> {
+        let declared = |option: &str| match self.catalog.resolve(parts) {
+            Some(Entry::Table(entry)) => entry.table.options.get(option),
+            _ => None,
+        };
+        let current = |option: &str| declared(option).or(parts.last().filter(|_| option == "map"));
+        let changes = |(option, value): &&(String, String)| {
+            MAP_OPTIONS.contains(&option.as_str()) && current(option) != Some(value)
+        };
+        hint.iter().find(changes).map_or(Ok(()), |(option, _)| {
+            let cause = format!("a query over the grid cannot change the option '{option}' with a hint");
+            Err(refuse(cause, "create a temporary table with that option").at(name.location()))
+        })
     }
 
     fn table(&mut self, parts: &[String], name: &Name) -> Result<Resolved> {

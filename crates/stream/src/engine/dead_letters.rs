@@ -35,11 +35,10 @@ pub fn publish_or_refuse(
     if records.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let error = match contain(|| publisher.publish(id, records)) {
-        Ok(()) => return Ok(BTreeMap::new()),
-        Err(error) if error.kind() == ErrorKind::Unavailable || policy != ErrorPolicy::DeadLetter => return Err(error),
-        Err(error) => error,
-    };
+    match contain(|| publisher.publish(id, records)) {
+        Err(error) if error.kind() != ErrorKind::Unavailable && policy == ErrorPolicy::DeadLetter => {}
+        published => return published.map(|()| BTreeMap::new()),
+    }
     let letters: BTreeMap<u64, String> = contain(|| {
         let letter = |(at, reason): (usize, Error)| {
             let record = records.get(at)?;
@@ -47,5 +46,6 @@ pub fn publish_or_refuse(
         };
         Ok(publisher.find_refused(id, records)?.into_iter().filter_map(letter).collect())
     })?;
-    if letters.is_empty() { Err(error) } else { Ok(letters) }
+    // With nothing to name, the cause may have passed meanwhile.
+    if letters.is_empty() { contain(|| publisher.publish(id, records)).map(|()| letters) } else { Ok(letters) }
 }

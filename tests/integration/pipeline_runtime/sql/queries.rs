@@ -140,6 +140,9 @@ async fn nested_selects_that_are_written_alike_all_count_and_a_hint_is_not_ignor
         let query = (0..4).fold("m".to_owned(), |from, _| format!("(SELECT {list} FROM {from})"));
         assert_eq!(rows::<(i64, i64)>(&client, &format!("SELECT * FROM {query}")).await, [expected], "{list}");
     }
-    let said = refusal(&client, "SELECT a FROM m /*+ OPTIONS('map' = 'other') */").await;
-    assert!(said.contains("option 'map'"), "{said}");
+    assert_eq!(rows::<(i64,)>(&client, "SELECT a FROM m /*+ OPTIONS('map' = 'm') */").await, [(1,)]);
+    for table in ["m", "public.m"] {
+        let said = refusal(&client, &format!("SELECT a FROM {table} /*+ OPTIONS('map' = 'other') */")).await;
+        assert!(said.contains("option 'map'"), "{said}");
+    }
 }

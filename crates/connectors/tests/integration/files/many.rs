@@ -79,3 +79,16 @@ fn a_watching_source_tells_new_files_from_those_that_it_no_longer_names() {
     [3_003, 3_005].into_iter().for_each(|number| write(&folder, number, 5));
     assert_says(&numbers(&mut *reopen(&*reader), 5).unwrap_err(), &["older", "modification time"]);
 }
+
+#[test]
+fn old_files_that_arrive_among_the_read_ones_are_read_once() {
+    let folder = crowded();
+    let files = Files::lines(folder.path()).watch(SECOND);
+    let mut reader = files.open(0, None).unwrap();
+    numbers(&mut *reader, 0).unwrap();
+    let backfill = Vec::from_iter((0..1_400).map(|number| 2 * number + 1));
+    backfill.iter().for_each(|number| write(&folder, *number, 5));
+    assert_eq!(numbers(&mut *reader, 1), Ok(backfill));
+    reader = files.open(0, Some(&reader.checkpoint().unwrap())).unwrap();
+    assert_eq!(numbers(&mut *reader, 2), Ok(vec![]));
+}

@@ -151,4 +151,8 @@ fn text_that_is_guarded_against_spreadsheets_is_read_back_as_it_was() {
     let id = BatchId { pipeline: "p".to_owned(), launch: 1, sink: "out".to_owned(), partition: 0, number: 0 };
     ToFiles::csv(folder.path()).publish(&id, sales.iter().map(|sale| (sale.at, sale.clone())).collect()).unwrap();
     assert_eq!(events(&keystead_connectors::Files::<Sale>::csv(folder.path())).unwrap(), sales);
+    assert_eq!(
+        events(&keystead_connectors::Files::<Sale>::csv(folder.path()).keep_apostrophes()).unwrap()[1].item,
+        "'=A1"
+    );
 }

@@ -175,6 +175,8 @@ fn a_scan_loses_no_row_of_a_view_whose_declared_key_repeats_or_is_null() {
     let by = |key| ids(&FromPostgres::new(view.clone()).key([key]));
     assert_eq!(by("third").unwrap(), Vec::from_iter(1..=300));
     assert!(by("gap").unwrap_err().cause().contains("NULL in its key"));
+    assert_eq!(by("one").unwrap(), Vec::from_iter(1..=300));
+    table.run(r#"UPDATE @ SET "Na""me); --" = repeat('x', 4000)"#);
     assert!(by("one").unwrap_err().cause().contains("the same key"));
 }
 
@@ -207,6 +209,20 @@ fn changes_that_are_valid_in_their_order_pass_a_second_unique_index() {
     assert_eq!(table.items(), [item(1, "b"), item(2, "a")]);
     publish(1, &[item(1, ""), item(0, "b")]);
     assert_eq!(table.items(), [item(0, "b"), item(2, "a")]);
+    publish(2, &[item(0, ""), item(2, ""), item(0, "a"), item(2, "b")]);
+    assert_eq!(table.items(), [item(0, "a"), item(2, "b")]);
+}
+
+#[test]
+fn a_delete_needs_only_its_key_and_may_be_replaced_by_a_rule() {
+    let Some(table) = Table::new("soft", "PRIMARY KEY") else { return };
+    table.run(
+        r#"INSERT INTO @ VALUES (1, 'a');
+        CREATE RULE soft AS ON DELETE TO @ DO INSTEAD UPDATE @ SET "Na""me); --" = 'gone' WHERE id = old.id"#,
+    );
+    let sink = ToPostgres::new(table.remote()).key(["id"]).delete_if(|_: &Item| true);
+    sink.publish(&batch(&table.name, 0), timed([item(1, "\0")])).unwrap();
+    assert_eq!(table.items(), [item(1, "gone")]);
 }
 
 #[test]

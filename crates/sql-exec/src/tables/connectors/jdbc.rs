@@ -51,17 +51,11 @@ fn remote(table: &Table) -> Result<PostgresTable> {
     if let Some(password) = table.option("password") {
         database = database.password(password);
     }
-    let documents = table.columns.iter().filter(|column| is_text(&column.ty)).map(|column| column.name.clone());
-    let remote = PostgresTable::new(database, table.required("table-name")?).json_as_text(documents.collect());
+    let of_type = |ty: SqlType| table.columns.iter().filter(|it| it.ty == ty).map(|it| it.name.clone()).collect();
+    let (texts, lists) = (of_type(SqlType::String), of_type(SqlType::Array(Box::new(SqlType::String))));
+    let remote = PostgresTable::new(database, table.required("table-name")?).json_as_text(texts, lists);
     let guarantee = table.choice("sink.delivery-guarantee", &["exactly-once", "at-least-once"])?;
     Ok(if guarantee == Some("at-least-once") { remote.at_least_once() } else { remote })
-}
-
-fn is_text(ty: &SqlType) -> bool {
-    match ty {
-        SqlType::Array(element) => is_text(element),
-        ty => *ty == SqlType::String,
-    }
 }
 
 fn column_names(table: &Table, columns: &[usize]) -> Vec<String> {

@@ -6,7 +6,7 @@ use crate::data::{SqlType, Value};
 use crate::tables::Table;
 use crate::tables::options::printable;
 use keystead_connectors::text::csv::{self, Guard, Quoting, Splitter, Style};
-use keystead_stream::{Error, ErrorKind, Result};
+use keystead_stream::{Error, Result};
 
 pub(super) const OPTIONS: [&str; 11] = [
     "field-delimiter",
@@ -94,7 +94,7 @@ fn fits(ty: &SqlType) -> bool {
 
 fn lacks_column(name: &str, header: &[String]) -> Error {
     let cause = format!("the header has no column '{}'; it has '{}'", printable(name), printable(&header.join("', '")));
-    Error::new(ErrorKind::Fatal, cause).with_remedy(
+    bad(cause).with_remedy(
         "name the columns as the file does; or take the cells in order, with 'csv.header' = 'true' to skip this row \
         or 'false' to read it",
     )
@@ -114,6 +114,8 @@ pub(in crate::tables) struct Decoder {
     is_padded: bool,
     /// Whether rows without any text are left out, as spreadsheets write them between tables.
     skips_empty: bool,
+    /// The current file's header if it lacks a column, and the error for that row.
+    bad_header: Option<(Vec<u8>, Error)>,
 }
 
 impl Decoder {
@@ -127,11 +129,13 @@ impl Decoder {
             is_split: false,
             is_padded: false,
             skips_empty: false,
+            bad_header: None,
         }
     }
 
-    /// Starts a file with its first text, and returns the length of its titles and header.
-    pub(in crate::tables) fn begin_file(&mut self, text: &[u8]) -> Result<usize> {
+    /// Starts a file with its first text, and returns the length of its titles and header. A file that has been
+    /// read in part is not refused.
+    pub(in crate::tables) fn begin_file(&mut self, text: &[u8], is_resumed: bool) -> Result<usize> {
         let mut start = 0;
         while let Some(length) = self.ignored_line(&text[start..], true).filter(|length| *length > 0) {
             start += length;
@@ -139,19 +143,29 @@ impl Decoder {
         let Dialect { syntax, detects_delimiter, has_header, writes_header, .. } = self.dialect;
         let names: Vec<&str> = self.fields.iter().map(|field| field.column.name.as_str()).collect();
         (self.splitter, self.layout) = (Splitter::new(syntax), (0..names.len()).map(Some).collect());
-        (self.is_split, self.is_padded, self.skips_empty) = (false, false, false);
-        let header = csv::match_first_row(&text[start..], syntax, detects_delimiter, &names);
-        let Some(header) = header.filter(|_| has_header != Some(false)) else {
+        (self.is_split, self.is_padded, self.skips_empty, self.bad_header) = (false, false, false, None);
+        if has_header == Some(false) {
+            return Ok(0);
+        }
+        let Some(header) = csv::match_first_row(&text[start..], syntax, detects_delimiter, &names) else {
             let first_row = self.splitter.split(&text[start..], true).filter(|_| has_header == Some(true));
             return Ok(first_row.map_or(0, |length| start + length));
         };
         let is_in_order = header.columns.iter().enumerate().all(|(cell, column)| column.is_none_or(|at| at == cell));
         match (0..names.len()).find(|at| !header.columns.contains(&Some(*at))) {
             None => self.layout = header.columns,
-            Some(_) if is_in_order && has_header == Some(true) => {}
-            // Flink's jobs get past a header with this option.
-            Some(_) if is_in_order && self.lenient => return Ok(0),
-            Some(missing) => return Err(lacks_column(names[missing], &header.names)),
+            Some(_) if has_header == Some(true) => {}
+            Some(missing) => {
+                let error = lacks_column(names[missing], &header.names);
+                let is_bad_row =
+                    self.fields.iter().any(|field| field.slot.is_some() && field.column.ty != SqlType::String);
+                // Jobs get past such a header with the error policy, or with the option that ignores errors.
+                if !(is_resumed || is_in_order && (self.lenient || is_bad_row)) {
+                    return Err(error);
+                }
+                self.bad_header = Some((text[start..][..header.length].trim_ascii().to_vec(), error));
+                return Ok(0);
+            }
         }
         (self.splitter, self.is_padded) = (Splitter::new(header.dialect), header.is_padded);
         // A table that writes a header writes a row of NULLs like this.
@@ -219,7 +233,8 @@ impl Decoder {
             if let Err(error) = self.convert(self.dialect.style.guard.remove_from(text), builder)
                 && !self.lenient
             {
-                return Err(in_column(error, &builder.column.name));
+                let header = self.bad_header.as_ref().filter(|(header, _)| header.ends_with(record.trim_ascii()));
+                return Err(header.map_or_else(|| in_column(error, &builder.column.name), |(_, error)| error.clone()));
             }
         }
         Ok(())

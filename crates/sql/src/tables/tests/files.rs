@@ -116,10 +116,19 @@ fn a_header_is_never_read_as_a_row() {
     }
     let renamed = "name,city,mail address\nAnn,Oslo,a\n";
     assert!(read(renamed, "").unwrap_err().cause().contains("no column 'email'"));
-    for text in [renamed, "x,y,z\nAnn,Oslo,a\n"] {
+    for text in [renamed, "city,name,mail\nAnn,Oslo,a\n", "x,y,z\nAnn,Oslo,a\n"] {
         assert_eq!(read(text, ", 'csv.header' = 'true'").unwrap(), ["Ann|Oslo|a"]);
     }
     assert_eq!(read("name,city,email\n", ", 'csv.header' = 'false'").unwrap(), ["name|city|email"]);
+
+    fs::write(dir.path().join("in.csv"), "id,name,amt\n1,Ann,5\n").unwrap();
+    let script =
+        format!("{} SELECT * FROM t", table("id INT, name STRING, amount INT", dir.path(), "'format' = 'csv'"));
+    let plan = crate::plan::Plan { on_error: ErrorPolicy::DeadLetter, ..plan(&script).unwrap() };
+    let mut harness = start(&plan, Setup::restoring()).unwrap();
+    harness.run_to_end().unwrap();
+    assert_eq!(result(&mut harness, &plan), ["1|Ann|5"]);
+    assert!(harness.dead_letters().unwrap()[0].error.contains("no column 'amount'"));
 }
 
 #[test]
@@ -175,10 +184,11 @@ fn samples(columns: &str, pattern: &str) -> String {
 fn parquet_fields_are_matched_by_name_at_every_depth() {
     let select = |columns, list| query(&format!("{} SELECT {list} FROM t", samples(columns, "nested")));
     let place = "ROW<lat DOUBLE, lon DOUBLE, height INT>";
-    let columns = format!("place {place}, route ARRAY<{place}>, named MAP<STRING, {place}>");
-    let list = "place.lat, place.height, route[1], named['home']";
-    assert_eq!(select(&*columns, list).unwrap(), ["59.9|NULL|(59.9, 10.7, NULL)|(59.9, 10.7, NULL)"]);
-    for (columns, said) in [("place ROW<lat DOUBLE, lonn DOUBLE>", "no field lonn"), ("place ROW<lat INT>", "Float64")]
+    let columns = format!("pair ROW<a INT, b INT>, place {place}, route ARRAY<{place}>, named MAP<STRING, {place}>");
+    let list = "pair.b, place.lat, place.height, route[1], named['home']";
+    assert_eq!(select(&*columns, list).unwrap(), ["2|59.9|NULL|(59.9, 10.7, NULL)|(59.9, 10.7, NULL)"]);
+    for (columns, said) in
+        [("place ROW<lat DOUBLE, longitude DOUBLE>", "no field longitude"), ("place ROW<lat INT>", "Float64")]
     {
         assert!(select(columns, "place").unwrap_err().cause().contains(said), "{said}");
     }

@@ -63,6 +63,11 @@ fn postgres_documents_are_copied_as_they_are() {
     let tables = [&name, &format!("{name}_c")].map(|name| jdbc(&url, name, "v STRING, list ARRAY<STRING>")).concat();
     insert(&format!("{tables} INSERT INTO {name}_c SELECT * FROM {name}"));
     assert_eq!(psql(&url, &name, "SELECT count(*) FROM (TABLE @ INTERSECT TABLE @_c) s"), "4\n");
+
+    psql(&url, &name, "CREATE TABLE @_s (LIKE @)");
+    let table = jdbc(&url, &format!("{name}_s"), "v ARRAY<STRING>, list ARRAY<STRING>");
+    insert(&format!("{table} INSERT INTO {name}_s VALUES (ARRAY['a'], ARRAY['no document'])"));
+    assert_eq!(super::query(&format!("{table} SELECT * FROM {name}_s")).unwrap(), [r#"[a]|["no document"]"#]);
 }
 
 #[test]

@@ -56,15 +56,25 @@ pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, Arrow
 
 fn convert_row(row: &StructArray, declared: &Fields) -> Result<StructArray, ArrowError> {
     let names: Vec<&str> = declared.iter().map(|field| field.name().as_str()).collect();
-    let columns = declared.iter().map(|field| match position(row.fields(), field.name()) {
-        Some(at) => convert(row.column(at), field.data_type()),
-        None => match mistaken(row.fields(), &names, field.name()) {
-            None => Ok(new_null_array(field.data_type(), row.len())),
-            Some(others) => {
-                let (name, others) = (printable(field.name()), printable(&others.join(", ")));
-                Err(ArrowError::CastError(format!("it has no field {name}, but {others}")))
+    let (stored, is_as_wide) = (row.fields(), row.fields().len() == declared.len());
+    let is_tuple = is_as_wide
+        && stored.iter().all(|field| is_number(field.name()))
+        && names.iter().all(|name| position(stored, name).is_none());
+    let columns = declared.iter().enumerate().map(|(index, field)| {
+        match position(stored, field.name()).or(is_tuple.then_some(index)) {
+            Some(at) => convert(row.column(at), field.data_type()),
+            // With as many fields as are declared, it has been renamed rather than added.
+            None if !is_as_wide && mistaken(stored, &names, field.name()).is_none() => {
+                Ok(new_null_array(field.data_type(), row.len()))
             }
-        },
+            None => {
+                let others = printable(&Vec::from_iter(stored.iter().map(|field| field.name().as_str())).join(", "));
+                Err(ArrowError::CastError(format!(
+                    "it has no field {}; its fields are {others}",
+                    printable(field.name())
+                )))
+            }
+        }
     });
     StructArray::try_new_with_length(
         declared.clone(),
@@ -72,6 +82,12 @@ fn convert_row(row: &StructArray, declared: &Fields) -> Result<StructArray, Arro
         row.nulls().cloned(),
         row.len(),
     )
+}
+
+/// Whether a name only numbers the field of a tuple, as Spark, Flink and Arrow do.
+fn is_number(name: &str) -> bool {
+    let prefix = name.trim_end_matches(|character: char| character.is_ascii_digit());
+    prefix.len() < name.len() && ["", "_", "c", "f", "col", "EXPR$"].contains(&prefix)
 }
 
 fn uuid(bytes: &[u8]) -> String {

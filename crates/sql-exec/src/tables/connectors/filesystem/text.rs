@@ -115,9 +115,11 @@ impl BatchReader for Reader {
         self.rows.clear();
         loop {
             self.files.consume(std::mem::take(&mut self.used));
+            let mut is_resumed = self.files.is_resuming();
             let advanced = self.files.advance(now, |path, start| {
                 self.constants = self.scan.constants(path)?;
-                let begun = self.decoder.csv().map_or(Ok(0), |csv| csv.begin_file(start));
+                let begun =
+                    self.decoder.csv().map_or(Ok(0), |csv| csv.begin_file(start, std::mem::take(&mut is_resumed)));
                 begun.map_err(|error| unreadable(path, error.cause(), error.remedy()))
             })?;
             if let Err(other) = event_of(advanced) {

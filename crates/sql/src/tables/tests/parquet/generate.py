@@ -18,7 +18,7 @@ def write(name, columns, **options):
 
 place = {"Lon": 10.7, "Lat": 59.9}
 named = pa.array([[("home", place)]], pa.map_(pa.string(), pa.array([place]).type))
-write("nested", {"place": [place], "route": [[place]], "named": named})
+write("nested", {"place": [place], "route": [[place]], "named": named, "pair": [{"_1": 1, "_2": 2}]})
 
 first, last = datetime.datetime.fromisoformat("0001-01-01"), datetime.datetime.fromisoformat("9999-12-31")
 write("int96", {"id": [1], "since": [[first]], "until": [last]}, use_deprecated_int96_timestamps=True)

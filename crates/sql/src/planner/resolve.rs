@@ -18,6 +18,7 @@ use datafusion::sql::sqlparser::ast;
 use keystead_stream::{Error, Result};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// The options that decide what a batch query reads from a table. Others do not affect it.
@@ -96,9 +97,6 @@ impl<'a> Resolver<'a> {
         let (mut sources, mut views) = (Sources::new(), 0);
         let size = query.measure(&mut |parts, name| {
             let resolved = self.table(&parts, &name)?;
-            if !self.environment.is_streaming {
-                self.check_batch_hint(&parts, &name, query.options_at(&name))?;
-            }
             sources.insert(parts, resolved.source);
             views = resolved.views.max(views);
             Ok(resolved.size)
@@ -108,6 +106,10 @@ impl<'a> Resolver<'a> {
         if self.environment.is_streaming {
             relations
                 .push(Arc::new(FlinkRelations { environment: Arc::clone(self.environment), query: query.clone() }));
+        } else if let ControlFlow::Break(error) =
+            ast::visit_relations(query.tree(), |name| self.check_hint(query, name))
+        {
+            return Err(error);
         }
         let provider = Provider { environment: self.environment, sources: &sources, relations };
         let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));
@@ -116,18 +118,20 @@ impl<'a> Resolver<'a> {
     }
 
     /// A batch query has one source for each name, so a hint must not change what it reads.
-    fn check_batch_hint(&self, parts: &[String], name: &Name, hint: &[(String, String)]) -> Result<()> {
-        let declared = |option: &str| match self.catalog.resolve(parts) {
+    fn check_hint(&self, query: &Query, name: &ast::ObjectName) -> ControlFlow<Error> {
+        let Some(table) = name.0.last().and_then(|part| part.as_ident()) else { return ControlFlow::Continue(()) };
+        let declared = |option: &str| match self.catalog.entries.get(&table.value) {
             Some(Entry::Table(entry)) => entry.table.options.get(option),
             _ => None,
         };
-        let current = |option: &str| declared(option).or(parts.last().filter(|_| option == "map"));
+        let current = |option: &str| declared(option).or((option == "map").then_some(&table.value));
         let changes = |(option, value): &&(String, String)| {
             MAP_OPTIONS.contains(&option.as_str()) && current(option) != Some(value)
         };
-        hint.iter().find(changes).map_or(Ok(()), |(option, _)| {
+        query.options(table).iter().find(changes).map_or(ControlFlow::Continue(()), |(option, _)| {
             let cause = format!("a query over the grid cannot change the option '{option}' with a hint");
-            Err(refuse(cause, "create a temporary table with that option").at(name.location()))
+            let place = Name::new("", table.span.start).location();
+            ControlFlow::Break(refuse(cause, "create a temporary table with that option").at(place))
         })
     }
 

@@ -106,11 +106,6 @@ impl Query {
         self.parsed.options.get(&table.span.start).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// As [`Query::options`], for a name that [`Query::measure`] gives.
-    pub(crate) fn options_at(&self, table: &Name) -> &[(String, String)] {
-        self.parsed.options.get(&Location::new(table.line, table.column)).map(Vec::as_slice).unwrap_or_default()
-    }
-
     /// The options of all its hints.
     pub(crate) fn all_options(&self) -> impl Iterator<Item = &(String, String)> {
         self.parsed.options.values().flatten()

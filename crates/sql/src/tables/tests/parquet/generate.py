@@ -10,7 +10,7 @@ import pyarrow.parquet as pq
 HERE = pathlib.Path(__file__).parent
 
 
-def write(name, columns, **options):
+def write(name: str, columns: dict[str, object], **options: bool) -> pathlib.Path:
     path = HERE / f"{name}.parquet"
     pq.write_table(pa.table(columns), path, store_schema=False, write_statistics=False, **options)
     return path

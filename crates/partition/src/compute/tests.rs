@@ -9,6 +9,7 @@ use keystead_base::error::{Code, Error};
 use keystead_base::types::{TaskPayload, Value, ValueCodec};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
@@ -16,10 +17,15 @@ const MAP: &str = "m";
 
 /// Holds handlers until the test opens it.
 #[derive(Clone, Default)]
-struct Latch(Arc<(Mutex<bool>, Condvar)>);
+struct Latch(Arc<(Mutex<bool>, Condvar, AtomicBool)>);
 
 impl Latch {
+    fn is_reached(&self) -> bool {
+        self.0.2.load(SeqCst)
+    }
+
     fn wait(&self) {
+        self.0.2.store(true, SeqCst);
         let mut open = self.0.0.lock().expect("not poisoned");
         while !*open {
             open = self.0.1.wait(open).expect("not poisoned");
@@ -171,8 +177,11 @@ async fn at_the_limit_of_stuck_threads_calls_are_refused() {
 #[tokio::test]
 async fn a_stuck_thread_without_a_waiter_is_still_counted() {
     let (runner, latch) = runner(SystemThreads, RunnerConfig { threads: 1, ..RunnerConfig::default() });
-    let run = runner.run(view(), vec![TaskCall { deadline: Duration::from_millis(100), ..blocking() }]);
-    assert!(timeout(Duration::from_millis(10), run).await.is_err());
+    let mut run = Box::pin(runner.run(view(), vec![TaskCall { deadline: Duration::from_millis(100), ..blocking() }]));
+    assert!(futures::poll!(&mut run).is_pending());
+    // A call that is abandoned before it begins never runs.
+    until("the call begins", || latch.is_reached()).await;
+    drop(run);
     assert_eq!(answer::<i64>(&runner.run(view(), vec![call("add", "k", &1)]).await[0]), 1);
     assert_eq!(runner.stuck_threads(), 1);
     latch.open();

@@ -3,7 +3,7 @@
 use super::graph::{DEAD_LETTERS, Edge, ErrorPolicy, Graph, MapCodec, Node, Role, Routing};
 use super::operator::{Operator, Publisher, Reader};
 use super::output::Port;
-use super::savepoint::Schemas;
+use super::savepoint::{Mapper, Schemas};
 use crate::error::{Error, ErrorKind, Result};
 use crate::key::KeyFormat;
 use crate::time::Timestamp;
@@ -55,6 +55,7 @@ pub struct Dataflow {
     code: Vec<Code>,
     json_keys: BTreeMap<usize, Arc<dyn JsonKeys>>,
     pub(crate) schemas: Schemas,
+    pub(super) mapper: Option<Mapper>,
 }
 
 impl Dataflow {
@@ -75,7 +76,13 @@ impl Dataflow {
         if graph.nodes.len() != code.len() || !graph.nodes.iter().zip(&code).all(fits) {
             return Err(Error::new(ErrorKind::Invalid, "the code does not match the nodes of the graph"));
         }
-        Ok(Dataflow { graph, code, json_keys: BTreeMap::new(), schemas: Schemas::default() })
+        Ok(Dataflow { graph, code, json_keys: BTreeMap::new(), schemas: Schemas::default(), mapper: None })
+    }
+
+    /// Replaces the matching of savepoints by uid.
+    #[doc(hidden)]
+    pub fn set_mapper(&mut self, mapper: Mapper) {
+        self.mapper = Some(mapper);
     }
 
     /// Makes queries of a node's states take and return keys as JSON.

@@ -103,6 +103,16 @@ impl Instance {
         })
     }
 
+    /// Creates the stage again from its rows.
+    pub(super) fn reload(&mut self, watermark: Timestamp) -> Result<()> {
+        self.stage = Stage::load(self.create.clone(), &self.host, STAGE_ID, watermark)?;
+        Ok(())
+    }
+
+    pub(super) fn watermark(&self) -> Timestamp {
+        self.stage.watermark()
+    }
+
     /// The watermark of its output once it has processed everything before `input`.
     pub(super) fn output_watermark(&self, input: Timestamp) -> Timestamp {
         if input == Timestamp::MAX { input } else { input - self.stage.watermark_lag() }
@@ -155,7 +165,7 @@ impl Instance {
         self.largest_step = self.largest_step.max(writes.as_bytes().len() + self.out.bytes());
         self.sections.extend(self.out.take());
         if around.setup.restores && done.begun > 0 {
-            self.stage = Stage::load(self.create.clone(), &self.host, STAGE_ID, self.stage.watermark())?;
+            self.reload(self.watermark())?;
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ mod host;
 mod instance;
 mod read;
 mod run;
+mod savepoint;
 
 pub use read::{DeadLetter, StateRow};
 pub use run::Harness;

@@ -3,12 +3,13 @@
 use super::damaged;
 use super::data::Item;
 use crate::connector::Progress;
+use crate::engine::output::INDEX_BITS;
 use crate::engine::{Graph, Metrics, Role, Seen};
 use crate::error::{Error, ErrorKind, Result};
 use crate::time::Timestamp;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The name of the file that completes a savepoint.
@@ -285,6 +286,39 @@ impl Metadata {
     /// A part's channels that have records in flight.
     pub(super) fn in_flight<'a>(&'a self, part: &'a Part) -> impl Iterator<Item = &'a Channel> {
         part.channels.iter().filter(|it| it.end > self.pending_from(it.edge, it.sender, it.receiver))
+    }
+
+    /// The edges that have records in flight.
+    #[doc(hidden)]
+    pub fn edges_in_flight(&self) -> BTreeSet<usize> {
+        self.parts.iter().flat_map(|part| self.in_flight(part)).map(|channel| channel.edge).collect()
+    }
+
+    /// The positions of a node's splits, if it is a replayable source.
+    pub(super) fn splits(&self, node: usize) -> impl Iterator<Item = Position> {
+        let splits = if let Role::Source { splits, .. } = self.graph.nodes[node].role { splits } else { 0 };
+        (0..splits).map(move |split| self.split(node, split))
+    }
+
+    pub(super) fn split(&self, node: usize, split: u32) -> Position {
+        let mut positions = self.parts.iter().flat_map(|part| &part.positions);
+        positions.find(|it| (it.node, it.sender) == (node, split)).cloned().unwrap_or(Position::start(node, split))
+    }
+
+    /// By edge: what its receivers have processed beyond a split's checkpoint, now or before earlier restores.
+    pub(super) fn ahead(&self, split: &Position) -> Vec<(usize, Vec<u64>)> {
+        let edges: Vec<usize> = self.graph.outputs(split.node).collect();
+        let earlier = split.seen.iter().filter_map(|seen| Some((*edges.get(seen.port)?, seen.marks.clone())));
+        let mark = |part: &Part, edge| self.marks(part, edge).get(split.sender as usize).copied().unwrap_or(0);
+        let now = edges.iter().map(|edge| (*edge, self.parts.iter().map(|part| mark(part, *edge)).collect()));
+        let first = split.counts[0] << INDEX_BITS;
+        earlier.chain(now).filter(|(_, marks)| marks.iter().any(|mark| *mark > first)).collect()
+    }
+
+    /// Whether an edge's receivers have processed events that its source will read again.
+    #[doc(hidden)]
+    pub fn is_ahead(&self, edge: usize) -> bool {
+        self.splits(self.graph.edges[edge].from).any(|split| self.ahead(&split).iter().any(|(it, _)| *it == edge))
     }
 
     /// All data files.

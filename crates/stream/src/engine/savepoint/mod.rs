@@ -5,6 +5,7 @@
 
 mod capture;
 mod data;
+mod mapping;
 mod metadata;
 mod plan;
 mod restore;
@@ -14,6 +15,8 @@ mod tests;
 
 pub use capture::{Changes, Images};
 pub use data::{DATA_SUFFIX, Item, PartWriter};
+#[doc(hidden)]
+pub use mapping::{Convert, Mapper, Mapping, Origin, Rekey, SavedRow};
 pub use metadata::{Channel, Content, DataFile, METADATA, Metadata, Part, Position, Purpose, Size};
 pub use plan::Plan;
 pub use restore::{NodeRows, Pending, Remainder, Restorer, Step};

@@ -1,7 +1,8 @@
 //! Matches a savepoint to new code by uid and state name, and decides where each split and stage continues.
 
 use super::data::{Entry, Item, Row, entries};
-use super::metadata::{Metadata, Part, Position};
+use super::mapping::{Mapping, Origin};
+use super::metadata::{Metadata, Position};
 use super::schema::Schema;
 use super::{damaged, refused};
 use crate::engine::output::INDEX_BITS;
@@ -55,9 +56,9 @@ pub struct Plan {
     pub(super) saved: Metadata,
     pub(super) graph: Graph,
     pub(super) partitions: u32,
-    /// The new index of each saved node, edge and state.
-    pub(super) nodes: Vec<Option<usize>>,
-    pub(super) edges: Vec<Option<usize>>,
+    pub(super) origins: Mapping,
+    is_mapped: bool,
+    /// By saved node and state, if they were matched by name.
     pub(super) states: Vec<Vec<Option<Match>>>,
     /// The saved edges that have records in flight.
     in_flight: BTreeSet<usize>,
@@ -67,30 +68,31 @@ pub struct Plan {
 impl Plan {
     /// Matches a savepoint to a dataflow. State that the dataflow lacks is refused unless `may_drop`.
     pub fn new(saved: Metadata, dataflow: &Dataflow, partitions: u32, may_drop: bool) -> Result<Plan> {
-        let (old, graph) = (&saved.graph, dataflow.graph().clone());
-        let nodes = old.nodes.iter().map(|node| match_node(node, &graph)).collect::<Result<Vec<_>>>()?;
-        let mut taken = BTreeSet::new();
-        let edges = old.edges.iter().map(|edge| {
-            let wanted = (nodes[edge.from]?, nodes[edge.to]?, edge.routing);
-            let fits = |at: &usize| (graph.edges[*at].from, graph.edges[*at].to, graph.edges[*at].routing) == wanted;
-            (0..graph.edges.len()).filter(fits).find(|at| taken.insert(*at))
-        });
-        let edges = edges.collect();
+        let mapping = dataflow.mapper.as_ref().map(|map| map(&saved, may_drop)).transpose()?.flatten();
+        let (graph, is_mapped) = (dataflow.graph().clone(), mapping.is_some());
+        let origins = mapping.map_or_else(|| match_by_uid(&saved.graph, &graph), Ok)?;
         let mut states = Vec::new();
-        for (node, new) in old.nodes.iter().zip(&nodes) {
-            let one = |state| new.map_or(Ok(None), |new| match_state(&saved, state, &graph.nodes[new], dataflow));
+        for (old, node) in saved.graph.nodes.iter().enumerate() {
+            let new = origins.nodes_from(old).next().filter(|_| !is_mapped).map(|(new, _)| &graph.nodes[new]);
+            let one = |state| new.map_or(Ok(None), |new| match_state(&saved, state, new, dataflow));
             states.push(node.states.iter().map(one).collect::<Result<_>>()?);
         }
-        let in_flight = saved.parts.iter().flat_map(|part| saved.in_flight(part)).map(|it| it.edge).collect();
-        let mut plan = Plan { saved, graph, partitions, nodes, edges, states, in_flight, dropped: BTreeSet::new() };
+        let (in_flight, dropped) = (saved.edges_in_flight(), BTreeSet::new());
+        let mut plan = Plan { saved, graph, partitions, origins, is_mapped, states, in_flight, dropped };
         plan.dropped = plan.unmatched();
-        if !may_drop && !plan.dropped.is_empty() {
+        if !may_drop && !is_mapped && !plan.dropped.is_empty() {
             let names = Vec::from_iter(plan.dropped.iter().map(String::as_str)).join(", ");
             let remedy = "keep the uids and state names, or drop it with --allow-non-restored-state";
             return Err(refused(format!("the savepoint has state that the pipeline lacks: {names}"), remedy));
         }
-        plan.splits().try_for_each(|split| plan.check_replay(split))?;
+        plan.splits().try_for_each(|(new, split)| plan.check_replay(new, &split))?;
         Ok(plan)
+    }
+
+    /// Whether the dataflow's mapper decided, so that a release without mappers would restore it wrongly.
+    #[doc(hidden)]
+    pub fn is_mapped(&self) -> bool {
+        self.is_mapped
     }
 
     /// The savepoint.
@@ -106,30 +108,30 @@ impl Plan {
     fn unmatched(&self) -> BTreeSet<String> {
         let (saved, mut names) = (&self.saved, BTreeSet::new());
         let uid = |node: usize| &saved.graph.nodes[node].uid;
+        let is_gone = |node: usize| self.origins.nodes_from(node).next().is_none();
         for size in saved.parts.iter().flat_map(|part| &part.sizes) {
-            if self.target(size.node, size.item).is_none() {
+            if is_gone(size.node) || self.new_item(size.node, size.item).is_none() {
                 names.insert(saved.name_of(size.node, size.item));
             }
         }
         for position in saved.parts.iter().flat_map(|part| &part.positions) {
-            if self.nodes[position.node].is_none() && is_source(&saved.graph.nodes[position.node]) {
+            if is_gone(position.node) && is_source(&saved.graph.nodes[position.node]) {
                 names.insert(format!("{} (source position)", uid(position.node)));
             }
         }
-        for edge in self.in_flight.iter().filter(|edge| self.edges[**edge].is_none()) {
+        for edge in self.in_flight.iter().filter(|edge| !self.origins.edges.contains(&Some(**edge))) {
             let edge = saved.graph.edges[*edge];
             names.insert(format!("{} to {} (records in flight)", uid(edge.from), uid(edge.to)));
         }
         names
     }
 
-    /// The new node and item of saved rows.
-    pub(super) fn target(&self, node: usize, item: Item) -> Option<(usize, Item)> {
-        let item = match item {
-            Item::State(state) => Item::State(self.states.get(node)?.get(state)?.as_ref()?.index),
-            other => other,
-        };
-        Some(((*self.nodes.get(node)?)?, item))
+    /// What a saved node's item is in the nodes that continue it.
+    pub(super) fn new_item(&self, node: usize, item: Item) -> Option<Item> {
+        match item {
+            Item::State(state) if !self.is_mapped => Some(Item::State(self.matched(node, state)?.index)),
+            other => Some(other),
+        }
     }
 
     pub(super) fn is_rescaled(&self) -> bool {
@@ -149,7 +151,9 @@ impl Plan {
     /// Checks that the rows of a data file can be restored: the new code reads their values, after its migrations.
     pub fn verify(&self, file: &[u8]) -> Result<()> {
         for entry in entries(file) {
-            let Entry::Row(row @ Row { item: Item::State(state), .. }) = entry? else { continue };
+            let Entry::Row(row) = entry? else { continue };
+            self.origins.nodes_from(row.node).try_for_each(|(_, origin)| origin.apply(&row, |_| true, |_| ()))?;
+            let Item::State(state) = row.item else { continue };
             let Some(matched) = self.matched(row.node, state) else { continue };
             let is_movable = row.scope.slot < SLOTS
                 || matches!(matched.form, Form::SplitList | Form::UnionList | Form::Broadcast)
@@ -194,42 +198,25 @@ impl Plan {
         })
     }
 
-    /// The saved positions of the splits of replayable sources that the new code has.
-    fn splits(&self) -> impl Iterator<Item = Position> {
-        let nodes = self.saved.graph.nodes.iter().enumerate().filter(|(node, _)| self.nodes[*node].is_some());
-        nodes.flat_map(move |(node, source)| {
-            let splits = if let Role::Source { splits, .. } = source.role { splits } else { 0 };
-            (0..splits).map(move |split| self.saved_split(node, split))
-        })
-    }
-
-    fn saved_split(&self, node: usize, split: u32) -> Position {
-        let mut positions = self.saved.parts.iter().flat_map(|part| &part.positions);
-        positions.find(|it| (it.node, it.sender) == (node, split)).cloned().unwrap_or(Position::start(node, split))
-    }
-
-    /// By saved edge: what its receivers have processed beyond a split's checkpoint, now or before earlier restores.
-    fn ahead(&self, split: &Position) -> Vec<(usize, Vec<u64>)> {
-        let edges: Vec<usize> = self.saved.graph.outputs(split.node).collect();
-        let earlier = split.seen.iter().filter_map(|seen| Some((*edges.get(seen.port)?, seen.marks.clone())));
-        let mark = |part: &Part, edge| self.saved.marks(part, edge).get(split.sender as usize).copied().unwrap_or(0);
-        let now = edges.iter().map(|edge| (*edge, self.saved.parts.iter().map(|part| mark(part, *edge)).collect()));
-        let first = split.counts[0] << INDEX_BITS;
-        earlier.chain(now).filter(|(_, marks)| marks.iter().any(|mark| *mark > first)).collect()
+    /// The saved positions of the splits of replayable sources, each with the new node that continues it.
+    fn splits(&self) -> impl Iterator<Item = (usize, Position)> {
+        let nodes = self.origins.nodes.iter().enumerate().filter_map(|(new, old)| Some((new, old.as_ref()?.node)));
+        nodes.flat_map(|(new, old)| self.saved.splits(old).map(move |split| (new, split)))
     }
 
     /// Other outputs number an event's records differently, so a replay can then skip only whole events, by key.
-    fn check_replay(&self, split: Position) -> Result<()> {
-        let (old, new) = (&self.saved.graph, self.nodes[split.node].unwrap_or(usize::MAX));
+    fn check_replay(&self, new: usize, split: &Position) -> Result<()> {
+        let old = &self.saved.graph;
+        let origins: Vec<Option<usize>> = self.graph.outputs(new).map(|edge| self.origins.edges[edge]).collect();
         // A new error policy adds the last output, which only an event that used to fail writes to.
         let gains_dead_letters = (old.on_error, self.graph.on_error) == (ErrorPolicy::Stop, ErrorPolicy::DeadLetter);
-        let outputs = self.graph.outputs(new).count().saturating_sub(usize::from(gains_dead_letters));
-        if old.outputs(split.node).map(|edge| self.edges[edge]).eq(self.graph.outputs(new).take(outputs).map(Some)) {
+        let outputs = origins.len().saturating_sub(usize::from(gains_dead_letters));
+        if old.outputs(split.node).map(Some).eq(origins[..outputs].iter().copied()) {
             return Ok(());
         }
         let first = split.counts[0] << INDEX_BITS;
         let is_within_event = |mark: &u64| *mark > first && !mark.is_multiple_of(1 << INDEX_BITS);
-        for (edge, marks) in self.ahead(&split).into_iter().filter(|(edge, _)| self.edges[*edge].is_some()) {
+        for (edge, marks) in self.saved.ahead(split).into_iter().filter(|(edge, _)| origins.contains(&Some(*edge))) {
             if old.edges[edge].routing == Routing::Spread || marks.iter().any(is_within_event) {
                 let uid = &old.nodes[split.node].uid;
                 return Err(refused(format!("source {uid} has other outputs, and had events in flight"), DRAIN));
@@ -240,14 +227,17 @@ impl Plan {
 
     /// Where a split of a new node, or a stage or sink in a new partition, continues; `None` for a node that is new.
     pub(super) fn position(&self, new: usize, sender: u32) -> Option<Position> {
-        let old = self.nodes.iter().position(|node| *node == Some(new))?;
+        let old = self.origins.nodes[new].as_ref()?.node;
         if is_source(&self.graph.nodes[new]) {
-            let split = self.saved_split(old, sender);
+            let split = self.saved.split(old, sender);
             let is_replayed = matches!(self.graph.nodes[new].role, Role::Source { .. });
-            let seen = self.ahead(&split).into_iter().filter(|_| is_replayed).filter_map(|(edge, marks)| {
+            let seen = self.saved.ahead(&split).into_iter().filter(|_| is_replayed).flat_map(|(old, marks)| {
                 // The receivers of a broadcast skip by their own marks.
-                let edge = self.edges[edge].filter(|edge| self.graph.edges[*edge].routing != Routing::Broadcast)?;
-                Some(Seen { port: self.graph.outputs(new).position(|output| output == edge)?, marks })
+                let skips = move |(_, edge): &(usize, usize)| {
+                    self.origins.edges[*edge] == Some(old) && self.graph.edges[*edge].routing != Routing::Broadcast
+                };
+                let ports = self.graph.outputs(new).enumerate().filter(skips);
+                ports.map(move |(port, _)| Seen { port, marks: marks.clone() })
             });
             return Some(Position { node: new, seen: seen.collect(), ..split });
         }
@@ -272,7 +262,7 @@ impl Plan {
         let [edge] = graph.inputs(node).collect::<Vec<_>>()[..] else { return false };
         let from = graph.edges[edge].from;
         match graph.nodes[from].role {
-            Role::Source { splits: 1, .. } => self.ahead(&self.saved_split(from, 0)).iter().any(|(it, _)| *it == edge),
+            Role::Source { splits: 1, .. } => self.saved.is_ahead(edge),
             Role::Push { .. } => self.in_flight.contains(&edge),
             _ => false,
         }
@@ -282,14 +272,24 @@ impl Plan {
     fn broadcast_marks(&self, new_edge: usize, partition: u32) -> Vec<u64> {
         let edge = self.graph.edges[new_edge];
         let is_replayed = matches!(self.graph.nodes[edge.from].role, Role::Source { .. });
-        let old = self.edges.iter().position(|old| *old == Some(new_edge));
-        let old = old.filter(|_| is_replayed && edge.routing == Routing::Broadcast);
+        let old = self.origins.edges[new_edge].filter(|_| is_replayed && edge.routing == Routing::Broadcast);
         old.map_or(Vec::new(), |old| self.saved.marks(&self.saved.parts[self.donor(partition) as usize], old).to_vec())
     }
 }
 
 pub(super) fn is_source(node: &Node) -> bool {
     matches!(node.role, Role::Source { .. } | Role::Push { .. })
+}
+
+fn match_by_uid(old: &Graph, new: &Graph) -> Result<Mapping> {
+    let mut mapping = Mapping { nodes: vec![None; new.nodes.len()], edges: Vec::new() };
+    for (at, node) in old.nodes.iter().enumerate() {
+        if let Some(new) = match_node(node, new)? {
+            mapping.nodes[new] = Some(Origin::unchanged(at));
+        }
+    }
+    mapping.match_edges(old, new);
+    Ok(mapping)
 }
 
 /// The new node with the same uid and role.

@@ -81,6 +81,8 @@ pub struct Restorer {
     plan: Arc<Plan>,
     partition: u32,
     nodes: Vec<NodeRows>,
+    /// Whether some keys change, so that any saved partition may hold rows of this one.
+    moves_keys: bool,
     /// By saved node and state: the elements of an operator list that were read, and that were kept.
     lists: BTreeMap<(usize, usize), (u64, u64)>,
     held: BTreeMap<Group, Vec<Held>>,
@@ -90,7 +92,16 @@ pub struct Restorer {
 impl Restorer {
     /// `nodes` has an entry for each node of the new graph.
     pub fn new(plan: Arc<Plan>, partition: u32, nodes: Vec<NodeRows>) -> Self {
-        Restorer { plan, partition, nodes, lists: BTreeMap::new(), held: BTreeMap::new(), writes: Vec::new() }
+        let moves_keys = plan.origins.nodes.iter().flatten().any(|origin| origin.rekey.is_some());
+        Restorer {
+            plan,
+            partition,
+            nodes,
+            moves_keys,
+            lists: BTreeMap::new(),
+            held: BTreeMap::new(),
+            writes: Vec::new(),
+        }
     }
 
     /// The files that this partition needs, in the order in which it takes them.
@@ -103,6 +114,7 @@ impl Restorer {
         for (part, saved) in (0..).zip(&plan.saved.parts) {
             let has_records = plan.saved.in_flight(saved).next().is_some();
             let is_needed = |file: &&DataFile| match file.content {
+                Content::Keyed | Content::Delta if self.moves_keys => true,
                 Content::Keyed | Content::Delta => (of(file.slots.0)..=of(file.slots.1)).contains(&self.partition),
                 Content::Operator => needs_all || self.overlaps(part),
                 Content::Inherited | Content::Outbox => has_records,
@@ -125,6 +137,7 @@ impl Restorer {
         let first_slot = |partition: u32| (u64::from(partition) * u64::from(SLOTS) / u64::from(plan.partitions)) as u16;
         let (first, last) = (first_slot(self.partition), first_slot(self.partition + 1) - 1);
         (partition_of(first, old)..=partition_of(last, old)).contains(&part)
+            || self.moves_keys
             || plan.heir(part) == self.partition
             || plan.donor(self.partition) == part
     }
@@ -142,7 +155,11 @@ impl Restorer {
                         _ => self.row(step.part, &row)?,
                     },
                     Entry::Records { edge, sender, receiver, records } => {
-                        self.records(file.content == Content::Outbox, (edge, sender, receiver), records)?;
+                        for new in 0..self.plan.graph.edges.len() {
+                            if self.plan.origins.edges[new] == Some(edge) {
+                                self.records(file.content == Content::Outbox, new, (edge, sender, receiver), records)?;
+                            }
+                        }
                     }
                 }
             }
@@ -158,11 +175,13 @@ impl Restorer {
 
     fn row(&mut self, part: u32, row: &Row<'_>) -> Result<()> {
         let plan = &*self.plan;
-        let Some((node, _)) = plan.target(row.node, row.item) else { return Ok(()) };
+        let Some((node, _)) = plan.origins.nodes_from(row.node).next() else { return Ok(()) };
         let is_list = |state: &Match| matches!(state.form, Form::SplitList | Form::UnionList);
         let is_mine = match row.item {
             _ if is_source(&plan.graph.nodes[node]) => self.hosts_push(node),
-            _ if row.scope.slot < SLOTS => partition_of(row.scope.slot, plan.partitions) == self.partition,
+            _ if row.scope.slot < SLOTS => {
+                self.moves_keys || partition_of(row.scope.slot, plan.partitions) == self.partition
+            }
             // A timer may be the one that flushes list elements, which go anywhere.
             Item::Timers if plan.is_rescaled() && plan.states[row.node].iter().flatten().any(is_list) => true,
             Item::Timers => self.overlaps(part),
@@ -188,21 +207,20 @@ impl Restorer {
         Some([&row.sub[..TAG_AT], &[self.plan.matched(row.node, state.into())?.index as u8, chore]].concat())
     }
 
+    /// Writes a saved row to each node that continues its own, unless its key belongs to another partition.
     fn write(&mut self, row: &Row<'_>) -> Result<()> {
-        let Some((node, item)) = self.plan.target(row.node, row.item) else { return Ok(()) };
-        let (table, id) = match item {
-            Item::Timers => (Table::Timer, self.nodes[node].timers),
-            Item::Producers => (Table::Progress, self.nodes[node].progress),
-            Item::State(state) => (Table::State, self.nodes[node].timers + 1 + state as u32),
-        };
-        let (key, value) = (rows::key(table, id, row.scope, row.sub), self.plan.value(row, false)?);
-        let open = self.writes.pop_if(|writes| writes.as_bytes().len() < PIECE_BYTES);
-        let mut writes = open.unwrap_or_default();
-        match value {
-            Some(value) => writes.put(&key, &value),
-            None => writes.delete(&key),
+        let plan = &*self.plan;
+        let Some(item) = plan.new_item(row.node, row.item) else { return Ok(()) };
+        let value = plan.value(row, false)?;
+        for (node, origin) in plan.origins.nodes_from(row.node) {
+            let is_mine = |scope: Scope<'_>| {
+                scope.slot >= SLOTS
+                    || is_source(&plan.graph.nodes[node])
+                    || partition_of(scope.slot, plan.partitions) == self.partition
+            };
+            let row = Row { item, value: value.as_deref(), ..*row };
+            origin.apply(&row, is_mine, |row| append(&mut self.writes, &self.nodes[node], row))?;
         }
-        self.writes.push(writes);
         Ok(())
     }
 
@@ -231,9 +249,14 @@ impl Restorer {
             .map_or(Ok(()), |row| self.write(&Row { sub: HEADER, value: Some(&header), ..*row }))
     }
 
-    fn records(&mut self, is_outbox: bool, (edge, sender, receiver): (usize, u32, u32), records: &[u8]) -> Result<()> {
+    fn records(
+        &mut self,
+        is_outbox: bool,
+        new: usize,
+        (edge, sender, receiver): (usize, u32, u32),
+        records: &[u8],
+    ) -> Result<()> {
         let (plan, mut cursor) = (&*self.plan, Cursor::default());
-        let Some(&Some(new)) = plan.edges.get(edge) else { return Ok(()) };
         let (from, ends) = (plan.saved.pending_from(edge, sender, receiver), plan.graph.edges[new]);
         let sink = plan.saved.parts.get(receiver as usize).and_then(|it| it.position(plan.saved.graph.edges[edge].to));
         let is_pushed = matches!(plan.graph.nodes[ends.from].role, Role::Push { .. });
@@ -291,4 +314,19 @@ impl Restorer {
         }
         remainder
     }
+}
+
+fn append(pieces: &mut Vec<Writes>, node: &NodeRows, row: &Row<'_>) {
+    let (table, id) = match row.item {
+        Item::Timers => (Table::Timer, node.timers),
+        Item::Producers => (Table::Progress, node.progress),
+        Item::State(state) => (Table::State, node.timers + 1 + state as u32),
+    };
+    let key = rows::key(table, id, row.scope, row.sub);
+    let mut writes = pieces.pop_if(|writes| writes.as_bytes().len() < PIECE_BYTES).unwrap_or_default();
+    match row.value {
+        Some(value) => writes.put(&key, value),
+        None => writes.delete(&key),
+    }
+    pieces.push(writes);
 }

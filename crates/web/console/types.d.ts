@@ -52,7 +52,7 @@ interface Savepoint { url: string; problem: string | null; pipeline: string; pur
 
 interface SqlStart {
   type: "start"; tag: string; columns: { name: string; type: string }[]; updating: boolean; bounded: boolean;
-  job: string | null; session: string | null; last: boolean;
+  job: string | null; session: string | null; last: boolean; warnings?: string[];
 }
 interface SqlChange { change: "insert" | "update_before" | "update_after" | "delete"; values: (string | null)[] }
 type SqlLine =

@@ -129,6 +129,7 @@ class SqlResult:
         tag: The kind of statement, such as `CREATE TABLE`.
         columns: Empty if the statement has no result.
         job: The name of the pipeline that the statement left running, if any.
+        warnings: What the user should know about the result, such as that a view is no longer updated.
         is_updating: Whether rows can be retracted; see `Row.change`.
         is_bounded: Whether the result ends.
         has_ended: Whether all rows have arrived.
@@ -141,6 +142,7 @@ class SqlResult:
         self.tag: str = start.tag
         self.columns: list[Column] = [Column(column.name, column.type) for column in start.columns]
         self.job: str | None = start.job if start.HasField("job") else None
+        self.warnings: list[str] = json.loads(start.session or "{}").get("warnings", [])
         self.is_updating: bool = start.updating
         self.is_bounded: bool = start.bounded
         self.has_ended: bool = False

@@ -40,6 +40,8 @@ enum Line {
         job: Option<String>,
         session: Option<String>,
         last: bool,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
     },
     Rows {
         rows: Vec<Row>,
@@ -78,9 +80,11 @@ impl Row {
 impl Line {
     fn of(reply: Option<v1::SqlReply>, as_text: bool) -> Self {
         match reply.map(|reply| reply.part) {
-            Some(Some(Part::Start(v1::SqlStart { tag, columns, updating, bounded, job, session, last }))) => {
+            Some(Some(Part::Start(start))) => {
+                let warnings = wire::sql_warnings(&start);
+                let v1::SqlStart { tag, columns, updating, bounded, job, session, last } = start;
                 let columns = columns.iter().map(|each| json!({ "name": each.name, "type": each.r#type })).collect();
-                Line::Start { tag, columns, updating, bounded, job, session, last }
+                Line::Start { tag, columns, updating, bounded, job, session, last, warnings }
             }
             Some(Some(Part::Rows(rows))) => match rows.rows.iter().map(|row| Row::new(row, as_text)).collect() {
                 Ok(rows) => Line::Rows { rows },

@@ -26,6 +26,7 @@ pub struct SqlResult {
     replies: Box<Streaming<v1::SqlReply>>,
     start: v1::SqlStart,
     columns: Arc<[SqlColumn]>,
+    warnings: Vec<String>,
     has_ended: bool,
 }
 
@@ -53,12 +54,13 @@ impl SqlResult {
     ) -> Result<Option<Self>> {
         let mut replies = replies.into();
         let Some(Part::Start(mut start)) = next_part(&mut replies).await? else { return Ok(None) };
+        let warnings = keystead_wire::sql_warnings(&start);
         if let Some(state) = start.session.take() {
             *session.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
         }
         let columns =
             start.columns.drain(..).map(|column| SqlColumn { name: column.name, ty: column.r#type }).collect();
-        Ok(Some(SqlResult { session, replies, start, columns, has_ended: false }))
+        Ok(Some(SqlResult { session, replies, start, columns, warnings, has_ended: false }))
     }
 
     /// The kind of statement, such as `SELECT` or `CREATE TABLE`.
@@ -84,6 +86,11 @@ impl SqlResult {
     /// The pipeline that the statement launched and left running.
     pub fn job(&self) -> Option<&str> {
         self.start.job.as_deref()
+    }
+
+    /// What the user should know about the result, such as that a view is no longer updated.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     pub(super) fn is_last(&self) -> bool {

@@ -39,6 +39,8 @@ class Run {
   results = [];
   /** @type {Set<string>} The pipelines that were left running. */
   jobs = new Set();
+  /** @type {Set<string>} */
+  warnings = new Set();
   statements = 0;
   /** @type {Failure | undefined} */
   error;
@@ -71,6 +73,7 @@ class Run {
     if (line.type === "start") {
       sqlSession = line.session ?? sqlSession;
       if (line.job) this.jobs.add(line.job);
+      for (const warning of line.warnings ?? []) this.warnings.add(warning);
       this.#current = new Result(line);
       if (line.columns.length > 0 && !line.job) this.results = [...this.results, this.#current].slice(-MAX_RESULTS);
       if (!isShown) this.stopIfEndless();
@@ -181,6 +184,7 @@ function output(run) {
   return [
     run.error && problem(run.error, jump && h("p", null, jump)),
     isSilent && notice("warn", "The peer has sent nothing for several seconds, so the result may be out of date."),
+    [...run.warnings].map((warning) => notice("warn", `Warning: ${warning}.`)),
     jobs,
     run.results.map((result, at) => resultCard(result, run.results.length > 1 ? `Result ${at + 1}` : "Result", run)),
     h("p.hint", { role: "status", key: "status" }, status[run.state]),

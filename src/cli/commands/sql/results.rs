@@ -27,6 +27,7 @@ pub(super) struct Printer<'a> {
 
 impl Printer<'_> {
     pub(super) async fn print(&mut self, result: &mut SqlResult) -> Result<()> {
+        result.warnings().iter().for_each(|warning| remark(&format!("warning: {warning}")));
         if let Some(job) = result.job() {
             self.jobs.push(job.to_owned());
             match self.is_json {

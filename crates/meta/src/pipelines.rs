@@ -15,8 +15,10 @@ use keystead_stream::engine::Graph;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The format version that pipelines need, and the newest that this release knows.
+/// The format version that pipelines need.
 pub const PIPELINES_VERSION: u32 = 2;
+/// The format version that a restore needs if it converts state, and the newest that this release knows.
+pub const CONVERSIONS_VERSION: u32 = 3;
 /// Every peer keeps all meta rows decoded, so their number is limited.
 const MAX_PIPELINES: usize = 256;
 
@@ -209,7 +211,8 @@ pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
     let is_older = |member: &&MemberRow| !view.has_version(member.node, version);
     let older: Vec<&str> = view.members.values().map(|each| &each.row).filter(is_older).map(|row| &*row.name).collect();
     if !older.is_empty() {
-        let what = format!("these members have not reported a release that supports pipelines: {}", older.join(", "));
+        let feature = if version < CONVERSIONS_VERSION { "pipelines" } else { "restoring a changed SQL job" };
+        let what = format!("these members have not reported a release that supports {feature}: {}", older.join(", "));
         return Err(Error::new(Code::ProtocolMismatch, what).remedy("upgrade and start them, or remove them"));
     }
     let raised = GridRow { active_version: version, ..grid.row.clone() };

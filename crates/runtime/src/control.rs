@@ -129,20 +129,23 @@ impl Runtime {
         let cluster = &self.env.cluster;
         cluster.refresh().await?;
         let plan = |view: &MetaView| check(view).and_then(|()| pipelines::launch(view, row));
-        let until = Instant::now() + REPORT_WAIT;
-        let changes = loop {
-            match plan(&cluster.view()) {
-                Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {
-                    clock::sleep(Duration::from_millis(50)).await;
-                }
-                changes => break changes?,
-            }
-        };
-        if !changes.is_empty() {
+        if !self.planned(&plan).await?.is_empty() {
             self.create_maps(row).await?;
             cluster.change(&plan).await?;
         }
         Ok(())
+    }
+
+    /// Plans a change that needs a format version, once the members have had time to report theirs.
+    pub(super) async fn planned<T>(&self, plan: &(dyn Fn(&MetaView) -> Result<T> + Sync)) -> Result<T> {
+        let until = Instant::now() + REPORT_WAIT;
+        loop {
+            match plan(&self.env.cluster.view()) {
+                Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {}
+                changes => return changes,
+            }
+            clock::sleep(Duration::from_millis(50)).await;
+        }
     }
 
     /// A pipeline's row, at least as new as this call.

@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use keystead_base::clock::{self, Random, Threads, WallClock};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{NodeId, RunId};
-use keystead_meta::pipelines::{self, Capabilities, PIPELINES_VERSION, PipelineRow, PipelineState};
+use keystead_meta::pipelines::{self, CONVERSIONS_VERSION, Capabilities, PipelineRow, PipelineState};
 use keystead_meta::{self as meta, MemberRow, MetaView, Versioned};
 use keystead_partition::executor::{Commit, RunPort};
 use keystead_stream::engine::{Dataflow, Factory, contain};
@@ -237,7 +237,7 @@ impl Runtime {
         };
         Capabilities {
             incarnation,
-            version: PIPELINES_VERSION,
+            version: CONVERSIONS_VERSION,
             pipelines: self.kinds.keys().filter(fits).cloned().collect(),
         }
     }

@@ -8,6 +8,8 @@ pub mod aggregates;
 pub mod batch;
 pub mod data;
 pub mod dataflow;
+#[doc(hidden)]
+pub mod evolution;
 pub mod expr;
 pub mod functions;
 #[doc(hidden)]

@@ -13,6 +13,7 @@ use keystead_node::{GridService, Node, Ports};
 use keystead_runtime::{PipelineService, PipelineState, Restore};
 use keystead_sql::data::{Column, Row};
 use keystead_sql::session::{self, Entries, Entry, Host, Job, Lease, MapInfo, Outputs, Source, job};
+use keystead_stream::engine::savepoint::Metadata;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -162,6 +163,10 @@ impl Host for PeerHost {
             .kind(job::KIND, arguments)
             .allow_non_restored_state(is_lenient);
         self.once(|node| async move { node.pipelines.restore_savepoint(restore).await.map(drop) }).await
+    }
+
+    async fn saved(&self, savepoint: &str) -> session::Result<Option<Metadata>> {
+        self.call(|node| async move { node.pipelines.savepoint_metadata(savepoint).await.map(Some) }).await
     }
 
     fn lease(&self, name: &str) -> session::Result<Lease> {

@@ -198,3 +198,22 @@ async fn statements_that_are_planned_again_continue_from_savepoints() {
     }
     released.assert_restored_jobs_continue(&SQL_JOBS).await;
 }
+
+#[tokio::test]
+async fn a_changed_statement_finds_its_state_in_a_savepoint() {
+    let mut released = Released::unpack();
+    released.start("new", "3").await;
+    released.run(&["sql", "-f", "tables.sql"]);
+    let script = format!(
+        "SET 'execution.state-recovery.path' = '{}';
+         CREATE TABLE items (item STRING PRIMARY KEY NOT ENFORCED, n BIGINT) WITH ('connector' = 'keystead');
+         EXECUTE STATEMENT SET BEGIN
+           INSERT INTO items SELECT item, COUNT(*) FROM orders GROUP BY item;
+           INSERT INTO totals (bought, least, items, spent, customer)
+             SELECT LISTAGG(item), MIN(amount), COUNT(DISTINCT item), SUM(amount), customer FROM orders GROUP BY customer;
+         END",
+        released.path("savepoints/totals").display()
+    );
+    released.run(&["sql", "-e", &script]);
+    released.assert_restored_jobs_continue(&["totals"]).await;
+}

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 /// The oldest protocol that this version speaks.
 pub const PROTOCOL_MIN: u32 = 1;
-/// The newest protocol that this version speaks. Protocol 2 adds the frames of pipelines.
-pub const PROTOCOL_MAX: u32 = 2;
+/// The newest protocol that this version speaks. Protocol 2 adds the frames of pipelines, and 3 the restores
+/// that convert state.
+pub const PROTOCOL_MAX: u32 = 3;
 
 /// A peer's identity, as sent in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use futures::{StreamExt, stream};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_meta::MetaView;
-use keystead_meta::pipelines::{PipelineRow, PipelineState, RestoreRow};
-use keystead_stream::engine::savepoint::{DataFile, Plan};
+use keystead_meta::pipelines::{CONVERSIONS_VERSION, PipelineRow, PipelineState, RestoreRow, activate};
+use keystead_stream::engine::savepoint::{DataFile, Metadata, Plan};
 use keystead_wire::report::{Restore, SavepointInfo};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +21,11 @@ const READ_AHEAD: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(300);
 
 impl Runtime {
+    /// The metadata of a savepoint, with the secrets in its arguments.
+    pub async fn savepoint_metadata(&self, url: &str) -> Result<Metadata> {
+        Folder::open(&self.env, url)?.metadata().await
+    }
+
     pub(super) async fn restore(&self, restore: &Restore, progress: &Reporter) -> Result<SavepointInfo> {
         let folder = Folder::open(&self.env, &restore.url)?;
         let saved = folder.metadata().await?;
@@ -43,6 +48,11 @@ impl Runtime {
             verify(&folder, plan.saved().files().cloned().collect(), Some(plan.clone()), progress).await?;
             if !plan.dropped().is_empty() {
                 tracing::warn!(pipeline = name, dropped = ?plan.dropped(), "a restore leaves out saved state");
+            }
+            if plan.is_mapped() {
+                let raise = |view: &MetaView| activate(view, CONVERSIONS_VERSION);
+                self.planned(&raise).await?;
+                self.env.cluster.change(&raise).await?;
             }
             self.launch_row(&row, &|view| is_launched(view, &row).map(drop)).await?;
         }

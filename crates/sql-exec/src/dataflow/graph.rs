@@ -16,6 +16,7 @@ use crate::tables;
 use keystead_stream::engine::{self, Code, Dataflow, Graph, Role, Routing, StateSpec};
 use keystead_stream::{Error, ErrorKind, KeyFormat, Result};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Stateless operators are copied for each source or stage that feeds them; this limits the copies.
@@ -23,14 +24,37 @@ const MAX_STEPS: usize = 4_096;
 /// The part of a table's name that goes into a uid.
 const UID_NAME_BYTES: usize = 40;
 
+/// Where the parts of a plan are in its graph.
+#[derive(Default)]
+pub(crate) struct Layout {
+    /// The graph's nodes, by source, stateful operator and sink of the plan.
+    pub(crate) places: BTreeMap<usize, Range<usize>>,
+    pub(crate) routes: Vec<Route>,
+}
+
+/// An edge of the graph, between two of the plan's nodes that have places.
+pub(crate) struct Route {
+    pub(crate) edge: usize,
+    pub(crate) producer: usize,
+    pub(crate) consumer: usize,
+    /// The nodes that its rows enter, each with the index among its inputs. The consumer is the last.
+    pub(crate) steps: Vec<(usize, usize)>,
+}
+
 /// The pipeline that runs a plan. It does no I/O.
 ///
 /// A stage's uid is its kind of operator and a count of that kind, so the same statement always gives the same uids.
+/// They do not identify state across a change of the statement.
 pub fn build(plan: &Plan, functions: &Functions) -> Result<Dataflow> {
+    lay_out(plan, functions).map(|(dataflow, _)| dataflow)
+}
+
+pub(crate) fn lay_out(plan: &Plan, functions: &Functions) -> Result<(Dataflow, Layout)> {
     check(plan)?;
     volatile::check_updates(plan)?;
     let graph = Graph { on_error: plan.on_error, ..Graph::default() };
-    let mut builder = Builder { plan, functions, graph, code: Vec::new(), places: BTreeMap::new(), steps: 0 };
+    let (code, places, layout) = Default::default();
+    let mut builder = Builder { plan, functions, graph, code, places, layout, steps: 0 };
     builder.add_nodes()?;
     let key_columns = builder.key_columns();
     builder.connect()?;
@@ -38,7 +62,7 @@ pub fn build(plan: &Plan, functions: &Functions) -> Result<Dataflow> {
     for (at, columns) in key_columns {
         dataflow.set_json_keys(at, Arc::new(columns));
     }
-    Ok(dataflow)
+    Ok((dataflow, builder.layout))
 }
 
 fn invalid(cause: impl Into<String>) -> Error {
@@ -108,6 +132,7 @@ struct Builder<'a> {
     graph: Graph,
     code: Vec<Code>,
     places: BTreeMap<usize, Place>,
+    layout: Layout,
     steps: usize,
 }
 
@@ -144,6 +169,7 @@ impl Builder<'_> {
         let mut from_stage = vec![true; plan.nodes.len()];
         for (index, node) in plan.nodes.iter().enumerate() {
             let has_stage_before = matches!(node.inputs[..], [input] if from_stage[input]);
+            let first = self.code.len();
             let place = match (&node.op, stages.remove(&index)) {
                 (_, Some((built, keys))) => self.add_stage(index, built, keys),
                 (Op::Scan(_) | Op::Values(_), _) => {
@@ -158,6 +184,7 @@ impl Builder<'_> {
                 }
             };
             self.places.insert(index, place);
+            self.layout.places.insert(index, first..self.code.len());
         }
         Ok(())
     }
@@ -261,7 +288,7 @@ impl Builder<'_> {
         for (index, node) in self.plan.nodes.iter().enumerate() {
             match self.places.remove(&index) {
                 Some(Place::Source { at, table, stage }) => {
-                    let mut steps = self.steps_behind(index, stage.unwrap_or(at))?;
+                    let mut steps = self.steps_behind(index, stage.unwrap_or(at), &[])?;
                     if let Some(stage) = stage {
                         self.code[stage] = stage::code(&stage::pass_rows(), vec![(0, node.columns[..].into())], steps);
                         let port = self.add_edge(at, stage, Routing::Forward);
@@ -277,7 +304,7 @@ impl Builder<'_> {
                     };
                 }
                 Some(Place::Stage { at, built, inputs, .. }) => {
-                    let steps = self.steps_behind(index, at)?;
+                    let steps = self.steps_behind(index, at, &[])?;
                     self.code[at] = stage::code(&built, inputs, steps);
                     if let (Op::Group(group), Code::Operator { views, .. }) = (&node.op, &mut self.code[at]) {
                         views[0] = operators::group_view(group, self.plan, index, self.functions)?;
@@ -289,8 +316,9 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// The steps that take the output of the plan's node `index`, inside the graph's node `sender`.
-    fn steps_behind(&mut self, index: usize, sender: usize) -> Result<Vec<Step>> {
+    /// The steps that take the output of the plan's node `index`, inside the graph's node `sender`. `before` are
+    /// the [`Route::steps`] up to that node.
+    fn steps_behind(&mut self, index: usize, sender: usize, before: &[(usize, usize)]) -> Result<Vec<Step>> {
         let (plan, mut steps) = (self.plan, Vec::new());
         let columns = &plan.nodes[index].columns;
         for (consumer, input) in consumers(plan, index) {
@@ -299,9 +327,9 @@ impl Builder<'_> {
                 return Err(invalid(format!("the query has more than {MAX_STEPS} operators"))
                     .with_remedy("split it, with a table between the parts"));
             }
-            let node = &plan.nodes[consumer];
+            let (node, route) = (&plan.nodes[consumer], [before, &[(consumer, input)]].concat());
             if is_stateless(&node.op) {
-                let next = self.steps_behind(consumer, sender)?;
+                let next = self.steps_behind(consumer, sender, &route)?;
                 match &node.op {
                     Op::Calc { filter, projection } => {
                         steps.push(Step::Calc(self.calc(filter.as_ref(), projection, columns, &node.columns)?, next));
@@ -325,6 +353,8 @@ impl Builder<'_> {
                 _ => continue,
             };
             if let Step::Edge(Edge { port, .. }) | Step::Insert(port, _) | Step::Collect(port, _) = &mut step {
+                let (edge, producer) = (self.graph.edges.len(), plan.nodes[route[0].0].inputs[route[0].1]);
+                self.layout.routes.push(Route { edge, producer, consumer, steps: route });
                 *port = self.add_edge(sender, to, routing);
             }
             steps.push(step);

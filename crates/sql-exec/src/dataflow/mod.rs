@@ -8,6 +8,7 @@ mod bench;
 mod collect;
 mod graph;
 mod keys;
+pub(crate) mod replay;
 mod source;
 mod stage;
 mod steps;
@@ -20,3 +21,5 @@ mod windows;
 
 pub use collect::{RESULT, decode_change};
 pub use graph::build;
+pub(crate) use graph::{Layout, Route, lay_out};
+pub(crate) use volatile::is_stateless;

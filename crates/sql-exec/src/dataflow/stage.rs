@@ -1,11 +1,12 @@
 //! Puts a [`RowOperator`] into a stage: decodes its records, and passes its changes to the steps behind it.
 
+use super::replay;
 use super::steps::{self, Step, Target};
 use crate::data::{Column, Row, codec};
 use crate::functions::clock;
 use crate::operators::{Built, Change, Changes, RowOperator};
-use keystead_stream::Result;
-use keystead_stream::engine::{Code, Context, Kind, Operator, Record, StateView, Timer};
+use keystead_stream::engine::{Budget, Code, Context, Kind, Operator, Record, StateView, Timer};
+use keystead_stream::{Result, Timestamp};
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ pub(super) fn code(built: &Built, inputs: Inputs, steps: Vec<Step>) -> Code {
     let (create, inputs) = (built.create.clone(), Arc::new(inputs));
     let create = move || -> Box<dyn Operator> {
         let (inputs, steps, rows) = (inputs.clone(), steps.clone(), vec![Row::new(); inputs.len()]);
-        Box::new(Stage { operator: create(), inputs, steps, rows, changes: Changes::default() })
+        Box::new(Stage { operator: create(), inputs, steps, rows, changes: Changes::default(), replaying: None })
     };
     Code::Operator { create: Arc::new(create), views: built.states.iter().map(|_| size_view()).collect() }
 }
@@ -42,9 +43,30 @@ struct Stage {
     /// The last row of each edge, whose strings are reused.
     rows: Vec<Row>,
     changes: Changes,
+    /// The steps that get a replay, which are the same for all keys.
+    replaying: Option<Vec<Step>>,
 }
 
 impl Stage {
+    /// Emits a piece of a replay. `false`: the timer is the operator's own.
+    fn replay(&mut self, timer: &Timer, cx: &mut Context<'_>) -> Result<bool> {
+        let Some(((ports, cursor), operator)) = replay::read_tag(timer.tag()).zip(self.operator.as_replay()) else {
+            return Ok(false);
+        };
+        let mut rows = Vec::new();
+        if let Some(next) = operator.replay(timer.scope(), cursor, cx, &mut rows)? {
+            Budget::postpone(cx, timer.scope(), &replay::tag(ports, &next));
+        }
+        let steps = self.replaying.get_or_insert_with(|| {
+            let mut steps = self.steps.clone();
+            replay::retain_ports(&mut steps, ports);
+            steps
+        });
+        let mut to = Target { out: cx.output(), location: &String::new };
+        rows.iter().try_for_each(|row| steps::push(steps, None, Some((Timestamp::MIN, row)), &mut to))?;
+        Ok(true)
+    }
+
     /// Passes the changes on. Until the step ends, an `UpdateBefore` waits for its `UpdateAfter`.
     #[inline]
     fn drain(&mut self, cx: &mut Context<'_>, ends_step: bool) -> Result<()> {
@@ -83,6 +105,9 @@ impl Operator for Stage {
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>) -> Result<()> {
         clock::set(cx.now());
+        if timer.time == Timestamp::MIN && self.replay(timer, cx)? {
+            return Ok(());
+        }
         self.operator.on_timer(timer, cx, &mut self.changes)?;
         self.drain(cx, false)
     }

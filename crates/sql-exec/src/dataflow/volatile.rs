@@ -19,7 +19,7 @@ pub(super) fn consumers(plan: &Plan, node: usize) -> impl Iterator<Item = (usize
 }
 
 /// Whether a node runs inside the source or stage before it.
-pub(super) fn is_stateless(op: &Op) -> bool {
+pub(crate) fn is_stateless(op: &Op) -> bool {
     match op {
         Op::AssignWindows(assign) => !matches!(assign.window, Window::Session { .. }),
         op => matches!(op, Op::Calc { .. } | Op::Unnest { .. } | Op::Union),

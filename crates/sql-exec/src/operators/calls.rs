@@ -195,6 +195,10 @@ impl Calls {
             None => return Ok(0),
         }
         let tally = entries.get_mut(cx, key)?.ok_or_else(super::state::damaged)?;
+        // An entry from a savepoint may have been stored for `COUNT` alone.
+        if set.keeps_values && tally.values.is_empty() {
+            tally.values.extend(set.columns.iter().map(|column| delta.row[*column].clone()));
+        }
         let before = tally.present();
         for bit in bits(takers) {
             let count = tally.counts.get_mut(bit).ok_or_else(super::state::damaged)?;

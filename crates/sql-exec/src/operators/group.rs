@@ -1,13 +1,15 @@
 //! `GROUP BY` without a window. It emits at most one change per key and step.
 
 use super::calls::{Calls, Delta, Purpose};
+use super::convert::{CallMap, HEADERS, ROWS, after_stamps, before, tag_at, with_value};
 use super::running::Running;
 use super::state::{KeyState, Keyed, Place, live_header, take_count};
-use super::{Built, Change, Changes, Input, RowOperator, decode};
+use super::{Built, Change, Changes, Input, Replay, RowOperator, decode};
 use crate::aggregates::State;
 use crate::data::{Row, json};
 use crate::functions::Functions;
 use crate::plan::{Group, Plan};
+use keystead_stream::engine::savepoint::Convert;
 use keystead_stream::engine::{Context, Kind, Scope, StateView, Timer, varint};
 use keystead_stream::{Result, Timestamp};
 use std::sync::Arc;
@@ -146,7 +148,37 @@ impl RowOperator for Grouping {
         })
     }
 
+    fn as_replay(&mut self) -> Option<&mut dyn Replay> {
+        Some(self)
+    }
+
     fn cached_bytes(&self) -> usize {
         self.groups.bytes()
     }
+}
+
+impl Replay for Grouping {
+    fn replay(
+        &mut self,
+        scope: Scope<'_>,
+        _: &[u8],
+        cx: &mut Context<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Vec<u8>>> {
+        rows.extend(self.groups.get(&self.calls, cx, scope)?.output(&self.calls, cx, scope, self.width)?);
+        Ok(None)
+    }
+}
+
+pub(super) fn conversion(calls: CallMap) -> Convert {
+    Arc::new(move |row| match row.item {
+        HEADERS => with_value(row, |value| {
+            let rest = &mut after_stamps(value)?;
+            take_count(rest)?;
+            let mut header = before(value, rest);
+            calls.put_states(rest, &mut header).map(|()| header)
+        }),
+        ROWS => calls.entry(&row, tag_at(&row) + 1),
+        _ => Ok(vec![row]),
+    })
 }

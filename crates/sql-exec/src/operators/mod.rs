@@ -1,6 +1,7 @@
 //! The stateful operators of streaming SQL. They work on rows; `dataflow` puts each into a stage.
 
 mod calls;
+pub(crate) mod convert;
 mod group;
 mod input;
 mod join;
@@ -86,6 +87,22 @@ pub(crate) trait RowOperator: Send {
     fn watermark_lag(&self) -> std::time::Duration {
         std::time::Duration::ZERO
     }
+
+    fn as_replay(&mut self) -> Option<&mut dyn Replay> {
+        None
+    }
+}
+
+/// An operator whose state holds the rows that it has emitted and not retracted.
+pub(crate) trait Replay {
+    /// Appends a key's rows from a cursor on, which is empty at first. Returns the next cursor if there are more.
+    fn replay(
+        &mut self,
+        scope: Scope<'_>,
+        cursor: &[u8],
+        cx: &mut Context<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Vec<u8>>>;
 }
 
 /// What `dataflow` needs to make a stage of a plan's node.

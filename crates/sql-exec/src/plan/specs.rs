@@ -4,6 +4,7 @@ use crate::data::SqlType;
 use crate::expr::Expr;
 use crate::tables::Table;
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// Reads a table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,6 +54,18 @@ pub enum Window {
     Hop { slide: i64, size: i64, offset: i64 },
     Cumulate { step: i64, size: i64, offset: i64 },
     Session { gap: i64 },
+}
+
+impl fmt::Display for Window {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (text, offset) = match *self {
+            Window::Tumble { size, offset } => (format!("TUMBLE({size} ms"), offset),
+            Window::Hop { slide, size, offset } => (format!("HOP({slide} ms, {size} ms"), offset),
+            Window::Cumulate { step, size, offset } => (format!("CUMULATE({step} ms, {size} ms"), offset),
+            Window::Session { gap } => (format!("SESSION({gap} ms"), 0),
+        };
+        if offset == 0 { write!(f, "{text})") } else { write!(f, "{text}, offset {offset} ms)") }
+    }
 }
 
 /// Assigns windows. The output's event time is `window_time`, one millisecond before the window's end.

@@ -21,7 +21,7 @@ pub(crate) use normalize::normalize;
 #[allow(unused_imports, reason = "callers need not name every type")]
 pub(crate) use {
     lookup::KeyWriter,
-    sink::{Sink, sink},
+    sink::{Sink, Writing, destination, sink},
     source::{Batch, BatchReader, Source, source},
 };
 

@@ -1,9 +1,9 @@
 //! Turns upserts and deletes by key into a changelog, in which every retraction has the whole old row.
 
 use crate::data::{Row, codec};
-use crate::operators::{Built, Change, Changes, RowOperator};
+use crate::operators::{Built, Change, Changes, Replay, RowOperator};
 use crate::plan::{Op, Plan};
-use keystead_stream::engine::{Cache, Context, Kind, StateCodec, StateId};
+use keystead_stream::engine::{Cache, Context, Kind, Scope, StateCodec, StateId};
 use keystead_stream::{Error, ErrorKind, Result};
 use std::sync::Arc;
 
@@ -61,7 +61,24 @@ impl RowOperator for Normalize {
         self.rows.flush(cx)
     }
 
+    fn as_replay(&mut self) -> Option<&mut dyn Replay> {
+        Some(self)
+    }
+
     fn cached_bytes(&self) -> usize {
         self.rows.bytes()
+    }
+}
+
+impl Replay for Normalize {
+    fn replay(
+        &mut self,
+        scope: Scope<'_>,
+        _: &[u8],
+        cx: &mut Context<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Vec<u8>>> {
+        rows.extend(self.rows.get(cx, scope, &[])?.cloned());
+        Ok(None)
     }
 }

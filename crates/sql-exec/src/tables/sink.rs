@@ -54,6 +54,30 @@ pub(super) enum End {
     Publish { publisher: Arc<dyn Publisher>, linger: Duration },
 }
 
+/// How a table finds the row that a change retracts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writing {
+    /// It keeps no rows.
+    Nothing,
+    ByKey,
+    /// By all columns.
+    Multiset,
+    /// It leaves that to its readers.
+    Changes,
+}
+
+/// Where a table is written, as text without secrets, and how.
+pub(crate) fn destination(table: &Table) -> Result<(String, Writing)> {
+    let Target { label, mode, .. } = connectors::find(table)?.target(table)?;
+    let writing = match mode {
+        _ if matches!(table.connector(), "print" | "blackhole") => Writing::Nothing,
+        Mode::Upserts(_) => Writing::ByKey,
+        Mode::Multiset => Writing::Multiset,
+        Mode::Changes => Writing::Changes,
+    };
+    Ok((label, writing))
+}
+
 /// The end of the dataflow for the `Insert` at `node`. `from_stage` says that a single stage produces its input.
 pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool) -> Result<Sink> {
     let Op::Insert(table) = &plan.nodes[node].op else {

@@ -1,7 +1,7 @@
 //! The text of `EXPLAIN`.
 
 use crate::expr::Expr;
-use crate::plan::{Aggregate, Frame, Join, JoinKind, Node, Op, Plan, RankOrder, Scan, SortKey, Window, Windowing};
+use crate::plan::{Aggregate, Frame, Join, JoinKind, Node, Op, Plan, RankOrder, Scan, SortKey, Windowing};
 use std::fmt::Write;
 
 /// Describes a plan: one line for each operator, inputs first. It shows no table options, so no secrets.
@@ -75,13 +75,13 @@ fn operator(node: &Node, mut names: Names, left: usize) -> String {
         }
         Op::Unnest { column, .. } => format!("Unnest {}", names.column(*column)),
         Op::Union => "Union".to_owned(),
-        Op::AssignWindows(assign) => format!("AssignWindows {}", window(assign.window)),
+        Op::AssignWindows(assign) => format!("AssignWindows {}", assign.window),
         Op::Group(group) => {
             format!("Group by ({}) {}", names.columns(&group.keys), names.aggregates(&group.aggregates))
         }
         Op::WindowGroup(group) => {
             let windows = match group.windowing {
-                Windowing::Assigned(assigned) => window(assigned),
+                Windowing::Assigned(assigned) => assigned.to_string(),
                 Windowing::Attached(start, end) => format!("({})", names.columns(&[start, end])),
             };
             format!("WindowGroup {windows} by ({}) {}", names.columns(&group.keys), names.aggregates(&group.aggregates))
@@ -142,14 +142,4 @@ fn joined(join: &Join, names: &Names, left: usize) -> String {
     let keys =
         join.keys.iter().map(|(own, other, _)| format!("{} = {}", names.column(*own), names.column(left + other)));
     format!("{kind} {:?} on ({}){}", join.join_type, list(keys), names.condition(join.condition.as_ref()))
-}
-
-fn window(window: Window) -> String {
-    let (text, offset) = match window {
-        Window::Tumble { size, offset } => (format!("TUMBLE({size} ms"), offset),
-        Window::Hop { slide, size, offset } => (format!("HOP({slide} ms, {size} ms"), offset),
-        Window::Cumulate { step, size, offset } => (format!("CUMULATE({step} ms, {size} ms"), offset),
-        Window::Session { gap } => (format!("SESSION({gap} ms"), 0),
-    };
-    if offset == 0 { text + ")" } else { format!("{text}, offset {offset} ms)") }
 }

@@ -141,6 +141,7 @@ impl Context {
             Command::Catalog(query) => return self.query_catalog(query, parameters, format).await,
             Command::Deallocate(name) => Outcome::done(if name.is_some() { "DEALLOCATE" } else { "DEALLOCATE ALL" }),
         };
+        outcome.warnings.into_iter().try_for_each(|warning| writer.notice("WARNING", warning))?;
         if let Some(job) = outcome.job {
             writer.notice("NOTICE", format!("the job {job} is running"))?;
         }

@@ -1,6 +1,7 @@
 //! The grid as one caller may use it. Sessions have no other way to the [`Host`], so every call is checked.
 
 use super::access::{self, Caller, Need, Resource, Role};
+use super::restore::Savepoint;
 use super::{Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Result, Source, job};
 use crate::data::{Column, Row, Value};
 use crate::dataflow::RESULT;
@@ -8,6 +9,7 @@ use crate::plan::Plan;
 use crate::tables::Table;
 use bytes::Bytes;
 use keystead_stream::ErrorKind;
+use keystead_stream::engine::savepoint::Metadata;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -127,16 +129,25 @@ impl Guard {
         self.audited(action, &format!("table:{name}"), self.host.replace_object(name, old, new)).await
     }
 
-    /// Launches a job, with empty state or from a savepoint and with the leniency of [`Host::restore`].
-    pub(super) async fn launch(&self, name: &str, plan: &Permitted, savepoint: Option<(&str, bool)>) -> Result<()> {
+    /// The path may hold the plan of any job.
+    pub(super) async fn saved(&self, path: &str) -> Result<Option<Metadata>> {
+        self.check(Role::Admin, &Resource::Grid)?;
+        self.host.saved(path).await
+    }
+
+    /// Launches a job, with empty state or from a savepoint.
+    pub(super) async fn launch(&self, name: &str, plan: &Permitted, savepoint: Option<&Savepoint>) -> Result<()> {
         self.check_all(&plan.needs)?;
         self.check(Role::Admin, &pipeline(name))?;
-        let arguments = job::arguments(plan, None)?;
+        let mut arguments = job::arguments(plan, None)?;
         let (action, launch) = match savepoint {
-            Some((path, is_lenient)) => {
+            Some(Savepoint { path, may_drop, options, job }) => {
                 // The path may hold the state of any pipeline.
                 self.check(Role::Admin, &Resource::Grid)?;
-                ("savepoint.restore", self.host.restore(name, arguments, path, is_lenient))
+                if let Some((saved, _)) = job {
+                    job::set_restore_options(&mut arguments, saved, *options);
+                }
+                ("savepoint.restore", self.host.restore(name, arguments, path, *may_drop))
             }
             None => ("pipeline.launch", self.host.launch(name, arguments)),
         };
@@ -157,6 +168,12 @@ impl Guard {
         let mut jobs = self.host.jobs().await?;
         jobs.retain(|job| self.allows(Role::Read, &pipeline(&job.name)));
         Ok(jobs)
+    }
+
+    /// The [`Job::state`] of a view's job, which every reader of the view may know.
+    pub(super) async fn state_of_view(&self, view: &str, job: &str) -> Result<Option<&'static str>> {
+        self.check(Role::Read, &Resource::Map(view.to_owned()))?;
+        Ok(self.host.jobs().await?.into_iter().find(|each| each.name == job).map(|job| job.state))
     }
 
     pub(super) async fn finished(&self, name: &str) -> Result<()> {

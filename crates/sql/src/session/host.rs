@@ -5,6 +5,7 @@ use crate::data::{Column, Row};
 use bytes::Bytes;
 use keystead_stream::KeyFormat;
 use keystead_stream::engine::MapCodec;
+use keystead_stream::engine::savepoint::Metadata;
 use std::collections::BTreeMap;
 
 /// The tables of the schema `system`.
@@ -102,6 +103,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// Launches one from a savepoint. With `is_lenient` the savepoint may hold state that the pipeline does not have.
     async fn restore(&self, name: &str, arguments: serde_json::Value, savepoint: &str, is_lenient: bool) -> Result<()>;
+
+    /// The metadata of a savepoint. Without it, `EXPLAIN` lists no state and a new materialized view is not filled.
+    async fn saved(&self, _savepoint: &str) -> Result<Option<Metadata>> {
+        Ok(None)
+    }
 
     /// A lease for a temporary pipeline that is about to be launched.
     fn lease(&self, name: &str) -> Result<Lease>;

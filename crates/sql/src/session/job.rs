@@ -11,6 +11,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
+use keystead_sql_exec::evolution::{self, Options, Output};
+use keystead_stream::engine::savepoint::{Mapping, Metadata};
 use keystead_stream::engine::{Factory, contain};
 use keystead_stream::{Error, ErrorKind, Result};
 use serde_json::{Value as Json, json};
@@ -23,6 +25,8 @@ pub const KIND: &str = "sql";
 /// The grid shows no argument of this name, since tables' options may be secrets.
 const PLAN: &str = "secret_plan";
 const OWNER: &str = "owner";
+/// The options of the restore that launched the job, with the launch and epoch of its savepoint.
+const RESTORE: &str = "restore";
 const MAX_PLAN_BYTES: usize = 16 << 20;
 
 /// The peer whose lease a temporary pipeline depends on.
@@ -67,15 +71,53 @@ fn plan_of(arguments: &Json) -> Result<Plan> {
     })
 }
 
+/// The plan in a savepoint; `None` if it is another kind of pipeline's.
+pub(super) fn saved_plan(saved: &Metadata) -> Result<Option<Plan>> {
+    (saved.kind == KIND).then(|| plan_of(&serde_json::from_str(&saved.arguments)?)).transpose()
+}
+
+/// The arguments stay with the job, so the options name the one savepoint that they are for.
+pub(super) fn set_restore_options(arguments: &mut Json, saved: &Metadata, options: Options) {
+    if options != Options::default() {
+        arguments[RESTORE] = json!({ "savepoint": cut_of(saved), "options": options });
+    }
+}
+
+fn cut_of(saved: &Metadata) -> String {
+    format!("{:x}-{}", saved.launch, saved.epoch)
+}
+
+/// Whether a restore needs no comparison.
+pub(super) fn is_unchanged(saved: &Plan, plan: &Plan, options: Options) -> bool {
+    saved.nodes == plan.nodes && options.output != Output::NewView
+}
+
+fn mapping(arguments: &Json, saved: &Metadata, may_drop: bool, functions: &Functions) -> Result<Option<Mapping>> {
+    let restore = Some(&arguments[RESTORE]).filter(|restore| restore["savepoint"] == cut_of(saved));
+    let options = restore.map(|restore| serde_json::from_value(restore["options"].clone())).transpose()?;
+    let (plan, options) = (plan_of(arguments)?, options.unwrap_or_default());
+    let Some(old) = saved_plan(saved)?.filter(|old| !is_unchanged(old, &plan, options)) else { return Ok(None) };
+    let (report, mapping) = evolution::compare((saved, &old), &plan, options, functions)?;
+    report.check(may_drop).map(|()| mapping)
+}
+
+/// Plans recurse deeper than the caller's stack allows.
+fn on_own_stack<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, || contain(work))?;
+        thread.join().unwrap_or_else(|_| Err(Error::new(ErrorKind::Panicked, "building the dataflow panicked")))
+    })
+}
+
 /// Builds the dataflows of this kind.
 pub fn factory(functions: Functions) -> Factory {
     Arc::new(move |arguments| {
-        // Plans recurse deeper than the caller's stack allows.
-        std::thread::scope(|scope| {
-            let build = || contain(|| dataflow::build(&plan_of(arguments)?, &functions));
-            let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, build)?;
-            thread.join().unwrap_or_else(|_| Err(Error::new(ErrorKind::Panicked, "building the dataflow panicked")))
-        })
+        let mut dataflow = on_own_stack(|| dataflow::build(&plan_of(arguments)?, &functions))?;
+        let (arguments, functions) = (arguments.clone(), functions.clone());
+        dataflow.set_mapper(Arc::new(move |saved, may_drop| {
+            on_own_stack(|| mapping(&arguments, saved, may_drop, &functions))
+        }));
+        Ok(dataflow)
     })
 }
 

@@ -1,13 +1,18 @@
 //! Statements that launch and stop pipelines: `INSERT`, streaming `SELECT`, `STOP JOB` and savepoints.
 
 use super::guard::Permitted;
-use super::state::{IGNORE_UNCLAIMED, RECOVERY_PATH, SAVEPOINT_DIRECTORY, WAIT};
+use super::objects::Objects;
+use super::restore::Savepoint;
+use super::state::{SAVEPOINT_DIRECTORY, WAIT};
 use super::{Error, Outcome, Resource, Result, Role, Rows, Session};
 use crate::dataflow::decode_change;
 use crate::plan::{Op, Plan};
+use crate::planner::Parameter;
+use crate::syntax::Statement;
 use crate::tables;
 use bytes::Bytes;
 use futures::StreamExt;
+use keystead_sql_exec::evolution::Output;
 use keystead_stream::ErrorKind;
 
 pub(super) const SAVEPOINT_COLUMN: &str = "savepoint path";
@@ -21,6 +26,10 @@ pub(super) fn is_name_character(character: char) -> bool {
 /// Text as part of a pipeline's name.
 fn plain(text: &str) -> String {
     text.chars().take(MAX_NAME_CHARACTERS).map(|each| if is_name_character(each) { each } else { '-' }).collect()
+}
+
+fn is_constant(plan: &Plan) -> bool {
+    !plan.nodes.iter().any(|node| matches!(node.op, Op::Scan(_)))
 }
 
 fn is_bounded(plan: &Plan) -> bool {
@@ -53,11 +62,6 @@ impl Session {
         Ok(probing.await.map_err(|error| Error::new(ErrorKind::Panicked, error.to_string(), ""))??)
     }
 
-    pub(super) async fn launch(&self, name: &str, plan: &Permitted) -> Result<()> {
-        let is_lenient = self.state.get(IGNORE_UNCLAIMED) == Some("true");
-        self.shared.host.launch(name, plan, self.state.get(RECOVERY_PATH).map(|path| (path, is_lenient))).await
-    }
-
     /// Waits for a job's end if the session asks for that. Otherwise returns the job, which is still running.
     pub(super) async fn settle(&self, job: String, plan: &Plan) -> Result<Option<String>> {
         match self.state.get(WAIT) {
@@ -68,10 +72,26 @@ impl Session {
         self.shared.host.finished(&job).await.map(|()| None)
     }
 
-    pub(super) async fn insert(&self, plan: Permitted) -> Result<Outcome> {
+    /// Plans inserts, with the savepoint that they start from. Constant rows use none.
+    pub(super) async fn plan_inserts(
+        &self,
+        statement: &Statement,
+        objects: &Objects,
+        parameters: &[Parameter],
+    ) -> Result<(Permitted, Option<Savepoint>)> {
+        let plan = self.plan(statement, objects, parameters)?;
+        match if is_constant(&plan) { None } else { self.recovery(Output::Tables).await? } {
+            None => Ok((plan, None)),
+            savepoint => Ok((self.plan_from(savepoint.as_ref(), statement, objects, parameters)?, savepoint)),
+        }
+    }
+
+    pub(super) async fn insert(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
+        let (plan, savepoint) = self.plan_inserts(statement, &self.objects().await?, parameters).await?;
+        let warnings = self.check_restore(savepoint.as_ref(), &plan)?;
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
-        if !plan.nodes.iter().any(|node| matches!(node.op, Op::Scan(_))) {
+        if is_constant(&plan) {
             return host.launch_temporary(&plan).await?.complete().await.map(|()| done);
         }
         let name = self.state.planning()?.name.as_deref().map(plain).unwrap_or_else(|| {
@@ -83,8 +103,8 @@ impl Session {
                 host.random() as u32
             )
         });
-        self.launch(&name, &plan).await?;
-        Ok(Outcome { job: self.settle(name, &plan).await?, ..done })
+        host.launch(&name, &plan, savepoint.as_ref()).await?;
+        Ok(Outcome { job: self.settle(name, &plan).await?, warnings, ..done })
     }
 
     /// Runs a query as a pipeline that lives as long as its result.

@@ -10,9 +10,13 @@ pub mod job;
 mod jobs;
 mod objects;
 mod outcome;
+mod restore;
 mod show;
 mod state;
 mod statements;
+#[cfg(test)]
+mod tests;
+mod views;
 
 pub use access::{Caller, Resource, Role};
 pub(crate) use engine::Shared;

@@ -3,31 +3,31 @@
 use super::access::{self, is_external};
 use super::statements::is_streaming;
 use super::{Error, Outcome, Resource, Result, Role, Session};
-use crate::batch::MAP_CONNECTOR;
 use crate::catalog::{Catalog, Entry};
-use crate::plan::{Op, Plan};
 use crate::planner;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Statement};
-use crate::tables::{self, Table};
+use crate::tables::Table;
 use keystead_stream::ErrorKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const FORMAT: u32 = 1;
-/// Leaves room for the prefix of a materialized view's pipeline.
-const MAX_VIEW_NAME_BYTES: usize = 90;
 
 /// The stored definition of one object.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Stored {
+pub(super) struct Stored {
     format: u32,
     entry: Entry,
     /// The map that holds a materialized view's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    result: Option<Table>,
+    pub(super) result: Option<Table>,
 }
 
 impl Stored {
+    pub(super) fn new(entry: Entry, result: Option<Table>) -> Self {
+        Stored { format: FORMAT, entry, result }
+    }
+
     fn decode(name: &str, text: &str) -> Result<Stored> {
         serde_json::from_str(text).ok().filter(|stored: &Stored| stored.format == FORMAT).ok_or_else(|| {
             Error::new(ErrorKind::Fatal, format!("the definition of {name} cannot be read"), "upgrade this peer")
@@ -35,7 +35,7 @@ impl Stored {
     }
 
     /// A definition that could not be read back would make the whole catalogue unreadable.
-    fn encode(&self) -> Result<String> {
+    pub(super) fn encode(&self) -> Result<String> {
         let text = serde_json::to_string(self).ok().filter(|text| Stored::decode("", text).is_ok());
         text.ok_or_else(|| Error::invalid("the definition cannot be stored", "nest its types less deeply"))
     }
@@ -51,7 +51,7 @@ pub(crate) struct Objects {
 }
 
 impl Objects {
-    fn stored(&self, name: &str) -> Result<Option<Stored>> {
+    pub(super) fn stored(&self, name: &str) -> Result<Option<Stored>> {
         self.definitions.get(name).map(|text| Stored::decode(name, text)).transpose()
     }
 
@@ -61,14 +61,9 @@ impl Objects {
             if access::is_unchanged(table, &stored.table))
     }
 
-    fn definition(&self, name: &str) -> Option<&str> {
+    pub(super) fn definition(&self, name: &str) -> Option<&str> {
         self.definitions.get(name).map(String::as_str)
     }
-}
-
-/// The pipeline that maintains a materialized view.
-pub(super) fn job_of_view(view: &str) -> String {
-    format!("view-{view}")
 }
 
 fn keyword(kind: ObjectKind) -> String {
@@ -135,11 +130,14 @@ impl Session {
         };
         match present {
             Some(_) if create.if_not_exists => return Ok(done),
-            Some(present) if !create.or_replace || present != kind || kind == ObjectKind::MaterializedView => {
+            Some(present) if !create.or_replace || present != kind => {
                 let remedy = format!("use IF NOT EXISTS, or DROP {} first", keyword(present));
                 return Err(Error::invalid(format!("the {present} {name} exists"), remedy).at(create.name.location()));
             }
             _ => {}
+        }
+        if kind == ObjectKind::MaterializedView {
+            return self.materialize(statement, create, &objects).await;
         }
         // `LIKE` copies options, passwords included, into a session that the client carries.
         if let Definition::Table(syntax) = &create.definition
@@ -153,67 +151,16 @@ impl Session {
             }
             _ => planner::define(create, &objects.catalog, &self.shared.functions)?,
         };
-        if kind == ObjectKind::MaterializedView {
-            let plan = Plan::clone(&*self.plan(statement, &objects, &[])?);
-            return Ok(Outcome { job: self.materialize(create, entry, plan).await?, ..done });
-        }
         if matches!(&entry, Entry::Table(entry) if is_external(&entry.table)) {
             self.check_administrator()?;
         }
         if create.temporary {
             self.state.change(|state| drop(state.temporary.insert(name.clone(), entry)))?;
         } else {
-            let definition = Stored { format: FORMAT, entry, result: None }.encode()?;
+            let definition = Stored::new(entry, None).encode()?;
             self.shared.host.replace_object(name, objects.definition(name), Some(&definition)).await?;
         }
         Ok(done)
-    }
-
-    /// Stores a materialized view and launches the pipeline that writes its map.
-    async fn materialize(&self, create: &Create, entry: Entry, mut plan: Plan) -> Result<Option<String>> {
-        let (host, name) = (&self.shared.host, &create.name.text);
-        let refused = |cause: String, remedy: &str| Err(Error::invalid(cause, remedy).at(create.name.location()));
-        if create.temporary {
-            return refused("a materialized view cannot be temporary".to_owned(), "leave out TEMPORARY");
-        }
-        if name.len() > MAX_VIEW_NAME_BYTES || !name.chars().all(super::jobs::is_name_character) {
-            let remedy = format!("use at most {MAX_VIEW_NAME_BYTES} letters, digits, '-', '_', '.' or ':'");
-            return refused(format!("{name:?} cannot name the map of a materialized view"), &remedy);
-        }
-        // Dropping the view drops its map and its job, so it must not adopt somebody else's.
-        let job = job_of_view(name);
-        if host.maps().await?.iter().any(|map| map.name == *name)
-            || host.jobs().await?.iter().any(|other| other.name == job)
-        {
-            return refused(format!("a map named {name} or a job named {job} exists"), "choose another name");
-        }
-        let Some(last) = plan.nodes.last_mut() else { return refused("the view has no plan".to_owned(), "") };
-        let options = [("connector", MAP_CONNECTOR), ("map", name), ("key.format", "json")];
-        let table = Table {
-            name: name.clone(),
-            columns: entry.columns(),
-            metadata: Vec::new(),
-            primary_key: last.unique_key.clone().unwrap_or_default(),
-            options: options.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
-        };
-        tables::check(&table)?;
-        last.op = Op::Insert(table.clone());
-        let definition = Stored { format: FORMAT, entry, result: Some(table) }.encode()?;
-        let plan = self.probed(host.permit(plan, |_| false)?).await?;
-        // The definition comes first, so that DROP can clean up after a failure at any later point.
-        host.replace_object(name, None, Some(&definition)).await?;
-        if let Err(error) = self.launch(&job, &plan).await {
-            drop(self.remove_view(name, &definition).await);
-            return Err(error);
-        }
-        self.settle(job, &plan).await
-    }
-
-    async fn remove_view(&self, name: &str, definition: &str) -> Result<()> {
-        let host = &self.shared.host;
-        host.cancel(&job_of_view(name)).await?;
-        host.drop_map(name).await?;
-        host.replace_object(name, Some(definition), None).await
     }
 
     pub(super) async fn drop_object(
@@ -244,7 +191,7 @@ impl Session {
         }
         match objects.definition(key).filter(|_| !temporary) {
             None => drop(self.state.temporary.remove(key)),
-            Some(definition) if kind == ObjectKind::MaterializedView => self.remove_view(key, definition).await?,
+            Some(definition) if kind == ObjectKind::MaterializedView => self.revert_view(key, definition, None).await?,
             Some(definition) => self.shared.host.replace_object(key, Some(definition), None).await?,
         }
         done

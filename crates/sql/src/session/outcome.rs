@@ -14,6 +14,7 @@ pub(crate) struct Outcome {
     /// The pipeline that it launched and left running.
     pub(crate) job: Option<String>,
     pub(crate) rows: Option<Rows>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A result. Dropping it cancels its query.
@@ -26,7 +27,7 @@ pub(crate) struct Rows {
 
 impl Outcome {
     pub(crate) fn done(tag: impl Into<String>) -> Self {
-        Outcome { tag: tag.into(), job: None, rows: None }
+        Outcome { tag: tag.into(), job: None, rows: None, warnings: Vec::new() }
     }
 
     pub(crate) fn with_rows(tag: &str, rows: Rows) -> Self {

@@ -4,6 +4,7 @@ use super::{Error, Result};
 use crate::catalog::Entry;
 use crate::planner::Settings;
 use keystead_connectors::store;
+use keystead_sql_exec::evolution::{IGNORE_FILTERS, IGNORE_UNCLAIMED, RECOVERY_PATH};
 use keystead_stream::ErrorKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -12,15 +13,12 @@ const MAX_BYTES: usize = 256 << 10;
 
 /// Whether a statement that launches a job waits for its end: `true`, `false`, or `bounded` if its input ends.
 pub(super) const WAIT: &str = "table.dml-sync";
-/// The savepoint that jobs start from.
-pub(super) const RECOVERY_PATH: &str = "execution.state-recovery.path";
-/// Whether that savepoint may hold state that the job does not have.
-pub(super) const IGNORE_UNCLAIMED: &str = "execution.state-recovery.ignore-unclaimed-state";
 /// Where savepoints are written.
 pub(super) const SAVEPOINT_DIRECTORY: &str = "execution.checkpointing.savepoint-dir";
 
 /// The settings that are not the planner's, each with the name it had in earlier versions of Flink and its default.
-const OWN: [(&str, &str, &str); 4] = [
+const OWN: [(&str, &str, &str); 5] = [
+    (IGNORE_FILTERS, IGNORE_FILTERS, "false"),
     (IGNORE_UNCLAIMED, "execution.savepoint.ignore-unclaimed-state", "false"),
     (WAIT, WAIT, "false"),
     (RECOVERY_PATH, "execution.savepoint.path", ""),
@@ -54,6 +52,20 @@ impl State {
         })
     }
 
+    /// As [`State::encode`], with as many of a statement's warnings as fit. [`State::decode`] ignores them.
+    pub(super) fn encode_with(&self, warnings: &[String]) -> Result<String> {
+        #[derive(Serialize)]
+        struct Warned<'a> {
+            #[serde(flatten)]
+            state: &'a State,
+            warnings: &'a [String],
+        }
+        let counts = std::iter::successors(Some(warnings.len()), |count| Some(count / 2)).take_while(|it| *it > 0);
+        let mut texts =
+            counts.flat_map(|count| serde_json::to_string(&Warned { state: self, warnings: &warnings[..count] }));
+        texts.find(|text| text.len() <= MAX_BYTES).map_or_else(|| self.encode(), Ok)
+    }
+
     /// Applies a change unless the result could not be carried to the next call.
     pub(super) fn change(&mut self, change: impl FnOnce(&mut State)) -> Result<()> {
         let mut changed = self.clone();
@@ -70,7 +82,7 @@ impl State {
                     "use true, false or bounded",
                 ));
             }
-            Some(IGNORE_UNCLAIMED) if !["true", "false"].contains(&value) => {
+            Some(IGNORE_UNCLAIMED | IGNORE_FILTERS) if !["true", "false"].contains(&value) => {
                 return Err(Error::invalid(format!("{value:?} is not a value of {key}"), "use true or false"));
             }
             Some(_) => {}

@@ -3,6 +3,7 @@
 use super::guard::Permitted;
 use super::jobs::{SAVEPOINT_COLUMN, result_of};
 use super::objects::Objects;
+use super::restore::Savepoint;
 use super::state::State;
 use super::{Error, Outcome, Result, Rows, Shared};
 use crate::batch::{self, Batch};
@@ -45,22 +46,22 @@ impl Session {
         match statement {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
-                let rows = match is_streaming(query, &objects.catalog)? {
-                    true => self.stream(self.plan(statement, &objects, parameters)?).await?,
-                    false => self.batch(query, &objects).await?.run(query, parameters).await?,
-                };
-                Ok(Outcome::with_rows("SELECT", rows))
+                if is_streaming(query, &objects.catalog)? {
+                    return Ok(Outcome::with_rows(
+                        "SELECT",
+                        self.stream(self.plan(statement, &objects, parameters)?).await?,
+                    ));
+                }
+                let rows = self.batch(query, &objects).await?.run(query, parameters).await?;
+                Ok(Outcome {
+                    warnings: self.frozen_views(query, &objects).await?,
+                    ..Outcome::with_rows("SELECT", rows)
+                })
             }
-            Statement::Insert(_) => self.insert(self.plan(statement, &self.objects().await?, parameters)?).await,
+            Statement::Insert(_) => self.insert(statement, parameters).await,
             Statement::Explain(explained) => {
-                let objects = self.objects().await?;
-                let text = match &**explained {
-                    Statement::Query(query) if !is_streaming(query, &objects.catalog)? => {
-                        self.batch(query, &objects).await?.explain(query, parameters)?
-                    }
-                    _ => planner::explain(&*self.plan(statement, &objects, parameters)?),
-                };
-                Ok(Outcome::text("EXPLAIN", ["plan"], text.lines().map(|line| [line.to_owned()])))
+                let lines = self.explain(explained, parameters).await?;
+                Ok(Outcome::text("EXPLAIN", ["plan"], lines.into_iter().map(|line| [line])))
             }
             Statement::Create(create) => self.create(statement, create).await,
             Statement::Drop { kind, name, if_exists, temporary } => {
@@ -90,6 +91,22 @@ impl Session {
                 "leave it out: each statement takes effect by itself",
             )),
         }
+    }
+
+    async fn explain(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Vec<String>> {
+        let (objects, lines) = (self.objects().await?, |text: String| Vec::from_iter(text.lines().map(str::to_owned)));
+        let (plan, savepoint) = match statement {
+            Statement::Query(query) if !is_streaming(query, &objects.catalog)? => {
+                return Ok(lines(self.batch(query, &objects).await?.explain(query, parameters)?));
+            }
+            Statement::Insert(_) => self.plan_inserts(statement, &objects, parameters).await?,
+            Statement::Create(create) => {
+                self.plan_view(statement, create, &objects).await.map(|view| (view.plan, view.savepoint))?
+            }
+            _ => (self.plan(statement, &objects, parameters)?, None),
+        };
+        let state = savepoint.map(|savepoint| self.explain_restore(&savepoint, &plan)).transpose()?;
+        Ok([lines(planner::explain(&plan)), state.unwrap_or_default()].concat())
     }
 
     /// The result that a statement would have, without its rows and without running anything.
@@ -123,6 +140,17 @@ impl Session {
 
     /// Plans a streaming statement, and checks the roles that its tables need.
     pub(super) fn plan(&self, statement: &Statement, objects: &Objects, parameters: &[Parameter]) -> Result<Permitted> {
+        self.plan_from(None, statement, objects, parameters)
+    }
+
+    /// As [`Session::plan`], for a job that may start from a savepoint.
+    pub(super) fn plan_from(
+        &self,
+        _savepoint: Option<&Savepoint>,
+        statement: &Statement,
+        objects: &Objects,
+        parameters: &[Parameter],
+    ) -> Result<Permitted> {
         let (settings, functions) = (self.state.planning()?, &self.shared.functions);
         let plan = planner::plan(statement, &objects.catalog, &settings, functions, parameters)?;
         self.shared.host.permit(plan, |table| objects.is_stored(table))

@@ -58,7 +58,10 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
         "SHOW" => show(cursor),
         "EXPLAIN" => {
             cursor.eat("PLAN FOR");
-            let explained = runnable(cursor)?.ok_or_else(|| cursor.expected("a query or INSERT"))?;
+            let explained = match cursor.sees("CREATE MATERIALIZED") || cursor.sees("CREATE OR REPLACE MATERIALIZED") {
+                true => statement(cursor)?,
+                false => runnable(cursor)?.ok_or_else(|| cursor.expected("a query or INSERT"))?,
+            };
             Ok(Statement::Explain(Box::new(explained)))
         }
         "SET" => set(cursor),

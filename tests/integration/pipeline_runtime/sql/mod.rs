@@ -1,6 +1,7 @@
 //! SQL on running grids: jobs, the catalogue, queries over the grid, the command and the Postgres protocol.
 
 mod catalog;
+mod changes;
 mod command;
 mod jobs;
 mod postgres;

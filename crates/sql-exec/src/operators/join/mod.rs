@@ -1,5 +1,6 @@
 //! Joins of two inputs: regular, interval, window and temporal.
 
+mod convert;
 mod regular;
 mod rows;
 mod temporal;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use temporal::TemporalJoin;
 use timed::TimedJoin;
 
+pub(super) use convert::conversion;
 pub(super) use rows::describe;
 
 /// SQL takes a row at the watermark to be late, and the engine's joins and patterns do not. So the stages that use

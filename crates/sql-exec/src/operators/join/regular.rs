@@ -9,8 +9,8 @@
 
 use super::rows::Rows;
 use crate::data::Row;
-use crate::operators::state::{Expiry, damaged};
-use crate::operators::{Change, Changes, RowOperator};
+use crate::operators::state::{Expiry, damaged, take_count, take_key};
+use crate::operators::{Change, Changes, Replay, RowOperator};
 use bytes::Bytes;
 use keystead_stream::engine::join::{Buffer, Entry, JoinType, Side};
 use keystead_stream::engine::rows::{RowKey, split};
@@ -301,8 +301,66 @@ impl RowOperator for RegularJoin {
         self.pending.flush(cx)
     }
 
+    fn as_replay(&mut self) -> Option<&mut dyn Replay> {
+        Some(self)
+    }
+
     fn cached_bytes(&self) -> usize {
         0
+    }
+}
+
+impl Replay for RegularJoin {
+    fn replay(
+        &mut self,
+        scope: Scope<'_>,
+        cursor: &[u8],
+        cx: &mut Context<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Vec<u8>>> {
+        // The cursor is: the sub-key of a row and that of its partner, each after its length | the copies that are done.
+        let (from, mut partner, mut done) = match &mut &cursor[..] {
+            [] => Default::default(),
+            rest => (take_key(rest)?, take_key(rest)?, take_count(rest)?),
+        };
+        let (mut scan, mut budget) = (OrderedScan::new(&[], &from), Budget::default());
+        while let Some((sub, value)) = scan.next(&self.buffer.rows, cx, scope)? {
+            let (entry, side) = (Entry::read(&value)?, Side::of(usize::from(*sub.first().ok_or_else(damaged)?)));
+            let (is_live, is_alone) = (self.is_live(&entry, cx), self.is_alone(side, entry.matches));
+            let mut partners = OrderedScan::new(&[Side::Right as u8], &std::mem::take(&mut partner));
+            let mut emit = |row: Option<Row>, copies: u64, bytes: usize, partner: &[u8]| {
+                while done < if row.is_some() { copies } else { 1 } {
+                    if budget.is_spent() {
+                        let mut cursor = Vec::new();
+                        [&sub[..], partner].into_iter().for_each(|sub| varint::put_bytes(&mut cursor, sub));
+                        varint::put(&mut cursor, done);
+                        return Some(cursor);
+                    }
+                    budget.spend(bytes);
+                    rows.extend(row.clone());
+                    done += 1;
+                }
+                done = 0;
+                None
+            };
+            if is_alone || !is_live || side == Side::Right || !self.rows.join_type.emits_pairs() {
+                let row = self.single(side, Some(entry.row).filter(|_| is_alone && is_live))?;
+                match emit(row, entry.count, value.len(), &[]) {
+                    None => continue,
+                    cursor => return Ok(cursor),
+                }
+            }
+            while let Some((at, stored)) = partners.next(&self.buffer.rows, cx, scope)? {
+                let other = Entry::read(&stored)?;
+                let row = if self.is_live(&other, cx) { self.rows.pair(entry.row, other.row, cx)? } else { None };
+                if let Some(cursor) =
+                    emit(row, entry.count.saturating_mul(other.count), value.len() + stored.len(), &at)
+                {
+                    return Ok(Some(cursor));
+                }
+            }
+        }
+        Ok(None)
     }
 }
 

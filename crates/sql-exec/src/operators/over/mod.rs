@@ -1,10 +1,14 @@
 //! Aggregates `OVER` a frame that ends at the current row. A row enters the accumulators once and leaves them once.
 
+mod convert;
+
+pub(super) use convert::conversion;
+
 use super::calls::{Calls, Delta};
 use super::running::Running;
 use super::state::{Buffer, Key, KeyState, Keyed, Piece, Place, damaged, take_count, take_key, take_signed, time_of};
 use super::{Built, Change, Changes, Input, RowOperator, decode, reject};
-use crate::data::{Row, Value, codec};
+use crate::data::{Row, SqlType, Value, codec};
 use crate::functions::Functions;
 use crate::plan::{Aggregate, Frame, Over};
 use keystead_stream::engine::{Context, Kind, Scope, TimeDomain, Timer, varint};
@@ -31,6 +35,9 @@ enum Source {
 
 struct Shape {
     calls: Calls,
+    /// The same calls, for the rows of a frame that were converted from a savepoint. Such a row ends with a flag for
+    /// each call, which says whether the call has taken it.
+    converted: Calls,
     sources: Vec<Source>,
     frame: Frame,
     by_arrival: bool,
@@ -40,22 +47,32 @@ struct Shape {
     lifetime: Option<i64>,
 }
 
+impl Shape {
+    fn new(over: &Over, input: &Input, functions: &Functions) -> Result<Self> {
+        input.require_inserts("OVER")?;
+        let read = || over.aggregates.iter().flat_map(|call| call.arguments.iter().chain(&call.filter).copied());
+        input.check_columns(read())?;
+        let sources: Vec<Source> = over.aggregates.iter().map(source).collect::<Result<_>>()?;
+        let aggregates = over.aggregates.iter().zip(&sources).filter(|(_, source)| matches!(source, Source::Call));
+        let is_bounded = !matches!(over.frame, Frame::Rows(None) | Frame::Range(None));
+        let mut aggregates: Vec<Aggregate> = aggregates.map(|(call, _)| call.clone()).collect();
+        let calls = Calls::new(&aggregates, &input.types, functions, is_bounded, false)?;
+        (input.types.len()..).zip(&mut aggregates).for_each(|(flag, call)| call.filter = Some(flag));
+        let flagged = [input.types.clone(), vec![SqlType::Boolean; aggregates.len()]].concat();
+        let converted = Calls::new(&aggregates, &flagged, functions, is_bounded, false)?;
+        let lifetime = match over.frame {
+            Frame::Range(Some(..0)) => return Err(super::unsupported("a negative OVER frame", "use PRECEDING")),
+            Frame::Range(range) if calls.list.len() == sources.len() => range,
+            _ => None,
+        };
+        let is_read = (0..input.types.len()).map(|column| read().any(|other| other == column)).collect();
+        Ok(Shape { calls, converted, sources, frame: over.frame, by_arrival: over.by_arrival, is_read, lifetime })
+    }
+}
+
 pub(super) fn build(over: &Over, input: &Input, functions: &Functions) -> Result<Built> {
-    input.require_inserts("OVER")?;
-    let read = || over.aggregates.iter().flat_map(|call| call.arguments.iter().chain(&call.filter).copied());
-    input.check_columns(read())?;
-    let sources: Vec<Source> = over.aggregates.iter().map(source).collect::<Result<_>>()?;
-    let aggregates = over.aggregates.iter().zip(&sources).filter(|(_, source)| matches!(source, Source::Call));
-    let is_bounded = !matches!(over.frame, Frame::Rows(None) | Frame::Range(None));
-    let calls = Calls::new(aggregates.map(|(call, _)| call), &input.types, functions, is_bounded, false)?;
-    let lifetime = match over.frame {
-        Frame::Range(Some(..0)) => return Err(super::unsupported("a negative OVER frame", "use PRECEDING")),
-        Frame::Range(range) if calls.list.len() == sources.len() => range,
-        _ => None,
-    };
-    let is_read = (0..input.types.len()).map(|column| read().any(|other| other == column)).collect();
-    let (signature, ttl_ms) = (input.row_signature(over), input.ttl_ms.filter(|_| lifetime.is_none()));
-    let shape = Arc::new(Shape { calls, sources, frame: over.frame, by_arrival: over.by_arrival, is_read, lifetime });
+    let shape = Arc::new(Shape::new(over, input, functions)?);
+    let (signature, ttl_ms) = (input.row_signature(over), input.ttl_ms.filter(|_| shape.lifetime.is_none()));
     input.built("over", &over.keys, &signature, move || Frames {
         shape: shape.clone(),
         partitions: Keyed::new(ttl_ms),
@@ -206,7 +223,9 @@ impl Work<'_, '_> {
             let encoded = frame.pop(self.cx)?;
             self.piece.count(&encoded);
             let delta = Delta { row: &decode(&encoded, self.shape.is_read.len())?, adds: false };
-            self.partition.running.update(&self.shape.calls, self.cx, delta, self.scratch)?;
+            let is_converted = delta.row.len() > self.shape.is_read.len();
+            let calls = if is_converted { &self.shape.converted } else { &self.shape.calls };
+            self.partition.running.update(calls, self.cx, delta, self.scratch)?;
         }
         Ok(false)
     }

@@ -2,9 +2,9 @@
 
 use crate::data::{Row, Value};
 use crate::operators::state::{KeyState, Keyed, Place, damaged, time_key, time_of};
-use crate::operators::{Built, Change, Changes, Input, RowOperator, decode, put_order};
+use crate::operators::{Built, Change, Changes, Input, Replay, RowOperator, decode, put_order};
 use crate::plan::{Rank, RankOrder};
-use keystead_stream::engine::{Context, Kind, TimeDomain, Timer, varint};
+use keystead_stream::engine::{Context, Kind, Scope, TimeDomain, Timer, varint};
 use keystead_stream::{Result, Timestamp};
 
 pub(super) fn build(rank: &Rank, input: &Input) -> Result<Built> {
@@ -185,7 +185,34 @@ impl RowOperator for Single {
         self.kept.flush(&(), cx, |kept, _, _| kept.emit(width, with_number, out))
     }
 
+    fn as_replay(&mut self) -> Option<&mut dyn Replay> {
+        Some(self)
+    }
+
     fn cached_bytes(&self) -> usize {
         self.kept.bytes()
     }
+}
+
+impl Replay for Single {
+    fn replay(
+        &mut self,
+        scope: Scope<'_>,
+        _: &[u8],
+        cx: &mut Context<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Vec<u8>>> {
+        let kept = self.kept.get(&(), cx, scope)?;
+        if kept.stage == Stage::Shown {
+            rows.push(output(kept.row(), self.width, self.with_number)?);
+        }
+        Ok(None)
+    }
+}
+
+/// The row at the end of the operator's part of a header, if it has one.
+pub(super) fn stored_row(header: &[u8]) -> Result<Option<&[u8]>> {
+    let (stage, mut rest) = header.split_first().ok_or_else(damaged)?;
+    varint::take_bytes(&mut rest).ok_or_else(damaged)?;
+    Ok((*stage != Stage::Final as u8).then_some(rest))
 }

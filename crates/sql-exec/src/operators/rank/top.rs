@@ -7,11 +7,11 @@ use crate::data::{Row, Value};
 use crate::operators::state::{
     Key, KeyState, Keyed, Piece, Place, Sorted, Stored, damaged, put_counter, take_count, time_key,
 };
-use crate::operators::{Built, Change, Changes, Input, RowOperator, adds, decode, put_order, window_bound};
+use crate::operators::{Built, Change, Changes, Input, Replay, RowOperator, adds, decode, put_order, window_bound};
 use crate::plan::{Rank, RankOrder};
 use bytes::Bytes;
 use foldhash::{HashMap, HashMapExt};
-use keystead_stream::engine::{Context, Kind, TimeDomain, Timer, varint};
+use keystead_stream::engine::{Context, Kind, Scope, TimeDomain, Timer, varint};
 use keystead_stream::{Result, Timestamp};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
@@ -262,7 +262,32 @@ impl RowOperator for Top {
         })
     }
 
+    fn as_replay(&mut self) -> Option<&mut dyn Replay> {
+        Some(self)
+    }
+
     fn cached_bytes(&self) -> usize {
         self.rankings.bytes()
+    }
+}
+
+impl Replay for Top {
+    fn replay(
+        &mut self,
+        scope: Scope<'_>,
+        cursor: &[u8],
+        cx: &mut Context<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Vec<u8>>> {
+        let (first, last) = self.shape.rank.range;
+        let (first, mut piece) = (cursor.try_into().map_or(first.max(1), u64::from_be_bytes), Piece::default());
+        for (number, row) in (first..).zip(self.rankings.get(&(), cx, scope)?.in_range(cx, (first, last))?) {
+            if piece.is_full() {
+                return Ok(Some(number.to_be_bytes().to_vec()));
+            }
+            piece.count(&row);
+            rows.push(self.shape.output(&row, number)?);
+        }
+        Ok(None)
     }
 }

@@ -130,6 +130,12 @@ impl<S: KeyState> Keyed<S> {
         if is_affected(&mut self.at(at)?.state, cx)? { self.change(at, scope).map(Some) } else { Ok(None) }
     }
 
+    /// A key's state, to read.
+    pub(crate) fn get(&mut self, shape: &S::Shape, cx: &mut Context<'_>, scope: Scope<'_>) -> Result<&mut S> {
+        let at = self.find(shape, cx, scope, &[])?;
+        Ok(&mut self.at(at)?.state)
+    }
+
     /// Handles a timer of a sweep or a purge. `false`: the timer is the operator's own.
     pub(crate) fn tidy(&mut self, shape: &S::Shape, timer: &Timer, cx: &mut Context<'_>) -> Result<bool> {
         if let Some(sub) = timer.tag().strip_prefix(&[PURGE]) {

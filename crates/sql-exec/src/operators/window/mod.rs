@@ -4,7 +4,8 @@ mod pane;
 mod sessions;
 mod slices;
 
-pub(super) use sessions::build_assigner;
+pub(super) use pane::conversion;
+pub(super) use sessions::{ROWS as SESSION_ROWS, build_assigner};
 
 use super::calls::Calls;
 use super::{Built, Input};

@@ -6,15 +6,19 @@
 use crate::aggregates::State;
 use crate::data::Value;
 use crate::operators::calls::{Calls, Delta, Purpose, Tally, bits};
+use crate::operators::convert::{CallMap, tag_at, tag_of, with_value};
 use crate::operators::state::{
     Key, KeyState, Place, Sorted, Stored, damaged, purge, take_count, take_key, take_signed,
 };
 use crate::operators::{Changes, decode, reject};
+use crate::plan::Windowing;
 use bytes::Bytes;
 use foldhash::HashMap;
+use keystead_stream::engine::savepoint::Convert;
 use keystead_stream::engine::{Context, Kind, Scope, varint};
 use keystead_stream::{Result, Timestamp};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The tag of a key's panes, and the first byte of the tag of a pane's sets. Their id follows it.
 pub(super) const PANES: u8 = 0;
@@ -250,4 +254,18 @@ impl KeyState for Panes {
         let folded = self.sets.folded.as_ref().map_or(0, |fold| fold.seen.capacity() * size_of::<(Key, u64)>());
         self.panes.bytes() + folded + self.sets.open.values().map(Sorted::bytes).sum::<usize>()
     }
+}
+
+pub(in crate::operators) fn conversion(windowing: Windowing, calls: CallMap) -> Convert {
+    // The id of a pane's sets is one time, or the end and start of an attached window.
+    let id_bytes = size_of::<i64>() * if matches!(windowing, Windowing::Attached(..)) { 2 } else { 1 };
+    Arc::new(move |row| match tag_of(&row) {
+        Some(PANES) => with_value(row, |value| {
+            let (saved, mut out) = (Pane::decode(Bytes::copy_from_slice(value))?, Vec::new());
+            Pane { states: calls.states(&saved.states)?, ..saved }.encode(&mut out);
+            Ok(out)
+        }),
+        Some(SETS) => calls.entry(&row, tag_at(&row) + 1 + id_bytes),
+        _ => Ok(vec![row]),
+    })
 }

@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The tag of the rows that wait for their session to close. They are stored under: time | number in the session.
-const ROWS: u8 = 1;
+pub(in crate::operators) const ROWS: u8 = 1;
 
 pub(super) fn build(gap: i64, keys: &[usize], calls: Arc<Calls>, input: &Input) -> Result<Built> {
     input.require_inserts("SESSION")?;

@@ -1,0 +1,223 @@
+//! Continues the inserts. The rows that a table already has must still be found by their updates and deletes.
+
+use super::job::Job;
+use super::stages::{Refill, Start};
+use super::terms::Id;
+use super::{Comparison, Fate, Output};
+use crate::plan::Op;
+use crate::tables::{Table, Writing, destination};
+use keystead_stream::Result;
+use keystead_stream::engine::Role;
+use keystead_stream::engine::savepoint::{Item, Origin};
+use std::collections::BTreeMap;
+
+/// The state in which a keyed sink has the rows that newer ones hide.
+const HIDDEN_ROWS: Item = Item::State(1);
+
+/// By insert of the new plan: the saved inserts into the same table, if there are any.
+pub(super) fn targets(old: &Job<'_>, new: &Job<'_>) -> Result<BTreeMap<usize, Vec<usize>>> {
+    let mut targets: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    for (old, was) in old.inserts() {
+        let is_renamed = new.inserts().all(|(_, table)| table.name != was.name);
+        for (new, now) in new.inserts().filter(|(_, now)| now.connector() == was.connector()) {
+            let has_same_place = destination(was)?.0 == destination(now)?.0;
+            // A server or a directory may have moved with its content; a map cannot.
+            let may_have_moved = was.name == now.name && now.connector() != "keystead";
+            if may_have_moved || has_same_place && (is_renamed || was.name == now.name) {
+                targets.entry(new).or_default().push(old);
+            }
+        }
+    }
+    Ok(targets)
+}
+
+/// One insert.
+struct Insert<'a> {
+    at: usize,
+    table: &'a Table,
+    is_updating: bool,
+    rows: Id,
+    columns: Vec<Id>,
+    /// Its nodes in the graph: the sink, and the stage in front of it.
+    end: Option<usize>,
+    front: Option<usize>,
+}
+
+impl<'a> Insert<'a> {
+    fn all(job: &Job<'a>) -> Vec<Self> {
+        let insert = |(at, table)| {
+            let ((input, rows), mut place) = (job.input(at, 0), job.layout.places[&at].clone());
+            let (end, front) = (place.next_back(), place.next());
+            Insert { at, table, is_updating: input.updating, rows: rows.id, columns: rows.columns.clone(), end, front }
+        };
+        job.inserts().map(insert).collect()
+    }
+
+    /// The options that may change how a key or a row is written.
+    fn formats(&self) -> Vec<(&String, &String)> {
+        let is_format = |name: &str| ["format", "key.", "value.", "csv.", "json."].iter().any(|it| name.contains(it));
+        self.table.options.iter().filter(|(name, _)| is_format(name) && !name.starts_with("properties.")).collect()
+    }
+
+    fn has_encoding_of(&self, other: &Insert<'_>) -> bool {
+        let (a, b) = (self.table, other.table);
+        a.columns.iter().map(|it| (&it.name, &it.ty)).eq(b.columns.iter().map(|it| (&it.name, &it.ty)))
+            && (&a.metadata, &a.primary_key, self.formats()) == (&b.metadata, &b.primary_key, other.formats())
+    }
+
+    fn key(&self) -> (Vec<Id>, Option<&String>) {
+        (self.table.primary_key.iter().map(|at| self.columns[*at]).collect(), self.table.options.get("key.format"))
+    }
+
+    fn by_name(&self) -> BTreeMap<&str, Id> {
+        self.table.written().into_iter().map(|at| &*self.table.columns[at].name).zip(self.columns.clone()).collect()
+    }
+}
+
+impl Comparison<'_> {
+    pub(super) fn match_sinks(&mut self) -> Result<()> {
+        let (mut saved, mut wanted) = (Insert::all(&self.old), Insert::all(&self.new));
+        // Of several inserts into one table, the most similar ones are paired first.
+        loop {
+            let pairs = (0..saved.len()).flat_map(|old| (0..wanted.len()).map(move |new| (old, new)));
+            let pairs = pairs
+                .filter(|(old, new)| self.targets.get(&wanted[*new].at).is_some_and(|it| it.contains(&saved[*old].at)));
+            let distance = |(old, new): &(usize, usize)| {
+                (saved[*old].rows != wanted[*new].rows, saved[*old].columns != wanted[*new].columns)
+            };
+            let Some((old, new)) = pairs.min_by_key(distance) else { break };
+            let (old, new) = (saved.remove(old), wanted.remove(new));
+            self.check_aggregates(&old, &new);
+            match self.options.output {
+                Output::NewView => self.start_sink(&new),
+                _ => self.continue_sink(&old, &new)?,
+            }
+        }
+        wanted.iter().for_each(|new| self.start_sink(new));
+        for old in saved {
+            self.report.add(Fate::Dropped, format!("INSERT INTO {}", old.table.name));
+        }
+        Ok(())
+    }
+
+    /// An edited aggregate looks like one that was removed and one that was added, but it resets a column.
+    fn check_aggregates(&mut self, old: &Insert<'_>, new: &Insert<'_>) {
+        let (dropped, added) = (self.terms.dependents(&self.dropped_calls), self.terms.dependents(&self.added_calls));
+        let before = old.by_name();
+        for (name, now) in new.by_name() {
+            if let Some(was) = before.get(name).filter(|was| dropped[**was] && added[now]) {
+                let (was, now, table) = (self.terms.text(*was), self.terms.text(now), &new.table.name);
+                self.report.losses.push(format!(
+                    "the savepoint has the state of {was} for {table}.{name}, but the query has {now}, which starts empty"
+                ));
+            }
+        }
+    }
+
+    fn start_sink(&mut self, new: &Insert<'_>) {
+        let (name, refill) = (&new.table.name, self.refill(new.at, self.options.output != Output::Tables));
+        match (self.options.output, refill.gap) {
+            (Output::Tables, _) => self.report.add(Fate::New, format!("INSERT INTO {name}")),
+            (Output::NewView, None) => self.report.add(Fate::Rebuilt, format!("the rows of {name}")),
+            (Output::NewView, Some(gap)) => self.report.errors.push((
+                format!(
+                    "the view {name} would lack its earlier rows: the state of {} does not hold them",
+                    self.describe_new(gap)
+                ),
+                "use CREATE OR REPLACE while the stopped view still exists, or INSERT INTO a table".to_owned(),
+            )),
+            (Output::ReplacedView, _) => self.refuse_view(format!("the savepoint is not the state of the view {name}")),
+        }
+        self.replays.extend(refill.edges);
+    }
+
+    fn refuse_view(&mut self, cause: String) {
+        self.report.errors.push((cause, "DROP the view; then create it from the savepoint".to_owned()));
+    }
+
+    fn continue_sink(&mut self, old: &Insert<'_>, new: &Insert<'_>) -> Result<()> {
+        let writing = destination(new.table)?.1;
+        let is_rebuilt =
+            self.new.routes_to(new.at).any(|route| !matches!(self.starts[&route.producer], Start::Kept(_)));
+        let has_same_values = old.columns == new.columns && old.has_encoding_of(new);
+        let states = [(&self.old, old), (&self.new, new)]
+            .map(|(job, insert)| insert.front.map(|at| job.graph.nodes[at].states.clone()).unwrap_or_default());
+        let (has_same_front, has_state) = (states[0] == states[1], !states[1].is_empty());
+        let is_same = old.rows == new.rows && has_same_values && !is_rebuilt && has_same_front;
+        let is_view = self.options.output == Output::ReplacedView;
+        let only_appends = !old.is_updating && !new.is_updating;
+        let keeps_front = has_same_front && (is_same || only_appends || !has_state);
+        self.map_sink(old, new, keeps_front, has_state);
+        let what = format!("INSERT INTO {}", new.table.name);
+        if is_same || writing == Writing::Nothing || only_appends && !is_view {
+            self.report.add(Fate::Kept, what);
+            return Ok(());
+        }
+        let refill = self.refill(new.at, true);
+        let mut change = match writing {
+            _ if old.rows != new.rows => Some(format!("selects {}", self.terms.text(new.rows))),
+            Writing::ByKey if old.key() != new.key() => Some("computes their primary key differently".to_owned()),
+            Writing::ByKey if has_state && !self.can_restart_by_key(old, new, &refill) => {
+                Some("gives them other values, and its state does not hold them".to_owned())
+            }
+            Writing::ByKey => None,
+            _ if only_appends => None,
+            _ if !has_same_values => Some("gives them other values, and there is no primary key".to_owned()),
+            Writing::Multiset if refill.gap.is_none() => None,
+            _ => Some("would write them a second time".to_owned()),
+        };
+        let rewrites = !(only_appends && has_state) && (has_state || is_view || change.is_some());
+        if is_view && !(rewrites && refill.gap.is_none()) {
+            change = change.or_else(|| self.misread_column(old, new));
+        }
+        self.replays.extend(refill.edges.into_iter().filter(|_| rewrites));
+        let Some(change) = change else {
+            self.report.add(Fate::Kept, what);
+            return Ok(());
+        };
+        let (name, rows) = (&new.table.name, self.terms.text(old.rows));
+        let cause = format!("{name} has rows from the saved state of {rows}, which would go stale: the query {change}");
+        if is_view {
+            self.refuse_view(cause)
+        } else {
+            self.report.losses.push(cause)
+        }
+        self.report.add(Fate::Changed, format!("{what} may not update or delete its earlier rows"));
+        Ok(())
+    }
+
+    fn map_sink(&mut self, old: &Insert<'_>, new: &Insert<'_>, keeps_front: bool, has_state: bool) {
+        let Some((from, to)) = old.end.zip(new.end) else { return };
+        let role = &self.new.graph.nodes[to].role;
+        // A map's entry names its fields.
+        let is_same_map = matches!(role, Role::MapSink { .. }) && *role == self.old.graph.nodes[from].role;
+        self.mapping.nodes[to] = Some(Origin::unchanged(from));
+        if let Some((from, to)) = old.front.zip(new.front).filter(|_| keeps_front) {
+            self.mapping.nodes[to] = Some(Origin::unchanged(from));
+        }
+        if !old.has_encoding_of(new) && (has_state || !is_same_map) {
+            self.changed_inputs.extend(new.front.into_iter().chain([to]));
+        }
+    }
+
+    /// Whether a keyed sink can do without its saved rows. It takes the retraction of an unknown key as a delete, which
+    /// is right if that key had one row and its changes come in order.
+    fn can_restart_by_key(&self, old: &Insert<'_>, new: &Insert<'_>, refill: &Refill) -> bool {
+        let unique_key = self.new.input(new.at, 0).0.unique_key.as_ref();
+        let is_ordered = unique_key.is_some_and(|key| key.iter().all(|column| new.table.primary_key.contains(column)))
+            || refill.retracting.iter().all(|producer| matches!(self.new.node(*producer).op, Op::Scan(_)));
+        let had_hidden_rows = old.front.is_some_and(|front| self.is_stored(front, |item| item == HIDDEN_ROWS));
+        // A replay does not keep the order in which the rows of a key have hidden each other.
+        is_ordered && !had_hidden_rows
+    }
+
+    /// A view's entries that are not written again are read by the names of their fields. An added one is `NULL`.
+    fn misread_column(&self, old: &Insert<'_>, new: &Insert<'_>) -> Option<String> {
+        let before = old.by_name();
+        let is_misread = |(name, now): &(&str, Id)| match before.get(name) {
+            Some(was) => was != now,
+            None => !self.added_calls.contains(now) && self.terms.derive(*now, &old.columns).is_some(),
+        };
+        new.by_name().into_iter().find(is_misread).map(|(name, _)| format!("gives them another value of {name}"))
+    }
+}

@@ -1,0 +1,252 @@
+//! Each kind of change, against a job that never stopped.
+
+use super::{Job, plan};
+use crate::functions::Functions;
+use keystead_sql_exec::evolution::{self, Options, Output};
+use keystead_stream::engine::savepoint::Channel;
+
+/// The savepoint is taken after the rows whose `id` is below this.
+const CUT: u64 = 30;
+
+/// `e` and `f` only add rows, `u` has upserts by `k`, and `c` is a changelog without a key.
+fn sources() -> String {
+    let table = |name: &str, rest: &str, option: &str, line: fn(u64) -> String| {
+        let data = Vec::from_iter((0..2 * CUT).map(line)).join(";");
+        format!(
+            "CREATE TABLE {name} (id BIGINT, k BIGINT, a BIGINT, b BIGINT {rest})
+             WITH ('connector' = 'values', 'data' = '{data}' {option});"
+        )
+    };
+    let time = ", ts AS TO_TIMESTAMP_LTZ(id * 1000, 3), WATERMARK FOR ts AS ts - INTERVAL '5' SECOND";
+    [
+        table("e", time, "", |id| format!("{id},{},{},{}", id % 5, id * 37 % 61, id * 11 % 7)),
+        table("f", time, "", |id| format!("{id},{},{},{}", id / 2 % 4, id * 23 % 67, id % 3)),
+        table("u", ", PRIMARY KEY (k) NOT ENFORCED", ", 'upserts' = 'true'", |id| {
+            format!(
+                "{},{id},{},{},{}",
+                if id % 4 == 3 { "-D" } else { "+I" },
+                id % if id < CUT { 9 } else { 3 },
+                id * 5 % 13,
+                id % 2
+            )
+        }),
+        table("c", "", ", 'changelog' = 'true'", |id| match id {
+            ..40 => format!("+I,{id},{},{id},1", id % 3),
+            _ => format!("-D,{0},{1},{0},1", id - 40, (id - 40) % 3),
+        }),
+    ]
+    .concat()
+}
+
+/// A job of inserts. Each has the form `TABLE KEY COLUMNS: QUERY`, with a letter for each column and `-` for no key.
+fn inserts(inserts: &[&str]) -> String {
+    let one = |insert: &&str| {
+        let (head, query) = insert.split_once(':').unwrap();
+        let [table, key, columns] = head.split(' ').collect::<Vec<_>>()[..] else { panic!("{head}") };
+        let list = |letters: &str, ty: &str| Vec::from_iter(letters.chars().map(|it| format!("{it}{ty}"))).join(", ");
+        let key = if key == "-" { String::new() } else { format!(", PRIMARY KEY ({}) NOT ENFORCED", list(key, "")) };
+        let definition =
+            format!("CREATE TABLE {table} ({}{key}) WITH ('connector' = 'keystead');", list(columns, " BIGINT"));
+        (definition, format!("INSERT INTO {table} {query};"))
+    };
+    let (tables, statements): (String, String) = inserts.iter().map(one).unzip();
+    format!("{}{tables}\nEXECUTE STATEMENT SET BEGIN {statements} END", sources())
+}
+
+/// Picks one of the alternatives in each `{old|new|reference}`. The reference is the new text unless it is given.
+fn variant(template: &str, which: usize) -> String {
+    let pieces = template.split(['{', '}']).enumerate();
+    pieces
+        .map(|(at, piece)| if at % 2 == 0 { piece } else { piece.split('|').take(which + 1).last().unwrap() })
+        .collect()
+}
+
+fn changed(old: &[&str], new: &[&str]) -> keystead_stream::Result<Job> {
+    Job::start(&inserts(old)).read(CUT).change(&inserts(new), Options::default(), false)
+}
+
+fn assert_result(job: &mut Job, reference: &str) {
+    let expected = Job::start(&inserts(&[reference])).finish(&reference[..1]);
+    assert!(!expected.is_empty(), "{reference}");
+    assert_eq!(job.finish(&reference[..1]), expected, "{reference}");
+}
+
+#[test]
+fn a_changed_insert_ends_as_its_reference_does() {
+    for template in [
+        "o k {kab|kba}: SELECT k, {SUM(a), SUM(b)|SUM(b), SUM(a)} FROM e GROUP BY k",
+        "o k ka: SELECT k, SUM(a) FROM e {WHERE a > 3 AND b < 6|AS x WHERE x.b < 6 AND x.a > 3} GROUP BY k",
+        "o k {k|ka}: SELECT k {|, SUM(a)|, SUM(a) FILTER (WHERE id >= 30)} FROM e GROUP BY k",
+        // Retractions find the sets that have moved.
+        "o k {kxyz|kzx}: SELECT k, {MIN(a), MAX(a), COUNT(DISTINCT a)|COUNT(DISTINCT a), MIN(a)} FROM c GROUP BY k",
+        // An aggregate that is added over updates is computed from the state before it.
+        "o n {nx|nxy}: SELECT MOD(s, 3), COUNT(*) {|, MAX(s)} FROM (SELECT k, SUM(a) s FROM e GROUP BY k) GROUP BY MOD(s, 3)",
+        "o b {bx|bxy}: SELECT b, SUM(a) {|, MIN(a)} FROM u GROUP BY b",
+        "o k {ka|kab}: SELECT k, a {|, b|, CASE WHEN id >= 30 THEN b END} FROM u",
+        "o i {ia|iab}: SELECT id, a {|, b|, CASE WHEN id >= 30 THEN b END} FROM c",
+        // Joins.
+        "o ij {ijab|ijba}: SELECT x.id, f.id, {x.a, x.b|x.b, x.a} FROM (SELECT id, k, {a, b|b, a} FROM e) x JOIN f ON x.k = f.k",
+        "o ij ij: SELECT e.id, f.id FROM e JOIN f ON {e.k = f.k AND e.b = f.b|e.b = f.b AND e.k = f.k}",
+        "o ij {ij|ija}: SELECT e.id, f.id {|, e.a|, CASE WHEN e.id >= 30 THEN e.a END} FROM e JOIN f ON e.k = f.k",
+        "o k {kxy|kx}: SELECT e.k, SUM(e.b) {, SUM(e.a + f.a)|} FROM e JOIN f ON e.k = f.k GROUP BY e.k",
+        "o i {ia|iab}: SELECT e.id, u.a {|, u.b|, CASE WHEN u.id >= 30 THEN u.b END} FROM e LEFT JOIN u ON e.k = u.k",
+        "o i {iab|ib}: SELECT e.id, {u.a,|} u.b FROM e JOIN u ON e.k = u.k",
+        "o i {is|isn}: SELECT f.id, s {|, n} FROM f JOIN
+           (SELECT k, SUM(a) s {|, COUNT(*) n|, COUNT(*) FILTER (WHERE id >= 30) n} FROM e GROUP BY k) g ON f.k = g.k",
+        "o i {ia|i}: SELECT id {, a|} FROM e WHERE NOT EXISTS (SELECT 1 FROM u WHERE u.k = e.k)",
+        "o ij ija: SELECT x.id, f.id, x.a FROM (SELECT {id, k, a|a, k, id}, ts FROM e) x
+           JOIN f ON x.k = f.k AND f.ts BETWEEN x.ts AND x.ts + INTERVAL '9' SECOND",
+        "o i ia: WITH v AS (SELECT {k, a|a, k}, ts FROM
+           (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts DESC) r FROM f) WHERE r = 1)
+           SELECT x.id, v.a FROM (SELECT {id, k|k, id}, ts FROM e) x JOIN v FOR SYSTEM_TIME AS OF x.ts ON x.k = v.k",
+        // Ranks.
+        "o kr {kra|krai}: SELECT k, r, a {|, id|, CASE WHEN id >= 30 THEN id END} FROM
+           (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY a) r FROM e) WHERE r <= 3",
+        "o k {kib|kb}: SELECT k, {id,|} b FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY a) r FROM e) WHERE r = 1",
+        "o r {rk|rkm}: SELECT r, k {|, m} FROM (SELECT *, ROW_NUMBER() OVER (ORDER BY s, k) r FROM
+           (SELECT k, SUM(a) s, MAX(b) m FROM e GROUP BY k)) WHERE r <= 3",
+        "o b bi: SELECT m, id FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY m ORDER BY ts) r FROM
+           (SELECT {id, id / 3 m|id / 3 m, id}, ts FROM e)) WHERE r = 1",
+        // Rows that wait for the watermark.
+        "o i {ixyz|izyx}: SELECT id, {LAG(a) OVER w, SUM(a) OVER w, LAG(b, 2) OVER w|LAG(b, 2) OVER w, SUM(a) OVER w, LAG(a) OVER w}
+           FROM e WINDOW w AS (PARTITION BY k ORDER BY ts RANGE BETWEEN INTERVAL '20' SECOND PRECEDING AND CURRENT ROW)",
+        "o i ia: SELECT id, a FROM (SELECT {id, a|a, id}, ts FROM e) ORDER BY ts",
+        "o i iae: SELECT id, a, SECOND(window_end) FROM
+           SESSION((SELECT {id, a|a, id}, k, ts FROM f) PARTITION BY k, DESCRIPTOR(ts), INTERVAL '3' SECOND)",
+        "o k {kxy|kyx}: SELECT k, {COUNT(DISTINCT a), SUM(DISTINCT b)|SUM(DISTINCT b), COUNT(DISTINCT a)} FROM
+           SESSION(TABLE e PARTITION BY k, DESCRIPTOR(ts), INTERVAL '9' SECOND) GROUP BY k, window_start, window_end",
+        "o k {kxyz|kyxz}: SELECT k, {COUNT(DISTINCT a), SUM(DISTINCT b)|SUM(DISTINCT b), COUNT(DISTINCT a)}, COUNT(window_end)
+           FROM TUMBLE(TABLE e, DESCRIPTOR(ts), INTERVAL '1' MINUTE) GROUP BY k, window_start, window_end",
+        "o i ij: SELECT i, j FROM e MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts
+           MEASURES {x.id AS i, y.id AS j|y.id AS j, x.id AS i} PATTERN (x y) DEFINE y AS y.a > x.a)",
+        "o k ka: SELECT k, SUM(a) FROM (SELECT k, a FROM {e|f} UNION ALL SELECT k, a FROM {f|e}) GROUP BY k",
+        "o - b: SELECT b FROM e {|WHERE k > 1|WHERE k > 1 OR id < 30}",
+    ] {
+        let [old, new, reference] = [0, 1, 2].map(|which| variant(template, which));
+        assert_result(&mut changed(&[&old], &[&new]).unwrap_or_else(|error| panic!("{template}: {error}")), &reference);
+    }
+}
+
+#[test]
+fn inserts_are_added_removed_and_separated() {
+    let (sums, copy) = ("o k ka: SELECT k, SUM(a) FROM e GROUP BY k", "p k ka: SELECT k, SUM(a) FROM e GROUP BY k");
+    let by_b = "p b ba: SELECT b, SUM(a) FROM e GROUP BY b";
+    let mut job = changed(&[sums], &[by_b, sums]).unwrap();
+    assert_result(&mut job, sums);
+    assert_result(&mut job, "p b ba: SELECT b, SUM(a) FROM e WHERE id >= 30 GROUP BY b");
+    assert_result(&mut changed(&[by_b, sums], &[sums]).unwrap(), sums);
+
+    // One operator becomes two.
+    let mut job = changed(&[sums, copy], &[sums, "p k kan: SELECT k, SUM(a), COUNT(*) FROM e GROUP BY k"]).unwrap();
+    assert_result(&mut job, sums);
+    assert_result(&mut job, "p k kan: SELECT k, SUM(a), COUNT(*) FILTER (WHERE id >= 30) FROM e GROUP BY k");
+
+    // What is added behind updates gets the rows that those will retract, and what was there gets nothing twice.
+    let (kept, added) = ("o b bn: SELECT b, SUM(a) FROM u GROUP BY b", "p a an: SELECT a, COUNT(*) FROM u GROUP BY a");
+    let mut job = changed(&[kept], &[added, kept]).unwrap();
+    assert_result(&mut job, kept);
+    assert_result(&mut job, added);
+}
+
+#[test]
+fn other_changes_are_refused_in_the_words_of_sql() {
+    for (template, words, can_be_accepted) in [
+        (
+            "o k ka: SELECT {k|b}, SUM(a) FROM e GROUP BY {k|b}",
+            "SUM(a) GROUP BY k over e, but the query has SUM(a) GROUP BY b over e",
+            true,
+        ),
+        ("o k ka: SELECT k, SUM(a) FROM {e|f} GROUP BY k", "but the query has SUM(a) GROUP BY k over f", true),
+        ("o k ka: SELECT k, SUM({a|b}) FROM e GROUP BY k", "SUM(a) for o.a, but the query has SUM(b)", true),
+        ("o k ka: SELECT k, SUM(a) FROM e WHERE b > {1|2} GROUP BY k", "ignore-changed-filters", true),
+        ("o k ka: SELECT k, SUM(a) FROM e GROUP BY k HAVING SUM(a) > {1|200}", "would go stale", true),
+        ("o k ka: SELECT k {|+ 1}, SUM(a) FROM e GROUP BY k", "primary key differently", true),
+        ("o - {ka|kab}: SELECT k, a {|, b} FROM u", "there is no primary key", true),
+        ("{o|p} k ka: SELECT k, {SUM|MAX}(a) FROM e GROUP BY k", "the state of SUM(a)", true),
+        ("o i ia: SELECT e.id, f.a FROM e JOIN f ON e.{a|b} = f.id", "INNER JOIN ON a = id over e and f, but", true),
+        ("o i ia: SELECT id, x FROM e JOIN (VALUES (1, {2|3})) v (k, x) ON e.k = v.k", "INNER JOIN", true),
+        (
+            "o k ka: SELECT k, SUM(a) FROM SESSION(TABLE e PARTITION BY k, DESCRIPTOR(ts), INTERVAL '{9|8}' SECOND)
+             GROUP BY k, window_start, window_end",
+            "SESSION(8000 ms)",
+            true,
+        ),
+        (
+            "o k {ka|kan}: SELECT k, SUM(a) {|, COUNT(*)} FROM c GROUP BY k",
+            "the added COUNT(*) would get retractions",
+            false,
+        ),
+        ("o i {i|ia}: SELECT c.id {|, c.a} FROM e JOIN c ON e.id = c.id", "its rows lack a", false),
+    ] {
+        let (mut job, new) = (Job::start(&inserts(&[&variant(template, 0)])), inserts(&[&variant(template, 1)]));
+        let error = job.read(CUT).change(&new, Options::default(), false).err().expect(template);
+        assert!(error.cause().contains(words), "{template}: {error}");
+        assert_eq!(error.remedy().contains("ignore-unclaimed-state"), can_be_accepted, "{template}: {error}");
+        assert_eq!(job.change(&new, Options::default(), true).is_ok(), can_be_accepted, "{template}");
+    }
+}
+
+#[test]
+fn the_settings_keep_or_drop_the_state_behind_a_changed_filter() {
+    let sums = |condition: &str| format!("o k ka: SELECT k, SUM(a) FROM e WHERE {condition} GROUP BY k");
+    let (mut job, new) = (Job::start(&inserts(&[&sums("b > 1")])), inserts(&[&sums("b > 3")]));
+    let keeps = Options { ignores_filters: true, ..Options::default() };
+    assert_result(&mut job.read(CUT).change(&new, keeps, false).unwrap(), &sums("b > 3 OR b > 1 AND id < 30"));
+    assert_result(&mut job.change(&new, Options::default(), true).unwrap(), &sums("b > 3 AND id >= 30"));
+}
+
+fn view(name: &str, query: &str) -> String {
+    format!("{}\nCREATE MATERIALIZED VIEW {name} AS {query}", sources())
+}
+
+#[test]
+fn a_view_has_all_its_rows_or_is_refused() {
+    const WINDOWS: &str = "FROM TUMBLE(TABLE e, DESCRIPTOR(ts), INTERVAL '7' SECOND) GROUP BY window_start, window_end";
+    // With whether a new view, and one that is replaced, can start from the savepoint.
+    for (template, outcomes) in [
+        ("SELECT id / 4 AS q, SUM(a) AS s FROM e GROUP BY id / 4", [true, true]),
+        ("SELECT id / 4 AS q, {SUM(a) AS s|2 * SUM(a) AS t} FROM e GROUP BY id / 4", [true, true]),
+        ("SELECT id / 4 AS q, SUM(a) AS s FROM e GROUP BY id / 4 {|HAVING SUM(a) > 120}", [true, false]),
+        ("SELECT DISTINCT a FROM e", [true, true]),
+        ("SELECT b {|+ 1 AS b} FROM u", [true, false]),
+        // Both take several pieces for one key.
+        ("SELECT x.b, x.wide, f.k FROM (SELECT b, REPEAT('x', CAST(400 + b AS INT)) wide FROM e) x, f", [true, true]),
+        (
+            "SELECT * FROM (SELECT id, REPEAT('x', CAST(4000 + b AS INT)) wide FROM e) ORDER BY id LIMIT 25 OFFSET 2",
+            [true, true],
+        ),
+        ("SELECT e.id, u.a FROM e LEFT JOIN u ON e.k = u.k", [false, true]),
+        ("SELECT id {|, a|, CASE WHEN id >= 30 THEN a END AS a} FROM e", [false, true]),
+        (&format!("SELECT window_start, window_end, SUM(a) AS s {WINDOWS}"), [false, true]),
+        (&format!("SELECT window_start, window_end, SUM(a) AS {{s|t}} {WINDOWS}"), [false, false]),
+    ] {
+        let expected = Job::start(&view("v", &variant(template, 2))).finish("v");
+        let mut job = Job::start(&view("v", &variant(template, 0)));
+        job.read(CUT);
+        for ((output, name), starts) in [(Output::NewView, "w"), (Output::ReplacedView, "v")].into_iter().zip(outcomes)
+        {
+            match job.change(&view(name, &variant(template, 1)), Options { output, ..Options::default() }, !starts) {
+                Ok(mut job) => assert!(starts && job.finish(name) == expected, "{output:?}: {template}"),
+                Err(error) => assert!(!starts && error.cause().contains("rows"), "{output:?}: {template}: {error}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn rows_in_flight_stop_only_a_change_of_their_layout() {
+    for (template, needs_drain) in [
+        ("o n nx: SELECT s, COUNT(*) FROM (SELECT k, SUM(a) s {|, MAX(a)} FROM e GROUP BY k) GROUP BY s", false),
+        ("o n {nxy|nx}: SELECT s, COUNT(*) {, SUM(k)|} FROM (SELECT k, SUM(a) s FROM e GROUP BY k) GROUP BY s", true),
+        ("o n {nx|nxy}: SELECT s, COUNT(*) {|, SUM(s)} FROM (SELECT k, SUM(a) s FROM e GROUP BY k) GROUP BY s", true),
+    ] {
+        let mut job = Job::start(&inserts(&[&variant(template, 0)]));
+        let (mut saved, _) = job.read(CUT).harness.savepoint().unwrap();
+        let edge = saved.graph.inputs(saved.graph.find("group-2").unwrap()).next().unwrap();
+        saved.parts[0].channels.push(Channel { edge, sender: 0, receiver: 0, end: 1 });
+        let new = plan(&inserts(&[&variant(template, 1)]));
+        let (report, _) =
+            evolution::compare((&saved, &job.plan), &new, Options::default(), &Functions::default()).unwrap();
+        assert_eq!(report.check(true).is_err_and(|it| it.remedy().contains("STOP JOB")), needs_drain, "{template}");
+    }
+}

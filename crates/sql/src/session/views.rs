@@ -1,0 +1,146 @@
+//! Materialized views: a definition, the job that computes it, and the map that holds its rows.
+
+use super::guard::Permitted;
+use super::objects::{Objects, Stored};
+use super::restore::Savepoint;
+use super::{Error, Outcome, Result, Session};
+use crate::batch::MAP_CONNECTOR;
+use crate::catalog::Entry;
+use crate::plan::{Op, Plan};
+use crate::planner;
+use crate::syntax::{Create, Query, Statement};
+use crate::tables::{self, Table};
+use keystead_sql_exec::evolution::{Output, RECOVERY_PATH};
+
+/// Leaves room for the prefix of a materialized view's pipeline.
+const MAX_VIEW_NAME_BYTES: usize = 90;
+
+/// The pipeline that maintains a materialized view.
+fn job_of_view(view: &str) -> String {
+    format!("view-{view}")
+}
+
+/// A materialized view that has been planned.
+pub(super) struct View {
+    pub(super) plan: Permitted,
+    pub(super) savepoint: Option<Savepoint>,
+    stored: Stored,
+}
+
+/// Makes a plan write a view's map, and returns that as a table.
+pub(super) fn write_to_map(plan: &mut Plan, name: &str, entry: &Entry) -> Result<Table> {
+    let last = plan.nodes.last_mut().ok_or_else(|| Error::invalid("the view has no plan", ""))?;
+    let options = [("connector", MAP_CONNECTOR), ("map", name), ("key.format", "json")];
+    let table = Table {
+        name: name.to_owned(),
+        columns: entry.columns(),
+        metadata: Vec::new(),
+        primary_key: last.unique_key.clone().unwrap_or_default(),
+        options: options.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+    };
+    tables::check(&table)?;
+    last.op = Op::Insert(table.clone());
+    Ok(table)
+}
+
+impl Session {
+    pub(super) async fn plan_view(&self, statement: &Statement, create: &Create, objects: &Objects) -> Result<View> {
+        let name = &create.name.text;
+        let refused = |cause: String, remedy: &str| Err(Error::invalid(cause, remedy).at(create.name.location()));
+        let entry = planner::define(create, &objects.catalog, &self.shared.functions)?;
+        if create.temporary {
+            return refused("a materialized view cannot be temporary".to_owned(), "leave out TEMPORARY");
+        }
+        if name.len() > MAX_VIEW_NAME_BYTES || !name.chars().all(super::jobs::is_name_character) {
+            let remedy = format!("use at most {MAX_VIEW_NAME_BYTES} letters, digits, '-', '_', '.' or ':'");
+            return refused(format!("{name:?} cannot name the map of a materialized view"), &remedy);
+        }
+        let replaced = objects.stored(name)?.and_then(|stored| stored.result).filter(|_| create.or_replace);
+        let savepoint = self.recovery(if replaced.is_some() { Output::ReplacedView } else { Output::NewView }).await?;
+        let saved_end = savepoint.as_ref().and_then(|savepoint| savepoint.job.as_ref()?.1.nodes.last());
+        if replaced.is_some_and(|table| saved_end.is_none_or(|end| end.op != Op::Insert(table))) {
+            let job = job_of_view(name);
+            let remedy = format!(
+                "STOP JOB '{job}' WITH SAVEPOINT and SET '{RECOVERY_PATH}' to that, or DROP MATERIALIZED VIEW first"
+            );
+            return refused(
+                format!("the materialized view {name} exists, and is replaced only from its savepoint"),
+                &remedy,
+            );
+        }
+        let mut plan = Plan::clone(&*self.plan_from(savepoint.as_ref(), statement, objects, &[])?);
+        let table = write_to_map(&mut plan, name, &entry)?;
+        Ok(View { plan: self.shared.host.permit(plan, |_| false)?, savepoint, stored: Stored::new(entry, Some(table)) })
+    }
+
+    /// Stores a materialized view and launches the pipeline that writes its map.
+    pub(super) async fn materialize(
+        &self,
+        statement: &Statement,
+        create: &Create,
+        objects: &Objects,
+    ) -> Result<Outcome> {
+        let View { plan, savepoint, stored } = self.plan_view(statement, create, objects).await?;
+        let (host, name) = (&self.shared.host, &create.name.text);
+        let (job, before, definition) = (job_of_view(name), objects.definition(name), stored.encode()?);
+        let has_map = host.maps().await?.iter().any(|map| map.name == *name);
+        let has_job = host.jobs().await?.iter().any(|other| other.name == job);
+        let obstacle = match before {
+            // Dropping the view drops its map and its job, so it must not adopt somebody else's.
+            None if has_map || has_job => {
+                Some((format!("a map named {name} or a job named {job} exists"), "choose another name"))
+            }
+            Some(_) if has_job => {
+                Some((format!("the job {job} exists"), "STOP it WITH SAVEPOINT, and start from that"))
+            }
+            Some(_) if !has_map => Some((format!("the map {name} was dropped"), "DROP MATERIALIZED VIEW first")),
+            _ => None,
+        };
+        if let Some((cause, remedy)) = obstacle {
+            return Err(Error::invalid(cause, remedy).at(create.name.location()));
+        }
+        let warnings = self.check_restore(savepoint.as_ref(), &plan)?;
+        let plan = self.probed(plan).await?;
+        // The definition comes first, so that DROP can clean up after a failure at any later point.
+        host.replace_object(name, before, Some(&definition)).await?;
+        if let Err(error) = host.launch(&job, &plan, savepoint.as_ref()).await {
+            drop(self.revert_view(name, &definition, before).await);
+            return Err(error);
+        }
+        Ok(Outcome { job: self.settle(job, &plan).await?, warnings, ..Outcome::done("CREATE MATERIALIZED VIEW") })
+    }
+
+    /// Cancels a view's job and puts its earlier definition back. Without one, the view is removed with its map.
+    pub(super) async fn revert_view(&self, name: &str, definition: &str, before: Option<&str>) -> Result<()> {
+        let host = &self.shared.host;
+        host.cancel(&job_of_view(name)).await?;
+        if before.is_none() {
+            host.drop_map(name).await?;
+        }
+        host.replace_object(name, Some(definition), before).await
+    }
+
+    /// A warning for each materialized view of a batch query that no longer follows its input.
+    pub(super) async fn frozen_views(&self, query: &Query, objects: &Objects) -> Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        if objects.results.is_empty() {
+            return Ok(warnings);
+        }
+        for name in planner::tables_read(query, &objects.catalog)? {
+            let parts: Vec<&str> = name.iter().map(String::as_str).collect();
+            let ([view] | ["public" | "maps", view]) = parts[..] else { continue };
+            if !objects.results.contains_key(view) {
+                continue;
+            }
+            let job = job_of_view(view);
+            let why = match self.shared.host.state_of_view(view, &job).await? {
+                Some("running" | "finished") => continue,
+                Some("failed") => "has failed; SHOW JOBS says why",
+                Some(_) => "is paused; `keystead pipeline resume` continues it",
+                None => "was stopped; create the view again",
+            };
+            warnings.push(format!("the materialized view {view} may be out of date: its job {job} {why}"));
+        }
+        Ok(warnings)
+    }
+}

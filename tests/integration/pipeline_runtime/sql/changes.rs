@@ -1,0 +1,94 @@
+//! SQL jobs and views that are changed across a savepoint, and views that no longer follow their input.
+
+use super::{TICKS, one_peer, refusal, rows, run, sorted, text};
+use crate::common::until;
+use crate::pipeline_runtime::peers::Peers;
+use keystead::Client;
+use std::path::Path;
+
+const CARDS: i64 = 2_000;
+
+/// Adds a file in which these cards pay their number, and a fee of 1.
+fn pay(dir: &Path, name: &str, cards: std::ops::Range<i64>) {
+    std::fs::write(dir.join("new"), cards.map(|card| format!("{card},{card},1\n")).collect::<String>()).unwrap();
+    std::fs::rename(dir.join("new"), dir.join("in").join(name)).unwrap();
+}
+
+/// Runs a statement that takes a savepoint, and returns the `SET` that starts from it.
+async fn save(client: &Client, dir: &Path, statement: &str) -> String {
+    let path = text(client, &format!("SET 'state.savepoints.dir' = '{}'; {statement}", dir.display())).await;
+    format!("SET 'execution.state-recovery.path' = '{}';", path.trim_end())
+}
+
+async fn until_fees(client: &Client, total: i64) {
+    let fees = async || client.sql("SELECT SUM(fees) FROM totals").await?.collect::<(Option<i64>,)>().await;
+    until("the view has all fees", async || fees().await.is_ok_and(|fees| fees == [(Some(total),)])).await;
+}
+
+async fn warnings(client: &Client, script: &str) -> String {
+    client.sql(script).await.expect(script).warnings().join("\n")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_is_changed_and_filled_again_through_a_kill_and_a_join() {
+    let (mut peers, dir) = (Peers::start(3, |builder| builder).await, tempfile::tempdir().unwrap());
+    let (client, dir) = (peers.client().await, dir.path());
+    std::fs::create_dir(dir.join("in")).unwrap();
+    pay(dir, "1.csv", 0..CARDS);
+    let view = |calls: &str| format!("MATERIALIZED VIEW totals AS SELECT card, {calls} FROM payments GROUP BY card");
+    let script = format!(
+        "CREATE TABLE payments (card BIGINT, amount BIGINT, fee BIGINT) WITH ('connector' = 'filesystem',
+           'path' = '{}/in', 'format' = 'csv', 'source.monitor-interval' = '100 ms'); CREATE {}",
+        dir.display(),
+        view("SUM(amount) AS spent, SUM(fee) AS fees, MAX(fee) AS most")
+    );
+    run(&client, &script).await;
+    until_fees(&client, CARDS).await;
+
+    let changed = view("COUNT(*) AS n, SUM(fee) AS fees, SUM(amount) AS spent");
+    let from = save(&client, dir, "CREATE SAVEPOINT FOR JOB 'view-totals'").await;
+    let plan = text(&client, &format!("{from} EXPLAIN CREATE OR REPLACE {changed}")).await;
+    for line in ["kept: SUM(fee)", "kept: SUM(amount)", "new: COUNT(*)", "dropped: MAX(fee)"] {
+        assert!(plan.contains(&format!("\n{line} GROUP BY card over payments\n")), "{plan}");
+    }
+    assert!(refusal(&client, &format!("{from} CREATE OR REPLACE {changed}")).await.contains("view-totals exists"));
+    let from = save(&client, dir, "STOP JOB 'view-totals' WITH SAVEPOINT").await;
+    assert!(refusal(&client, &format!("CREATE OR REPLACE {changed}")).await.contains("only from its savepoint"));
+    let by_fee = changed.replace("card", "fee");
+    assert!(refusal(&client, &format!("{from} CREATE OR REPLACE {by_fee}")).await.contains("GROUP BY card"));
+    assert!(warnings(&client, &format!("{from} CREATE OR REPLACE {changed}")).await.contains("MAX(fee)"));
+    pay(dir, "2.csv", 0..10);
+    until_fees(&client, CARDS + 10).await;
+    until("all rows have the new column", async || {
+        rows::<(i64,)>(&client, "SELECT COUNT(n) FROM totals").await == [(CARDS,)]
+    })
+    .await;
+
+    let from = save(&client, dir, "STOP JOB 'view-totals' WITH SAVEPOINT").await;
+    pay(dir, "3.csv", 10..20);
+    run(&client, &format!("DROP MATERIALIZED VIEW totals; {from} CREATE {changed}")).await;
+    peers.kill(1);
+    peers.add(|builder| builder).await;
+    until_fees(&client, CARDS + 20).await;
+    let expected = (0..CARDS).map(|card| if card < 20 { (card, 1, 2, 2 * card) } else { (card, 0, 1, card) });
+    assert_eq!(sorted::<(i64, i64, i64, i64)>(&client, "SELECT * FROM totals").await, expected.collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_whose_job_does_not_run_answers_with_a_warning() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let views = "CREATE MATERIALIZED VIEW counted AS SELECT COUNT(*) AS n FROM ticks;
+        CREATE VIEW above AS SELECT n FROM counted;
+        CREATE MATERIALIZED VIEW broken AS SELECT 1 / (n - n) AS x FROM ticks";
+    run(&client, &format!("{TICKS} {views}")).await;
+    until("the job fails", async || warnings(&client, "SELECT * FROM broken").await.contains("has failed")).await;
+    assert_eq!(warnings(&client, "SELECT * FROM above").await, "");
+    client.pipelines().get("view-counted").pause().await.expect("pauses");
+    assert!(warnings(&client, "SELECT * FROM above").await.contains("view-counted is paused"));
+    run(&client, "STOP JOB 'view-counted'").await;
+    let session = client.sql_session();
+    for (query, count) in [("SELECT * FROM counted", 1), ("SELECT * FROM counted", 1), ("SELECT 1", 0)] {
+        assert_eq!(session.execute(query, &[]).await.expect("runs").warnings().len(), count);
+    }
+    grid.shutdown().await;
+}

@@ -150,6 +150,9 @@ impl Comparison<'_> {
         let state = self.saved_state(old);
         let (saved, wanted) = (&self.old.definitions[&old].calls, &self.new.definitions[&new]);
         let stage = self.terms.text(wanted.id).to_owned();
+        if wanted.ignored != self.old.definitions[&old].ignored {
+            self.report.add(Fate::Changed, format!("{stage} continues behind another filter"));
+        }
         if wanted.calls.is_empty() {
             self.report.add(Fate::Kept, stage.clone());
         }
@@ -185,6 +188,7 @@ impl Comparison<'_> {
                     self.report.add(Fate::New, format!("{name}, which is NULL in what was saved of {stage}"));
                     let column = result(&mut self.terms, state, id);
                     self.terms.set_initial(column, expr.clone());
+                    self.blanks.insert(column);
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Completes the engine's mapping: its edges, the rows in flight on them, and the timers that start replays.
 
 use super::job::Job;
-use super::stages::can_replay;
+use super::refill::can_replay;
 use super::terms::Id;
 use super::{Comparison, Output, Report, undrained};
 use crate::dataflow::replay;

@@ -17,6 +17,8 @@ pub(super) struct Rows {
     /// The same before the filters.
     base: Id,
     filters: BTreeSet<Id>,
+    /// The filters since the last stage that are no part of its identity.
+    ignored: BTreeSet<Id>,
     pub(super) columns: Vec<Id>,
     /// The event time of the records.
     time: Id,
@@ -30,6 +32,8 @@ pub(super) struct Definition {
     /// In the order of the stored key.
     pub(super) keys: Vec<Id>,
     pub(super) calls: Vec<Id>,
+    /// The conditions that were left out of `id`.
+    pub(super) ignored: BTreeSet<Id>,
     /// Its output, before [`Meaning::output`] ties it to one state.
     pub(super) columns: Vec<Id>,
     time: Option<Id>,
@@ -63,16 +67,17 @@ impl<'a> Meaning<'a> {
     fn rows(&mut self, base: Id, filters: BTreeSet<Id>, columns: Vec<Id>, time: Id) -> Rows {
         let text = format!("{}{}", self.terms.text(base), clause("WHERE", &self.terms.list(&filters, " AND ")));
         let id = self.terms.named("rows", Vec::from_iter([base].into_iter().chain(filters.iter().copied())), text);
-        Rows { id, base, filters, columns, time }
+        Rows { id, base, filters, ignored: BTreeSet::new(), columns, time }
     }
 
     /// The output of a node without state.
     pub(super) fn stateless(&mut self) -> Rows {
         let Rows { mut base, mut filters, mut columns, mut time, .. } = self.inputs[0].clone();
+        let mut ignored = self.ignored();
         match &self.node.op {
             Op::Calc { filter, projection } => {
-                let filter = filter.as_ref().filter(|_| self.updating[0] || !self.ignores_filters);
-                filters.extend(self.terms.conjuncts(filter, &columns));
+                let conditions = if self.ignores_filters && !self.updating[0] { &mut ignored } else { &mut filters };
+                conditions.extend(self.terms.conjuncts(filter.as_ref(), &columns));
                 columns = projection.iter().map(|value| self.terms.expr(value, &columns)).collect();
             }
             Op::Unnest { column, outer } => {
@@ -99,7 +104,11 @@ impl<'a> Meaning<'a> {
             }
             _ => {}
         }
-        self.rows(base, filters, columns, time)
+        Rows { ignored, ..self.rows(base, filters, columns, time) }
+    }
+
+    fn ignored(&self) -> BTreeSet<Id> {
+        self.inputs.iter().flat_map(|input| &input.ignored).copied().collect()
     }
 
     /// The output of a source or stage. `state` stands for its history: equal definitions give other rows if one of
@@ -131,7 +140,7 @@ impl<'a> Meaning<'a> {
     }
 
     pub(super) fn define(&mut self) -> Definition {
-        let mut definition = Definition::default();
+        let mut definition = Definition { ignored: self.ignored(), ..Definition::default() };
         let Parameters { label, mut parts, uses_time, mut text } = self.parameters(&mut definition);
         let mut keys = definition.keys.clone();
         keys.sort_unstable();
@@ -305,7 +314,8 @@ impl<'a> Meaning<'a> {
             join.keys.iter().map(|(a, b)| self.equality(columns[*a], columns[width + b], false)).collect();
         let parts = Vec::from_iter(self.terms.conjuncts(join.condition.as_ref(), columns));
         let on = clause("ON", &self.terms.list(definition.keys.iter().chain(&parts), " AND "));
-        let label = format!("{} JOIN {}", if join.outer { "LEFT" } else { "INNER" }, join.table.name);
+        let label =
+            format!("{} JOIN {}", if join.outer { "LEFT" } else { "INNER" }, self.terms.lookup_name(&join.table));
         Parameters { text: format!("{label}{on}"), label, parts, uses_time: false }
     }
 
@@ -321,7 +331,10 @@ impl<'a> Meaning<'a> {
         }
         let mut variables = Vec::new();
         for variable in &spec.pattern {
-            let parts = self.terms.conjuncts(variable.define.as_ref().filter(|_| !self.ignores_filters), &references);
+            let mut parts = self.terms.conjuncts(variable.define.as_ref(), &references);
+            if self.ignores_filters {
+                definition.ignored.append(&mut parts);
+            }
             let text = format!("{}{}", variable.name, clause("AS", &self.terms.list(&parts, " AND ")));
             let label = format!("variable {:?} {}", variable.times, variable.greedy);
             variables.push(self.terms.named(label, Vec::from_iter(parts), text));

@@ -8,6 +8,7 @@ mod fit;
 mod job;
 mod mapping;
 mod meaning;
+mod refill;
 mod report;
 mod sinks;
 mod stages;
@@ -71,6 +72,8 @@ struct Comparison<'a> {
     /// The results of the aggregates that kept stages have lost, and gained.
     dropped_calls: BTreeSet<Id>,
     added_calls: BTreeSet<Id>,
+    /// The columns that are `NULL` in saved rows, because those did not have them.
+    blanks: BTreeSet<Id>,
     mapping: Mapping,
     /// The nodes of the new graph that cannot read the records that were in flight to them.
     changed_inputs: BTreeSet<usize>,
@@ -102,6 +105,7 @@ pub fn compare(
         misfits: BTreeMap::new(),
         dropped_calls: BTreeSet::new(),
         added_calls: BTreeSet::new(),
+        blanks: BTreeSet::new(),
         mapping: Mapping { nodes: vec![None; new.graph.nodes.len()], edges: Vec::new() },
         changed_inputs: BTreeSet::new(),
         replays: BTreeSet::new(),

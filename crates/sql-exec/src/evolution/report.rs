@@ -44,6 +44,8 @@ pub struct Report {
     pub(super) errors: Vec<(String, String)>,
     /// Whether rows were in flight where the query has changed.
     pub needs_drain: bool,
+    /// Whether every row of a replaced view is written again.
+    pub rewrites_view: bool,
 }
 
 impl Report {

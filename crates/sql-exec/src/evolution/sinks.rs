@@ -1,7 +1,8 @@
 //! Continues the inserts. The rows that a table already has must still be found by their updates and deletes.
 
 use super::job::Job;
-use super::stages::{Refill, Start};
+use super::refill::Refill;
+use super::stages::Start;
 use super::terms::Id;
 use super::{Comparison, Fate, Output};
 use crate::plan::Op;
@@ -77,6 +78,12 @@ impl<'a> Insert<'a> {
 impl Comparison<'_> {
     pub(super) fn match_sinks(&mut self) -> Result<()> {
         let (mut saved, mut wanted) = (Insert::all(&self.old), Insert::all(&self.new));
+        let is_blank = self.terms.dependents(&self.blanks);
+        for new in wanted.iter().filter(|new| is_blank[new.rows] || new.key().0.iter().any(|column| is_blank[*column]))
+        {
+            let (name, blanks) = (&new.table.name, self.terms.list(&self.blanks, ", "));
+            self.report.losses.push(format!("the saved state lacks {blanks}, which decides the rows of {name}"));
+        }
         // Of several inserts into one table, the most similar ones are paired first.
         loop {
             let pairs = (0..saved.len()).flat_map(|old| (0..wanted.len()).map(move |new| (old, new)));
@@ -87,7 +94,7 @@ impl Comparison<'_> {
             };
             let Some((old, new)) = pairs.min_by_key(distance) else { break };
             let (old, new) = (saved.remove(old), wanted.remove(new));
-            self.check_aggregates(&old, &new);
+            self.check_columns(&old, &new);
             match self.options.output {
                 Output::NewView => self.start_sink(&new),
                 _ => self.continue_sink(&old, &new)?,
@@ -100,12 +107,15 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// An edited aggregate looks like one that was removed and one that was added, but it resets a column.
-    fn check_aggregates(&mut self, old: &Insert<'_>, new: &Insert<'_>) {
+    /// An edited value looks like one that was removed and one that was added, but it resets a column of the table.
+    fn check_columns(&mut self, old: &Insert<'_>, new: &Insert<'_>) {
         let (dropped, added) = (self.terms.dependents(&self.dropped_calls), self.terms.dependents(&self.added_calls));
-        let before = old.by_name();
+        let (before, is_blank) = (old.by_name(), self.terms.dependents(&self.blanks));
         for (name, now) in new.by_name() {
-            if let Some(was) = before.get(name).filter(|was| dropped[**was] && added[now]) {
+            if let Some(was) = before
+                .get(name)
+                .filter(|was| dropped[**was] && added[now] || is_blank[now] && !self.terms.is_null(**was))
+            {
                 let (was, now, table) = (self.terms.text(*was), self.terms.text(now), &new.table.name);
                 self.report.losses.push(format!(
                     "the savepoint has the state of {was} for {table}.{name}, but the query has {now}, which starts empty"
@@ -132,7 +142,7 @@ impl Comparison<'_> {
     }
 
     fn refuse_view(&mut self, cause: String) {
-        self.report.errors.push((cause, "DROP the view; then create it from the savepoint".to_owned()));
+        self.report.errors.push((cause, "keep this view, and give the new one another name".to_owned()));
     }
 
     fn continue_sink(&mut self, old: &Insert<'_>, new: &Insert<'_>) -> Result<()> {
@@ -167,7 +177,8 @@ impl Comparison<'_> {
             _ => Some("would write them a second time".to_owned()),
         };
         let rewrites = !(only_appends && has_state) && (has_state || is_view || change.is_some());
-        if is_view && !(rewrites && refill.gap.is_none()) {
+        self.report.rewrites_view = is_view && rewrites && refill.gap.is_none();
+        if is_view && !self.report.rewrites_view {
             change = change.or_else(|| self.misread_column(old, new));
         }
         self.replays.extend(refill.edges.into_iter().filter(|_| rewrites));

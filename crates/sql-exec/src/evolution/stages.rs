@@ -3,13 +3,15 @@
 use super::meaning::{Definition, Meaning};
 use super::terms::Id;
 use super::{Comparison, Fate, IGNORE_FILTERS, Options, Output};
-use crate::dataflow::{Route, is_stateless};
-use crate::plan::{Join, JoinKind, JoinType, Node, Op, Rank, RankOrder};
+use crate::dataflow::is_stateless;
+use crate::plan::{Node, Op};
 use keystead_stream::Result;
 use keystead_stream::engine::savepoint::Item;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::mem::discriminant;
+
+const NEW_JOB: &str = "undo that change and compute it in a new job";
 
 /// How a source or stage of the new plan begins.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,38 +24,8 @@ pub(super) enum Start {
     New { is_complete: bool },
 }
 
-/// What a node that starts empty can get of the rows from before the savepoint.
-pub(super) struct Refill {
-    /// The edges on which they are replayed.
-    pub(super) edges: Vec<usize>,
-    /// A producer of which some rows are missing.
-    pub(super) gap: Option<usize>,
-    /// The producers that may retract such rows.
-    pub(super) retracting: Vec<usize>,
-}
-
 fn is_stateful(op: &Op) -> bool {
     !is_stateless(op) && !matches!(op, Op::Insert(_) | Op::Collect)
-}
-
-/// Whether the operator's result depends on neither the time nor the order of its input rows.
-fn ignores_order(op: &Op) -> bool {
-    const BY_ARRIVAL: [&str; 5] = ["first_value", "last_value", "any_value", "listagg", "array_agg"];
-    match op {
-        Op::Group(group) => !group.aggregates.iter().any(|call| BY_ARRIVAL.contains(&call.function.as_str())),
-        Op::Rank(rank) => rank.window.is_none() && matches!(rank.order, RankOrder::Columns(_)),
-        Op::Join(join) => join.kind == JoinKind::Regular,
-        _ => false,
-    }
-}
-
-/// Whether the node's operator implements `Replay`, and still has the rows that it has emitted.
-pub(super) fn can_replay(op: &Op) -> bool {
-    match op {
-        Op::Rank(Rank { order: RankOrder::FirstByTime | RankOrder::FirstByArrival, .. }) => false,
-        Op::Group(_) | Op::Normalize(_) | Op::Rank(Rank { window: None, .. }) => true,
-        other => ignores_order(other),
-    }
 }
 
 /// How sure it is that two scans read the same table: by name and options, by options alone, or by name alone.
@@ -101,7 +73,7 @@ impl Comparison<'_> {
     fn state(&mut self, label: String, node: &Node, definition: Id) -> Id {
         let text = self.terms.text(definition);
         let text = if node.inputs.is_empty() { text.to_owned() } else { format!("({text})") };
-        self.terms.named(label, [], text)
+        self.terms.named(label, [definition], text)
     }
 
     pub(super) fn saved_state(&mut self, old: usize) -> Id {
@@ -128,12 +100,26 @@ impl Comparison<'_> {
         if let Some(producer) = refill.retracting.first() {
             let from = self.terms.text(self.new.definitions[producer].id);
             let cause = format!("{what} would start without state, but {from} retracts rows from before the savepoint");
-            self.report.errors.push((cause, "undo that change and compute it in a new job".to_owned()));
+            self.report.errors.push((cause, NEW_JOB.to_owned()));
+        }
+        let ended = self.new.routes_to(new).find(|it| !refill.edges.contains(&it.edge) && self.has_ended(it.producer));
+        if let (Op::Join(_), Some(ended)) = (&node.op, ended) {
+            let cause =
+                format!("{what} would start without state, but {} has ended", self.describe_new(ended.producer));
+            self.report.errors.push((cause, NEW_JOB.to_owned()));
         }
         self.report.add(if refill.gap.is_none() && !refill.edges.is_empty() { Fate::Rebuilt } else { Fate::New }, what);
         self.starts.insert(new, Start::New { is_complete: refill.gap.is_none() });
         self.replays.extend(refill.edges);
         Ok(self.state(format!("new {new}"), node, self.new.definitions[&new].id))
+    }
+
+    /// Whether a node continues one that will emit nothing more.
+    fn has_ended(&self, new: usize) -> bool {
+        let Start::Kept(old) = self.starts[&new] else { return false };
+        let positions = self.saved.parts.iter().flat_map(|part| &part.positions);
+        let own = positions.filter(|position| position.node == self.old.layout.places[&old].start);
+        matches!(self.old.node(old).op, Op::Values(_)) || own.map(|position| position.ended).min() == Some(true)
     }
 
     /// The saved node that computes the same. An added insert takes no state of one that continues.
@@ -150,6 +136,9 @@ impl Comparison<'_> {
                     best.filter(|best| *best == own)?
                 }
                 None if matches!(node.op, Op::Scan(_)) || saved.id != wanted.id => return None,
+                None if saved.ignored != wanted.ignored && self.has_twin(*old) => return None,
+                // A table's rows are no insert's own.
+                None if matches!(node.op, Op::Normalize(_)) => 0,
                 None if shared_sinks > 0 || fed.is_empty() && (shared > 0 || saved.calls.is_empty()) => 0,
                 None => return None,
             };
@@ -161,89 +150,34 @@ impl Comparison<'_> {
         self.old.definitions.iter().filter_map(rank).max().map(|(.., Reverse(old))| old)
     }
 
+    /// Whether only its filters tell a saved stage from another that feeds the same table.
+    fn has_twin(&self, old: usize) -> bool {
+        let is_twin = |(other, definition): (&usize, &Definition)| {
+            *other != old
+                && definition.id == self.old.definitions[&old].id
+                && !self.fed_now(*other).is_disjoint(&self.fed_now(old))
+        };
+        self.old.definitions.iter().any(is_twin)
+    }
+
     /// The inserts of the new plan into the tables that a saved node fed.
     pub(super) fn fed_now(&self, old: usize) -> BTreeSet<usize> {
         let was_fed = |saved: &[usize]| saved.iter().any(|insert| self.old.feeds[old].contains(insert));
         self.targets.iter().filter(|(_, saved)| was_fed(saved)).map(|(new, _)| *new).collect()
     }
 
-    /// Has a stage computed again, if that gives the result that it had.
-    fn rebuild(&mut self, new: usize) -> bool {
-        let (op, refill) = (&self.new.node(new).op, self.refill(new, true));
-        if refill.gap.is_some() || !ignores_order(op) {
-            return false;
-        }
-        self.replays.extend(refill.edges);
-        self.report.add(Fate::Rebuilt, self.describe_new(new));
-        let width = self.new.input(new, 0).1.columns.len();
-        if let (Op::Rank(_), Some(Definition { columns, keys, .. })) = (op, self.new.definitions.get_mut(&new)) {
-            // Ties may be decided differently, so a place may get another row.
-            for column in columns[..width].iter_mut().filter(|column| !keys.contains(column)) {
-                *column = self.terms.of("ranked again", [*column]);
-            }
-        }
-        true
-    }
-
-    /// Without `wants_all`, only rows that may be retracted are replayed.
-    pub(super) fn refill(&self, consumer: usize, wants_all: bool) -> Refill {
-        let mut refill = Refill { edges: Vec::new(), gap: None, retracting: Vec::new() };
-        for route in self.new.routes_to(consumer) {
-            let producer = self.new.node(route.producer);
-            let is_complete = match self.starts[&route.producer] {
-                Start::Rebuilt(_) => true,
-                Start::New { is_complete } => is_complete,
-                Start::Kept(_) if (wants_all || producer.updating) && self.is_replayable(route) => {
-                    refill.edges.push(route.edge);
-                    self.has_whole_result(producer)
-                }
-                Start::Kept(_) => {
-                    refill.retracting.extend(producer.updating.then_some(route.producer));
-                    false
-                }
-            };
-            refill.gap = refill.gap.or((!is_complete).then_some(route.producer));
-        }
-        refill
-    }
-
-    /// Replayed rows have no event time, and come in the order of their keys.
-    fn is_replayable(&self, route: &Route) -> bool {
-        let (producer, consumer) = (self.new.node(route.producer), &self.new.node(route.consumer).op);
-        let takes_them = match consumer {
-            Op::Insert(_) => true,
-            _ if self.retracts_unstored_rows(producer) => false,
-            Op::Group(_) | Op::LookupJoin(_) if producer.updating => true,
-            other => ignores_order(other),
-        };
-        let has_windows = route.steps.iter().any(|(at, _)| matches!(self.new.node(*at).op, Op::AssignWindows(_)));
-        can_replay(&producer.op) && takes_them && !has_windows
-    }
-
-    /// An outer join emits a row whose key is `NULL` without storing it.
-    fn retracts_unstored_rows(&self, node: &Node) -> bool {
-        let Op::Join(join) = &node.op else { return false };
-        let outer = match join.join_type {
-            JoinType::Inner | JoinType::Semi => &[][..],
-            JoinType::Left | JoinType::Anti => &node.inputs[..1],
-            JoinType::Right => &node.inputs[1..],
-            JoinType::Full => &node.inputs,
-        };
-        outer.iter().any(|side| self.new.node(*side).updating)
-    }
-
-    fn has_whole_result(&self, node: &Node) -> bool {
-        match node.op {
-            Op::Normalize(_) => true,
-            Op::Join(Join { join_type, .. }) if join_type != JoinType::Inner => false,
-            _ => self.old.plan.state_ttl_ms.is_none_or(|ttl| ttl == 0),
-        }
-    }
-
     /// Reports a saved node whose state a table no longer gets. Only that of a removed insert may go unasked.
     fn check_claimed(&mut self, old: usize) {
         let continues = |start: &Start| [Start::Kept(old), Start::Rebuilt(old)].contains(start);
         let successors: Vec<usize> = self.starts.iter().filter(|(_, it)| continues(it)).map(|(new, _)| *new).collect();
+        if successors
+            .windows(2)
+            .any(|pair| self.new.definitions[&pair[0]].ignored != self.new.definitions[&pair[1]].ignored)
+        {
+            let cause =
+                format!("the state of {} would continue behind several filters", self.describe_new(successors[0]));
+            self.report.errors.push((cause, format!("RESET '{IGNORE_FILTERS}'")));
+        }
         let reached = successors.iter().flat_map(|new| &self.new.feeds[*new]);
         let served: BTreeSet<&Vec<usize>> = reached.filter_map(|insert| self.targets.get(insert)).collect();
         let deprived = self.fed_now(old).into_iter().find(|insert| !served.contains(&self.targets[insert]));

@@ -2,8 +2,9 @@
 
 use crate::data::{SqlType, Value};
 use crate::expr::Expr;
+use crate::tables::Table;
 use foldhash::HashMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) type Id = usize;
 
@@ -32,6 +33,8 @@ struct Term {
 pub(super) struct Terms {
     terms: Vec<Term>,
     ids: HashMap<(Head, Vec<Id>), Id>,
+    /// The first name of each table that is looked up, by its options.
+    lookups: BTreeMap<BTreeMap<String, String>, String>,
 }
 
 impl Terms {
@@ -76,6 +79,19 @@ impl Terms {
     /// The parts of a condition, whatever their order.
     pub(super) fn conjuncts(&mut self, condition: Option<&Expr>, columns: &[Id]) -> BTreeSet<Id> {
         condition.cloned().into_iter().flat_map(Expr::conjuncts).map(|part| self.expr(&part, columns)).collect()
+    }
+
+    /// The name of a lookup table, or the one that it had before it was renamed.
+    pub(super) fn lookup_name(&mut self, table: &Table) -> &str {
+        let mut options = table.options.clone();
+        if table.connector() == "keystead" {
+            options.entry("map".to_owned()).or_insert_with(|| table.name.clone());
+        }
+        self.lookups.entry(options).or_insert_with(|| table.name.clone())
+    }
+
+    pub(super) fn is_null(&self, id: Id) -> bool {
+        matches!(self.terms[id].head, Head::Literal(Value::Null, _))
     }
 
     pub(super) fn text(&self, id: Id) -> &str {

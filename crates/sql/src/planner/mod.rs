@@ -68,6 +68,7 @@ pub fn plan(
         let no_tables = Tables::new();
         let mut resolver = Resolver::new(&environment, catalog, &no_tables);
         let mut graph = Graph::new(functions);
+        graph.frames.clone_from(&settings.frames);
         let first = match statement {
             Statement::Query(query) => collect(query, &[], &mut resolver, &mut graph, parameters)?,
             Statement::Create(Create { definition: Definition::MaterializedView { columns, query }, .. }) => {

@@ -1,6 +1,6 @@
 //! The settings of `SET` that affect plans.
 
-use crate::plan::{FORMAT, Node, Op, Plan, Scan};
+use crate::plan::{FORMAT, Frame, Node, Op, Plan, Scan};
 use crate::syntax::{refuse, unknown};
 use keystead_stream::Result;
 use keystead_stream::engine::ErrorPolicy;
@@ -42,9 +42,24 @@ pub struct Settings {
     pub name: Option<String>,
     /// The text of the values that were set.
     written: BTreeMap<&'static str, String>,
+    /// The chains of `OVER` frames in a saved plan.
+    pub(super) frames: Vec<Vec<Frame>>,
 }
 
 impl Settings {
+    /// Makes the choices that a saved plan made, so that its state fits.
+    pub(crate) fn follow(&mut self, saved: &Plan) {
+        for node in &saved.nodes {
+            let mut chain = node.inputs.first().and_then(|input| self.frames.get(*input)).cloned().unwrap_or_default();
+            match &node.op {
+                Op::Over(over) => chain.push(over.frame),
+                Op::Calc { .. } => {}
+                _ => chain.clear(),
+            }
+            self.frames.push(chain);
+        }
+    }
+
     /// Changes a setting.
     pub fn set(&mut self, key: &str, value: &str) -> Result<()> {
         let bad = |remedy: &str| refuse(format!("'{value}' is not a valid value of '{key}'"), remedy);

@@ -76,6 +76,13 @@ pub(super) fn saved_plan(saved: &Metadata) -> Result<Option<Plan>> {
     (saved.kind == KIND).then(|| plan_of(&serde_json::from_str(&saved.arguments)?)).transpose()
 }
 
+/// Identifies the plan in a job's arguments.
+pub(super) fn checksum(arguments: &Json) -> u32 {
+    let mut crc = flate2::Crc::new();
+    crc.update(arguments[PLAN].as_str().unwrap_or_default().as_bytes());
+    crc.sum()
+}
+
 /// The arguments stay with the job, so the options name the one savepoint that they are for.
 pub(super) fn set_restore_options(arguments: &mut Json, saved: &Metadata, options: Options) {
     if options != Options::default() {

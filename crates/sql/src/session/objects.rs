@@ -2,6 +2,7 @@
 
 use super::access::{self, is_external};
 use super::statements::is_streaming;
+use super::views::Contents;
 use super::{Error, Outcome, Resource, Result, Role, Session};
 use crate::catalog::{Catalog, Entry};
 use crate::planner;
@@ -21,11 +22,13 @@ pub(super) struct Stored {
     /// The map that holds a materialized view's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) result: Option<Table>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) contents: Option<Contents>,
 }
 
 impl Stored {
     pub(super) fn new(entry: Entry, result: Option<Table>) -> Self {
-        Stored { format: FORMAT, entry, result }
+        Stored { format: FORMAT, entry, result, contents: None }
     }
 
     fn decode(name: &str, text: &str) -> Result<Stored> {
@@ -216,7 +219,7 @@ mod tests {
         let text = "CREATE TABLE t (id INT, ts TIMESTAMP(3), twice AS id * 2, WATERMARK FOR ts AS ts) WITH ('connector' = 'datagen')";
         let Statement::Create(create) = &crate::syntax::parse(text).expect("parses")[0] else { panic!("not CREATE") };
         let entry = planner::define(create, &Catalog::default(), &Functions::default()).expect("defined");
-        let stored = Stored { format: FORMAT, entry, result: None };
+        let stored = Stored::new(entry, None);
         assert_eq!(stored.encode().expect("encodes"), GOLDEN);
         assert_eq!(Stored::decode("t", GOLDEN), Ok(stored));
         assert!(Stored::decode("t", &GOLDEN.replace(r#""format":1"#, r#""format":2"#)).is_err());

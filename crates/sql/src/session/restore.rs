@@ -29,7 +29,7 @@ impl Session {
         Ok(Some(Savepoint { path: path.to_owned(), may_drop: is_set(IGNORE_UNCLAIMED), options, job }))
     }
 
-    fn compare(&self, savepoint: &Savepoint, plan: &Plan) -> Result<Report> {
+    pub(super) fn compare(&self, savepoint: &Savepoint, plan: &Plan) -> Result<Report> {
         let Some((metadata, saved)) = &savepoint.job else { return Ok(Report::default()) };
         Ok(evolution::compare((metadata, saved), plan, savepoint.options, &self.shared.functions)?.0)
     }

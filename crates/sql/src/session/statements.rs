@@ -146,12 +146,15 @@ impl Session {
     /// As [`Session::plan`], for a job that may start from a savepoint.
     pub(super) fn plan_from(
         &self,
-        _savepoint: Option<&Savepoint>,
+        savepoint: Option<&Savepoint>,
         statement: &Statement,
         objects: &Objects,
         parameters: &[Parameter],
     ) -> Result<Permitted> {
-        let (settings, functions) = (self.state.planning()?, &self.shared.functions);
+        let (mut settings, functions) = (self.state.planning()?, &self.shared.functions);
+        if let Some((_, saved)) = savepoint.and_then(|savepoint| savepoint.job.as_ref()) {
+            settings.follow(saved);
+        }
         let plan = planner::plan(statement, &objects.catalog, &settings, functions, parameters)?;
         self.shared.host.permit(plan, |table| objects.is_stored(table))
     }

@@ -3,7 +3,7 @@
 use super::guard::Permitted;
 use super::objects::{Objects, Stored};
 use super::restore::Savepoint;
-use super::{Error, Outcome, Result, Session};
+use super::{Error, Outcome, Result, Session, job};
 use crate::batch::MAP_CONNECTOR;
 use crate::catalog::Entry;
 use crate::plan::{Op, Plan};
@@ -11,6 +11,8 @@ use crate::planner;
 use crate::syntax::{Create, Query, Statement};
 use crate::tables::{self, Table};
 use keystead_sql_exec::evolution::{Output, RECOVERY_PATH};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// Leaves room for the prefix of a materialized view's pipeline.
 const MAX_VIEW_NAME_BYTES: usize = 90;
@@ -18,6 +20,23 @@ const MAX_VIEW_NAME_BYTES: usize = 90;
 /// The pipeline that maintains a materialized view.
 fn job_of_view(view: &str) -> String {
     format!("view-{view}")
+}
+
+/// What has written a view's map. It is stored with the definition; views of 0.1.1 lack it.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Contents {
+    /// The checksum of its job's plan.
+    plan: u32,
+    /// The columns of earlier definitions that entries may still have.
+    removed: BTreeSet<String>,
+}
+
+/// Whether a savepoint is that of the view's present definition, whose rows the map has.
+fn is_savepoint_of(savepoint: &Savepoint, view: &Stored) -> bool {
+    let Some((saved, plan)) = &savepoint.job else { return false };
+    let checksum = serde_json::from_str(&saved.arguments).ok().map(|arguments| job::checksum(&arguments));
+    plan.nodes.last().map(|end| end.op.clone()) == view.result.clone().map(Op::Insert)
+        && view.contents.as_ref().is_none_or(|contents| Some(contents.plan) == checksum)
 }
 
 /// A materialized view that has been planned.
@@ -55,22 +74,33 @@ impl Session {
             let remedy = format!("use at most {MAX_VIEW_NAME_BYTES} letters, digits, '-', '_', '.' or ':'");
             return refused(format!("{name:?} cannot name the map of a materialized view"), &remedy);
         }
-        let replaced = objects.stored(name)?.and_then(|stored| stored.result).filter(|_| create.or_replace);
+        let replaced = objects.stored(name)?.filter(|stored| create.or_replace && stored.result.is_some());
         let savepoint = self.recovery(if replaced.is_some() { Output::ReplacedView } else { Output::NewView }).await?;
-        let saved_end = savepoint.as_ref().and_then(|savepoint| savepoint.job.as_ref()?.1.nodes.last());
-        if replaced.is_some_and(|table| saved_end.is_none_or(|end| end.op != Op::Insert(table))) {
+        if replaced.as_ref().is_some_and(|view| !savepoint.as_ref().is_some_and(|it| is_savepoint_of(it, view))) {
+            let cause = format!("the materialized view {name} exists, and is replaced only from its savepoint");
             let job = job_of_view(name);
             let remedy = format!(
-                "STOP JOB '{job}' WITH SAVEPOINT and SET '{RECOVERY_PATH}' to that, or DROP MATERIALIZED VIEW first"
+                "STOP JOB '{job}' WITH SAVEPOINT and SET '{RECOVERY_PATH}' to that; to start again without its rows, DROP MATERIALIZED VIEW first"
             );
-            return refused(
-                format!("the materialized view {name} exists, and is replaced only from its savepoint"),
-                &remedy,
-            );
+            return refused(cause, &remedy);
         }
         let mut plan = Plan::clone(&*self.plan_from(savepoint.as_ref(), statement, objects, &[])?);
         let table = write_to_map(&mut plan, name, &entry)?;
-        Ok(View { plan: self.shared.host.permit(plan, |_| false)?, savepoint, stored: Stored::new(entry, Some(table)) })
+        let mut removed = BTreeSet::new();
+        if let Some((view, savepoint)) = replaced.zip(savepoint.as_ref())
+            && !self.compare(savepoint, &plan)?.rewrites_view
+        {
+            removed = view.contents.map(|contents| contents.removed).unwrap_or_default();
+            if let Some(column) = table.columns.iter().find(|column| removed.contains(&column.name)) {
+                let cause = format!("earlier rows of {name} still have a column {} that was removed", column.name);
+                return refused(cause, "give the new column another name");
+            }
+            removed.extend(view.result.into_iter().flat_map(|table| table.columns).map(|column| column.name));
+            removed.retain(|name| table.columns.iter().all(|column| column.name != *name));
+        }
+        let mut stored = Stored::new(entry, Some(table));
+        stored.contents = Some(Contents { plan: job::checksum(&job::arguments(&plan, None)?), removed });
+        Ok(View { plan: self.shared.host.permit(plan, |_| false)?, savepoint, stored })
     }
 
     /// Stores a materialized view and launches the pipeline that writes its map.

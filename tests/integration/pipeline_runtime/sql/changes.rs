@@ -1,6 +1,6 @@
 //! SQL jobs and views that are changed across a savepoint, and views that no longer follow their input.
 
-use super::{TICKS, one_peer, refusal, rows, run, sorted, text};
+use super::{TICKS, numbers, one_peer, refusal, rows, run, sorted, text};
 use crate::common::until;
 use crate::pipeline_runtime::peers::Peers;
 use keystead::Client;
@@ -90,5 +90,27 @@ async fn a_view_whose_job_does_not_run_answers_with_a_warning() {
     for (query, count) in [("SELECT * FROM counted", 1), ("SELECT * FROM counted", 1), ("SELECT 1", 0)] {
         assert_eq!(session.execute(query, &[]).await.expect("runs").warnings().len(), count);
     }
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_view_never_shows_the_values_of_another_definition() {
+    let ((grid, client), dir) = (one_peer(|builder| builder).await, tempfile::tempdir().unwrap());
+    let create = |from: &str, view: &str| {
+        format!("{from} SET 'table.dml-sync' = 'true'; CREATE OR REPLACE MATERIALIZED VIEW {view}")
+    };
+    let stop = async |view: &str| save(&client, dir.path(), &format!("STOP JOB 'view-{view}' WITH SAVEPOINT")).await;
+    let sums = |factor: i64| format!("v AS SELECT id, {factor} * SUM(id) AS s FROM numbers GROUP BY id");
+    run(&client, &create(&numbers(3), &sums(2))).await;
+    let first = stop("v").await;
+    run(&client, &create(&first, &sums(10))).await;
+    assert_eq!(sorted::<(i64,)>(&client, "SELECT s FROM v").await, [(10,), (20,), (30,)]);
+    stop("v").await;
+    assert!(refusal(&client, &create(&first, &sums(2))).await.contains("only from its savepoint"));
+
+    run(&client, &create("", "w AS SELECT 1 AS one, id AS x FROM numbers")).await;
+    run(&client, &create(&stop("w").await, "w AS SELECT 1 AS one FROM numbers")).await;
+    let reuse = create(&stop("w").await, "w AS SELECT 1 AS one, -id AS x FROM numbers");
+    assert!(refusal(&client, &reuse).await.contains("column x that was removed"));
     grid.shutdown().await;
 }

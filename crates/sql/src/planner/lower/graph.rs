@@ -4,7 +4,7 @@ use super::{fuse, properties, prune};
 use crate::data::{Column, SqlType};
 use crate::expr::Expr;
 use crate::functions::Functions;
-use crate::plan::{Node, Op};
+use crate::plan::{Frame, Node, Op};
 use keystead_stream::Result;
 
 /// What a column says about time.
@@ -60,11 +60,13 @@ impl Rel {
 pub(in crate::planner) struct Graph {
     pub(super) functions: Functions,
     pub(super) nodes: Vec<Node>,
+    /// The chains of `OVER` frames in the saved plan that this one continues.
+    pub(in crate::planner) frames: Vec<Vec<Frame>>,
 }
 
 impl Graph {
     pub(in crate::planner) fn new(functions: &Functions) -> Self {
-        Graph { functions: functions.clone(), nodes: Vec::new() }
+        Graph { functions: functions.clone(), nodes: Vec::new(), frames: Vec::new() }
     }
 
     pub(in crate::planner) fn columns(&self, node: usize) -> &[Column] {

@@ -41,15 +41,29 @@ impl Graph {
             places.push((operator, operators[operator].aggregates.len()));
             operators[operator].aggregates.push(aggregate);
         }
-        let (mut rel, mut starts) = (self.extend(&input, operands), Vec::new());
-        for over in operators {
+        let (mut rel, mut starts) = (self.extend(&input, operands), vec![0; operators.len()]);
+        for (at, over) in self.chained(operators) {
             let mut columns = self.columns(rel.node).to_vec();
-            starts.push(columns.len());
+            starts[at] = columns.len();
             columns.extend(over.aggregates.iter().map(|call| Column::new(&call.function, call.ty.clone())));
             rel.roles.resize(columns.len(), Role::Plain);
             rel.node = self.add(Op::Over(over), vec![rel.node], columns);
         }
         Ok(self.select(&rel, (0..width).chain(places.into_iter().map(|(operator, index)| starts[operator] + index))))
+    }
+
+    /// Rows wait between the operators of a chain, so those that continue from a savepoint keep their order, and added
+    /// ones follow them.
+    fn chained(&self, operators: Vec<Over>) -> Vec<(usize, Over)> {
+        let own: Vec<Frame> = operators.iter().map(|over| over.frame).collect();
+        let mut operators = Vec::from_iter(operators.into_iter().enumerate());
+        let shared = |chain: &&Vec<Frame>| own.iter().filter(|frame| chain.contains(frame)).count();
+        let is_unchanged = self.frames.iter().any(|chain| chain.ends_with(&own));
+        if let Some(saved) = self.frames.iter().max_by_key(shared).filter(|_| !is_unchanged) {
+            operators
+                .sort_by_key(|(_, over)| saved.iter().position(|frame| *frame == over.frame).unwrap_or(usize::MAX));
+        }
+        operators
     }
 
     /// Checks the call's `ORDER BY`, and says whether it is by processing time.

@@ -108,6 +108,8 @@ fn a_changed_insert_ends_as_its_reference_does() {
         "o b bi: SELECT m, id FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY m ORDER BY ts) r FROM
            (SELECT {id, id / 3 m|id / 3 m, id}, ts FROM e)) WHERE r = 1",
         // Rows that wait for the watermark.
+        "o i {ixy|iyx}: SELECT id, {SUM(a) OVER v, SUM(b) OVER w|SUM(b) OVER w, SUM(a) OVER v} FROM e
+           WINDOW v AS (PARTITION BY k ORDER BY ts ROWS 2 PRECEDING), w AS (PARTITION BY k ORDER BY ts ROWS 4 PRECEDING)",
         "o i {ixyz|izyx}: SELECT id, {LAG(a) OVER w, SUM(a) OVER w, LAG(b, 2) OVER w|LAG(b, 2) OVER w, SUM(a) OVER w, LAG(a) OVER w}
            FROM e WINDOW w AS (PARTITION BY k ORDER BY ts RANGE BETWEEN INTERVAL '20' SECOND PRECEDING AND CURRENT ROW)",
         "o i ia: SELECT id, a FROM (SELECT {id, a|a, id}, ts FROM e) ORDER BY ts",
@@ -176,6 +178,9 @@ fn other_changes_are_refused_in_the_words_of_sql() {
             "the added COUNT(*) would get retractions",
             false,
         ),
+        ("o b bx: SELECT b, SUM({a|id}) FROM u GROUP BY b", "but the query has SUM(id), which starts empty", true),
+        ("{o|p} k ka: SELECT k, a FROM u {|WHERE b = 1}", "the saved state lacks b", true),
+        ("o i ia: SELECT id, x FROM e JOIN (VALUES (1, 2)) v (k, x) ON e.{k|b} = v.k", "VALUES has ended", false),
         ("o i {i|ia}: SELECT c.id {|, c.a} FROM e JOIN c ON e.id = c.id", "its rows lack a", false),
     ] {
         let (mut job, new) = (Job::start(&inserts(&[&variant(template, 0)])), inserts(&[&variant(template, 1)]));
@@ -193,6 +198,37 @@ fn the_settings_keep_or_drop_the_state_behind_a_changed_filter() {
     let keeps = Options { ignores_filters: true, ..Options::default() };
     assert_result(&mut job.read(CUT).change(&new, keeps, false).unwrap(), &sums("b > 3 OR b > 1 AND id < 30"));
     assert_result(&mut job.change(&new, Options::default(), true).unwrap(), &sums("b > 3 AND id >= 30"));
+}
+
+#[test]
+fn ignored_filters_still_tell_branches_apart() {
+    let counts = |branches: &[u8]| {
+        let windows = "TUMBLE(TABLE e, DESCRIPTOR(ts), INTERVAL '1' MINUTE)";
+        let branch = |b| format!("SELECT {b}, SUM(a) FROM {windows} WHERE b = {b} GROUP BY window_start, window_end");
+        format!("o b ba: {}", Vec::from_iter(branches.iter().map(branch)).join(" UNION ALL "))
+    };
+    let keeps = Options { ignores_filters: true, ..Options::default() };
+    let change =
+        |old, new| Job::start(&inserts(&[&counts(old)])).read(CUT).change(&inserts(&[&counts(new)]), keeps, false);
+    assert_result(&mut change(&[1, 2], &[2, 1]).unwrap(), &counts(&[1, 2]));
+    assert!(change(&[1], &[2, 1]).is_err_and(|error| error.cause().contains("several filters")));
+}
+
+#[test]
+fn renamed_tables_keep_their_state() {
+    let script = |name: &str| {
+        format!(
+            "CREATE TABLE {name}_in (k BIGINT, pt AS PROCTIME()) WITH ('connector' = 'values', 'data' = '1;1;1');
+             CREATE TABLE {name}_map (k BIGINT PRIMARY KEY NOT ENFORCED) WITH ('connector' = 'keystead', 'map' = 'm');
+             CREATE TABLE {name} (k BIGINT PRIMARY KEY NOT ENFORCED, n BIGINT) WITH ('connector' = 'keystead', 'map' = 'o');
+             INSERT INTO {name} SELECT i.k, COUNT(*) FROM {name}_in i
+               LEFT JOIN {name}_map FOR SYSTEM_TIME AS OF i.pt m ON i.k = m.k GROUP BY i.k"
+        )
+    };
+    let mut job = Job::start(&script("a"));
+    job.harness.put("m", &7_i64, &7).unwrap();
+    let rows = job.read(2).change(&script("b"), Options::default(), false).unwrap().finish("o");
+    assert_eq!(rows, [serde_json::json!({ "k": 1, "n": 3 })]);
 }
 
 fn view(name: &str, query: &str) -> String {
@@ -244,7 +280,7 @@ fn rows_in_flight_stop_only_a_change_of_their_layout() {
         let (mut saved, _) = job.read(CUT).harness.savepoint().unwrap();
         let edge = saved.graph.inputs(saved.graph.find("group-2").unwrap()).next().unwrap();
         saved.parts[0].channels.push(Channel { edge, sender: 0, receiver: 0, end: 1 });
-        let new = plan(&inserts(&[&variant(template, 1)]));
+        let new = plan(&inserts(&[&variant(template, 1)]), None);
         let (report, _) =
             evolution::compare((&saved, &job.plan), &new, Options::default(), &Functions::default()).unwrap();
         assert_eq!(report.check(true).is_err_and(|it| it.remedy().contains("STOP JOB")), needs_drain, "{template}");

@@ -17,7 +17,7 @@ use serde_json::Value as Json;
 use std::sync::Arc;
 
 /// Plans the insert or the materialized view that ends a script.
-fn plan(script: &str) -> Plan {
+fn plan(script: &str, saved: Option<&Plan>) -> Plan {
     let (mut catalog, functions) = (Catalog::default(), Functions::default());
     let mut statements = syntax::parse(script).unwrap_or_else(|error| panic!("{script}: {error}"));
     let last = statements.pop().unwrap();
@@ -26,7 +26,9 @@ fn plan(script: &str) -> Plan {
         let entry = planner::define(&create, &catalog, &functions).unwrap();
         catalog.entries.insert(create.name.text, entry);
     }
-    let planned = planner::plan(&last, &catalog, &Settings::default(), &functions, &[]);
+    let mut settings = Settings::default();
+    saved.into_iter().for_each(|saved| settings.follow(saved));
+    let planned = planner::plan(&last, &catalog, &settings, &functions, &[]);
     let mut plan = planned.unwrap_or_else(|error| panic!("{}: {error}", script.lines().last().unwrap()));
     if let Statement::Create(create) = &last {
         assert_eq!(create.kind(), ObjectKind::MaterializedView);
@@ -42,7 +44,7 @@ struct Job {
 
 impl Job {
     fn start(script: &str) -> Job {
-        let plan = plan(script);
+        let plan = plan(script, None);
         Job {
             harness: dataflow::testing::start(&plan, &Functions::default(), Setup::batched().partitions(2)).unwrap(),
             plan,
@@ -60,7 +62,7 @@ impl Job {
     }
 
     fn change(&mut self, script: &str, options: Options, may_drop: bool) -> Result<Job> {
-        let (old, plan) = (self.plan.clone(), plan(script));
+        let (old, plan) = (self.plan.clone(), plan(script, Some(&self.plan)));
         let (mut dataflow, new) = (dataflow::build(&plan, &Functions::default())?, plan.clone());
         dataflow.set_mapper(Arc::new(move |saved, may_drop| {
             let (report, mapping) = evolution::compare((saved, &old), &new, options, &Functions::default())?;

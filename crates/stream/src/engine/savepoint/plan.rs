@@ -8,6 +8,7 @@ use super::{damaged, refused};
 use crate::engine::output::INDEX_BITS;
 use crate::engine::{Dataflow, ErrorPolicy, Graph, Node, Role, Routing, Seen, StateSpec, record::SLOTS};
 use crate::error::{Error, Result, contain};
+use crate::time::Timestamp;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -252,6 +253,10 @@ impl Plan {
         let watermarks = all.iter().map(|saved| saved.watermark);
         position.watermark = if self.awaits_one_split(old) { watermarks.min()? } else { watermarks.max()? };
         position.ended = if self.is_rescaled() { all.iter().all(|it| it.ended) } else { all[sender as usize].ended };
+        // A stage whose input had ended may get rows again, and the pipeline must wait for them.
+        if self.is_mapped && position.watermark == Timestamp::MAX {
+            (position.watermark, position.ended) = (Timestamp::MIN, false);
+        }
         position.marks = self.graph.inputs(new).map(|edge| self.broadcast_marks(edge, sender)).collect();
         Some(position)
     }

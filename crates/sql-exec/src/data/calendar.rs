@@ -114,6 +114,14 @@ pub(crate) fn parse_date(text: &str) -> Option<i64> {
     NaiveDate::from_ymd_opt(year.cast_signed(), month, day).filter(|_| year <= 9_999).map(days)
 }
 
+/// Reads `Y[-M[-D]]`, and ignores a time behind it.
+pub(crate) fn parse_partial_date(text: &str) -> Option<i64> {
+    let text = text.trim_ascii();
+    // Only four digits are a year: `5` and `10-11` are no dates.
+    let completed = |rest| text.get(..4).and_then(number).and_then(|_| parse_date(&format!("{text}{rest}")));
+    parse_date(text.split([' ', 'T']).next()?).or_else(|| ["-1", "-1-1"].into_iter().find_map(completed))
+}
+
 /// Reads `H:M:S[.fraction]`.
 pub(crate) fn parse_time(text: &str) -> Option<i64> {
     let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
@@ -137,6 +145,8 @@ pub(crate) fn parse_offset(text: &str) -> Option<i64> {
 
 /// Reads a date, and after a blank or `T` a time with an optional offset from UTC.
 pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
+    // `05-03-24` is not in the year 5.
+    text.as_bytes().get(..3).filter(|year| !year.contains(&b'-'))?;
     let Some((date, time)) = text.split_once([' ', 'T']) else { return Some(parse_date(text)? * DAY) };
     let (time, offset) = match time.find(['Z', '+', '-']) {
         Some(at) => (time[..at].trim_end(), parse_offset(&time[at..])?),

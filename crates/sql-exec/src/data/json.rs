@@ -7,6 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use keystead_stream::{Error, ErrorKind, Result};
 use serde::Serialize;
 use serde_json::value::RawValue;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Appends a value. Times are text, bytes are base64, and a map is an object if its keys are strings, else an array of
@@ -59,6 +60,25 @@ pub fn write_object(out: &mut Vec<u8>, row: &[Value], columns: &[Column]) {
 /// Appends a scalar, which cannot fail.
 fn put(out: &mut Vec<u8>, scalar: &impl Serialize) {
     let _ = serde_json::to_writer(out, scalar);
+}
+
+/// Valid JSON without blanks between its tokens, and without escapes that its strings do not need.
+pub(crate) fn minified(json: &str) -> Cow<'_, str> {
+    if !json.bytes().any(|byte| byte <= b' ' || byte == b'\\') {
+        return Cow::Borrowed(json);
+    }
+    let (mut out, mut rest) = (String::with_capacity(json.len()), json);
+    loop {
+        let (before, after) = rest.split_at(rest.find('"').unwrap_or(rest.len()));
+        out.extend(before.split_ascii_whitespace());
+        let Some(Ok(string)) = serde_json::Deserializer::from_str(after).into_iter::<&RawValue>().next() else {
+            return Cow::Owned(out + after);
+        };
+        let string = string.get();
+        let rewritten = || serde_json::to_string(&serde_json::from_str::<String>(string).ok()?).ok();
+        out.push_str(string.contains('\\').then(rewritten).flatten().as_deref().unwrap_or(string));
+        rest = &after[string.len()..];
+    }
 }
 
 /// Reads what [`write_json`] writes. A number or boolean may also be a string, and a decimal a number.

@@ -51,7 +51,7 @@ pub fn cast_value(value: &Value, from: &SqlType, to: &SqlType) -> Result<Value> 
     match (value, to) {
         (Value::Null, _) => Ok(Value::Null),
         (_, SqlType::String) => Ok(Value::Text(to_text(value, from))),
-        (Value::Text(text), _) => parse_text(text, to),
+        (Value::Text(text), _) => parse_text(text, to).or_else(|error| rare_form(text.trim_ascii(), to).ok_or(error)),
         (Value::Bytes(_), SqlType::Bytes) => Ok(value.clone()),
         (Value::List(parts), _) if to.is_nested() => {
             let part = |(at, part)| cast_value(part, part_type(from, at), part_type(to, at));
@@ -61,6 +61,22 @@ pub fn cast_value(value: &Value, from: &SqlType, to: &SqlType) -> Result<Value> 
             Error::failed(format!("{} is out of the range of {to}", quoted(&to_text(value, from))))
                 .with_remedy("cast to a wider type, or use TRY_CAST to get NULL for it")
         }),
+    }
+}
+
+/// Reads the forms of text that Flink's casts take, but its literals and formats do not.
+fn rare_form(text: &str, to: &SqlType) -> Option<Value> {
+    match to {
+        SqlType::Date => calendar::parse_partial_date(text).map(Value::Int),
+        SqlType::Time => {
+            [":0", ":0:0"].iter().find_map(|rest| calendar::parse_time(&format!("{text}{rest}"))).map(Value::Int)
+        }
+        SqlType::Timestamp(_) => Some(Value::Int((calendar::parse_date(text.strip_suffix(" 24:00:00")?)? + 1) * DAY)),
+        _ => {
+            let fraction = text.strip_prefix(['+', '-']).unwrap_or(text).strip_prefix('.')?;
+            let is_number = !fraction.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());
+            (is_number && to.is_integer()).then_some(Value::Int(0))
+        }
     }
 }
 

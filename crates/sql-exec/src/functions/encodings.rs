@@ -41,7 +41,10 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["url_encode"], |site| site.function(&[Text], 1, Text, |a| limited(url_encode(a.text(0))))),
     function(&["url_decode"], |site| site.function(&[Text], 1, Text, |a| Ok(text(url_decode(a.text(0)))))),
     function(&["parse_url"], |site| {
-        site.function(&[Text, Text, Text], 2, Text, |a| Ok(text(url_part(a.text(0), a.text(1), a.optional_text(2)))))
+        site.function(&[Text, Text, Text], 2, Text, |a| {
+            let part = url_part(a.text(0), a.text(1), a.optional_text(2));
+            Ok(if a.text(1) == "PROTOCOL" { text(part.map(str::to_lowercase)) } else { text(part) })
+        })
     }),
     function(&["md5"], |site| digest(site, 1, digest_of::<md5::Md5>)),
     function(&["sha1"], |site| digest(site, 1, digest_of::<sha1::Sha1>)),
@@ -127,9 +130,14 @@ fn url_decode(text: &str) -> Option<String> {
 fn url_part<'a>(url: &'a str, part: &str, key: Option<&str>) -> Option<&'a str> {
     let cut =
         |text: &'a str, at| text.split_once::<char>(at).map_or((text, None), |(before, after)| (before, Some(after)));
-    let (protocol, rest) = url.split_once("://")?;
+    let (protocol, rest) = url.trim_ascii().split_once(':')?;
+    // `jdbc:mysql://host` has a protocol of two parts.
+    let is_protocol = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.:".contains(&byte));
+    let with_host = url.trim_ascii().split_once("://").filter(|(name, _)| !name.is_empty() && is_protocol(name));
+    let is_known = ["file", "mailto", "http", "https", "ftp"].iter().any(|known| known.eq_ignore_ascii_case(protocol));
+    let (protocol, rest) = with_host.or(is_known.then_some((protocol, rest)))?;
     let (rest, reference) = cut(rest, '#');
-    let (authority, file) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (authority, file) = rest.split_at(with_host.map_or(0, |_| rest.find(['/', '?']).unwrap_or(rest.len())));
     let (path, query) = cut(file, '?');
     let (user, address) = authority.rsplit_once('@').map_or((None, authority), |(user, address)| (Some(user), address));
     match (part, key) {
@@ -142,7 +150,7 @@ fn url_part<'a>(url: &'a str, part: &str, key: Option<&str>) -> Option<&'a str> 
         ("REF", None) => reference,
         ("PROTOCOL", None) => Some(protocol),
         ("FILE", None) => Some(file),
-        ("AUTHORITY", None) => Some(authority),
+        ("AUTHORITY", None) => with_host.map(|_| authority),
         ("USERINFO", None) => user,
         _ => None,
     }

@@ -4,7 +4,7 @@ use super::json_path::{Path, elements, members};
 use super::library::{Builtin, function, syntax};
 use super::site::{Args, Bound, Site, check_length, text};
 use crate::data::SqlType::{Boolean, String as Text};
-use crate::data::json::write_json;
+use crate::data::json::{minified, write_json};
 use crate::data::text::{part_type, quoted, to_text};
 use crate::data::{SqlType, Value, calendar};
 use keystead_stream::{Error, Result};
@@ -69,7 +69,8 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     }),
     function(&["json_unquote"], |site| {
         site.function(&[Text], 1, Text, |a| {
-            Ok(serde_json::from_str(a.text(0)).map_or_else(|_| a.value(0).clone(), Value::Text))
+            let json = Some(a.text(0)).filter(|json| json.starts_with('"') && json.ends_with('"'));
+            Ok(json.and_then(|json| serde_json::from_str(json).ok()).map_or_else(|| a.value(0).clone(), Value::Text))
         })
     }),
 ];
@@ -112,7 +113,7 @@ fn compact(json: &RawValue, depth: usize) -> Option<String> {
         Some(b'[') => {
             elements(json)?.into_iter().map(inner).collect::<Option<Vec<_>>>().map(|all| array(all.into_iter()))
         }
-        _ => Some(json.get().to_owned()),
+        _ => Some(minified(json.get()).into_owned()),
     }
 }
 
@@ -174,8 +175,10 @@ fn query(site: &Site<'_>, result: SqlType, read: fn(&[&RawValue], bool) -> Optio
     let kernel = move |a: Args<'_>| {
         let (Some(json), Some(source)) = (a.optional_text(0), a.optional_text(1)) else { return Ok(Value::Null) };
         path.with(source, |path| {
-            let found = parse(json).map(|json| path.find(json));
-            let is_empty = found.is_some() && path.is_lax;
+            let document = parse(json);
+            let is_null = document.is_some_and(|json| json.get() == "null");
+            let (found, is_empty) =
+                (document.filter(|_| !is_null).and_then(|json| path.find(json)), path.is_lax && !is_null);
             let found = found.filter(|found| path.finds_many() || found.iter().any(|json| json.get() != "null"));
             let default = || a.values().nth(if is_empty { 2 } else { 3 }).unwrap_or(&nothing).clone();
             Ok(found.and_then(|found| read(&found, path.finds_many())).unwrap_or_else(default))

@@ -44,7 +44,9 @@ impl Path {
                 match inside.chars().next()? {
                     quote @ ('\'' | '"') => {
                         let (name, after) = inside[1..].split_once(quote)?;
-                        (Step::Member(name.to_owned()), after.strip_prefix(']')?)
+                        let unescaped =
+                            serde_json::from_str(&format!("\"{name}\"")).unwrap_or_else(|_| name.to_owned());
+                        (Step::Member(unescaped), after.strip_prefix(']')?)
                     }
                     _ => match inside.split_once(']')? {
                         ("*", after) => (Step::All, after),
@@ -70,18 +72,29 @@ impl Path {
         self.steps.iter().any(|step| matches!(step, Step::All))
     }
 
-    pub(super) fn find<'a>(&self, root: &'a RawValue) -> Vec<&'a RawValue> {
+    /// `None` if a strict path does not fit the document before its first `*`.
+    pub(super) fn find<'a>(&self, root: &'a RawValue) -> Option<Vec<&'a RawValue>> {
         let take = |json: &'a RawValue, step: &Step| match step {
             Step::Member(name) => Some(vec![members(json)?.remove(name)?]),
             Step::Index(index) => {
                 let all = elements(json)?;
-                let at = usize::try_from(if *index < 0 { index + all.len() as i64 } else { *index }).ok()?;
-                Some(vec![*all.get(at)?])
+                let at = usize::try_from(if *index < 0 { index + all.len() as i64 } else { *index }).ok();
+                Some(at.and_then(|at| all.get(at).copied()).into_iter().collect())
             }
-            Step::All => elements(json).or_else(|| Some(members(json)?.into_values().collect())),
+            Step::All => elements(json).or_else(|| {
+                // The members keep the order of the text.
+                let mut values: Vec<_> = members(json).unwrap_or_default().into_values().collect();
+                values.sort_by_key(|value| value.get().as_ptr());
+                Some(values)
+            }),
         };
-        self.steps
-            .iter()
-            .fold(vec![root], |found, step| found.into_iter().filter_map(|json| take(json, step)).flatten().collect())
+        let mut may_miss = self.is_lax;
+        self.steps.iter().try_fold(vec![root], |found, step| {
+            may_miss |= matches!(step, Step::All);
+            match found[..] {
+                [json] if !may_miss => take(json, step),
+                _ => Some(found.into_iter().filter_map(|json| take(json, step)).flatten().collect()),
+            }
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! The table of built-in scalar functions. Each is declared once, in the `FUNCTIONS` of the file that implements it.
 
 use super::site::{Bound, Site};
-use super::{arithmetic, clock, collections, encodings, json, logic, math, patterns, strings, temporal};
+use super::{arithmetic, clock, collections, encodings, json, logic, math, patterns, strings, temporal, time_text};
 use keystead_stream::Result;
 
 /// Checks a call's arguments and chooses its code. It runs once for each call in a query, not for each row.
@@ -26,7 +26,7 @@ pub(super) const fn syntax(names: &'static [&'static str], bind: Bind) -> Builti
     Builtin { names, bind, is_listed: false }
 }
 
-static LIBRARY: [&[Builtin]; 10] = [
+static LIBRARY: [&[Builtin]; 11] = [
     logic::FUNCTIONS,
     arithmetic::FUNCTIONS,
     math::FUNCTIONS,
@@ -34,6 +34,7 @@ static LIBRARY: [&[Builtin]; 10] = [
     patterns::FUNCTIONS,
     encodings::FUNCTIONS,
     temporal::FUNCTIONS,
+    time_text::FUNCTIONS,
     clock::FUNCTIONS,
     collections::FUNCTIONS,
     json::FUNCTIONS,

@@ -9,6 +9,7 @@ pub mod cast;
 pub mod clock;
 mod collections;
 mod encodings;
+mod java_regex;
 mod java_time;
 mod json;
 mod json_path;
@@ -16,9 +17,14 @@ mod library;
 mod logic;
 mod math;
 mod patterns;
+#[doc(hidden)]
+pub mod postgres;
 mod site;
 mod strings;
 mod temporal;
+mod time_text;
+mod to_char;
+mod zones;
 
 pub(crate) use site::{Args, Kernel};
 

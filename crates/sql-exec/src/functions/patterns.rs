@@ -1,128 +1,88 @@
 //! `LIKE`, `SIMILAR TO` and regular expressions. Matching takes time linear in the text.
 
+use super::java_regex::{JavaRegex, compile};
 use super::library::{Builtin, function, syntax};
-use super::site::{Bound, Site, check_length, text};
+use super::site::{Args, Bound, Site, check_length, text};
 use super::strings::length;
 use crate::data::SqlType::{BigInt, Boolean, Int, String as Text};
 use crate::data::text::quoted;
 use crate::data::{SqlType, Value};
 use keystead_stream::{Error, Result};
-use regex::{Regex, RegexBuilder};
-
-/// The memory of one compiled pattern.
-const MAX_COMPILED_BYTES: usize = 4 << 20;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     syntax(&["like"], |site| like(site, "s", false)),
     syntax(&["ilike"], |site| like(site, "si", false)),
     syntax(&["similar_to"], |site| like(site, "s", true)),
-    function(&["regexp"], |site| of_matches(site, Boolean, |regex, text| Value::Bool(regex.is_match(text)))),
+    function(&["regexp"], |site| with_regex(site, &[], Boolean, |regex, a| regex.is_match(a.text(0)).map(Value::Bool))),
     function(&["regexp_count"], |site| {
-        of_matches(site, Int, |regex, text| Value::Int(regex.find_iter(text).count() as i64))
-    }),
-    function(&["regexp_substr"], |site| {
-        of_matches(site, Text, |regex, all| text(regex.find(all).map(|found| found.as_str())))
+        with_regex(site, &[], Int, |regex, a| {
+            regex.all(a.text(0), 0).try_fold(0, |count, found| found.map(|_| count + 1)).map(Value::Int)
+        })
     }),
     function(&["regexp_instr"], |site| {
-        let position = |regex: &Regex, text: &str| {
-            Value::Int(regex.find(text).map_or(0, |found| length(&text[..found.start()]) + 1))
-        };
-        of_matches(site, Int, position)
-    }),
-    function(&["regexp_extract"], |site| {
-        let regex = site.prepare(1, java_regex)?;
-        site.function(&[Text, Text, BigInt], 2, Text, move |a| {
-            regex.with(a.text(1), |regex| {
-                let found = usize::try_from(a.int(2)).ok().and_then(|group| match group {
-                    0 => regex.find(a.text(0)),
-                    _ => regex.captures(a.text(0))?.get(group),
-                });
-                Ok(text(found.map(|found| found.as_str())))
-            })
+        with_regex(site, &[], Int, |regex, a| {
+            Ok(Value::Int(regex.first(a.text(0), 0)?.map_or(0, |found| length(&a.text(0)[..found.range.start]) + 1)))
         })
     }),
-    function(&["regexp_extract_all"], |site| {
-        let regex = site.prepare(1, java_regex)?;
-        site.function(&[Text, Text, BigInt], 2, SqlType::Array(Box::new(Text)), move |a| {
-            regex.with(a.text(1), |regex| {
-                let group =
-                    usize::try_from(a.optional_int(2).unwrap_or(1)).ok().filter(|at| *at < regex.captures_len());
-                Ok(group.map_or(Value::Null, |group| {
-                    let all = regex.captures_iter(a.text(0));
-                    Value::List(all.map(|groups| text(groups.get(group).map(|found| found.as_str()))).collect())
-                }))
-            })
-        })
-    }),
+    function(&["regexp_substr"], |site| with_regex(site, &[], Text, extract)),
+    function(&["regexp_extract"], |site| with_regex(site, &[BigInt], Text, extract)),
+    function(&["regexp_extract_all"], |site| with_regex(site, &[BigInt], SqlType::Array(Box::new(Text)), extract_all)),
     function(&["regexp_replace"], |site| {
-        let regex = site.prepare(1, java_regex)?;
-        site.function(&[Text, Text, Text], 3, Text, move |a| {
-            regex.with(a.text(1), |regex| {
-                let mut replaced = String::with_capacity(a.text(0).len());
-                for (at, kept) in regex.split(a.text(0)).enumerate() {
-                    replaced.extend([if at > 0 { a.text(2) } else { "" }, kept]);
-                    check_length(replaced.len())?;
-                }
-                Ok(Value::Text(replaced))
-            })
-        })
+        site.count(|count| count == 3)?;
+        with_regex(site, &[Text], Text, replace)
     }),
     function(&["str_to_map"], |site| {
-        let regex = site.prepare(1, java_regex)?;
-        let within = site.prepare(2, java_regex)?;
+        let (between, within) = (site.prepare(1, JavaRegex::new)?, site.prepare(2, JavaRegex::new)?);
         site.function(&[Text, Text, Text], 1, SqlType::Map(Box::new(Text), Box::new(Text)), move |a| {
-            regex.with(a.optional_text(1).unwrap_or(","), |between| {
-                within.with(a.optional_text(2).unwrap_or("="), |within| {
-                    let entry = |entry| {
-                        let mut parts = within.splitn(entry, 2);
-                        (text(parts.next()), text(parts.next()))
-                    };
-                    super::collections::map(between.split(a.text(0)).map(entry))
-                })
+            between.with(a.optional_text(1).unwrap_or(","), |between| {
+                within.with(a.optional_text(2).unwrap_or("="), |within| to_map(a.text(0), between, within))
             })
         })
     }),
 ];
 
-/// A function of a text and a regular expression.
-fn of_matches(site: &Site<'_>, result: SqlType, read: fn(&Regex, &str) -> Value) -> Result<Bound> {
-    let regex = site.prepare(1, java_regex)?;
-    site.function(&[Text, Text], 2, result, move |a| regex.with(a.text(1), |regex| Ok(read(regex, a.text(0)))))
-}
-
-fn compile(regex: &str, source: &str) -> Result<Regex> {
-    RegexBuilder::new(regex).size_limit(MAX_COMPILED_BYTES).build().map_err(|error| {
-        let error = error.to_string();
-        let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        Error::failed(format!("the pattern {} is not valid: {reason}", quoted(source)))
+/// A function of a text, a regular expression and these optional parameters.
+fn with_regex(
+    site: &Site<'_>,
+    optional: &[SqlType],
+    result: SqlType,
+    kernel: fn(&JavaRegex, Args<'_>) -> Result<Value>,
+) -> Result<Bound> {
+    let regex = site.prepare(1, JavaRegex::new)?;
+    site.function(&[&[Text, Text], optional].concat(), 2, result, move |a| {
+        regex.with(a.text(1), |regex| kernel(regex, a))
     })
 }
 
-/// In Java `\d`, `\w` and `\s` are ASCII, and `\Q...\E` quotes.
-fn java_regex(source: &str) -> Result<Regex> {
-    let (mut regex, mut rest) = (String::new(), source);
-    while let Some((before, after)) = rest.split_once('\\') {
-        let mut letters = after.chars();
-        let letter = letters.next();
-        regex.push_str(before);
-        rest = letters.as_str();
-        match letter {
-            Some('d') => regex.push_str("[0-9]"),
-            Some('D') => regex.push_str("[^0-9]"),
-            Some('w') => regex.push_str("[[:word:]]"),
-            Some('W') => regex.push_str("[[:^word:]]"),
-            Some('s') => regex.push_str("[[:space:]]"),
-            Some('S') => regex.push_str("[[:^space:]]"),
-            Some(plain @ ('<' | '>')) => regex.push(plain),
-            Some('Q') => {
-                let (plain, after) = rest.split_once("\\E").unwrap_or((rest, ""));
-                regex.push_str(&regex::escape(plain));
-                rest = after;
-            }
-            other => regex.extend(['\\'].into_iter().chain(other)),
-        }
+fn extract(regex: &JavaRegex, a: Args<'_>) -> Result<Value> {
+    let Ok(group) = usize::try_from(a.int(2)) else { return Ok(Value::Null) };
+    Ok(text(regex.first(a.text(0), group)?.and_then(|found| found.group)))
+}
+
+fn extract_all(regex: &JavaRegex, a: Args<'_>) -> Result<Value> {
+    let group = usize::try_from(a.optional_int(2).unwrap_or(1)).ok().filter(|group| regex.has_group(*group));
+    let Some(group) = group else { return Ok(Value::Null) };
+    regex.all(a.text(0), group).map(|found| Ok(text(found?.group))).collect::<Result<_>>().map(Value::List)
+}
+
+fn replace(regex: &JavaRegex, a: Args<'_>) -> Result<Value> {
+    let (mut replaced, mut start) = (String::with_capacity(a.text(0).len()), 0);
+    for found in regex.all(a.text(0), 0) {
+        let range = found?.range;
+        replaced.extend([&a.text(0)[start..range.start], a.text(2)]);
+        check_length(replaced.len())?;
+        start = range.end;
     }
-    compile(&(regex + rest), source)
+    replaced.push_str(&a.text(0)[start..]);
+    check_length(replaced.len()).map(|()| Value::Text(replaced))
+}
+
+/// Empty entries at the end do not count.
+fn to_map(all: &str, between: &JavaRegex, within: &JavaRegex) -> Result<Value> {
+    let mut entries = between.split(all, usize::MAX)?;
+    entries.truncate(entries.iter().rposition(|entry| !entry.is_empty()).map_or(0, |last| last + 1));
+    let entry = |entry| within.split(entry, 2).map(|parts| (text(parts.first().copied()), text(parts.get(1).copied())));
+    super::collections::map(entries.into_iter().map(entry).collect::<Result<Vec<_>>>()?.into_iter())
 }
 
 /// Matches with a regular expression that has these flags.
@@ -139,6 +99,16 @@ fn like(site: &Site<'_>, flags: &'static str, is_similar: bool) -> Result<Bound>
                 _ if Some(letter) == escape => {
                     let cause = || Error::failed(format!("the pattern {} ends with its escape", quoted(pattern)));
                     regex.push_str(&regex::escape(&letters.next().ok_or_else(cause)?.to_string()));
+                }
+                // SQL writes the names of classes in upper case.
+                '[' if is_similar && letters.as_str().starts_with(':') => {
+                    let after = letters.as_str()[1..].trim_start_matches(|next: char| next.is_ascii_uppercase());
+                    regex.push('[');
+                    if after.starts_with(":]") {
+                        let name = &letters.as_str()[..letters.as_str().len() - after.len()];
+                        regex.push_str(&name.to_lowercase().replace("whitespace", "space"));
+                        letters = after.chars();
+                    }
                 }
                 '%' => regex.push_str(".*"),
                 '_' => regex.push('.'),

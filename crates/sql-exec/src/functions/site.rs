@@ -123,6 +123,11 @@ impl<'a> Site<'a> {
         self.arguments.get(at)?.constant()
     }
 
+    /// A string constant of a statement that is being planned. A check of it cannot keep a stored plan from running.
+    pub(super) fn planned_text(&self, at: usize) -> Option<&'a str> {
+        if let Value::Text(text) = self.constant(at).filter(|_| !self.is_evaluated)? { Some(text) } else { None }
+    }
+
     /// A string constant in upper case, such as a unit of time.
     pub(super) fn keyword(&self, at: usize) -> Result<String> {
         match self.constant(at) {

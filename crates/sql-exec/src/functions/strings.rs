@@ -3,8 +3,10 @@
 use super::library::{Builtin, function};
 use super::site::{Args, Bound, Site, check_length, text};
 use crate::data::SqlType::{BigInt, Boolean, Int, String as Text};
-use crate::data::{SqlType, Value, decimal};
+use crate::data::{SqlType, Value};
 use keystead_stream::Result;
+use regex::Regex;
+use std::sync::LazyLock;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["||", "concat"], |site| {
@@ -71,8 +73,9 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
         site.function(&[Text, Text, Text], 3, Text, |a| {
             let place = |letter| a.text(1).chars().position(|from| from == letter);
             let translate = |letter| place(letter).map_or(Some(letter), |at| a.text(2).chars().nth(at));
-            Ok(Value::Text(a.text(0).chars().filter_map(translate).collect()))
+            Ok(text(a.optional_text(0).map(|all| all.chars().filter_map(translate).collect::<String>())))
         })
+        .map(Bound::with_nulls)
     }),
     function(&["locate"], |site| {
         site.function(&[Text, Text, BigInt], 2, Int, |a| Ok(locate(a.text(0), a.text(1), a.int(2))))
@@ -93,7 +96,7 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
             let at = usize::try_from(a.int(2)).ok().filter(|_| !a.text(0).is_empty());
             let mut letters = a.text(1).chars();
             Ok(text(at.and_then(|at| match (letters.next(), letters.next()) {
-                (None, _) => a.text(0).split(char::is_whitespace).nth(at),
+                (None, _) => a.text(0).split(is_breaking_space).nth(at),
                 (Some(letter), None) => a.text(0).split(letter).nth(at),
                 _ => a.text(0).split(a.text(1)).nth(at),
             })))
@@ -101,7 +104,8 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     }),
     function(&["split"], |site| {
         site.function(&[Text, Text], 2, SqlType::Array(Box::new(Text)), |a| {
-            let parts = a.text(0).split(a.text(1)).filter(|part| !part.is_empty() || !a.text(1).is_empty());
+            let keeps_empty = !a.text(0).is_empty() && !a.text(1).is_empty();
+            let parts = a.text(0).split(a.text(1)).filter(|part| keeps_empty || !part.is_empty());
             Ok(Value::List(parts.map(|part| text(Some(part))).collect()))
         })
     }),
@@ -118,12 +122,33 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
         })
         .map(Bound::with_nulls)
     }),
-    function(&["is_decimal"], |site| {
-        is(site, |text| decimal::parse(text, 38, 0).is_some() || text.parse::<f64>().is_ok_and(f64::is_finite))
-    }),
-    function(&["is_digit"], |site| is(site, |text| text.bytes().all(|byte| byte.is_ascii_digit()))),
-    function(&["is_alpha"], |site| is(site, |text| text.chars().all(char::is_alphabetic))),
+    function(&["is_decimal"], |site| is(site, is_number)),
+    function(&["is_digit"], |site| is(site, |text| consists_of(text, u8::is_ascii_digit, &DIGITS))),
+    function(&["is_alpha"], |site| is(site, |text| consists_of(text, u8::is_ascii_alphabetic, &LETTERS))),
 ];
+
+/// Matches a text of one Unicode category. The standard library tests only wider properties.
+type Category = LazyLock<Option<Regex>>;
+
+static DIGITS: Category = LazyLock::new(|| Regex::new(r"^\d+$").ok());
+static LETTERS: Category = LazyLock::new(|| Regex::new(r"^\pL+$").ok());
+
+fn consists_of(text: &str, ascii: impl Fn(&u8) -> bool, category: &Category) -> bool {
+    match text.is_ascii() {
+        true => text.as_bytes().iter().all(ascii),
+        false => category.as_ref().is_some_and(|regex| regex.is_match(text)),
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    let text = text.trim_ascii();
+    let word = text.trim_start_matches(['+', '-']);
+    text.parse::<f64>().is_ok() && (!word.starts_with(char::is_alphabetic) || matches!(word, "NaN" | "Infinity"))
+}
+
+fn is_breaking_space(letter: char) -> bool {
+    letter.is_whitespace() && !matches!(letter, '\u{85}' | '\u{A0}' | '\u{2007}' | '\u{202F}')
+}
 
 fn unary(site: &Site<'_>, change: fn(&str) -> String) -> Result<Bound> {
     site.function(&[Text], 1, Text, move |a| Ok(Value::Text(change(a.text(0)))))
@@ -189,6 +214,6 @@ fn pad(a: Args<'_>, is_left: bool) -> Result<Value> {
 }
 
 fn locate(wanted: &str, text: &str, from: i64) -> Value {
-    let (before, rest) = split(text, from.saturating_sub(1));
+    let (before, rest) = split(text, if wanted.is_empty() { 0 } else { from.saturating_sub(1) });
     Value::Int(rest.find(wanted).map_or(0, |at| length(before) + length(&rest[..at]) + 1))
 }

@@ -1,14 +1,12 @@
 //! Functions of dates and times. The session's time zone is UTC.
 
-use super::java_time::Pattern;
-use super::library::{Builtin, function};
-use super::site::{Bound, Site, overflow, text};
+use super::library::{Builtin, function, syntax};
+use super::site::{Bound, Site, overflow};
 use crate::data::SqlType::{BigInt, Date, IntervalDay, IntervalMonth, String as Text, Time, Timestamp};
 use crate::data::calendar::unit;
 use crate::data::calendar::{self, DAY, HOUR, MILLISECOND, MINUTE, SECOND};
 use crate::data::{SqlType, Value};
-use arrow::array::timezone::Tz;
-use chrono::{DateTime, Datelike, NaiveDate, Offset, TimeZone};
+use chrono::{Datelike, NaiveDate};
 use keystead_stream::Result;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
@@ -21,21 +19,7 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["dayofweek"], |site| extract(site, "DOW", 0)),
     function(&["timestampadd"], add),
     function(&["timestampdiff"], difference),
-    function(&["date_format"], |site| match site.types.first() {
-        Some(ty @ (Text | Timestamp(_))) => format(site, ty.clone(), 1, 2),
-        _ => format(site, Timestamp(3), 1, 2),
-    }),
-    function(&["from_unixtime"], |site| format(site, BigInt, SECOND, 1)),
-    function(&["to_timestamp"], |site| parse(site, Timestamp(3))),
-    function(&["to_timestamp_ltz"], |site| match site.types.first().is_some_and(SqlType::is_numeric) {
-        true => from_epoch(site),
-        false => parse(site, Timestamp(3)),
-    }),
-    function(&["to_date"], |site| parse(site, Date)),
-    function(&["unix_timestamp"], |site| parse(site, BigInt)),
-    function(&["convert_tz"], |site| {
-        site.function(&[Text, Text, Text], 3, Text, |a| Ok(text(convert_zone(a.text(0), a.text(1), a.text(2)))))
-    }),
+    syntax(&["time_for_cast"], time_for_cast),
 ];
 
 /// The type of a date or time argument. A string constant is a timestamp.
@@ -43,6 +27,17 @@ fn time_type(site: &Site<'_>, at: usize) -> Result<SqlType> {
     match site.types.get(at) {
         Some(ty @ (Date | Time | Timestamp(_))) => Ok(ty.clone()),
         Some(Text | SqlType::Null) => Ok(Timestamp(3)),
+        _ => Err(site.mismatch()),
+    }
+}
+
+/// Prepares the operand of a cast to `TIME(digits)`, since the type has no precision that the cast could keep.
+fn time_for_cast(site: &Site<'_>) -> Result<Bound> {
+    match &site.types[..] {
+        [ty @ (Time | Timestamp(_)), _] => site.function(&[ty.clone(), BigInt], 2, Time, |a| {
+            Ok(Value::Int(calendar::truncate(a.int(0).rem_euclid(DAY), a.int(1).clamp(0, 6) as u8)))
+        }),
+        [ty, _] => Ok(Bound::new(site.types.clone(), ty.clone(), |a| Ok(a.value(0).clone()))),
         _ => Err(site.mismatch()),
     }
 }
@@ -196,37 +191,8 @@ pub(super) fn round(site: &Site<'_>, is_up: bool) -> Result<Bound> {
     })
 }
 
-const DEFAULT_PATTERN: &str = "yyyy-MM-dd HH:mm:ss";
-
-/// Formats a time of type `ty`, whose unit has `factor` microseconds.
-fn format(site: &Site<'_>, ty: SqlType, factor: i64, required: usize) -> Result<Bound> {
-    let pattern = site.prepare(1, Pattern::new)?;
-    site.function(&[ty, Text], required, Text, move |a| {
-        let micros = a.optional_text(0).map_or(a.int(0).checked_mul(factor), calendar::parse_timestamp);
-        pattern.with(a.optional_text(1).unwrap_or(DEFAULT_PATTERN), |pattern| {
-            Ok(text(micros.and_then(|micros| pattern.format(micros))))
-        })
-    })
-}
-
-fn parse(site: &Site<'_>, result: SqlType) -> Result<Bound> {
-    let pattern = site.prepare(1, Pattern::new)?;
-    site.function(&[Text, Text], 1, result.clone(), move |a| {
-        let parsed = a.optional_text(1).map(|source| pattern.with(source, |pattern| Ok(pattern.parse(a.text(0)))));
-        // As in Flink, the standard form is taken whatever the pattern.
-        let parsed = parsed.transpose()?.flatten().or_else(|| Some((calendar::parse_timestamp(a.text(0))?, 0)));
-        Ok(match (parsed, &result) {
-            (Some((local, offset)), BigInt) => Value::Int((local - offset).div_euclid(SECOND)),
-            (None, BigInt) => Value::Int(i64::MIN),
-            (Some((local, _)), Date) => Value::Int(local.div_euclid(DAY)),
-            (Some((local, _)), _) => Value::Int(calendar::truncate(local, 3)),
-            (None, _) => Value::Null,
-        })
-    })
-}
-
 /// `TO_TIMESTAMP_LTZ(number, digits)`: the number counts units with that many fractional digits.
-fn from_epoch(site: &Site<'_>) -> Result<Bound> {
+pub(super) fn from_epoch(site: &Site<'_>) -> Result<Bound> {
     let digits = if site.types.len() == 1 { Some(3) } else { site.constant(1).and_then(Value::as_int) };
     let digits = digits.filter(|digits| (0..=9).contains(digits));
     let digits = digits.ok_or_else(|| site.refuse("needs a constant from 0 to 9 as argument 2"))? as u8;
@@ -240,18 +206,4 @@ fn from_epoch(site: &Site<'_>) -> Result<Bound> {
         let micros = micros.filter(|micros| (-719_528 * DAY..2_932_897 * DAY).contains(micros));
         Ok(micros.map_or(Value::Null, |micros| Value::Int(calendar::truncate(micros, precision))))
     }))
-}
-
-fn convert_zone(text: &str, from: &str, to: &str) -> Option<String> {
-    let zone =
-        |name: &str| name.strip_prefix("GMT").filter(|offset| !offset.is_empty()).unwrap_or(name).parse::<Tz>().ok();
-    let local = DateTime::from_timestamp_micros(calendar::parse_timestamp(text)?)?.naive_utc();
-    let from = zone(from)?;
-    // A time that the clocks skipped has the offset from before the change.
-    let before = || from.offset_from_utc_datetime(&(local - chrono::TimeDelta::days(1)));
-    let utc = local - from.offset_from_local_datetime(&local).latest().unwrap_or_else(before).fix();
-    let local = utc + zone(to)?.offset_from_utc_datetime(&utc).fix();
-    let mut converted = String::new();
-    calendar::write_timestamp(&mut converted, local.and_utc().timestamp_micros(), ' ', 0);
-    Some(converted)
 }

@@ -4,6 +4,7 @@
 //! pipelines all run it.
 
 mod planner;
+mod postgres;
 pub(crate) mod udf;
 
 pub use keystead_sql_exec::functions::{AggregateFunction, Functions};
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 /// Adds the functions and Flink's typing to a session that has DataFusion's defaults.
 pub(crate) fn install(functions: &Functions, mut builder: SessionStateBuilder) -> SessionStateBuilder {
+    postgres::correct(builder.scalar_functions().get_or_insert_default());
     let scalars = functions.scalar_names().map(|name| udf::new(name, functions));
     builder.scalar_functions().get_or_insert_default().extend(scalars);
     let declared = builder.aggregate_functions().get_or_insert_default();

@@ -80,6 +80,14 @@ impl Typing {
     fn compare(&self, left: &Expr, operator: Operator, right: &Expr, schema: &DFSchema) -> Option<Expr> {
         let name = operator_name(operator)
             .filter(|_| !operator.is_numerical_operators() && operator != Operator::StringConcat)?;
+        if [left, right].iter().all(|operand| matches!(operand.get_type(schema), Ok(DataType::Map(..)))) {
+            // The order of a map's entries must not count, and this function sorts them.
+            let [first, second] = [left, right].map(|map| udf::new("map_union", &self.0).call(vec![map.clone()]));
+            return Some(match self.retype(name, &[left, right], schema) {
+                Some(_) => udf::new(name, &self.0).call(vec![first, second]),
+                None => binary_expr(first, operator, second),
+            });
+        }
         let (parameters, types) = self.retype(name, &[left, right], schema)?;
         let ([ty, other], [left_type, right_type]) = (&parameters[..], &types[..]) else { return None };
         if ty != other || ty.is_nested() || (ty.is_float() && operator != Operator::Eq) {

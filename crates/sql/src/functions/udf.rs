@@ -44,6 +44,11 @@ pub(super) fn new(name: &str, functions: &Functions) -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(Udf { name: name.to_owned(), signature, functions: functions.clone() }))
 }
 
+/// Whether it is ours. An alias such as `list_remove` leads to DataFusion's function of the same name.
+pub(crate) fn is_own(function: &ScalarUDF) -> bool {
+    function.inner().downcast_ref::<Udf>().is_some()
+}
+
 /// Our name of one of DataFusion's operators.
 pub(crate) fn operator_name(operator: Operator) -> Option<&'static str> {
     Some(match operator {

@@ -55,7 +55,7 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
         Expr::Cast { kind, expr, data_type, array: false, format: None } => {
             let name = if matches!(kind, CastKind::TryCast | CastKind::SafeCast) { "try_cast" } else { "cast" };
             match sql_type(data_type) {
-                Ok(ty) => limit_length(cast(name, take(expr), &ty), data_type),
+                Ok(ty) => limit_length(cast(name, keep_fraction(take(expr), data_type), &ty), data_type),
                 Err(_) if matches!(data_type, DataType::Custom(..) | DataType::Array(_)) => return Ok(()),
                 Err(error) => return Err(error),
             }
@@ -114,6 +114,12 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
     Ok(())
 }
 
+/// A cast to `TIME(p)` keeps the digits that one to `TIME` drops.
+fn keep_fraction(value: Expr, ty: &DataType) -> Expr {
+    let DataType::Time(Some(digits @ 1..=9), _) = ty else { return value };
+    call("time_for_cast", [value, literal(&Value::Int(digits.cast_signed()), &SqlType::Int)])
+}
+
 /// A cast to `VARCHAR(n)` cuts, and one to `CHAR(n)` also pads.
 fn limit_length(value: Expr, ty: &DataType) -> Expr {
     let count = |length: &u64| literal(&Value::Int(i64::try_from(*length).unwrap_or(i64::MAX)), &SqlType::BigInt);
@@ -122,6 +128,7 @@ fn limit_length(value: Expr, ty: &DataType) -> Expr {
         DataType::Char(Some(CharacterLength::IntegerLength { length, .. })) => {
             call("rpad", [value, count(length), text(" ")])
         }
+        DataType::Char(None) => call("rpad", [value, count(&1), text(" ")]),
         _ => value,
     }
 }
@@ -159,6 +166,9 @@ fn special_call(function: &mut Function) -> Result<Option<Expr>> {
             }
             None
         }
+        ("json_string", [FunctionArg::Unnamed(FunctionArgExpr::Expr(json))]) if is_json(json) => {
+            Some(Expr::Nested(Box::new(take(json))))
+        }
         ("map", _) => Some(call("map_of", arguments(list)?)),
         ("json_object" | "json_array", _) => {
             let keeps_nulls = match list.clauses[..] {
@@ -180,7 +190,11 @@ fn special_call(function: &mut Function) -> Result<Option<Expr>> {
 /// Whether it makes JSON, which an enclosing object or array takes as it is.
 fn is_json(expr: &Expr) -> bool {
     let is_constructor = |name: String| ["json", "json_object", "json_array"].contains(&name.to_lowercase().as_str());
-    matches!(expr, Expr::Function(function) if is_constructor(function.name.to_string()))
+    match expr {
+        Expr::Nested(inner) => is_json(inner),
+        Expr::Function(function) => is_constructor(function.name.to_string()),
+        _ => false,
+    }
 }
 
 /// Takes the arguments; `key VALUE value` gives two.

@@ -93,7 +93,7 @@ fn query(parser: &mut Parser<'_>, name: &str) -> Parsed {
             "json_exists" if eat(parser, "FALSE") => Expr::value(Value::Boolean(false)),
             "json_exists" if eat(parser, "UNKNOWN") => Expr::value(Value::Null),
             _ if sees(parser, "ERROR") || sees(parser, "WITH") => {
-                let cause = "ERROR ON EMPTY, ERROR ON ERROR and WITH ARRAY WRAPPER are not supported";
+                let cause = "the clauses ERROR ON EMPTY, ERROR ON ERROR and WITH ARRAY WRAPPER are not supported";
                 return Err(ParserError::ParserError(format!("{cause}{}", parser.peek_token_ref().span.start)));
             }
             _ => return parser.expected(")", parser.peek_token()),

@@ -1,5 +1,7 @@
 //! Tests of expressions: Flink's answers, the two evaluators, and embedders' functions.
 
+mod batch;
+
 use super::{Expr, RowEvaluator, from_datafusion};
 use crate::catalog::Catalog;
 use crate::data::arrow::to_values;
@@ -50,7 +52,9 @@ fn session(functions: &Functions) -> SessionState {
 
 #[test]
 fn expressions_give_what_flink_gives_whether_folded_or_not() {
-    let lines = include_str!("flink.txt").lines().chain(include_str!("differences.txt").lines());
+    let lines = [include_str!("flink.txt"), include_str!("flink_edges.txt"), include_str!("differences.txt")]
+        .into_iter()
+        .flat_map(str::lines);
     let cases: BTreeMap<&str, &str> =
         lines.filter(|line| !line.starts_with("--")).filter_map(|line| line.split_once(" => ")).collect();
     assert!(cases.len() > 400);

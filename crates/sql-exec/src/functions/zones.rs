@@ -1,0 +1,124 @@
+//! Time zones by the names that Java gives them.
+
+use crate::data::calendar::{self, DAY, HOUR, MINUTE, SECOND};
+use arrow::array::timezone::Tz;
+use chrono::{DateTime, Offset, TimeZone};
+
+#[derive(Clone, Copy)]
+pub(super) enum Zone {
+    /// Microseconds ahead of UTC.
+    Fixed(i64),
+    Region(Tz),
+}
+
+impl Zone {
+    /// A zone that is an argument. Here `PST` is Los Angeles, with its summer time.
+    pub(super) fn named(name: &str) -> Option<Zone> {
+        let region = || region(name).parse().ok().map(Zone::Region);
+        offset(name).map(Zone::Fixed).or_else(region).or_else(|| abbreviation(name))
+    }
+
+    /// A zone that is written behind a time. Here `PST` is eight hours behind UTC all year.
+    pub(super) fn in_text(name: &str) -> Option<Zone> {
+        let region = || name.parse().ok().map(Zone::Region);
+        offset(name).map(Zone::Fixed).or_else(|| abbreviation(name)).or_else(region)
+    }
+
+    pub(super) fn to_local(self, utc: i64) -> Option<i64> {
+        match self {
+            Zone::Fixed(offset) => Some(utc + offset),
+            Zone::Region(zone) => {
+                Some(utc + micros(zone.offset_from_utc_datetime(&DateTime::from_timestamp_micros(utc)?.naive_utc())))
+            }
+        }
+    }
+
+    /// A time that occurs twice is the later one. One that the clocks skipped has the offset from before the change.
+    pub(super) fn to_utc(self, local: i64) -> Option<i64> {
+        let offset = match self {
+            Zone::Fixed(offset) => offset,
+            Zone::Region(zone) => {
+                match zone.offset_from_local_datetime(&DateTime::from_timestamp_micros(local)?.naive_utc()).latest() {
+                    Some(offset) => micros(offset),
+                    None => self.to_local(local - DAY)? - (local - DAY),
+                }
+            }
+        };
+        Some(local - offset)
+    }
+}
+
+fn micros(offset: impl Offset) -> i64 {
+    i64::from(offset.fix().local_minus_utc()) * SECOND
+}
+
+/// Reads `+8`, `+0830` or `-8:30`, also behind `GMT` or `UTC`.
+fn offset(name: &str) -> Option<i64> {
+    let signed = name.strip_prefix("GMT").or_else(|| name.strip_prefix("UTC")).unwrap_or(name);
+    let digits = signed.strip_prefix(['+', '-'])?;
+    let (hours, minutes) = match digits.split_once(':') {
+        Some(parts) => parts,
+        None if digits.len() > 2 => digits.split_at_checked(digits.len() - 2)?,
+        None => (digits, "0"),
+    };
+    let (hours, minutes) = (i64::from(calendar::number(hours)?), i64::from(calendar::number(minutes)?));
+    let sign = if signed.starts_with('-') { -1 } else { 1 };
+    (hours < 24 && minutes < 60).then(|| sign * (hours * HOUR + minutes * MINUTE))
+}
+
+/// Resolves Java's three-letter zone IDs.
+fn region(name: &str) -> &str {
+    match name {
+        "ACT" => "Australia/Darwin",
+        "AET" => "Australia/Sydney",
+        "AGT" => "America/Argentina/Buenos_Aires",
+        "ART" => "Africa/Cairo",
+        "AST" => "America/Anchorage",
+        "BET" => "America/Sao_Paulo",
+        "BST" => "Asia/Dhaka",
+        "CAT" => "Africa/Harare",
+        "CNT" => "America/St_Johns",
+        "CST" => "America/Chicago",
+        "CTT" => "Asia/Shanghai",
+        "EAT" => "Africa/Addis_Ababa",
+        "ECT" => "Europe/Paris",
+        "IET" => "America/Indiana/Indianapolis",
+        "IST" => "Asia/Kolkata",
+        "JST" => "Asia/Tokyo",
+        "MIT" => "Pacific/Apia",
+        "NET" => "Asia/Yerevan",
+        "NST" => "Pacific/Auckland",
+        "PLT" => "Asia/Karachi",
+        "PNT" => "America/Phoenix",
+        "PRT" => "America/Puerto_Rico",
+        "PST" => "America/Los_Angeles",
+        "SST" => "Pacific/Guadalcanal",
+        "VST" => "Asia/Ho_Chi_Minh",
+        _ => name,
+    }
+}
+
+/// The common abbreviations. `IST` is left out, because it is in use for three offsets.
+fn abbreviation(name: &str) -> Option<Zone> {
+    let hours = match name.to_ascii_uppercase().as_str() {
+        "HST" => -10,
+        "AKST" => -9,
+        "PST" | "AKDT" => -8,
+        "MST" | "PDT" => -7,
+        "CST" | "MDT" => -6,
+        "EST" | "CDT" => -5,
+        "EDT" => -4,
+        "Z" | "UT" | "UTC" | "GMT" | "WET" => 0,
+        "CET" | "WEST" | "BST" => 1,
+        "EET" | "CEST" => 2,
+        "MSK" | "EEST" => 3,
+        "HKT" | "SGT" => 8,
+        "JST" | "KST" => 9,
+        "AEST" => 10,
+        "AEDT" => 11,
+        "NZST" => 12,
+        "NZDT" => 13,
+        _ => return None,
+    };
+    Some(Zone::Fixed(hours * HOUR))
+}

@@ -1,0 +1,46 @@
+//! Tests of the functions that only batch queries have.
+
+use super::{session, unfolded};
+use crate::catalog::Catalog;
+use crate::data::SqlType;
+use crate::data::arrow::to_values;
+use crate::data::text::to_text;
+use crate::functions::Functions;
+use crate::planner::{self, Tables};
+use crate::syntax::{self, Statement};
+use datafusion::execution::SessionState;
+use datafusion::physical_plan::collect;
+use keystead_stream::{Result, Timestamp};
+
+async fn first_column(query: &str, state: &SessionState) -> Result<Vec<String>> {
+    let Statement::Query(query) = &syntax::parse(query)?[0] else { panic!("{query} is not a query") };
+    let plan = planner::logical(query, &Catalog::default(), state, &Tables::new(), Some(&[]))?;
+    let batches = collect(state.create_physical_plan(&plan).await?, state.task_ctx()).await?;
+    let column = batches[0].column(0);
+    let ty = SqlType::from_arrow(column.data_type())?;
+    Ok(to_values(column)?.iter().map(|value| to_text(value, &ty)).collect())
+}
+
+#[tokio::test]
+async fn functions_of_postgresql_give_what_it_gives() {
+    let state = session(&Functions::new().at(Timestamp(0)));
+    for line in include_str!("postgres.txt").lines().filter(|line| !line.starts_with("--")) {
+        let (expr, expected) = line.split_once(" => ").unwrap();
+        let answer = first_column(&format!("SELECT {expr}"), &state).await;
+        assert_eq!(answer.as_ref().map_or("error", |rows| &rows[0]), expected, "{expr}: {answer:?}");
+    }
+    let mixed = "SELECT to_char(DATE '2024-03-05', p) FROM (VALUES ('MM'), ('%d'), (NULL), ('YY')) AS t(p)";
+    assert_eq!(first_column(mixed, &state).await.unwrap(), ["03", "05", "NULL", "24"]);
+}
+
+#[test]
+fn what_would_change_its_meaning_is_not_sent_to_partitions() {
+    let functions = Functions::new().at(Timestamp(0));
+    let state = session(&functions);
+    let converted = |expr: &str| unfolded(&format!("SELECT {expr}"), &state, &functions);
+    for expr in ["'a' ~ 'a'", "list_position(ARRAY[1], 2)", "NOW() AT TIME ZONE 'Europe/Berlin'"] {
+        let error = converted(expr).unwrap_err().to_string();
+        assert!(error.contains("is not supported"), "{expr}: {error}");
+    }
+    converted("array_position(ARRAY[1], 2)").unwrap();
+}

@@ -4,6 +4,7 @@ use super::{Expr, RowEvaluator};
 use crate::data::arrow::from_scalar;
 use crate::data::{SqlType, Value};
 use crate::functions::{Functions, udf};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr as DfExpr, Like, Operator};
 use keystead_stream::{Error, ErrorKind, Result};
@@ -34,6 +35,19 @@ fn text(text: &str) -> Expr {
     Expr::Literal(Value::Text(text.to_owned()), SqlType::String)
 }
 
+/// Whether DataFusion gives it another meaning than our function of that name, so that a batch query must keep it.
+fn differs_in_batch(expr: &DfExpr) -> bool {
+    match expr {
+        DfExpr::BinaryExpr(binary) => matches!(binary.op, Operator::RegexMatch | Operator::RegexNotMatch),
+        DfExpr::ScalarFunction(call) => call.name().starts_with("array_") && !udf::is_own(&call.func),
+        _ => false,
+    }
+}
+
+fn has_other_zone(ty: &DataType) -> bool {
+    matches!(ty, DataType::Timestamp(_, Some(zone)) if !matches!(&**zone, "UTC" | "Etc/UTC" | "GMT" | "+00:00" | "+00"))
+}
+
 impl Converter<'_> {
     fn all<'e>(&self, exprs: impl IntoIterator<Item = &'e DfExpr>) -> Result<Vec<Expr>> {
         exprs.into_iter().map(|expr| self.convert(expr)).collect()
@@ -57,6 +71,12 @@ impl Converter<'_> {
 
     fn convert(&self, expr: &DfExpr) -> Result<Expr> {
         match expr {
+            _ if self.functions.has_fixed_clock() && differs_in_batch(expr) => {
+                Err(unsupported(&format!("the expression {expr}")))
+            }
+            DfExpr::Cast(cast) if has_other_zone(cast.field.data_type()) => {
+                Err(unsupported("AT TIME ZONE").with_remedy("use CONVERT_TZ"))
+            }
             DfExpr::Alias(alias) => self.convert(&alias.expr),
             DfExpr::Column(column) => {
                 let at = self.schema.index_of_column(column);

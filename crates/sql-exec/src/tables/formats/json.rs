@@ -2,9 +2,11 @@
 
 use super::columns::{Builder, Columns};
 use super::{Field, bad, in_column, scalar};
-use crate::data::{SqlType, Value};
+use crate::data::json::minified;
+use crate::data::{SqlType, Value, decimal};
 use crate::tables::Table;
 use crate::tables::options::printable;
+use keystead_stream::engine::Kind;
 use keystead_stream::{Error, Result};
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -30,8 +32,10 @@ pub(in crate::tables) struct Style {
     pub(in crate::tables) hex: bool,
     pub(in crate::tables) omits_nulls: bool,
     pub(in crate::tables) requires_fields: bool,
-    /// A member of the wrong type is `NULL`.
+    /// A member or element of the wrong type is `NULL`, and an integer loses its fraction.
     pub(in crate::tables) lenient: bool,
+    /// An object or array that is read as a string loses its blanks.
+    pub(in crate::tables) minifies: bool,
 }
 
 impl Style {
@@ -45,6 +49,7 @@ impl Style {
             omits_nulls: flag("encode.ignore-null-fields")?,
             requires_fields: flag("fail-on-missing-field")?,
             lenient: flag("ignore-parse-errors")?,
+            minifies: true,
             ..Style::default()
         };
         if style.requires_fields && style.lenient {
@@ -81,9 +86,29 @@ fn content(json: &str) -> Result<Cow<'_, str>> {
     }
 }
 
+/// A value as a `STRING`.
+#[inline]
+fn string(json: &str, style: Style) -> Result<Cow<'_, str>> {
+    if style.minifies && json.starts_with(['{', '[']) { Ok(minified(json)) } else { content(json) }
+}
+
 /// Converts text that is known to be one JSON value. The type bounds the recursion.
 #[inline]
 fn value(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
+    match exact_value(json, ty, style) {
+        Err(_) if style.lenient => Ok(whole_part(json, ty).map_or(Value::Null, Value::Int)),
+        value => value,
+    }
+}
+
+#[cold]
+fn whole_part(number: &str, ty: &SqlType) -> Option<i64> {
+    let whole = i64::try_from(decimal::parse(number, 38, 19)? / decimal::power(19)?).ok()?;
+    (matches!(ty, SqlType::Int | SqlType::BigInt) && ty.holds(whole)).then_some(whole)
+}
+
+#[inline]
+fn exact_value(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
     match (json.as_bytes().first(), ty) {
         (Some(b'n'), _) => Ok(Value::Null),
         (_, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_) | SqlType::Bytes) => composite(json, ty, style),
@@ -93,6 +118,7 @@ fn value(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
             let micros = micros.ok_or_else(|| scalar::mismatch(json.as_bytes(), ty))?;
             Ok(Value::Int(scalar::truncate(micros, *digits)))
         }
+        (_, SqlType::String) => Ok(Value::Text(string(json, style)?.into_owned())),
         _ => scalar::parse(content(json)?.as_bytes(), ty),
     }
 }
@@ -109,7 +135,7 @@ fn composite(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
         (Some(b'['), SqlType::Row(fields)) => {
             let items = Some(items()?).filter(|items| items.len() == fields.len()).ok_or_else(mismatch)?;
             for (item, field) in items.iter().zip(fields) {
-                values.push(value(item.get(), &field.ty, style).map_err(|error| in_column(error, &field.name))?);
+                values.push(exact_value(item.get(), &field.ty, style).map_err(|error| in_column(error, &field.name))?);
             }
         }
         (Some(b'{'), SqlType::Row(fields)) => {
@@ -121,10 +147,13 @@ fn composite(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
                 Ok(())
             })?;
         }
-        (Some(b'{'), SqlType::Map(key, element)) => members(json, |name, json| {
-            values.extend([scalar::parse(name.as_bytes(), key)?, value(json, element, style)?]);
-            Ok(())
-        })?,
+        (Some(b'{'), SqlType::Map(key, element)) => {
+            members(json, |name, json| {
+                values.extend([scalar::parse(name.as_bytes(), key)?, value(json, element, style)?]);
+                Ok(())
+            })?;
+            drop_repeated_keys(&mut values);
+        }
         (Some(b'['), SqlType::Bytes) => return serde_json::from_str(json).map(Value::Bytes).map_err(|_| mismatch()),
         (Some(b'"'), SqlType::Bytes) if style.hex => {
             let text = content(json)?;
@@ -136,6 +165,16 @@ fn composite(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
         _ => return Err(mismatch()),
     }
     Ok(Value::List(values))
+}
+
+/// Of a map's entries with one key the last counts.
+fn drop_repeated_keys(parts: &mut Vec<Value>) {
+    let mut last = foldhash::HashMap::default();
+    last.extend(parts.iter().step_by(2).zip(0_usize..));
+    if last.len() * 2 < parts.len() {
+        let kept = parts.chunks_exact(2).enumerate().filter(|(at, entry)| last[&entry[0]] == *at);
+        *parts = kept.flat_map(|(_, entry)| entry).cloned().collect();
+    }
 }
 
 /// Calls `each` with the name and the text of every member of an object.
@@ -191,6 +230,27 @@ impl Decoder {
     pub(in crate::tables) fn new(style: Style, fields: &[Field]) -> Decoder {
         let member = |Field { column, slot }: &Field| slot.map(|slot| Member::new(&column.name, &column.ty, slot));
         Decoder { members: fields.iter().filter_map(member).collect(), style }
+    }
+
+    /// Appends a row for each object of a message that is an array. `rest` sets the other columns.
+    pub(super) fn append_array(
+        &self,
+        message: &[u8],
+        out: &mut Columns,
+        rest: &mut dyn FnMut(&mut Columns) -> Result<()>,
+    ) -> Result<()> {
+        for object in serde_json::from_str::<Vec<&RawValue>>(&scalar::utf8(message)?).map_err(not_json)? {
+            let rows = out.rows();
+            match self
+                .decode(object.get().as_bytes(), out)
+                .and_then(|()| rest(out))
+                .and_then(|()| out.end_row(Kind::Insert))
+            {
+                Err(_) if self.style.lenient => out.truncate(rows),
+                appended => appended?,
+            }
+        }
+        Ok(())
     }
 
     /// Sets the fields of the current row.
@@ -286,7 +346,7 @@ impl<'de> Visitor<'de> for Object<'_> {
 #[inline]
 fn push(json: &str, builder: &mut Builder, style: Style) -> Result<()> {
     if matches!(builder.column.ty, SqlType::String) && json != "null" {
-        builder.push_text(&content(json)?);
+        builder.push_text(&string(json, style)?);
     } else {
         builder.push(value(json, &builder.column.ty, style)?);
     }

@@ -177,7 +177,12 @@ impl Reader for ScanReader {
                 }
             }
         }
-        match self.emit(out)? {
+        let mut watermark = self.emit(out)?;
+        // A replay cannot start within a message, so all its rows are one event.
+        while self.table.continues_after(self.taken - 1) {
+            watermark = watermark.max(self.emit(out)?);
+        }
+        match watermark {
             // More rows may come in the same millisecond.
             Some(watermark) if is_on_clock => out.advance_watermark(watermark.previous()),
             Some(watermark) => out.advance_watermark(self.table.watermark(watermark)),

@@ -49,6 +49,11 @@ pub(crate) trait BatchReader: Send {
     /// The position after the first `taken` rows of the last batch, or after whatever else `next` returned last.
     fn checkpoint(&self, taken: usize) -> Result<Vec<u8>>;
 
+    /// Whether the row after this one is from the same line or message, so that no position lies between them.
+    fn continues_after(&self, _row: usize) -> bool {
+        false
+    }
+
     /// The split's watermark, given the one that the last row proposes.
     fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
         proposed

@@ -254,6 +254,10 @@ impl BatchReader for Reader {
         self.columns.finish().map(Next::Event)
     }
 
+    fn continues_after(&self, row: usize) -> bool {
+        matches!(self.records.get(row..), Some([this, next, ..]) if this == next)
+    }
+
     fn checkpoint(&self, taken: usize) -> Result<Vec<u8>> {
         self.reader.checkpoint(self.records.get(taken).copied().unwrap_or(self.used))
     }

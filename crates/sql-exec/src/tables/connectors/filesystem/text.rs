@@ -144,6 +144,10 @@ impl BatchReader for Reader {
         }
     }
 
+    fn continues_after(&self, row: usize) -> bool {
+        matches!(self.rows.get(row..), Some([this, next, ..]) if this == next)
+    }
+
     fn checkpoint(&self, taken: usize) -> Result<Vec<u8>> {
         self.files.checkpoint(self.rows.get(taken).map_or(self.used, |row| row.start))
     }

@@ -210,6 +210,10 @@ impl BatchReader for Reader {
         self.columns.finish().map(Next::Event)
     }
 
+    fn continues_after(&self, row: usize) -> bool {
+        matches!(self.messages.get(row..), Some([this, next, ..]) if this == next)
+    }
+
     fn checkpoint(&self, taken: usize) -> Result<Vec<u8>> {
         self.reader.checkpoint(self.messages.get(taken).copied().unwrap_or(self.used))
     }

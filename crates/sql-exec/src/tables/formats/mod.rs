@@ -178,10 +178,11 @@ impl Decoder {
         mut rest: impl FnMut(&mut Columns) -> Result<()>,
     ) -> Result<()> {
         let (rows, envelope) = (out.rows(), self.envelope);
-        let mut append = |kind, body: &[u8]| {
-            self.fill(body, out)?;
-            rest(out)?;
-            out.end_row(kind)
+        let mut append = |kind, body: &[u8]| match &self.rows {
+            Rows::Json(decoder) if envelope.is_none() && body.trim_ascii_start().starts_with(b"[") => {
+                decoder.append_array(body, out, &mut rest)
+            }
+            _ => self.fill(body, out).and_then(|()| rest(out)).and_then(|()| out.end_row(kind)),
         };
         let appended = match envelope {
             Some(has_schema) => debezium::unwrap(message, has_schema, append),

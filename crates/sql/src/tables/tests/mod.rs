@@ -3,6 +3,7 @@
 mod cloud;
 mod definitions;
 mod files;
+mod json;
 mod maps;
 mod servers;
 

@@ -1,0 +1,47 @@
+//! The format `json`.
+
+use super::query;
+use keystead_stream::Result;
+
+fn read(columns: &str, ignores_errors: bool, lines: &str, select: &str) -> Result<Vec<String>> {
+    let file = tempfile::Builder::new().prefix("rows").tempfile().unwrap();
+    std::fs::write(&file, lines).unwrap();
+    query(&format!(
+        "CREATE TABLE t ({columns}) WITH ('connector' = 'filesystem', 'path' = '{}', 'format' = 'json',
+           'json.ignore-parse-errors' = '{ignores_errors}'); SELECT {select} FROM t",
+        file.path().display()
+    ))
+}
+
+#[test]
+fn each_object_of_an_array_is_read_once_wherever_the_source_is_reopened() {
+    let lines = "[{\"n\":1}, {\"n\":2}, {\"n\":3}]\n[]\n{\"n\":4}\n [{\"n\":5},{\"n\":6}]";
+    for ignores_errors in [false, true] {
+        assert_eq!(read("n INT", ignores_errors, lines, "n").unwrap(), ["1", "2", "3", "4", "5", "6"]);
+    }
+    let mixed = r#"[{"n":1}, 7, {"n":2}]"#;
+    assert_eq!(read("n INT", true, mixed, "n").unwrap(), ["1", "2"]);
+    assert!(read("n INT", false, mixed, "n").is_err());
+}
+
+#[test]
+fn an_ignored_error_loses_only_the_wrong_value() {
+    let (columns, line) = (
+        "a ARRAY<INT>, r ROW<x INT, y INT>, m MAP<STRING, INT>",
+        r#"{"a": [-1.9, "1.5", 1e2, 3000000000], "r": {"y": "x", "x": 1}, "m": {"x": 1, "y": "x"}}"#,
+    );
+    assert_eq!(read(columns, true, line, "*").unwrap(), ["[-1, NULL, 100, NULL]|(1, NULL)|{x=1, y=NULL}"]);
+    assert!(read(columns, false, line, "*").is_err());
+}
+
+#[test]
+fn a_map_has_each_key_once_and_is_equal_in_any_order() {
+    let (line, select) = (r#"{"m": {"a": 1, "b": 2, "a": 3}}"#, "m['a'], CARDINALITY(m), m = MAP['a', 3, 'b', 2]");
+    assert_eq!(read("m MAP<STRING, INT>", false, line, select).unwrap(), ["3|2|TRUE"]);
+}
+
+#[test]
+fn a_nested_value_in_a_string_column_is_minified() {
+    let line = r#"{"s": [{"z": 1, "a": "\u00e9\/ \" "}, 2]}"#;
+    assert_eq!(read("s STRING", false, line, "s").unwrap(), [r#"[{"z":1,"a":"é/ \" "},2]"#]);
+}

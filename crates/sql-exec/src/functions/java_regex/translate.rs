@@ -63,6 +63,12 @@ pub(super) fn translate(source: &str, with_break: bool) -> Outcome<Translated> {
     Ok(translator.out)
 }
 
+/// Before a class, `--` is the crate's difference of classes and not a range.
+fn starts_class(text: &str) -> bool {
+    text.starts_with('[')
+        || text.strip_prefix('\\').is_some_and(|name| name.starts_with(|letter| "dDwWsSpP".contains(letter)))
+}
+
 impl<'a> Translator<'a> {
     fn push(&mut self, text: &str) {
         self.out.regex.push_str(text);
@@ -277,6 +283,9 @@ impl<'a> Translator<'a> {
                     if depth == 0 {
                         return Ok(());
                     }
+                }
+                Token::Bare('-') if self.rest.strip_prefix('-').is_some_and(starts_class) && self.eat("-") => {
+                    self.push("--")
                 }
                 Token::Bare('&') if self.eat("&") => self.push("&&"),
                 Token::Bare(first) | Token::Literal(first) => {

@@ -108,6 +108,14 @@ impl Settings {
     pub(super) fn plan(&self, mut nodes: Vec<Node>) -> Plan {
         let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
         for node in &mut nodes {
+            // Only new plans read arrays that older ones skipped, since that changes the numbers of events.
+            if let Op::Scan(Scan { table, .. }) = &mut node.op {
+                for prefix in ["json", "value.json"] {
+                    if table.options.contains_key(&format!("{prefix}.ignore-parse-errors")) {
+                        table.options.entry(format!("{prefix}.read-arrays")).or_insert_with(|| "true".to_owned());
+                    }
+                }
+            }
             if let (Op::Scan(scan @ Scan { watermark: Some(_), .. }), Some(ms)) = (&mut node.op, idle_ms) {
                 scan.table.options.entry("scan.watermark.idle-timeout".to_owned()).or_insert(format!("{ms} ms"));
             }

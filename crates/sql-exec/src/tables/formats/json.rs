@@ -2,18 +2,21 @@
 
 use super::columns::{Builder, Columns};
 use super::{Field, bad, in_column, scalar};
-use crate::data::json::minified;
 use crate::data::{SqlType, Value, decimal};
 use crate::tables::Table;
 use crate::tables::options::printable;
 use keystead_stream::engine::Kind;
-use keystead_stream::{Error, Result};
+use keystead_stream::{Error, ErrorKind, Result};
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 
-pub(in crate::tables) const OPTIONS: [&str; 5] = [
+/// The rows of an array are one event of the source, which has room for 65,535 records.
+const MAX_ARRAY_ROWS: usize = 10_000;
+
+pub(in crate::tables) const OPTIONS: [&str; 6] = [
+    "read-arrays",
     "fail-on-missing-field",
     "ignore-parse-errors",
     "timestamp-format.standard",
@@ -34,8 +37,8 @@ pub(in crate::tables) struct Style {
     pub(in crate::tables) requires_fields: bool,
     /// A member or element of the wrong type is `NULL`, and an integer loses its fraction.
     pub(in crate::tables) lenient: bool,
-    /// An object or array that is read as a string loses its blanks.
-    pub(in crate::tables) minifies: bool,
+    /// A message may be an array of rows.
+    pub(in crate::tables) reads_arrays: bool,
 }
 
 impl Style {
@@ -49,7 +52,8 @@ impl Style {
             omits_nulls: flag("encode.ignore-null-fields")?,
             requires_fields: flag("fail-on-missing-field")?,
             lenient: flag("ignore-parse-errors")?,
-            minifies: true,
+            // Plans without the option skipped arrays as ignored errors, and a replay must count the same events.
+            reads_arrays: table.flag(&format!("{prefix}read-arrays"))?.unwrap_or(!flag("ignore-parse-errors")?),
             ..Style::default()
         };
         if style.requires_fields && style.lenient {
@@ -86,12 +90,6 @@ fn content(json: &str) -> Result<Cow<'_, str>> {
     }
 }
 
-/// A value as a `STRING`.
-#[inline]
-fn string(json: &str, style: Style) -> Result<Cow<'_, str>> {
-    if style.minifies && json.starts_with(['{', '[']) { Ok(minified(json)) } else { content(json) }
-}
-
 /// Converts text that is known to be one JSON value. The type bounds the recursion.
 #[inline]
 fn value(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
@@ -118,7 +116,6 @@ fn exact_value(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
             let micros = micros.ok_or_else(|| scalar::mismatch(json.as_bytes(), ty))?;
             Ok(Value::Int(scalar::truncate(micros, *digits)))
         }
-        (_, SqlType::String) => Ok(Value::Text(string(json, style)?.into_owned())),
         _ => scalar::parse(content(json)?.as_bytes(), ty),
     }
 }
@@ -232,6 +229,11 @@ impl Decoder {
         Decoder { members: fields.iter().filter_map(member).collect(), style }
     }
 
+    #[inline]
+    pub(super) fn is_array(&self, message: &[u8]) -> bool {
+        self.style.reads_arrays && message.trim_ascii_start().starts_with(b"[")
+    }
+
     /// Appends a row for each object of a message that is an array. `rest` sets the other columns.
     pub(super) fn append_array(
         &self,
@@ -239,7 +241,17 @@ impl Decoder {
         out: &mut Columns,
         rest: &mut dyn FnMut(&mut Columns) -> Result<()>,
     ) -> Result<()> {
-        for object in serde_json::from_str::<Vec<&RawValue>>(&scalar::utf8(message)?).map_err(not_json)? {
+        let text = scalar::utf8(message)?;
+        let objects: Vec<&RawValue> = serde_json::from_str(&text).map_err(not_json)?;
+        // Without a row or an error it would be no event, and stored plans count it as one.
+        if objects.is_empty() {
+            return Err(bad("the JSON array is empty").with_remedy("set 'json.ignore-parse-errors' to skip it"));
+        }
+        if objects.len() > MAX_ARRAY_ROWS {
+            return Err(Error::new(ErrorKind::TooLarge, format!("the JSON array has more than {MAX_ARRAY_ROWS} rows"))
+                .with_remedy("give each object its own line or message; `jq -c '.[]'` converts a file"));
+        }
+        for object in objects {
             let rows = out.rows();
             match self
                 .decode(object.get().as_bytes(), out)
@@ -346,7 +358,7 @@ impl<'de> Visitor<'de> for Object<'_> {
 #[inline]
 fn push(json: &str, builder: &mut Builder, style: Style) -> Result<()> {
     if matches!(builder.column.ty, SqlType::String) && json != "null" {
-        builder.push_text(&string(json, style)?);
+        builder.push_text(&content(json)?);
     } else {
         builder.push(value(json, &builder.column.ty, style)?);
     }

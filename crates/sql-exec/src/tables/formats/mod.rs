@@ -179,7 +179,7 @@ impl Decoder {
     ) -> Result<()> {
         let (rows, envelope) = (out.rows(), self.envelope);
         let mut append = |kind, body: &[u8]| match &self.rows {
-            Rows::Json(decoder) if envelope.is_none() && body.trim_ascii_start().starts_with(b"[") => {
+            Rows::Json(decoder) if envelope.is_none() && decoder.is_array(body) => {
                 decoder.append_array(body, out, &mut rest)
             }
             _ => self.fill(body, out).and_then(|()| rest(out)).and_then(|()| out.end_row(kind)),
@@ -190,7 +190,7 @@ impl Decoder {
         };
         appended.or_else(|error| {
             out.truncate(rows);
-            if self.lenient { Ok(()) } else { Err(error) }
+            if self.lenient && error.kind() != ErrorKind::TooLarge { Ok(()) } else { Err(error) }
         })
     }
 }

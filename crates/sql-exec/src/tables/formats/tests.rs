@@ -48,12 +48,12 @@ fn a_bad_json_message_leaves_nothing_behind_and_names_the_nested_field() {
         br#" {"z":[{"a":1}], "b":{"x":"first"}, "\u0061":"\u00e9", "b":{"y":"7"}, "c":[123456789012345678901.235,null]} "#,
         br#"{"a":"gone"} trailing"#,
         br#"{"a":{"k": 1},"b":null}"#,
-        b"[1]",
+        b"[]",
     ];
     let (rows, outcomes) = decode(&table(&nested(), &[("format", "json")]), &messages);
     let decimals = Value::List(vec![Value::Decimal(12_345_678_901_234_567_890_124), Value::Null]);
     let first = vec![text("é"), Value::List(vec![Value::Null, Value::Int(7)]), decimals];
-    assert_eq!(rows, [first, vec![text(r#"{"k":1}"#), Value::Null, Value::Null]]);
+    assert_eq!(rows, [first, vec![text(r#"{"k": 1}"#), Value::Null, Value::Null]]);
     assert_eq!(outcomes[0].as_ref().unwrap_err().location(), "column b.y");
     assert_eq!(outcomes.iter().filter(|outcome| outcome.is_err()).count(), 3);
 
@@ -114,8 +114,7 @@ proptest! {
     fn any_message_gives_rows_or_an_error(message in r#"(\{|\}|\[|\]|"[abcxy]"|"op":"u"|"before"|[:,;"\\ \n]|null|1|é){0,14}"#) {
         for name in ["csv", "json", "debezium-json"] {
             let (rows, outcomes) = decode(&table(&nested(), &[("format", name)]), &[message.as_bytes()]);
-            let is_empty_array = name == "json" && message.replace([' ', '\n'], "") == "[]";
-            prop_assert_eq!(rows.is_empty(), outcomes[0].is_err() || is_empty_array);
+            prop_assert_eq!(rows.is_empty(), outcomes[0].is_err());
         }
     }
 }

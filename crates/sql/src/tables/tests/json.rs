@@ -1,7 +1,9 @@
 //! The format `json`.
 
-use super::query;
+use super::{plan, query, result, start};
+use crate::plan::Op;
 use keystead_stream::Result;
+use keystead_stream::testing::Setup;
 
 fn read(columns: &str, ignores_errors: bool, lines: &str, select: &str) -> Result<Vec<String>> {
     let file = tempfile::Builder::new().prefix("rows").tempfile().unwrap();
@@ -15,7 +17,7 @@ fn read(columns: &str, ignores_errors: bool, lines: &str, select: &str) -> Resul
 
 #[test]
 fn each_object_of_an_array_is_read_once_wherever_the_source_is_reopened() {
-    let lines = "[{\"n\":1}, {\"n\":2}, {\"n\":3}]\n[]\n{\"n\":4}\n [{\"n\":5},{\"n\":6}]";
+    let lines = "[{\"n\":1}, {\"n\":2}, {\"n\":3}]\n{\"n\":4}\n [{\"n\":5},{\"n\":6}]";
     for ignores_errors in [false, true] {
         assert_eq!(read("n INT", ignores_errors, lines, "n").unwrap(), ["1", "2", "3", "4", "5", "6"]);
     }
@@ -41,7 +43,21 @@ fn a_map_has_each_key_once_and_is_equal_in_any_order() {
 }
 
 #[test]
-fn a_nested_value_in_a_string_column_is_minified() {
-    let line = r#"{"s": [{"z": 1, "a": "\u00e9\/ \" "}, 2]}"#;
-    assert_eq!(read("s STRING", false, line, "s").unwrap(), [r#"[{"z":1,"a":"é/ \" "},2]"#]);
+fn an_array_that_is_too_long_is_no_ignored_error() {
+    let line = format!("[{}{{}}]", "{},".repeat(10_000));
+    assert!(read("n INT", true, &line, "n").unwrap_err().to_string().contains("more than 10000 rows"));
+}
+
+#[test]
+fn a_plan_that_skipped_arrays_goes_on_skipping_them() {
+    let file = tempfile::Builder::new().prefix("rows").tempfile().unwrap();
+    std::fs::write(&file, "[{\"n\":1}]\n{\"n\":2}").unwrap();
+    let options = "'connector' = 'filesystem', 'format' = 'json', 'json.ignore-parse-errors' = 'true'";
+    let path = file.path().display();
+    let mut plan = plan(&format!("CREATE TABLE t (n INT) WITH ({options}, 'path' = '{path}'); TABLE t")).unwrap();
+    let Op::Scan(scan) = &mut plan.nodes[0].op else { panic!("a plan starts with a scan") };
+    scan.table.options.remove("json.read-arrays").unwrap();
+    let mut harness = start(&plan, Setup::batched()).unwrap();
+    harness.run_to_end().unwrap();
+    assert_eq!(result(&mut harness, &plan), ["2"]);
 }

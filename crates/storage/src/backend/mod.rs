@@ -85,8 +85,8 @@ pub trait StateBackend: Send + Sync + 'static {
         false
     }
 
-    /// The verified values of rows, each from the newest checkpoint that wrote it, including one in progress; `None`
-    /// for a missing row. May be called while a checkpoint is being written.
+    /// The verified values of rows, each from the newest checkpoint that wrote it; `None` for a missing row. May be
+    /// called while a checkpoint is being written, whose rows may or may not count yet.
     ///
     /// # Errors
     /// As [`StateBackend::load`]; `Internal` from a backend that does not serve rows.

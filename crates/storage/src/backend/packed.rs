@@ -58,6 +58,12 @@ impl PackedRows {
         self.count == 0
     }
 
+    /// Borrows each key and value.
+    pub(super) fn slices(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let mut rest = &self.bytes[..];
+        std::iter::from_fn(move || Some((part(&mut rest)?, part(&mut rest)?)))
+    }
+
     /// The encoded rows.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes

@@ -7,7 +7,7 @@ use super::super::memory::format::SnapshotWriter;
 use super::super::{ReplicaKey, io_error};
 use super::merge::{Change, Merged};
 use super::run::{self, DELETE, FOOTER, Footer, Metas, PUT, Span, corrupt};
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode};
 use bytes::Bytes;
 use keystead_base::error::{Error, Result};
 use keystead_base::failpoint;
@@ -34,6 +34,17 @@ pub(super) struct RunWriter<'a> {
     value: Vec<u8>,
     puts: u64,
     deletes: u64,
+}
+
+/// A run that is open for reading.
+pub(super) struct OpenRun {
+    pub(super) span: Span,
+    pub(super) file: Box<dyn DiskFile>,
+    pub(super) path: PathBuf,
+}
+
+pub(super) fn unread(path: &Path, error: &io::Error) -> Error {
+    io_error("a checkpoint file cannot be read", path, error)
 }
 
 fn unwritten(path: &Path, error: &io::Error) -> Error {
@@ -175,17 +186,14 @@ impl RunFiles {
         spans: &[Span],
         read: impl FnOnce(&mut Merged<'_>) -> Result<T>,
     ) -> Result<T> {
-        let mut files = Vec::with_capacity(spans.len());
-        for span in spans {
-            let path = self.path(key, *span);
-            let file = self.disk.open(&path, OpenMode::Read);
-            files.push((
-                *span,
-                file.map_err(|error| io_error("a checkpoint file cannot be read", &path, &error))?,
-                path,
-            ));
-        }
-        read(&mut Merged::begin(key, files.iter().map(|(span, file, path)| (*span, file.as_ref(), path.as_path())))?)
+        let runs = spans.iter().map(|span| self.open_run(key, *span)).collect::<Result<Vec<_>>>()?;
+        read(&mut Merged::begin(key, runs.iter().map(|run| (run.span, run.file.as_ref(), run.path.as_path())))?)
+    }
+
+    pub(super) fn open_run(&self, key: ReplicaKey, span: Span) -> Result<OpenRun> {
+        let path = self.path(key, span);
+        let file = self.disk.open(&path, OpenMode::Read).map_err(|error| unread(&path, &error))?;
+        Ok(OpenRun { span, file, path })
     }
 
     /// A run's footer and length.
@@ -198,17 +206,15 @@ impl RunFiles {
             file.read_exact_at(&mut end, length.saturating_sub(FOOTER as u64))?;
             io::Result::Ok((end, length))
         };
-        let (end, length) = read().map_err(|error| io_error("a checkpoint file cannot be read", &path, &error))?;
+        let (end, length) = read().map_err(|error| unread(&path, &error))?;
         Ok((Footer::decode(&end, span).map_err(|error| error.at(path.display().to_string()))?, length))
     }
 
-    /// Merges runs if that is due, and removes the superseded ones. To be called right after a successful commit,
-    /// whose sync made every name in the directory durable.
-    pub(super) fn compact(&self, key: ReplicaKey) -> Result<()> {
-        self.remove_superseded(key)?;
+    /// Merges runs if that is due, and returns whether it was.
+    pub(super) fn merge(&self, key: ReplicaKey) -> Result<bool> {
         let chain = self.chain(key)?;
         let runs = chain.iter().map(|span| self.footer(key, *span)).collect::<Result<Vec<_>>>()?;
-        let Some(from) = run::merge_from(&runs) else { return Ok(()) };
+        let Some(from) = run::merge_from(&runs) else { return Ok(false) };
         let span = Span { first: chain[from].first, last: chain[chain.len() - 1].last };
         self.read(key, &chain[from..], |rows| {
             self.write(key, span, |mut writer| {
@@ -217,12 +223,17 @@ impl RunFiles {
             })
         })?;
         failpoint::reach("run-after-merge");
-        self.remove_superseded(key)
+        Ok(true)
     }
 
-    fn remove_superseded(&self, key: ReplicaKey) -> Result<()> {
-        let remove = |span: Span| self.disk.remove(&self.path(key, span)).map_err(|error| self.failed(&error));
-        self.spans(key)?.1.into_iter().try_for_each(remove)
+    /// The names of the runs that supersede them must be durable.
+    pub(super) fn remove_superseded(&self, key: ReplicaKey) -> Result<()> {
+        self.spans(key)?.1.into_iter().try_for_each(|span| self.remove_run(key, span))
+    }
+
+    /// Not durable before the next commit.
+    pub(super) fn remove_run(&self, key: ReplicaKey, span: Span) -> Result<()> {
+        self.disk.remove(&self.path(key, span)).map_err(|error| self.failed(&error))
     }
 
     /// Removes a replica's runs durably, newest first: a crash in between leaves an earlier checkpoint, not a gap.
@@ -237,7 +248,7 @@ impl RunFiles {
         }
         for span in chain.into_iter().rev() {
             self.sync()?;
-            self.disk.remove(&self.path(key, span)).map_err(|error| self.failed(&error))?;
+            self.remove_run(key, span)?;
         }
         self.sync()
     }

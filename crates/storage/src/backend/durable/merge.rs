@@ -2,7 +2,7 @@
 
 use super::super::memory::format::SnapshotReader;
 use super::super::{PackedRows, ReplicaKey};
-use super::run::{DELETE, Metas, PUT, Span, corrupt};
+use super::run::{Metas, Span, decode_value};
 use crate::disk::DiskFile;
 use bytes::Bytes;
 use keystead_base::error::{Error, Result};
@@ -29,11 +29,7 @@ impl Cursor<'_> {
         let here = |error: Error| error.at(self.path.display().to_string());
         loop {
             if let Some((row, value)) = self.block.as_mut().and_then(Iterator::next) {
-                return match value.first() {
-                    Some(&PUT) => Ok(Some((row, Some(value.slice(1..))))),
-                    Some(&DELETE) => Ok(Some((row, None))),
-                    _ => Err(here(corrupt("has a malformed row"))),
-                };
+                return Ok(Some((row, decode_value(&value).map_err(here)?)));
             }
             let Some(mut reader) = self.reader.take() else { return Ok(None) };
             self.block = reader.next_rows()?;

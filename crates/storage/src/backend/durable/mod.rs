@@ -1,4 +1,4 @@
-//! Incremental checkpoints in synced files, with a database as an optional, disposable row cache.
+//! Incremental checkpoints in synced files, with a database as an optional, disposable index.
 //!
 //! sled 0.34 cannot be made to survive a power loss: it syncs neither its blob files nor, on Linux, its main file's
 //! metadata, and it deletes blobs and reuses segments on its own threads before their replacements are durable. So
@@ -6,43 +6,33 @@
 //!
 //! Each checkpoint is one immutable file, a *run*, of all rows or of those that changed. It counts from the rename
 //! that follows its sync, so a crash leaves the old checkpoint or the new one. Runs are merged to bound their number
-//! and size. Where values may leave RAM, the same rows also go into the cache, which serves single rows. The cache
+//! and size. Where values may leave RAM, single rows are read from the runs, and the database says where they are. It
 //! starts empty and is filled as replicas are loaded.
 
+mod block;
 mod files;
+mod index;
 mod merge;
 mod run;
 
 use super::{ReplicaKey, Rows, StateBackend};
 use crate::disk::Disk;
 use bytes::Bytes;
-use files::{RunFiles, RunWriter};
+use files::RunFiles;
+use index::RunIndex;
 use keystead_base::error::{Code, Error, Result};
-use merge::Change;
 use run::{Metas, Span};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Checkpoints in synced files, optionally with a cache that serves single rows.
+/// Checkpoints in synced files, optionally with an index that finds single rows.
 pub struct DurableBackend {
     name: &'static str,
     files: RunFiles,
-    cache: Option<Box<dyn StateBackend>>,
-    known: Mutex<BTreeMap<ReplicaKey, Known>>,
-    /// Held while filling the cache for a replica that has not been loaded.
-    filling: Mutex<()>,
-}
-
-/// What this process knows of a replica.
-#[derive(Clone, Copy, Default)]
-struct Known {
-    /// The cache has the rows of the last checkpoint that was loaded or reported as written.
-    cached: bool,
-    /// A checkpoint failed, so files and cache may each hold parts of it that the other lacks.
-    diverged: bool,
-    /// The files may hold another state than the replica's, or are damaged: changes cannot build on them.
-    wants_all: bool,
+    index: Option<RunIndex>,
+    /// The replicas whose files may hold another state than theirs, or are damaged: changes cannot build on them.
+    wanting_all: Mutex<BTreeSet<ReplicaKey>>,
 }
 
 impl DurableBackend {
@@ -53,13 +43,13 @@ impl DurableBackend {
     /// `DiskFull`, `DiskFailed`.
     pub fn open(name: &'static str, disk: Arc<dyn Disk>, dir: &Path) -> Result<Self> {
         let files = RunFiles::open(disk, dir)?;
-        Ok(DurableBackend { name, files, cache: None, known: Mutex::default(), filling: Mutex::default() })
+        Ok(DurableBackend { name, files, index: None, wanting_all: Mutex::default() })
     }
 
-    /// Serves single rows from `cache`, which must be empty and need not survive a crash.
+    /// Serves single rows through an index in `cache`, which must be empty and need not survive a crash.
     #[must_use]
     pub fn with_cache(self, cache: Box<dyn StateBackend>) -> Self {
-        DurableBackend { cache: Some(cache), ..self }
+        DurableBackend { index: Some(RunIndex::new(cache)), ..self }
     }
 
     /// Replaces a replica's checkpoint with the one in `source`, including how far its rows are ahead.
@@ -75,74 +65,28 @@ impl DurableBackend {
             let meta = meta.ok_or_else(|| Error::internal("a listed replica has no checkpoint").at(key.to_string()))?;
             writer.commit(&Metas { meta, ahead: source.ahead(key)? })
         })?;
-        self.files.compact(key)
+        self.update_index(key)?;
+        self.compact(key)
     }
 
-    fn all_known(&self) -> MutexGuard<'_, BTreeMap<ReplicaKey, Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn wanting_all(&self) -> MutexGuard<'_, BTreeSet<ReplicaKey>> {
+        self.wanting_all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn known(&self, key: ReplicaKey) -> Known {
-        self.all_known().get(&key).copied().unwrap_or_default()
+    fn update_index(&self, key: ReplicaKey) -> Result<()> {
+        self.index.as_ref().map_or(Ok(()), |index| index.update(&self.files, key))
     }
 
-    fn note(&self, key: ReplicaKey, change: impl FnOnce(&mut Known)) {
-        change(self.all_known().entry(key).or_default());
-    }
-
-    fn note_in_step(&self, key: ReplicaKey) {
-        self.note(key, |known| *known = Known { cached: true, diverged: false, wants_all: false });
-    }
-
-    /// Fills the cache for a replica that is used before it was loaded.
-    fn fill_cache(&self, key: ReplicaKey) -> Result<()> {
-        if self.cache.is_none() || self.known(key).cached {
-            return Ok(());
+    /// Merges runs if that is due, and removes the superseded ones. To be called after a successful commit, whose sync
+    /// made every name in the directory durable, and once the index serves that commit.
+    fn compact(&self, key: ReplicaKey) -> Result<()> {
+        self.files.remove_superseded(key)?;
+        if self.files.merge(key)? {
+            self.update_index(key)?;
+            self.files.remove_superseded(key)?;
         }
-        let _one = self.filling.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.known(key).cached { Ok(()) } else { self.load(key, &mut |_, _| {}).map(drop) }
+        Ok(())
     }
-
-    /// Writes rows to a run and to the cache in one pass.
-    fn write(
-        &self,
-        key: ReplicaKey,
-        writer: RunWriter<'_>,
-        all: bool,
-        rows: &mut dyn Iterator<Item = Result<Change>>,
-        meta: &mut dyn FnMut() -> Bytes,
-    ) -> Result<()> {
-        let (mut writer, mut committed) = (Some(writer), false);
-        // The run is committed as the rows end, so the cache replaces a state only after the files have.
-        let mut step = || {
-            let Some(mut open) = writer.take() else { return Ok(None) };
-            if let Some(change) = rows.next().transpose()? {
-                open.push(&change)?;
-                writer = Some(open);
-                return Ok(Some(change));
-            }
-            self.note(key, |known| known.wants_all |= all);
-            open.commit(&Metas { meta: meta(), ahead: None })?;
-            committed = true;
-            Ok(None)
-        };
-        let mut written = std::iter::from_fn(|| step().transpose());
-        match &self.cache {
-            None => written.try_for_each(|change: Result<Change>| change.map(drop))?,
-            Some(cache) if all => cache.checkpoint(key, Rows::All(&mut puts(written)), &mut Bytes::new)?,
-            Some(cache) => cache.checkpoint(key, Rows::Changed(&mut written), &mut Bytes::new)?,
-        }
-        if committed {
-            Ok(())
-        } else {
-            Err(Error::internal("the row cache did not consume all rows").at(key.to_string()))
-        }
-    }
-}
-
-/// The rows that are not deleted.
-fn puts(changes: impl Iterator<Item = Result<Change>>) -> impl Iterator<Item = Result<(Bytes, Bytes)>> {
-    changes.filter_map(|change| change.map(|(row, value)| Some((row, value?))).transpose())
 }
 
 impl StateBackend for DurableBackend {
@@ -155,44 +99,35 @@ impl StateBackend for DurableBackend {
     }
 
     fn serves_rows(&self) -> bool {
-        self.cache.is_some()
+        self.index.is_some()
     }
 
     fn wants_all(&self, key: ReplicaKey) -> bool {
-        self.known(key).wants_all
+        self.wanting_all().contains(&key)
     }
 
     fn get_many(&self, key: ReplicaKey, rows: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
-        let uncached =
-            || Error::internal("a backend without a row cache does not support single-row reads").at(key.to_string());
-        let cache = self.cache.as_ref().ok_or_else(uncached)?;
-        self.fill_cache(key)?;
-        cache.get_many(key, rows)
+        let unindexed =
+            || Error::internal("a backend without an index does not support single-row reads").at(key.to_string());
+        self.index.as_ref().ok_or_else(unindexed)?.get_many(&self.files, key, rows)
     }
 
     fn load(&self, key: ReplicaKey, visit: &mut dyn FnMut(Bytes, Bytes)) -> Result<Option<Bytes>> {
-        let (chain, known) = (self.files.chain(key)?, self.known(key));
-        let outdated = self.cache.as_ref().filter(|_| !known.cached || known.diverged);
-        if chain.is_empty() {
-            outdated.map_or(Ok(()), |cache| cache.remove(key))?;
-            self.note_in_step(key);
-            return Ok(None);
-        }
-        let metas = self.files.read(key, &chain, |merged| {
-            let mut rows = puts(&mut *merged).inspect(|row| {
-                if let Ok((row, value)) = row {
-                    visit(row.clone(), value.clone());
+        let chain = self.files.chain(key)?;
+        let read = || {
+            self.files.read(key, &chain, |merged| {
+                for change in &mut *merged {
+                    if let (row, Some(value)) = change? {
+                        visit(row, value);
+                    }
                 }
-            });
-            match outdated {
-                Some(cache) => cache.checkpoint(key, Rows::All(&mut rows), &mut Bytes::new)?,
-                None => rows.try_for_each(|row| row.map(drop))?,
-            }
-            drop(rows);
-            merged.metas()
-        })?;
-        self.note_in_step(key);
-        Ok(Some(metas.meta))
+                Ok(merged.metas()?.meta)
+            })
+        };
+        let meta = (!chain.is_empty()).then(read).transpose()?;
+        self.update_index(key)?;
+        self.wanting_all().remove(&key);
+        Ok(meta)
     }
 
     fn ahead(&self, key: ReplicaKey) -> Result<Option<Bytes>> {
@@ -208,26 +143,41 @@ impl StateBackend for DurableBackend {
 
     fn checkpoint(&self, key: ReplicaKey, rows: Rows<'_>, meta: &mut dyn FnMut() -> Bytes) -> Result<()> {
         let all = matches!(rows, Rows::All(_));
-        if !all {
-            if self.wants_all(key) {
-                return Err(Error::internal("changes were given where all rows are needed").at(key.to_string()));
-            }
-            self.fill_cache(key)?;
+        if !all && self.wants_all(key) {
+            return Err(Error::internal("changes were given where all rows are needed").at(key.to_string()));
         }
-        let next = self.files.next(key)?;
-        self.note(key, |known| known.diverged = true);
-        self.files.write(key, Span { first: if all { 0 } else { next }, last: next }, |writer| match rows {
-            Rows::All(rows) => {
-                let mut rows = rows.map(|row| row.map(|(row, value)| (row, Some(value))));
-                self.write(key, writer, true, &mut rows, meta)
+        // If a served file has vanished, a new one under its name would pass for indexed.
+        let next = self.files.next(key)?.max(self.index.as_ref().map_or(0, |index| index.next(key)));
+        let span = Span { first: if all { 0 } else { next }, last: next };
+        self.files.write(key, span, |mut writer| {
+            match rows {
+                Rows::All(rows) => {
+                    for row in rows {
+                        writer.push(&row.map(|(row, value)| (row, Some(value)))?)?;
+                    }
+                    // After a failure from here on, the files may hold a snapshot that the replica did not install.
+                    self.wanting_all().insert(key);
+                }
+                Rows::Changed(changes) => {
+                    for change in changes {
+                        writer.push(&change?)?;
+                    }
+                }
             }
-            Rows::Changed(rows) => self.write(key, writer, false, rows, meta),
+            writer.commit(&Metas { meta: meta(), ahead: None })
         })?;
-        self.note_in_step(key);
-        match self.files.compact(key) {
+        self.update_index(key).inspect_err(|error| {
+            // Otherwise each retry would add a file, on a disk that is probably full.
+            drop(self.files.remove_run(key, span));
+            if error.code == Code::CorruptLog {
+                self.wanting_all().insert(key);
+            }
+        })?;
+        self.wanting_all().remove(&key);
+        match self.compact(key) {
             // Returning an error would stop the replica, whose rows in RAM are the only intact local copy.
             Err(error) if error.code == Code::CorruptLog => {
-                self.note(key, |known| known.wants_all = true);
+                self.wanting_all().insert(key);
                 tracing::error!(%key, %error, "a checkpoint file is damaged; the next checkpoint writes all rows");
             }
             Err(error) => tracing::warn!(%key, %error, "checkpoint files were not merged; the next checkpoint retries"),
@@ -237,10 +187,10 @@ impl StateBackend for DurableBackend {
     }
 
     fn remove(&self, key: ReplicaKey) -> Result<()> {
-        self.note(key, |known| *known = Known { diverged: true, wants_all: true, ..*known });
+        self.wanting_all().insert(key);
         self.files.remove(key)?;
-        self.cache.as_ref().map_or(Ok(()), |cache| cache.remove(key))?;
-        self.all_known().remove(&key);
+        self.index.as_ref().map_or(Ok(()), |index| index.remove(key))?;
+        self.wanting_all().remove(&key);
         Ok(())
     }
 

@@ -118,6 +118,15 @@ impl Metas {
     }
 }
 
+/// The value of a put; `None` for a delete.
+pub(super) fn decode_value(stored: &Bytes) -> Result<Option<Bytes>> {
+    match stored.first() {
+        Some(&PUT) => Ok(Some(stored.slice(1..))),
+        Some(&DELETE) => Ok(None),
+        _ => Err(corrupt("has a malformed row")),
+    }
+}
+
 pub(super) fn corrupt(what: &str) -> Error {
     Error::new(Code::CorruptLog, format!("a checkpoint file {what}"))
 }

@@ -2,6 +2,7 @@
 
 use super::super::conformance::{self, Model, loaded};
 use super::super::{SledBackend, SledConfig};
+use super::merge::Change;
 use super::run::{Footer, MAX_RUNS};
 use super::*;
 use crate::disk::StdDisk;

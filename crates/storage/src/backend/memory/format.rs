@@ -180,6 +180,11 @@ impl<'a> SnapshotReader<'a> {
         Ok(bytes.into())
     }
 
+    /// The offset in the file at which the last block ended.
+    pub(in super::super) fn position(&self) -> u64 {
+        self.at
+    }
+
     /// The next block's rows; `None` when the trailer was met.
     pub(in super::super) fn next_rows(&mut self) -> Result<Option<PackedRows>> {
         let mut frame = self.take(FRAME)?;

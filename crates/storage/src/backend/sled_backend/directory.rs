@@ -3,7 +3,7 @@
 //! ```text
 //! runs/                        the durable checkpoints (see `durable`)
 //! landed/                      small states and received snapshots (see `landing`)
-//! cache/                       sled as the row cache under a memory limit; deleted at every start
+//! cache/                       sled with the index of runs/, under a memory limit; deleted at every start
 //! db, conf, snap.*, blobs/     sled in the old layout; imported into runs/ and then deleted
 //! ```
 //!
@@ -29,7 +29,7 @@ const DAMAGED: &str = "damaged-database";
 const MAIN_FILE: &str = "db";
 const BLOBS: &str = "blobs";
 
-/// Opens the checkpoints in a state directory, with sled as their row cache if one is configured. Blocks.
+/// Opens the checkpoints in a state directory, with an index in sled if `cache` is given. Blocks.
 ///
 /// # Errors
 /// The disk's; `CorruptLog` if a database in the old layout cannot be opened.

@@ -1,7 +1,7 @@
 //! Rows in sled, one database per node.
 //!
-//! Data flushed by sled survives a process crash, but not a power loss. A node therefore uses sled only as the row
-//! cache of a [`DurableBackend`](super::DurableBackend), and to read directories in which it was the only copy (see
+//! Data flushed by sled survives a process crash, but not a power loss. A node therefore uses sled only for the
+//! index of a [`DurableBackend`](super::DurableBackend), and to read directories in which it was the only copy (see
 //! `directory`).
 //!
 //! The backend stores incremental or full checkpoints. It never flushes between checkpoints, does not run in the
@@ -215,7 +215,6 @@ impl SledBackend {
         self.flush()?;
         self.open_trees().insert(key, (new.number, new.tree.clone()));
         if let Some(old) = old {
-            failpoint::reach("sled-before-drop");
             self.db.drop_tree(&old.name).map_err(|error| sled_error("cannot drop the old tree", &error))?;
         }
         Ok(())

@@ -107,12 +107,13 @@ impl From<&NodeConfig> for NodeSettings {
     }
 }
 
-/// Buffers more of an incoming snapshot if there is no memory limit, because its rows end up in RAM anyway.
+/// Buffers incoming snapshots in a small part of the memory limit. Without a limit their rows end up in RAM anyway.
 fn reception_config(memory_limit: Option<u64>) -> IncomingSnapshotConfig {
     let mut config = IncomingSnapshotConfig::default();
-    if memory_limit.is_none() {
-        config.max_held_bytes *= 8;
-    }
+    config.max_held_bytes = match memory_limit {
+        Some(limit) => (config.max_held_bytes as u64).min(limit / 16) as usize,
+        None => 8 * config.max_held_bytes,
+    };
     config
 }
 

@@ -279,15 +279,14 @@ pub(crate) struct Swept {
 
 impl Table {
     /// Bulk-loads sorted rows. This fills the tree's nodes completely, unlike individual puts.
-    pub(crate) fn from_sorted(rows: Vec<(RowKey, Cell)>) -> Self {
+    pub(crate) fn from_sorted(mut rows: Vec<(RowKey, Cell)>) -> Self {
         let mut table = Table::default();
         for (key, cell) in &rows {
             table.held += ROW_OVERHEAD + key.held();
             table.count(key.as_slice().len(), &Footprint::of(cell));
         }
-        let (answers, rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(key, _)| is_answer(key.as_slice()));
+        table.answers = rows.extract_if(.., |(key, _)| is_answer(key.as_slice())).collect();
         table.rows = rows.into_iter().collect();
-        table.answers = answers.into_iter().collect();
         table
     }
 
@@ -517,6 +516,14 @@ mod tests {
         assert_eq!((table.sweep(None, 100, |_| false).evicted, table.sweep(None, 100, |_| false).evicted), (0, 22));
         assert!(rows.iter().all(|row| table.delete(row).is_some()));
         assert_eq!((table.len(), table.held(), table.cold()), (0, 0, 0));
+    }
+
+    #[test]
+    fn loading_allocates_the_tree_and_no_copy_of_the_rows() {
+        let row = |number: u64| (RowKey::new(&number.to_be_bytes()), Table::clean_cell(b"v", 0, false));
+        let rows = (0..10_000).map(row).collect();
+        let allocated = allocation_counter::measure(|| drop(Table::from_sorted(rows)));
+        assert!(allocated.bytes_max < 10_000 * 72, "{}", allocated.bytes_max);
     }
 
     #[test]

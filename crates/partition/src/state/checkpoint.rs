@@ -24,6 +24,8 @@ use tokio::sync::SemaphorePermit;
 
 /// Rows scanned per acquisition of the state lock.
 const SCAN_ROWS: usize = 512;
+/// A scan takes fewer rows at a time if they have this many bytes.
+const SCAN_BYTES: usize = 256 << 10;
 
 /// The applied index and the state that is stored with it.
 #[derive(Clone, Debug, Default)]
@@ -241,7 +243,7 @@ impl Iterator for FuzzyScan<'_> {
             if self.ended {
                 return None;
             }
-            match self.state.scan_from(self.cursor.as_deref(), SCAN_ROWS, usize::MAX) {
+            match self.state.scan_from(self.cursor.as_deref(), SCAN_ROWS, SCAN_BYTES) {
                 Ok((batch, next)) => {
                     self.batch = batch.into_iter();
                     self.ended = next.is_none();

@@ -13,6 +13,7 @@ use crate::rows;
 use bytes::Bytes;
 use keystead_base::clock::{ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
+use std::ops::Bound;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 
@@ -53,6 +54,12 @@ impl State {
                 }
             }
         }
+    }
+
+    /// Whether any value is in RAM besides those of partition-wide rows, which stay there.
+    fn has_values_to_evict(&self) -> bool {
+        let staying = self.rows.range(Bound::Included(&rows::PARTITION_WIDE.to_be_bytes())).count();
+        self.rows.len() > self.rows.cold() + staying
     }
 
     fn is_cold(&self, row: &[u8]) -> bool {
@@ -197,7 +204,8 @@ impl ReplicaState {
     /// One sweep step: evicts clean values that were unused since the last pass. Returns the next position and the
     /// bytes freed.
     pub fn sweep(&self, hand: SweepCursor, most_rows: usize) -> (SweepCursor, usize) {
-        if !self.evictable {
+        // While keys alone exceed the eviction target, sweeps repeat without end, even on an idle peer.
+        if !self.evictable || hand.is_at_the_start() && !self.read().has_values_to_evict() {
             return (SweepCursor(None), 0);
         }
         let mut state = self.write();

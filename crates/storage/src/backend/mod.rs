@@ -142,11 +142,7 @@ pub trait StateBackend: Send + Sync + 'static {
     /// # Errors
     /// As [`StateBackend::checkpoint`].
     fn install(&self, key: ReplicaKey, rows: Received<'_>, meta: &mut dyn FnMut() -> Bytes) -> Result<()> {
-        let each = |rows: Result<PackedRows>| {
-            let (rows, error) = rows.map_or_else(|error| (None, Some(Err(error))), |rows| (Some(rows), None));
-            rows.into_iter().flatten().map(Ok).chain(error)
-        };
-        self.checkpoint(key, Rows::All(&mut rows.flat_map(each)), meta)
+        self.checkpoint(key, Rows::All(&mut packed::unpacked(rows)), meta)
     }
 
     /// Deletes a replica's checkpoint durably. Idempotent.

@@ -8,6 +8,7 @@
 //! Parsing validates every length. Checksums are the responsibility of the enclosing format.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use keystead_base::error::Result;
 
 /// Per-row overhead in bytes.
 pub const ROW_HEAD: usize = 8;
@@ -87,6 +88,16 @@ impl Iterator for PackedRows {
     fn size_hint(&self) -> (usize, Option<usize>) {
         (self.count, Some(self.count))
     }
+}
+
+/// The rows of consecutive chunks, one by one.
+pub(super) fn unpacked(
+    chunks: impl Iterator<Item = Result<PackedRows>>,
+) -> impl Iterator<Item = Result<(Bytes, Bytes)>> {
+    chunks.flat_map(|rows| {
+        let (rows, error) = rows.map_or_else(|error| (None, Some(Err(error))), |rows| (Some(rows), None));
+        rows.into_iter().flatten().map(Ok).chain(error)
+    })
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@
 //! second kind of transition, distinguishes them: with a marker the database is newer, otherwise the file is. Opening
 //! resolves this before any read.
 
+use super::memory::format::SnapshotReader;
+use super::packed::unpacked;
 use super::{MemoryBackend, Received, ReplicaKey, Rows, StateBackend, io_error};
 use crate::disk::{Disk, OpenMode};
 use bytes::Bytes;
@@ -72,8 +74,8 @@ impl StagingBackend {
         // Move small states too: the files will not be read again.
         let all = StagingBackend { stays: 0, ..self };
         for key in all.files.replicas()? {
-            let mut rows = Vec::new();
-            let loaded = match all.files.load(key, &mut |row, value| rows.push(Ok((row, value)))) {
+            // Verified first, so that damage of the file is not confused with a failure of the database.
+            let loaded = match all.files.load(key, &mut |_, _| {}) {
                 Err(error) if matches!(error.code, Code::CorruptLog | Code::CorruptRow) => {
                     // The other files are intact. When this replica starts, it checks whether other peers have its
                     // state.
@@ -84,7 +86,11 @@ impl StagingBackend {
                 loaded => loaded?,
             };
             let Some(meta) = loaded else { continue };
-            all.checkpoint(key, Rows::All(&mut rows.into_iter()), &mut || meta.clone())?;
+            let path = all.files.path(key);
+            let file = all.disk.open(&path, OpenMode::Read).map_err(|error| all.failed(&error))?;
+            let mut reader = SnapshotReader::begin(file.as_ref(), &path, key)?;
+            let mut rows = unpacked(std::iter::from_fn(|| reader.next_rows().transpose()));
+            all.checkpoint(key, Rows::All(&mut rows), &mut || meta.clone())?;
         }
         Ok(all.database)
     }
@@ -254,6 +260,19 @@ mod tests {
 
     fn install(backend: &StagingBackend, model: &Model) {
         model.install(backend, KEY).expect("installed");
+    }
+
+    #[test]
+    fn a_file_moves_into_the_database_without_being_held_in_ram() {
+        let (dir, mut model) = (tempfile::tempdir().expect("a directory"), Model::default());
+        let database = Arc::new(super::super::open_durable_sled(dir.path(), None).expect("opens"));
+        let backend = StagingBackend::open(database.clone(), Arc::new(StdDisk), &dir.path().join(STAGING_DIR));
+        let backend = backend.expect("opens");
+        let rows: Vec<_> = (0..=255).map(|row| (vec![row].into(), Some(vec![row; 32 << 10].into()))).collect();
+        model.checkpoint(&backend, KEY, &rows, &META, true).expect("written");
+        let allocated = allocation_counter::measure(|| drop(backend.into_database().expect("moved")));
+        assert!(allocated.bytes_max < 2 << 20, "{} bytes for 8 MiB", allocated.bytes_max);
+        assert_eq!(loaded(&*database, KEY), Ok(Some(model)));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::SweepCursor;
 use crate::entry::{Batch, Marker, PartitionEntry, RowWrite};
 use crate::rows;
 use crate::state::cells::RowKey;
-use crate::state::checkpoint::Position;
+use crate::state::checkpoint::{FuzzyScan, Position};
 use crate::state::memory::Memory;
 use crate::state::replica::ReplicaState;
 use bytes::Bytes;
@@ -325,6 +325,26 @@ fn a_snapshot_replaces_cold_rows() {
     for name in 0..50u8 {
         assert_eq!(harness.get(&[name]).as_deref(), Some(&[name; 40][..]));
     }
+}
+
+#[test]
+fn a_scan_for_a_checkpoint_copies_few_large_values_at_a_time() {
+    let mut harness = Harness::new(MockBackend::default());
+    (0..64).for_each(|name| harness.write(&[name], Some(&vec![name; 128 << 10])));
+    let allocated = allocation_counter::measure(|| assert_eq!(FuzzyScan::of(&harness.state).flatten().count(), 64));
+    assert!(allocated.bytes_max < 1 << 20, "{} bytes for 8 MiB", allocated.bytes_max);
+}
+
+#[test]
+fn a_sweep_skips_a_replica_whose_values_are_all_cold() {
+    let mut harness = Harness::new(MockBackend::default());
+    (0..10).for_each(|name| harness.write(&[name], Some(b"value")));
+    harness.checkpoint().expect("written");
+    harness.evict();
+    let is_skipped = || harness.state.sweep(SweepCursor::default(), 3).0.is_at_the_start();
+    assert!(is_skipped());
+    harness.get(&[9]);
+    assert!(!is_skipped());
 }
 
 #[derive(Clone, Debug)]

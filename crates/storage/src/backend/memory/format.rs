@@ -26,8 +26,9 @@ const HEADER: usize = 6 + 2 + 4 + 8 + 4;
 const FRAME: usize = 1 + 4 + 4;
 const ROWS: u8 = 1;
 const TRAILER: u8 = 2;
-/// A block of single rows is written when it holds at least this many bytes of them.
-const BLOCK: usize = 256 * 1024;
+/// A block of single rows is written when it holds at least this many bytes of them. A merge keeps one block of
+/// each run in RAM, and several replicas merge at once.
+const BLOCK: usize = 64 * 1024;
 
 fn header(key: ReplicaKey) -> BytesMut {
     let mut out = BytesMut::with_capacity(HEADER);

@@ -21,6 +21,8 @@ pub(super) struct Input {
     retracts_in_time: bool,
     /// Whether the plan has a temporal join, which needs every version of a row.
     pub(super) has_versions: bool,
+    /// Whether a ranking puts the later of two equal rows first.
+    pub(super) later_wins: bool,
 }
 
 impl Input {
@@ -33,6 +35,7 @@ impl Input {
             is_updating: input.updating,
             ttl_ms: plan.state_ttl_ms.filter(|ttl| *ttl > 0),
             retracts_in_time: retracts_in_time(plan, plan.nodes[node].inputs[0]),
+            later_wins: super::rank::later_wins(plan, node),
             has_versions: plan
                 .nodes
                 .iter()

@@ -1,7 +1,10 @@
 //! Top-N and deduplication.
 
 mod single;
+mod ties;
 mod top;
+
+pub(super) use ties::later_wins;
 
 use super::convert::{ColumnMap, HEADERS, ROWS, after_stamps, with_value};
 use super::state::take_count;

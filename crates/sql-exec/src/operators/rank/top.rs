@@ -22,6 +22,7 @@ const CLOSE: u8 = 0;
 struct Shape {
     rank: Rank,
     is_updating: bool,
+    later_wins: bool,
     width: usize,
     unique_key: Option<Vec<usize>>,
 }
@@ -29,7 +30,13 @@ struct Shape {
 pub(super) fn build(rank: &Rank, input: &Input, unique_key: Option<&[usize]>) -> Result<Built> {
     let signature = input.row_signature(&(&rank.order, rank.range, rank.window, input.is_updating));
     let (ttl_ms, unique_key) = (input.ttl_ms.filter(|_| rank.window.is_none()), unique_key.map(<[usize]>::to_vec));
-    let shape = Shape { rank: rank.clone(), is_updating: input.is_updating, width: input.types.len(), unique_key };
+    let shape = Shape {
+        rank: rank.clone(),
+        is_updating: input.is_updating,
+        later_wins: input.later_wins,
+        width: input.types.len(),
+        unique_key,
+    };
     let shape = Arc::new(shape);
     input.built("top", &rank.keys, &signature, move || Top {
         shape: shape.clone(),
@@ -104,11 +111,11 @@ impl Ranking {
     }
 
     /// Completes the key of a row without retractions, and says whether the row is among the best.
-    fn admits(&mut self, rank: &Rank, cx: &Context<'_>, key: &mut Vec<u8>) -> Result<bool> {
+    fn admits(&mut self, shape: &Shape, cx: &Context<'_>, key: &mut Vec<u8>) -> Result<bool> {
         let mut arrival = Key::new();
-        put_counter(&mut arrival, if rank.order == RankOrder::LastByArrival { !self.arrivals } else { self.arrivals });
+        put_counter(&mut arrival, if shape.later_wins { !self.arrivals } else { self.arrivals });
         key.extend_from_slice(&arrival);
-        Ok(self.len < rank.range.1 || self.worst(cx)?.is_some_and(|worst| key[..] < worst[..]))
+        Ok(self.len < shape.rank.range.1 || self.worst(cx)?.is_some_and(|worst| key[..] < worst[..]))
     }
 
     fn apply(&mut self, shape: &Shape, cx: &Context<'_>, key: &[u8], change: &Change<'_>) -> Result<()> {
@@ -211,7 +218,7 @@ impl RowOperator for Top {
             key.extend_from_slice(&xxh3_128(change.encoded).to_be_bytes());
         }
         let is_affected =
-            |ranking: &mut Ranking, cx: &Context<'_>| Ok(shape.is_updating || ranking.admits(&shape.rank, cx, key)?);
+            |ranking: &mut Ranking, cx: &Context<'_>| Ok(shape.is_updating || ranking.admits(shape, cx, key)?);
         let Some(ranking) = self.rankings.entry_if(&(), cx, change.scope, &tag[1..], is_affected)? else {
             return Ok(());
         };

@@ -55,6 +55,21 @@ fn processing_time_needs_no_watermark() {
 }
 
 #[test]
+fn only_keep_last_deduplication_prefers_the_later_of_equal_rows_in_a_window() {
+    for (order, kept) in [("ts DESC", "2"), ("window_time DESC", "2"), ("ts", "1"), ("seen DESC", "1")] {
+        let script = format!(
+            "CREATE TABLE t (id INT, ts TIMESTAMP(3), seen TIMESTAMP(3), WATERMARK FOR ts AS ts)
+             WITH ('connector' = 'values', 'data' = '1,2024-03-01 08:00:00,; 2,2024-03-01 08:00:00,');
+             SELECT id FROM TUMBLE(TABLE t, DESCRIPTOR(ts), INTERVAL '1' DAY)
+             QUALIFY ROW_NUMBER() OVER (PARTITION BY window_start, window_end ORDER BY {order}) = 1"
+        );
+        for setup in Setup::both() {
+            assert_eq!(lines(&Script::default().plan(&script).unwrap(), setup).unwrap(), [kept], "{order}");
+        }
+    }
+}
+
+#[test]
 fn upserts_are_turned_into_updates_before_they_are_filtered() {
     let script = "CREATE TABLE u (note STRING, n INT, k STRING PRIMARY KEY)
         WITH ('connector' = 'values', 'upserts' = 'true', 'data' = 'x,1,a; x,2,b; x,4,c; x,0,a; -D,,,b; x,8,d');

@@ -1,9 +1,10 @@
 //! The parts of sqlparser's grammar that are switched on.
 
-use datafusion::sql::sqlparser::ast::Expr;
-use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect};
-use datafusion::sql::sqlparser::keywords::Keyword::{DISTINCT, FROM, IS, NOT};
+use datafusion::sql::sqlparser::ast::{Expr, UnaryOperator};
+use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, Precedence};
+use datafusion::sql::sqlparser::keywords::Keyword::{self, DISTINCT, EXISTS, FROM, IS, NOT};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::Token;
 use std::any::TypeId;
 use std::cell::Cell;
 
@@ -18,6 +19,11 @@ impl Flink {
     pub(super) fn for_tokens(count: usize) -> Self {
         Flink { fuel: Cell::new(5_000 + 8 * count) }
     }
+}
+
+fn sees(parser: &Parser, keywords: &[Keyword]) -> bool {
+    let is_at = |(at, keyword): (usize, &Keyword)| matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if word.keyword == *keyword);
+    keywords.iter().enumerate().all(is_at)
 }
 
 macro_rules! enable {
@@ -40,9 +46,28 @@ impl Dialect for Flink {
         letter.is_alphanumeric() || letter == '_' || letter == '$'
     }
 
+    /// `BETWEEN`, `IN` and `LIKE` bind more tightly than comparisons, and those more tightly than `IS NULL`.
+    fn prec_value(&self, precedence: Precedence) -> u8 {
+        match precedence {
+            Precedence::Like => GenericDialect.prec_value(Precedence::Between),
+            Precedence::Eq => GenericDialect.prec_value(Precedence::Is) + 1,
+            other => GenericDialect.prec_value(other),
+        }
+    }
+
+    fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
+        let is_comparison = sees(parser, &[IS, DISTINCT]) || sees(parser, &[IS, NOT, DISTINCT]);
+        is_comparison.then(|| Ok(self.prec_value(Precedence::Eq)))
+    }
+
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
         let Some(left) = self.fuel.get().checked_sub(1) else { return Some(Err(ParserError::RecursionLimitExceeded)) };
         self.fuel.set(left);
+        // sqlparser would apply NOT before the operators that follow the subquery.
+        if sees(parser, &[NOT, EXISTS]) && parser.parse_keyword(NOT) {
+            let operand = parser.parse_subexpr(self.prec_value(Precedence::UnaryNot));
+            return Some(operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(operand) }));
+        }
         crate::expr::rewrite::parse_json_call(parser)
     }
 

@@ -1,0 +1,273 @@
+//! Takes the conditions on the outer query's columns out of a subquery, so that they can become those of a join.
+
+use super::{columns, correlated_in, filter, project, substitute, unsupported};
+use datafusion::arrow::datatypes::FieldRef;
+use datafusion::common::alias::AliasGenerator;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Result, ScalarValue, TableReference};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, Distinct, Expr, FetchType, Join, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, Operator,
+    SkipType, Window, lit,
+};
+use std::sync::Arc;
+
+/// What the consumer of a subquery's rows can tell apart.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Need {
+    Existence,
+    DistinctRows,
+    AllRows,
+}
+
+/// A subquery's rows for all outer rows. Columns that only the conditions need follow its own.
+#[derive(Clone)]
+pub(super) struct Inner {
+    pub(super) plan: LogicalPlan,
+    /// They select the rows for one outer row.
+    pub(super) conditions: Vec<Expr>,
+}
+
+/// The inner operand of an equality between the subquery and the outer query.
+fn key(condition: &Expr) -> Option<&Expr> {
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq | Operator::IsNotDistinctFrom, right }) = condition else {
+        return None;
+    };
+    let (inner, _) = [(left, right), (right, left)]
+        .into_iter()
+        .find(|(inner, outer)| inner.any_column_refs() && !inner.contains_outer() && !outer.any_column_refs())?;
+    match &**inner {
+        // A query's own casts are functions. This one only widens.
+        Expr::Cast(cast) if cast.field.data_type().is_integer() => Some(&cast.expr),
+        other => Some(other),
+    }
+}
+
+impl Inner {
+    /// Builds a node that outputs `values`, after adding to them what the conditions read.
+    pub(super) fn extend(
+        self,
+        mut values: Vec<Expr>,
+        names: &AliasGenerator,
+        build: &dyn Fn(LogicalPlan, Vec<Expr>) -> Result<LogicalPlan>,
+    ) -> Result<Inner> {
+        let mut read = Vec::new();
+        for condition in &self.conditions {
+            match key(condition) {
+                Some(key) => read.push(key.clone()),
+                None => read.extend(condition.column_refs().into_iter().cloned().map(Expr::Column)),
+            }
+        }
+        read.sort_by_key(|value| value.column_refs().into_iter().min().cloned());
+        let mut outputs = values.clone();
+        for value in &read {
+            if !outputs.contains(value) {
+                let (table, name) = value.qualified_name();
+                outputs.push(value.clone());
+                values.push(value.clone().alias_qualified(table, names.next(&format!("{name}$"))));
+            }
+        }
+        Inner::moved(self.conditions, &outputs, build(self.plan, values)?)
+    }
+
+    /// `plan` has the values of `outputs` as its first columns.
+    fn moved(conditions: Vec<Expr>, outputs: &[Expr], plan: LogicalPlan) -> Result<Inner> {
+        let columns = columns(&plan);
+        let mut column = |part: &Expr| {
+            let at = outputs.iter().position(|output| output == part && part.any_column_refs());
+            Ok(at.map(|at| columns[at].clone()))
+        };
+        let conditions = conditions.into_iter().map(|condition| substitute(condition, &mut column));
+        Ok(Inner { conditions: conditions.collect::<Result<_>>()?, plan })
+    }
+
+    /// Gives the columns names that the outer query does not have.
+    pub(super) fn renamed(self, names: &AliasGenerator) -> Result<Inner> {
+        let old = columns(&self.plan);
+        let new = old.iter().map(|column| column.clone().alias(names.next("$column"))).collect();
+        let plan = LogicalPlanBuilder::from(project(self.plan, new)?).alias(names.next("$subquery"))?.build()?;
+        Inner::moved(self.conditions, &old, plan)
+    }
+
+    /// Fails unless each outer row selects whole groups, once the keys of the equalities are added to `keys`.
+    fn check_groups(&self, keys: &[Expr]) -> Result<()> {
+        if self.conditions.iter().all(|condition| key(condition).is_some() || reads_only(condition, keys)) {
+            return Ok(());
+        }
+        let cause = "a subquery with an aggregate or DISTINCT can be tied to the outer query only by equalities";
+        Err(unsupported(cause, "join the tables, and then use GROUP BY"))
+    }
+}
+
+fn reads_only(expr: &Expr, columns: &[Expr]) -> bool {
+    expr.column_refs().into_iter().all(|read| columns.iter().any(|column| column.try_as_col() == Some(read)))
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Separator<'a> {
+    pub(super) names: &'a AliasGenerator,
+    /// Whether the caller accounts for the row that the topmost aggregate without `GROUP BY` has for no input.
+    pub(super) allows_total: bool,
+    /// Whether that aggregate gets `TRUE` as its last key, by which an outer join shows that it found the group.
+    pub(super) marks_total: bool,
+}
+
+impl Separator<'_> {
+    pub(super) fn separate(self, plan: &LogicalPlan, need: Need) -> Result<Inner> {
+        if !plan.exists(|node| Ok(node.contains_outer_reference()))? {
+            return Ok(Inner { plan: plan.clone(), conditions: Vec::new() });
+        }
+        match plan {
+            LogicalPlan::Filter(node) => {
+                let Inner { plan, mut conditions } = self.separate(&node.input, need.max(Need::DistinctRows))?;
+                let own = take_correlated(Some(node.predicate.clone()), &mut conditions);
+                Ok(Inner { plan: filter(plan, own)?, conditions })
+            }
+            LogicalPlan::Projection(node) => {
+                let value = |(value, (table, field)): (&Expr, _)| match value.contains_outer() {
+                    false => Ok(value.clone()),
+                    true if need == Need::Existence => unread(table, field),
+                    true => Err(correlated_in("its select list")),
+                };
+                let values = node.expr.iter().zip(node.schema.iter()).map(value).collect::<Result<_>>()?;
+                self.separate(&node.input, need)?.extend(values, self.names, &project)
+            }
+            LogicalPlan::Join(join) => self.join(join, need.max(Need::DistinctRows)),
+            LogicalPlan::Sort(sort) if sort.fetch.is_none() => self.separate(&sort.input, need),
+            _ if plan.contains_outer_reference() => Err(correlated_in("an aggregate, GROUP BY, OVER or VALUES")),
+            LogicalPlan::SubqueryAlias(alias) => {
+                let Inner { plan, conditions } = self.separate(&alias.input, need)?;
+                let old = columns(&plan);
+                Inner::moved(conditions, &old, LogicalPlanBuilder::from(plan).alias(alias.alias.clone())?.build()?)
+            }
+            LogicalPlan::Distinct(Distinct::All(input)) => {
+                let inner = self.separate(input, need.min(Need::DistinctRows))?;
+                if need == Need::AllRows {
+                    inner.check_groups(&columns(input))?;
+                }
+                Ok(Inner { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(inner.plan))), ..inner })
+            }
+            LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate, need),
+            LogicalPlan::Limit(limit) => match keeps_first_row(limit) {
+                Some(true) if need == Need::Existence || self.allows_total => self.separate(&limit.input, need),
+                _ if matches!(limit.get_fetch_type()?, FetchType::Literal(Some(0))) => {
+                    let inner = self.separate(&limit.input, need)?;
+                    Ok(Inner { plan: filter(inner.plan, vec![lit(false)])?, ..inner })
+                }
+                _ => Err(correlated_in("the input of LIMIT or OFFSET")),
+            },
+            LogicalPlan::Window(window) => self.window(window),
+            LogicalPlan::Unnest(unnest) => {
+                let inner = self.separate(&unnest.input, need.max(Need::DistinctRows))?;
+                Ok(Inner { plan: plan.with_new_exprs(Vec::new(), vec![inner.plan])?, ..inner })
+            }
+            _ => Err(correlated_in("the input of UNION or of a table function")),
+        }
+    }
+
+    pub(super) fn aggregate(self, aggregate: &Aggregate, need: Need) -> Result<Inner> {
+        let (keys, calls) = (&aggregate.group_expr, &aggregate.aggr_expr);
+        if matches!(keys[..], [Expr::GroupingSet(_)]) || (keys.is_empty() && !self.allows_total) {
+            return Err(correlated_in("the input of grouping sets or of a nested aggregate without GROUP BY"));
+        }
+        let of_input = if calls.is_empty() { Need::DistinctRows } else { Need::AllRows };
+        let inner = Separator { allows_total: false, ..self }.separate(&aggregate.input, of_input)?;
+        if need.max(of_input) == Need::AllRows {
+            inner.check_groups(keys)?;
+        }
+        inner.extend(keys.clone(), self.names, &|input, mut all| {
+            if keys.is_empty() && (self.marks_total || all.is_empty()) {
+                all.push(lit(true).alias(self.names.next("$found")));
+            }
+            Aggregate::try_new(Arc::new(input), all, calls.clone()).map(LogicalPlan::Aggregate)
+        })
+    }
+
+    fn window(self, window: &Window) -> Result<Inner> {
+        let Inner { plan, conditions } = self.separate(&window.input, Need::AllRows)?;
+        let keeps_partitions = |call: &Expr| {
+            matches!(call.clone().unalias_nested().data, Expr::WindowFunction(call)
+                if conditions.iter().all(|condition| reads_only(condition, &call.params.partition_by)))
+        };
+        if !window.window_expr.iter().all(keeps_partitions) {
+            let cause = "a subquery with OVER can be tied to the outer query only by the columns of PARTITION BY";
+            return Err(unsupported(cause, "add the compared columns to PARTITION BY"));
+        }
+        Ok(Inner {
+            plan: LogicalPlan::Window(Window::try_new(window.window_expr.clone(), Arc::new(plan))?),
+            conditions,
+        })
+    }
+
+    fn join(self, join: &Join, need: Need) -> Result<Inner> {
+        let (left, right) = (self.separate(&join.left, need)?, self.separate(&join.right, need)?);
+        let mut on = Vec::new();
+        let own = conjunction(take_correlated(join.filter.clone(), &mut on));
+        let is_movable = match join.join_type {
+            JoinType::Inner => true,
+            JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => {
+                right.conditions.is_empty() && on.is_empty()
+            }
+            JoinType::Right => left.conditions.is_empty() && on.is_empty(),
+            _ => false,
+        };
+        if !is_movable {
+            return Err(correlated_in("a nested subquery, an outer join, INTERSECT or EXCEPT"));
+        }
+        let join = Join { left: Arc::new(left.plan), right: Arc::new(right.plan), filter: own, ..join.clone() };
+        let conditions = [left.conditions, right.conditions, on].concat();
+        Ok(Inner { plan: LogicalPlan::Join(join).recompute_schema()?, conditions })
+    }
+}
+
+/// A stand-in for a column whose value does not matter.
+fn unread(table: Option<&TableReference>, field: &FieldRef) -> Result<Expr> {
+    Ok(lit(ScalarValue::try_new_null(field.data_type())?).alias_qualified(table.cloned(), field.name()))
+}
+
+/// Adds the parts that read the outer query to `correlated`, and returns the others.
+fn take_correlated(condition: Option<Expr>, correlated: &mut Vec<Expr>) -> Vec<Expr> {
+    let (outer, own): (Vec<_>, _) =
+        condition.into_iter().flat_map(split_conjunction_owned).partition(Expr::contains_outer);
+    correlated.extend(outer);
+    own
+}
+
+/// `None` if the limit is not constant.
+pub(super) fn keeps_first_row(limit: &Limit) -> Option<bool> {
+    match (limit.get_skip_type().ok()?, limit.get_fetch_type().ok()?) {
+        (SkipType::Literal(skip), FetchType::Literal(fetch)) => Some(skip == 0 && fetch != Some(0)),
+        _ => None,
+    }
+}
+
+/// Whether a subquery has at most one row for each outer row.
+pub(super) fn has_one_row(plan: &LogicalPlan) -> Result<bool> {
+    let (mut top, mut fixed) = (plan, Vec::new());
+    while matches!(top, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Filter(_)) {
+        top = top.inputs()[0];
+    }
+    plan.apply(|node| {
+        if let LogicalPlan::Filter(filter) = node {
+            let correlated = split_conjunction(&filter.predicate).into_iter().filter(|part| part.contains_outer());
+            fixed.extend(correlated.filter_map(key).cloned());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    if let LogicalPlan::Aggregate(aggregate) = top
+        && aggregate.group_expr.iter().all(|key| reads_only(key, &fixed) && !key.is_volatile())
+    {
+        return Ok(!matches!(aggregate.group_expr[..], [Expr::GroupingSet(_)]));
+    }
+    // DataFusion counts no row for a SELECT without FROM, and too few for a full join and for grouping sets.
+    let corrected = plan.clone().transform_up(|node| {
+        let rows = match &node {
+            LogicalPlan::EmptyRelation(_) => Some(1),
+            LogicalPlan::Join(join) if join.join_type == JoinType::Full => None,
+            LogicalPlan::Aggregate(aggregate) if matches!(aggregate.group_expr[..], [Expr::GroupingSet(_)]) => None,
+            _ => return Ok(Transformed::no(node)),
+        };
+        LogicalPlanBuilder::from(node).limit(0, rows)?.build().map(Transformed::yes)
+    });
+    Ok(corrected?.data.max_rows().is_some_and(|rows| rows <= 1))
+}

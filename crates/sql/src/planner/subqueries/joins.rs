@@ -1,0 +1,278 @@
+//! The joins that each kind of subquery becomes.
+
+use super::correlation::{Inner, Need, Separator, has_one_row};
+use super::nullable::uncast;
+use super::total::Total;
+use super::{columns, filter, flatten, has_subquery, project, runs_once, subquery_of, substitute, unsupported};
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{JoinConstraint, NullEquality, Result, ScalarValue};
+use datafusion::logical_expr::expr::SetQuantifier;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, Expr, ExprSchemable, Join, JoinType, LogicalPlan, Operator, Subquery, binary_expr, lit, when,
+};
+use datafusion::optimizer::OptimizerConfig;
+use std::sync::Arc;
+
+/// A test for `NULL` reads its subquery a second time, so nesting such tests doubles the plan at each level.
+const MAX_COPIED_NODES: usize = 4_000;
+
+/// `[NOT] EXISTS (subquery)`, or `[NOT] operand operator ANY (subquery)`.
+struct Test<'a> {
+    subquery: &'a Subquery,
+    comparison: Option<(&'a Expr, Operator)>,
+    negated: bool,
+}
+
+impl<'a> Test<'a> {
+    fn of(expr: &'a Expr) -> Option<Self> {
+        let (comparison, negated) = match expr {
+            Expr::Not(inner) => return Test::of(inner).map(|test| Test { negated: !test.negated, ..test }),
+            Expr::Exists(exists) => (None, exists.negated),
+            Expr::InSubquery(membership) => (Some((&*membership.expr, Operator::Eq)), membership.negated),
+            Expr::SetComparison(set) => match set.quantifier {
+                SetQuantifier::Any => (Some((&*set.expr, set.op)), false),
+                SetQuantifier::All => (Some((&*set.expr, set.op.negate()?)), true),
+            },
+            _ => return None,
+        };
+        Some(Test { subquery: subquery_of(expr)?, comparison, negated })
+    }
+}
+
+/// Where a test stands.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    /// A row is dropped unless it is true.
+    Filter,
+    /// `NULL` and false have the same effect.
+    Condition,
+    Value,
+}
+
+/// The rows of the outer query, to which subqueries are joined.
+pub(super) struct Outer<'a> {
+    pub(super) plan: LogicalPlan,
+    config: &'a dyn OptimizerConfig,
+}
+
+impl<'a> Outer<'a> {
+    pub(super) fn new(plan: LogicalPlan, config: &'a dyn OptimizerConfig) -> Self {
+        Outer { plan, config }
+    }
+
+    /// The rows for which all conditions hold.
+    pub(super) fn keep(mut self, conditions: Vec<Expr>) -> Result<LogicalPlan> {
+        let own = columns(&self.plan);
+        let tested = conditions.into_iter().map(|condition| self.condition(condition, Place::Filter));
+        let rest = tested.collect::<Result<Vec<_>>>()?.into_iter().filter(|condition| *condition != lit(true));
+        let rest = rest.map(|condition| self.value(condition)).collect::<Result<_>>()?;
+        let kept = filter(self.plan, rest)?;
+        if kept.schema().fields().len() == own.len() { Ok(kept) } else { project(kept, own) }
+    }
+
+    /// Replaces the tests that stand only under `AND` and `OR`.
+    fn condition(&mut self, expr: Expr, place: Place) -> Result<Expr> {
+        match expr {
+            Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right }) => {
+                Ok(binary_expr(self.condition(*left, Place::Condition)?, op, self.condition(*right, Place::Condition)?))
+            }
+            _ => Ok(Test::of(&expr).map(|test| self.test(&test, place)).transpose()?.unwrap_or(expr)),
+        }
+    }
+
+    /// Replaces the subqueries in an expression by columns of joins.
+    pub(super) fn value(&mut self, expr: Expr) -> Result<Expr> {
+        substitute(expr, &mut |part| match part {
+            Expr::ScalarSubquery(subquery) if runs_once(part, self.config) => {
+                let flat = flatten((*subquery.subquery).clone(), self.config)?.data;
+                Ok(Some(Expr::ScalarSubquery(subquery.with_plan(Arc::new(flat)))))
+            }
+            Expr::ScalarSubquery(subquery) => self.scalar(subquery).map(Some),
+            _ => Test::of(part).map(|test| self.test(&test, Place::Value)).transpose(),
+        })
+    }
+
+    fn scalar(&mut self, subquery: &Subquery) -> Result<Expr> {
+        let plan = uncast(&subquery.subquery).unwrap_or(&subquery.subquery);
+        let total = Total::of(plan).filter(|_| !subquery.outer_ref_columns.is_empty());
+        match &total {
+            Some(total) if !total.vanishes()? && !total.is_null_without_input()? => {
+                return Ok(self.total(total, vec![only_if(&total.passes, &total.values[0])?])?.remove(0));
+            }
+            None if !has_one_row(plan)? => {
+                let cause = "a subquery that is used as a value may give several rows";
+                return Err(unsupported(cause, "use an aggregate, or LIMIT 1"));
+            }
+            _ => {}
+        }
+        let inner = self.inner(plan, Need::AllRows, total.is_some())?;
+        let value = columns(&inner.plan).remove(0);
+        self.join(inner, JoinType::Left, None)?;
+        Ok(value)
+    }
+
+    fn test(&mut self, test: &Test<'_>, place: Place) -> Result<Expr> {
+        let comparison = test.comparison.map(|(operand, op)| self.value(operand.clone()).map(|operand| (operand, op)));
+        let comparison = comparison.transpose()?;
+        let negate = |expr: Expr| if test.negated { !expr } else { expr };
+        let ignores_null = place != Place::Value && !test.negated;
+        let total = Total::of(&test.subquery.subquery)
+            .filter(|_| comparison.is_none() || !test.subquery.outer_ref_columns.is_empty());
+        if let Some(total) = &total
+            && !total.vanishes()?
+            && !(comparison.is_some() && ignores_null && total.is_null_without_input()?)
+        {
+            return self.test_total(total, comparison).map(negate);
+        }
+        let need = if comparison.is_some() { Need::DistinctRows } else { Need::Existence };
+        let inner = self.inner(&test.subquery.subquery, need, total.is_some())?;
+        let (mut matches, mut unknown) = (None, None);
+        if let Some((operand, op)) = comparison {
+            if !ignores_null && (operand.nullable(self.plan.schema())? || inner.plan.schema().field(0).is_nullable()) {
+                unknown = Some(self.null_pairs(inner.clone(), operand.clone())?);
+            }
+            matches = Some(binary_expr(operand, op, columns(&inner.plan).remove(0)));
+        }
+        if place == Place::Filter {
+            self.join(inner, if test.negated { JoinType::LeftAnti } else { JoinType::LeftSemi }, matches)?;
+            unknown.map(|unknown| self.join(unknown, JoinType::LeftAnti, None)).transpose()?;
+            return Ok(lit(true));
+        }
+        let found = self.mark(inner, matches)?;
+        Ok(negate(match unknown {
+            Some(unknown) => found.or(self.mark(unknown, None)?.and(lit(ScalarValue::Boolean(None)))),
+            None => found,
+        }))
+    }
+
+    fn test_total(&mut self, total: &Total, comparison: Option<(Expr, Operator)>) -> Result<Expr> {
+        let passes = total.passes.clone().is_true();
+        let Some((operand, op)) = comparison else { return Ok(self.total(total, vec![passes])?.remove(0)) };
+        let mut row = self.total(total, vec![passes, only_if(&total.passes, &total.values[0])?])?;
+        Ok(row.remove(0).and(binary_expr(operand, op, row.remove(0))))
+    }
+
+    /// Matches an outer row if comparing `operand` with one of its inner rows gives `NULL`. Without correlation it has
+    /// at most two rows, which rarely change, so the join without keys is cheap.
+    fn null_pairs(&self, inner: Inner, operand: Expr) -> Result<Inner> {
+        let mut nodes = 0..MAX_COPIED_NODES;
+        if inner.plan.exists(|_| Ok(nodes.next().is_none()))? {
+            return Err(unsupported("subqueries with NOT IN are nested too deeply", "use NOT EXISTS"));
+        }
+        let names = self.config.alias_generator();
+        let is_null = columns(&inner.plan).remove(0).is_null().alias(names.next("$null"));
+        let distinct = |input, keys| Aggregate::try_new(Arc::new(input), keys, Vec::new()).map(LogicalPlan::Aggregate);
+        let mut pairs = inner.extend(vec![is_null], names, &distinct)?.renamed(names)?;
+        pairs.conditions.push(operand.is_null().or(columns(&pairs.plan).remove(0)));
+        Ok(pairs)
+    }
+
+    /// `subquery` is the right side of `join`, and this is its left side.
+    pub(super) fn lateral(mut self, join: &Join, subquery: LogicalPlan) -> Result<LogicalPlan> {
+        if !matches!(join.join_type, JoinType::Inner | JoinType::Left) {
+            return Err(unsupported("LATERAL needs an inner or left join", "use a subquery without LATERAL"));
+        }
+        let keys = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
+        let (on, right) = (conjunction(keys.chain(join.filter.clone())).unwrap_or(lit(true)), columns(&join.right));
+        let on = |values: &[Expr]| {
+            substitute(on.clone(), &mut |part| {
+                Ok(right.iter().position(|own| own == part).map(|at| values[at].clone()))
+            })
+        };
+        let values = if let Some(total) = Total::of(&subquery) {
+            let values = total.values.iter().map(|value| only_if(&total.passes, value));
+            let mut values = self.total(&total, values.chain([Ok(total.passes.clone())]).collect::<Result<_>>()?)?;
+            let passes = values.remove(right.len()).and(on(&values)?);
+            if join.join_type == JoinType::Left {
+                values.iter().map(|value| only_if(&passes, value)).collect::<Result<_>>()?
+            } else {
+                self.plan = filter(self.plan, vec![passes])?;
+                values
+            }
+        } else {
+            let mut inner = self.inner(&subquery, Need::AllRows, false)?;
+            let values = columns(&inner.plan);
+            inner.conditions.push(on(&values)?);
+            self.join(inner, join.join_type, None)?;
+            values
+        };
+        let named = values.into_iter().zip(join.right.schema().columns());
+        let named = named.map(|(value, column)| value.alias_qualified(column.relation, column.name));
+        project(self.plan, columns(&join.left).into_iter().chain(named).collect())
+    }
+
+    /// Joins the aggregate, and turns expressions over its results into expressions over the join.
+    fn total(&mut self, total: &Total, exprs: Vec<Expr>) -> Result<Vec<Expr>> {
+        // What does not depend on the outer row is computed once for each group.
+        let mut parts = Vec::new();
+        for expr in exprs.iter().filter(|expr| expr.any_column_refs()) {
+            match expr.contains_outer() || has_subquery(expr) {
+                true => parts.extend(total.aggregate.schema.columns().into_iter().map(Expr::Column)),
+                false => parts.push(expr.clone()),
+            }
+        }
+        let joined = if parts.is_empty() { Vec::new() } else { self.join_total(total, &parts)? };
+        let finish = |expr| {
+            let mut joined = |part: &Expr| Ok(parts.iter().position(|own| own == part).map(|at| joined[at].clone()));
+            self.value(self.bind(substitute(expr, &mut joined)?)?)
+        };
+        exprs.into_iter().map(finish).collect()
+    }
+
+    fn join_total(&mut self, total: &Total, parts: &[Expr]) -> Result<Vec<Expr>> {
+        let names = self.config.alias_generator();
+        let flat = flatten(LogicalPlan::Aggregate(total.aggregate.clone()), self.config)?.data;
+        let LogicalPlan::Aggregate(aggregate) = &flat else { unreachable!("flattening keeps an aggregate") };
+        let groups = Separator { names, allows_total: true, marks_total: true }.aggregate(aggregate, Need::AllRows)?;
+        let found = columns(&groups.plan).into_iter().nth_back(aggregate.aggr_expr.len());
+        let values = parts.iter().map(|part| part.clone().alias(names.next("$total"))).collect();
+        let marked = |input, values: Vec<Expr>| project(input, values.into_iter().chain(found.clone()).collect());
+        let inner = groups.extend(values, names, &marked)?.renamed(names)?;
+        let mut values = columns(&inner.plan);
+        let is_missing = values.remove(values.len() - 1).is_null();
+        self.join(inner, JoinType::Left, None)?;
+        let value = |(part, value)| match total.without_input(part)? {
+            Expr::Literal(default, _) if default.is_null() => Ok(value),
+            default => when(is_missing.clone(), default).otherwise(value),
+        };
+        parts.iter().zip(values).map(value).collect()
+    }
+
+    fn inner(&self, subquery: &LogicalPlan, need: Need, allows_total: bool) -> Result<Inner> {
+        let names = self.config.alias_generator();
+        let separator = Separator { names, allows_total, marks_total: need == Need::AllRows };
+        separator.separate(&flatten(subquery.clone(), self.config)?.data, need)?.renamed(names)
+    }
+
+    /// Turns a subquery's references to this query into columns. Those to queries further out remain.
+    fn bind(&self, expr: Expr) -> Result<Expr> {
+        substitute(expr, &mut |part| match part {
+            Expr::OuterReferenceColumn(_, column) if self.plan.schema().has_column(column) => {
+                Ok(Some(Expr::Column(column.clone())))
+            }
+            _ => Ok(None),
+        })
+    }
+
+    fn join(&mut self, inner: Inner, join_type: JoinType, first: Option<Expr>) -> Result<()> {
+        let rest = inner.conditions.into_iter().map(|condition| self.bind(condition)).collect::<Result<Vec<_>>>()?;
+        let condition = conjunction(first.into_iter().chain(rest)).or(Some(lit(true)));
+        let (left, right) = (Arc::new(std::mem::take(&mut self.plan)), Arc::new(inner.plan));
+        let nulls = NullEquality::NullEqualsNothing;
+        let join = Join::try_new(left, right, Vec::new(), condition, join_type, JoinConstraint::On, nulls, false)?;
+        self.plan = LogicalPlan::Join(join);
+        Ok(())
+    }
+
+    /// Adds a column that says whether a row has a partner.
+    fn mark(&mut self, inner: Inner, first: Option<Expr>) -> Result<Expr> {
+        let at = self.plan.schema().fields().len();
+        self.join(inner, JoinType::LeftMark, first)?;
+        Ok(columns(&self.plan).remove(at))
+    }
+}
+
+fn only_if(condition: &Expr, value: &Expr) -> Result<Expr> {
+    if *condition == lit(true) { Ok(value.clone()) } else { when(condition.clone(), value.clone()).end() }
+}

@@ -1,0 +1,101 @@
+//! A subquery over an aggregate without `GROUP BY`. It has a row even for an outer row that matches no input.
+
+use super::correlation::keeps_first_row;
+use super::{columns, has, subquery_of, substitute};
+use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, lit};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use std::cell::Cell;
+
+/// Merging projections can multiply the size of their expressions.
+const MAX_NODES: usize = 10_000;
+
+/// The subquery's only row, as expressions over the aggregate's results and the outer row.
+pub(super) struct Total {
+    pub(super) aggregate: Aggregate,
+    /// Whether the row passes `HAVING` and other filters.
+    pub(super) passes: Expr,
+    pub(super) values: Vec<Expr>,
+}
+
+impl Total {
+    pub(super) fn of(plan: &LogicalPlan) -> Option<Total> {
+        let input = match plan {
+            LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {
+                let total = Total { aggregate: aggregate.clone(), passes: lit(true), values: columns(plan) };
+                return (!plan.contains_outer_reference()).then_some(total);
+            }
+            LogicalPlan::Aggregate(distinct) if distinct.aggr_expr.is_empty() => &*distinct.input,
+            LogicalPlan::Projection(_)
+            | LogicalPlan::Filter(_)
+            | LogicalPlan::Limit(_)
+            | LogicalPlan::Sort(_)
+            | LogicalPlan::SubqueryAlias(_)
+            | LogicalPlan::Distinct(Distinct::All(_)) => plan.inputs()[0],
+            _ => return None,
+        };
+        let mut total = Total::of(input)?;
+        let nodes = Cell::new(0);
+        let mut inline = |expr: &Expr| inline(expr, input.schema(), &total.values, &nodes);
+        match plan {
+            LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) => {
+                total.values = plan.expressions().iter().map(&mut inline).collect::<Option<_>>()?;
+            }
+            LogicalPlan::Filter(filter) => total.passes = total.passes.and(inline(&filter.predicate)?),
+            LogicalPlan::Limit(limit) if !keeps_first_row(limit)? => total.passes = lit(false),
+            _ => {}
+        }
+        Some(total)
+    }
+
+    /// The value of an expression over the aggregate's results when it has no input.
+    pub(super) fn without_input(&self, expr: &Expr) -> Result<Expr> {
+        let Aggregate { schema, aggr_expr, .. } = &self.aggregate;
+        let constant = substitute(expr.clone(), &mut |part| {
+            let Expr::Column(column) = part else { return Ok(None) };
+            let at = schema.index_of_column(column)?;
+            let ty = schema.field(at).data_type();
+            Ok(Some(lit(match aggr_expr[at].clone().unalias_nested().data {
+                Expr::AggregateFunction(call) => call.func.default_value(ty)?,
+                _ => ScalarValue::try_new_null(ty)?,
+            })))
+        })?;
+        // An error, such as a division by the count, matters only if some outer row has no input.
+        Ok(ExprSimplifier::new(SimplifyContext::builder().build()).simplify(constant.clone()).unwrap_or(constant))
+    }
+
+    /// Whether a filter removes the row when there is no input, so that a missing group means the same.
+    pub(super) fn vanishes(&self) -> Result<bool> {
+        Ok(self.without_input(&self.passes.clone().is_true())? == lit(false)
+            && self.passes != lit(false)
+            && self.is_local())
+    }
+
+    pub(super) fn is_null_without_input(&self) -> Result<bool> {
+        for value in &self.values {
+            if !self.without_input(value)?.as_literal().is_some_and(ScalarValue::is_null) {
+                return Ok(false);
+            }
+        }
+        Ok(self.passes != lit(false) && self.is_local())
+    }
+
+    fn is_local(&self) -> bool {
+        !self.values.iter().any(Expr::contains_outer)
+    }
+}
+
+/// Replaces the columns of `schema` by `values`. `nodes` counts the parts that are copied.
+fn inline(expr: &Expr, schema: &DFSchema, values: &[Expr], nodes: &Cell<usize>) -> Option<Expr> {
+    let is_tied = |part: &Expr| subquery_of(part).is_some_and(|inner| !inner.outer_ref_columns.is_empty());
+    if has(expr, &is_tied) || matches!(expr, Expr::GroupingSet(_)) {
+        return None;
+    }
+    let is_excess = |_: &Expr| nodes.replace(nodes.get() + 1) >= MAX_NODES;
+    let inlined = substitute(expr.clone().unalias_nested().data, &mut |part| {
+        let Expr::Column(column) = part else { return Ok(None) };
+        Ok(Some(&values[schema.index_of_column(column)?]).filter(|value| !has(value, &is_excess)).cloned())
+    });
+    inlined.ok().filter(|_| nodes.get() <= MAX_NODES)
+}

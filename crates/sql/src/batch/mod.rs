@@ -61,7 +61,8 @@ impl Batch {
         let functions = shared.functions.at(Timestamp(shared.host.now_ms().cast_signed()));
         let mut catalog = catalog.clone();
         let tables = names::resolve(shared, &functions, query, &mut catalog, results).await?;
-        let mut state = install(&functions, state_builder(shared, SessionConfig::new())?).build();
+        let mut state =
+            planner::rules::install(install(&functions, state_builder(shared, SessionConfig::new())?)).build();
         state.mark_start_execution();
         Ok(Batch { state, functions, catalog, tables })
     }

@@ -3,7 +3,7 @@
 //! A query goes through these steps:
 //! 1. `normalize` rewrites its syntax tree into what DataFusion reads as Flink would.
 //! 2. `resolve` has DataFusion build a logical plan. Flink's own relations become `extension` nodes.
-//! 3. `optimize` applies those of DataFusion's rules that hold for streams.
+//! 3. `optimize` applies those of DataFusion's rules that hold for streams, as `rules` corrects them.
 //! 4. `lower` picks the streaming operators, and shares equal subplans.
 //! 5. `prune` removes unused columns, and `fuse` merges neighbouring projections.
 
@@ -20,8 +20,12 @@ mod optimize;
 mod pattern;
 mod relations;
 mod resolve;
+mod rows;
+pub(crate) mod rules;
+mod scopes;
 mod settings;
 mod source;
+mod subqueries;
 #[cfg(test)]
 mod tests;
 

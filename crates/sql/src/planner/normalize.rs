@@ -1,6 +1,7 @@
 //! Rewrites a syntax tree into what DataFusion reads as Flink would, and refuses what DataFusion would ignore.
 
-use super::Parameter;
+use super::rows::RowComparisons;
+use super::{Parameter, scopes};
 use crate::data::{SqlType, Value};
 use crate::expr::rewrite;
 use crate::syntax::{Name, invalid, refuse, visit};
@@ -15,7 +16,11 @@ use std::ops::ControlFlow;
 
 /// Without `parameters`, placeholders remain.
 pub(super) fn normalize<T: VisitMut>(tree: &mut T, is_streaming: bool, parameters: Option<&[Parameter]>) -> Result<()> {
-    visit(tree, &mut Normalizer { is_streaming, parameters, relations: BTreeSet::new() })?;
+    scopes::name_subqueries(tree)?;
+    visit(
+        tree,
+        &mut Normalizer { is_streaming, parameters, relations: BTreeSet::new(), rows: RowComparisons::default() },
+    )?;
     rewrite::rewrite(tree)
 }
 
@@ -41,6 +46,7 @@ struct Normalizer<'a> {
     parameters: Option<&'a [Parameter]>,
     /// The names and aliases of the tables so far.
     relations: BTreeSet<String>,
+    rows: RowComparisons,
 }
 
 fn flow(result: Result<()>) -> ControlFlow<Error> {
@@ -67,7 +73,7 @@ impl VisitorMut for Normalizer<'_> {
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        flow(self.expr(expr))
+        flow(self.expr(expr).and_then(|()| self.rows.expand(expr)))
     }
 }
 

@@ -3,18 +3,15 @@
 //! Left out are those that reorder joins or remove columns (time attributes and the right side of a temporal join
 //! must stay where they are), that push limits down, and that split one aggregation into two stateful ones.
 
-use super::errors::{carry, explain_error};
-use crate::syntax::refuse;
+use super::errors::explain_error;
+use super::rules::corrected;
+use super::subqueries::SubqueriesToJoins;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::utils::{split_binary, split_conjunction};
-use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
-use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
-use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
-use datafusion::optimizer::scalar_subquery_to_join::ScalarSubqueryToJoin;
 use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
 use datafusion::optimizer::{Optimizer, OptimizerContext, OptimizerRule};
 use keystead_stream::Result;
@@ -27,12 +24,9 @@ const MAX_INLINED_NODES: usize = 1_000;
 type Rules = Vec<Arc<dyn OptimizerRule + Send + Sync>>;
 
 pub(super) fn optimize(plan: LogicalPlan) -> Result<LogicalPlan> {
-    check_subqueries(&plan)?;
     let mut rules: Rules = vec![
         Arc::new(SimplifyExpressions::new()),
-        Arc::new(DecorrelatePredicateSubquery::new()),
-        Arc::new(ScalarSubqueryToJoin::new()),
-        Arc::new(DecorrelateLateralJoin::new()),
+        Arc::new(SubqueriesToJoins),
         Arc::new(ExtractEquijoinPredicate::new()),
         Arc::new(EliminateOuterJoin::new()),
     ];
@@ -50,7 +44,7 @@ fn apply(rules: Rules, plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut options = ConfigOptions::default();
     options.optimizer.enable_physical_uncorrelated_scalar_subquery = false;
     let context = OptimizerContext::new_with_config_options(Arc::new(options)).without_query_execution_start_time();
-    Optimizer::with_rules(rules).optimize(plan, &context, |_, _| {}).map_err(explain_error)
+    Optimizer::with_rules(corrected(rules)).optimize(plan, &context, |_, _| {}).map_err(explain_error)
 }
 
 /// The size of each column's expression with all projections below it inlined; `None` if one is too large.
@@ -90,38 +84,4 @@ fn inlined_sizes(plan: &LogicalPlan) -> Option<Vec<usize>> {
         .ok()?;
     }
     (subqueries_fit && sizes.iter().all(|size| *size <= MAX_INLINED_NODES)).then_some(sizes)
-}
-
-/// Refuses the subqueries that would become joins with another meaning.
-fn check_subqueries(plan: &LogicalPlan) -> Result<()> {
-    let may_give_several = |expr: &Expr| {
-        Ok(matches!(expr, Expr::ScalarSubquery(scalar)
-            if scalar.outer_ref_columns.is_empty() && scalar.subquery.max_rows().is_none_or(|rows| rows > 1)))
-    };
-    let check = |expr: &Expr| {
-        let error = if expr.exists(may_give_several)? {
-            refuse("a subquery that is used as a value may give several rows", "use an aggregate, or LIMIT 1")
-        } else if !split_conjunction(expr).into_iter().all(|part| is_in(part) || is_two_valued(part)) {
-            refuse("IN with a subquery is supported only under AND and OR, and NOT IN only under AND", "use EXISTS")
-        } else {
-            return Ok(TreeNodeRecursion::Continue);
-        };
-        Err(carry(error))
-    };
-    plan.apply_with_subqueries(|node| node.apply_expressions(check)).map(drop).map_err(explain_error)
-}
-
-fn is_in(expr: &Expr) -> bool {
-    matches!(if let Expr::Not(inner) = expr { inner } else { expr }, Expr::InSubquery(_))
-}
-
-/// Whether it does not matter that an `IN` in a condition gives false where it should give `NULL`.
-fn is_two_valued(condition: &Expr) -> bool {
-    match condition {
-        Expr::BinaryExpr(binary) if matches!(binary.op, Operator::And | Operator::Or) => {
-            split_binary(condition, binary.op).into_iter().all(is_two_valued)
-        }
-        Expr::InSubquery(membership) => !membership.negated,
-        other => other.exists(|expr| Ok(is_in(expr))).is_ok_and(|found| !found),
-    }
 }

@@ -89,10 +89,7 @@ impl Graph {
             }
             _ => {
                 let right = self.lower(&join.right)?;
-                match join.null_aware {
-                    true => self.not_in(&left, &right, condition),
-                    false => self.join_streams(left, right, join_type, condition),
-                }
+                self.join_streams(left, right, join_type, condition)
             }
         }
     }
@@ -178,23 +175,6 @@ impl Graph {
         roles.truncate(if sides.len() == 1 { old_width } else { usize::MAX });
         let node = self.add(Op::Join(Join { kind, join_type, keys, condition }), inputs.to_vec(), columns);
         Ok(Rel { node: self.project(node, None, (0..roles.len()).map(moved).map(Expr::Column).collect()), roles })
-    }
-
-    /// `x NOT IN (SELECT y ...)` holds if no `y` equals `x`, and neither is `NULL` in any pair.
-    fn not_in(&mut self, left: &Rel, right: &Rel, mut condition: Condition) -> Result<Rel> {
-        let keys = condition.take_equalities(|_| true);
-        let ([key], true) = (keys.as_slice(), condition.parts.is_empty()) else {
-            let cause = "NOT IN needs one column on each side, and a subquery that does not refer to the outer query";
-            return Err(refuse(cause, "use NOT EXISTS"));
-        };
-        let is_null = |value: &Expr| Expr::Call("is_null".to_owned(), vec![value.clone()], SqlType::Boolean);
-        // This has at most two rows, which rarely change, so the join without keys is cheap.
-        let nulls = self.calc(right, None, vec![is_null(&key.right)]);
-        let nulls = self.group(&nulls, &[0], Vec::new());
-        let unknown =
-            Expr::Call("or".to_owned(), vec![is_null(&key.left), Expr::Column(left.roles.len())], SqlType::Boolean);
-        let unequal = self.add_join((left, right), JoinKind::Regular, JoinType::Anti, keys, Vec::new())?;
-        self.add_join((&unequal, &nulls), JoinKind::Regular, JoinType::Anti, Vec::new(), vec![unknown])
     }
 }
 

@@ -32,8 +32,8 @@ SELECT ROW_NUMBER() OVER (ORDER BY v) FROM e => for a top-N
 SELECT RANK() OVER (ORDER BY ts) FROM e => RANK is not supported ... column 8
 SELECT SUM(v) OVER (ORDER BY ts ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) FROM e => ends at CURRENT ROW
 SELECT (SELECT w FROM r) FROM e => may give several rows
-SELECT id FROM e WHERE k NOT IN (SELECT k FROM r WHERE w = v) => use NOT EXISTS
-SELECT id FROM e WHERE v > 3 OR k NOT IN (SELECT k FROM r) => use EXISTS
+SELECT id FROM e WHERE k NOT IN (SELECT k FROM r WHERE w = v LIMIT 2) => LIMIT or OFFSET ... use a join
+SELECT id FROM e WHERE v > (SELECT COUNT(*) FROM r WHERE w < v) => only by equalities ... use GROUP BY
 SELECT k FROM e EXCEPT ALL SELECT k FROM r => EXCEPT ALL is not supported
 SELECT k FROM e FULL JOIN r USING (k) => COALESCE
 SELECT * FROM e TABLESAMPLE (10) => TABLESAMPLE is not supported

@@ -139,17 +139,18 @@ install_package() {
   command -v "$1" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends "$2"; }
 }
 
+# DuckDB is the oracle of seeded tests, so its version is fixed.
 install_python_packages() {
   local venv=target/ci-python
   python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --timeout 20 --retries 1 \
-    grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]' playwright &&
+    duckdb==2.0.1 grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]' playwright &&
     set_variable KEYSTEAD_PYTHON "$PWD/$venv/bin/python"
 }
 
 # Installs the programs that tests use. Where one cannot be installed, the summary lists its tests as skipped.
 install_prerequisites() {
   if [[ -d ../shared ]]; then require shared; fi
-  if install_python_packages; then require python grpcio psycopg playwright; fi
+  if install_python_packages; then require python duckdb grpcio psycopg playwright; fi
   if install_package redis-server redis-server; then require redis; fi
   if install_package psql postgresql-client; then require psql; fi
   if install_package chromium chromium; then require chromium; fi

@@ -8,6 +8,7 @@ const REQUIRED: &str = "KEYSTEAD_TEST_REQUIRE";
 /// Each prerequisite's name, and how to provide it.
 const PREREQUISITES: &[(&str, &str)] = &[
     ("chromium", "install Chromium, or name it in KEYSTEAD_CHROMIUM"),
+    ("duckdb", "pip install duckdb; KEYSTEAD_PYTHON names the Python"),
     ("go", "install Go and run examples/go/generate.sh"),
     ("grpcio", "pip install grpcio grpcio-tools grpcio-reflection grpcio-status; KEYSTEAD_PYTHON names the Python"),
     ("hdfs", "see `.ci/servers start hdfs`"),

@@ -3,6 +3,7 @@
 mod answers;
 mod cases;
 mod definitions;
+mod duckdb;
 mod fuzz;
 mod limits;
 mod operators;

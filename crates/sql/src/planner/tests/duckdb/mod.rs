@@ -1,0 +1,107 @@
+//! Compares streaming and batch results with DuckDB's, for random queries that `oracle.py` writes as text.
+//!
+//! `KEYSTEAD_SQL_SEEDS=FIRST..END` picks the seeds. A seed gives the same tables and query in any range.
+
+mod engines;
+mod grid;
+
+use super::assert_none;
+use engines::{Engines, Table};
+use keystead_stream::ErrorKind;
+use keystead_stream::testing::Setup;
+use serde::Deserialize;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/planner/tests/duckdb");
+/// Of the streaming queries, and of the batch queries. Fewer than 300 seeds count as 300.
+const MAX_REFUSED_PERCENT: usize = 5;
+
+#[derive(Deserialize)]
+struct Case {
+    seed: u32,
+    /// They replace those of the cases before.
+    tables: Option<Vec<Table>>,
+    query: String,
+    is_ordered: bool,
+    streaming: Vec<String>,
+    batch: Vec<String>,
+}
+
+fn read(name: &str) -> String {
+    std::fs::read_to_string(format!("{HERE}/{name}")).unwrap()
+}
+
+fn content(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+fn sorted(mut rows: Vec<String>) -> Vec<String> {
+    rows.sort();
+    rows
+}
+
+#[test]
+fn random_queries_give_duckdbs_rows() {
+    let python = std::env::var("KEYSTEAD_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let import = Command::new(&python).args(["-c", "import duckdb"]).output();
+    if !keystead_testkit::require("duckdb", import.is_ok_and(|import| import.status.success())) {
+        return;
+    }
+    let seeds = std::env::var("KEYSTEAD_SQL_SEEDS").unwrap_or_else(|_| "0..300".to_owned());
+    let arguments = ["-B", &format!("{HERE}/oracle.py"), &seeds];
+    let mut oracle = Command::new(python).args(arguments).stdout(Stdio::piped()).spawn().unwrap();
+    let (refusals, mut engines) = (read("refusals.txt"), None);
+    let (mut count, mut refused, mut problems) = (0, [0, 0], Vec::new());
+    for line in BufReader::new(oracle.stdout.take().unwrap()).lines() {
+        let Case { seed, tables, query, is_ordered, streaming, batch } = serde_json::from_str(&line.unwrap()).unwrap();
+        engines = tables.map(|tables| Engines::new(&tables)).or(engines);
+        let engines = engines.as_ref().unwrap();
+        let setup = if seed % 8 == 0 { Setup::restoring() } else { Setup::batched().partitions(1 + seed % 2) };
+        let order = |rows| if is_ordered { rows } else { sorted(rows) };
+        let results = [
+            ("streaming", engines.streaming(&query, setup), sorted(streaming)),
+            ("batch", engines.batch(&query).map(order), order(batch)),
+        ];
+        count += 1;
+        for ((mode, result, expected), refused) in results.into_iter().zip(&mut refused) {
+            let is_known = |cause: &str| content(&refusals).any(|known| cause.contains(known));
+            match result {
+                Ok(rows) if rows == expected => {}
+                Ok(rows) => {
+                    problems.push(format!("seed {seed}, {mode}: {query}\n  gave {rows:?}\n  not  {expected:?}"))
+                }
+                Err(error) if error.kind == ErrorKind::Invalid && is_known(&error.cause) => *refused += 1,
+                Err(error) => problems.push(format!("seed {seed}, {mode}: {query}\n  failed: {error}")),
+            }
+        }
+    }
+    eprintln!("seeds {seeds}: {count} queries; {} refused as streams, {} over maps", refused[0], refused[1]);
+    let status = oracle.wait().unwrap();
+    assert_none(problems);
+    assert!(status.success() && count > 0, "the oracle failed");
+    assert!(refused.iter().all(|refused| refused * 100 <= count.max(300) * MAX_REFUSED_PERCENT), "too many refusals");
+}
+
+#[test]
+fn fixed_queries_give_standard_rows() {
+    let table = |name: &str, data: &str| Table {
+        name: name.to_owned(),
+        columns: "id INT PRIMARY KEY, a INT, b BIGINT".to_owned(),
+        data: data.to_owned(),
+    };
+    let engines = Engines::new(&[table("t", "1,1,1; 2,1,; 3,2,2; 4,,3"), table("u", "1,1,1; 2,1,; 3,3,2; 4,,")]);
+    let mut problems = Vec::new();
+    for line in content(&read("fixed.txt")) {
+        let (query, expected) = line.split_once(" =>").unwrap();
+        let results = [("streaming", engines.streaming(query, Setup::batched())), ("batch", engines.batch(query))];
+        for (mode, result) in results {
+            match (result.map(|rows| sorted(rows).join(" ")), expected.strip_prefix(" refused: ")) {
+                (Ok(rows), None) if rows == expected.trim() => {}
+                (Err(error), Some(cause)) if error.cause.contains(cause) => {}
+                (other, _) => problems.push(format!("{line}\n  {mode}: {other:?}")),
+            }
+        }
+    }
+    assert_none(problems);
+}

@@ -57,6 +57,7 @@ impl<R: MessageReader, T> SplitReader<T> for Split<R, T> {
                 (Next::Event(()), Some(current)) => current,
                 (Next::Commit, _) => return Ok(Next::Commit),
                 (Next::End, _) => return Ok(Next::End),
+                (Next::Lost, _) => return Ok(Next::Lost),
                 _ => return Ok(Next::Pending),
             };
             self.used = 1;

@@ -112,6 +112,9 @@ pub enum Next<T> {
     Commit,
     /// The end of bounded input.
     End,
+    /// An item that a replay should repeat, and that the input no longer has. It keeps the numbers of the later ones.
+    #[doc(hidden)]
+    Lost,
 }
 
 /// How far a bounded split has been read, in a unit of the source's choice.

@@ -167,6 +167,7 @@ impl Reader for ScanReader {
                 Next::Bad { error, text } => return out.reject(error, &text).map(|()| Read::Event),
                 Next::Commit => return Ok(Read::Commit),
                 Next::End => return Ok(Read::End),
+                Next::Lost => return Ok(Read::Event),
                 _ => {
                     out.advance_watermark(if is_on_clock {
                         now.previous()

@@ -81,6 +81,7 @@ pub(super) fn event_of<T, U>(next: Next<T>) -> Result<T, Next<U>> {
         Next::Bad { error, text } => Err(Next::Bad { error, text }),
         Next::Commit => Err(Next::Commit),
         Next::End => Err(Next::End),
+        Next::Lost => Err(Next::Lost),
         _ => Err(Next::Pending),
     }
 }

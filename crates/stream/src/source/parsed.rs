@@ -53,6 +53,7 @@ impl<Raw: Serialize, T> SplitReader<T> for ParsedSplit<Raw, T> {
             Next::Pending => Next::Pending,
             Next::Commit => Next::Commit,
             Next::End => Next::End,
+            Next::Lost => Next::Lost,
         })
     }
 

@@ -79,6 +79,7 @@ impl<T: Data> Reader for TypedReader<T> {
             }
             Next::Commit => Ok(Read::Commit),
             Next::End => Ok(Read::End),
+            Next::Lost => Ok(Read::Event),
         }
     }
 

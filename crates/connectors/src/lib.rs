@@ -18,6 +18,7 @@ pub mod kinesis;
 mod messages;
 mod options;
 pub mod postgres;
+mod refused;
 pub mod store;
 mod to_files;
 mod values;

@@ -172,7 +172,6 @@ impl Connection {
     pub(super) fn refusal(&self, status: u16, body: &[u8]) -> Error {
         let (kind, what, remedy) = match status {
             401 | 403 => (ErrorKind::Fatal, "denies access", "check the credentials and their permissions"),
-            413 => (ErrorKind::Fatal, "refuses a request of this size", "lower the size of bulk requests"),
             429 => (ErrorKind::Unavailable, "is overloaded", ""),
             408 | 500.. => (ErrorKind::Unavailable, "is not available", ""),
             _ => (ErrorKind::Fatal, "refuses the request", "check the hosts"),

@@ -1,7 +1,8 @@
 //! The Elasticsearch and OpenSearch sink of pipelines in Rust.
 
 use super::{DocumentChange, IndexWriter};
-use keystead_stream::{BatchId, Result, Sink, Timestamp};
+use crate::refused::find_refused;
+use keystead_stream::{BatchId, Error, Result, Sink, Timestamp};
 use serde::Serialize;
 
 type Encode<T> = Box<dyn Fn(&T) -> Result<DocumentChange> + Send + Sync>;
@@ -23,7 +24,7 @@ pub struct ToElasticsearch<T> {
 }
 
 impl<T: 'static> ToElasticsearch<T> {
-    /// Turns each event into an append, an upsert or a delete. An error stops the pipeline.
+    /// Turns each event into an append, an upsert or a delete. After an error the error policy applies.
     pub fn new(writer: IndexWriter, encode: impl Fn(&T) -> Result<DocumentChange> + Send + Sync + 'static) -> Self {
         ToElasticsearch { writer, encode: Box::new(encode) }
     }
@@ -50,5 +51,9 @@ impl<T: 'static> Sink<T> for ToElasticsearch<T> {
 
     fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()> {
         self.writer.publish(id, &events.iter().map(|(_, event)| (self.encode)(event)).collect::<Result<Vec<_>>>()?)
+    }
+
+    fn find_refused(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<Vec<(usize, Error)>> {
+        find_refused(&events, &self.encode, |encoded| self.writer.find_refused(id, encoded))
     }
 }

@@ -15,7 +15,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const MAX_ID_BYTES: usize = 512;
 const MAX_INDEX_BYTES: usize = 255;
+const TOO_LARGE: u16 = 413;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
+
+/// Positions in a batch, each with its reason.
+type Refused = Vec<(usize, Error)>;
 
 /// A document to write or to delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +87,8 @@ pub struct IndexWriter {
 
 /// One action of a bulk request.
 struct Action<'a> {
+    /// Its change's position in the batch.
+    at: usize,
     index: &'a str,
     id: String,
     lines: Vec<u8>,
@@ -165,15 +171,48 @@ impl IndexWriter {
 
     /// Writes a batch. Of several changes to one document only the last is sent, so retries cannot reorder them.
     pub fn publish(&self, id: &BatchId, changes: &[DocumentChange]) -> Result<()> {
-        self.write(id, changes).map_err(|error| error.at(self.to_string()))
+        let refused = self.write(id, changes).map_err(|error| error.at(self.to_string()))?;
+        refused.into_iter().next().map_or(Ok(()), |(_, reason)| Err(reason))
+    }
+
+    /// The changes that the cluster refuses; the others are written. The rules of `Sink::find_refused` apply.
+    pub fn find_refused(&self, id: &BatchId, changes: &[DocumentChange]) -> Result<Vec<(usize, Error)>> {
+        let find = || {
+            let refused = self.write(id, changes)?;
+            self.write(id, &self.leftovers(id, changes, &refused)).map(|_| refused)
+        };
+        find().map_err(|error| error.at(self.to_string()))
+    }
+
+    /// Without the refused changes, the later documents get the ids of earlier positions. These deletes remove the
+    /// copies that the shorter batch does not overwrite.
+    fn leftovers(&self, batch: &BatchId, changes: &[DocumentChange], refused: &Refused) -> Vec<DocumentChange> {
+        let refused: HashSet<usize> = refused.iter().map(|(at, _)| *at).collect();
+        let rest: Vec<_> = changes.iter().enumerate().filter(|(at, _)| !refused.contains(at)).collect();
+        let is_overwritten = |at: usize, old: &DocumentChange| {
+            rest.get(at).is_some_and(|(_, new)| new.id.is_none() && self.index_of(new) == self.index_of(old))
+        };
+        let stale =
+            changes.iter().enumerate().filter(|(at, change)| change.id.is_none() && !is_overwritten(*at, change));
+        stale
+            .map(|(at, old)| DocumentChange {
+                index: old.index.clone(),
+                ..DocumentChange::delete(made_up_id(batch, at))
+            })
+            .collect()
+    }
+
+    fn index_of<'a>(&'a self, change: &'a DocumentChange) -> &'a str {
+        change.index.as_deref().unwrap_or(&self.index)
     }
 
     fn connection(&self) -> Result<&Connection> {
         self.connection.get_or_init(|| self.cluster.connect()).as_ref().map_err(Error::clone)
     }
 
-    fn write(&self, id: &BatchId, changes: &[DocumentChange]) -> Result<()> {
-        let mut rest = self.actions(id, changes)?;
+    fn write(&self, id: &BatchId, changes: &[DocumentChange]) -> Result<Refused> {
+        let mut refused = Refused::new();
+        let mut rest = self.actions(id, changes, &mut refused)?;
         while !rest.is_empty() {
             let mut bytes = 0;
             let fitting = rest.iter().take(self.max_actions).take_while(|action| {
@@ -181,25 +220,27 @@ impl IndexWriter {
                 bytes <= self.max_bytes
             });
             let count = fitting.count().max(1);
-            self.send_all(rest.drain(..count).collect())?;
+            self.send_all(rest.drain(..count).collect(), &mut refused)?;
         }
-        Ok(())
+        Ok(refused)
     }
 
-    fn actions<'a>(&'a self, batch: &BatchId, changes: &'a [DocumentChange]) -> Result<Vec<Action<'a>>> {
-        // The form of these ids must not change between releases, or a repeated batch would be duplicated.
-        let BatchId { pipeline, launch, sink, partition, number } = batch;
-        let series = xxh3_64(format!("{launch}:{}:{pipeline}{sink}", pipeline.len()).as_bytes());
+    fn actions<'a>(
+        &'a self,
+        batch: &BatchId,
+        changes: &'a [DocumentChange],
+        refused: &mut Refused,
+    ) -> Result<Vec<Action<'a>>> {
         let (mut actions, mut seen) = (Vec::new(), HashSet::new());
         for (at, change) in changes.iter().enumerate().rev() {
-            let index = change.index.as_deref().unwrap_or(&self.index);
-            let id = change.id.clone().unwrap_or_else(|| format!("{series:016x}-{partition}-{number}-{at}"));
+            let index = self.index_of(change);
+            let id = change.id.clone().unwrap_or_else(|| made_up_id(batch, at));
             if change.index.is_none() {
                 check_index(index).map_err(|error| invalid(error.cause(), error.remedy()))?;
             }
             // A wrong id would make the cluster refuse the whole request.
             if let Err(error) = check_index(index).and_then(|()| check_id(&id)) {
-                self.refused(index, &id, error.cause())?;
+                refused.extend(self.refusal(at, index, &id, error.cause()));
             } else if change.id.as_ref().is_none_or(|id| seen.insert((index, id))) {
                 let verb = if change.json.is_some() { "index" } else { "delete" };
                 let mut lines = format!("{}\n", json!({ verb: { "_index": index, "_id": id } })).into_bytes();
@@ -208,7 +249,7 @@ impl IndexWriter {
                     lines.extend(json.iter().map(|byte| if *byte == b'\n' { b' ' } else { *byte }));
                     lines.push(b'\n');
                 }
-                actions.push(Action { index, id, lines });
+                actions.push(Action { at, index, id, lines });
             }
         }
         actions.reverse();
@@ -216,11 +257,11 @@ impl IndexWriter {
     }
 
     /// Sends one request, and then again those of its actions that the cluster could not take.
-    fn send_all(&self, mut actions: Vec<Action<'_>>) -> Result<()> {
+    fn send_all(&self, mut actions: Vec<Action<'_>>, refused: &mut Refused) -> Result<()> {
         let (mut failures, mut backoff) = (0, Backoff::new(self.first_pause, MAX_PAUSE));
         loop {
             let before = actions.len();
-            match self.send(&mut actions) {
+            match self.send(&mut actions, refused) {
                 Err(error) if error.kind() == ErrorKind::Unavailable => {
                     // A cluster that takes some each time must not be sent the batch from its start for ever.
                     failures = if actions.len() < before { 0 } else { failures + 1 };
@@ -235,11 +276,22 @@ impl IndexWriter {
     }
 
     /// Sends the actions, and leaves those that must be sent again.
-    fn send(&self, actions: &mut Vec<Action<'_>>) -> Result<()> {
+    fn send(&self, actions: &mut Vec<Action<'_>>, refused: &mut Refused) -> Result<()> {
         let connection = self.connection()?;
         let lines = actions.iter().map(|action| &action.lines[..]).collect::<Vec<_>>().concat();
         let path = "_bulk?filter_path=items.*.status,items.*.error";
         let (status, body) = connection.send(path, Some(lines.into()))?;
+        if status == TOO_LARGE {
+            if let [Action { at, index, id, .. }] = &actions[..] {
+                refused.extend(self.refusal(*at, index, id, "it is larger than a request may be (status 413)"));
+                actions.clear();
+                return Ok(());
+            }
+            let mut second = actions.split_off(actions.len() / 2);
+            let outcome = self.send(actions, refused).and_then(|()| self.send(&mut second, refused));
+            actions.append(&mut second);
+            return outcome;
+        }
         let answer = serde_json::from_slice::<Answer>(&body).ok().filter(|_| status == 200);
         let items: Vec<(String, Item)> = answer.into_iter().flat_map(|answer| answer.items).flatten().collect();
         if items.len() != actions.len() {
@@ -259,7 +311,7 @@ impl IndexWriter {
                 outcome = Err(Error::new(ErrorKind::Unavailable, cause));
                 actions.push(action);
             } else if item.status == 400 && kind != "index_closed_exception" {
-                self.refused(action.index, &action.id, &why)?;
+                refused.extend(self.refusal(action.at, action.index, &action.id, &why));
             } else {
                 let cause = format!("the index {} cannot be written: {why}", quoted(action.index));
                 let remedy = "create or open the index, check the user's permissions, and resume the pipeline";
@@ -269,15 +321,24 @@ impl IndexWriter {
         outcome
     }
 
-    fn refused(&self, index: &str, id: &str, why: &str) -> Result<()> {
+    /// `None` if the document is skipped.
+    fn refusal(&self, at: usize, index: &str, id: &str, why: &str) -> Option<(usize, Error)> {
         let cause = format!("the document {} for the index {} is refused: {why}", quoted(id), quoted(index));
         if self.skips_refused {
             tracing::warn!("{cause}; it is skipped");
-            return Ok(());
+            return None;
         }
-        let remedy = "correct the index's mapping and resume the pipeline, or have the sink skip refused documents";
-        Err(Error::new(ErrorKind::Fatal, cause).with_remedy(remedy))
+        let remedy = "correct the index's mapping and resume the pipeline, or launch it from a savepoint with the \
+                      error policy dead-letter";
+        Some((at, Error::new(ErrorKind::Fatal, cause).at(self.to_string()).with_remedy(remedy)))
     }
+}
+
+/// The form of these ids must not change between releases, or a repeated batch would be duplicated.
+fn made_up_id(batch: &BatchId, at: usize) -> String {
+    let BatchId { pipeline, launch, sink, partition, number } = batch;
+    let series = xxh3_64(format!("{launch}:{}:{pipeline}{sink}", pipeline.len()).as_bytes());
+    format!("{series:016x}-{partition}-{number}-{at}")
 }
 
 impl fmt::Display for IndexWriter {

@@ -4,10 +4,13 @@
 //! [`KafkaWriter`], which SQL uses too.
 
 mod client;
+mod continuity;
 mod message;
 mod position;
 mod properties;
 mod reader;
+mod refusals;
+mod replay;
 mod topics;
 mod typed;
 mod writer;

@@ -4,14 +4,21 @@ use crate::Allowlist;
 use crate::options::invalid;
 use crate::values::{printable, quoted};
 use keystead_stream::Result;
-use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 use rdkafka::types::RDKafkaConfRes;
+use rdkafka::{ClientConfig, Offset};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The Java client's names, and librdkafka's.
-const RENAMED: [(&str, &str); 7] = [
+/// The Java client's names and librdkafka's aliases, and the one name that is used here.
+const RENAMED: [(&str, &str); 14] = [
+    ("request.required.acks", "acks"),
+    ("message.send.max.retries", "retries"),
+    ("max.in.flight.requests.per.connection", "max.in.flight"),
+    ("delivery.timeout.ms", "message.timeout.ms"),
+    ("queue.buffering.max.ms", "linger.ms"),
+    ("compression.codec", "compression.type"),
+    ("topic.auto.offset.reset", "auto.offset.reset"),
     ("ssl.truststore.location", "ssl.ca.location"),
     ("ssl.truststore.certificates", "ssl.ca.pem"),
     ("ssl.keystore.key", "ssl.key.pem"),
@@ -31,6 +38,8 @@ const REFUSED: [&str; 8] = [
     "enable.idempotence",
     "delivery.report.only.error",
 ];
+/// librdkafka's default of `transaction.timeout.ms`.
+const TRANSACTION_TIMEOUT_MS: f64 = 60_000.0;
 /// Offered for a misspelt name.
 const COMMON: [&str; 14] = [
     "group.id",
@@ -107,6 +116,43 @@ impl Kafka {
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.properties.get(name).map(String::as_str)
+    }
+
+    /// Where `auto.offset.reset` sends a reader whose offset does not exist.
+    pub(super) fn offset_reset(&self) -> Option<Offset> {
+        let value = self.get("auto.offset.reset").or_else(|| self.get("topic.auto.offset.reset"))?;
+        match value.trim().to_ascii_lowercase().as_str() {
+            "earliest" | "smallest" | "beginning" => Some(Offset::Beginning),
+            "latest" | "largest" | "end" => Some(Offset::End),
+            _ => None,
+        }
+    }
+
+    /// The configuration of an idempotent producer. Properties that conflict with that give way to it.
+    pub(super) fn producer_config(&self, transactional_id: Option<&str>) -> Result<ClientConfig> {
+        // The broker alone limits the size of a message, since its limit can be raised while the pipeline waits.
+        let mut config = self.config(&[("partitioner", "murmur2_random"), ("message.max.bytes", "2097152")])?;
+        config.set("enable.idempotence", "true").set("allow.auto.create.topics", "false");
+        config.remove("acks").remove("queuing.strategy").remove("queue.buffering.backpressure.threshold");
+        let number = |config: &ClientConfig, name| config.get(name)?.trim().parse::<f64>().ok();
+        let mut timeout = f64::MAX;
+        if let Some(id) = transactional_id {
+            config.set("transactional.id", id);
+            timeout = number(&config, "transaction.timeout.ms").unwrap_or(TRANSACTION_TIMEOUT_MS);
+        }
+        for (name, least, most) in [
+            ("retries", 1.0, f64::MAX),
+            ("max.in.flight", 1.0, 5.0),
+            ("message.timeout.ms", 0.0, timeout),
+            ("socket.timeout.ms", 0.0, timeout),
+            // A batch is complete when it is sent, so there is nothing to wait for.
+            ("linger.ms", 0.0, 100.0),
+        ] {
+            if let Some(value) = number(&config, name) {
+                config.set(name, value.max(least).min(most).to_string());
+            }
+        }
+        Ok(config)
     }
 
     /// The configuration of a client: the user's properties over these defaults.

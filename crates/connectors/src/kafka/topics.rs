@@ -40,6 +40,8 @@ pub struct KafkaTopics {
     names: Vec<String>,
     matches: Option<Matches>,
     start: KafkaOffset,
+    /// Where a group without an offset starts, unless `auto.offset.reset` is set.
+    group_default: Option<Offset>,
     pub(super) end: Option<KafkaOffset>,
     pub(super) splits: u32,
     pub(super) discover_every: Duration,
@@ -55,6 +57,7 @@ impl KafkaTopics {
             names: topics.into_iter().map(Into::into).collect(),
             matches: None,
             start: KafkaOffset::Earliest,
+            group_default: None,
             end: None,
             splits: 1,
             discover_every: Duration::from_secs(10),
@@ -72,6 +75,13 @@ impl KafkaTopics {
     #[must_use]
     pub fn start_at(self, start: KafkaOffset) -> Self {
         KafkaTopics { start, ..self }
+    }
+
+    /// Lets a group without offsets start at the oldest messages. Unlike `auto.offset.reset`, it allows no gap later.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new_group_at_earliest(self) -> Self {
+        KafkaTopics { group_default: Some(Offset::Beginning), ..self }
     }
 
     /// Makes the source bounded: it ends before this place.
@@ -119,7 +129,12 @@ impl KafkaTopics {
 
     pub(super) fn connect(&self) -> Result<Consumer> {
         let topic = self.names.first().filter(|_| self.matches.is_none());
-        client::connect(&self.kafka, |_| {}, topic.map(String::as_str))
+        client::connect(&self.kafka, client::report_topic_ids, topic.map(String::as_str))
+    }
+
+    /// Whether topics are expected to come and go.
+    pub(super) fn follows_pattern(&self) -> bool {
+        self.matches.is_some() && self.end.is_none()
     }
 
     /// The partitions of all splits.
@@ -134,7 +149,12 @@ impl KafkaTopics {
         names.dedup();
         let mut partitions = Vec::new();
         for topic in names {
-            for (id, has_leader) in client::partitions(consumer, &topic)? {
+            let found = match self.matches {
+                // It may have been deleted since it was listed.
+                Some(_) => client::partitions_if_any(consumer, &topic)?.unwrap_or_default(),
+                None => client::partitions(consumer, &topic)?,
+            };
+            for (id, has_leader) in found {
                 let split = (xxh3_64(topic.as_bytes()) % 1_024 + id as u64) % u64::from(self.splits.max(1));
                 partitions.push(Partition { topic: topic.clone(), id, split: split as u32, has_leader });
             }
@@ -167,8 +187,9 @@ impl KafkaTopics {
             partition: partition.id,
             offset: starts[at],
             end: starts[at],
-            count: 0,
             stop: stops.as_ref().map(|stops| stops[at]),
+            origin: consumer.context().origin(&partition.topic),
+            ..Position::default()
         };
         Ok(partitions.iter().enumerate().map(position).collect())
     }
@@ -196,11 +217,7 @@ impl KafkaTopics {
             KafkaOffset::Group if self.kafka.get("group.id").is_none() => {
                 return Err(invalid("a group's offsets are wanted, but there is no property \"group.id\""));
             }
-            KafkaOffset::Group => match self.kafka.get("auto.offset.reset") {
-                Some("earliest" | "smallest" | "beginning") => (ask(None)?, Some(Offset::Beginning)),
-                Some("latest" | "largest" | "end") => (ask(None)?, Some(Offset::End)),
-                _ => (ask(None)?, None),
-            },
+            KafkaOffset::Group => (ask(None)?, self.kafka.offset_reset().or(self.group_default)),
         };
         let others = otherwise.filter(|_| found.contains(&None)).map(|offset| ask(Some(offset))).transpose()?;
         let offset = |(at, partition): (usize, &Partition)| {
@@ -223,6 +240,12 @@ pub(super) struct Partition {
     pub(super) id: i32,
     pub(super) split: u32,
     pub(super) has_leader: bool,
+}
+
+impl Partition {
+    pub(super) fn is_at(&self, position: &Position) -> bool {
+        self.id == position.partition && self.topic == position.topic
+    }
 }
 
 /// For each partition, the offset at an end or a timestamp, or with `None` the one that the group has committed.

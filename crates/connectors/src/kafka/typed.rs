@@ -2,7 +2,8 @@
 
 use super::{KafkaMessage, KafkaReader, KafkaRecord, KafkaTopics, KafkaWriter};
 use crate::messages::{Decode, MessageReader, decoded, from_json};
-use keystead_stream::{BatchId, Lane, Next, Progress, Result, Sink, Source, SplitReader, Timestamp};
+use crate::refused::find_refused;
+use keystead_stream::{BatchId, Error, Lane, Next, Progress, Result, Sink, Source, SplitReader, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -101,7 +102,7 @@ pub struct ToKafka<T> {
 }
 
 impl<T: 'static> ToKafka<T> {
-    /// Encodes each event with a function. An error stops the pipeline.
+    /// Encodes each event with a function. After an error the error policy applies.
     pub fn new(writer: KafkaWriter, encode: impl Fn(&T) -> Result<KafkaRecord> + Send + Sync + 'static) -> Self {
         ToKafka { writer, encode: Box::new(encode) }
     }
@@ -128,5 +129,9 @@ impl<T: 'static> Sink<T> for ToKafka<T> {
 
     fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()> {
         self.writer.publish(id, &events.iter().map(|(_, event)| (self.encode)(event)).collect::<Result<Vec<_>>>()?)
+    }
+
+    fn find_refused(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<Vec<(usize, Error)>> {
+        find_refused(&events, &self.encode, |encoded| self.writer.find_refused(id, encoded))
     }
 }

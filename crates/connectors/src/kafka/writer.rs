@@ -5,6 +5,7 @@
 //! then reads that number. So of two peers that publish one batch, either the later sees it, or the earlier fails.
 
 use super::client::{self, Consumer, Detached, Events, Seen, TIMEOUT};
+use super::refusals::{self, TopicRules};
 use super::{Kafka, KafkaRecord};
 use crate::values::quoted;
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
@@ -20,6 +21,11 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(1);
+/// A size of requests at which each message is sent alone, so that the broker's answer is about it.
+const ONE_MESSAGE: usize = 1;
+
+/// Indexes of a batch's messages, each with its reason.
+type Refused = Vec<(usize, Error)>;
 
 /// What a failure may do to a sink's output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,8 +45,20 @@ pub struct KafkaWriter {
     delivery: Delivery,
     prefix: String,
     is_fixed: bool,
-    /// By transactional id. A session is kept only while its last batch succeeded.
-    sessions: Mutex<HashMap<String, Arc<Mutex<Option<Session>>>>>,
+    /// By transactional id.
+    sessions: Mutex<HashMap<String, Arc<Mutex<Option<Last>>>>>,
+}
+
+/// What the last attempt has left.
+enum Last {
+    Written(Session),
+    /// With the batch's number and length.
+    Refused((u64, usize), Refused),
+}
+
+enum Diagnosis {
+    Refused(Refused),
+    RetryWith { request_bytes: usize },
 }
 
 struct Session {
@@ -50,6 +68,8 @@ struct Session {
     /// The number of the first batch that the topic does not have.
     next: u64,
     partitions: usize,
+    /// Replaces the property `batch.size`.
+    request_bytes: Option<usize>,
 }
 
 impl Session {
@@ -92,51 +112,112 @@ impl KafkaWriter {
         KafkaWriter { is_fixed: true, ..self }
     }
 
-    /// Contacts the cluster from this machine, to report a wrong password or a missing topic before a launch. Blocks.
+    /// Contacts the cluster from this machine, to report a wrong password, property or topic before a launch. Blocks.
     pub fn check(&self) -> Result<()> {
-        client::partitions(&client::connect(&self.kafka, |_| {}, Some(&self.topic))?, &self.topic).map(drop)
+        client::partitions(&client::connect(&self.kafka, |_| {}, Some(&self.topic))?, &self.topic)?;
+        let session = self.session(&format!("{}-check", self.prefix), None)?;
+        // Only the broker knows its limit. Another error may mean no more than that the user may not have this id.
+        if self.delivery == Delivery::ExactlyOnce
+            && self.kafka.get("transaction.timeout.ms").is_some()
+            && let Err(error) = session.call(|producer| producer.init_transactions(TIMEOUT))
+            && matches!(&error, KafkaError::Transaction(error) if error.code() == Code::InvalidTransactionTimeout)
+        {
+            return Err(session.producer.context().error("start transactions", &error));
+        }
+        Ok(())
     }
 
     /// Writes a batch, unless the topic has it. The rules of `Sink::publish` apply.
     pub fn publish(&self, id: &BatchId, records: &[KafkaRecord]) -> Result<()> {
+        match self.attempt(id, records, false)?.into_iter().next() {
+            None => Ok(()),
+            Some((_, reason)) => Err(reason),
+        }
+    }
+
+    /// The messages that the topic refuses. If there are none, the batch has been written. The rules of
+    /// `Sink::find_refused` apply.
+    pub fn find_refused(&self, id: &BatchId, records: &[KafkaRecord]) -> Result<Vec<(usize, Error)>> {
+        self.attempt(id, records, true)
+    }
+
+    /// Writes a batch, or returns messages that keep it from being written.
+    fn attempt(&self, id: &BatchId, records: &[KafkaRecord], recalls: bool) -> Result<Refused> {
         let name = format!("{}-{}-{}-{:016x}-{}", self.prefix, id.pipeline, id.sink, id.launch, id.partition);
         let slot = Arc::clone(self.sessions.lock().entry(name.clone()).or_default());
         let mut slot = slot.lock();
-        // After a gap in the numbers another peer has had the id.
-        let mut session = match slot.take().filter(|session| session.next >= id.number) {
-            Some(session) => session,
-            None => self.open(&name)?,
+        let batch = (id.number, records.len());
+        let mut session = match slot.take() {
+            Some(Last::Refused(of, refused)) if recalls && of == batch => return Ok(refused),
+            // After a gap in the numbers another peer has had the id.
+            Some(Last::Written(session)) if session.next >= id.number => session,
+            _ => self.open(&name, None)?,
         };
-        if session.next <= id.number {
-            self.write(&session, id, records).map_err(|error| {
-                // The reports that are waiting say why.
-                session.producer.poll(10 * POLL);
-                let events = session.producer.context();
-                let undelivered = events.seen().undelivered.take();
-                events.error(&format!("write to {}", quoted(&self.topic)), &undelivered.unwrap_or(error))
-            })?;
-            session.next = id.number + 1;
+        while session.next <= id.number {
+            let Err(error) = self.write(&session, id, records) else {
+                session.next = id.number + 1;
+                break;
+            };
+            match self.diagnose(&session, error, records)? {
+                Diagnosis::Refused(refused) => {
+                    *slot = Some(Last::Refused(batch, refused.clone()));
+                    return Ok(refused);
+                }
+                Diagnosis::RetryWith { request_bytes } => session = self.open(&name, Some(request_bytes))?,
+            }
         }
-        *slot = Some(session);
-        Ok(())
+        *slot = Some(Last::Written(session));
+        Ok(Vec::new())
     }
 
-    fn open(&self, name: &str) -> Result<Session> {
+    /// Finds the messages that have made a write fail. Any other cause is the error.
+    fn diagnose(&self, session: &Session, error: KafkaError, records: &[KafkaRecord]) -> Result<Diagnosis> {
+        // The reports that are waiting say why.
+        session.producer.poll(50 * POLL);
+        let (events, action) = (session.producer.context(), format!("write to {}", quoted(&self.topic)));
+        let suspects = std::mem::take(&mut events.seen().refused);
+        let Some((_, error)) = suspects.first() else {
+            let undelivered = events.seen().undelivered.take();
+            return Err(events.error(&action, &undelivered.unwrap_or(error)));
+        };
+        let rules = TopicRules::of(&self.kafka, &self.topic);
+        let explained = |(at, record)| {
+            let cause = format!("Kafka cannot {action}: {}", rules.explain(error, record)?);
+            Some((at, Error::new(ErrorKind::Fatal, cause).at(self.kafka.to_string()).with_remedy(refusals::REMEDY)))
+        };
+        let refused: Refused = records.iter().enumerate().filter_map(explained).collect();
+        Ok(match (session.request_bytes, rules.max_bytes()) {
+            _ if !refused.is_empty() => Diagnosis::Refused(refused),
+            (Some(ONE_MESSAGE), _) => {
+                Diagnosis::Refused(suspects.iter().map(|(at, error)| (*at, events.error(&action, error))).collect())
+            }
+            // The limit is on a request, and unlike the Java client, librdkafka does not split one.
+            (None, Some(most)) if refusals::is_about_size(error) => {
+                Diagnosis::RetryWith { request_bytes: (most / 2).max(ONE_MESSAGE) }
+            }
+            _ => Diagnosis::RetryWith { request_bytes: ONE_MESSAGE },
+        })
+    }
+
+    /// A session that has not taken its id over.
+    fn session(&self, name: &str, request_bytes: Option<usize>) -> Result<Session> {
+        let mut config = self.kafka.producer_config((self.delivery == Delivery::ExactlyOnce).then_some(name))?;
+        if let Some(bytes) = request_bytes {
+            config.set("batch.size", bytes.to_string());
+        }
+        let created = config.create_with_context(Events::new(&self.kafka));
+        let producer = Detached::new(created.map_err(|error| Events::new(&self.kafka).error("be used", &error))?);
+        Ok(Session { producer: Arc::new(producer), group: None, next: 0, partitions: 1, request_bytes })
+    }
+
+    fn open(&self, name: &str, request_bytes: Option<usize>) -> Result<Session> {
         // With this isolation level, offsets that are part of an open transaction are waited for.
         let adjust = |config: &mut rdkafka::ClientConfig| {
             config.set("group.id", name).set("isolation.level", "read_committed");
         };
         let consumer = client::connect(&self.kafka, adjust, Some(&self.topic))?;
         let partitions = client::partitions(&consumer, &self.topic)?.len();
-        // The broker alone limits the size of a message, since its limit can be raised while the pipeline waits.
-        let mut config = self.kafka.config(&[("partitioner", "murmur2_random"), ("message.max.bytes", "2097152")])?;
-        config.set("enable.idempotence", "true").set("allow.auto.create.topics", "false");
-        if self.delivery == Delivery::ExactlyOnce {
-            config.set("transactional.id", name);
-        }
-        let created = config.create_with_context(Events::new(&self.kafka));
-        let producer = Detached::new(created.map_err(|error| consumer.context().error("be used", &error))?);
-        let mut session = Session { producer: Arc::new(producer), group: None, next: 0, partitions };
+        let mut session = Session { partitions, ..self.session(name, request_bytes)? };
         if self.delivery == Delivery::ExactlyOnce {
             let failed = |error| consumer.context().error("start transactions", &error);
             session.call(|producer| producer.init_transactions(TIMEOUT)).map_err(failed)?;
@@ -167,7 +248,7 @@ impl KafkaWriter {
             producer.begin_transaction()?;
         }
         let partition = self.is_fixed.then(|| (id.partition as usize % session.partitions.max(1)) as i32);
-        for record in records {
+        for (index, record) in records.iter().enumerate() {
             let header = |headers: OwnedHeaders, (key, value): &(String, Option<Vec<u8>>)| {
                 headers.insert(Header { key, value: value.as_ref() })
             };
@@ -178,10 +259,16 @@ impl KafkaWriter {
                 key: record.key.as_ref(),
                 timestamp: record.timestamp,
                 headers: (!record.headers.is_empty()).then(|| record.headers.iter().fold(OwnedHeaders::new(), header)),
-                delivery_opaque: (),
+                delivery_opaque: index,
             };
-            while let Err((error, returned)) = producer.send(message) {
-                if error != KafkaError::MessageProduction(Code::QueueFull) {
+            let mut is_alone = false;
+            while let Err((mut error, returned)) = producer.send(message) {
+                let full = KafkaError::MessageProduction(Code::QueueFull);
+                if std::mem::replace(&mut is_alone, true) && error == full {
+                    error = KafkaError::MessageProduction(Code::MessageSizeTooLarge);
+                }
+                if error != full {
+                    producer.context().seen().fail(index, &error);
                     return Err(error);
                 }
                 message = returned;

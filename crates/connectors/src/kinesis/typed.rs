@@ -2,7 +2,8 @@
 
 use super::{KinesisMessage, KinesisReader, KinesisRecord, KinesisShards, KinesisWriter};
 use crate::messages::{Decode, MessageReader, decoded, from_json};
-use keystead_stream::{BatchId, Lane, Next, Result, Sink, Source, SplitReader, Timestamp};
+use crate::refused::find_refused;
+use keystead_stream::{BatchId, Error, Lane, Next, Result, Sink, Source, SplitReader, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -90,7 +91,7 @@ pub struct ToKinesis<T> {
 }
 
 impl<T: 'static> ToKinesis<T> {
-    /// Encodes each event with a function. An error stops the pipeline.
+    /// Encodes each event with a function. After an error the error policy applies.
     pub fn new(writer: KinesisWriter, encode: impl Fn(&T) -> Result<KinesisRecord> + Send + Sync + 'static) -> Self {
         ToKinesis { writer, encode: Box::new(encode) }
     }
@@ -117,5 +118,10 @@ impl<T: 'static> Sink<T> for ToKinesis<T> {
 
     fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()> {
         self.writer.publish(id, &events.iter().map(|(_, event)| (self.encode)(event)).collect::<Result<Vec<_>>>()?)
+    }
+
+    fn find_refused(&self, _: &BatchId, events: Vec<(Timestamp, T)>) -> Result<Vec<(usize, Error)>> {
+        let check = |record: KinesisRecord| KinesisRecord::check(record.key.as_deref(), record.data.len());
+        find_refused(&events, |event| (self.encode)(event).and_then(check), |_| Ok(Vec::new()))
     }
 }

@@ -13,18 +13,7 @@ const STYLE: Style = Style { quoting: Quoting::Portable, guard: Guard::Reversibl
 /// One row for each JSON value, under a header with every column that any of them has.
 pub(super) fn table(values: &[String]) -> Result<Vec<u8>> {
     let mut columns = Columns::default();
-    let mut rows = Vec::with_capacity(values.len());
-    for value in values {
-        let mut row = Vec::new();
-        if value.starts_with('[') {
-            for (item, number) in parts(value)?.into_iter().zip(1..) {
-                columns.flatten(format!("{number}"), item, &mut row)?;
-            }
-        } else {
-            columns.flatten(String::new(), value, &mut row)?;
-        }
-        rows.push(row);
-    }
+    let rows = values.iter().map(|value| columns.row(value)).collect::<Result<Vec<_>>>()?;
     // An absent struct is a null under the struct's own name, and needs no column beside those of its fields.
     let is_absent_struct = |at: usize| {
         let prefix = format!("{}.", columns.names[at]);
@@ -45,12 +34,27 @@ pub(super) fn table(values: &[String]) -> Result<Vec<u8>> {
 }
 
 #[derive(Default)]
-struct Columns {
+pub(super) struct Columns {
     names: Vec<String>,
     indexes: HashMap<String, usize>,
 }
 
 impl Columns {
+    /// The cells of a JSON value. One that does not fit adds no column.
+    pub(super) fn row(&mut self, value: &str) -> Result<Vec<String>> {
+        let (mut row, known) = (Vec::new(), self.names.len());
+        let flattened = if value.starts_with('[') {
+            parts(value)?.into_iter().zip(1..).try_for_each(|(item, at)| self.flatten(format!("{at}"), item, &mut row))
+        } else {
+            self.flatten(String::new(), value, &mut row)
+        };
+        if flattened.is_err() {
+            self.names.truncate(known);
+            self.indexes.retain(|_, index| *index < known);
+        }
+        flattened.map(|()| row)
+    }
+
     fn flatten(&mut self, name: String, json: &str, row: &mut Vec<String>) -> Result<()> {
         let cell = match json.as_bytes().first() {
             Some(b'{') => {

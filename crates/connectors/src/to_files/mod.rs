@@ -6,6 +6,7 @@ mod publish;
 
 use crate::files::errors::shown;
 use crate::files::place::{Place, redacted};
+use crate::refused::find_refused;
 use chrono::{DateTime, Datelike, Timelike};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -22,6 +23,8 @@ use std::time::Duration;
 const DEFAULT_LINGER: Duration = Duration::from_secs(5);
 /// Even without a failover, one in this many batches looks for leftovers.
 const SWEEP_EVERY: u64 = 256;
+/// The longest name of an object in S3, Google Cloud Storage and Azure.
+const MAX_OBJECT_NAME_BYTES: usize = 1_024;
 
 /// A sink that writes events to files in a directory, exactly once. A file is complete when it appears and never
 /// changes. Every peer must see the same directory under the same path, which may be a
@@ -129,6 +132,21 @@ impl ToFiles {
         Ok(())
     }
 
+    /// Whether these subdirectories are what keeps a batch's file from being written: their names are too long or not
+    /// allowed, or belong to files. Blocks.
+    #[doc(hidden)]
+    pub fn is_impossible(&self, id: &BatchId, extension: &'static str, subdirectories: &[String]) -> Result<bool> {
+        let (name, place) = (BatchName::new(id, extension), self.place()?);
+        let is_possible = |subdirectories: &[String]| match place.in_bucket(&place.path) {
+            Some((_, folder)) => publish::object_name(folder, subdirectories, &name).len() <= MAX_OBJECT_NAME_BYTES,
+            None => publish::is_possible(&place.path, subdirectories, &name),
+        };
+        if place.in_bucket(&place.path).is_none() {
+            crate::Allowlist::installed().check_file(&place.path)?;
+        }
+        Ok(is_possible(&[]) && !is_possible(subdirectories))
+    }
+
     /// If the directory is in a store, reports a wrong URL, wrong credentials or a missing bucket. Writes nothing.
     /// Blocks.
     pub fn check(&self) -> Result<()> {
@@ -221,6 +239,20 @@ impl<T: Serialize> Sink<T> for ToFiles {
             Ok((self.layout.subdirectories(slot), content))
         });
         self.publish_encoded(id, self.format.extension(), files)
+    }
+
+    fn find_refused(&self, _: &BatchId, events: Vec<(Timestamp, T)>) -> Result<Vec<(usize, Error)>> {
+        let mut slots = events.iter().map(|(time, _)| self.layout.slot(*time));
+        let mut tables = BTreeMap::<_, csv::Columns>::new();
+        let encode = |event: &T| {
+            let columns = tables.entry(slots.next()).or_default();
+            let json = serde_json::to_string(event)?;
+            if matches!(self.format, Format::Csv) {
+                columns.row(&json)?;
+            }
+            Ok(())
+        };
+        find_refused(&events, encode, |_| Ok(Vec::new()))
     }
 }
 

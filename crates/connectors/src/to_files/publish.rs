@@ -9,6 +9,7 @@ use std::time::Duration;
 
 /// A temporary file of this age has no writer any more, whichever launch it is from.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3_600);
+const RANDOM_BYTES: usize = 12;
 
 /// Creates the directory for a file, such that it survives a power loss.
 pub(super) fn create_directories(root: &Path, subdirectories: &[String]) -> io::Result<PathBuf> {
@@ -45,16 +46,28 @@ pub(super) fn put_once(
     name: &BatchName,
     content: Vec<u8>,
 ) -> keystead_stream::Result<()> {
-    let path = [&[folder.to_owned()][..], subdirectories, &[name.file()]].concat().join("/");
-    let path = path.trim_start_matches('/');
-    if bucket.size(path)?.is_some() { Ok(()) } else { bucket.put(path, content.into()) }
+    let path = object_name(folder, subdirectories, name);
+    if bucket.size(&path)?.is_some() { Ok(()) } else { bucket.put(&path, content.into()) }
+}
+
+pub(super) fn object_name(folder: &str, subdirectories: &[String], name: &BatchName) -> String {
+    [&[folder.to_owned()][..], subdirectories, &[name.file()]].concat().join("/").trim_start_matches('/').to_owned()
+}
+
+/// Whether the file system takes the longest path that writing the batch's file needs.
+pub(super) fn is_possible(root: &Path, subdirectories: &[String], name: &BatchName) -> bool {
+    use io::ErrorKind::{InvalidFilename, InvalidInput, NotADirectory};
+    let temporary = format!("{}{}{TEMPORARY_SUFFIX}", name.temporary_prefix(), "x".repeat(RANDOM_BYTES));
+    let inside: PathBuf = subdirectories.iter().chain([&temporary]).collect();
+    let found = std::path::absolute(root).and_then(|root| fs::metadata(root.join(inside)));
+    !found.is_err_and(|error| matches!(error.kind(), InvalidFilename | InvalidInput | NotADirectory))
 }
 
 fn write_new(directory: &Path, name: &BatchName, target: &Path, content: &[u8]) -> io::Result<()> {
     let mut temporary = tempfile::Builder::new()
         .prefix(&name.temporary_prefix())
         .suffix(TEMPORARY_SUFFIX)
-        .rand_bytes(12)
+        .rand_bytes(RANDOM_BYTES)
         // Unlike the default, this leaves the permissions to the umask.
         .make_in(directory, |path| File::create_new(path))?;
     temporary.write_all(content)?;

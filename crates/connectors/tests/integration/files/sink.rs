@@ -156,3 +156,15 @@ fn text_that_is_guarded_against_spreadsheets_is_read_back_as_it_was() {
         "'=A1"
     );
 }
+
+#[test]
+fn events_that_do_not_fit_a_file_are_named() {
+    let folder = Folder::new();
+    let wide = |keys: std::ops::Range<u32>| std::collections::BTreeMap::from_iter(keys.map(|key| (key, 0)));
+    let (sink, mut events) =
+        (ToFiles::csv(folder.path()), timed([wide(0..1_000), wide(1_000..1_100), wide(2_000..2_010)]));
+    assert!(sink.publish(&batch(0), events.clone()).is_err());
+    assert!(matches!(sink.find_refused(&batch(0), events.clone()).unwrap()[..], [(1, _)]));
+    events.remove(1);
+    sink.publish(&batch(0), events).unwrap();
+}

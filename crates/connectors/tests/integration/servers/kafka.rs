@@ -12,25 +12,41 @@ use std::time::{Duration, Instant};
 
 const WAIT: Duration = Duration::from_secs(60);
 
-fn until(holds: impl Fn() -> bool) {
+pub(super) fn until(holds: impl Fn() -> bool) {
     let deadline = Instant::now() + WAIT;
     while !holds() {
         assert!(Instant::now() < deadline, "timed out");
     }
 }
 
-struct Topic {
-    servers: String,
-    name: String,
+pub(super) struct Topic {
+    pub(super) servers: String,
+    pub(super) name: String,
 }
 
 impl Topic {
-    fn new(name: &str, partitions: i32) -> Option<Topic> {
+    pub(super) fn new(name: &str, partitions: i32) -> Option<Topic> {
         let topic = Topic { servers: server("KEYSTEAD_TEST_KAFKA")?, name: unique(name) };
-        let new = NewTopic::new(&topic.name, partitions, TopicReplication::Fixed(1));
-        block_on(topic.admin().create_topics([&new], &AdminOptions::new())).unwrap().remove(0).unwrap();
-        until(|| topic.writer().check().is_ok());
+        topic.create(partitions, &[]);
         Some(topic)
+    }
+
+    pub(super) fn create(&self, partitions: i32, settings: &[(&str, &str)]) {
+        let new =
+            NewTopic { config: settings.to_vec(), ..NewTopic::new(&self.name, partitions, TopicReplication::Fixed(1)) };
+        block_on(self.admin().create_topics([&new], &AdminOptions::new())).unwrap().remove(0).unwrap();
+        until(|| self.topics().check().is_ok());
+    }
+
+    pub(super) fn delete(&self) {
+        block_on(self.admin().delete_topics(&[&self.name], &AdminOptions::new())).unwrap().remove(0).unwrap();
+        until(|| self.writer().check().is_err());
+    }
+
+    pub(super) fn delete_before(&self, offset: i64) {
+        let mut deleted = TopicPartitionList::new();
+        deleted.add_partition_offset(&self.name, 0, Offset::Offset(offset)).unwrap();
+        block_on(self.admin().delete_records(&deleted, &AdminOptions::new())).unwrap();
     }
 
     fn config(&self) -> ClientConfig {
@@ -41,11 +57,11 @@ impl Topic {
         self.config().create().unwrap()
     }
 
-    fn topics(&self) -> KafkaTopics {
+    pub(super) fn topics(&self) -> KafkaTopics {
         KafkaTopics::new(Kafka::new(&self.servers), [&self.name])
     }
 
-    fn writer(&self) -> KafkaWriter {
+    pub(super) fn writer(&self) -> KafkaWriter {
         KafkaWriter::new(Kafka::new(&self.servers), &self.name)
     }
 
@@ -58,12 +74,12 @@ impl Topic {
         producer.flush(WAIT).unwrap();
     }
 
-    fn send(&self, messages: impl IntoIterator<Item = (i32, i64)>) {
+    pub(super) fn send(&self, messages: impl IntoIterator<Item = (i32, i64)>) {
         self.send_with(&self.config().create().unwrap(), messages);
     }
 
     /// All committed numbers, sorted.
-    fn read(&self, topics: KafkaTopics) -> Vec<i64> {
+    pub(super) fn read(&self, topics: KafkaTopics) -> Vec<i64> {
         let source = FromKafka::json(topics.end_at(KafkaOffset::Latest));
         let mut all = retried(|| take(&mut *source.open(0, None)?, usize::MAX));
         all.sort_unstable();
@@ -205,9 +221,7 @@ fn offsets_that_were_deleted_unread_stop_the_source() {
     let source = FromKafka::<i64>::json(topic.topics());
     let mut reader = source.open(0, None).unwrap();
     take(&mut *reader, 2).unwrap();
-    let mut deleted = TopicPartitionList::new();
-    deleted.add_partition_offset(&topic.name, 0, Offset::Offset(5)).unwrap();
-    block_on(topic.admin().delete_records(&deleted, &AdminOptions::new())).unwrap();
+    topic.delete_before(5);
     let reopened = source.open(0, Some(&reader.checkpoint().unwrap()));
     let error = reopened.and_then(|mut reader| take(&mut *reader, 1)).unwrap_err();
     assert!(error.kind() == ErrorKind::Fatal && error.cause().contains("offsets 2 to 4 of the partition 0"), "{error}");

@@ -204,3 +204,12 @@ fn only_records_that_failed_are_sent_again_and_limits_hold() {
     assert!(denied.contains("denies access") && !denied.contains("test-password"), "{denied}");
     assert_eq!(publish(&writer.ordered(), 5, "aacac", 1), (Ok(()), "ac ac a".to_owned()));
 }
+
+#[test]
+fn records_beyond_the_limits_are_named() {
+    let endpoint = scripted(|_, _| (200, json!({ "Records": [{ "SequenceNumber": "1", "ShardId": "s" }] })));
+    let record = |(key, bytes): &(&str, usize)| Ok(KinesisRecord::new(Some((*key).into()), vec![0; *bytes]));
+    let sink = ToKinesis::new(KinesisWriter::new(stream(&endpoint, "s")), record);
+    let refused = super::publish_rest(&sink, &batch("p", 0), vec![("", 1), ("a", 1), ("b", 1 << 20)]);
+    assert_eq!(refused, [("", 1), ("b", 1 << 20)]);
+}

@@ -4,6 +4,8 @@
 mod http;
 #[cfg(feature = "kafka")]
 mod kafka;
+#[cfg(feature = "kafka")]
+mod kafka_faults;
 #[cfg(feature = "kinesis")]
 mod kinesis;
 #[cfg(feature = "elasticsearch")]
@@ -68,6 +70,26 @@ fn retried<T>(work: impl Fn() -> Result<T>) -> T {
             }
         }
         std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Publishes a batch as the policy `DeadLetter` does, and returns the events that were refused.
+#[cfg(any(feature = "kafka", feature = "elasticsearch", feature = "kinesis"))]
+fn publish_rest<T: Clone>(sink: &impl keystead_stream::Sink<T>, id: &BatchId, mut events: Vec<T>) -> Vec<T> {
+    let mut letters = Vec::new();
+    loop {
+        let timed = || events.iter().map(|event| (Timestamp(0), event.clone())).collect();
+        let mut refused = retried(|| match sink.publish(id, timed()) {
+            Err(error) if error.kind() != keystead_stream::ErrorKind::Unavailable => {
+                sink.find_refused(id, timed()).inspect(|refused| assert!(!refused.is_empty(), "{error}"))
+            }
+            published => published.map(|()| Vec::new()),
+        });
+        if refused.is_empty() {
+            return letters;
+        }
+        refused.sort_by_key(|(at, _)| *at);
+        letters.extend(refused.iter().enumerate().map(|(removed, (at, _))| events.remove(at - removed)));
     }
 }
 

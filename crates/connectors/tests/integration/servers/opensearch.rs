@@ -1,7 +1,7 @@
 //! The Elasticsearch sink against OpenSearch, and against a scripted server for overload and wrong credentials.
 
 use super::http::{curl, scripted};
-use super::{batch, server, unique};
+use super::{batch, publish_rest, server, unique};
 use keystead_connectors::elasticsearch::{DocumentChange, Elasticsearch, IndexWriter, ToElasticsearch};
 use keystead_stream::{ErrorKind, Sink, Timestamp};
 use serde_json::{Value, json};
@@ -97,4 +97,31 @@ fn wrong_credentials_are_named_but_not_shown() {
     assert!(error.kind() == ErrorKind::Fatal && error.cause().contains("denies access"), "{error}");
     let in_host = IndexWriter::new(Elasticsearch::new([url.replace("//", "//me:hunter2@")]), "i").check().unwrap_err();
     assert!(!format!("{error} {in_host}").contains("hunter2"), "{error} {in_host}");
+}
+
+#[test]
+fn the_rest_of_a_batch_with_refused_documents_is_there_once() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let name = unique("rest");
+    let indexes = [format!("{name}_a"), format!("{name}_b")];
+    let sink = ToElasticsearch::new(IndexWriter::new(Elasticsearch::new([&url]), &name), move |n: &i64| {
+        let mut change =
+            DocumentChange::append(serde_json::to_vec(&json!({ "n": if *n < 0 { json!("x") } else { json!(n) } }))?);
+        change.index = Some(indexes[usize::from(n % 3 == 0)].clone());
+        Ok(change)
+    });
+    assert!(publish_rest(&sink, &batch("p", 0), vec![0, 1]).is_empty());
+    assert_eq!(publish_rest(&sink, &batch("p", 1), vec![2, -1, 3, 4, -3, 5, 6, 7]), [-1, -3]);
+    assert_eq!(numbers(&url, &format!("{name}_*")), Vec::from_iter(0..8));
+}
+
+#[test]
+fn a_request_that_is_too_large_is_split_down_to_its_document() {
+    let url = scripted(|_, body| match body.len() {
+        500.. => (413, Value::Null),
+        _ => (200, json!({ "items": vec![json!({ "index": { "status": 201 } }); body.lines().count() / 2] })),
+    });
+    let writer = IndexWriter::new(Elasticsearch::new([url]), "i");
+    let sink = ToElasticsearch::new(writer, |bytes: &usize| Ok(upsert(&bytes.to_string(), "x".repeat(*bytes))));
+    assert_eq!(publish_rest(&sink, &batch("p", 0), vec![300, 301, 900, 302]), [900]);
 }

@@ -1,14 +1,15 @@
 //! Writes each batch as one file per directory. A record's payload is its directories, a zero byte, and its row.
 
 use super::{Spec, parquet};
+use crate::data::json::write_object;
 use crate::data::{Column, Row, codec};
 use crate::tables::Table;
 use crate::tables::formats::Field;
 use crate::tables::sink::{Encode, End, Mode, Target};
 use ::parquet::basic::Compression;
 use keystead_connectors::ToFiles;
-use keystead_stream::engine::{Publisher, Record};
-use keystead_stream::{BatchId, Result};
+use keystead_stream::engine::{Publisher, Record, contain};
+use keystead_stream::{BatchId, Error, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,17 +82,53 @@ impl Content {
     }
 }
 
+/// A record's directories and row.
+fn parts<'a>(record: &Record<'a>) -> (&'a [u8], &'a [u8]) {
+    let mut parts = record.payload.splitn(2, |byte| *byte == 0);
+    (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
+}
+
+/// The rows of one file, and their indexes in the batch.
+type Rows<'a> = (Vec<&'a [u8]>, Vec<usize>);
+
+fn by_directory<'a>(records: &[Record<'a>]) -> impl Iterator<Item = (Vec<String>, Rows<'a>)> {
+    let mut directories = BTreeMap::<&[u8], Rows<'a>>::new();
+    for (at, (path, row)) in records.iter().map(parts).enumerate() {
+        directories.entry(path).or_default().extend([(row, at)]);
+    }
+    let names = |path| String::from_utf8_lossy(path).split_terminator('/').map(str::to_owned).collect();
+    directories.into_iter().map(move |(path, rows)| (names(path), rows))
+}
+
 impl Publisher for Files {
     fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
-        let mut directories = BTreeMap::<&[u8], Vec<&[u8]>>::new();
-        for record in records {
-            let mut parts = record.payload.splitn(2, |byte| *byte == 0);
-            directories.entry(parts.next().unwrap_or_default()).or_default().extend(parts);
-        }
-        let files = directories.into_iter().map(|(path, rows)| {
-            let path = String::from_utf8_lossy(path).split_terminator('/').map(str::to_owned).collect();
-            Ok((path, self.content.of(&rows)?))
-        });
+        let files = by_directory(records).map(|(path, (rows, _))| Ok((path, self.content.of(&rows)?)));
         self.files.publish_encoded(id, self.extension, files)
+    }
+
+    fn find_refused(&self, id: &BatchId, records: &[Record<'_>]) -> Result<Vec<(usize, Error)>> {
+        let (mut refused, failure) = (Vec::new(), |rows: &[&[u8]]| contain(|| self.content.of(rows)).err());
+        for (path, (rows, indexes)) in by_directory(records) {
+            if self.files.is_impossible(id, self.extension, &path)? {
+                let reason =
+                    Error::failed("the row's partition values give a path that is too long or leads through a file");
+                refused.extend(indexes.into_iter().map(|at| (at, reason.clone())));
+            } else if failure(&rows).is_some() && failure(&[]).is_none() {
+                refused.extend(indexes.into_iter().zip(rows).filter_map(|(at, row)| Some((at, failure(&[row])?))));
+            }
+        }
+        Ok(refused)
+    }
+
+    fn describe_refused(&self, record: &Record<'_>) -> String {
+        let (path, encoded) = parts(record);
+        let (mut text, mut row) = (path.to_vec(), Row::new());
+        match &self.content {
+            Content::Parquet(columns, _) if codec::read_row(encoded, &mut row).is_ok() => {
+                write_object(&mut text, &row, columns)
+            }
+            _ => text.extend_from_slice(encoded),
+        }
+        String::from_utf8_lossy(&text).into_owned()
     }
 }

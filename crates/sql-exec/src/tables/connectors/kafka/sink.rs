@@ -88,6 +88,10 @@ struct Topic {
 }
 
 impl Topic {
+    fn messages(&self, records: &[Record<'_>]) -> Result<Vec<KafkaRecord>> {
+        records.iter().map(|record| self.message(record)).collect()
+    }
+
     fn message(&self, record: &Record<'_>) -> Result<KafkaRecord> {
         let mut bytes = record.payload;
         let (timestamp, headers) = (codec::take_value(&mut bytes)?, codec::take_value(&mut bytes)?);
@@ -114,6 +118,16 @@ impl Topic {
 
 impl Publisher for Topic {
     fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
-        self.writer.publish(id, &records.iter().map(|record| self.message(record)).collect::<Result<Vec<_>>>()?)
+        self.writer.publish(id, &self.messages(records)?)
+    }
+
+    fn find_refused(&self, id: &BatchId, records: &[Record<'_>]) -> Result<Vec<(usize, Error)>> {
+        self.writer.find_refused(id, &self.messages(records)?)
+    }
+
+    fn describe_refused(&self, record: &Record<'_>) -> String {
+        let KafkaRecord { key, value, timestamp, .. } = self.message(record).unwrap_or_default();
+        let [key, value] = [&key, &value].map(|part| part.as_deref().map(String::from_utf8_lossy));
+        serde_json::json!({ "key": key, "timestamp": timestamp, "value": value }).to_string()
     }
 }

@@ -1,7 +1,8 @@
 //! The CSV syntax that pipelines, SQL and the command line share: splitting records, finding the header and writing
-//! cells. What a cell's text means is up to each of them.
+//! cells. Pipelines and SQL also share the notations of numbers and times.
 
 pub(crate) mod header;
+pub(crate) mod notation;
 pub(crate) mod record;
 mod split;
 #[cfg(test)]
@@ -9,6 +10,7 @@ mod tests;
 mod write;
 
 pub use header::{FirstRow, match_first_row};
+pub use notation::Notation;
 pub use split::{Cell, Splitter};
 pub use write::{Guard, Quoting, Style, Unwritable, is_formula};
 

@@ -1,11 +1,9 @@
-//! Binds an event's fields to a CSV file's columns, and settles each column's notation from its first rows.
+//! Binds an event's fields to a CSV file's columns.
 
 use super::errors::fatal;
-use super::limits::SAMPLE_ROWS;
-use crate::csv::record::Record;
-use crate::options::{DecimalMark, FileOptions};
+use crate::options::FileOptions;
 use crate::values::names::alike;
-use crate::values::{Rules, listed, number, quoted, text, time};
+use crate::values::{Rules, listed, quoted};
 use keystead_stream::{Error, Result};
 
 /// A field and the column that it is read from.
@@ -75,53 +73,4 @@ fn find(column: &str, names: &[String], taken: &[usize]) -> Result<Option<usize>
         return Err(fatal(cause, "give its exact name with the option `columns`"));
     }
     Ok(similar.first().copied())
-}
-
-/// What the values of a column agree on.
-#[derive(Clone, Copy)]
-enum Vote<T> {
-    None,
-    All(T),
-    Mixed,
-}
-
-impl<T: Copy + PartialEq> Vote<T> {
-    fn add(&mut self, value: Option<T>) {
-        match (*self, value) {
-            (Vote::None, Some(value)) => *self = Vote::All(value),
-            (Vote::All(so_far), Some(value)) if so_far != value => *self = Vote::Mixed,
-            _ => {}
-        }
-    }
-
-    fn result(self) -> Option<T> {
-        if let Vote::All(value) = self { Some(value) } else { None }
-    }
-}
-
-/// Completes the rules from the rows in `sample`: one `4,95` or `31/01/2024` settles its column.
-pub(super) fn settle(bindings: &mut [Binding], record: &mut Record, sample: (&[u8], bool)) {
-    let mut votes = vec![(Vote::None, Vote::None, Vote::None); bindings.len()];
-    let mut at = 0;
-    for _ in 0..SAMPLE_ROWS {
-        if record.next_in(sample, &mut at).is_none() {
-            break;
-        }
-        for (binding, (mark, order, day_numbers)) in bindings.iter().zip(&mut votes) {
-            let cell = text::lossy(record.cell(binding.index));
-            mark.add(number::mark_shown(&cell));
-            order.add(time::order_shown(&cell));
-            let whole = cell.split(['.', ',']).next().and_then(|whole| whole.parse::<u32>().ok());
-            day_numbers.add((!cell.is_empty()).then(|| whole.is_some_and(|days| time::DAY_NUMBERS.contains(&days))));
-        }
-    }
-    // Where decimal commas are in use, cells are separated by semicolons and `1.234` may be a whole number.
-    let has_commas = votes.iter().any(|(mark, ..)| mark.result() == Some(DecimalMark::Comma));
-    let doubt_points = record.delimiter() == b';' || (has_commas && record.delimiter() != b',');
-    for (Binding { rules, .. }, (mark, order, day_numbers)) in bindings.iter_mut().zip(votes) {
-        rules.decimal = rules.decimal.or(mark.result());
-        rules.doubt_points = doubt_points || (matches!(mark, Vote::Mixed) && record.delimiter() != b',');
-        rules.date_order = rules.date_order.or(order.result());
-        rules.day_numbers = day_numbers.result() == Some(true);
-    }
 }

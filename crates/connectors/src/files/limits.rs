@@ -7,7 +7,7 @@ pub(crate) const COLUMNS: usize = 16_384;
 /// The header is among this many first rows.
 pub(crate) const HEADER_ROWS: usize = 100;
 /// This many first rows of a file settle the decimal mark and date order of a column.
-pub(super) const SAMPLE_ROWS: usize = 1_000;
+pub(crate) const SAMPLE_ROWS: usize = 1_000;
 /// The most files in a checkpoint. With [`NAME_BYTES`] it keeps a checkpoint under 1 MiB.
 pub(super) const FILES: usize = 10_000;
 /// The most files in a listing.

@@ -5,6 +5,7 @@ use super::errors::{Stop, fatal};
 use super::input::Input;
 use super::item::{Count, Item};
 use super::limits::{COLUMNS, ROW_BYTES};
+use crate::csv::notation;
 use crate::csv::record::{Record, Split};
 use crate::csv::{Guard, header};
 use crate::options::FileOptions;
@@ -73,7 +74,11 @@ impl Table {
         };
         let mut bindings =
             columns::bind(fields, &names, options, &rules).map_err(|error| Stop::At(header_line, error))?;
-        columns::settle(&mut bindings, &mut record, input.sample()?);
+        notation::settle(
+            bindings.iter_mut().map(|it| (it.index, &mut it.rules)).collect(),
+            &mut record,
+            input.sample()?,
+        );
         let named = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         let row_field = options.row_number.clone();
         let guard = if options.keeps_apostrophes { Guard::Off } else { Guard::Reversible };

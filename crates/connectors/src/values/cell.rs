@@ -36,6 +36,12 @@ impl<'a> Cell<'a> {
     }
 }
 
+pub(crate) fn boolean(text: &str) -> Option<bool> {
+    let is_one_of = |words: [&str; 5]| words.iter().any(|word| word.eq_ignore_ascii_case(text.trim()));
+    let is_true = is_one_of(["true", "t", "yes", "y", "1"]);
+    (is_true || is_one_of(["false", "f", "no", "n", "0"])).then_some(is_true)
+}
+
 macro_rules! numbers {
     ($($method:ident $read:ident $visit:ident,)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
@@ -70,14 +76,7 @@ impl<'de> Deserializer<'de> for Cell<'_> {
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
         let text = self.text()?;
-        let is_one_of = |words: [&str; 5]| words.iter().any(|word| word.eq_ignore_ascii_case(text.trim()));
-        if is_one_of(["true", "t", "yes", "y", "1"]) {
-            visitor.visit_bool(true)
-        } else if is_one_of(["false", "f", "no", "n", "0"]) {
-            visitor.visit_bool(false)
-        } else {
-            Err(Problem::about(&text, "is neither true nor false"))
-        }
+        visitor.visit_bool(boolean(&text).ok_or_else(|| Problem::about(&text, "is neither true nor false"))?)
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {

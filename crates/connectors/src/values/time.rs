@@ -100,7 +100,7 @@ fn year_last<'a>(text: &'a str, formats: &[&str]) -> Option<(NaiveDate, &'a str)
     date(text, formats).filter(|(date, _)| chrono::Datelike::year(date) >= 1000)
 }
 
-fn written(text: &str, rules: &Rules) -> Result<(NaiveDateTime, Option<i32>), Problem> {
+pub(crate) fn written(text: &str, rules: &Rules) -> Result<(NaiveDateTime, Option<i32>), Problem> {
     let found = if text.bytes().take_while(u8::is_ascii_digit).count() == 4 {
         date(text, &YEAR_FIRST)
     } else {

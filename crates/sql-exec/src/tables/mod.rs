@@ -2,6 +2,8 @@
 //!
 //! A connector is one file in `connectors/` that implements `Connector`, and one line in that folder's registry.
 
+#[doc(hidden)]
+pub mod changelog;
 mod connectors;
 mod formats;
 mod lookup;

@@ -1,5 +1,6 @@
 //! Turns upserts and deletes by key into a changelog, in which every retraction has the whole old row.
 
+use super::changelog;
 use crate::data::{Row, codec};
 use crate::operators::{Built, Change, Changes, Replay, RowOperator};
 use crate::plan::{Op, Plan};
@@ -12,6 +13,9 @@ pub(crate) fn normalize(plan: &Plan, node: usize) -> Result<Built> {
     let Op::Normalize(keys) = &plan.nodes[node].op else {
         return Err(Error::new(ErrorKind::Fatal, "the plan's node does not normalize"));
     };
+    if let Some(scan) = changelog::marked_input(plan, &plan.nodes[node]) {
+        return changelog::build(plan, node, scan, keys);
+    }
     Ok(Built {
         keys: vec![keys.clone()],
         states: vec![("rows", "sql-normalize/1".to_owned())],

@@ -1,5 +1,6 @@
 //! The settings of `SET` that affect plans.
 
+use super::changelogs;
 use crate::plan::{FORMAT, Frame, Node, Op, Plan, Scan};
 use crate::syntax::{refuse, unknown};
 use keystead_stream::Result;
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 
 const STATE_TTL: &str = "table.exec.state.ttl";
 const IDLE_TIMEOUT: &str = "table.exec.source.idle-timeout";
+const CDC_DUPLICATES: &str = "table.exec.source.cdc-events-duplicate";
 const ON_ERROR: &str = "pipeline.on-error";
 const NAME: &str = "pipeline.name";
 const TIME_ZONE: &str = "table.local-time-zone";
@@ -73,6 +75,10 @@ impl Settings {
                 duration_ms(value).ok_or_else(|| bad("write a duration such as '1 min'"))?;
                 self.written.insert(IDLE_TIMEOUT, value.to_owned());
             }
+            CDC_DUPLICATES => {
+                let is_on: bool = value.to_ascii_lowercase().parse().map_err(|_| bad("use 'true' or 'false'"))?;
+                self.written.insert(CDC_DUPLICATES, is_on.to_string());
+            }
             ON_ERROR => {
                 self.on_error = match value {
                     "stop" => ErrorPolicy::Stop,
@@ -87,7 +93,13 @@ impl Settings {
             MODE if value.eq_ignore_ascii_case("streaming") => {}
             MODE => return Err(bad("the only mode is 'streaming'; use --final for the result of a bounded input")),
             _ if IGNORED.iter().any(|prefix| key.starts_with(prefix)) => {}
-            _ => return Err(unknown("setting", key, [STATE_TTL, IDLE_TIMEOUT, ON_ERROR, NAME, TIME_ZONE, MODE])),
+            _ => {
+                return Err(unknown(
+                    "setting",
+                    key,
+                    [STATE_TTL, IDLE_TIMEOUT, CDC_DUPLICATES, ON_ERROR, NAME, TIME_ZONE, MODE],
+                ));
+            }
         }
         Ok(())
     }
@@ -120,6 +132,9 @@ impl Settings {
                 scan.table.options.entry("scan.watermark.idle-timeout".to_owned()).or_insert(format!("{ms} ms"));
             }
         }
+        if self.written.get(CDC_DUPLICATES).is_none_or(|is_on| is_on == "true") {
+            nodes = changelogs::normalize(nodes);
+        }
         Plan { format: FORMAT, nodes, state_ttl_ms: self.state_ttl_ms, on_error: self.on_error }
     }
 
@@ -130,6 +145,7 @@ impl Settings {
             (MODE, "streaming"),
             (NAME, self.name.as_deref().unwrap_or_default()),
             (ON_ERROR, written(ON_ERROR, "stop")),
+            (CDC_DUPLICATES, written(CDC_DUPLICATES, "true")),
             (IDLE_TIMEOUT, written(IDLE_TIMEOUT, "0")),
             (STATE_TTL, written(STATE_TTL, "0")),
             (TIME_ZONE, "UTC"),

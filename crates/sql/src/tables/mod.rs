@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-pub(crate) use keystead_sql_exec::tables::holds_secret;
 #[cfg(test)]
 use keystead_sql_exec::tables::values;
 pub use keystead_sql_exec::tables::{Capabilities, MapFormat, Table, capabilities, check, probe, read_json};
+pub(crate) use keystead_sql_exec::tables::{changelog, holds_secret};

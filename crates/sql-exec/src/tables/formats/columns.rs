@@ -58,9 +58,15 @@ impl Columns {
     /// Completes the current row, with `NULL` where nothing was set.
     #[inline]
     pub(in crate::tables) fn end_row(&mut self, kind: Kind) -> Result<()> {
+        self.end_row_with(kind, |column| !column.nullable)
+    }
+
+    /// Completes a row that needs values only in some columns.
+    #[inline]
+    pub(super) fn end_row_with(&mut self, kind: Kind, is_required: impl Fn(&Column) -> bool) -> Result<()> {
         let row = self.rows();
         self.end_unchecked_row(kind);
-        match self.builders.iter().find(|builder| !builder.column.nullable && !builder.valid[row]) {
+        match self.builders.iter().find(|builder| is_required(&builder.column) && !builder.valid[row]) {
             Some(builder) => Err(in_column(bad("there is no value, but the column is NOT NULL"), &builder.column.name)),
             None => Ok(()),
         }
@@ -71,6 +77,11 @@ impl Columns {
     pub(in crate::tables) fn end_unchecked_row(&mut self, kind: Kind) {
         self.kinds.push(kind);
         self.builders.iter_mut().for_each(|builder| builder.pad(self.kinds.len()));
+    }
+
+    /// Whether the last two rows have the same values.
+    pub(super) fn ends_in_equal_rows(&self) -> bool {
+        self.rows().checked_sub(2).is_some_and(|row| self.builders.iter().all(|builder| builder.equals_next(row)))
     }
 
     /// Drops everything after the first rows.
@@ -169,6 +180,19 @@ impl Builder {
             Data::Row(fields) => fields.iter_mut().for_each(|field| field.truncate(rows)),
             Data::Values(values) => values.truncate(rows),
         }
+    }
+
+    fn equals_next(&self, row: usize) -> bool {
+        self.valid[row] == self.valid[row + 1]
+            && match &self.data {
+                Data::Int(numbers) => numbers[row] == numbers[row + 1],
+                Data::Text(offsets, bytes) => {
+                    let text = |row: usize| &bytes[offsets[row] as usize..offsets[row + 1] as usize];
+                    text(row) == text(row + 1)
+                }
+                Data::Row(fields) => fields.iter().all(|field| field.equals_next(row)),
+                Data::Values(values) => values[row] == values[row + 1],
+            }
     }
 
     fn finish(&mut self) -> Result<ArrayRef> {

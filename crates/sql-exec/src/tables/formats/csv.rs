@@ -1,6 +1,7 @@
 //! Reads CSV. A record is split in place, and only the cells of the columns that are read are converted.
 
 use super::columns::{Builder, Columns};
+use super::notations::{self, Written};
 use super::{Field, bad, in_column, scalar};
 use crate::data::{SqlType, Value};
 use crate::tables::Table;
@@ -105,6 +106,8 @@ pub(in crate::tables) struct Decoder {
     fields: Vec<Field>,
     /// For each cell of a record, the index of its field.
     layout: Vec<Option<usize>>,
+    /// For each cell of the current file. Messages have none.
+    notations: Vec<Option<Written>>,
     lenient: bool,
     /// Has the delimiter of the current file.
     splitter: Splitter,
@@ -125,6 +128,7 @@ impl Decoder {
             dialect,
             fields: fields.to_vec(),
             layout: (0..fields.len()).map(Some).collect(),
+            notations: Vec::new(),
             lenient,
             is_split: false,
             is_padded: false,
@@ -136,6 +140,16 @@ impl Decoder {
     /// Starts a file with its first text, and returns the length of its titles and header. A file that has been
     /// read in part is not refused.
     pub(in crate::tables) fn begin_file(&mut self, text: &[u8], is_resumed: bool) -> Result<usize> {
+        let first_row = self.read_header(text, is_resumed)?;
+        // With ignored errors, any other notation is NULL, as in Flink.
+        if !self.lenient {
+            let types: Vec<_> = self.layout.iter().map(|field| Some(&self.fields[(*field)?].column.ty)).collect();
+            self.notations = notations::settle(&types, self.splitter.dialect(), text, first_row);
+        }
+        Ok(first_row)
+    }
+
+    fn read_header(&mut self, text: &[u8], is_resumed: bool) -> Result<usize> {
         let mut start = 0;
         while let Some(length) = self.ignored_line(&text[start..], true).filter(|length| *length > 0) {
             start += length;
@@ -225,12 +239,12 @@ impl Decoder {
             return Err(bad(format!("the table has {wanted} columns, but the row has {width}"))
                 .with_remedy("check 'csv.field-delimiter', and put quotes around cells that contain the delimiter"));
         }
-        for (cell, field) in cells.iter().zip(&self.layout) {
+        for (at, (cell, field)) in cells.iter().zip(&self.layout).enumerate() {
             let Some(slot) = field.and_then(|field| self.fields[field].slot) else { continue };
             let builder = &mut out.builders[slot];
             let text = self.splitter.text(record, cell);
             let text = if self.is_padded && !cell.is_quoted() { text.trim_ascii() } else { &text };
-            if let Err(error) = self.convert(self.dialect.style.guard.remove_from(text), builder)
+            if let Err(error) = self.convert(at, self.dialect.style.guard.remove_from(text), builder)
                 && !self.lenient
             {
                 let header = self.bad_header.as_ref().filter(|(header, _)| header.ends_with(record.trim_ascii()));
@@ -241,9 +255,14 @@ impl Decoder {
     }
 
     #[inline]
-    fn convert(&self, text: &[u8], builder: &mut Builder) -> Result<()> {
+    fn convert(&self, cell: usize, text: &[u8], builder: &mut Builder) -> Result<()> {
         if matches!(builder.column.ty, SqlType::String) && !self.is_null(text) {
             builder.push_text(&scalar::utf8(text)?);
+        } else if let Some(Some(written)) = self.notations.get(cell)
+            && !text.trim_ascii().is_empty()
+            && !self.is_null(text)
+        {
+            builder.push(written.parse(text, &builder.column.ty)?);
         } else {
             builder.push(self.value(text, &builder.column.ty)?);
         }

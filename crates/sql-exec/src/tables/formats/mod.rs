@@ -7,6 +7,7 @@ mod debezium;
 pub(super) mod json;
 pub(super) mod json_writer;
 pub(super) mod msgpack;
+mod notations;
 mod raw;
 pub(super) mod scalar;
 #[cfg(test)]
@@ -50,11 +51,8 @@ pub(super) struct Format {
 enum Syntax {
     Csv(csv::Dialect),
     Json(json::Style),
-    /// With `true`, each message is wrapped in an object with its schema.
-    Debezium(json::Style, bool),
-    Raw {
-        little_endian: bool,
-    },
+    Debezium(json::Style, debezium::Envelope),
+    Raw { little_endian: bool },
 }
 
 impl Format {
@@ -90,8 +88,7 @@ impl Format {
             "csv" => Syntax::Csv(csv::Dialect::new(table, &prefix, fields)?),
             "json" => Syntax::Json(json::Style::new(table, &prefix)?),
             "debezium-json" => {
-                let has_schema = table.flag(&format!("{prefix}schema-include"))?.unwrap_or(false);
-                Syntax::Debezium(json::Style::new(table, &prefix)?, has_schema)
+                Syntax::Debezium(json::Style::new(table, &prefix)?, debezium::Envelope::new(table, &prefix)?)
             }
             _ => Syntax::Raw { little_endian: raw::check(table, &prefix, fields)? },
         };
@@ -111,11 +108,13 @@ impl Format {
     pub(super) fn decoder(&self, fields: &[Field]) -> Decoder {
         let rows = match &self.syntax {
             Syntax::Csv(dialect) => Rows::Csv(csv::Decoder::new(dialect.clone(), fields, self.lenient)),
-            Syntax::Json(style) | Syntax::Debezium(style, _) => Rows::Json(json::Decoder::new(*style, fields)),
+            Syntax::Json(style) => Rows::Json(json::Decoder::new(*style, fields)),
+            Syntax::Debezium(style, envelope) => {
+                Rows::Debezium(debezium::Decoder::new(envelope.clone(), *style, fields))
+            }
             Syntax::Raw { little_endian } => Rows::Raw(fields.first().and_then(|field| field.slot), *little_endian),
         };
-        let envelope = if let Syntax::Debezium(_, has_schema) = self.syntax { Some(has_schema) } else { None };
-        Decoder { rows, envelope, lenient: self.lenient }
+        Decoder { rows, lenient: self.lenient }
     }
 
     /// Encodes a row, without a line break. The result must pass through [`Format::wrap`].
@@ -142,14 +141,13 @@ impl Format {
 /// Decodes messages or lines into the columns that are read.
 pub(super) struct Decoder {
     rows: Rows,
-    /// For Debezium: whether messages include their schema.
-    envelope: Option<bool>,
     lenient: bool,
 }
 
 enum Rows {
     Csv(csv::Decoder),
     Json(json::Decoder),
+    Debezium(debezium::Decoder),
     Raw(Option<usize>, bool),
 }
 
@@ -164,8 +162,18 @@ impl Decoder {
     pub(super) fn fill(&mut self, message: &[u8], out: &mut Columns) -> Result<()> {
         match &mut self.rows {
             Rows::Csv(decoder) => decoder.decode(message, out),
-            Rows::Json(decoder) => decoder.decode(message, out),
+            Rows::Json(decoder) | Rows::Debezium(debezium::Decoder { new: decoder, .. }) => {
+                decoder.decode(message, out)
+            }
             Rows::Raw(slot, little_endian) => slot.map_or(Ok(()), |slot| raw::read(message, out, slot, *little_endian)),
+        }
+    }
+
+    /// Appends the delete that a changelog's message without a value stands for, if any.
+    #[cfg_attr(not(feature = "kafka"), allow(dead_code, reason = "only Kafka has tombstones"))]
+    pub(super) fn tombstone(&self, key: &[u8], out: &mut Columns, mut rest: impl FnMut(&mut Columns) -> Result<()>) {
+        if let Rows::Debezium(events) = &self.rows {
+            events.tombstone(key, out, &mut rest);
         }
     }
 
@@ -177,16 +185,11 @@ impl Decoder {
         out: &mut Columns,
         mut rest: impl FnMut(&mut Columns) -> Result<()>,
     ) -> Result<()> {
-        let (rows, envelope) = (out.rows(), self.envelope);
-        let mut append = |kind, body: &[u8]| match &self.rows {
-            Rows::Json(decoder) if envelope.is_none() && decoder.is_array(body) => {
-                decoder.append_array(body, out, &mut rest)
-            }
-            _ => self.fill(body, out).and_then(|()| rest(out)).and_then(|()| out.end_row(kind)),
-        };
-        let appended = match envelope {
-            Some(has_schema) => debezium::unwrap(message, has_schema, append),
-            None => append(Kind::Insert, message),
+        let rows = out.rows();
+        let appended = match &self.rows {
+            Rows::Debezium(events) => events.decode(message, out, &mut rest),
+            Rows::Json(decoder) if decoder.is_array(message) => decoder.append_array(message, out, &mut rest),
+            _ => self.fill(message, out).and_then(|()| rest(out)).and_then(|()| out.end_row(Kind::Insert)),
         };
         appended.or_else(|error| {
             out.truncate(rows);

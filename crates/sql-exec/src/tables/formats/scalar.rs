@@ -6,10 +6,11 @@ use crate::tables::options::printable;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{Datelike, NaiveDate};
+use keystead_connectors::text::csv::Notation;
 use keystead_stream::{Error, Result};
 use std::borrow::Cow;
 
-const DAY_MICROS: i64 = 86_400_000_000;
+pub(super) const DAY_MICROS: i64 = 86_400_000_000;
 /// The days from the year 1 to 1970, as chrono counts them.
 const EPOCH_DAYS: i32 = 719_163;
 
@@ -28,7 +29,12 @@ pub(in crate::tables) fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>> {
 #[inline]
 pub(in crate::tables) fn parse(bytes: &[u8], ty: &SqlType) -> Result<Value> {
     let trimmed = bytes.trim_ascii();
-    let whole = |most: i64| integer(trimmed).filter(|number| (-most - 1..=most).contains(number)).map(Value::Int);
+    let whole = |most: i64| {
+        integer(trimmed)
+            .or_else(|| scientific(trimmed))
+            .filter(|number| (-most - 1..=most).contains(number))
+            .map(Value::Int)
+    };
     let text = || str::from_utf8(trimmed).ok();
     let value = match ty {
         SqlType::String => return Ok(Value::Text(utf8(bytes)?.into_owned())),
@@ -86,6 +92,13 @@ pub(super) fn integer(text: &[u8]) -> Option<i64> {
     }
     digits.first()?;
     if is_negative { 0_i64.checked_sub_unsigned(magnitude) } else { magnitude.try_into().ok() }
+}
+
+/// A whole number such as `1.3047E+04`, if it has all its digits.
+#[cold]
+fn scientific(text: &[u8]) -> Option<i64> {
+    let text = str::from_utf8(text).ok().filter(|text| text.contains(['e', 'E']) && text.parse::<f64>().is_ok())?;
+    Notation::default().integer(text).ok()?.try_into().ok()
 }
 
 #[inline]

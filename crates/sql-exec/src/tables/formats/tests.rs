@@ -69,6 +69,8 @@ fn numbers_and_times_are_read_exactly_or_not_at_all() {
     let (int, time) = (SqlType::Int, SqlType::Timestamp(3));
     for (text, ty, expected) in [
         (" +13047.00 ", &int, Some(13_047)),
+        ("1.0E+01", &int, Some(10)),
+        ("1e3", &int, Some(1_000)),
         ("-2147483648", &int, Some(i32::MIN.into())),
         ("-9223372036854775808", &SqlType::BigInt, Some(i64::MIN)),
         ("1970-01-01 00:01", &time, Some(60_000_000)),
@@ -77,7 +79,7 @@ fn numbers_and_times_are_read_exactly_or_not_at_all() {
     ] {
         assert_eq!(scalar::parse(text.as_bytes(), ty).unwrap().as_int(), expected, "{text}");
     }
-    for text in ["2147483648", "1.5", "-", ".0", "1,000", "1e3"] {
+    for text in ["2147483648", "1.5", "-", ".0", "1,000", "1e-3", "1e10", "1.23E+05"] {
         assert!(scalar::parse(text.as_bytes(), &int).is_err(), "{text}");
     }
     for text in ["2023-02-29 00:00:00", "01/02/2024", "2024-01-01 24:00:00", "2024-01-01 10:00:00 PM", "1700000000"] {

@@ -205,3 +205,36 @@ fn parquet_files_of_other_programs_are_read_whole() {
     assert_eq!(all("id INT", "count-0").unwrap(), ["1", "2", "3"]);
     assert!(all("id INT", "count-5").unwrap_err().cause().contains("claims 5 rows"));
 }
+
+#[test]
+fn numbers_and_times_are_read_in_the_notation_of_their_column() {
+    let dir = tempfile::tempdir().unwrap();
+    let read = |rows: &str| {
+        fs::write(dir.path().join("in.csv"), format!("n;x;due;ok\n{rows}")).unwrap();
+        let table = table("n INT, x DECIMAL(9, 3), due DATE, ok BOOLEAN", dir.path(), "'format' = 'csv'");
+        query(&format!("{table} SELECT * FROM t"))
+    };
+    let rows = read("1.0E+01;1.234;01/02/2024;yes\n1 200;4,95;31/01/2024;N").unwrap();
+    assert_eq!(rows, ["10|1234.000|2024-02-01|TRUE", "1200|4.950|2024-01-31|FALSE"]);
+    assert_eq!(read("1;1.234;;").unwrap(), ["1|1.234|NULL|NULL"]);
+    for row in ["1.000;;;", "1;1,234;;", "1;;01/02/2024;"] {
+        assert!(read(row).unwrap_err().cause().contains("ambiguous"), "{row}");
+    }
+}
+
+#[test]
+fn a_row_whose_path_is_impossible_follows_the_error_policy() {
+    let dir = tempfile::tempdir().unwrap();
+    // Leaves room for a short partition value in a path of 4,096 bytes.
+    let mut root = dir.path().to_owned();
+    while root.as_os_str().len() < 3_820 {
+        root.push("d".repeat(50));
+    }
+    fs::create_dir_all(&root).unwrap();
+    fs::write(root.join("k=file"), "").unwrap();
+    let table = table("n INT, k STRING", &root, "'format' = 'json', 'partition.keys' = 'k'");
+    let rows = "VALUES (1, 'a'), (2, 'file'), (3, REPEAT('x', 250)), (4, 'z')";
+    let mut harness = insert(&format!("SET 'pipeline.on-error' = 'dead-letter'; {table} INSERT INTO t {rows}"));
+    assert_eq!(harness.dead_letters().unwrap().len(), 2);
+    assert_eq!(["k=a", "k=z"].map(|name| fs::read_dir(root.join(name)).unwrap().count()), [1, 1]);
+}

@@ -1,5 +1,6 @@
 //! Tests of the connectors, written in SQL and run in the pipeline harness.
 
+mod changelogs;
 mod cloud;
 mod definitions;
 mod files;
@@ -22,12 +23,17 @@ use keystead_stream::testing::{Harness, Setup};
 fn plan(script: &str) -> Result<Plan> {
     let (mut catalog, functions, mut statements) = (Catalog::default(), Functions::new(), syntax::parse(script)?);
     let last = statements.pop().unwrap();
+    let mut settings = Settings::default();
     for statement in statements {
+        if let Statement::Set(Some((key, value))) = &statement {
+            settings.set(key, value)?;
+            continue;
+        }
         let Statement::Create(create) = statement else { panic!("only the last statement may be a query") };
         let entry = planner::define(&create, &catalog, &functions)?;
         catalog.entries.insert(create.name.text, entry);
     }
-    planner::plan(&last, &catalog, &Settings::default(), &functions, &[])
+    planner::plan(&last, &catalog, &settings, &functions, &[])
 }
 
 fn start(plan: &Plan, setup: Setup) -> Result<Harness> {

@@ -161,6 +161,18 @@ mod kafka {
     }
 
     #[test]
+    fn kafka_tombstones_delete_rows_whose_delete_events_were_compacted_away() {
+        let Some((name, table)) = topic() else { return };
+        let raw = "'connector' = 'kafka', 'format' = 'raw', 'key.format' = 'raw', 'key.fields' = 'k',
+            'value.fields-include' = 'EXCEPT_KEY', 'sink.partitioner' = 'fixed'";
+        let created = (1..4).map(|id| format!(r#"('x', '{{"op":"c","after":{{"id":{id}}}}}'), "#)).collect::<String>();
+        let tombstones = r#"('{"id":1}', NULL), ('{"schema":{},"payload":{"id":2}}', NULL), ('other', NULL)"#;
+        insert(&format!("{} INSERT INTO {name} VALUES {created}{tombstones}", table("k STRING, v STRING", raw)));
+        let table = table("id INT PRIMARY KEY NOT ENFORCED", "'connector' = 'kafka', 'format' = 'debezium-json'");
+        expect(&format!("{table} SELECT * FROM {name}"), &name, &["3"]);
+    }
+
+    #[test]
     fn kafka_carries_updates_as_upserts_and_as_debezium_events() {
         for (key, options) in [
             (

@@ -5,7 +5,7 @@ use crate::data::{SqlType, Value};
 use crate::tables::formats::columns::Columns;
 use crate::tables::formats::{Decoder, bad, located};
 use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source, event_of, excerpt};
-use crate::tables::{Table, options};
+use crate::tables::{Table, changelog, options};
 use keystead_connectors::kafka::{KafkaMessage, KafkaOffset, KafkaReader, KafkaTopics};
 use keystead_stream::engine::Kind;
 use keystead_stream::{LaneWatermarks, Next, Progress, Result, Timestamp};
@@ -16,15 +16,11 @@ fn splits(table: &Table) -> Result<u32> {
 }
 
 pub(super) fn topics(table: &Table, spec: &Spec) -> Result<KafkaTopics> {
-    let mut cluster = spec.cluster.clone();
+    let cluster = spec.cluster.clone();
     let start = match place(table, "startup", "earliest-offset")? {
         Some(start) => start,
         None if spec.is_upsert || table.option("properties.group.id").is_none() => KafkaOffset::Earliest,
-        None => {
-            cluster = cluster
-                .property("auto.offset.reset", table.option("properties.auto.offset.reset").unwrap_or("earliest"));
-            KafkaOffset::Group
-        }
+        None => KafkaOffset::Group,
     };
     let whole = |pattern: &str| Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$"))).ok();
     let mut topics = match (table.parsed("topic-pattern", "a regular expression", whole)?, table.option("topic")) {
@@ -42,6 +38,10 @@ pub(super) fn topics(table: &Table, spec: &Spec) -> Result<KafkaTopics> {
             KafkaTopics::new(cluster, table.required("topic")?.split(';').map(str::trim))
         }
     };
+    let is_unset = |name| table.option(name).is_none();
+    if start == KafkaOffset::Group && is_unset("scan.startup.mode") && is_unset("properties.auto.offset.reset") {
+        topics = topics.new_group_at_earliest();
+    }
     topics = topics.start_at(start).splits(splits(table)?);
     if let Some(end) = place(table, "bounded", "unbounded")? {
         topics = topics.end_at(end);
@@ -102,8 +102,9 @@ struct Rows {
     value: Decoder,
     /// Reads the columns that only the key has, if any of them is wanted.
     key: Option<Decoder>,
-    /// For upserts: reads the whole key of a tombstone.
+    /// Reads the whole key of a tombstone.
     deleted: Option<Decoder>,
+    is_changelog: bool,
     /// Whether a message without a value is a row.
     keeps_empty: bool,
     metadata: Vec<(usize, Extract)>,
@@ -116,6 +117,7 @@ impl Rows {
         let key = spec.key.as_ref().filter(|key| key.columns.iter().any(|at| outside.contains(at)));
         let extract = |at: usize| -> Option<Extract> {
             Some(match (table.metadata_key(at)?, &table.columns[at].ty) {
+                (changelog::TOMBSTONE, _) => |message| Value::Bool(message.value.is_none()),
                 ("topic", _) => |message| Value::Text(message.topic.to_owned()),
                 ("partition", _) => |message| Value::Int(message.partition.into()),
                 ("offset", _) => |message| Value::Int(message.offset),
@@ -134,8 +136,9 @@ impl Rows {
             deleted: spec
                 .key
                 .as_ref()
-                .filter(|_| spec.is_upsert)
+                .filter(|_| spec.is_upsert || spec.value.format.is_changelog())
                 .map(|key| key.format.decoder(&key.fields(table, read))),
+            is_changelog: spec.value.format.is_changelog(),
             keeps_empty: spec.value.format.is_raw(),
             metadata: read.iter().enumerate().filter_map(|(slot, at)| Some((slot, extract(*at)?))).collect(),
         }
@@ -148,9 +151,19 @@ impl Rows {
             set_metadata(out);
             self.key.as_mut().zip(message.key).map_or(Ok(()), |(decoder, key)| decoder.fill(key, out))
         };
-        let rows = out.rows();
+        let (rows, has_key_format) = (out.rows(), self.deleted.is_some());
         let appended = match (message.value, &mut self.deleted) {
             (Some(value), _) => self.value.decode(value, out, rest),
+            (None, decoder) if self.is_changelog => {
+                let Some(key) = message.key else { return Ok(()) };
+                let columns = |out: &mut Columns| {
+                    set_metadata(out);
+                    decoder.as_mut().map_or(Ok(()), |decoder| decoder.fill(key, out))
+                };
+                // With a key format, only that reads the key.
+                self.value.tombstone(if has_key_format { b"{}" } else { key }, out, columns);
+                Ok(())
+            }
             (None, Some(decoder)) => {
                 set_metadata(out);
                 let key = message.key.ok_or_else(|| bad("the message has neither a key nor a value"));

@@ -1,0 +1,62 @@
+//! The changelog of a table with a primary key. The state has each key's row, in the row codec.
+
+use super::{Shape, Use, is_blank, unavailable};
+use crate::data::{Row, Value};
+use crate::operators::{Change, Changes, RowOperator};
+use crate::tables::normalize::Encoded;
+use keystead_stream::Result;
+use keystead_stream::engine::{Cache, Context, Kind, StateId};
+
+pub(super) fn create(shape: Shape) -> Box<dyn RowOperator> {
+    Box::new(LastRows { shape, rows: Cache::new(StateId(0)), claimed: None })
+}
+
+struct LastRows {
+    shape: Shape,
+    rows: Cache<Row, Encoded>,
+    /// The old row as the current event gives it. It counts only if the key has no row.
+    claimed: Option<Row>,
+}
+
+impl RowOperator for LastRows {
+    fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        let (shape, row) = (&self.shape, change.row);
+        shape.relay_watermark(change, cx);
+        let adds = matches!(change.kind, Kind::Insert | Kind::UpdateAfter);
+        if !adds && shape.passes_unknown() {
+            // A tombstone follows every delete, and would repeat it.
+            let is_tombstone = shape.tombstone.is_some_and(|at| row[at] == Value::Bool(true));
+            let is_usable = shape.key_suffices || !shape.values.iter().all(|at| is_blank(&row[*at]));
+            self.claimed = (is_usable && !is_tombstone).then(|| row.to_vec());
+        }
+        if change.kind == Kind::UpdateBefore {
+            return Ok(());
+        }
+        let (entry, claimed) = (self.rows.entry(cx, change.scope, &[])?, self.claimed.take());
+        let new = adds.then(|| unavailable::completed(row, entry.as_deref(), &shape.columns)).transpose()?;
+        let old = std::mem::replace(entry, new.clone()).or_else(|| claimed.filter(|old| Some(old) != new.as_ref()));
+        let time_of = |row: &Row| shape.time.and_then(|at| row[at].event_time()).unwrap_or(change.time);
+        match (old, new) {
+            (Some(old), Some(new)) if old != new => {
+                out.push(Kind::UpdateBefore, time_of(&old), old);
+                out.push(Kind::UpdateAfter, change.time, new);
+            }
+            // A delete before the version that it ends would have no effect.
+            (Some(old), None) if shape.used == Use::Versions => {
+                out.push(Kind::Delete, time_of(&old).max(change.time), old)
+            }
+            (Some(old), None) => out.push(Kind::Delete, time_of(&old), old),
+            (None, Some(new)) => out.push(Kind::Insert, change.time, new),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        self.rows.flush(cx)
+    }
+
+    fn cached_bytes(&self) -> usize {
+        self.rows.bytes()
+    }
+}

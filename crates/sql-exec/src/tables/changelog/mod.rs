@@ -1,0 +1,169 @@
+//! Turns captured change events into a changelog in which every retraction is a row that was added.
+//!
+//! Debezium repeats events, and may give only the key of an old row. The planner marks such a scan and puts a
+//! `Normalize` directly behind it. The scans of earlier plans have no mark, and pass events on as they are.
+
+mod keyed;
+mod keyless;
+mod unavailable;
+
+use super::Table;
+use crate::data::{Column, SqlType, Value};
+use crate::operators::{Built, Change};
+use crate::plan::{JoinKind, Node, Op, Plan, Scan};
+use keystead_stream::Result;
+use keystead_stream::engine::Context;
+use std::sync::Arc;
+
+/// The option that marks a scan's table. It is stored with plans, and no statement can set it.
+const MARK: &str = "scan.changelog.normalized";
+/// The metadata that a marked Kafka table gains: whether the row is from a message without a value.
+pub(super) const TOMBSTONE: &str = "$tombstone";
+
+/// Whether a table's messages are captured change events.
+pub fn is_captured(table: &Table) -> bool {
+    ["format", "value.format"].iter().any(|name| table.option(name) == Some("debezium-json"))
+}
+
+/// Marks a scan, and appends the columns that its `Normalize` needs to those that it reads.
+pub fn mark(scan: &mut Scan) {
+    let Scan { table, read, .. } = scan;
+    table.options.insert(MARK.to_owned(), "true".to_owned());
+    let unread: Vec<usize> = table.primary_key.iter().copied().filter(|key| !read.contains(key)).collect();
+    read.extend(unread);
+    if table.connector() == "kafka" && !table.primary_key.is_empty() {
+        read.push(table.columns.len());
+        table.columns.push(Column::new(TOMBSTONE, SqlType::Boolean));
+        table.metadata.push((TOMBSTONE.to_owned(), true));
+    }
+}
+
+/// Restores a scan's table as it was defined.
+pub fn unmark(table: &mut Table) {
+    if table.options.remove(MARK).is_some() && table.metadata.pop_if(|(key, _)| key == TOMBSTONE).is_some() {
+        table.columns.pop();
+    }
+}
+
+pub(super) fn is_marked(table: &Table) -> bool {
+    table.option(MARK).is_some()
+}
+
+/// The marked scan that a node reads, if any.
+pub(crate) fn marked_input<'a>(plan: &'a Plan, node: &Node) -> Option<&'a Scan> {
+    match &plan.nodes.get(*node.inputs.first()?)?.op {
+        Op::Scan(scan) if is_marked(&scan.table) => Some(scan),
+        _ => None,
+    }
+}
+
+/// What an operator does with changes. One `Normalize` serves one of these.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Use {
+    /// It finds a retracted row by its values and its event time.
+    Rows,
+    /// It keeps each key's versions, and a delete is one.
+    Versions,
+    /// It writes by key to a table that may have rows from before the first event.
+    Upserts,
+    /// It writes the changes themselves.
+    Copy,
+}
+
+impl Use {
+    /// That of an operator's input; `None` if it only passes changes on.
+    pub fn of(op: &Op, input: usize) -> Option<Use> {
+        Some(match op {
+            Op::Calc { .. } | Op::Union | Op::Unnest { .. } => return None,
+            Op::Join(join) if join.kind == JoinKind::Temporal && input == 1 => Use::Versions,
+            Op::Insert(table) if !table.primary_key.is_empty() => Use::Upserts,
+            Op::Insert(table) if table.connector() != "keystead" => Use::Copy,
+            _ => Use::Rows,
+        })
+    }
+}
+
+/// What both operators know of their input and consumers.
+#[derive(Clone)]
+struct Shape {
+    columns: Vec<Column>,
+    /// The physical columns outside the key.
+    values: Vec<usize>,
+    time: Option<usize>,
+    tombstone: Option<usize>,
+    used: Use,
+    /// Whether the keys of all sinks follow from the table's key.
+    key_suffices: bool,
+    has_one_split: bool,
+}
+
+impl Shape {
+    /// Whether the retraction of a row that was never added is passed on: a changelog may start in the middle.
+    fn passes_unknown(&self) -> bool {
+        matches!(self.used, Use::Upserts | Use::Copy)
+    }
+
+    /// Has the output carry the split's watermark, so that which rows are late does not depend on timing.
+    fn relay_watermark(&self, change: &Change<'_>, cx: &mut Context<'_>) {
+        if self.has_one_split {
+            cx.output().advance_watermark(change.watermark);
+        }
+    }
+}
+
+/// Whether Debezium writes this for a column that the old row lacks. A `NOT NULL` column gets its type's zero.
+fn is_blank(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) | Value::Int(0) | Value::Decimal(0) => true,
+        Value::Float(number) => *number == 0.0,
+        Value::Text(text) => text.is_empty(),
+        Value::Bytes(bytes) => bytes.is_empty(),
+        Value::List(values) => values.is_empty(),
+        _ => false,
+    }
+}
+
+/// The operator for the `Normalize` at `node`, behind a marked scan whose output starts with the columns that it reads.
+pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Result<Built> {
+    let metadata = |at: &usize| scan.table.metadata_key(scan.read[*at]);
+    let (used, key_suffices) = consumers(plan, node, keys);
+    let shape = Shape {
+        columns: plan.nodes[node].columns.clone(),
+        values: (0..scan.read.len()).filter(|at| !keys.contains(at) && metadata(at).is_none()).collect(),
+        time: scan.watermark.as_ref().map(|(time, _)| *time),
+        tombstone: (0..scan.read.len()).find(|at| metadata(at) == Some(TOMBSTONE)),
+        used,
+        key_suffices,
+        has_one_split: super::source(scan)?.splits == 1,
+    };
+    let format = if keys.is_empty() { "sql-changelog-counts/1" } else { "sql-changelog/1" };
+    let create = if keys.is_empty() { keyless::create } else { keyed::create };
+    let create = Arc::new(move || create(shape.clone()));
+    Ok(Built { keys: vec![keys.to_vec()], states: vec![("rows", format.to_owned())], create })
+}
+
+/// The use of a node's output, and whether the keys of the sinks behind it follow from these columns.
+fn consumers(plan: &Plan, node: usize, keys: &[usize]) -> (Use, bool) {
+    let (mut used, mut key_suffices) = (Use::Copy, true);
+    // For the nodes that pass the changes on: the columns that follow from the key.
+    let mut derived: Vec<Option<Vec<usize>>> = vec![None; plan.nodes.len()];
+    derived[node] = Some(keys.to_vec());
+    for (at, consumer) in plan.nodes.iter().enumerate().skip(node + 1) {
+        for (input, from) in consumer.inputs.iter().enumerate() {
+            let Some(mut known) = derived[*from].clone() else { continue };
+            match &consumer.op {
+                Op::Insert(table) => key_suffices &= table.primary_key.iter().all(|key| known.contains(key)),
+                Op::Calc { projection, .. } => {
+                    let follows = |at: &usize| projection[*at].columns().iter().all(|column| known.contains(column));
+                    known = (0..projection.len()).filter(follows).collect();
+                }
+                _ => known.retain(|column| derived[at].as_ref().is_none_or(|other| other.contains(column))),
+            }
+            match Use::of(&consumer.op, input) {
+                Some(own) => used = used.min(own),
+                None => derived[at] = Some(known),
+            }
+        }
+    }
+    (used, key_suffices)
+}

@@ -98,6 +98,7 @@ fn retracts_in_time(plan: &Plan, at: usize) -> bool {
     let mut is_fine: Vec<bool> = Vec::new();
     for node in plan.nodes.iter().take(at + 1) {
         is_fine.push(match node.op {
+            Op::Normalize(_) => crate::tables::changelog::marked_input(plan, node).is_some(),
             Op::Scan(_) | Op::Values(_) | Op::Rank(Rank { order: RankOrder::LastByTime, .. }) => true,
             Op::Calc { .. } | Op::Unnest { .. } | Op::Union | Op::AssignWindows(_) => {
                 node.inputs.iter().all(|input| is_fine.get(*input) == Some(&true))

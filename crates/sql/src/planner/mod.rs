@@ -7,6 +7,7 @@
 //! 4. `lower` picks the streaming operators, and shares equal subplans.
 //! 5. `prune` removes unused columns, and `fuse` merges neighbouring projections.
 
+mod changelogs;
 mod define;
 mod environment;
 mod errors;

@@ -65,6 +65,7 @@ pub(super) fn is_external(table: &Table) -> bool {
 pub(super) fn is_unchanged(used: &Table, stored: &Table) -> bool {
     let essence = |table: &Table| {
         let mut table = table.clone();
+        crate::tables::changelog::unmark(&mut table);
         table.options.retain(|name, _| !name.starts_with(WATERMARK_OPTIONS));
         table
     };

@@ -105,3 +105,20 @@ async fn a_pipeline_that_has_stopped_at_a_refused_event_gets_past_it_from_a_save
     timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
     sink.assert_complete(&peers).await;
 }
+
+#[tokio::test]
+async fn an_entry_that_is_larger_than_its_map_becomes_a_dead_letter() {
+    let fill = |p: &Pipeline, (): ()| {
+        p.on_error(ErrorPolicy::DeadLetter);
+        let entry = |number| (number, "x".repeat(if number == 1 { 200_000 } else { 1 }));
+        p.source("numbers", Generator::new(Some(3), entry)).sink("fill", ToMap::new("small"));
+    };
+    let peers = Peers::start(1, |builder| builder.pipeline("fill", fill)).await;
+    let map = Some(keystead::types::MapOptions::default().max_bytes(100_000));
+    let options = TypedOptions { map, ..TypedOptions::default() };
+    let small =
+        peers.grid(0).map_with::<u64, String, keystead::client::Msgpack>("small", options).await.expect("creates");
+    let running = peers.grid(0).launch("fill", &()).await.expect("launches");
+    let report = timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
+    assert_eq!((stage(&report, "fill").dead_letters, small.size().await.expect("counts").entries), (1, 2));
+}

@@ -4,6 +4,7 @@
 //! acknowledgements, promises, sink output) before the step that produced it has been committed.
 
 mod attempt;
+mod oversized;
 mod publish;
 mod push;
 mod reader;

@@ -11,6 +11,7 @@ use keystead_partition::executor::{Commit, MapWrite};
 use keystead_stream::BatchId;
 use keystead_stream::engine::{Cursor, Publisher, Record, publish_or_refuse};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The dead letters of one commit. Further records are refused again at the next attempt.
@@ -58,7 +59,12 @@ pub(super) async fn publish(
         Err(error) => return Ok(Err(error)),
     };
     let map = instance.map_of(graph.nodes.len() - 1)?.ok_or_else(|| Error::internal("no map for dead letters"))?;
-    let write = |(position, letter)| letter_write(instance, &map, id, position, letter);
+    let slots = slot_range(PartitionId(instance.endpoint.partition), instance.layout().partitions);
+    let launch = instance.layout().launch;
+    // A restore numbers the records of each inherited batch from 0.
+    let origin = if id.launch == launch { String::new() } else { format!("{:016x}/", id.launch) };
+    let name = |position: u64| format!("{}/{launch:016x}/{origin}{}/{position:020}", id.sink, id.partition);
+    let write = |(position, letter)| letter_write(&map, &slots, &name(position), letter);
     let writes = letters.into_iter().map(write).collect::<Result<Vec<_>>>()?;
     let letters = writes.len() as u64;
     Ok(Ok(Some(Refused { rest, letters, commit: Commit { maps: vec![(map, writes)], ..Commit::default() } })))
@@ -81,20 +87,15 @@ fn without(row: &OutboxRow, letters: &BTreeMap<u64, String>) -> keystead_stream:
     Ok(OutboxRow { chunks: row.chunks.iter().map(filtered).collect::<keystead_stream::Result<_>>()?, ..*row })
 }
 
-/// A sink has no edge to the map. A suffix puts the key into this partition, where it commits with the batch.
-fn letter_write(
-    instance: &Instance,
+/// A sink has no edge to the map. A suffix to `name` puts the key into these slots, where it commits with the sink.
+pub(super) fn letter_write(
     map: &MapDescriptor,
-    id: &BatchId,
-    position: u64,
+    slots: &RangeInclusive<u16>,
+    name: &str,
     letter: String,
 ) -> Result<MapWrite> {
-    let slots = slot_range(PartitionId(instance.endpoint.partition), instance.layout().partitions);
-    let launch = instance.layout().launch;
-    // A restore numbers the records of each inherited batch from 0.
-    let origin = if id.launch == launch { String::new() } else { format!("{:016x}/", id.launch) };
-    let key = |suffix| format!("{}/{launch:016x}/{origin}{}/{position:020}-{suffix}", id.sink, id.partition);
-    let mut keys = (0..SUFFIXES).map(key).map(|key| (slot_in(map, key.as_bytes()), key));
+    let mut keys =
+        (0..SUFFIXES).map(|suffix| format!("{name}-{suffix}")).map(|key| (slot_in(map, key.as_bytes()), key));
     let (slot, key) = keys.find(|(slot, _)| slots.contains(&slot.0)).ok_or_else(|| {
         Error::new(
             Code::InvalidRequest,

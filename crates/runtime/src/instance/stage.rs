@@ -6,6 +6,7 @@
 
 use super::attempt::{Pass, Phase, Plan};
 use super::chunk_of;
+use super::oversized::Oversized;
 use crate::errors::unavailable;
 use crate::exchange::{Ack, PushRequest, Received};
 use crate::host::value_codec;
@@ -50,6 +51,7 @@ pub(super) struct RunningStage {
     pub floor: Timestamp,
     /// The map that it writes, if it is a map sink.
     pub map: Option<MapDescriptor>,
+    pub oversized: Option<Oversized>,
     pub input: VecDeque<Received>,
     pub pushes: VecDeque<PushRequest>,
     /// A step ends after this many items, or this much output.
@@ -193,7 +195,14 @@ impl RunningStage {
                 Role::MapSink { codec, .. } if map.takes_any_codec() => value_codec(*codec),
                 _ => map.value_codec,
             };
-            commit.maps.push((map.clone(), map_writes(map, codec, host, std::mem::take(&mut sections))?));
+            let mut entries = map_writes(map, codec, host, std::mem::take(&mut sections))?;
+            if let Some(oversized) = &self.oversized {
+                let letters = oversized.set_aside(&mut entries, self.progress.dead_letters, commit);
+                let letters = letters.map_err(|error| Error::new(ErrorKind::Fatal, error.to_string()))?;
+                self.progress.events_out -= letters;
+                self.progress.dead_letters += letters;
+            }
+            commit.maps.push((map.clone(), entries));
         }
         let layout = &self.layout;
         let edges: Vec<usize> = layout.graph.outputs(self.node).collect();

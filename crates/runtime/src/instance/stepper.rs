@@ -1,5 +1,6 @@
 //! Decides when an instance's stages run, commits their steps one at a time, and releases what each step produced.
 
+use super::oversized::Oversized;
 use super::stage::{Effects, FIRST_LIMIT, MapSink, RunningStage};
 use super::{Instance, RETRY, Stop};
 use crate::errors::cut;
@@ -376,6 +377,7 @@ async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> R
         progress,
         floor,
         map,
+        oversized: Oversized::of(instance, node)?,
         input,
         pushes,
         limit,

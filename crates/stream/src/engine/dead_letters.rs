@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 const DEAD_LETTER_TEXT: usize = 64 << 10;
 
 /// A dead letter as JSON.
-pub(super) fn dead_letter(error: &Error, input: &str) -> String {
+#[doc(hidden)]
+pub fn dead_letter(error: &Error, input: &str) -> String {
     let letter = serde_json::json!({
         "error": cut(error.cause()),
         "location": cut(error.location()),

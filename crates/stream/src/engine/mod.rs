@@ -29,7 +29,7 @@ pub use cache::{Cache, Named, StateCodec};
 pub use context::{Context, Host, MapValue, StateId, StoredRow};
 pub use dataflow::{Code, Dataflow, Factory, JsonKeys, StateView};
 #[doc(hidden)]
-pub use dead_letters::publish_or_refuse;
+pub use dead_letters::{dead_letter, publish_or_refuse};
 pub use graph::{DEAD_LETTERS, Edge, ErrorPolicy, Graph, MapCodec, Node, Role, Routing, StateSpec};
 pub use memory::MemoryHost;
 pub use metrics::Metrics;

@@ -1,39 +1,81 @@
-//! Redis's glob patterns, matched without recursion.
+//! Redis's glob patterns, matched without recursion and within a budget.
 
-/// Whether `text` matches a pattern with `*`, `?`, `[a-z]`, `[^a]` and backslash escapes.
-pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
-    // Only the last star ever needs to take more.
-    let mut star: Option<(&[u8], &[u8])> = None;
-    loop {
-        if let [b'*', rest @ ..] = pattern {
-            (star, pattern) = (Some((rest, text)), rest);
-            continue;
-        }
-        let Some((byte, later)) = text.split_first() else { return pattern.is_empty() };
-        match (step(pattern, *byte), star) {
-            (Some(rest), _) => (pattern, text) = (rest, later),
-            (None, Some((after_star, [_, from @ ..]))) => {
-                (star, pattern, text) = (Some((after_star, from)), after_star, from);
+use crate::args::{Fail, Result, fail};
+use crate::limits::MAX_MATCH_STEPS;
+
+const TOO_SLOW: Fail = fail("ERR pattern matching exceeds its limit of steps; use shorter patterns or names");
+/// Enough for any ordinary pattern, however many names there are.
+const STEPS_PER_BYTE: usize = 4;
+/// Bytes that a substring search or a copy gets through in the time of one step.
+const BYTES_PER_STEP: usize = 32;
+/// What it takes to prepare a substring search.
+const SEARCH_STEPS: usize = 8;
+
+/// The steps that are left. A match can take the product of both lengths, on a thread that serves other requests.
+pub(crate) struct Matcher(usize);
+
+impl Matcher {
+    /// A budget for matching these names.
+    pub(crate) fn new<N: AsRef<[u8]>>(names: impl IntoIterator<Item = N>) -> Self {
+        Matcher(MAX_MATCH_STEPS + STEPS_PER_BYTE * names.into_iter().map(|name| name.as_ref().len()).sum::<usize>())
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<()> {
+        self.0 = self.0.checked_sub(steps).ok_or(TOO_SLOW)?;
+        Ok(())
+    }
+
+    /// Accounts for searching or copying so many bytes.
+    pub(crate) fn spend_bytes(&mut self, bytes: usize) -> Result<()> {
+        self.spend(1 + bytes / BYTES_PER_STEP)
+    }
+
+    /// Whether `text` matches a pattern with `*`, `?`, `[a-z]`, `[^a]` and backslash escapes.
+    pub(crate) fn matches(&mut self, mut pattern: &[u8], mut text: &[u8]) -> Result<bool> {
+        // Only the last star ever needs to take more.
+        let mut star: Option<(&[u8], &[u8])> = None;
+        loop {
+            if let [b'*', rest @ ..] = pattern {
+                // The plain bytes behind a star are found in linear time.
+                let plain =
+                    rest.iter().take(text.len() + 1).take_while(|byte| !matches!(byte, b'*' | b'?' | b'[' | b'\\'));
+                let (plain, rest) = rest.split_at(plain.count());
+                self.spend(if plain.is_empty() { 1 } else { SEARCH_STEPS + plain.len() })?;
+                if rest.is_empty() {
+                    return Ok(text.ends_with(plain));
+                }
+                let found = if plain.is_empty() { Some(0) } else { memchr::memmem::find(text, plain) };
+                self.spend_bytes(found.unwrap_or(text.len()))?;
+                let Some(at) = found else { return Ok(false) };
+                (star, pattern, text) = (Some((pattern, &text[at..])), rest, &text[at + plain.len()..]);
+                continue;
             }
-            (None, _) => return false,
+            let Some((byte, later)) = text.split_first() else { return Ok(pattern.is_empty()) };
+            let (is_match, rest) = step(pattern, *byte);
+            self.spend(pattern.len() - rest.len())?;
+            match star {
+                _ if is_match => (pattern, text) = (rest, later),
+                Some((from_star, [_, from @ ..])) => (pattern, text) = (from_star, from),
+                _ => return Ok(false),
+            }
         }
     }
 }
 
-/// The rest of the pattern, if its first element matches the byte.
-fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+/// Whether the pattern's first element matches the byte, and the rest of the pattern.
+fn step(pattern: &[u8], byte: u8) -> (bool, &[u8]) {
     let (is_negated, mut class) = match pattern {
-        [] => return None,
-        [b'?', rest @ ..] => return Some(rest),
+        [] => return (false, pattern),
+        [b'?', rest @ ..] => return (true, rest),
         [b'[', b'^', class @ ..] => (true, class),
         [b'[', class @ ..] => (false, class),
-        [b'\\', literal, rest @ ..] | [literal, rest @ ..] => return (*literal == byte).then_some(rest),
+        [b'\\', literal, rest @ ..] | [literal, rest @ ..] => return (*literal == byte, rest),
     };
     let mut found = false;
     loop {
         let (low, high, rest) = match class {
-            [] => return (found != is_negated).then_some(class),
-            [b']', rest @ ..] => return (found != is_negated).then_some(rest),
+            [] => return (found != is_negated, class),
+            [b']', rest @ ..] => return (found != is_negated, rest),
             [b'\\', literal, rest @ ..] => (literal, literal, rest),
             [from, b'-', to, rest @ ..] => (from.min(to), from.max(to), rest),
             [literal, rest @ ..] => (literal, literal, rest),

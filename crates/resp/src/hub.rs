@@ -1,6 +1,7 @@
 //! What the connections of one peer share: subscriptions, cached scripts and the list of clients. Peers query each
 //! other's hubs.
 
+use crate::args::Result;
 use crate::glob;
 use crate::limits::MAX_CACHED_SCRIPT_BYTES;
 use crate::reply::Reply;
@@ -36,7 +37,7 @@ pub enum Topic {
 /// A request to the hub of a peer. Each is answered with a list of names and numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// Delivers a message to a channel's subscribers, and counts them.
+    /// Delivers a message to a channel's subscribers, and counts them. A name in the answer is an error.
     Publish(Topic, Bytes, Bytes),
     /// Counts the subscribers of each of these names, or of all names.
     Subscribers(Topic, Option<Vec<Bytes>>),
@@ -123,7 +124,10 @@ impl Hub {
     pub fn answer(&self, query: &Query) -> Found {
         let mut state = self.state();
         match query {
-            Query::Publish(topic, channel, message) => vec![(Bytes::new(), state.publish(*topic, channel, message))],
+            Query::Publish(topic, channel, message) => match state.publish(*topic, channel, message) {
+                Ok(count) => vec![(Bytes::new(), count)],
+                Err(error) => vec![(error.into_text().into(), 0)],
+            },
             Query::Subscribers(topic, names) => {
                 let all = &state.subscribers[*topic as usize];
                 let count = |name: &Bytes| (name.clone(), all.get(name).map_or(0, |clients| clients.len() as u64));
@@ -169,7 +173,7 @@ impl State {
         self.cursors.insert(ticket, key, MAX_CURSORS);
     }
 
-    fn publish(&self, topic: Topic, channel: &Bytes, message: &Bytes) -> u64 {
+    fn publish(&self, topic: Topic, channel: &Bytes, message: &Bytes) -> Result<u64> {
         let deliver = |clients: &[u64], kind: &'static str, pattern: Option<&Bytes>| {
             let parts = pattern.into_iter().chain([channel, message]).cloned().map(Reply::Bulk);
             let (push, mut encoded) =
@@ -181,9 +185,15 @@ impl State {
             clients.len() as u64
         };
         let kind = if topic == Topic::Shard { "smessage" } else { "message" };
-        let direct = self.subscribers[topic as usize].get(channel).map_or(0, |clients| deliver(clients, kind, None));
-        let patterns = self.subscribers[Topic::Pattern as usize].iter();
-        let matching = patterns.filter(|(pattern, _)| topic == Topic::Channel && glob::matches(pattern, channel));
-        direct + matching.map(|(pattern, clients)| deliver(clients, "pmessage", Some(pattern))).sum::<u64>()
+        let mut count = self.subscribers[topic as usize].get(channel).map_or(0, |clients| deliver(clients, kind, None));
+        let mut matcher = glob::Matcher::new([channel]);
+        for (pattern, clients) in self.subscribers[Topic::Pattern as usize].iter().filter(|_| topic == Topic::Channel) {
+            if matcher.matches(pattern, channel)? {
+                // Each pattern gets its own copy.
+                matcher.spend_bytes(channel.len() + message.len())?;
+                count += deliver(clients, "pmessage", Some(pattern));
+            }
+        }
+        Ok(count)
     }
 }

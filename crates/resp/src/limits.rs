@@ -27,5 +27,7 @@ pub const MAX_CACHED_SCRIPT_BYTES: usize = 32 << 20;
 pub const MAX_NAME_BYTES: usize = 8 << 20;
 /// Bytes of a subscribed pattern. Matching can take this many steps for each byte of a channel's name.
 pub const MAX_PATTERN_BYTES: usize = 256;
+/// Steps of pattern matching for one command or page of keys, beyond a few for each byte of the names.
+pub(crate) const MAX_MATCH_STEPS: usize = 1 << 24;
 /// Bytes of the keys that one connection watches, counted likewise.
 pub const MAX_WATCHED_BYTES: usize = 1 << 20;

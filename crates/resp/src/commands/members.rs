@@ -101,8 +101,8 @@ impl<'a> ScanOptions<'a> {
         Ok(parsed)
     }
 
-    pub(crate) fn matches(&self, name: &[u8]) -> bool {
-        self.pattern.is_none_or(|pattern| glob::matches(pattern, name))
+    pub(crate) fn matches(&self, name: &[u8], matcher: &mut glob::Matcher) -> Result<bool> {
+        self.pattern.map_or(Ok(true), |pattern| matcher.matches(pattern, name))
     }
 }
 
@@ -131,10 +131,10 @@ pub(crate) fn scan(cx: &Context, args: &[Bytes]) -> Result<Reply> {
         })?;
         items = listed(items);
     }
-    let mut found = Vec::new();
+    let (mut found, mut matcher) = (Vec::new(), glob::Matcher::new(items.iter().map(|item| &item.0)));
     for (member, value) in items {
         cx.charge(options.pattern.map_or(0, |pattern| pattern.len().saturating_mul(member.len()) / 8))?;
-        if options.matches(&member) {
+        if options.matches(&member, &mut matcher)? {
             found.push(member);
             match tree.kind {
                 Kind::Hash => found.push(value),

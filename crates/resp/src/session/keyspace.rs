@@ -33,17 +33,25 @@ impl<H: Host> Session<H> {
                 u64::from(next)
             }
         };
-        keys.retain(|(key, kind)| options.matches(key) && options.type_name.as_ref().is_none_or(|name| name == kind));
-        Ok(Reply::Array(vec![Reply::bulk(cursor.to_string()), Reply::bulks(keys.into_iter().map(|each| each.0))]))
+        let (mut found, mut matcher) = (Vec::new(), glob::Matcher::new(keys.iter().map(|each| &each.0)));
+        for (key, kind) in keys {
+            if options.type_name.as_ref().is_none_or(|name| name == kind) && options.matches(&key, &mut matcher)? {
+                found.push(key);
+            }
+        }
+        Ok(Reply::Array(vec![Reply::bulk(cursor.to_string()), Reply::bulks(found)]))
     }
 
     pub(super) async fn keys(&mut self, pattern: &[u8]) -> Result<Reply> {
         let (mut found, mut bytes, mut from) = (Vec::new(), 0, Some((0, None)));
         while let Some(position) = from {
             let page = self.host.scan(position, PAGE_KEYS).await?;
-            for (key, _) in page.keys.into_iter().filter(|(key, _)| glob::matches(pattern, key)) {
-                bytes += key.len() + 16;
-                found.push(key.to_vec());
+            let mut matcher = glob::Matcher::new(page.keys.iter().map(|each| &each.0));
+            for (key, _) in page.keys {
+                if matcher.matches(pattern, &key)? {
+                    bytes += key.len() + 16;
+                    found.push(key.to_vec());
+                }
             }
             ensure(bytes <= MAX_GATHERED_BYTES, fail("ERR the reply exceeds the limit of 64 MiB; use SCAN"))?;
             from = page.next;

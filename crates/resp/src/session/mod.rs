@@ -238,7 +238,8 @@ impl<H: Host> Session<H> {
         }
         for effect in answer.effects {
             if let Effect::Publish(args) = effect {
-                self.publish(&args).await;
+                // The script has already been given its reply.
+                drop(self.publish(&args).await);
             }
         }
         answer.reply

@@ -91,11 +91,14 @@ impl<H: Host> Session<H> {
         found
     }
 
-    pub(super) async fn publish(&mut self, args: &[Bytes]) -> Reply {
-        let [name, channel, message] = args else { return Reply::Int(0) };
+    pub(super) async fn publish(&mut self, args: &[Bytes]) -> Result<Reply> {
+        let [name, channel, message] = args else { return Ok(Reply::Int(0)) };
         let topic = if is(name, "spublish") { Topic::Shard } else { Topic::Channel };
         let found = self.ask_all(Query::Publish(topic, channel.clone(), message.clone())).await;
-        found.iter().map(|each| each.1).sum::<u64>().into()
+        match found.iter().find(|(error, _)| !error.is_empty()) {
+            Some((error, _)) => Err(String::from_utf8_lossy(error).into_owned().into()),
+            None => Ok(found.iter().map(|each| each.1).sum::<u64>().into()),
+        }
     }
 
     pub(super) async fn pubsub(&mut self, args: &[Bytes]) -> Result<Reply> {
@@ -117,7 +120,15 @@ impl<H: Host> Session<H> {
         Ok(match names {
             Some(names) => Reply::Array(names.into_iter().flat_map(counted).collect()),
             None if topic == Topic::Pattern => counts.len().into(),
-            None => Reply::bulks(counts.into_keys().filter(|name| args.get(2).is_none_or(|p| glob::matches(p, name)))),
+            None => {
+                let (mut found, mut matcher) = (Vec::new(), glob::Matcher::new(counts.keys()));
+                for name in counts.into_keys() {
+                    if args.get(2).map_or(Ok(true), |pattern| matcher.matches(pattern, &name))? {
+                        found.push(name);
+                    }
+                }
+                Reply::bulks(found)
+            }
         })
     }
 }

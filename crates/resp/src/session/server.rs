@@ -44,7 +44,7 @@ impl<H: Host> Session<H> {
             "script" => self.script(args).await,
             "cluster" => self.cluster(args).await,
             "watch" => self.watch(spec, args).await,
-            "publish" | "spublish" => Ok(self.publish(args).await),
+            "publish" | "spublish" => self.publish(args).await,
             "pubsub" => self.pubsub(args).await,
             name if name.ends_with("subscribe") => self.subscribe(name, &args[1..]),
             "scan" => self.scan(args).await,
@@ -184,9 +184,17 @@ impl<H: Host> Session<H> {
         let numbers = ["maxclients", "maxmemory", "port"].map(|name| (name, self.host.fact(name).to_string()));
         let all = fixed.map(|(name, value)| (name, value.to_owned())).into_iter().chain(numbers);
         let all = all.chain([("proto-max-bulk-len", MAX_STRING_BYTES.to_string())]);
-        let asked =
-            all.filter(|(name, _)| args[2..].iter().any(|arg| glob::matches(word(arg).as_bytes(), name.as_bytes())));
-        Ok(Reply::fields(asked.map(|(name, value)| (name, Reply::bulk(value)))))
+        let patterns: Vec<String> = args[2..].iter().map(|arg| word(arg)).collect();
+        let (mut asked, mut matcher) = (Vec::new(), glob::Matcher::new(&patterns));
+        for (name, value) in all {
+            for pattern in &patterns {
+                if matcher.matches(pattern.as_bytes(), name.as_bytes())? {
+                    asked.push((name, Reply::bulk(value)));
+                    break;
+                }
+            }
+        }
+        Ok(Reply::fields(asked))
     }
 
     async fn info(&mut self, wanted: &[Bytes]) -> Result<Reply> {

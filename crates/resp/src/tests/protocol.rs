@@ -76,7 +76,29 @@ fn patterns_match_as_in_redis() {
     let cases = "h?llo hello +,h*llo hllo +,h[ae]llo hillo -,h[^e]llo hallo +,h[b-a]llo hbllo +,a\\*b a*b +,a\\*b axb -,\
                  *a*a*a*a*a*a*a*a*a*b aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa -,*b* abc +,a ab -";
     for case in cases.split(',').map(words) {
-        assert_eq!(crate::glob::matches(&case[0], &case[1]), case[2] == "+", "{case:?}");
+        assert_eq!(crate::glob::Matcher::new(&case).matches(&case[0], &case[1]), Ok(case[2] == "+"), "{case:?}");
+    }
+}
+
+#[test]
+fn patterns_match_as_their_definition_says() {
+    use rand::prelude::*;
+    fn defined(pattern: &[&str], text: &[u8]) -> bool {
+        match (pattern, text) {
+            (["*", rest @ ..], _) => (0..=text.len()).any(|taken| defined(rest, &text[taken..])),
+            ([first, rest @ ..], [byte, later @ ..]) => {
+                (*first == "?" || first.contains(*byte as char)) && defined(rest, later)
+            }
+            _ => pattern.is_empty() && text.is_empty(),
+        }
+    }
+    let mut random = StdRng::seed_from_u64(1);
+    for _ in 0..20_000 {
+        let elements = ["*", "*", "a", "a", "b", "?", "[bc]", "\\a"];
+        let pattern: Vec<_> = (0..random.random_range(0..7)).map(|_| elements[random.random_range(0..8)]).collect();
+        let text: Vec<_> = (0..random.random_range(0..8)).map(|_| b"aabc"[random.random_range(0..4)]).collect();
+        let matched = crate::glob::Matcher::new([&text]).matches(pattern.concat().as_bytes(), &text);
+        assert_eq!(matched, Ok(defined(&pattern, &text)), "{pattern:?} {text:?}");
     }
 }
 

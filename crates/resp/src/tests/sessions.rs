@@ -158,3 +158,17 @@ fn dumps_restore_to_the_same_value() {
         assert_eq!(client.text(&format!("{read} copy")), client.text(&format!("{read} k")));
     }
 }
+
+#[test]
+fn a_pattern_that_nearly_matches_everywhere_is_answered_or_refused() {
+    let (mut client, half) = (Client::new(), "a".repeat(8_000));
+    let mut subscriber = client.another();
+    client.text(&format!("set {half}{half} 1\nhset h {half}{half} 1"));
+    subscriber.text(&format!("subscribe {half}{half}\npsubscribe *{}?b", &half[..250]));
+    assert_eq!(client.text(&format!("keys *{half}b\nkeys *{half}b*")), "*0 *0");
+    let slow =
+        ["keys", "scan 0 match", "hscan h 0 match", "pubsub channels"].map(|start| format!("{start} *[{half}]b"));
+    for command in slow.into_iter().chain([format!("publish {} m", half.repeat(10))]) {
+        assert!(client.text(&command).contains("limit of steps"), "{command:.20}");
+    }
+}

@@ -2,6 +2,7 @@
 
 use keystead_base::clock::{self, ThreadKind, Threads, run_on};
 use keystead_base::error::{Code, Error, Result};
+use keystead_stream::engine::Cancellation;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -41,12 +42,12 @@ impl Pool {
     /// Computes a step.
     ///
     /// # Errors
-    /// `TaskOverrun` when it is stuck; its thread is left behind.
+    /// `TaskOverrun` when it is stuck; its thread is left behind until the job checks its cancellation.
     pub async fn compute<T: Send + 'static>(&self, job: impl FnOnce(&Heartbeat) -> T + Send + 'static) -> Result<T> {
         let _permit = self.steps.acquire().await;
         let watched = Heartbeat::default();
         let heartbeat = watched.clone();
-        let mut running = std::pin::pin!(run_on(&self.threads, ThreadKind::Bulk, move || job(&heartbeat)));
+        let mut running = std::pin::pin!(self.run(move || job(&heartbeat)));
         let mut seen = None;
         loop {
             if let Ok(result) = clock::timeout(STUCK_AFTER / 2, &mut running).await {
@@ -68,6 +69,31 @@ impl Pool {
     /// Runs a source's or sink's job, which may block.
     pub async fn io<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         let _permit = self.io.acquire().await;
-        run_on(&self.threads, ThreadKind::Bulk, job).await
+        self.run(job).await
+    }
+
+    /// Dropping the future cancels the job.
+    async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let cancellation = Cancellation::default();
+        let _waiting = cancellation.on_drop();
+        run_on(&self.threads, ThreadKind::Bulk, move || cancellation.run(job)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use std::sync::mpsc::channel;
+
+    #[tokio::test]
+    async fn a_job_is_cancelled_when_nobody_waits_for_it() {
+        let pool = Pool::new(Arc::new(clock::SystemThreads));
+        let ((resume, resumed), (report, reported)) = (channel(), channel());
+        let job = move || resumed.recv().map(|()| report.send(Cancellation::check()));
+        assert!(pool.io(job).now_or_never().is_none());
+        resume.send(()).unwrap();
+        assert!(reported.recv().unwrap().is_err());
+        assert_eq!(pool.io(Cancellation::check).await.unwrap(), Ok(()));
     }
 }

@@ -5,6 +5,7 @@
 
 mod budget;
 mod cache;
+mod cancellation;
 mod context;
 mod dataflow;
 mod dead_letters;
@@ -26,6 +27,8 @@ pub use crate::join::untyped as join;
 pub use crate::pattern::untyped as pattern;
 pub use budget::Budget;
 pub use cache::{Cache, Named, StateCodec};
+#[doc(hidden)]
+pub use cancellation::{CancelOnDrop, Cancellation};
 pub use context::{Context, Host, MapValue, StateId, StoredRow};
 pub use dataflow::{Code, Dataflow, Factory, JsonKeys, StateView};
 #[doc(hidden)]

@@ -6,6 +6,8 @@
 #[doc(hidden)]
 pub mod aggregates;
 pub mod batch;
+#[doc(hidden)]
+pub mod budget;
 pub mod data;
 pub mod dataflow;
 #[doc(hidden)]

@@ -8,6 +8,7 @@
 
 mod aggregates;
 pub mod batch;
+mod budget;
 pub mod catalog;
 pub mod data;
 pub mod dataflow;

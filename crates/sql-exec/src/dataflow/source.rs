@@ -5,6 +5,7 @@
 
 use super::steps::{self, Calc, Step, Target};
 use super::vectorized::{self, Evaluated};
+use crate::budget::{Budget, Held};
 use crate::data::cells::{Cells, load_row};
 use crate::data::{Row, Value};
 use crate::expr::RowEvaluator;
@@ -14,6 +15,9 @@ use arrow::buffer::BooleanBuffer;
 use keystead_stream::engine::{Code, Kind, Output, Read, Reader, varint};
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Timestamp};
 use std::sync::Arc;
+
+/// A batch that needs more memory is evaluated row by row.
+const BATCH_BYTES: usize = 32 << 20;
 
 /// A scan's event time.
 #[derive(Clone)]
@@ -85,7 +89,7 @@ impl Program {
 
     /// Computes the output row of one side of a change.
     fn compute(&mut self, row: &[Value], side: usize, out: &Output) -> Result<Times> {
-        self.calc.compute(row, side)?;
+        self.calc.compute(row, side, &mut Held::default())?;
         let Some(Timing { column: (column, name), watermark, .. }) = &self.timing else {
             return Ok((Timestamp::MIN, None));
         };
@@ -161,7 +165,8 @@ impl Reader for ScanReader {
                 Next::Event(batch) if batch.rows.num_rows() == 0 => return Ok(Read::Pending),
                 Next::Event(batch) => {
                     let by_row = || Cells::all(batch.rows.columns()).map(Form::Rows);
-                    let form = self.program.evaluate(&batch).map_or_else(by_row, Ok)?;
+                    let form =
+                        Budget::new(BATCH_BYTES).run(|| self.program.evaluate(&batch)).map_or_else(by_row, Ok)?;
                     self.batch = Some(Loaded { batch, form });
                 }
                 Next::Bad { error, text } => return out.reject(error, &text).map(|()| Read::Event),
@@ -223,7 +228,7 @@ impl Reader for ValuesReader {
         self.taken += 1;
         clock::set(now);
         let mut to = Target { out, location: &|| format!("row {} of VALUES", self.taken) };
-        let row = exprs.iter().map(|expr| expr.eval(&[])).collect::<Result<Row>>();
+        let row = RowEvaluator::eval_all(exprs, &[]);
         let pushed = row.and_then(|row| steps::push(&mut self.steps, None, Some((Timestamp::MIN, &row)), &mut to));
         pushed.or_else(|error| to.reject(error, &[], &[])).map(|()| Read::Event)
     }

@@ -2,14 +2,18 @@
 
 use super::collect::encode_change;
 use super::windows;
+use crate::budget::Held;
 use crate::data::json::write_object;
 use crate::data::{Column, Row, SqlType, Value, codec};
 use crate::expr::RowEvaluator;
 use crate::plan::Window;
 use crate::tables::KeyWriter;
-use keystead_stream::engine::{Kind, Output};
-use keystead_stream::{Error, Result, Timestamp};
+use keystead_stream::engine::{Cancellation, Kind, MAX_EVENT_BYTES, Output};
+use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::sync::Arc;
+
+/// What the copies of one row may emit. [`Output`] has a lower limit, but not for dead letters.
+const MAX_COPIED_BYTES: usize = 7 << 20;
 
 /// A row with its event time.
 pub(super) type Timed<'a> = (Timestamp, &'a [Value]);
@@ -102,8 +106,13 @@ impl Step {
     pub(super) fn push(&mut self, old: Option<Timed<'_>>, new: Option<Timed<'_>>, to: &mut Target<'_>) -> Result<()> {
         match self {
             Step::Calc(calc, next) => {
-                let (old, new) = calc.apply(old, new, to)?;
-                push(next, old, new, to)
+                let mut held = Held::default();
+                let pushed = calc.apply(old, new, to, &mut held).and_then(|(old, new)| push(next, old, new, to));
+                // Buffers that are kept for the next row are not counted.
+                if held.bytes() > MAX_EVENT_BYTES {
+                    calc.rows = Default::default();
+                }
+                pushed
             }
             Step::Unnest(column, outer, next) => expand(old, new, next, to, |(time, row), emit| {
                 let elements = match &row[*column] {
@@ -149,9 +158,16 @@ fn expand(
 ) -> Result<()> {
     for (side, is_new) in [(old, false), (new, true)] {
         let Some((time, row)) = side else { continue };
+        let (mut held, emitted) = (Held::default(), to.out.bytes());
+        row.iter().try_for_each(|value| held.add_value(value))?;
         let mut copy = Row::with_capacity(row.len() + 3);
         copy.extend_from_slice(row);
         copies((time, row), &mut |time, more| {
+            Cancellation::check()?;
+            if to.out.bytes() - emitted > MAX_COPIED_BYTES {
+                let cause = format!("the dead letters of one row exceed {MAX_COPIED_BYTES} bytes");
+                return Err(Error::new(ErrorKind::TooLarge, cause).with_remedy("filter out the elements that fail"));
+            }
             copy.truncate(row.len());
             copy.extend_from_slice(more);
             let copy = Some((time, &copy[..]));
@@ -164,7 +180,7 @@ fn expand(
 impl Calc {
     /// Computes a row into `rows[side]`; `false` if it is filtered out.
     #[inline]
-    pub(super) fn compute(&mut self, row: &[Value], side: usize) -> Result<bool> {
+    pub(super) fn compute(&mut self, row: &[Value], side: usize, held: &mut Held) -> Result<bool> {
         if let Some(filter) = &self.filter
             && !filter.test(row)?
         {
@@ -172,7 +188,10 @@ impl Calc {
         }
         let output = &mut self.rows[side];
         output.resize(self.projection.len(), Value::Null);
-        self.projection.iter().zip(output).try_for_each(|(expr, value)| expr.eval_into(row, value))?;
+        for (expr, value) in self.projection.iter().zip(output) {
+            expr.eval_into(row, value)?;
+            held.add_value(value)?;
+        }
         Ok(true)
     }
 
@@ -182,11 +201,12 @@ impl Calc {
         old: Option<Timed<'_>>,
         new: Option<Timed<'_>>,
         to: &mut Target<'_>,
+        held: &mut Held,
     ) -> Result<(Option<Timed<'_>>, Option<Timed<'_>>)> {
         let mut times = [None, None];
         for (side, timed) in [old, new].into_iter().enumerate() {
             let Some((time, row)) = timed else { continue };
-            match self.compute(row, side) {
+            match self.compute(row, side, held) {
                 Ok(passes) => times[side] = passes.then_some(time),
                 // An old row that fails also failed when it was new, so there is nothing to retract.
                 Err(error) if side == 0 && error.is_about_one_event() => {}

@@ -1,6 +1,7 @@
 //! Runs the filters and projections behind a source for a whole batch, and then emits its rows one by one.
 
 use super::steps::{Key, Step, Target};
+use crate::budget::{self, size};
 use crate::data::Row;
 use crate::data::cells::{Cells, load_row};
 use arrow::array::ArrayRef;
@@ -19,7 +20,10 @@ pub(super) enum Evaluated {
 /// Evaluates the steps for the rows of `mask`. It fails if any row does.
 pub(super) fn evaluate(steps: &[Step], columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<Vec<Evaluated>> {
     let one = |step: &Step| {
-        let Step::Calc(calc, next) = step else { return Cells::all(columns).map(Evaluated::Input) };
+        let Step::Calc(calc, next) = step else {
+            budget::charge(size::of_rows(columns, 0..mask.len()))?;
+            return Cells::all(columns).map(Evaluated::Input);
+        };
         let mask = calc.filter.as_ref().map_or_else(|| Ok(mask.clone()), |filter| filter.test_batch(columns, mask))?;
         let output = calc.projection.iter().map(|expr| expr.eval_batch(columns, &mask)).collect::<Result<Vec<_>>>()?;
         let next = evaluate(next, &output, &mask)?;

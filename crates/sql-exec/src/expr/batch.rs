@@ -5,6 +5,7 @@
 
 use super::RowEvaluator;
 use super::node::{Comparison, Node, Operation};
+use crate::budget::{self, Held, size};
 use crate::data::arrow::to_array;
 use crate::data::cells::{Cells, convert};
 use crate::data::{SqlType, Value};
@@ -65,7 +66,10 @@ impl Node {
         let mismatch = || Error::new(ErrorKind::Fatal, "a batch does not have the columns of its table");
         match (&self.operation, &self.arguments[..]) {
             (Operation::Column(at), _) => convert(columns.get(*at).ok_or_else(mismatch)?, &self.ty.to_arrow()),
-            (Operation::Literal(value), _) => to_array(&self.ty, std::iter::repeat_n(value, rows)),
+            (Operation::Literal(value), _) => {
+                budget::fits(size::of_value(value) * rows)?;
+                budget::track(to_array(&self.ty, std::iter::repeat_n(value, rows))?)
+            }
             (Operation::Widen, [value]) => {
                 let array = value.array(columns, mask)?;
                 match value.ty {
@@ -136,7 +140,7 @@ impl Node {
                 open = &open ^ &taken;
             }
         }
-        Ok(interleave(&picks.results.iter().map(AsRef::as_ref).collect::<Vec<_>>(), &picks.rows)?)
+        budget::track(interleave(&picks.results.iter().map(AsRef::as_ref).collect::<Vec<_>>(), &picks.rows)?)
     }
 
     /// Uses an Arrow kernel. `None` if there is none or it fails, which may be for a row outside the mask.
@@ -167,21 +171,30 @@ impl Node {
     }
 
     fn by_row(&self, operands: &[Operand<'_>], mask: &BooleanBuffer) -> Result<ArrayRef> {
+        let mut held = Held::default();
         let argument = |operand: &Operand<'_>| match operand {
             Operand::Constant(value, _) => Ok((None, (*value).clone())),
-            Operand::Array(array) => Ok((Some(Cells::new(array)?), Value::Null)),
+            Operand::Array(array) => {
+                budget::fits_as_values(array)?;
+                Ok((Some(Cells::new(array)?), Value::Null))
+            }
         };
         let mut arguments = operands.iter().map(argument).collect::<Result<Vec<_>>>()?;
         let mut results = vec![Value::Null; mask.len()];
         for row in mask.set_indices() {
+            let mut loaded = Held::default();
             for (cells, value) in &mut arguments {
                 if let Some(cells) = cells {
                     cells.load(row, value);
+                    loaded.add_value(value)?;
                 }
             }
             results[row] = self.apply(&arguments.iter().map(|(_, value)| value).collect::<SmallVec<[&Value; 4]>>())?;
+            held.add_value(&results[row])?;
         }
-        to_array(&self.ty, results.iter())
+        let array = to_array(&self.ty, results.iter())?;
+        drop((results, held));
+        budget::track(array)
     }
 }
 
@@ -194,7 +207,10 @@ struct Picks {
 impl Picks {
     fn add(&mut self, result: Operand<'_>, rows: &BooleanBuffer) -> Result<()> {
         let (array, step) = match result {
-            Operand::Constant(value, ty) => (to_array(ty, [value].into_iter())?, 0),
+            Operand::Constant(value, ty) => {
+                budget::fits(size::of_value(value) * rows.count_set_bits())?;
+                (to_array(ty, [value].into_iter())?, 0)
+            }
             Operand::Array(array) => (array, 1),
         };
         rows.set_indices().for_each(|row| self.rows[row] = (self.results.len(), row * step));

@@ -1,11 +1,14 @@
 //! An expression with its functions resolved: what both evaluators run.
 
 use super::Expr;
+use crate::budget::{self, size, steps};
 use crate::data::{SqlType, Value};
 use crate::functions::arithmetic::Arithmetic;
 use crate::functions::{Args, Functions, Kernel, cast};
+use keystead_stream::engine::Cancellation;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 /// One operation and its operands.
 pub(crate) struct Node {
@@ -93,10 +96,12 @@ impl Node {
         if let ("cast" | "try_cast", [value]) = (name, &arguments[..]) {
             return Node::new(value, input, functions)?.cast(ty, name == "try_cast");
         }
+        budget::check()?;
         let bound = functions.bind(name, arguments, input)?;
         let argument = |(argument, ty)| Node::new(argument, input, functions)?.cast(ty, false);
         let arguments = arguments.iter().zip(&bound.parameters).map(argument).collect::<Result<_>>()?;
-        Node { operation: bound.operation, arguments, ty: bound.result }.cast(ty, false)
+        Node { operation: within_budget(name, bound.operation, &bound.result), arguments, ty: bound.result }
+            .cast(ty, false)
     }
 
     fn cast(self, to: &SqlType, is_try: bool) -> Result<Node> {
@@ -117,10 +122,45 @@ impl Node {
     pub(super) fn apply(&self, values: &[&Value]) -> Result<Value> {
         match (&self.operation, values) {
             (Operation::Call(_, true), _) if values.iter().any(|value| value.is_null()) => Ok(Value::Null),
-            (Operation::Call(kernel, _), _) => kernel(Args(values)),
+            (Operation::Call(kernel, _), _) => {
+                Cancellation::check()?;
+                kernel(Args(values))
+            }
             (Operation::Compare(comparison), [a, b]) => Ok(comparison.apply(a, b)),
             (Operation::Integer(operator), [Value::Int(a), Value::Int(b)]) => operator.integers(*a, *b, &self.ty),
             _ => Ok(Value::Null),
         }
     }
+}
+
+/// Makes a call that can take much more memory or time than its largest argument ask the budget first.
+fn within_budget(name: &str, operation: Operation, result: &SqlType) -> Operation {
+    let Operation::Call(kernel, is_strict) = operation else { return operation };
+    let kernel: Kernel = if steps::per_pair(name).is_some() {
+        let name = name.to_owned();
+        Arc::new(move |arguments: Args<'_>| {
+            if let [Value::Text(text), Value::Text(other), ..] = arguments.0
+                && other.len() > steps::SHORT
+            {
+                // Up to its first `%`, a pattern is compared only once.
+                let anchored = if name.ends_with("like") { other.find('%').unwrap_or(other.len()) } else { 0 };
+                steps::check(&name, text.len(), other.len() - anchored)?;
+            }
+            kernel(arguments)
+        })
+    } else if result.is_nested() || *result == SqlType::String {
+        Arc::new(move |arguments: Args<'_>| {
+            // The result may hold a copy of each argument. Measuring a lone array would slow down a subscript.
+            if matches!(arguments.0, [_, Value::List(_)] | [_, _, _, ..]) {
+                arguments.0.iter().try_fold(0, |before, value| {
+                    let bytes = before + size::of_value(value);
+                    budget::fits_one_value(bytes).map(|()| bytes)
+                })?;
+            }
+            kernel(arguments)
+        })
+    } else {
+        kernel
+    };
+    Operation::Call(kernel, is_strict)
 }

@@ -2,7 +2,8 @@
 
 use super::Expr;
 use super::node::{Node, Operation};
-use crate::data::{SqlType, Value};
+use crate::budget::Held;
+use crate::data::{Row, SqlType, Value};
 use crate::functions::Functions;
 use keystead_stream::{Error, ErrorKind, Result};
 use smallvec::SmallVec;
@@ -26,6 +27,12 @@ impl RowEvaluator {
     #[inline]
     pub fn eval(&self, row: &[Value]) -> Result<Value> {
         self.0.value(&(row, &[])).map(Cow::into_owned)
+    }
+
+    /// The values of several expressions for a row, which must fit the budget together.
+    pub(crate) fn eval_all(all: &[RowEvaluator], row: &[Value]) -> Result<Row> {
+        let mut held = Held::default();
+        all.iter().map(|each| each.eval(row).and_then(|value| held.add_value(&value).map(|()| value))).collect()
     }
 
     /// As [`RowEvaluator::eval`], into a value whose string is reused.
@@ -62,6 +69,16 @@ impl Node {
             Operation::Literal(value) => Ok(Cow::Borrowed(value)),
             _ => self.compute(row),
         }
+    }
+
+    /// A value that is kept while others are computed.
+    #[inline]
+    fn kept<'a>(&'a self, row: &Columns<'a>, held: &mut Held) -> Result<Cow<'a, Value>> {
+        let value = self.value(row)?;
+        if let Cow::Owned(value) = &value {
+            held.add_value(value)?;
+        }
+        Ok(value)
     }
 
     fn compute<'a>(&'a self, row: &Columns<'a>) -> Result<Cow<'a, Value>> {
@@ -106,10 +123,11 @@ impl Node {
                 let found = values.find(|value| !value.as_ref().is_ok_and(|value| value.is_null()));
                 return found.unwrap_or(Ok(Cow::Owned(Value::Null)));
             }
-            (_, [a]) => self.apply(&[&*a.value(row)?])?,
-            (_, [a, b]) => self.apply(&[&*a.value(row)?, &*b.value(row)?])?,
+            (_, [a]) => self.apply(&[&*a.kept(row, &mut Held::default())?])?,
+            (_, [a, b]) => self.apply(&[&*a.kept(row, &mut Held::default())?, &*b.value(row)?])?,
             (_, arguments) => {
-                let values = arguments.iter().map(|argument| argument.value(row));
+                let mut held = Held::default();
+                let values = arguments.iter().map(|argument| argument.kept(row, &mut held));
                 let values: SmallVec<[Cow<'a, Value>; 4]> = values.collect::<Result<_>>()?;
                 self.apply(&values.iter().map(|value| &**value).collect::<SmallVec<[&Value; 4]>>())?
             }

@@ -1,5 +1,6 @@
 //! The memory and the spill files that a peer's batch queries share.
 
+use crate::budget::metered_rules;
 use datafusion::error::Result;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::disk_manager::DiskManagerBuilder;
@@ -7,6 +8,8 @@ use datafusion::execution::memory_pool::{
     FairSpillPool, GreedyMemoryPool, MemoryConsumer, MemoryPool, MemoryReservation,
 };
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::optimizer::Optimizer;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::prelude::SessionConfig;
 use std::fmt;
 use std::sync::Arc;
@@ -79,7 +82,13 @@ pub(super) fn state_builder(resources: Arc<RuntimeEnv>, bytes: usize, config: Se
     let mut config = config.with_target_partitions(2).with_batch_size((bytes >> 18).clamp(32, 1024));
     config.options_mut().optimizer.prefer_hash_join = false;
     config.options_mut().execution.sort_spill_reservation_bytes = bytes / 256;
-    SessionStateBuilder::new().with_config(config).with_runtime_env(resources).with_default_features()
+    // It allocates for the whole LIMIT in advance, outside of the pool.
+    config.options_mut().optimizer.enable_topk_aggregation = false;
+    // This rule multiplies a filter at each projection, and none of our scans takes a physical filter.
+    let mut physical = PhysicalOptimizer::new().rules;
+    physical.retain(|rule| !rule.name().starts_with("FilterPushdown"));
+    let builder = SessionStateBuilder::new().with_config(config).with_runtime_env(resources).with_default_features();
+    builder.with_optimizer_rules(metered_rules(Optimizer::new().rules, true)).with_physical_optimizer_rules(physical)
 }
 
 #[cfg(test)]

@@ -16,26 +16,31 @@ pub use keystead_sql_exec::batch::Step;
 pub(crate) use memory::resources;
 pub(crate) use names::columns_of;
 
+use crate::budget::{self, Budget};
 use crate::catalog::{Catalog, Entry};
-use crate::data::{Column, SqlType, arrow};
+use crate::data::{Column, Row, SqlType, arrow};
 use crate::functions::{Functions, install};
 use crate::planner::{self, Parameter, Tables};
 use crate::results::inserts;
 use crate::session::{Error, Result, Rows, Shared};
 use crate::syntax::{Create, Query};
 use crate::tables::Table;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::DataFusionError;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::SessionConfig;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
+use keystead_sql_exec::budget::{fits_one_value, size};
 use keystead_stream::{ErrorKind, Timestamp};
 use std::collections::BTreeMap;
 
 /// The connector whose tables are maps.
 pub(crate) const MAP_CONNECTOR: &str = "keystead";
+
+/// A larger batch of the result is converted and sent in parts.
+const PAGE_BYTES: usize = 4 << 20;
 
 /// What one query needs to be planned.
 pub(crate) struct Batch {
@@ -67,6 +72,19 @@ impl Batch {
         Ok(Batch { state, functions, catalog, tables })
     }
 
+    /// For a query that reads no table.
+    #[cfg(test)]
+    pub(crate) fn without_tables() -> Batch {
+        let (bytes, functions) = (budget::MEMORY_BYTES, Functions::default());
+        let builder = memory::state_builder(resources(bytes).unwrap(), bytes, SessionConfig::new());
+        Batch {
+            state: install(&functions, builder).build(),
+            functions,
+            catalog: Catalog::default(),
+            tables: Tables::new(),
+        }
+    }
+
     /// Defines a view of the query.
     pub(crate) fn define(&self, create: &Create) -> Result<Entry> {
         Ok(planner::define_with(create, &self.catalog, &self.functions, &self.state, &self.tables)?)
@@ -75,7 +93,8 @@ impl Batch {
     /// The result's columns and the optimised plan.
     fn plan(&self, query: &Query, parameters: &[Parameter]) -> Result<(Vec<Column>, LogicalPlan)> {
         let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, Some(parameters))?;
-        let plan = partial::push_down(self.state.optimize(&shadowing::separate(logical)?)?)?;
+        let plan =
+            Budget::current().plan(|| partial::push_down(self.state.optimize(&shadowing::separate(logical)?)?))??;
         Ok((arrow::columns(plan.schema().as_arrow())?, plan))
     }
 
@@ -109,11 +128,29 @@ impl Batch {
 
     pub(crate) async fn run(self, query: &Query, parameters: &[Parameter]) -> Result<Rows> {
         let (columns, plan) = self.plan(query, parameters)?;
-        let physical = self.state.query_planner().create_physical_plan(&plan, &self.state).await?;
-        let changes = execute_stream(physical, self.state.task_ctx())?
-            .map(|batch| Ok(inserts(arrow::to_rows(&batch.map_err(at_run_time)?)?)));
+        let (batches, budget) = (budget::execute(plan, &self.state).await?, Budget::current());
+        let changes =
+            batches.map_err(at_run_time).map_ok(|batch| futures::stream::iter(pages(batch)).map(Ok)).try_flatten();
+        let changes = changes.map(move |page: Result<RecordBatch>| budget.run(|| Ok(inserts(rows(&page?)?))));
         Ok(Rows { columns, is_updating: false, is_bounded: true, changes: changes.boxed() })
     }
+}
+
+fn bytes_as_rows(batch: &RecordBatch) -> usize {
+    batch.columns().iter().map(|column| size::as_values(column, 0..batch.num_rows())).sum()
+}
+
+fn pages(batch: RecordBatch) -> Vec<RecordBatch> {
+    let half = batch.num_rows() / 2;
+    if half == 0 || bytes_as_rows(&batch) <= PAGE_BYTES {
+        return vec![batch];
+    }
+    [pages(batch.slice(0, half)), pages(batch.slice(half, batch.num_rows() - half))].concat()
+}
+
+fn rows(page: &RecordBatch) -> Result<Vec<Row>> {
+    fits_one_value(bytes_as_rows(page))?;
+    Ok(arrow::to_rows(page)?)
 }
 
 /// An error of a running query is about its data, whatever DataFusion calls it.

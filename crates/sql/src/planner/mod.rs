@@ -30,6 +30,7 @@ mod subqueries;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use errors::carry;
 pub use errors::explain_error;
 pub use explain::explain;
 pub use settings::Settings;

@@ -6,6 +6,7 @@
 use super::errors::explain_error;
 use super::rules::corrected;
 use super::subqueries::SubqueriesToJoins;
+use crate::budget::metered_rules;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -18,7 +19,8 @@ use keystead_stream::Result;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// A filter that moves below a projection takes in its expressions, which can multiply its size at each level.
+/// A filter that moves below a projection takes in its expressions, which can multiply its size at each level. The
+/// place of a filter decides what a job keeps in its state, so savepoints depend on this rule.
 const MAX_INLINED_NODES: usize = 1_000;
 
 type Rules = Vec<Arc<dyn OptimizerRule + Send + Sync>>;
@@ -44,7 +46,7 @@ fn apply(rules: Rules, plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut options = ConfigOptions::default();
     options.optimizer.enable_physical_uncorrelated_scalar_subquery = false;
     let context = OptimizerContext::new_with_config_options(Arc::new(options)).without_query_execution_start_time();
-    Optimizer::with_rules(corrected(rules)).optimize(plan, &context, |_, _| {}).map_err(explain_error)
+    Optimizer::with_rules(metered_rules(corrected(rules), false)).optimize(plan, &context, |_, _| {}).map_err(explain_error)
 }
 
 /// The size of each column's expression with all projections below it inlined; `None` if one is too large.

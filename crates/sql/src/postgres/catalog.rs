@@ -6,11 +6,11 @@
 use super::settings::VERSION;
 use super::values;
 use super::wire::{Failure, Result};
-use crate::batch;
 use crate::data::{Column, arrow};
 use crate::planner::Parameter;
 use crate::session::{Session, Shared};
-use crate::syntax::ObjectKind;
+use crate::syntax::{ObjectKind, Size};
+use crate::{batch, budget};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::{MemorySchemaProvider, SchemaProvider, TableProvider};
 use datafusion::common::ParamValues;
@@ -68,6 +68,7 @@ pub(super) fn parse(text: &str) -> Result<Option<Vec<Query>>> {
     let number = |token: &Token| if let Token::Placeholder(text) = token { text.get(1..)?.parse().ok() } else { None };
     let parameters = tokens.iter().filter_map(number).max().unwrap_or(0);
     let reads_columns = tokens.iter().any(|token| ["pg_attribute", "columns"].contains(&name(token).as_str()));
+    crate::syntax::check_backtracking(tokens)?;
     let statements = PARSER.parse(text).map_err(|error| Failure::new("42601", error.to_string()))?;
     let query = |statement| match statement {
         Statement::Query(_) => Ok(Query { statement, parameters, reads_columns }),
@@ -102,6 +103,14 @@ impl PgCatalog {
         // Drivers parse the server's version out of this.
         let version = |_: &[ColumnarValue]| Ok(ColumnarValue::Scalar(format!("PostgreSQL {VERSION}").into()));
         context.register_udf(create_udf("version", Vec::new(), DataType::Utf8, Volatility::Stable, Arc::new(version)));
+        let functions: Vec<_> = context
+            .state()
+            .scalar_functions()
+            .iter()
+            .filter(|(name, function)| *name == function.name())
+            .map(|(_, function)| budget::metered(function))
+            .collect();
+        functions.into_iter().for_each(|function| context.register_udf(Arc::unwrap_or_clone(function)));
         Ok(PgCatalog { context, objects })
     }
 
@@ -112,16 +121,21 @@ impl PgCatalog {
         parameters: &[Parameter],
     ) -> Result<SendableRecordBatchStream> {
         self.refresh(session, query.reads_columns).await?;
-        let plan =
-            self.context.state().statement_to_plan(DfStatement::Statement(Box::new(query.statement.clone()))).await?;
+        if let Statement::Query(tree) = &query.statement {
+            Size::of(tree)?.check()?;
+            budget::admit(&tree.to_string(), tree, parameters)?;
+        }
+        let (state, statement) = (self.context.state(), DfStatement::Statement(Box::new(query.statement.clone())));
+        let plan = budget::planning(state.statement_to_plan(statement)).await?;
+        budget::admit_plan(&plan)?;
         SQLOptions::new()
             .with_allow_ddl(false)
             .with_allow_dml(false)
             .with_allow_statements(false)
             .verify_plan(&plan)?;
         let values = parameters.iter().map(|(value, ty)| arrow::to_scalar(value, ty)).collect::<Result<Vec<_>, _>>()?;
-        let frame = self.context.execute_logical_plan(plan.with_param_values(ParamValues::from(values))?).await?;
-        Ok(frame.execute_stream().await?)
+        let plan = budget::planning(async { state.optimize(&plan.with_param_values(ParamValues::from(values))?) });
+        Ok(budget::execute(plan.await?, &state).await?)
     }
 
     /// Lists the session's objects and the maps. A map's columns take a sample, so they are found only if needed.

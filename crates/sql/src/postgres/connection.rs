@@ -1,14 +1,15 @@
 //! One connection: its session, and the messages of simple and extended queries.
 
 use super::Server;
+use super::inbox::{self, Canceller};
 use super::login::{self, Login, Started};
 use super::statements::{Command, Context, Running};
 use super::values;
-use super::wire::{Failure, Phase, Reader, Result, Socket, Writer};
+use super::wire::{Failure, Result, Socket, Writer};
+use crate::budget;
 use crate::planner::Parameter;
-use crate::session::Session;
+use crate::session::{Caller, Session};
 use futures::FutureExt;
-use parking_lot::Mutex;
 use pgwire::api::Type;
 use pgwire::api::portal::Format;
 use pgwire::messages::data::{NoData, ParameterDescription};
@@ -19,9 +20,9 @@ use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 /// For the TLS handshake and the login together. A JVM that has just started on a busy machine needs over 10 s.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,23 +31,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_STATEMENTS: usize = 1_024;
 const MAX_PORTALS: usize = 16;
 
-/// The open connections by their process id and secret key.
-#[derive(Default)]
-pub(super) struct Cancellers(Mutex<BTreeMap<(i32, i32), Weak<Notify>>>);
-
-impl Cancellers {
-    fn register(&self, key: (i32, i32)) -> Arc<Notify> {
-        let (mut all, cancelled) = (self.0.lock(), Arc::default());
-        all.retain(|_, other| other.strong_count() > 0);
-        all.insert(key, Arc::downgrade(&cancelled));
-        cancelled
-    }
-
-    pub(super) fn cancel(&self, key: (i32, i32)) {
-        let all = self.0.lock();
-        all.get(&key).and_then(Weak::upgrade).inspect(|cancelled| cancelled.notify_waiters());
-    }
-}
+type Messages = mpsc::Receiver<Result<Frontend>>;
 
 struct Prepared {
     /// `None` for an empty query.
@@ -78,10 +63,32 @@ pub(super) async fn serve(
     login: Box<dyn Login>,
     starting: OwnedSemaphorePermit,
 ) -> io::Result<()> {
-    let Started { mut reader, writer, caller } =
+    let Started { reader, writer, caller } =
         tokio::time::timeout(STARTUP_TIMEOUT, login::start(&server, socket, login)).await??;
     drop(starting);
     let Some(caller) = caller.transpose() else { return Ok(()) };
+    let ((sender, messages), canceller) = (mpsc::channel(1), Arc::<Canceller>::default());
+    let session = Box::pin(session(server.clone(), caller, messages, writer, canceller.clone()));
+    let (mut report, ended) = oneshot::channel();
+    let spawned = server.engine.spawn(async move {
+        tokio::select! {
+            () = report.closed() => {}
+            served = session => drop(report.send(served)),
+        }
+    });
+    spawned.map_err(io::Error::other)?;
+    inbox::read(reader, sender, &canceller).await;
+    ended.await.map_err(io::Error::other)?
+}
+
+#[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
+async fn session(
+    server: Server,
+    caller: Result<Arc<dyn Caller>>,
+    messages: Messages,
+    writer: Writer,
+    canceller: Arc<Canceller>,
+) -> io::Result<()> {
     let (served, mut writer) = match caller.and_then(|caller| Ok((server.engine.admit(caller.clone())?, caller))) {
         Ok((shared, caller)) => {
             let context = Context::new(Session::open(shared));
@@ -90,7 +97,7 @@ pub(super) async fn serve(
             let served = tokio::select! {
                 biased;
                 error = caller.revoked() => Err(Failure::with_state("28000", error)),
-                served = connection.run(&server, &mut reader) => served,
+                served = connection.run(&server, messages, &canceller) => served,
             };
             let Connection { writer, context, portals, .. } = connection;
             drop((context, portals));
@@ -121,15 +128,15 @@ fn insert<T>(all: &mut BTreeMap<String, T>, name: Option<String>, new: T, what: 
 }
 
 impl Connection {
-    async fn run(&mut self, server: &Server, reader: &mut Reader) -> Result<()> {
+    async fn run(&mut self, server: &Server, mut messages: Messages, canceller: &Arc<Canceller>) -> Result<()> {
         // The key is all that a cancellation needs, so it comes from a cryptographic generator.
         let random: u64 = rand::random();
         let key = ((random >> 33) as i32, random as i32);
-        let cancelled = server.cancellers.register(key);
+        server.cancellers.register(key, canceller);
         self.greet(key).await?;
         // After an error in an extended query, messages are skipped up to the next Sync.
         let mut is_skipping = false;
-        while let Some(message) = reader.next(Phase::Session).await? {
+        while let Some(message) = messages.recv().await.transpose()? {
             match message {
                 Frontend::Terminate(_) => break,
                 Frontend::Sync(_) => is_skipping = false,
@@ -137,14 +144,12 @@ impl Connection {
                 _ => {}
             }
             let (is_simple, is_sync) = (matches!(message, Frontend::Query(_)), matches!(message, Frontend::Sync(_)));
-            let handled = tokio::select! {
-                biased;
-                () = cancelled.notified() => Err(Failure::new("57014", "canceling statement due to user request")),
-                handled = AssertUnwindSafe(Box::pin(self.handle(message))).catch_unwind() => {
-                    handled.unwrap_or_else(|_| Err(Failure::new("XX000", "the statement panicked; see the peer's log")))
-                }
-                () = reader.closed() => break,
-            };
+            let panicked = |_| Err(Failure::new("XX000", "the statement panicked; see the peer's log"));
+            let handling = AssertUnwindSafe(Box::pin(self.handle(message))).catch_unwind();
+            let handled = canceller.run(handling.map(|handled| handled.unwrap_or_else(panicked))).await;
+            if canceller.is_closed() {
+                break;
+            }
             if let Err(failure) = handled {
                 is_skipping = !is_simple && !is_sync;
                 self.portals.clear();
@@ -182,7 +187,7 @@ impl Connection {
             Frontend::Query(query) => self.simple_query(&query.query).await,
             Frontend::Parse(parse) => self.parse(parse),
             Frontend::Bind(bind) => self.bind(bind),
-            Frontend::Describe(describe) => self.describe(describe).await,
+            Frontend::Describe(describe) => budget::within(self.context.budget(), self.describe(describe)).await,
             Frontend::Execute(execute) => self.execute(execute).await,
             Frontend::Close(close) => {
                 let name = close.name.unwrap_or_default();
@@ -202,7 +207,7 @@ impl Connection {
         if let Command::Deallocate(name) = command {
             self.statements.retain(|other, _| name.as_ref().is_some_and(|name| name != other));
         }
-        self.context.start(command, parameters, format, &mut self.writer).await
+        budget::within(self.context.budget(), self.context.start(command, parameters, format, &mut self.writer)).await
     }
 
     async fn simple_query(&mut self, text: &str) -> Result<()> {

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod connection;
+mod inbox;
 mod login;
 mod settings;
 mod statements;
@@ -15,8 +16,8 @@ pub use login::{Login, Method, Refusal};
 pub use wire::{Io, Socket};
 
 use crate::session::{Engine, Result};
-use connection::Cancellers;
 use futures::future::BoxFuture;
+use inbox::Cancellers;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -51,7 +52,7 @@ impl Server {
     fn accept_boxed(&self, socket: Socket, login: Box<dyn Login>, stop: BoxFuture<'static, ()>) -> Result<()> {
         let Ok(starting) = self.starting.clone().try_acquire_owned() else { return Ok(()) };
         let serving = Box::pin(connection::serve(self.clone(), socket, login, starting));
-        self.engine.spawn(async move {
+        self.engine.spawn_reception(async move {
             tokio::select! {
                 () = stop => {}
                 served = serving => if let Err(error) = served {

@@ -4,6 +4,7 @@ use super::catalog::{self, PgCatalog};
 use super::settings::Settings;
 use super::values;
 use super::wire::{Failure, Result, Writer};
+use crate::budget::Budget;
 use crate::planner::Parameter;
 use crate::session::{Outcome, Rows, Session};
 use crate::syntax::{self, Show, Statement};
@@ -91,6 +92,10 @@ pub(super) struct Running {
 impl Context {
     pub(super) fn new(session: Session) -> Self {
         Context { session, settings: Settings::default(), catalog: None, transaction: None }
+    }
+
+    pub(super) fn budget(&self) -> Budget {
+        self.session.shared.budget()
     }
 
     pub(super) fn is_in_transaction(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use super::state::State;
 use super::{Caller, Error, Guard, Host, Result, Session};
+use crate::budget::{self, Budget};
 use crate::data::{Column, SqlType, Value};
 use crate::functions::Functions;
 use crate::planner::Parameter;
@@ -11,14 +12,14 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use keystead_stream::ErrorKind;
-use keystead_stream::engine::Kind;
+use keystead_stream::engine::{Cancellation, Kind};
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// The memory for the sorts, joins and aggregates of all queries on a peer, unless it is configured.
-pub const DEFAULT_MEMORY_BYTES: usize = 256 << 20;
+pub const DEFAULT_MEMORY_BYTES: usize = budget::MEMORY_BYTES;
 /// Running scripts and Postgres connections, together.
 const MAX_SESSIONS: usize = 128;
 /// DataFusion recurses over plans and expressions, with large frames where it is not optimised.
@@ -35,6 +36,8 @@ struct Pool {
     memory_bytes: usize,
     resources: OnceLock<Result<Arc<RuntimeEnv>>>,
     runtime: OnceLock<Result<Runtime>>,
+    /// Reads from Postgres clients, also while statements occupy all threads of `runtime`.
+    reception: OnceLock<Result<Runtime>>,
     sessions: Arc<Semaphore>,
 }
 
@@ -91,15 +94,26 @@ impl Engine {
     /// An engine whose queries share `memory_bytes`.
     pub fn new(host: Arc<dyn Host>, functions: Functions, memory_bytes: usize) -> Self {
         let (resources, runtime, sessions) = (OnceLock::new(), OnceLock::new(), Arc::new(Semaphore::new(MAX_SESSIONS)));
-        Engine(Arc::new(Pool { host, functions, memory_bytes, resources, runtime, sessions }))
+        Engine(Arc::new(Pool {
+            host,
+            functions,
+            memory_bytes,
+            resources,
+            runtime,
+            reception: OnceLock::new(),
+            sessions,
+        }))
     }
 
     /// Runs a script up to its first error. Dropping the stream cancels the statement that is running.
     pub fn run(&self, request: Request, caller: Arc<dyn Caller>) -> Result<BoxStream<'static, Result<Reply>>> {
         let shared = self.admit(caller.clone())?;
         let (replies, mut receiver) = mpsc::channel(2);
+        let cancellation = Cancellation::default();
+        let reading = cancellation.on_drop();
         self.spawn(async move {
-            let script = AssertUnwindSafe(Box::pin(run_script(shared, request, &replies))).catch_unwind();
+            let mut script = AssertUnwindSafe(Box::pin(run_script(shared, request, &replies))).catch_unwind();
+            let script = std::future::poll_fn(move |context| cancellation.run(|| script.poll_unpin(context)));
             let error = tokio::select! {
                 () = replies.closed() => return,
                 error = caller.revoked() => error,
@@ -111,7 +125,11 @@ impl Engine {
             };
             drop(replies.send(Err(error)).await);
         })?;
-        Ok(futures::stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
+        let next = futures::stream::poll_fn(move |context| {
+            let _owned = &reading;
+            receiver.poll_recv(context)
+        });
+        Ok(next.boxed())
     }
 
     /// Opens a session for a caller that has some role. It counts towards the limit until it is dropped.
@@ -126,23 +144,35 @@ impl Engine {
     }
 
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Result<()> {
-        let runtime = self.0.runtime.get_or_init(|| {
-            // Planning blocks its thread, so one is not enough.
-            let threads = std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
-            let mut builder = Builder::new_multi_thread();
-            builder.worker_threads(threads).thread_name("keystead-sql").thread_stack_size(STACK_BYTES).enable_all();
-            let cause = |error| format!("the threads for SQL could not be started: {error}");
-            builder.build().map_err(|error| Error::new(ErrorKind::Unavailable, cause(error), "restart the peer"))
-        });
-        runtime.as_ref().map_err(Error::clone)?.spawn(work);
+        // Planning blocks its thread, so one is not enough.
+        let threads = || std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
+        self.0.runtime.get_or_init(|| start(threads())).as_ref().map_err(Error::clone)?.spawn(work);
         Ok(())
     }
+
+    /// Spawns work that must not wait for statements, and runs none itself.
+    pub(crate) fn spawn_reception(&self, work: impl Future<Output = ()> + Send + 'static) -> Result<()> {
+        self.0.reception.get_or_init(|| start(1)).as_ref().map_err(Error::clone)?.spawn(work);
+        Ok(())
+    }
+}
+
+fn start(threads: usize) -> Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(threads).thread_name("keystead-sql").thread_stack_size(STACK_BYTES).enable_all();
+    let cause = |error| format!("the threads for SQL could not be started: {error}");
+    builder.build().map_err(|error| Error::new(ErrorKind::Unavailable, cause(error), "restart the peer"))
 }
 
 impl Shared {
     /// The memory pool and the spill files of batch queries.
     pub(crate) fn resources(&self) -> Result<Arc<RuntimeEnv>> {
         self.pool.resources.get_or_init(|| Ok(crate::batch::resources(self.memory_bytes())?)).clone()
+    }
+
+    /// The budget of a new statement. A lower limit only makes queries spill earlier.
+    pub(crate) fn budget(&self) -> Budget {
+        Budget::new(self.memory_bytes().max(budget::MEMORY_BYTES))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -153,7 +183,7 @@ impl Shared {
 impl Drop for Pool {
     fn drop(&mut self) {
         // A plain drop would block, which panics in an asynchronous context.
-        if let Some(Ok(runtime)) = self.runtime.take() {
+        for runtime in [self.runtime.take(), self.reception.take()].into_iter().flatten().flatten() {
             runtime.shutdown_background();
         }
     }
@@ -167,7 +197,7 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
     // If the receiver has gone, the caller drops this future.
     let send = |reply| replies.send(Ok(reply)).map(drop);
     for (at, statement) in statements.iter().enumerate() {
-        let outcome = session.execute(statement, &parameters).await?;
+        let outcome = budget::within(session.shared.budget(), session.execute(statement, &parameters)).await?;
         let start = Start {
             tag: outcome.tag,
             columns: outcome.rows.as_ref().map(|rows| rows.columns.clone()).unwrap_or_default(),

@@ -1,9 +1,13 @@
 //! The limits on a statement. They bound the depth of every tree that is built from it.
 
+use super::dialect::Flink;
 use super::lexer::Lexeme;
 use super::names::{position, refuse};
+use crate::budget::Budget;
 use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
+use keystead_stream::engine::contain;
 use keystead_stream::{Error, ErrorKind, Result};
 
 /// The longest statement.
@@ -24,15 +28,27 @@ pub(crate) const MAX_VIEW_DEPTH: usize = 32;
 /// Enough for the deepest statement in an unoptimised build. Only the pages that are used take memory.
 const STACK_BYTES: usize = 256 << 20;
 
-/// Runs recursive work on a thread of its own, so that it does not depend on the caller's stack.
+/// Runs recursive work on a thread of its own, so that it does not depend on the caller's stack. It counts as
+/// the statement's planning.
 pub(crate) fn on_large_stack<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    let budget = Budget::current();
     std::thread::scope(|scope| {
         let builder = std::thread::Builder::new().name("keystead-sql".into()).stack_size(STACK_BYTES);
-        let thread = builder.spawn_scoped(scope, || keystead_stream::engine::contain(work)).map_err(|error| {
+        let thread = builder.spawn_scoped(scope, || budget.plan(|| contain(work))?).map_err(|error| {
             Error::new(ErrorKind::Unavailable, format!("cannot start a thread for the statement: {error}"))
         })?;
         thread.join().unwrap_or_else(|_| Err(Error::new(ErrorKind::Panicked, "planning the statement panicked")))
     })
+}
+
+/// Tries a query with our parser, whose backtracking is limited, before one without a limit gets it.
+pub(crate) fn check_backtracking(tokens: Vec<Token>) -> Result<()> {
+    match Parser::new(&Flink::for_tokens(tokens.len())).with_tokens(tokens).parse_statements() {
+        Err(ParserError::RecursionLimitExceeded) => {
+            Err(refuse("the query is nested too deeply to be parsed", "check its innermost expressions"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// An upper bound on the depth of the tree for the tokens inside one pair of parentheses.

@@ -1,0 +1,288 @@
+//! The memory, planning time and cancellation of one statement.
+//!
+//! The embedder owns the allocator, so memory is counted where it can multiply, if possible before it is allocated.
+//! The functions here work on the budget that the thread runs under. Outside of a statement, as in a pipeline, each
+//! thread has one of its own that is empty between rows, so whether a row fits depends on that row alone.
+
+pub mod size;
+pub mod steps;
+
+use crate::data::Value;
+use arrow::array::{Array, ArrayRef};
+use keystead_stream::engine::Cancellation;
+use keystead_stream::{Error, ErrorKind, Result};
+use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The memory of a statement, unless the peer gives its queries more.
+pub const MEMORY_BYTES: usize = 256 << 20;
+/// One value may take this fraction of the memory, because evaluation and encoding copy it.
+const VALUE_SHARE: usize = 4;
+/// Smaller values and arrays are not counted, which keeps ordinary rows off the lock.
+const SMALL_VALUE_BYTES: usize = 1 << 10;
+const SMALL_ARRAY_BYTES: usize = 16 << 10;
+/// CPU time, so that a busy machine refuses no more than an idle one.
+const PLANNING_TIME: Duration = Duration::from_secs(5);
+
+thread_local! {
+    static SCOPE: RefCell<Option<Scope>> = const { RefCell::new(None) };
+    static OF_ROWS: Budget = Budget::new(MEMORY_BYTES);
+}
+
+/// What a statement may still use. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Budget {
+    account: Arc<Mutex<Account>>,
+    cancellation: Cancellation,
+}
+
+#[derive(Debug, Default)]
+struct Account {
+    limit: usize,
+    used: usize,
+    /// Arrays that count until their last owner drops them.
+    arrays: Vec<(Weak<dyn Array>, usize)>,
+    planning_limit: Duration,
+    planned: Duration,
+}
+
+/// A thread's work under a budget.
+struct Scope {
+    budget: Budget,
+    charged: Held,
+    /// While it plans: the thread's CPU time up to which the account is current.
+    planned_until: Option<Duration>,
+}
+
+impl Budget {
+    /// A budget under the thread's cancellation.
+    pub fn new(memory_bytes: usize) -> Self {
+        let account = Account { limit: memory_bytes, planning_limit: PLANNING_TIME, ..Account::default() };
+        Budget { account: Arc::new(Mutex::new(account)), cancellation: Cancellation::current() }
+    }
+
+    /// The budget of the thread's statement, or a new one.
+    pub fn current() -> Self {
+        entered().unwrap_or_else(|| Budget::new(MEMORY_BYTES))
+    }
+
+    /// Runs work under this budget.
+    pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.enter(None, work)
+    }
+
+    /// As [`Budget::run`], and counts the CPU time as planning time.
+    ///
+    /// # Errors
+    /// If a [`check`] has failed. The planner ignores some errors, so its result is then discarded.
+    pub fn plan<T>(&self, work: impl FnOnce() -> T) -> Result<T> {
+        self.enter(Some(cpu_time()), || {
+            let result = work();
+            Cancellation::check()?;
+            self.account.lock().check_time().map(|()| result)
+        })
+    }
+
+    fn enter<T>(&self, planned_until: Option<Duration>, work: impl FnOnce() -> T) -> T {
+        struct Restore(Option<Scope>);
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                SCOPE.set(self.0.take());
+            }
+        }
+        let scope = Scope { budget: self.clone(), charged: Held::default(), planned_until };
+        let _outer = Restore(SCOPE.replace(Some(scope)));
+        self.cancellation.run(work)
+    }
+}
+
+impl Account {
+    fn take(&mut self, bytes: usize) -> Result<()> {
+        if bytes > self.limit - self.used {
+            self.forget_dropped_arrays();
+        }
+        if bytes > self.limit - self.used {
+            return Err(too_large(format!("the statement exceeds its memory budget of {} MiB", self.limit >> 20)));
+        }
+        self.used += bytes;
+        Ok(())
+    }
+
+    fn forget_dropped_arrays(&mut self) {
+        let dropped = self.arrays.extract_if(.., |(array, _)| array.strong_count() == 0);
+        self.used -= dropped.map(|(_, bytes)| bytes).sum::<usize>();
+    }
+
+    fn check_time(&self) -> Result<()> {
+        if self.planned <= self.planning_limit {
+            return Ok(());
+        }
+        let cause =
+            format!("planning exceeds the statement's budget of {} s of CPU time", self.planning_limit.as_secs());
+        Err(Error::new(ErrorKind::TooLarge, cause).with_remedy("nest expressions less deeply, or split the statement"))
+    }
+}
+
+fn too_large(cause: String) -> Error {
+    Error::new(ErrorKind::TooLarge, cause).with_remedy("build smaller values, and repeat or nest expressions less")
+}
+
+fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
+fn entered() -> Option<Budget> {
+    SCOPE.with_borrow(|scope| scope.as_ref().map(|scope| scope.budget.clone()))
+}
+
+fn account() -> Arc<Mutex<Account>> {
+    let entered = SCOPE.with_borrow(|scope| scope.as_ref().map(|scope| scope.budget.account.clone()));
+    entered.unwrap_or_else(|| OF_ROWS.with(|budget| budget.account.clone()))
+}
+
+/// Memory that counts until this is dropped.
+#[derive(Debug, Default)]
+pub struct Held(Option<Share>);
+
+#[derive(Debug)]
+struct Share {
+    account: Arc<Mutex<Account>>,
+    bytes: usize,
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.account.lock().used -= self.bytes;
+    }
+}
+
+impl Held {
+    /// Counts more bytes.
+    pub fn add(&mut self, bytes: usize) -> Result<()> {
+        let share = self.0.get_or_insert_with(|| Share { account: account(), bytes: 0 });
+        share.account.lock().take(bytes)?;
+        share.bytes += bytes;
+        Ok(())
+    }
+
+    /// Counts a value.
+    #[inline]
+    pub(crate) fn add_value(&mut self, value: &Value) -> Result<()> {
+        match size::of_value(value) {
+            ..SMALL_VALUE_BYTES => Ok(()),
+            bytes => fits_one_value(bytes).and_then(|()| self.add(bytes)),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |share| share.bytes)
+    }
+}
+
+/// Fails if the statement has been cancelled, or has planned for too long.
+pub fn check() -> Result<()> {
+    Cancellation::check()?;
+    SCOPE.with_borrow_mut(|scope| {
+        let Some(Scope { budget, planned_until: Some(until), .. }) = scope else { return Ok(()) };
+        let (now, mut account) = (cpu_time(), budget.account.lock());
+        account.planned += now.saturating_sub(std::mem::replace(until, now));
+        account.check_time()
+    })
+}
+
+/// Whether the thread is inside [`Budget::plan`].
+pub fn is_planning() -> bool {
+    SCOPE.with_borrow(|scope| scope.as_ref().is_some_and(|scope| scope.planned_until.is_some()))
+}
+
+/// Grants more planning time.
+pub fn allow(time: Duration) {
+    account().lock().planning_limit += time;
+}
+
+/// Fails unless there is room for so many bytes.
+#[inline]
+pub fn fits(bytes: usize) -> Result<()> {
+    if bytes < SMALL_VALUE_BYTES { Ok(()) } else { Held::default().add(bytes) }
+}
+
+/// Fails unless one value may have so many bytes.
+#[inline]
+pub fn fits_one_value(bytes: usize) -> Result<()> {
+    if bytes < MEMORY_BYTES / VALUE_SHARE {
+        return Ok(());
+    }
+    match account().lock().limit.max(MEMORY_BYTES) / VALUE_SHARE {
+        limit if bytes < limit => Ok(()),
+        limit => {
+            Err(too_large(format!("a value reaches {} MiB, its share of the statement's memory budget", limit >> 20)))
+        }
+    }
+}
+
+/// Fails unless each row of an array may become a [`Value`], which can take far more memory.
+pub fn fits_as_values(array: &dyn Array) -> Result<()> {
+    fits_one_value(size::as_values(array, 0..array.len()))
+        .or_else(|_| (0..array.len()).try_for_each(|row| fits_one_value(size::as_values(array, row..row + 1))))
+}
+
+/// Counts bytes until the innermost [`Budget::run`] or [`Budget::plan`] returns.
+pub fn charge(bytes: usize) -> Result<()> {
+    let charged = SCOPE.with_borrow_mut(|scope| {
+        let Scope { budget, charged, .. } = scope.as_mut()?;
+        charged.0.get_or_insert_with(|| Share { account: budget.account.clone(), bytes: 0 });
+        Some(charged.add(bytes))
+    });
+    charged.unwrap_or_else(|| fits(bytes))
+}
+
+/// Counts an array for as long as it lives.
+pub fn track(array: ArrayRef) -> Result<ArrayRef> {
+    let bytes = size::of_array(&array, 0..array.len());
+    if bytes <= SMALL_ARRAY_BYTES {
+        return Ok(array);
+    }
+    let Some(budget) = entered() else { return fits(bytes).map(|()| array) };
+    let (mut account, tracked) = (budget.account.lock(), Arc::downgrade(&array));
+    account.forget_dropped_arrays();
+    if !account.arrays.iter().any(|(other, _)| other.ptr_eq(&tracked)) {
+        account.take(bytes)?;
+        account.arrays.push((tracked, bytes));
+    }
+    Ok(array)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::array::Int8Array;
+
+    #[test]
+    fn memory_counts_only_while_it_is_in_use() {
+        let (budget, most) = (Budget::new(100_000), 60_000);
+        budget.run(|| {
+            let array = track(Arc::new(Int8Array::from(vec![0; most]))).and_then(track).unwrap();
+            assert!(fits(most).is_err());
+            drop(array);
+            let mut held = Held::default();
+            held.add(most).unwrap();
+            assert!(fits(most).is_err());
+            drop(held);
+            charge(most).unwrap();
+            assert!(fits(most).is_err() && fits(usize::MAX).is_err());
+        });
+        assert_eq!(budget.run(|| fits(100_000)), Ok(()));
+    }
+
+    #[test]
+    fn planning_ends_at_its_limit_even_if_the_error_is_ignored() {
+        let budget = Budget::new(0);
+        budget.account.lock().planning_limit = Duration::from_millis(1);
+        assert!(budget.plan(|| while check().is_ok() {}).unwrap_err().cause().contains("CPU time"));
+        assert_eq!(budget.run(check), Ok(()));
+    }
+}

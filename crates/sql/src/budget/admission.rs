@@ -1,0 +1,52 @@
+//! What a query is granted and charged before DataFusion optimises it.
+
+use super::weight::{self, NODE_BYTES};
+use crate::data::Value;
+use crate::planner::Parameter;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use keystead_sql_exec::budget;
+use keystead_stream::Result;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+/// Long statements and large joins or unions take long to plan without anything in them multiplying.
+const TIME_PER_BYTE: Duration = Duration::from_micros(250);
+const TIME_PER_FURTHER_INPUT: Duration = Duration::from_millis(400);
+
+/// Grants a query its planning time, and charges for what is multiplied as soon as it is read.
+pub(crate) fn admit(text: &str, tree: &ast::Query, parameters: &[Parameter]) -> Result<()> {
+    budget::allow(TIME_PER_BYTE * text.len() as u32);
+    let charged = ast::visit_expressions(tree, |expr| {
+        let bytes = match expr {
+            Expr::Cube(keys) => (NODE_BYTES * keys.len() / 2).saturating_mul(1 << keys.len().min(31)),
+            Expr::Rollup(keys) => (NODE_BYTES * keys.len() / 2).saturating_mul(keys.len()),
+            Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => {
+                match name.get(1..).and_then(|number| parameters.get(number.parse::<usize>().ok()?.checked_sub(1)?)) {
+                    Some((Value::Text(text), _)) => text.len(),
+                    Some((Value::Bytes(bytes), _)) => bytes.len(),
+                    _ => 0,
+                }
+            }
+            _ => return ControlFlow::Continue(()),
+        };
+        budget::charge(bytes).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    });
+    charged.break_value().map_or_else(budget::check, Err)
+}
+
+/// Checks a plan as it was written, and grants the time for its joins and unions.
+pub(crate) fn admit_plan(plan: &LogicalPlan) -> datafusion::common::Result<()> {
+    weight::check_plan(plan)?;
+    let granted = plan.apply_with_subqueries(|node| {
+        let mut inputs = node.inputs().len() as u32;
+        node.apply_subqueries(|_| {
+            inputs += 1;
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        budget::allow(TIME_PER_FURTHER_INPUT * inputs.saturating_sub(1));
+        Ok(TreeNodeRecursion::Continue)
+    });
+    granted.map(drop)
+}

@@ -1,0 +1,60 @@
+//! Makes DataFusion work within a statement's [`Budget`].
+//!
+//! Its memory pool covers only sorts, joins and aggregates, and it cannot be interrupted. So every function, optimizer
+//! rule and physical operator gets a wrapper that asks the budget.
+
+mod admission;
+mod functions;
+mod growth;
+mod loops;
+mod operators;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod weight;
+
+pub(crate) use admission::{admit, admit_plan};
+pub(crate) use functions::{metered, metered_own};
+pub(crate) use keystead_sql_exec::budget::{Budget, MEMORY_BYTES};
+pub(crate) use rules::metered_rules;
+
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::execute_stream;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+
+/// Meters the functions and the analyzer of a session.
+pub(crate) fn install(builder: &mut SessionStateBuilder) {
+    builder.scalar_functions().iter_mut().flatten().for_each(|function| *function = metered(function));
+    builder.analyzer().get_or_insert_default().add_function_rewrite(Arc::new(rules::Checkpoint));
+}
+
+/// Runs a statement under its budget.
+pub(crate) fn within<T>(budget: Budget, work: impl Future<Output = T>) -> impl Future<Output = T> {
+    let mut work = Box::pin(work);
+    poll_fn(move |context| budget.run(|| work.as_mut().poll(context)))
+}
+
+/// Runs work that counts as the current statement's planning.
+pub(crate) fn planning<T>(work: impl Future<Output = Result<T>>) -> impl Future<Output = Result<T>> {
+    let (budget, mut work) = (Budget::current(), Box::pin(work));
+    poll_fn(move |context| {
+        carry(budget.plan(|| work.as_mut().poll(context))).unwrap_or_else(|error| Poll::Ready(Err(error)))
+    })
+}
+
+/// Starts an optimised plan. Its operators keep the current budget, on whichever thread they run.
+pub(crate) async fn execute(plan: LogicalPlan, state: &SessionState) -> Result<SendableRecordBatchStream> {
+    let physical = planning(async {
+        operators::metered(state.query_planner().create_physical_plan(&loops::metered(plan)?, state).await?)
+    });
+    execute_stream(physical.await?, state.task_ctx())
+}
+
+/// Passes an error of the budget through DataFusion.
+fn carry<T>(result: keystead_stream::Result<T>) -> Result<T> {
+    result.map_err(crate::planner::carry)
+}

@@ -124,7 +124,8 @@ impl Step {
                 return Ok(());
             }
         }
-        let columns = self.columns.iter().map(|column| column.eval(&self.row)).collect::<Result<Row>>()?;
+        let columns = RowEvaluator::eval_all(&self.columns, &self.row)?;
+        crate::budget::fits_one_value(self.output.len())?;
         let Some(aggregates) = &self.aggregates else {
             self.rows += 1;
             put_value(&mut self.output, &Value::List(columns));
@@ -138,6 +139,7 @@ impl Step {
             let value = argument.eval(&self.row)?;
             if matches!(value, Value::Text(_) | Value::Bytes(_)) && state.is_null() && *fold != Fold::Count {
                 put_value(&mut self.output, &value);
+                crate::budget::fits_one_value(self.output.len())?;
             }
             fold.add(state, value)?;
         }

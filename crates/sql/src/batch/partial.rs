@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
 };
 use keystead_sql_exec::batch::finish::Finish;
 use keystead_sql_exec::batch::step::Fold;
+use keystead_sql_exec::budget::size::can_inline;
 use std::sync::Arc;
 
 /// Rewrites an optimised plan.
@@ -58,7 +59,8 @@ impl Input {
 
     /// An expression over the plan's output, as one over the table's columns.
     fn convert(&self, expr: &df::Expr, schema: &DFSchema) -> Option<Expr> {
-        let expr = from_datafusion(expr, schema, &self.table.functions).ok().filter(can_send)?;
+        let expr = from_datafusion(expr, schema, &self.table.functions).ok().filter(can_send);
+        let expr = expr.filter(|expr| can_inline([expr], &self.columns))?;
         // A copy of a volatile expression would have another value.
         Some(expr.substitute(&|at| self.columns[at].clone())).filter(|expr| can_send(expr) && !expr.is_volatile())
     }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 /// Adds the functions and Flink's typing to a session that has DataFusion's defaults.
 pub(crate) fn install(functions: &Functions, mut builder: SessionStateBuilder) -> SessionStateBuilder {
     postgres::correct(builder.scalar_functions().get_or_insert_default());
+    crate::budget::install(&mut builder);
     let scalars = functions.scalar_names().map(|name| udf::new(name, functions));
     builder.scalar_functions().get_or_insert_default().extend(scalars);
     let declared = builder.aggregate_functions().get_or_insert_default();

@@ -41,7 +41,7 @@ impl Hash for Udf {
 pub(super) fn new(name: &str, functions: &Functions) -> Arc<ScalarUDF> {
     let varies = is_volatile(name) && !(is_clock(name) && functions.has_fixed_clock());
     let signature = Signature::user_defined(if varies { Volatility::Volatile } else { Volatility::Immutable });
-    Arc::new(ScalarUDF::new_from_impl(Udf { name: name.to_owned(), signature, functions: functions.clone() }))
+    crate::budget::metered_own(Udf { name: name.to_owned(), signature, functions: functions.clone() }.into())
 }
 
 /// Whether it is ours. An alias such as `list_remove` leads to DataFusion's function of the same name.

@@ -16,7 +16,7 @@ impl fmt::Display for Carried {
 
 impl std::error::Error for Carried {}
 
-pub(super) fn carry(error: Error) -> DataFusionError {
+pub(crate) fn carry(error: Error) -> DataFusionError {
     DataFusionError::External(Box::new(Carried(error)))
 }
 

@@ -92,6 +92,7 @@ impl<'a> Resolver<'a> {
     }
 
     fn expand(&mut self, query: &Query, parameters: Option<&[Parameter]>) -> Result<(LogicalPlan, Size, usize)> {
+        crate::budget::admit(&query.text, query.tree(), parameters.unwrap_or_default())?;
         let mut tree = query.tree().clone();
         normalize(&mut tree, self.environment.is_streaming, parameters).map_err(|error| query.locate(error))?;
         let (mut sources, mut views) = (Sources::new(), 0);
@@ -114,6 +115,7 @@ impl<'a> Resolver<'a> {
         let provider = Provider { environment: self.environment, sources: &sources, relations };
         let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));
         let plan = plan.map_err(|error| query.locate(suggest_function(self.environment, explain_error(error))))?;
+        crate::budget::admit_plan(&plan).map_err(explain_error)?;
         Ok((plan, size, views))
     }
 

@@ -16,7 +16,7 @@ mod types;
 mod visit;
 
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
-pub(crate) use limits::{MAX_VIEW_DEPTH, on_large_stack};
+pub(crate) use limits::{MAX_VIEW_DEPTH, check_backtracking, on_large_stack};
 pub use names::Name;
 pub(crate) use names::{invalid, quoted, refuse, unknown};
 pub use query::Query;

@@ -207,6 +207,13 @@ pub(crate) struct Size {
 }
 
 impl Size {
+    /// The size of a query that reads no views.
+    pub(crate) fn of(tree: &ast::Query) -> Result<Size> {
+        let table = &mut |_, _| Ok(Size::default());
+        let mut walk = Walk { table, size: Size::default(), scopes: Vec::new(), starts: Vec::new() };
+        tree.visit(&mut walk).break_value().map_or(Ok(walk.size), Err)
+    }
+
     pub(crate) fn add(&mut self, other: Size) {
         self.relations = self.relations.saturating_add(other.relations);
         self.expressions = self.expressions.saturating_add(other.expressions);

@@ -4,6 +4,7 @@ use super::properties::push;
 use crate::expr::Expr;
 use crate::plan::{Node, Op};
 use crate::syntax::MAX_OPERATORS;
+use keystead_sql_exec::budget::size::can_inline;
 
 pub(super) fn fuse(mut nodes: Vec<Node>) -> Vec<Node> {
     let mut consumers = vec![0; nodes.len()];
@@ -46,6 +47,7 @@ fn merged(inner: &Op, outer: &Op, is_shared: bool) -> Option<Op> {
     let is_repeated = values.iter().zip(uses).any(|(value, uses)| matches!(value, Expr::Call(..)) && uses > 1);
     let deepest = |values: &[Expr], filter: &Option<Expr>| values.iter().chain(filter).map(depth).max().unwrap_or(0);
     if is_repeated
+        || !can_inline(projection.iter().chain(second), values)
         || (is_shared && first.is_some())
         || deepest(values, first) + deepest(projection, second) > MAX_OPERATORS
     {

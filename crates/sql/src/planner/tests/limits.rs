@@ -1,7 +1,9 @@
 //! Statements at the limits are planned, and those beyond them are refused, both without a large stack.
 
 use super::{Script, assert_none, lines};
+use crate::budget::Budget;
 use crate::syntax::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES, MAX_VIEW_DEPTH};
+use keystead_stream::engine::Cancellation;
 use keystead_stream::testing::Setup;
 
 fn nested(open: &str, inner: &str, close: &str, depth: usize) -> String {
@@ -65,6 +67,7 @@ fn statements_at_the_limits_run() {
             format!("SELECT id FROM e WHERE id IN (1{})", (100..2_000).map(|id| format!(", {id}")).collect::<String>()),
             "1",
         ),
+        (nested("SELECT id * id AS id FROM (", "SELECT id FROM e WHERE id = 1", ")", 40) + " WHERE id > 0", "1"),
         (format!("{squares} SELECT id FROM c40 WHERE id > 0"), "1"),
     ];
     let script = Script::with_tables();
@@ -72,4 +75,30 @@ fn statements_at_the_limits_run() {
         let rows = script.plan(text).and_then(|plan| lines(&plan, Setup::batched()));
         (!rows.as_ref().is_ok_and(|rows| *rows == [*expected])).then(|| format!("{text:.70}: {rows:.200?}"))
     }));
+}
+
+#[test]
+fn a_type_or_value_that_doubles_exceeds_the_budget() {
+    let script = Script::with_tables();
+    let doubled = |first: &str, each: &str| {
+        let with = chained_with(30, |from| format!("SELECT {each} AS id FROM {from}"));
+        with.replacen("SELECT id", &format!("SELECT {first} AS id"), 1) + " SELECT id IS NULL FROM c30"
+    };
+    assert!(script.refusal(&doubled("id", "ROW(id, id)")).contains("budget"));
+    let plan = script.plan(&doubled("ARRAY[REPEAT('x', 100000 + id)]", "ARRAY_CONCAT(id, id)")).unwrap();
+    assert!(Budget::new(4 << 20).run(|| lines(&plan, Setup::batched())).unwrap_err().cause().contains("budget"));
+}
+
+#[test]
+fn a_cancellation_ends_the_work_on_one_row() {
+    let text = "SELECT x FROM (SELECT SPLIT(REPEAT('a,', 100000 + id), ',') AS a FROM e)
+        CROSS JOIN UNNEST(a) AS u (x) CROSS JOIN UNNEST(a) AS w (y) WHERE x || y = 'no'";
+    let (plan, cancellation) = (Script::with_tables().plan(text).unwrap(), Cancellation::default());
+    std::thread::scope(|scope| {
+        let running = scope.spawn(|| cancellation.run(|| lines(&plan, Setup::batched())));
+        // Any moment will do, but this one is usually inside the loop.
+        std::thread::sleep(std::time::Duration::from_millis(500));
+        cancellation.cancel();
+        assert!(running.join().unwrap().unwrap_err().cause().contains("cancelled"));
+    });
 }

@@ -14,6 +14,7 @@ use keystead_base::types::{Command, PartitionId, Slot, TaskPayload};
 use keystead_meta::ring;
 use keystead_partition::View;
 use keystead_partition::compute::{PartitionScan, Registry};
+use keystead_runtime::engine::Cancellation;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -116,6 +117,8 @@ impl Mapper {
         let view = View::new(hosted.state.clone(), directory.clone());
         let (registry, cancelled) = (self.registry.clone(), self.hosting.cancelled.clone());
         let (name, payload, id) = (call.name.clone(), call.payload.clone(), call.id);
+        let cancellation = Cancellation::default();
+        let _waiting = cancellation.on_drop();
         let step = move || {
             let _permit = permit;
             let check_continue = || match () {
@@ -126,7 +129,7 @@ impl Mapper {
                 () => Ok(()),
             };
             let mut scan = PartitionScan::new(&view, partition, slots, &check_continue);
-            registry.scatter_map(&name, &payload, &mut scan)
+            cancellation.run(|| registry.scatter_map(&name, &payload, &mut scan))
         };
         let running = run_on(&self.hosting.parts.ports.threads, ThreadKind::Task, step);
         clock::timeout_at(expires, running).await.map_err(|clock::Elapsed| late())??

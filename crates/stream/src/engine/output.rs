@@ -180,10 +180,17 @@ impl Output {
         let port = self.ports.iter().position(|port| port.dead_letters).filter(|_| error.is_about_one_event());
         let Some(port) = port else { return Err(error) };
         let key = format!("{}/{:020}", self.origin, self.position);
+        // A source event's last position is kept for the one letter which says that the rest of its output is missing.
+        let limit = self.position_limit;
+        if self.position > limit {
+            return Ok(());
+        }
+        let error = if self.position == limit { too_large(0, 0).at(error.location()) } else { error };
         let letter = dead_letter(&error, input);
-        // An event that failed for having too many outputs still has room for its dead letter.
-        self.position_limit = self.position_limit.saturating_add(1);
-        self.route(port, Kind::Insert, Timestamp::MIN, key.as_bytes(), letter.as_bytes())?;
+        self.position_limit = limit.saturating_add(1);
+        let routed = self.route(port, Kind::Insert, Timestamp::MIN, key.as_bytes(), letter.as_bytes());
+        self.position_limit = limit;
+        routed?;
         self.rejected += 1;
         Ok(())
     }
@@ -348,6 +355,18 @@ fn too_much_output() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dead_letters_never_take_the_positions_of_the_next_event() {
+        let port = |dead_letters| Port { routing: Routing::Forward, fixed_slot: None, dead_letters };
+        let mut out = Output::new(vec![port(false), port(true)], 1, 0, String::new());
+        out.begin_event(0);
+        for _ in 0..3 {
+            out.reject(Error::failed("a bad row"), "").unwrap();
+            while out.emit(0, Kind::Insert, Timestamp(0), &[], &[]).is_ok() {}
+        }
+        assert_eq!((out.position(), out.take_counts().1), (1 << INDEX_BITS, 2));
+    }
 
     #[test]
     fn the_output_of_one_source_event_is_limited_whatever_came_before_it() {

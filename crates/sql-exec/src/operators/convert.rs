@@ -76,7 +76,7 @@ pub(crate) fn conversion(
             let updating = [0, 1].map(|side| plan.nodes[plan.nodes[new].inputs[side]].updating);
             Some(join::conversion(join, updating, difference.columns))
         }
-        (_, Op::Normalize(_)) => whole_rows(|row| row.item == HEADERS),
+        (_, Op::Normalize(keys)) if !keys.is_empty() => whole_rows(|row| row.item == HEADERS),
         (_, Op::SortByTime(_)) => whole_rows(|row| row.item == ROWS),
         (_, Op::AssignWindows(_)) => whole_rows(|row| tag_of(row) == Some(window::SESSION_ROWS)),
         _ => None,

@@ -78,7 +78,7 @@ impl Batch {
         let (bytes, functions) = (budget::MEMORY_BYTES, Functions::default());
         let builder = memory::state_builder(resources(bytes).unwrap(), bytes, SessionConfig::new());
         Batch {
-            state: install(&functions, builder).build(),
+            state: planner::rules::install(install(&functions, builder)).build(),
             functions,
             catalog: Catalog::default(),
             tables: Tables::new(),

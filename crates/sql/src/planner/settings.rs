@@ -3,6 +3,7 @@
 use super::changelogs;
 use crate::plan::{FORMAT, Frame, Node, Op, Plan, Scan};
 use crate::syntax::{refuse, unknown};
+use crate::tables::{Table, changelog};
 use keystead_stream::Result;
 use keystead_stream::engine::ErrorPolicy;
 use std::collections::BTreeMap;
@@ -46,6 +47,16 @@ pub struct Settings {
     written: BTreeMap<&'static str, String>,
     /// The chains of `OVER` frames in a saved plan.
     pub(super) frames: Vec<Vec<Frame>>,
+    /// Whether a saved plan skipped JSON arrays.
+    skips_arrays: bool,
+}
+
+/// Without this option, a table that ignores errors skips JSON arrays, as the plans of 0.1.1 do. Reading them changes
+/// the numbers of events, by which a replay drops duplicates.
+fn missing_array_option(table: &Table) -> Option<String> {
+    let ignores_errors = |prefix: &&str| table.options.contains_key(&format!("{prefix}.ignore-parse-errors"));
+    let prefix = ["json", "value.json"].into_iter().find(ignores_errors)?;
+    Some(format!("{prefix}.read-arrays")).filter(|name| !table.options.contains_key(name))
 }
 
 impl Settings {
@@ -56,6 +67,12 @@ impl Settings {
             match &node.op {
                 Op::Over(over) => chain.push(over.frame),
                 Op::Calc { .. } => {}
+                Op::Scan(Scan { table, .. }) => {
+                    self.skips_arrays |= missing_array_option(table).is_some();
+                    if changelog::is_captured(table) && !changelog::is_marked(table) {
+                        self.written.entry(CDC_DUPLICATES).or_insert_with(|| "false".to_owned());
+                    }
+                }
                 _ => chain.clear(),
             }
             self.frames.push(chain);
@@ -120,13 +137,8 @@ impl Settings {
     pub(super) fn plan(&self, mut nodes: Vec<Node>) -> Plan {
         let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
         for node in &mut nodes {
-            // Only new plans read arrays that older ones skipped, since that changes the numbers of events.
-            if let Op::Scan(Scan { table, .. }) = &mut node.op {
-                for prefix in ["json", "value.json"] {
-                    if table.options.contains_key(&format!("{prefix}.ignore-parse-errors")) {
-                        table.options.entry(format!("{prefix}.read-arrays")).or_insert_with(|| "true".to_owned());
-                    }
-                }
+            if let (Op::Scan(Scan { table, .. }), false) = (&mut node.op, self.skips_arrays) {
+                table.options.extend(missing_array_option(table).map(|name| (name, "true".to_owned())));
             }
             if let (Op::Scan(scan @ Scan { watermark: Some(_), .. }), Some(ms)) = (&mut node.op, idle_ms) {
                 scan.table.options.entry("scan.watermark.idle-timeout".to_owned()).or_insert(format!("{ms} ms"));

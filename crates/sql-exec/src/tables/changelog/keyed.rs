@@ -2,10 +2,10 @@
 
 use super::{Shape, Use, is_blank, unavailable};
 use crate::data::{Row, Value};
-use crate::operators::{Change, Changes, RowOperator};
+use crate::operators::{Change, Changes, Replay, RowOperator};
 use crate::tables::normalize::Encoded;
 use keystead_stream::Result;
-use keystead_stream::engine::{Cache, Context, Kind, StateId};
+use keystead_stream::engine::{Cache, Context, Kind, Scope, StateId};
 
 pub(super) fn create(shape: Shape) -> Box<dyn RowOperator> {
     Box::new(LastRows { shape, rows: Cache::new(StateId(0)), claimed: None })
@@ -56,7 +56,24 @@ impl RowOperator for LastRows {
         self.rows.flush(cx)
     }
 
+    fn as_replay(&mut self) -> Option<&mut dyn Replay> {
+        Some(self)
+    }
+
     fn cached_bytes(&self) -> usize {
         self.rows.bytes()
+    }
+}
+
+impl Replay for LastRows {
+    fn replay(
+        &mut self,
+        scope: Scope<'_>,
+        _: &[u8],
+        cx: &mut Context<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Vec<u8>>> {
+        rows.extend(self.rows.get(cx, scope, &[])?.cloned());
+        Ok(None)
     }
 }

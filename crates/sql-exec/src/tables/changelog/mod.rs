@@ -45,7 +45,8 @@ pub fn unmark(table: &mut Table) {
     }
 }
 
-pub(super) fn is_marked(table: &Table) -> bool {
+/// Whether a scan of this table was marked.
+pub fn is_marked(table: &Table) -> bool {
     table.option(MARK).is_some()
 }
 

@@ -231,6 +231,33 @@ fn renamed_tables_keep_their_state() {
     assert_eq!(rows, [serde_json::json!({ "k": 1, "n": 3 })]);
 }
 
+#[test]
+fn captured_deletes_find_their_rows_after_a_column_is_added() {
+    let file = tempfile::Builder::new().prefix("changes").tempfile().unwrap();
+    let events = [("c", "after", 1), ("c", "after", 2), ("d", "before", 1), ("c", "after", 3)];
+    let lines =
+        events.map(|(op, side, k)| serde_json::json!({ "op": op, side: { "k": k, "a": 5, "b": 6 } }).to_string());
+    std::fs::write(&file, lines.join("\n")).unwrap();
+    let script = |statements: &[&str]| {
+        format!(
+            "CREATE TABLE d (k BIGINT PRIMARY KEY NOT ENFORCED, a BIGINT, b BIGINT)
+             WITH ('connector' = 'filesystem', 'path' = '{}', 'format' = 'debezium-json'); {}",
+            file.path().display(),
+            inserts(statements)
+        )
+    };
+    let (wider, counts) = ("o k kab: SELECT k, a, b FROM d", "p a an: SELECT a, COUNT(*) FROM d GROUP BY a");
+    // Without the table's rows as state, as 0.1.1 planned it, nothing can be counted from here on.
+    for keeps_rows in [true, false] {
+        let old = script(&["o k ka: SELECT k, a FROM d"]);
+        let mut job = Job::start(&format!("SET 'table.exec.source.cdc-events-duplicate' = '{keeps_rows}'; {old}"));
+        let rows = job.read(2).change(&script(&[wider]), Options::default(), false).unwrap().finish("o");
+        assert_eq!(rows, [serde_json::json!({ "k": 3, "a": 5, "b": 6 }), serde_json::json!({ "k": 2, "a": 5 })]);
+        let counted = job.change(&script(&[counts, wider]), Options::default(), false).map(|mut job| job.finish("p"));
+        assert_eq!(counted.ok(), keeps_rows.then(|| vec![serde_json::json!({ "a": 5, "n": 2 })]));
+    }
+}
+
 fn view(name: &str, query: &str) -> String {
     format!("{}\nCREATE MATERIALIZED VIEW {name} AS {query}", sources())
 }

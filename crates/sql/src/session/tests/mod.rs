@@ -18,15 +18,18 @@ use std::sync::Arc;
 
 /// Plans the insert or the materialized view that ends a script.
 fn plan(script: &str, saved: Option<&Plan>) -> Plan {
-    let (mut catalog, functions) = (Catalog::default(), Functions::default());
+    let (mut catalog, functions, mut settings) = (Catalog::default(), Functions::default(), Settings::default());
     let mut statements = syntax::parse(script).unwrap_or_else(|error| panic!("{script}: {error}"));
     let last = statements.pop().unwrap();
     for statement in statements {
+        if let Statement::Set(Some((key, value))) = &statement {
+            settings.set(key, value).unwrap();
+            continue;
+        }
         let Statement::Create(create) = statement else { panic!("{script} does not start with definitions") };
         let entry = planner::define(&create, &catalog, &functions).unwrap();
         catalog.entries.insert(create.name.text, entry);
     }
-    let mut settings = Settings::default();
     saved.into_iter().for_each(|saved| settings.follow(saved));
     let planned = planner::plan(&last, &catalog, &settings, &functions, &[]);
     let mut plan = planned.unwrap_or_else(|error| panic!("{}: {error}", script.lines().last().unwrap()));

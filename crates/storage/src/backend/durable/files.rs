@@ -210,11 +210,11 @@ impl RunFiles {
         Ok((Footer::decode(&end, span).map_err(|error| error.at(path.display().to_string()))?, length))
     }
 
-    /// Merges runs if that is due, and returns whether it was.
-    pub(super) fn merge(&self, key: ReplicaKey) -> Result<bool> {
+    /// Merges runs if that is due, and returns the new run.
+    pub(super) fn merge(&self, key: ReplicaKey) -> Result<Option<Span>> {
         let chain = self.chain(key)?;
         let runs = chain.iter().map(|span| self.footer(key, *span)).collect::<Result<Vec<_>>>()?;
-        let Some(from) = run::merge_from(&runs) else { return Ok(false) };
+        let Some(from) = run::merge_from(&runs) else { return Ok(None) };
         let span = Span { first: chain[from].first, last: chain[chain.len() - 1].last };
         self.read(key, &chain[from..], |rows| {
             self.write(key, span, |mut writer| {
@@ -223,7 +223,7 @@ impl RunFiles {
             })
         })?;
         failpoint::reach("run-after-merge");
-        Ok(true)
+        Ok(Some(span))
     }
 
     /// The names of the runs that supersede them must be durable.

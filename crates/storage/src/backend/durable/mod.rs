@@ -81,8 +81,9 @@ impl DurableBackend {
     /// made every name in the directory durable, and once the index serves that commit.
     fn compact(&self, key: ReplicaKey) -> Result<()> {
         self.files.remove_superseded(key)?;
-        if self.files.merge(key)? {
-            self.update_index(key)?;
+        if let Some(merged) = self.files.merge(key)? {
+            // Its inputs are still served, and a second copy of them could keep the disk full.
+            self.update_index(key).inspect_err(|_| drop(self.files.remove_run(key, merged)))?;
             self.files.remove_superseded(key)?;
         }
         Ok(())
@@ -175,7 +176,8 @@ impl StateBackend for DurableBackend {
         })?;
         self.wanting_all().remove(&key);
         match self.compact(key) {
-            // Returning an error would stop the replica, whose rows in RAM are the only intact local copy.
+            // Returning an error would stop the replica, whose rows in RAM may be the only intact local copy. If a
+            // damaged row has left RAM, the next checkpoint fails and does stop it.
             Err(error) if error.code == Code::CorruptLog => {
                 self.wanting_all().insert(key);
                 tracing::error!(%key, %error, "a checkpoint file is damaged; the next checkpoint writes all rows");

@@ -194,6 +194,11 @@ pub fn check() -> Result<()> {
     })
 }
 
+/// Whether the thread works for a statement, and not for a job.
+pub(crate) fn has_statement() -> bool {
+    SCOPE.with_borrow(Option::is_some)
+}
+
 /// Whether the thread is inside [`Budget::plan`].
 pub fn is_planning() -> bool {
     SCOPE.with_borrow(|scope| scope.as_ref().is_some_and(|scope| scope.planned_until.is_some()))

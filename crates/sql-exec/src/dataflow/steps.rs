@@ -206,10 +206,16 @@ impl Calc {
         let mut times = [None, None];
         for (side, timed) in [old, new].into_iter().enumerate() {
             let Some((time, row)) = timed else { continue };
+            let old_bytes = held.bytes();
             match self.compute(row, side, held) {
                 Ok(passes) => times[side] = passes.then_some(time),
-                // An old row that fails also failed when it was new, so there is nothing to retract.
-                Err(error) if side == 0 && error.is_about_one_event() => {}
+                // An old row that fails also failed when it was new, so there is nothing to retract. A
+                // limit is the exception: it may not have applied then.
+                Err(error) if side == 0 && error.is_about_one_event() && error.kind() != ErrorKind::TooLarge => {}
+                // Alone the row might fit, so its retraction would pass although it was set aside.
+                Err(error) if error.kind() == ErrorKind::TooLarge && old_bytes > MAX_EVENT_BYTES => {
+                    return Err(Error::new(ErrorKind::Fatal, error.cause()).with_remedy(error.remedy()));
+                }
                 Err(error) => to.reject(error, row, &self.input)?,
             }
         }

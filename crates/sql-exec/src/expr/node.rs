@@ -141,6 +141,8 @@ fn within_budget(name: &str, operation: Operation, result: &SqlType) -> Operatio
         Arc::new(move |arguments: Args<'_>| {
             if let [Value::Text(text), Value::Text(other), ..] = arguments.0
                 && other.len() > steps::SHORT
+                // Jobs may match long lists of words, which takes linear time.
+                && (budget::has_statement() || !name.starts_with("regexp"))
             {
                 // Up to its first `%`, a pattern is compared only once.
                 let anchored = if name.ends_with("like") { other.find('%').unwrap_or(other.len()) } else { 0 };

@@ -3,6 +3,7 @@
 use super::{carry, growth, weight};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Result, ScalarValue, plan_err};
 use datafusion::logical_expr::interval_arithmetic::Interval;
 use datafusion::logical_expr::preimage::PreimageResult;
@@ -79,7 +80,8 @@ impl ScalarUDFImpl for Metered {
             // Each argument may get a cast or a test.
             let before = original.iter().map(|argument| weight::of_expr(argument) + 8 * weight::NODE_BYTES).sum();
             let copied = weight::simplified(expr, context.schema()).saturating_sub(before);
-            if self.is_own && copied > weight::MAX_COPIED_BYTES {
+            // Copies multiply only where they hold copies, so a call over plain conditions always stays lazy.
+            if self.is_own && copied > weight::MAX_COPIED_BYTES && original.iter().any(nests_conditionals) {
                 return Ok(ExprSimplifyResult::Original(original));
             }
             carry(budget::charge(copied))?;
@@ -142,4 +144,15 @@ impl ScalarUDFImpl for Metered {
         fn documentation() -> Option<&Documentation>;
         fn placement(arguments: &[ExpressionPlacement]) -> ExpressionPlacement;
     }
+}
+
+/// Whether an expression has a `CASE` or a conditional function inside another.
+fn nests_conditionals(expr: &Expr) -> bool {
+    let is_conditional = |expr: &Expr| {
+        matches!(expr, Expr::Case(_)) || matches!(expr, Expr::ScalarFunction(call) if call.func.short_circuits())
+    };
+    let nests = |outer: &Expr| {
+        Ok(is_conditional(outer) && outer.exists(|inner| Ok(!std::ptr::eq(inner, outer) && is_conditional(inner)))?)
+    };
+    expr.exists(nests).unwrap_or(true)
 }

@@ -10,7 +10,7 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use keystead_sql_exec::budget;
 use std::sync::Arc;
 
-/// For a copy of a condition that does not stay in the plan.
+/// For a copy of a condition that does not stay in the plan, and for those in the branches of a union.
 const MAX_INSPECTED_BYTES: usize = 50_000 * weight::NODE_BYTES;
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -72,7 +72,8 @@ impl OptimizerRule for Metered {
             let filters = || std::iter::successors(Some(filter), |above| as_filter(&above.input));
             let below = &*filters().last().unwrap_or(filter).input;
             let copied = filters().map(|each| copied(&each.predicate, below)).fold(0, usize::saturating_add);
-            if self.may_leave_filters && copied > weight::MAX_COPIED_BYTES && !matches!(below, LogicalPlan::Union(_)) {
+            let most = if let LogicalPlan::Union(_) = below { MAX_INSPECTED_BYTES } else { weight::MAX_COPIED_BYTES };
+            if self.may_leave_filters && copied > most {
                 return Ok(Transformed::no(plan));
             }
             carry(budget::charge(copied))?;

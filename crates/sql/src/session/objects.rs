@@ -9,6 +9,7 @@ use crate::planner;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Statement};
 use crate::tables::Table;
 use keystead_stream::ErrorKind;
+use keystead_stream::engine::Cancellation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -97,7 +98,11 @@ impl Session {
                 || access::of_object(name, entry, &catalog)
                     .is_ok_and(|needs| needs.iter().all(|(role, resource)| host.allows(*role, resource)))
         };
-        Ok(catalog.entries.iter().filter(is_visible).map(|(name, entry)| (name.clone(), entry.clone())).collect())
+        let visible =
+            catalog.entries.iter().filter(is_visible).map(|(name, entry)| (name.clone(), entry.clone())).collect();
+        // After a cancellation no view seems visible.
+        Cancellation::check()?;
+        Ok(visible)
     }
 
     /// Checks that an object's columns may be shown.

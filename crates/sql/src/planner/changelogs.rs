@@ -32,7 +32,9 @@ pub(super) fn normalize(nodes: Vec<Node>) -> Vec<Node> {
         };
         let is_divided = node.inputs.iter().any(|from| matches!(moved[*from], Moved::ByUse(_)));
         let place = match &node.op {
-            Op::Scan(scan) if changelog::is_captured(&scan.table) => Moved::ByUse(scanned(&mut new, &node, scan, uses)),
+            Op::Scan(scan) if changelog::is_captured(&scan.table) && !is_only_copied(scan, &uses) => {
+                Moved::ByUse(scanned(&mut new, &node, scan, uses))
+            }
             op if is_divided && Use::of(op, 0).is_none() => {
                 let copy = |used| (used, push(&mut new, Node { inputs: inputs(used), ..node.clone() }));
                 Moved::ByUse(uses.into_iter().map(copy).collect())
@@ -45,6 +47,11 @@ pub(super) fn normalize(nodes: Vec<Node>) -> Vec<Node> {
         moved.push(place);
     }
     new
+}
+
+/// Such events pass as they are, and need no state.
+fn is_only_copied(scan: &Scan, uses: &BTreeSet<Use>) -> bool {
+    scan.table.primary_key.is_empty() && uses.iter().eq([&Use::Copy])
 }
 
 fn push(nodes: &mut Vec<Node>, node: Node) -> usize {

@@ -62,6 +62,8 @@ fn missing_array_option(table: &Table) -> Option<String> {
 impl Settings {
     /// Makes the choices that a saved plan made, so that its state fits.
     pub(crate) fn follow(&mut self, saved: &Plan) {
+        let has_marks =
+            saved.nodes.iter().any(|node| matches!(&node.op, Op::Scan(scan) if changelog::is_marked(&scan.table)));
         for node in &saved.nodes {
             let mut chain = node.inputs.first().and_then(|input| self.frames.get(*input)).cloned().unwrap_or_default();
             match &node.op {
@@ -69,7 +71,7 @@ impl Settings {
                 Op::Calc { .. } => {}
                 Op::Scan(Scan { table, .. }) => {
                     self.skips_arrays |= missing_array_option(table).is_some();
-                    if changelog::is_captured(table) && !changelog::is_marked(table) {
+                    if changelog::is_captured(table) && !has_marks {
                         self.written.entry(CDC_DUPLICATES).or_insert_with(|| "false".to_owned());
                     }
                 }

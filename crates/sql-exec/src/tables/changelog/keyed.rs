@@ -1,4 +1,5 @@
-//! The changelog of a table with a primary key. The state has each key's row, in the row codec.
+//! The changelog of a table with a primary key. State 0 has each key's row, in the row codec. State 1 has an empty row
+//! for each deleted key, where a repeated delete could remove another row from a sink.
 
 use super::{Shape, Use, is_blank, unavailable};
 use crate::data::{Row, Value};
@@ -8,12 +9,13 @@ use keystead_stream::Result;
 use keystead_stream::engine::{Cache, Context, Kind, Scope, StateId};
 
 pub(super) fn create(shape: Shape) -> Box<dyn RowOperator> {
-    Box::new(LastRows { shape, rows: Cache::new(StateId(0)), claimed: None })
+    Box::new(LastRows { shape, rows: Cache::new(StateId(0)), deleted: Cache::new(StateId(1)), claimed: None })
 }
 
 struct LastRows {
     shape: Shape,
     rows: Cache<Row, Encoded>,
+    deleted: Cache<Row, Encoded>,
     /// The old row as the current event gives it. It counts only if the key has no row.
     claimed: Option<Row>,
 }
@@ -33,6 +35,11 @@ impl RowOperator for LastRows {
             return Ok(());
         }
         let (entry, claimed) = (self.rows.entry(cx, change.scope, &[])?, self.claimed.take());
+        let remembers = shape.passes_unknown() && (shape.used == Use::Copy || !shape.key_suffices);
+        let was_deleted = remembers
+            && (!adds || entry.is_none())
+            && std::mem::replace(self.deleted.entry(cx, change.scope, &[])?, (!adds).then(Row::new)).is_some();
+        let claimed = claimed.filter(|_| !was_deleted);
         let new = adds.then(|| unavailable::completed(row, entry.as_deref(), &shape.columns)).transpose()?;
         let old = std::mem::replace(entry, new.clone()).or_else(|| claimed.filter(|old| Some(old) != new.as_ref()));
         let time_of = |row: &Row| shape.time.and_then(|at| row[at].event_time()).unwrap_or(change.time);
@@ -53,6 +60,7 @@ impl RowOperator for LastRows {
     }
 
     fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        self.deleted.flush(cx)?;
         self.rows.flush(cx)
     }
 
@@ -61,7 +69,7 @@ impl RowOperator for LastRows {
     }
 
     fn cached_bytes(&self) -> usize {
-        self.rows.bytes()
+        self.rows.bytes() + self.deleted.bytes()
     }
 }
 

@@ -29,7 +29,9 @@ pub fn is_captured(table: &Table) -> bool {
 pub fn mark(scan: &mut Scan) {
     let Scan { table, read, .. } = scan;
     table.options.insert(MARK.to_owned(), "true".to_owned());
-    let unread: Vec<usize> = table.primary_key.iter().copied().filter(|key| !read.contains(key)).collect();
+    // Without a key, all columns identify a row.
+    let identifies = |at: &usize| table.primary_key.is_empty() || table.primary_key.contains(at);
+    let unread: Vec<usize> = (0..table.physical().len()).filter(|at| identifies(at) && !read.contains(at)).collect();
     read.extend(unread);
     if table.connector() == "kafka" && !table.primary_key.is_empty() {
         read.push(table.columns.len());
@@ -140,7 +142,9 @@ pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Re
     let format = if keys.is_empty() { "sql-changelog-counts/1" } else { "sql-changelog/1" };
     let create = if keys.is_empty() { keyless::create } else { keyed::create };
     let create = Arc::new(move || create(shape.clone()));
-    Ok(Built { keys: vec![keys.to_vec()], states: vec![("rows", format.to_owned())], create })
+    let names = if keys.is_empty() { &["rows"][..] } else { &["rows", "deleted"] };
+    let states = names.iter().map(|name| (*name, format.to_owned())).collect();
+    Ok(Built { keys: vec![keys.to_vec()], states, create })
 }
 
 /// The use of a node's output, and whether the keys of the sinks behind it follow from these columns.

@@ -163,3 +163,16 @@ fn the_state_has_golden_bytes() {
     });
     assert_eq!(stored, ["0302//0302060161", "//00 /e7438b1598b8ea44a43e819ca2df23e8/01"]);
 }
+
+#[test]
+fn a_delete_never_removes_another_row() {
+    let whole = json!({ "op": "d", "before": { "id": 1, "s": "x" } });
+    let (_file, t) = table(KEYED, &[create(1, "x"), whole.clone(), create(2, "x"), whole, create(2, "x")]);
+    let mut harness = insert(&format!("{t} {SINK} INSERT INTO m SELECT CHAR_LENGTH(s), s FROM t"));
+    assert_eq!(harness.map::<i64, Json>("m").unwrap().len(), 1);
+    assert_eq!(harness.state_rows("normalize-1", "deleted").unwrap(), [(vec![3, 2], vec![], vec![])]);
+
+    let (_file, t) =
+        table("id INT, s STRING", &[create(1, "a"), json!({ "op": "c", "after": { "id": 2 } }), delete(1)]);
+    assert!(query(&format!("{t} SELECT s FROM t")).unwrap_err().to_string().contains("PRIMARY KEY"));
+}

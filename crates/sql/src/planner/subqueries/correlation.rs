@@ -247,7 +247,16 @@ pub(super) fn has_one_row(plan: &LogicalPlan) -> Result<bool> {
     while matches!(top, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Filter(_)) {
         top = top.inputs()[0];
     }
+    let mut is_below = false;
     plan.apply(|node| {
+        is_below |= std::ptr::eq(node, top);
+        // On the other side of these, a name may mean another column.
+        if matches!(node, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) {
+            if is_below {
+                return Ok(TreeNodeRecursion::Jump);
+            }
+            fixed.clear();
+        }
         if let LogicalPlan::Filter(filter) = node {
             let correlated = split_conjunction(&filter.predicate).into_iter().filter(|part| part.contains_outer());
             fixed.extend(correlated.filter_map(key).cloned());

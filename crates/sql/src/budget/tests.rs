@@ -85,6 +85,13 @@ fn a_rewrite_that_would_double_an_expression_is_left_out() {
 }
 
 #[test]
+fn a_large_condition_still_guards_the_next_branch() {
+    let list = Vec::from_iter((1..600).map(|number| number.to_string())).join(", ");
+    let text = format!("SELECT SUM(COALESCE(CASE WHEN a IN ({list}) THEN 4 END, 10 / (a - 1))) FROM {TWO}");
+    assert_eq!(run_under(&Cancellation::default(), MEMORY_BYTES, &text, || {}), Ok(vec![vec![Value::Int(8)]]));
+}
+
+#[test]
 fn only_what_is_in_use_at_one_time_counts() {
     let text = format!(
         "SELECT SUM(CHAR_LENGTH(REPEAT('x', 500 + x.a - x.a + y.a - y.a))) FROM {MANY} x, {MANY} y WHERE x.a < 20"

@@ -208,21 +208,30 @@ impl Connector for Elasticsearch {
 
 struct Index(IndexWriter);
 
+fn change(record: &Record<'_>) -> Result<DocumentChange> {
+    let mut bytes = record.payload;
+    let (Value::Text(index), id) = (codec::take_value(&mut bytes)?, codec::take_value(&mut bytes)?) else {
+        return Err(Error::new(ErrorKind::Fatal, "a document that waits for its index is damaged"));
+    };
+    let mut change = match id {
+        Value::Text(id) if record.kind == Kind::Delete => DocumentChange::delete(id),
+        Value::Text(id) => DocumentChange::upsert(id, bytes.to_vec()),
+        _ => DocumentChange::append(bytes.to_vec()),
+    };
+    change.index = Some(index);
+    Ok(change)
+}
+
 impl Publisher for Index {
     fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
-        let change = |record: &Record<'_>| {
-            let mut bytes = record.payload;
-            let (Value::Text(index), id) = (codec::take_value(&mut bytes)?, codec::take_value(&mut bytes)?) else {
-                return Err(Error::new(ErrorKind::Fatal, "a document that waits for its index is damaged"));
-            };
-            let mut change = match id {
-                Value::Text(id) if record.kind == Kind::Delete => DocumentChange::delete(id),
-                Value::Text(id) => DocumentChange::upsert(id, bytes.to_vec()),
-                _ => DocumentChange::append(bytes.to_vec()),
-            };
-            change.index = Some(index);
-            Ok(change)
-        };
         self.0.publish(id, &records.iter().map(change).collect::<Result<Vec<_>>>()?)
+    }
+
+    fn find_refused(&self, id: &BatchId, records: &[Record<'_>]) -> Result<Vec<(usize, Error)>> {
+        self.0.find_refused(id, &records.iter().map(change).collect::<Result<Vec<_>>>()?)
+    }
+
+    fn describe_refused(&self, record: &Record<'_>) -> String {
+        String::from_utf8_lossy(&change(record).ok().and_then(|change| change.json).unwrap_or_default()).into_owned()
     }
 }

@@ -11,8 +11,9 @@ use keystead_stream::Result;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-/// Long statements and large joins or unions take long to plan without anything in them multiplying.
+/// Long statements, chains of operators and large joins take long to plan without anything in them multiplying.
 const TIME_PER_BYTE: Duration = Duration::from_micros(250);
+const TIME_PER_OPERATOR: Duration = Duration::from_millis(25);
 const TIME_PER_FURTHER_INPUT: Duration = Duration::from_millis(400);
 
 /// Grants a query its planning time, and charges for what is multiplied as soon as it is read.
@@ -28,6 +29,10 @@ pub(crate) fn admit(text: &str, tree: &ast::Query, parameters: &[Parameter]) -> 
                     Some((Value::Bytes(bytes), _)) => bytes.len(),
                     _ => 0,
                 }
+            }
+            Expr::BinaryOp { left, .. } if matches!(**left, Expr::BinaryOp { .. }) => {
+                budget::allow(TIME_PER_OPERATOR);
+                0
             }
             _ => return ControlFlow::Continue(()),
         };

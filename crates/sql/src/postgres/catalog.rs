@@ -188,3 +188,13 @@ impl TableProvider for Described {
         Err(DataFusionError::Plan("a query cannot read both pg_catalog and the grid's tables".to_owned()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_mistake_that_the_parser_would_retry_without_end_is_refused() {
+        let text = format!("SELECT version(), {}1{}", "CAST(".repeat(40), ")".repeat(40));
+        let parsed = crate::syntax::on_large_stack(|| Ok(super::parse(&text).map(drop))).unwrap();
+        assert!(parsed.unwrap_err().0.message.contains("nested too deeply"));
+    }
+}

@@ -19,6 +19,10 @@ impl Flink {
     pub(super) fn for_tokens(count: usize) -> Self {
         Flink { fuel: Cell::new(5_000 + 8 * count) }
     }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.fuel.get() == 0
+    }
 }
 
 fn sees(parser: &Parser, keywords: &[Keyword]) -> bool {

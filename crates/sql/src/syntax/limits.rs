@@ -5,7 +5,7 @@ use super::lexer::Lexeme;
 use super::names::{position, refuse};
 use crate::budget::Budget;
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use keystead_stream::engine::contain;
 use keystead_stream::{Error, ErrorKind, Result};
@@ -43,12 +43,11 @@ pub(crate) fn on_large_stack<T: Send>(work: impl FnOnce() -> Result<T> + Send) -
 
 /// Tries a query with our parser, whose backtracking is limited, before one without a limit gets it.
 pub(crate) fn check_backtracking(tokens: Vec<Token>) -> Result<()> {
-    match Parser::new(&Flink::for_tokens(tokens.len())).with_tokens(tokens).parse_statements() {
-        Err(ParserError::RecursionLimitExceeded) => {
-            Err(refuse("the query is nested too deeply to be parsed", "check its innermost expressions"))
-        }
-        _ => Ok(()),
+    let dialect = Flink::for_tokens(tokens.len());
+    if Parser::new(&dialect).with_tokens(tokens).parse_statements().is_err() && dialect.is_exhausted() {
+        return Err(refuse("the query is nested too deeply to be parsed", "check its innermost expressions"));
     }
+    Ok(())
 }
 
 /// An upper bound on the depth of the tree for the tokens inside one pair of parentheses.

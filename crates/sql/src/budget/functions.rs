@@ -80,8 +80,9 @@ impl ScalarUDFImpl for Metered {
             // Each argument may get a cast or a test.
             let before = original.iter().map(|argument| weight::of_expr(argument) + 8 * weight::NODE_BYTES).sum();
             let copied = weight::simplified(expr, context.schema()).saturating_sub(before);
-            // Copies multiply only where they hold copies, so a call over plain conditions always stays lazy.
-            if self.is_own && copied > weight::MAX_COPIED_BYTES && original.iter().any(nests_conditionals) {
+            // Copies multiply only where they hold copies, so a `COALESCE` of plain values always stays lazy.
+            let may_multiply = || self.name() != "coalesce" || original.iter().any(nests_conditionals);
+            if self.is_own && copied > weight::MAX_COPIED_BYTES && may_multiply() {
                 return Ok(ExprSimplifyResult::Original(original));
             }
             carry(budget::charge(copied))?;

@@ -8,7 +8,7 @@ mod keys;
 mod memory;
 mod names;
 mod partial;
-mod shadowing;
+pub(crate) mod shadowing;
 mod table;
 
 pub(crate) use infer::KEY_COLUMN;

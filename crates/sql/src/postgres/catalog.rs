@@ -134,7 +134,9 @@ impl PgCatalog {
             .with_allow_statements(false)
             .verify_plan(&plan)?;
         let values = parameters.iter().map(|(value, ty)| arrow::to_scalar(value, ty)).collect::<Result<Vec<_>, _>>()?;
-        let plan = budget::planning(async { state.optimize(&plan.with_param_values(ParamValues::from(values))?) });
+        let plan = budget::planning(async {
+            state.optimize(&crate::batch::shadowing::separate(plan.with_param_values(ParamValues::from(values))?)?)
+        });
         Ok(budget::execute(plan.await?, &state).await?)
     }
 

@@ -163,6 +163,7 @@ const WALK: &[(&str, &str)] = &[
     ),
     ("grid-reader", "SET 'table.exec.source.idle-timeout' = '1 s'; SELECT word FROM words"),
     ("grid-reader", "EXPLAIN SELECT * FROM remote"),
+    ("grid-reader", "EXPLAIN SELECT * FROM lenient"),
     ("grid-reader", "DESCRIBE remote"),
     ("grid-writer", "INSERT INTO unwritten VALUES ('a', 1)"),
     ("grid-writer", "INSERT INTO printed VALUES (1)"),
@@ -217,6 +218,8 @@ fn every_statement_needs_its_roles() {
          CREATE VIEW cheap AS SELECT item FROM stock; CREATE VIEW nested AS SELECT * FROM cheap;
          CREATE TABLE words (word STRING)
            WITH ('connector' = 'filesystem', 'path' = 'DIRECTORY/words.csv', 'format' = 'csv');
+         CREATE TABLE lenient (word STRING) WITH ('connector' = 'filesystem', 'path' = 'DIRECTORY/words.csv',
+           'format' = 'json', 'json.ignore-parse-errors' = 'true');
          CREATE TABLE printed (n INT) WITH ('connector' = 'print');
          CREATE TABLE remote (n INT) WITH ('connector' = 'jdbc', 'url' = 'jdbc:postgresql://127.0.0.1:PORT/db',
            'table-name' = 't', 'username' = 'u', 'password' = '{SECRET}');

@@ -33,6 +33,10 @@ assert db.execute("SELECT SUM(id) FROM numbers WHERE id > %s", ["1"]).fetchall()
 assert db.execute("SHOW TABLES").fetchall() == [("numbers",), ("stock",), ("ticks",)]
 listed = "SELECT column_name FROM information_schema.columns WHERE table_name = %s"
 assert db.execute(listed, ["ticks"]).fetchall() == [("n",)]
+nested = "SELECT length(table_name) AS n FROM information_schema.tables WHERE table_name = 'ticks'"
+for _ in range(3):
+    nested = f"SELECT n + n AS n FROM ({nested})"
+assert db.execute(nested).fetchall() == [(40,)]
 
 db.pgconn.prepare(b"named", b"SELECT item, pieces + 1 AS more FROM stock WHERE pieces > $1")
 described = db.pgconn.describe_prepared(b"named")

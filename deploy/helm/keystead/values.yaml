@@ -28,7 +28,7 @@ storage:
   # By default the cluster's default class.
   className: ""
 
-# The RAM for state. Allow twice as much in `resources`.
+# The RAM for state. Allow twice as much plus 64 MiB in `resources`.
 memoryLimit: 1GiB
 resources:
   requests: {cpu: "1", memory: 2Gi}

@@ -40,6 +40,11 @@ pub(crate) fn metered_own(function: ScalarUDF) -> Arc<ScalarUDF> {
     Arc::new(Metered { function, is_own: true }.into())
 }
 
+/// The function without its wrapper, for a check of its type.
+pub(crate) fn unwrapped(function: &ScalarUDF) -> &ScalarUDF {
+    function.inner().downcast_ref::<Metered>().map_or(function, |metered| &metered.function)
+}
+
 impl Metered {
     /// Counts the values that our functions make of their constants.
     fn hold<'a>(&self, constants: impl Iterator<Item = &'a ScalarValue>) -> Result<Held> {

@@ -14,7 +14,7 @@ mod tests;
 mod weight;
 
 pub(crate) use admission::{admit, admit_plan};
-pub(crate) use functions::{metered, metered_own};
+pub(crate) use functions::{metered, metered_own, unwrapped};
 pub(crate) use keystead_sql_exec::budget::{Budget, MEMORY_BYTES};
 pub(crate) use rules::metered_rules;
 

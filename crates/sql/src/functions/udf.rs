@@ -46,7 +46,7 @@ pub(super) fn new(name: &str, functions: &Functions) -> Arc<ScalarUDF> {
 
 /// Whether it is ours. An alias such as `list_remove` leads to DataFusion's function of the same name.
 pub(crate) fn is_own(function: &ScalarUDF) -> bool {
-    function.inner().downcast_ref::<Udf>().is_some()
+    crate::budget::unwrapped(function).inner().is::<Udf>()
 }
 
 /// Our name of one of DataFusion's operators.

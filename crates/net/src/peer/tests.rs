@@ -251,12 +251,16 @@ fn the_wire_format_is_fixed() {
     use grid_proto::keystead::peer::v1::{RequestFrame, Requests, ToCallee, to_callee};
     use prost::Message;
     let me = PeerIdentity { grid: Some(GridId(1)), node: NodeId(2), incarnation: Incarnation(3), name: "a".into() };
-    let greeting = ToCallee { content: Some(to_callee::Content::Greeting(me.greeting())) };
+    let encoded = |greeting| ToCallee { content: Some(to_callee::Content::Greeting(greeting)) }.encode_to_vec();
     let golden: &[u8] = &[
         0x0A, 36, 0x0A, 16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0x11, 2, 0, 0, 0, 0, 0, 0, 0, 0x18, 3,
         0x22, 1, b'a', 0x28, 1, 0x30, 2,
     ];
-    assert_eq!(greeting.encode_to_vec(), golden);
+    let mut version_2 = me.greeting();
+    version_2.protocol_max = 2;
+    assert_eq!(encoded(version_2), golden);
+    // Version 3 differs only in its highest protocol, the last byte.
+    assert_eq!(encoded(me.greeting()), [&golden[..golden.len() - 1], &[3]].concat());
     let frame = RequestFrame { id: 1, group: 2, kind: 3, deadline_ms: 4, payload: Bytes::from_static(b"x") };
     let requests = ToCallee { content: Some(to_callee::Content::Requests(Requests { frames: vec![frame] })) };
     let golden: &[u8] = &[0x12, 13, 0x0A, 11, 0x08, 1, 0x10, 2, 0x18, 3, 0x20, 4, 0x2A, 1, b'x'];

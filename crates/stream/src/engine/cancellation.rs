@@ -44,7 +44,7 @@ impl Cancellation {
         work()
     }
 
-    /// Sets the signal for good.
+    /// Sets the signal permanently.
     pub fn cancel(&self) {
         self.0.store(true, Relaxed);
     }
@@ -55,7 +55,7 @@ impl Cancellation {
         self.0.load(Relaxed)
     }
 
-    /// A guard for whoever waits for the work.
+    /// A guard for the caller that awaits the work.
     pub fn on_drop(&self) -> CancelOnDrop {
         CancelOnDrop(self.clone())
     }

@@ -139,7 +139,8 @@ fn held(grid: &Grid, group: GroupId) -> Option<Held> {
 fn ports(backend: Backend, lands: bool) -> Ports {
     let mut ports = Ports::with_backend(backend, None);
     if backend == Backend::Sled {
-        let config = SledConfig { max_batch_rows: 4, cache_bytes: 4 << 20, ..SledConfig::default() };
+        // sled holds a row for each index block, and these small runs have only a few.
+        let config = SledConfig { max_batch_rows: 1, cache_bytes: 4 << 20, ..SledConfig::default() };
         ports.backend = Arc::new(move |dir: &Path| -> Result<Arc<dyn StateBackend>> {
             let (landed, cache) = (dir.join("landed"), dir.join("cache"));
             // As in production the cache starts empty; on the first start there is none to remove.

@@ -56,8 +56,9 @@ pub(crate) fn combine(cx: &Context, args: &[Bytes]) -> Result<Reply> {
             "aggregate" if takes_weights => {
                 aggregate = match word(options.value()?).as_str() {
                     "sum" => sum,
-                    "min" => f64::min,
-                    "max" => f64::max,
+                    // Of 0 and -0, Redis keeps the first.
+                    "min" => |a, b| if b < a { b } else { a },
+                    "max" => |a, b| if b > a { b } else { a },
                     _ => return Err(SYNTAX),
                 };
             }
@@ -89,7 +90,8 @@ pub(crate) fn combine(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     if only_counts {
         return Ok(if limit > 0 { result.len().min(limit) } else { result.len() }.into());
     }
-    let mut members: Vec<Scored> = result.into_iter().map(|(key, score)| (member_of(&key), score + 0.0)).collect();
-    members.sort_by(|a, b| a.1.total_cmp(&b.1).then_with(|| a.0.cmp(&b.0)));
+    let mut members: Vec<Scored> = result.into_iter().map(|(key, score)| (member_of(&key), score)).collect();
+    // Adding zero makes -0 equal to 0.
+    members.sort_by(|a, b| (a.1 + 0.0).total_cmp(&(b.1 + 0.0)).then_with(|| a.0.cmp(&b.0)));
     if stores { sorted_set::store(cx, &args[1], members) } else { Ok(sorted_set::listing(members, with_scores)) }
 }

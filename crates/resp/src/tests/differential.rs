@@ -162,6 +162,8 @@ fn replies_agree_with_redis_server() {
     let socket = dir.path().join("redis.sock");
     let mut command = Command::new("redis-server");
     command.args(["--port", "0", "--save", "", "--hz", "500", "--unixsocket"]).arg(&socket).current_dir(dir.path());
+    // Redis stores a score of `-0` as `0` in a listpack, but not in a skip list. Keystead has one form, like the first.
+    command.args(["--zset-max-listpack-entries", "100000", "--zset-max-listpack-value", "100000"]);
     let server = command.stdout(Stdio::null()).spawn().map(Server);
     if !keystead_testkit::require("redis", server.is_ok()) {
         return;
@@ -171,7 +173,7 @@ fn replies_agree_with_redis_server() {
     let mut redis = (0..1000).map(connect).find_map(Result::ok).expect("redis-server starts");
     let number = |name: &str| std::env::var(name).ok().map(|number| number.parse::<u16>().unwrap());
     let mut peer = number("KEYSTEAD_REDIS_PORT").map(|port| std::net::TcpStream::connect(("127.0.0.1", port)).unwrap());
-    let (mut client, mut failures, mut errors, mut total) = (Client::new(), BTreeMap::new(), 0, 0);
+    let (mut client, mut failures, mut errors, mut total) = (Client::new(), Vec::new(), 0, 0);
     let mut ours = |args: &[Bytes]| peer.as_mut().map_or_else(|| client.call(args.to_vec()), |peer| call(peer, args));
     for seed in 0..number("KEYSTEAD_REDIS_SEEDS").unwrap_or(6) {
         for setup in ["flushall", if seed % 2 == 0 { "hello 2" } else { "hello 3" }] {
@@ -190,12 +192,12 @@ fn replies_agree_with_redis_server() {
                 let [args_text, wanted, got] = [format!("{args:?}"), format!("{wanted:?}"), format!("{got:?}")];
                 let report =
                     format!("seed {seed}, step {step}: {args_text:.300}\n  redis {wanted:.400}\n  ours  {got:.400}");
-                failures.entry(args[0].clone()).or_insert(report);
+                failures.push(report);
                 break;
             }
         }
     }
-    assert!(failures.is_empty(), "{}", Vec::from_iter(failures.into_values()).join("\n"));
+    assert!(failures.is_empty(), "{} seeds differ:\n{}", failures.len(), failures[..failures.len().min(30)].join("\n"));
     assert!((total / 20..total / 2).contains(&errors), "{errors} of {total} commands failed");
 }
 

@@ -10,9 +10,19 @@ const STEPS_PER_BYTE: usize = 4;
 const BYTES_PER_STEP: usize = 32;
 /// What it takes to prepare a substring search.
 const SEARCH_STEPS: usize = 8;
+/// About a millisecond.
+const SLICE_STEPS: usize = 1 << 18;
 
 /// The steps that are left. A match can take the product of both lengths, on a thread that serves other requests.
 pub(crate) struct Matcher(usize);
+
+/// How far a match has come, as offsets into the pattern and the text.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Progress {
+    at: (usize, usize),
+    /// The last star, which is the only one that ever needs to take more, and the text behind what it has taken.
+    star: Option<(usize, usize)>,
+}
 
 impl Matcher {
     /// A budget for matching these names.
@@ -20,45 +30,56 @@ impl Matcher {
         Matcher(MAX_MATCH_STEPS + STEPS_PER_BYTE * names.into_iter().map(|name| name.as_ref().len()).sum::<usize>())
     }
 
-    fn spend(&mut self, steps: usize) -> Result<()> {
-        self.0 = self.0.checked_sub(steps).ok_or(TOO_SLOW)?;
-        Ok(())
+    /// A budget for one slice of work that continues later.
+    pub(crate) fn slice() -> Self {
+        Matcher(SLICE_STEPS)
+    }
+
+    fn spend(&mut self, steps: usize) {
+        self.0 = self.0.saturating_sub(steps);
     }
 
     /// Accounts for searching or copying so many bytes.
-    pub(crate) fn spend_bytes(&mut self, bytes: usize) -> Result<()> {
-        self.spend(1 + bytes / BYTES_PER_STEP)
+    pub(crate) fn spend_bytes(&mut self, bytes: usize) {
+        self.spend(1 + bytes / BYTES_PER_STEP);
     }
 
     /// Whether `text` matches a pattern with `*`, `?`, `[a-z]`, `[^a]` and backslash escapes.
-    pub(crate) fn matches(&mut self, mut pattern: &[u8], mut text: &[u8]) -> Result<bool> {
-        // Only the last star ever needs to take more.
-        let mut star: Option<(&[u8], &[u8])> = None;
-        loop {
+    pub(crate) fn matches(&mut self, pattern: &[u8], text: &[u8]) -> Result<bool> {
+        self.resume(pattern, text, &mut Progress::default()).ok_or(TOO_SLOW)
+    }
+
+    /// Continues a match. Returns `None` if the steps run out first.
+    pub(crate) fn resume(&mut self, whole_pattern: &[u8], whole_text: &[u8], progress: &mut Progress) -> Option<bool> {
+        let Progress { at, star } = progress;
+        while self.0 > 0 {
+            let (pattern, text) = (&whole_pattern[at.0..], &whole_text[at.1..]);
             if let [b'*', rest @ ..] = pattern {
                 // The plain bytes behind a star are found in linear time.
                 let plain =
                     rest.iter().take(text.len() + 1).take_while(|byte| !matches!(byte, b'*' | b'?' | b'[' | b'\\'));
                 let (plain, rest) = rest.split_at(plain.count());
-                self.spend(if plain.is_empty() { 1 } else { SEARCH_STEPS + plain.len() })?;
+                self.spend(if plain.is_empty() { 1 } else { SEARCH_STEPS + plain.len() });
                 if rest.is_empty() {
-                    return Ok(text.ends_with(plain));
+                    return Some(text.ends_with(plain));
                 }
                 let found = if plain.is_empty() { Some(0) } else { memchr::memmem::find(text, plain) };
-                self.spend_bytes(found.unwrap_or(text.len()))?;
-                let Some(at) = found else { return Ok(false) };
-                (star, pattern, text) = (Some((pattern, &text[at..])), rest, &text[at + plain.len()..]);
+                self.spend_bytes(found.unwrap_or(text.len()));
+                let Some(skipped) = found else { return Some(false) };
+                *star = Some((at.0, at.1 + skipped));
+                *at = (at.0 + 1 + plain.len(), at.1 + skipped + plain.len());
                 continue;
             }
-            let Some((byte, later)) = text.split_first() else { return Ok(pattern.is_empty()) };
+            let Some(byte) = text.first() else { return Some(pattern.is_empty()) };
             let (is_match, rest) = step(pattern, *byte);
-            self.spend(pattern.len() - rest.len())?;
-            match star {
-                _ if is_match => (pattern, text) = (rest, later),
-                Some((from_star, [_, from @ ..])) => (pattern, text) = (from_star, from),
-                _ => return Ok(false),
-            }
+            self.spend(pattern.len() - rest.len());
+            *at = match *star {
+                _ if is_match => (whole_pattern.len() - rest.len(), at.1 + 1),
+                Some((star, from)) => (star, from + 1),
+                None => return Some(false),
+            };
         }
+        None
     }
 }
 

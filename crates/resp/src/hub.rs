@@ -1,15 +1,14 @@
 //! What the connections of one peer share: subscriptions, cached scripts and the list of clients. Peers query each
 //! other's hubs.
 
-use crate::args::Result;
-use crate::glob;
 use crate::limits::MAX_CACHED_SCRIPT_BYTES;
-use crate::reply::Reply;
+use crate::publication::Publication;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
+use std::task::Poll;
 
 /// How many positions inside slots are remembered for `SCAN`, and their total bytes.
 const MAX_CURSORS: (usize, usize) = (16_384, 8 << 20);
@@ -37,7 +36,7 @@ pub enum Topic {
 /// A request to the hub of a peer. Each is answered with a list of names and numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// Delivers a message to a channel's subscribers, and counts them. A name in the answer is an error.
+    /// Delivers a message to a channel's subscribers, and counts them.
     Publish(Topic, Bytes, Bytes),
     /// Counts the subscribers of each of these names, or of all names.
     Subscribers(Topic, Option<Vec<Bytes>>),
@@ -120,25 +119,44 @@ impl Hub {
         self.state().clients.values().for_each(|client| client.mailbox.close());
     }
 
+    /// As [`Hub::answer`], but lets other tasks run while a message passes costly patterns.
+    pub async fn answer_in_slices(&self, query: &Query) -> Found {
+        let Query::Publish(topic, channel, message) = query else { return self.answer(query) };
+        let mut publication = Publication::new(self, *topic, channel, message);
+        std::future::poll_fn(|context| {
+            if publication.advance() {
+                return Poll::Ready(vec![(Bytes::new(), publication.count)]);
+            }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await
+    }
+
     /// Answers a query.
     pub fn answer(&self, query: &Query) -> Found {
-        let mut state = self.state();
         match query {
-            Query::Publish(topic, channel, message) => match state.publish(*topic, channel, message) {
-                Ok(count) => vec![(Bytes::new(), count)],
-                Err(error) => vec![(error.into_text().into(), 0)],
-            },
+            Query::Publish(topic, channel, message) => {
+                let mut publication = Publication::new(self, *topic, channel, message);
+                while !publication.advance() {}
+                vec![(Bytes::new(), publication.count)]
+            }
             Query::Subscribers(topic, names) => {
-                let all = &state.subscribers[*topic as usize];
+                let state = self.state();
+                let all = state.subscribers(*topic);
                 let count = |name: &Bytes| (name.clone(), all.get(name).map_or(0, |clients| clients.len() as u64));
                 names
                     .as_ref()
                     .map_or_else(|| all.keys().map(count).collect(), |names| names.iter().map(count).collect())
             }
-            Query::Script(digest) => Vec::from_iter(state.scripts.values.get(digest).map(|script| (script.clone(), 1))),
-            Query::Cursor(ticket) => Vec::from_iter(state.cursors.values.get(ticket).map(|key| (key.clone(), 1))),
+            Query::Script(digest) => {
+                Vec::from_iter(self.state().scripts.values.get(digest).map(|script| (script.clone(), 1)))
+            }
+            Query::Cursor(ticket) => {
+                Vec::from_iter(self.state().cursors.values.get(ticket).map(|key| (key.clone(), 1)))
+            }
             Query::FlushScripts => {
-                state.scripts = Cache::default();
+                self.state().scripts = Cache::default();
                 Vec::new()
             }
         }
@@ -173,27 +191,7 @@ impl State {
         self.cursors.insert(ticket, key, MAX_CURSORS);
     }
 
-    fn publish(&self, topic: Topic, channel: &Bytes, message: &Bytes) -> Result<u64> {
-        let deliver = |clients: &[u64], kind: &'static str, pattern: Option<&Bytes>| {
-            let parts = pattern.into_iter().chain([channel, message]).cloned().map(Reply::Bulk);
-            let (push, mut encoded) =
-                (Reply::Push([Reply::bulk(kind)].into_iter().chain(parts).collect()), [None, None]);
-            for client in clients.iter().filter_map(|id| self.clients.get(id)) {
-                let bytes = encoded[usize::from(client.resp3)].get_or_insert_with(|| push.to_bytes(client.resp3));
-                client.mailbox.push(bytes.clone());
-            }
-            clients.len() as u64
-        };
-        let kind = if topic == Topic::Shard { "smessage" } else { "message" };
-        let mut count = self.subscribers[topic as usize].get(channel).map_or(0, |clients| deliver(clients, kind, None));
-        let mut matcher = glob::Matcher::new([channel]);
-        for (pattern, clients) in self.subscribers[Topic::Pattern as usize].iter().filter(|_| topic == Topic::Channel) {
-            if matcher.matches(pattern, channel)? {
-                // Each pattern gets its own copy.
-                matcher.spend_bytes(channel.len() + message.len())?;
-                count += deliver(clients, "pmessage", Some(pattern));
-            }
-        }
-        Ok(count)
+    pub(crate) fn subscribers(&self, topic: Topic) -> &BTreeMap<Bytes, Vec<u64>> {
+        &self.subscribers[topic as usize]
     }
 }

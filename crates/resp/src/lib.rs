@@ -18,6 +18,7 @@ pub mod hub;
 pub mod limits;
 mod numbers;
 pub mod parser;
+mod publication;
 pub mod reply;
 mod script;
 pub mod session;

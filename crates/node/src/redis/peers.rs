@@ -67,7 +67,7 @@ impl Peers {
     /// Answers another peer.
     pub(crate) async fn answer(&self, payload: &Bytes) -> Result<Bytes> {
         match wire::decode(payload)? {
-            Message::Hub(query) => wire::encode(&self.hub.answer(&query)),
+            Message::Hub(query) => wire::encode(&self.hub.answer_in_slices(&query).await),
             Message::Describe => wire::encode(&self.describe()),
             Message::Wait { keys, revision } => wire::encode(&self.wait_here(&keys, revision).await?),
         }

@@ -238,8 +238,7 @@ impl<H: Host> Session<H> {
         }
         for effect in answer.effects {
             if let Effect::Publish(args) = effect {
-                // The script has already been given its reply.
-                drop(self.publish(&args).await);
+                self.publish(&args).await;
             }
         }
         answer.reply

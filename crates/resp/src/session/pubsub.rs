@@ -86,19 +86,16 @@ impl<H: Host> Session<H> {
     }
 
     pub(super) async fn ask_all(&mut self, query: Query) -> Found {
-        let mut found = self.host.hub().answer(&query);
+        let mut found = self.host.hub().answer_in_slices(&query).await;
         found.extend(self.host.ask_peers(&query).await);
         found
     }
 
-    pub(super) async fn publish(&mut self, args: &[Bytes]) -> Result<Reply> {
-        let [name, channel, message] = args else { return Ok(Reply::Int(0)) };
+    pub(super) async fn publish(&mut self, args: &[Bytes]) -> Reply {
+        let [name, channel, message] = args else { return Reply::Int(0) };
         let topic = if is(name, "spublish") { Topic::Shard } else { Topic::Channel };
         let found = self.ask_all(Query::Publish(topic, channel.clone(), message.clone())).await;
-        match found.iter().find(|(error, _)| !error.is_empty()) {
-            Some((error, _)) => Err(String::from_utf8_lossy(error).into_owned().into()),
-            None => Ok(found.iter().map(|each| each.1).sum::<u64>().into()),
-        }
+        found.iter().map(|each| each.1).sum::<u64>().into()
     }
 
     pub(super) async fn pubsub(&mut self, args: &[Bytes]) -> Result<Reply> {

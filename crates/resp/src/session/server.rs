@@ -44,7 +44,7 @@ impl<H: Host> Session<H> {
             "script" => self.script(args).await,
             "cluster" => self.cluster(args).await,
             "watch" => self.watch(spec, args).await,
-            "publish" | "spublish" => self.publish(args).await,
+            "publish" | "spublish" => Ok(self.publish(args).await),
             "pubsub" => self.pubsub(args).await,
             name if name.ends_with("subscribe") => self.subscribe(name, &args[1..]),
             "scan" => self.scan(args).await,

@@ -16,8 +16,9 @@ use crate::unit::{Answer, Unit};
 use crate::{Entry, Environment, Rows, execute, slot_of};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 
 #[derive(Default)]
 struct Store {
@@ -85,14 +86,16 @@ struct MemoryHost {
 }
 
 #[derive(Default)]
-struct Inbox(Mutex<Vec<Bytes>>);
+struct Inbox(Mutex<Vec<Bytes>>, AtomicBool);
 
 impl Mailbox for Inbox {
     fn push(&self, message: Bytes) {
         self.0.lock().unwrap().push(message);
     }
 
-    fn close(&self) {}
+    fn close(&self) {
+        self.1.store(true, Relaxed);
+    }
 }
 
 impl Host for MemoryHost {
@@ -206,6 +209,8 @@ impl Host for MemoryHost {
 struct Client {
     session: Session<MemoryHost>,
     inbox: Arc<Inbox>,
+    /// How often the session has given way to other tasks.
+    pauses: usize,
 }
 
 impl Client {
@@ -217,7 +222,7 @@ impl Client {
 
     fn to(host: MemoryHost) -> Self {
         let inbox = Arc::<Inbox>::default();
-        Client { session: Session::new(host, "test".to_owned(), inbox.clone()), inbox }
+        Client { session: Session::new(host, "test".to_owned(), inbox.clone()), inbox, pauses: 0 }
     }
 
     fn another(&self) -> Self {
@@ -230,7 +235,9 @@ impl Client {
 
     fn pipeline(&mut self, commands: Vec<Vec<Bytes>>) -> Vec<u8> {
         let mut running = Box::pin(self.session.run(commands.into_iter().map(Request::Command)));
-        assert_eq!(running.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(()));
+        while running.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            self.pauses += 1;
+        }
         drop(running);
         [std::mem::take(&mut self.session.host.sent), std::mem::take(&mut self.session.out)].concat()
     }

@@ -164,11 +164,36 @@ fn a_pattern_that_nearly_matches_everywhere_is_answered_or_refused() {
     let (mut client, half) = (Client::new(), "a".repeat(8_000));
     let mut subscriber = client.another();
     client.text(&format!("set {half}{half} 1\nhset h {half}{half} 1"));
-    subscriber.text(&format!("subscribe {half}{half}\npsubscribe *{}?b", &half[..250]));
+    subscriber.text(&format!("subscribe {half}{half}"));
     assert_eq!(client.text(&format!("keys *{half}b\nkeys *{half}b*")), "*0 *0");
     let slow =
         ["keys", "scan 0 match", "hscan h 0 match", "pubsub channels"].map(|start| format!("{start} *[{half}]b"));
-    for command in slow.into_iter().chain([format!("publish {} m", half.repeat(10))]) {
+    for command in slow {
         assert!(client.text(&command).contains("limit of steps"), "{command:.20}");
     }
+}
+
+#[test]
+fn a_message_passes_a_costly_pattern_in_slices_and_reaches_every_subscriber() {
+    let (mut client, channel) = (Client::new(), format!("{}xb", "a".repeat(80_000)));
+    let mut subscriber = client.another();
+    let nearly = &channel[..250];
+    subscriber.text(&format!("subscribe {channel}\npsubscribe *{nearly}?b *{nearly}?c a*"));
+    client.text(&format!("eval \"redis.call('publish', ARGV[1], 'm')\" 0 {channel}"));
+    assert_eq!(subscriber.inbox.0.lock().unwrap().len(), 3);
+    assert_eq!(client.text(&format!("publish {channel} m")), ":3");
+    assert!(client.pauses > 2 && !subscriber.inbox.1.load(Relaxed));
+
+    let query = Query::Publish(crate::hub::Topic::Channel, channel.into(), "m".into());
+    let mut abandoned = Box::pin(client.session.host.hub.answer_in_slices(&query));
+    assert!(abandoned.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    drop(abandoned);
+    assert!(subscriber.inbox.1.load(Relaxed) && !client.inbox.1.load(Relaxed));
+}
+
+#[test]
+fn a_computed_score_keeps_the_sign_of_zero() {
+    let mut client = Client::new();
+    client.text("zadd x 0 a\nzadd y 0 b");
+    assert_eq!(client.text("zunion 2 x y weights 1 -1 withscores"), "*4 $1 a $1 0 $1 b $2 -0");
 }

@@ -25,8 +25,8 @@ pub(crate) trait Metadata: Send + Sync {
     /// Whether this peer has neither founded nor joined a grid.
     fn is_outside_a_grid(&self) -> bool;
 
-    /// The names of the members that seem to be down.
-    fn unreachable(&self) -> Vec<String>;
+    /// The names of the members that do not answer now.
+    async fn unreachable(&self) -> Vec<String>;
 
     /// Brings the local copy up to date with every earlier change, within about a second.
     async fn catch_up(&self) -> Result<()>;
@@ -116,7 +116,7 @@ impl Access {
     async fn wait_for_members(&self) -> Result<()> {
         let (metadata, until) = (&self.parts.metadata, Instant::now() + MEMBERS_WAIT);
         loop {
-            let unreachable = metadata.unreachable().join(", ");
+            let unreachable = metadata.unreachable().await.join(", ");
             let outcome = match unreachable.is_empty() {
                 true => rows::replace(&metadata.view(), Vec::new()).map(drop),
                 false => Err(Error::new(

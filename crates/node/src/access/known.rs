@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a request waits for a starting peer to learn the users.
-const STARTUP_WAIT: Duration = Duration::from_secs(2);
+/// How long a request waits for a starting peer to learn the users. That takes a write in the meta group, and perhaps an
+/// election. It is below the default deadline, so that a client can still try another peer.
+const STARTUP_WAIT: Duration = Duration::from_secs(8);
 
 #[derive(Default)]
 pub(super) struct Known {
@@ -112,11 +113,11 @@ impl Access {
         self.is_open.load(Ordering::Acquire) || self.known.borrow().is_complete()
     }
 
-    /// Gives a peer that is starting a moment to learn the users.
+    /// Gives a peer that is starting time to learn the users.
     pub async fn wait_until_known(&self) {
         if !self.is_known() {
             let mut known = self.known.subscribe();
-            let is_over = |known: &Known| known.is_complete() || self.has_no_metadata(known);
+            let is_over = |known: &Known| known.is_settled || self.has_no_metadata(known);
             let _ = clock::timeout(STARTUP_WAIT, async { known.wait_for(is_over).await.is_ok() }).await;
         }
     }
@@ -140,5 +141,66 @@ impl Access {
     /// The fields of this peer's member row that let other peers recognise its own token.
     pub(crate) fn member_fields(&self) -> impl Iterator<Item = (String, serde_json::Value)> {
         self.own_token.iter().map(|(token, _)| rows::peer_token_field(token.hash))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Access, Caller, Metadata, Origin, Parts, Plan, Resource, Role};
+    use keystead_base::clock::{self, Inline, SystemClock};
+    use keystead_base::error::{Code, Result};
+    use keystead_base::types::NodeId;
+    use keystead_meta::MetaView;
+    use keystead_net::Remote;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    /// The metadata of a member that has not heard from the meta group yet.
+    struct Behind;
+
+    #[async_trait::async_trait]
+    impl Metadata for Behind {
+        fn view(&self) -> Arc<MetaView> {
+            Arc::default()
+        }
+
+        fn is_outside_a_grid(&self) -> bool {
+            false
+        }
+
+        async fn unreachable(&self) -> Vec<String> {
+            Vec::new()
+        }
+
+        async fn catch_up(&self) -> Result<()> {
+            std::future::pending().await
+        }
+
+        async fn change(&self, _: Plan<'_>) -> Result<()> {
+            std::future::pending().await
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_outwaits_a_slow_start_but_not_an_endless_one() {
+        let data = tempfile::tempdir().expect("a directory");
+        let parts = Parts {
+            metadata: Arc::new(Behind),
+            clock: Arc::new(SystemClock),
+            threads: Arc::new(Inline),
+            node: NodeId(1),
+            data: data.path().to_owned(),
+            requires_tls: false,
+        };
+        let access = Access::new(parts).expect("is created");
+        let caller = Caller::anonymous(Origin { protocol: "grpc", remote: Remote::plaintext("127.0.0.1:1") });
+        let permit = || access.permit(&caller, Role::Write, Resource::Grid);
+        assert!(permit().await.is_err_and(|denial| denial.error.code == Code::NotReady));
+
+        let slow_start = async {
+            clock::sleep(Duration::from_secs(5)).await;
+            access.settle();
+        };
+        assert!(tokio::join!(permit(), slow_start).0.is_ok());
     }
 }

@@ -6,6 +6,7 @@
 
 use super::meta_store::MetaStore;
 use crate::access::{Access, Metadata, Plan};
+use crate::admin::status::Status;
 use crate::cluster::directory::Directory;
 use crate::cluster::ports::Ports;
 use crate::routing::router::Router;
@@ -32,6 +33,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 pub(crate) struct UserMetadata {
     pub(crate) store: Arc<MetaStore>,
     pub(crate) router: Arc<Router>,
+    pub(crate) status: Arc<Status>,
 }
 
 #[async_trait::async_trait]
@@ -44,11 +46,14 @@ impl Metadata for UserMetadata {
         self.store.directory().greeting().grid.is_none()
     }
 
-    fn unreachable(&self) -> Vec<String> {
-        let view = self.view();
+    // Each is asked, because gossip takes a peer for alive for seconds after its crash.
+    async fn unreachable(&self) -> Vec<String> {
+        let (view, me) = (self.view(), self.store.directory().me());
         let members = view.members.values().map(|member| &member.row);
-        let counted = members.filter(|row| !view.removed.contains_key(&row.node));
-        counted.filter(|row| !self.store.directory().is_alive(row.node)).map(|row| row.name.clone()).collect()
+        let others = members.filter(|row| row.node != me && !view.removed.contains_key(&row.node));
+        let asked = others
+            .map(|row| async { self.status.report_of(row.node, false).await.is_none().then(|| row.name.clone()) });
+        futures::future::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 
     async fn catch_up(&self) -> Result<()> {

@@ -184,7 +184,11 @@ impl Core {
     fn access(&self) -> Result<Arc<Access>> {
         let NodeParts { settings, ports, .. } = &self.parts;
         let access = Access::new(access::Parts {
-            metadata: Arc::new(UserMetadata { store: self.meta_store.clone(), router: self.router.clone() }),
+            metadata: Arc::new(UserMetadata {
+                store: self.meta_store.clone(),
+                router: self.router.clone(),
+                status: self.status(),
+            }),
             clock: ports.clock.clone(),
             threads: ports.threads.clone(),
             node: self.directory.me(),

@@ -73,13 +73,14 @@ async fn users_outlive_failovers_restarts_and_joins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_without_a_quorum_stays_closed_and_recovers_with_its_users() {
     let [mut first, mut second, mut third] = Peer::grid().await;
-    third.kill();
-    until("the member counts as unreachable", async || {
+    let users = first.client(ConnectOptions::new()).await.users();
+    until("all members count as alive", async || {
         let members = v1::MembersReply::decode(first.connect().call("Cluster/Members", &None, ()).await.ok()?).ok()?;
-        members.members.iter().any(|member| member.state() == v1::MemberState::Unreachable).then_some(())
+        (members.members.iter().filter(|member| member.state() == v1::MemberState::Alive).count() == 3).then_some(())
     })
     .await;
-    let users = first.client(ConnectOptions::new()).await.users();
+    // Gossip takes it for alive for another second or two.
+    third.kill();
     until("the first user is refused", async || {
         let error = users.create("root", &["admin"], Some(PASSWORD)).await.expect_err("a member would miss it");
         error.what.contains("every member must learn of the first user").then_some(())

@@ -97,7 +97,7 @@ impl Peer {
     /// Creates the first user, `root`, and returns a client with a token of it, and that token.
     pub async fn secure(&self) -> (Client, String) {
         let users = self.client(ConnectOptions::new()).await.users();
-        // On a busy machine, gossip may take a member for unreachable for a moment.
+        // On a busy machine, a member may answer too late.
         until("the first user", async || users.create("root", &["admin"], Some(PASSWORD)).await.ok()).await;
         let users = self.client(ConnectOptions::new().password("root", PASSWORD)).await.users();
         let token = users.create_token("root", "", None).await.expect("a token").secret;

@@ -9,35 +9,52 @@ use std::borrow::Cow;
 
 /// The rules of the file source for one column, for a reader with types of its own. An error is its cause.
 #[derive(Clone, Debug, Default)]
-pub struct Notation(Rules);
+pub struct Notation {
+    rules: Rules,
+    has_point_groups: bool,
+}
 
 impl Notation {
     /// Those of the cells at these indexes. `sample` is the start of a file, and the rows begin at `first_row`.
     pub fn settle(cells: &[usize], dialect: Dialect, sample: &[u8], first_row: usize) -> Vec<Notation> {
         let mut notations = vec![Notation::default(); cells.len()];
-        let columns = cells.iter().copied().zip(notations.iter_mut().map(|notation| &mut notation.0)).collect();
-        settle(columns, &mut Record::new(dialect), (&sample[first_row..], sample.len() <= ROW_BYTES));
+        let columns = cells.iter().copied().zip(notations.iter_mut().map(|notation| &mut notation.rules)).collect();
+        let shown = settle(columns, &mut Record::new(dialect), (&sample[first_row..], sample.len() <= ROW_BYTES));
+        notations.iter_mut().zip(shown).for_each(|(notation, shown)| notation.has_point_groups = shown);
         notations
     }
 
     /// The decimal mark that the column has shown.
     pub fn mark(&self) -> Option<DecimalMark> {
-        self.0.decimal
+        self.rules.decimal
+    }
+
+    /// Whether the column has a value such as `1.234`, which is whole only if its point stands between thousands.
+    pub fn has_point_groups(&self) -> bool {
+        self.has_point_groups
+    }
+
+    /// Whether a text is a number both with a decimal point and with a point between thousands.
+    #[inline]
+    pub fn has_two_readings(text: &[u8]) -> bool {
+        let [whole @ .., b'.', a, b, c] = text else { return false };
+        let ([b'-' | b'+', whole @ ..] | whole) = whole;
+        matches!(whole, [b'1'..=b'9', ..]) && whole.len() <= 3 && whole.iter().chain([a, b, c]).all(u8::is_ascii_digit)
     }
 
     /// A whole number.
     pub fn integer(&self, text: &str) -> Result<i128, String> {
-        number::integer(text, &self.0).map_err(|problem| problem.0.cause)
+        number::integer(text, &self.rules).map_err(|problem| problem.0.cause)
     }
 
     /// A number in Rust's notation.
     pub fn number<'a>(&self, text: &'a str) -> Result<Cow<'a, str>, String> {
-        number::canonical(text, &self.0).map_err(|problem| problem.0.cause)
+        number::canonical(text, &self.rules).map_err(|problem| problem.0.cause)
     }
 
     /// Microseconds since 1970 of a date or time that is not a bare number.
     pub fn micros(&self, text: &str) -> Result<i64, String> {
-        let (local, offset) = time::written(text.trim(), &self.0).map_err(|problem| problem.0.cause)?;
+        let (local, offset) = time::written(text.trim(), &self.rules).map_err(|problem| problem.0.cause)?;
         Ok(local.and_utc().timestamp_micros() - i64::from(offset.unwrap_or(0)) * 1_000_000)
     }
 
@@ -69,16 +86,19 @@ impl<T: Copy + PartialEq> Vote<T> {
     }
 }
 
-/// Completes the rules from the rows in `sample`: one `4,95` or `31/01/2024` settles its column.
-pub(crate) fn settle(columns: Vec<(usize, &mut Rules)>, record: &mut Record, sample: (&[u8], bool)) {
+/// Completes the rules from the rows in `sample`: one `4,95` or `31/01/2024` settles its column. Returns each
+/// column's [`Notation::has_point_groups`].
+pub(crate) fn settle(columns: Vec<(usize, &mut Rules)>, record: &mut Record, sample: (&[u8], bool)) -> Vec<bool> {
+    let mut point_groups = vec![false; columns.len()];
     let mut votes = vec![(Vote::None, Vote::None, Vote::None); columns.len()];
     let mut at = 0;
     for _ in 0..SAMPLE_ROWS {
         if record.next_in(sample, &mut at).is_none() {
             break;
         }
-        for ((index, _), (mark, order, day_numbers)) in columns.iter().zip(&mut votes) {
-            let cell = text::lossy(record.cell(*index));
+        for (column, (mark, order, day_numbers)) in votes.iter_mut().enumerate() {
+            let cell = text::lossy(record.cell(columns[column].0));
+            point_groups[column] |= Notation::has_two_readings(cell.as_bytes()) && !cell.ends_with("000");
             mark.add(number::mark_shown(&cell));
             order.add(time::order_shown(&cell));
             let whole = cell.split(['.', ',']).next().and_then(|whole| whole.parse::<u32>().ok());
@@ -94,4 +114,5 @@ pub(crate) fn settle(columns: Vec<(usize, &mut Rules)>, record: &mut Record, sam
         rules.date_order = rules.date_order.or(order.result());
         rules.day_numbers = day_numbers.result() == Some(true);
     }
+    point_groups
 }

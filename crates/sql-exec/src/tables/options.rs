@@ -169,3 +169,9 @@ fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace('_', "-");
     SECRET_WORDS.iter().any(|word| name.contains(word))
 }
+
+/// Whether two names seem to mean the same: apart from case and punctuation, one is a part of the other.
+pub(super) fn resembles(a: &str, b: &str) -> bool {
+    let [a, b] = [a, b].map(|name| name.to_lowercase().replace(|character: char| !character.is_alphanumeric(), ""));
+    a == b || (a.len().min(b.len()) >= 3 && (a.contains(&b) || b.contains(&a)))
+}

@@ -242,7 +242,8 @@ impl Decoder {
         rest: &mut dyn FnMut(&mut Columns) -> Result<()>,
     ) -> Result<()> {
         let text = scalar::utf8(message)?;
-        let objects: Vec<&RawValue> = serde_json::from_str(&text).map_err(not_json)?;
+        let mut objects: Vec<&RawValue> = serde_json::from_str(&text).map_err(not_json)?;
+        objects.retain(|object| !self.style.lenient || object.get().starts_with('{'));
         // Without a row or an error it would be no event, and stored plans count it as one.
         if objects.is_empty() {
             return Err(bad("the JSON array is empty").with_remedy("set 'json.ignore-parse-errors' to skip it"));

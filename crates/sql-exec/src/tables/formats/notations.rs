@@ -26,13 +26,17 @@ pub(super) fn settle(
     let cells: Vec<usize> = (0..types.len()).filter(|at| types[*at].is_some_and(applies)).collect();
     let notations = Notation::settle(&cells, dialect, sample, first_row);
     let shows = |mark| notations.iter().any(|notation| notation.mark() == Some(mark));
-    let (has_commas, may_have_commas) =
-        (shows(DecimalMark::Comma), dialect.delimiter == b';' && !shows(DecimalMark::Point));
+    let (has_commas, has_points) = (shows(DecimalMark::Comma), shows(DecimalMark::Point));
     let mut all = vec![None; types.len()];
     for (at, notation) in cells.into_iter().zip(notations) {
-        // Without a decimal comma in the file `1.234` is a fraction, as in Flink. As an integer, `1.000` is in doubt.
-        let doubts = |ty: &SqlType| ty.is_numeric() && (has_commas || (ty.is_integer() && may_have_commas));
-        all[at] = Some(Written { notation, doubts_points: types[at].is_some_and(doubts) });
+        // A point is a decimal point, as in Flink, unless the column or else the file shows otherwise.
+        let doubts = |ty: &SqlType| match notation.mark() {
+            Some(mark) => mark == DecimalMark::Comma,
+            None if has_points => false,
+            None => has_commas || (ty.is_integer() && notation.has_point_groups()),
+        };
+        let doubts_points = types[at].is_some_and(|ty| ty.is_numeric() && doubts(ty));
+        all[at] = Some(Written { notation, doubts_points });
     }
     all
 }
@@ -40,7 +44,7 @@ pub(super) fn settle(
 impl Written {
     #[inline]
     pub(super) fn parse(&self, bytes: &[u8], ty: &SqlType) -> Result<Value> {
-        if self.doubts_points && matches!(bytes.trim_ascii(), [.., b'.', _, b'0'..=b'9', _]) {
+        if self.doubts_points && Notation::has_two_readings(bytes.trim_ascii()) {
             return self.parse_other(bytes, ty);
         }
         scalar::parse(bytes, ty).or_else(|_| self.parse_other(bytes, ty))

@@ -115,7 +115,9 @@ fn a_header_is_never_read_as_a_row() {
         assert_eq!(read(text, "").unwrap(), ["Ann|Oslo|a"], "{text}");
     }
     let renamed = "name,city,mail address\nAnn,Oslo,a\n";
-    assert!(read(renamed, "").unwrap_err().cause().contains("no column 'email'"));
+    for text in ["city,name,mail\nOslo,Ann,a\n", "name,mail address,city\nAnn,a,Oslo\n"] {
+        assert!(read(text, "").unwrap_err().cause().contains("no column 'email'"), "{text}");
+    }
     for text in [renamed, "city,name,mail\nAnn,Oslo,a\n", "x,y,z\nAnn,Oslo,a\n"] {
         assert_eq!(read(text, ", 'csv.header' = 'true'").unwrap(), ["Ann|Oslo|a"]);
     }
@@ -188,7 +190,7 @@ fn parquet_fields_are_matched_by_name_at_every_depth() {
     let list = "pair.b, place.lat, place.height, route[1], named['home']";
     assert_eq!(select(&*columns, list).unwrap(), ["2|59.9|NULL|(59.9, 10.7, NULL)|(59.9, 10.7, NULL)"]);
     for (columns, said) in
-        [("place ROW<lat DOUBLE, longitude DOUBLE>", "no field longitude"), ("place ROW<lat INT>", "Float64")]
+        [("place ROW<lat DOUBLE, height DOUBLE>", "no field height"), ("place ROW<lat INT>", "Float64")]
     {
         assert!(select(columns, "place").unwrap_err().cause().contains(said), "{said}");
     }
@@ -217,7 +219,7 @@ fn numbers_and_times_are_read_in_the_notation_of_their_column() {
     let rows = read("1.0E+01;1.234;01/02/2024;yes\n1 200;4,95;31/01/2024;N").unwrap();
     assert_eq!(rows, ["10|1234.000|2024-02-01|TRUE", "1200|4.950|2024-01-31|FALSE"]);
     assert_eq!(read("1;1.234;;").unwrap(), ["1|1.234|NULL|NULL"]);
-    for row in ["1.000;;;", "1;1,234;;", "1;;01/02/2024;"] {
+    for row in ["1.000;4,95;;", "1.000;;;\n1.234;;;", "1;1,234;;", "1;;01/02/2024;"] {
         assert!(read(row).unwrap_err().cause().contains("ambiguous"), "{row}");
     }
 }
@@ -237,4 +239,66 @@ fn a_row_whose_path_is_impossible_follows_the_error_policy() {
     let mut harness = insert(&format!("SET 'pipeline.on-error' = 'dead-letter'; {table} INSERT INTO t {rows}"));
     assert_eq!(harness.dead_letters().unwrap().len(), 2);
     assert_eq!(["k=a", "k=z"].map(|name| fs::read_dir(root.join(name)).unwrap().count()), [1, 1]);
+}
+
+fn read_csv(columns: &str, text: &str, options: &str, select: &str) -> keystead_stream::Result<Vec<String>> {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("in.csv"), text).unwrap();
+    query(&format!("{} SELECT {select} FROM t", table(columns, dir.path(), &format!("'format' = 'csv'{options}"))))
+}
+
+#[test]
+fn a_point_is_a_decimal_point_unless_the_file_shows_otherwise() {
+    let read = |rows: &str, select| {
+        read_csv("n INT, x DOUBLE, y DOUBLE", &format!("n;x;y\n{rows}"), "", select).unwrap().join(" ")
+    };
+    assert_eq!(read("1.000;;\n25.000;;", "n"), "1 25");
+    assert_eq!(read("1.000;1.5;4,95", "n"), "1");
+    let late = format!("{}1;0.125;", ";4,95;\n".repeat(1_000));
+    assert_eq!(read(&late, "MIN(x)"), "0.125");
+}
+
+#[test]
+fn a_first_row_that_has_some_names_by_chance_is_data() {
+    assert_eq!(read_csv("word STRING, lang STRING", "word,en\nord,no", "", "*").unwrap(), ["ord|no", "word|en"]);
+    let rows = read_csv("field STRING, kind STRING, due DATE", "kind,field,2024-01-31", "", "*").unwrap();
+    assert_eq!(rows, ["kind|field|2024-01-31"]);
+}
+
+#[test]
+fn a_header_with_other_names_in_the_tables_order_is_left_out() {
+    for (columns, text, options) in [
+        ("name STRING, city STRING, c STRING", "name,city,email\nAnn,Oslo,a", ""),
+        ("name STRING, email STRING", "name,E-mail address\nAnn,a", ""),
+        ("name STRING, amount INT", "name,sum\nAnn,5", ""),
+        ("name STRING, id INT, n INT", "name,id,sum\nAnn,1,5", ", 'csv.ignore-parse-errors' = 'true'"),
+    ] {
+        assert_eq!(read_csv(columns, text, options, "name").unwrap(), ["Ann"], "{text}");
+    }
+}
+
+/// A replay drops duplicates by these numbers, and may follow a peer of 0.1.1.
+#[test]
+fn rows_that_are_left_out_keep_their_event_numbers() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("in.csv"), "id,name\n1,a\n,\n2,b\n").unwrap();
+    let lenient = "'format' = 'csv', 'csv.ignore-parse-errors' = 'true'";
+    for (id, options, events) in [("INT", "'format' = 'csv'", 3), ("INT", lenient, 3), ("INT NOT NULL", lenient, 2)] {
+        let plan = plan(&format!("{} TABLE t", table(&format!("id {id}, name STRING"), dir.path(), options))).unwrap();
+        let mut harness = start(&plan, Setup::restoring()).unwrap();
+        assert_eq!(harness.read("scan-t", 100).unwrap(), events, "{id} {options}");
+        assert_eq!(result(&mut harness, &plan), ["1|a", "2|b"]);
+    }
+}
+
+#[test]
+fn parquet_values_that_fit_their_declaration_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = |columns| table(columns, dir.path(), "'format' = 'parquet'");
+    let written = table("p ROW<lat INT, lon INT, first_name INT>, a ARRAY<DOUBLE>");
+    insert(&format!("{written} INSERT INTO t SELECT ROW(1, 2, 3), ARRAY[4e0]"));
+    let read = |columns| query(&format!("{} SELECT * FROM t", table(columns)));
+    assert_eq!(read("p ROW<lat INT, longitude INT, firstName INT>").unwrap(), ["(1, 2, 3)"]);
+    assert!(read("p ROW<longitude INT, latitude INT, first_name INT>").is_err());
+    assert_eq!(read("a ARRAY<INT>").unwrap(), ["[4]"]);
 }

@@ -61,3 +61,8 @@ fn a_plan_that_skipped_arrays_goes_on_skipping_them() {
     harness.run_to_end().unwrap();
     assert_eq!(result(&mut harness, &plan), ["2"]);
 }
+
+#[test]
+fn a_long_array_without_objects_is_an_ignored_error() {
+    assert_eq!(read("n INT", true, &format!("[{}0]\n{{\"n\":1}}", "0,".repeat(10_000)), "n").unwrap(), ["1"]);
+}

@@ -1,6 +1,6 @@
 //! Converts the columns of a Parquet file to their declared types. Fields are matched by name at every depth.
 
-use crate::tables::options::printable;
+use crate::tables::options::{printable, resembles};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StringArray, StructArray, new_null_array};
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{DataType, Fields};
@@ -48,7 +48,11 @@ pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, Arrow
         }
         // Arrow would drop a fraction, or guess the unit of a time.
         (from, to) if from.is_numeric() && (to.is_temporal() || to.is_integer() && !from.is_integer()) => {
-            return Err(ArrowError::CastError(format!("it has the type {from}")));
+            let is_exact = |whole: &ArrayRef| {
+                arrow::compute::cast(whole, from).is_ok_and(|back| back.to_data() == array.to_data())
+            };
+            let whole = cast(to).ok().filter(|whole| to.is_integer() && is_exact(whole));
+            whole.ok_or_else(|| ArrowError::CastError(format!("it has the type {from}")))?
         }
         _ => cast(to)?,
     })
@@ -60,8 +64,13 @@ fn convert_row(row: &StructArray, declared: &Fields) -> Result<StructArray, Arro
     let is_tuple = is_as_wide
         && stored.iter().all(|field| is_number(field.name()))
         && names.iter().all(|name| position(stored, name).is_none());
+    let is_respelt = is_as_wide
+        && names.iter().enumerate().all(|(index, name)| match position(stored, name) {
+            Some(at) => at == index,
+            None => stored.iter().enumerate().all(|(at, field)| resembles(name, field.name()) == (at == index)),
+        });
     let columns = declared.iter().enumerate().map(|(index, field)| {
-        match position(stored, field.name()).or(is_tuple.then_some(index)) {
+        match position(stored, field.name()).or((is_tuple || is_respelt).then_some(index)) {
             Some(at) => convert(row.column(at), field.data_type()),
             // With as many fields as are declared, it has been renamed rather than added.
             None if !is_as_wide && mistaken(stored, &names, field.name()).is_none() => {

@@ -35,6 +35,9 @@ enum Stop {
     Incomplete,
     /// A record of this length cannot be read.
     Bad(usize, Error),
+    /// A record of this length is left out. It keeps the event number that 0.1.1 gives it, by which a replay drops
+    /// duplicates.
+    Skipped(usize),
 }
 
 impl Reader {
@@ -58,7 +61,7 @@ impl Reader {
             let (length, record) = match self.decoder.csv() {
                 Some(csv) => match csv.ignored_line(text, at_end) {
                     Some(0) => match csv.split(text, at_end) {
-                        Some(length) => (length, Some(&text[..length]).filter(|_| !csv.is_skipped())),
+                        Some(length) => (length, Some(&text[..length])),
                         None => return Stop::Incomplete,
                     },
                     Some(length) => (length, None),
@@ -81,7 +84,12 @@ impl Reader {
                     self.constants.iter().for_each(|(slot, value)| out.set(*slot, value.clone()));
                     Ok(())
                 };
-                if let Err(error) = self.decoder.decode(record, &mut self.columns, constants) {
+                let is_skipped = self.decoder.csv().is_some_and(|csv| csv.is_skipped(record));
+                let decoded = self.decoder.decode(record, &mut self.columns, constants);
+                if is_skipped && (decoded.is_err() || self.columns.rows() > self.rows.len()) {
+                    self.columns.truncate(self.rows.len());
+                    return Stop::Skipped(length);
+                } else if let Err(error) = decoded {
                     return Stop::Bad(length, error);
                 }
                 self.rows.resize(self.columns.rows(), self.used..self.used + length);
@@ -136,6 +144,10 @@ impl BatchReader for Reader {
                     let text = excerpt(&window[self.used..][..length]);
                     self.used += length;
                     return Ok(Next::Bad { error, text });
+                }
+                Stop::Skipped(length) => {
+                    self.used += length;
+                    return Ok(Next::Lost);
                 }
                 Stop::Incomplete if self.used == 0 && (at_end || window.len() > MAX_ROW + 1) => return self.endless(),
                 Stop::Incomplete if self.used == 0 => self.files.fill()?,

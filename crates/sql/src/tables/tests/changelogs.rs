@@ -176,3 +176,40 @@ fn a_delete_never_removes_another_row() {
         table("id INT, s STRING", &[create(1, "a"), json!({ "op": "c", "after": { "id": 2 } }), delete(1)]);
     assert!(query(&format!("{t} SELECT s FROM t")).unwrap_err().to_string().contains("PRIMARY KEY"));
 }
+
+#[test]
+fn a_blank_delete_without_a_key_is_applied_unless_its_row_is_in_doubt() {
+    let event = |op: &str, side: &str, row: Json| json!({ "op": op, side: row });
+    let nulls = || json!({ "id": null, "s": null });
+    for (events, select, expected) in [
+        (vec![event("c", "after", nulls()), event("d", "before", nulls())], "*", "1|a"),
+        // Rows from before the first event, or deleted already.
+        (vec![delete(7)], "*", "1|a"),
+        (vec![event("c", "after", json!({ "id": 2 })), delete(2), delete(2)], "*", "1|a"),
+        // The query needs only what the delete has.
+        (vec![create(2, "b"), delete(2), delete(7)], "COUNT(*)", "1"),
+        (vec![create(2, "b"), delete(2), delete(2)], "id", "1"),
+    ] {
+        let (_file, t) = table("id INT, s STRING", &[vec![create(1, "a")], events.clone()].concat());
+        assert_eq!(query(&format!("{t} SELECT {select} FROM t")).unwrap(), [expected], "{events:?}");
+    }
+    let (_file, t) = table("s STRING", &[create(1, "a"), delete(1)]);
+    assert!(query(&format!("{t} SELECT s FROM t")).unwrap_err().to_string().contains("PRIMARY KEY"));
+}
+
+#[test]
+fn a_column_that_the_query_does_not_use_may_hold_anything() {
+    let whole = |id| json!({ "op": "d", "before": { "id": id, "s": "b" } });
+    let events = [create(1, "a"), create(2, "b"), create(3, UNAVAILABLE), whole(2), whole(3)];
+    for columns in ["id INT, s STRING", "id INT, s DATE, n INT NOT NULL"] {
+        let (_file, t) = table(columns, &events);
+        assert_eq!(query(&format!("{t} SELECT id FROM t")).unwrap(), ["1"], "{columns}");
+    }
+}
+
+#[test]
+fn a_delete_finds_its_row_after_an_unused_column_was_added_with_a_default() {
+    let events = [create(1, "a"), create(2, "b"), json!({ "op": "d", "before": { "id": 2, "s": "b", "n": 5 } })];
+    let (_file, t) = table("id INT, s STRING, n INT", &events);
+    assert_eq!(query(&format!("{t} SELECT s FROM t")).unwrap(), ["a"]);
+}

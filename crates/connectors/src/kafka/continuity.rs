@@ -1,6 +1,6 @@
 //! Compares a split's positions with what the cluster has now: topics come and go, and retention deletes offsets.
 
-use super::client::Consumer;
+use super::client::{self, Consumer};
 use super::position::Position;
 use super::topics::{KafkaOffset, KafkaTopics, Partition};
 use crate::values::quoted;
@@ -63,7 +63,7 @@ impl<'a> Survey<'a> {
     }
 
     /// As [`Survey::allow_gap`], for a partition that is absent or whose topic has been replaced.
-    pub(super) fn allow_deletion(&self, position: &Position) -> Result<()> {
+    fn allow_deletion(&self, position: &Position) -> Result<()> {
         let cause = match self.consumer.finds_replaced(position) {
             true => format!("the topic {} was deleted and created again", quoted(&position.topic)),
             false => format!("{position} is no longer among those that the source reads"),
@@ -75,6 +75,38 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
+    /// Fails if a partition that is not listed is only hidden. A list of all topics leaves out those that the user
+    /// may not describe, whereas the answer for one topic says so.
+    fn confirm_absence(&self, position: &Position) -> Result<()> {
+        if self.find(position).is_some() || !self.topics.is_matched(&position.topic) {
+            return Ok(());
+        }
+        let found = client::partitions_if_any(&self.consumer, &position.topic).map_err(|error| match error.kind() {
+            ErrorKind::Fatal => error.with_remedy(
+                "grant the permission and resume the pipeline; if the topic has been deleted, take a savepoint and \
+                 launch from it with a pattern that leaves the topic out",
+            ),
+            _ => error,
+        })?;
+        if found.is_some_and(|partitions| partitions.iter().any(|(id, _)| *id == position.partition)) {
+            let cause = format!("{position} exists, but was not listed");
+            return Err(Error::new(ErrorKind::Unavailable, cause).at(self.topics.kafka.to_string()));
+        }
+        Ok(())
+    }
+
+    /// Lets a replay go without the messages of a partition that is absent or whose topic has been replaced.
+    pub(super) fn skip_round(&self, position: &mut Position) -> Result<()> {
+        if position.skipped.is_some() {
+            return Ok(());
+        }
+        self.confirm_absence(position)?;
+        self.allow_deletion(position)?;
+        // A broker with old metadata answers as if the topic were deleted. Only its return tells the two apart.
+        position.skipped = Some(position.offset).filter(|_| self.topics.follows_pattern());
+        Ok(())
+    }
+
     /// Between two rounds: moves the positions past deleted and replaced topics, and appends those of new partitions.
     pub(super) fn follow_topics(&self, positions: &mut Vec<Position>, split: u32) -> Result<()> {
         let mut replaced = HashSet::new();
@@ -82,6 +114,9 @@ impl<'a> Survey<'a> {
             let listed = self.find(position);
             let is_deleted = listed.map_or(!position.is_absent, |_| self.consumer.finds_replaced(position));
             if is_deleted {
+                if position.stop.is_some() {
+                    self.confirm_absence(position)?;
+                }
                 self.allow_deletion(position)?;
                 if let Some(stop) = position.stop {
                     (position.offset, position.end) = (stop, stop);
@@ -89,6 +124,13 @@ impl<'a> Survey<'a> {
                     *position = self.topics.positions(&self.consumer, std::slice::from_ref(partition), true)?.remove(0);
                     replaced.insert(&partition.topic);
                 }
+            }
+            if let Some(first) = position.skipped.take_if(|_| listed.is_some()) {
+                let last = position.end - 1;
+                self.allow_gap(format!(
+                    "a replay has skipped the offsets {first} to {last} of {position}, which was hidden and is back"
+                ))?;
+                (position.offset, position.end) = (first, first);
             }
             position.is_absent = listed.is_none();
             if !position.is_absent {

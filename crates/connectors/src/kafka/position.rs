@@ -1,6 +1,7 @@
 //! The checkpoint of a Kafka split: a version byte, then its partitions as positional MessagePack.
 //!
-//! A second version byte and each partition's [`Origin`] follow. Readers of version 1 ignore them.
+//! A second version byte and each partition's [`Origin`] follow, and a third with each [`Position::skipped`]. Both parts
+//! are optional, and readers of version 1 ignore them.
 
 use crate::values::quoted;
 use keystead_stream::{Error, ErrorKind, Result};
@@ -10,6 +11,7 @@ use std::fmt;
 
 const VERSION: u8 = 1;
 const ORIGINS_VERSION: u8 = 2;
+const SKIPPED_VERSION: u8 = 3;
 
 /// Tells a topic from a later one of its name. Both parts are hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +37,9 @@ pub(super) struct Position {
     /// The cluster does not list the partition. Its offset is kept, since it may only be hidden for a while.
     #[serde(skip)]
     pub(super) is_absent: bool,
+    /// Where a replay began to go without this partition's messages, because their topic seemed to be deleted.
+    #[serde(skip)]
+    pub(super) skipped: Option<i64>,
 }
 
 impl Position {
@@ -76,6 +81,10 @@ pub(super) fn encode(positions: &[Position]) -> Result<Vec<u8>> {
         bytes.push(ORIGINS_VERSION);
         rmp_serde::encode::write(&mut bytes, &Vec::from_iter(positions.iter().map(|position| position.origin)))?;
     }
+    if positions.iter().any(|position| position.skipped.is_some()) {
+        bytes.push(SKIPPED_VERSION);
+        rmp_serde::encode::write(&mut bytes, &Vec::from_iter(positions.iter().map(|position| position.skipped)))?;
+    }
     Ok(bytes)
 }
 
@@ -83,9 +92,14 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Vec<Position>> {
     let read = || {
         let mut rest = bytes.strip_prefix(&[VERSION])?;
         let mut positions: Vec<Position> = rmp_serde::from_read(&mut rest).ok()?;
-        if let Some(origins) = rest.strip_prefix(&[ORIGINS_VERSION]) {
-            let origins: Vec<Option<Origin>> = rmp_serde::from_slice(origins).ok()?;
+        if let Some(part) = rest.strip_prefix(&[ORIGINS_VERSION]) {
+            rest = part;
+            let origins: Vec<Option<Origin>> = rmp_serde::from_read(&mut rest).ok()?;
             positions.iter_mut().zip(origins).for_each(|(position, origin)| position.origin = origin);
+        }
+        if let Some(part) = rest.strip_prefix(&[SKIPPED_VERSION]) {
+            let offsets: Vec<Option<i64>> = rmp_serde::from_slice(part).ok()?;
+            positions.iter_mut().zip(offsets).for_each(|(position, offset)| position.skipped = offset);
         }
         Some(positions)
     };
@@ -113,5 +127,10 @@ mod tests {
         assert_eq!(encode(&known).unwrap(), bytes);
         assert_eq!(decode(&bytes).unwrap(), known);
         assert_eq!(rmp_serde::from_slice::<Vec<Position>>(&bytes[1..]).unwrap(), positions, "as version 1 reads it");
+
+        let skipped = [Position { skipped: Some(2), ..known[0].clone() }];
+        let bytes = [&bytes[..], b"\x03\x91\x02"].concat();
+        assert_eq!(encode(&skipped).unwrap(), bytes);
+        assert_eq!(decode(&bytes).unwrap(), skipped);
     }
 }

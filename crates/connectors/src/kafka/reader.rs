@@ -56,7 +56,7 @@ impl KafkaReader {
         survey.forget_absent(&mut positions);
         let (is_replaying, mut buffers) = (positions.iter().any(|position| position.count > 0), Vec::new());
         if is_replaying {
-            buffers = replay::reload(&survey, &positions, topics.with_headers)?;
+            buffers = replay::reload(&survey, &mut positions, topics.with_headers)?;
         } else {
             survey.follow_topics(&mut positions, split)?;
         }

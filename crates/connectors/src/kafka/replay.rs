@@ -13,22 +13,23 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_millis(100);
 
 /// The messages of each partition. They are fewer than its count only where a gap is allowed.
-pub(super) fn reload(survey: &Survey<'_>, positions: &[Position], with_headers: bool) -> Result<Vec<Buffer>> {
+pub(super) fn reload(survey: &Survey<'_>, positions: &mut [Position], with_headers: bool) -> Result<Vec<Buffer>> {
     let mut ranges = survey.ranges(positions)?;
     let mut starts = Vec::new();
     for (position, range) in positions.iter().zip(&mut ranges) {
-        range.take_if(|_| survey.consumer.finds_replaced(position));
+        range.take_if(|_| survey.consumer.finds_replaced(position) || position.skipped.is_some());
         let usable =
             range.as_ref().filter(|it| position.count > 0 && it.start < position.end && position.end <= it.end);
         starts.push(usable.map(|range| range.start.max(position.offset)));
     }
     let buffers = fetch(&survey.consumer, positions, &starts, with_headers)?;
-    for ((position @ Position { offset, end, .. }, range), buffer) in positions.iter().zip(ranges).zip(&buffers) {
+    for ((position, range), buffer) in positions.iter_mut().zip(ranges).zip(&buffers) {
+        let Position { offset, end, .. } = *position;
         match range {
             _ if buffer.messages.len() == position.count => {}
-            None => survey.allow_deletion(position)?,
-            Some(range) if *offset < range.start || *end > range.end => {
-                survey.allow_gap(out_of_range(position, *offset, &range))?;
+            None => survey.skip_round(position)?,
+            Some(range) if offset < range.start || end > range.end => {
+                survey.allow_gap(out_of_range(position, offset, &range))?;
             }
             Some(_) => survey.allow_gap(format!(
                 "messages between the offsets {offset} and {end} of {position} were compacted away while being read"

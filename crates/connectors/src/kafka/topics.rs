@@ -7,7 +7,7 @@ use crate::options::invalid;
 use crate::values::{listed, quoted};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use rdkafka::consumer::Consumer as _;
-use rdkafka::{Offset, TopicPartitionList};
+use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -129,7 +129,19 @@ impl KafkaTopics {
 
     pub(super) fn connect(&self) -> Result<Consumer> {
         let topic = self.names.first().filter(|_| self.matches.is_none());
-        client::connect(&self.kafka, client::report_topic_ids, topic.map(String::as_str))
+        let adjust = |config: &mut ClientConfig| {
+            client::report_topic_ids(config);
+            // Asking for a deleted topic of a pattern must not create it.
+            if self.matches.is_some() {
+                config.set("allow.auto.create.topics", "false");
+            }
+        };
+        client::connect(&self.kafka, adjust, topic.map(String::as_str))
+    }
+
+    /// Whether there is a pattern, and it covers this topic.
+    pub(super) fn is_matched(&self, topic: &str) -> bool {
+        self.matches.as_ref().is_some_and(|matches| !topic.starts_with("__") && matches(topic))
     }
 
     /// Whether topics are expected to come and go.
@@ -140,10 +152,10 @@ impl KafkaTopics {
     /// The partitions of all splits.
     pub(super) fn partitions(&self, consumer: &Consumer) -> Result<Vec<Partition>> {
         let mut names = self.names.clone();
-        if let Some(matches) = &self.matches {
+        if self.matches.is_some() {
             let all = client::metadata(consumer, None)?;
             let all = all.topics().iter().map(|topic| topic.name());
-            names = all.filter(|name| !name.starts_with("__") && matches(name)).map(str::to_owned).collect();
+            names = all.filter(|name| self.is_matched(name)).map(str::to_owned).collect();
         }
         names.sort_unstable();
         names.dedup();

@@ -6,6 +6,8 @@ mod http;
 mod kafka;
 #[cfg(feature = "kafka")]
 mod kafka_faults;
+#[cfg(feature = "kafka")]
+mod kafka_hidden;
 #[cfg(feature = "kinesis")]
 mod kinesis;
 #[cfg(feature = "elasticsearch")]

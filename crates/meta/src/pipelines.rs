@@ -188,6 +188,12 @@ impl MetaView {
         })
     }
 
+    /// Whether a member's last report names a format version before this one. One that has only restarted or joined
+    /// does not count.
+    pub fn has_member_before(&self, version: u32) -> bool {
+        self.members.values().any(|member| (1..version).contains(&Capabilities::of(&member.row).version))
+    }
+
     /// The oldest format version that a peer of this grid may have.
     pub fn active_version(&self) -> u32 {
         self.grid.as_ref().map_or(1, |grid| grid.row.active_version)

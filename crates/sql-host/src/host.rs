@@ -9,6 +9,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::Backoff;
 use keystead_meta::catalog;
+use keystead_meta::pipelines::CONVERSIONS_VERSION;
 use keystead_node::{GridService, Node, Ports};
 use keystead_runtime::{PipelineService, PipelineState, Restore};
 use keystead_sql::data::{Column, Row};
@@ -167,6 +168,15 @@ impl Host for PeerHost {
 
     async fn saved(&self, savepoint: &str) -> session::Result<Option<Metadata>> {
         self.call(|node| async move { node.pipelines.savepoint_metadata(savepoint).await.map(Some) }).await
+    }
+
+    fn has_older_peers(&self) -> bool {
+        self.node().is_ok_and(|node| node.directory.view().has_member_before(CONVERSIONS_VERSION))
+    }
+
+    fn job_arguments(&self, name: &str) -> Option<serde_json::Value> {
+        let view = self.node().ok()?.directory.view();
+        view.extensions.pipelines.get(name).map(|pipeline| pipeline.row.arguments.clone())
     }
 
     fn lease(&self, name: &str) -> session::Result<Lease> {

@@ -79,6 +79,15 @@ fn the_first_launch_needs_every_member_to_be_new_in_its_current_incarnation() {
 }
 
 #[test]
+fn only_a_member_that_has_reported_an_earlier_version_is_older() {
+    let mut rows = Rows::founded(2);
+    assert!(!rows.view().has_member_before(CONVERSIONS_VERSION));
+    restart(&mut rows, 11, Some(&["k"]));
+    let is_older = [PIPELINES_VERSION, CONVERSIONS_VERSION].map(|version| rows.view().has_member_before(version));
+    assert_eq!(is_older, [false, true]);
+}
+
+#[test]
 fn ids_are_never_issued_twice_and_only_members_with_the_code_lead() {
     let mut rows = Rows::founded(2);
     restart(&mut rows, 11, Some(&["k"]));

@@ -11,7 +11,7 @@ use crate::data::{Column, SqlType};
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
 use crate::operators::{self, Built};
-use crate::plan::{FORMAT, Op, Plan, Scan};
+use crate::plan::{EXTENDED_FORMAT, FORMAT, Op, Plan, Scan};
 use crate::tables;
 use keystead_stream::engine::{self, Code, Dataflow, Graph, Role, Routing, StateSpec};
 use keystead_stream::{Error, ErrorKind, KeyFormat, Result};
@@ -70,9 +70,9 @@ fn invalid(cause: impl Into<String>) -> Error {
 }
 
 fn check(plan: &Plan) -> Result<()> {
-    if plan.format != FORMAT {
-        return Err(invalid(format!("the plan has format {}, and this version runs format {FORMAT}", plan.format))
-            .with_remedy("upgrade this peer"));
+    if !(FORMAT..=EXTENDED_FORMAT).contains(&plan.format) {
+        let cause = format!("the plan has format {}, and this version runs those up to {EXTENDED_FORMAT}", plan.format);
+        return Err(invalid(cause).with_remedy("upgrade this peer"));
     }
     for (at, node) in plan.nodes.iter().enumerate() {
         let has_inputs = match node.op {

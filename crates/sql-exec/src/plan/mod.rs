@@ -12,11 +12,13 @@ use serde::{Deserialize, Serialize};
 
 /// The version of the plan's stored form.
 pub const FORMAT: u32 = 1;
+/// The same form, with options of tables that 0.1.1 would ignore. Its peers refuse this version, and so do not lead.
+pub const EXTENDED_FORMAT: u32 = 2;
 
 /// A graph of relational operators.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// [`FORMAT`] when it was planned.
+    /// [`FORMAT`], or [`EXTENDED_FORMAT`] if it needs that.
     pub format: u32,
     /// The nodes, inputs before their consumers. A node may have several consumers.
     pub nodes: Vec<Node>,

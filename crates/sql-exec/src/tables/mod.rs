@@ -11,7 +11,11 @@ mod normalize;
 mod options;
 mod sink;
 mod source;
+#[doc(hidden)]
+pub mod upgrades;
 mod upserts;
+#[doc(hidden)]
+pub mod writers;
 
 pub use connectors::keystead::MapFormat;
 #[cfg(any(test, feature = "test-util"))]

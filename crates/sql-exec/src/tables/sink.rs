@@ -3,7 +3,7 @@
 //! Rows are encoded where they are produced, so one that cannot be written follows the error policy.
 
 use super::upserts::{self, Duplicates, Materializer};
-use super::{Table, connectors};
+use super::{Table, connectors, writers};
 use crate::data::Value;
 use crate::expr::Expr;
 use crate::plan::{Op, Plan};
@@ -104,7 +104,8 @@ pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool) -> Result<Sink> {
     let pass = |routing| (routing, stage(&uid, "gathers the output", &[], || Box::new(Pass)));
     let front = match &mode {
         Mode::Multiset => {
-            let create = || -> Box<dyn Operator> { Box::new(Duplicates::new()) };
+            let writer = writers::id(table).map(str::to_owned);
+            let create = move || -> Box<dyn Operator> { Box::new(Duplicates::new(writer.as_deref())) };
             Some((Routing::Keyed, stage(&uid, "numbers equal rows", &Duplicates::STATES, create)))
         }
         Mode::Upserts(_) if materializes => {
@@ -191,7 +192,12 @@ fn uid(plan: &Plan, node: usize, table: &Table) -> String {
     }
 }
 
-fn stage(sink: &str, label: &str, states: &[(&str, &str)], create: fn() -> Box<dyn Operator>) -> (Node, Code) {
+fn stage(
+    sink: &str,
+    label: &str,
+    states: &[(&str, &str)],
+    create: impl Fn() -> Box<dyn Operator> + Send + Sync + 'static,
+) -> (Node, Code) {
     let spec = |(name, kind): &(&str, &str)| StateSpec {
         name: (*name).to_owned(),
         kind: (*kind).to_owned(),

@@ -184,16 +184,18 @@ impl Operator for Materializer {
     }
 }
 
-/// Gives the n-th of equal rows the key `{hash}-n`. The braces keep that key in this partition.
+/// Gives the n-th of equal rows the key `{hash}-n-writer`, or `{hash}-n` if the insert has no [id](super::writers).
+/// The braces keep that key in this partition.
 pub(super) struct Duplicates {
     counts: Cache<u64>,
+    suffix: String,
 }
 
 impl Duplicates {
     pub(super) const STATES: [(&str, &str); 1] = [("counts", "sql-duplicates/1")];
 
-    pub(super) fn new() -> Self {
-        Duplicates { counts: Cache::new(StateId(0)) }
+    pub(super) fn new(writer: Option<&str>) -> Self {
+        Duplicates { counts: Cache::new(StateId(0)), suffix: writer.map(|id| format!("-{id}")).unwrap_or_default() }
     }
 }
 
@@ -208,7 +210,7 @@ impl Operator for Duplicates {
         *entry = Some(count).filter(|count| *count > 0);
         cx.output().emit_with(0, kind, record.time, |key, payload| {
             payload.extend_from_slice(record.payload);
-            Ok(write!(key, "{{{}}}-{number}", record.scope.key.escape_ascii())?)
+            Ok(write!(key, "{{{}}}-{number}{}", record.scope.key.escape_ascii(), self.suffix)?)
         })
     }
 

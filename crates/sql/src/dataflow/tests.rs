@@ -149,5 +149,5 @@ fn a_stored_plan_of_format_1_runs_with_the_same_uids() {
     assert_eq!(rows, [[Value::Text("k1".into()), Value::Decimal(45)]]);
     let stored: serde_json::Value = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
     assert_eq!(serde_json::to_value(&plan).unwrap(), stored);
-    assert!(build(&Plan { format: 2, ..plan }, &Functions::new()).is_err());
+    assert!(build(&Plan { format: 3, ..plan }, &Functions::new()).is_err());
 }

@@ -1,9 +1,10 @@
 //! The settings of `SET` that affect plans.
 
 use super::changelogs;
-use crate::plan::{FORMAT, Frame, Node, Op, Plan, Scan};
+use crate::plan::{Frame, Node, Op, Plan, Scan};
 use crate::syntax::{refuse, unknown};
-use crate::tables::{Table, changelog};
+use crate::tables::writers::Writers;
+use crate::tables::{changelog, upgrades};
 use keystead_stream::Result;
 use keystead_stream::engine::ErrorPolicy;
 use std::collections::BTreeMap;
@@ -47,21 +48,21 @@ pub struct Settings {
     written: BTreeMap<&'static str, String>,
     /// The chains of `OVER` frames in a saved plan.
     pub(super) frames: Vec<Vec<Frame>>,
-    /// Whether a saved plan skipped JSON arrays.
+    /// Whether tables that ignore errors skip JSON arrays, as in the plans of 0.1.1.
     skips_arrays: bool,
-}
-
-/// Without this option, a table that ignores errors skips JSON arrays, as the plans of 0.1.1 do. Reading them changes
-/// the numbers of events, by which a replay drops duplicates.
-fn missing_array_option(table: &Table) -> Option<String> {
-    let ignores_errors = |prefix: &&str| table.options.contains_key(&format!("{prefix}.ignore-parse-errors"));
-    let prefix = ["json", "value.json"].into_iter().find(ignores_errors)?;
-    Some(format!("{prefix}.read-arrays")).filter(|name| !table.options.contains_key(name))
+    pub(crate) writers: Writers,
 }
 
 impl Settings {
+    /// Leaves out what peers of 0.1.1 would ignore, so that a job has one result whichever peer runs it.
+    pub(crate) fn suit_older_peers(&mut self) {
+        (self.skips_arrays, self.writers.seed) = (true, None);
+    }
+
     /// Makes the choices that a saved plan made, so that its state fits.
     pub(crate) fn follow(&mut self, saved: &Plan) {
+        self.skips_arrays = upgrades::has_array_options(&saved.nodes).map_or(self.skips_arrays, |has| !has);
+        self.writers.follow(saved);
         let has_marks =
             saved.nodes.iter().any(|node| matches!(&node.op, Op::Scan(scan) if changelog::is_marked(&scan.table)));
         for node in &saved.nodes {
@@ -70,7 +71,6 @@ impl Settings {
                 Op::Over(over) => chain.push(over.frame),
                 Op::Calc { .. } => {}
                 Op::Scan(Scan { table, .. }) => {
-                    self.skips_arrays |= missing_array_option(table).is_some();
                     if changelog::is_captured(table) && !has_marks {
                         self.written.entry(CDC_DUPLICATES).or_insert_with(|| "false".to_owned());
                     }
@@ -140,7 +140,7 @@ impl Settings {
         let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
         for node in &mut nodes {
             if let (Op::Scan(Scan { table, .. }), false) = (&mut node.op, self.skips_arrays) {
-                table.options.extend(missing_array_option(table).map(|name| (name, "true".to_owned())));
+                upgrades::add_array_option(table);
             }
             if let (Op::Scan(scan @ Scan { watermark: Some(_), .. }), Some(ms)) = (&mut node.op, idle_ms) {
                 scan.table.options.entry("scan.watermark.idle-timeout".to_owned()).or_insert(format!("{ms} ms"));
@@ -149,7 +149,8 @@ impl Settings {
         if self.written.get(CDC_DUPLICATES).is_none_or(|is_on| is_on == "true") {
             nodes = changelogs::normalize(nodes);
         }
-        Plan { format: FORMAT, nodes, state_ttl_ms: self.state_ttl_ms, on_error: self.on_error }
+        self.writers.assign(&mut nodes);
+        Plan { format: upgrades::format(&nodes), nodes, state_ttl_ms: self.state_ttl_ms, on_error: self.on_error }
     }
 
     /// The settings and their values.

@@ -6,6 +6,7 @@ use super::{Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Result, S
 use crate::data::{Column, Row, Value};
 use crate::dataflow::RESULT;
 use crate::plan::Plan;
+use crate::syntax::on_large_stack;
 use crate::tables::Table;
 use bytes::Bytes;
 use keystead_stream::ErrorKind;
@@ -111,6 +112,16 @@ impl Guard {
 
     pub(super) fn random(&self) -> u64 {
         self.host.random()
+    }
+
+    pub(super) fn has_older_peers(&self) -> bool {
+        self.host.has_older_peers()
+    }
+
+    /// The plan of a job, if there is one that the caller may launch.
+    pub(super) fn plan_of_job(&self, name: &str) -> Option<Plan> {
+        let arguments = self.host.job_arguments(name).filter(|_| self.allows(Role::Admin, &pipeline(name)))?;
+        on_large_stack(|| job::plan_of(&arguments)).ok()
     }
 
     pub(crate) fn partitions(&self) -> Result<u32> {

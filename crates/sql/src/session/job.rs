@@ -6,7 +6,7 @@
 use super::engine::STACK_BYTES;
 use crate::dataflow;
 use crate::functions::Functions;
-use crate::plan::{FORMAT, Op, Plan};
+use crate::plan::{EXTENDED_FORMAT, FORMAT, Op, Plan};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
@@ -59,11 +59,11 @@ pub fn arguments(plan: &Plan, owner: Option<&str>) -> Result<Json> {
     Ok(arguments)
 }
 
-fn plan_of(arguments: &Json) -> Result<Plan> {
+pub(super) fn plan_of(arguments: &Json) -> Result<Plan> {
     let unpack = || {
         let (deflated, mut packed) = (BASE64_STANDARD.decode(arguments.get(PLAN)?.as_str()?).ok()?, Vec::new());
         DeflateDecoder::new(&deflated[..]).take(MAX_PLAN_BYTES as u64).read_to_end(&mut packed).ok()?;
-        rmp_serde::from_slice(&packed).ok().filter(|plan: &Plan| plan.format == FORMAT)
+        rmp_serde::from_slice(&packed).ok().filter(|plan: &Plan| (FORMAT..=EXTENDED_FORMAT).contains(&plan.format))
     };
     unpack().ok_or_else(|| {
         Error::new(ErrorKind::Invalid, "the arguments hold no SQL plan that this peer can read")

@@ -80,19 +80,25 @@ impl Session {
         parameters: &[Parameter],
     ) -> Result<(Permitted, Option<Savepoint>)> {
         let plan = self.plan(statement, objects, parameters)?;
-        match if is_constant(&plan) { None } else { self.recovery(Output::Tables).await? } {
-            None => Ok((plan, None)),
-            savepoint => Ok((self.plan_from(savepoint.as_ref(), statement, objects, parameters)?, savepoint)),
+        if is_constant(&plan) {
+            return Ok((plan, None));
         }
+        let savepoint = self.recovery(Output::Tables).await?;
+        let launched = self.state.planning()?.name.and_then(|name| self.shared.host.plan_of_job(&plain(&name)));
+        if savepoint.is_none() && launched.is_none() {
+            return Ok((plan, None));
+        }
+        Ok((self.plan_beside(launched.as_ref(), savepoint.as_ref(), statement, objects, parameters)?, savepoint))
     }
 
     pub(super) async fn insert(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
         let (plan, savepoint) = self.plan_inserts(statement, &self.objects().await?, parameters).await?;
-        let warnings = self.check_restore(savepoint.as_ref(), &plan)?;
+        let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
+        warnings.extend(self.upgrade_warnings(&plan.nodes));
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
         if is_constant(&plan) {
-            return host.launch_temporary(&plan).await?.complete().await.map(|()| done);
+            return host.launch_temporary(&plan).await?.complete().await.map(|()| Outcome { warnings, ..done });
         }
         let name = self.state.planning()?.name.as_deref().map(plain).unwrap_or_else(|| {
             let mut tables =

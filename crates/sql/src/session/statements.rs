@@ -9,8 +9,10 @@ use super::{Error, Outcome, Result, Rows, Shared};
 use crate::batch::{self, Batch};
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, SqlType};
+use crate::plan::{Node, Plan};
 use crate::planner::{self, Parameter};
 use crate::syntax::{Query, Statement};
+use crate::tables::upgrades;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -47,10 +49,9 @@ impl Session {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
                 if is_streaming(query, &objects.catalog)? {
-                    return Ok(Outcome::with_rows(
-                        "SELECT",
-                        self.stream(self.plan(statement, &objects, parameters)?).await?,
-                    ));
+                    let plan = self.plan(statement, &objects, parameters)?;
+                    let warnings = self.upgrade_warnings(&plan.nodes);
+                    return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
                 }
                 let rows = self.batch(query, &objects).await?.run(query, parameters).await?;
                 Ok(Outcome {
@@ -151,12 +152,42 @@ impl Session {
         objects: &Objects,
         parameters: &[Parameter],
     ) -> Result<Permitted> {
-        let (mut settings, functions) = (self.state.planning()?, &self.shared.functions);
-        if let Some((_, saved)) = savepoint.and_then(|savepoint| savepoint.job.as_ref()) {
-            settings.follow(saved);
+        self.plan_beside(None, savepoint, statement, objects, parameters)
+    }
+
+    /// As [`Session::plan_from`], for a job whose name is that of `launched`. Repeating a launch is no error if it
+    /// gives the same plan.
+    pub(super) fn plan_beside(
+        &self,
+        launched: Option<&Plan>,
+        savepoint: Option<&Savepoint>,
+        statement: &Statement,
+        objects: &Objects,
+        parameters: &[Parameter],
+    ) -> Result<Permitted> {
+        let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &self.shared.functions);
+        settings.writers.seed = Some(host.random());
+        if host.has_older_peers() {
+            settings.suit_older_peers();
         }
-        let plan = planner::plan(statement, &objects.catalog, &settings, functions, parameters)?;
-        self.shared.host.permit(plan, |table| objects.is_stored(table))
+        let saved = savepoint.and_then(|savepoint| Some((savepoint.job.as_ref()?, savepoint.options)));
+        if let Some(earlier) = saved.map(|((_, plan), _)| plan).or(launched) {
+            settings.follow(earlier);
+            settings.writers.follow(launched.unwrap_or(earlier));
+        }
+        let mut plan = planner::plan(statement, &objects.catalog, &settings, functions, parameters)?;
+        if let Some(((metadata, saved), options)) = saved.filter(|_| launched.is_none()) {
+            settings.writers.match_state(&mut plan, (metadata, saved), options, functions)?;
+        }
+        host.permit(plan, |table| objects.is_stored(table))
+    }
+
+    /// What a job does as 0.1.1 does, because a member has not been upgraded.
+    pub(super) fn upgrade_warnings(&self, nodes: &[Node]) -> Vec<String> {
+        let shortcomings = upgrades::shortcomings(nodes).into_iter().filter(|_| self.shared.host.has_older_peers());
+        shortcomings
+            .map(|what| format!("a peer still runs 0.1.1, so this job {what}, even after the upgrade"))
+            .collect()
     }
 
     pub(super) async fn batch(&self, query: &Query, objects: &Objects) -> Result<Batch> {

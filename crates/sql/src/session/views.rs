@@ -129,7 +129,9 @@ impl Session {
         if let Some((cause, remedy)) = obstacle {
             return Err(Error::invalid(cause, remedy).at(create.name.location()));
         }
-        let warnings = self.check_restore(savepoint.as_ref(), &plan)?;
+        let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
+        // No other insert writes the view's map.
+        warnings.extend(self.upgrade_warnings(&plan.nodes[..plan.nodes.len() - 1]));
         let plan = self.probed(plan).await?;
         // The definition comes first, so that DROP can clean up after a failure at any later point.
         host.replace_object(name, before, Some(&definition)).await?;

@@ -5,8 +5,11 @@ mod cloud;
 mod definitions;
 mod files;
 mod json;
+mod launches;
 mod maps;
 mod servers;
+mod upgrades;
+mod writers;
 
 use crate::catalog::Catalog;
 use crate::data::text::to_text;
@@ -21,9 +24,12 @@ use keystead_stream::testing::{Harness, Setup};
 
 /// The plan of a script's last statement.
 fn plan(script: &str) -> Result<Plan> {
+    plan_with(script, Settings::default())
+}
+
+fn plan_with(script: &str, mut settings: Settings) -> Result<Plan> {
     let (mut catalog, functions, mut statements) = (Catalog::default(), Functions::new(), syntax::parse(script)?);
     let last = statements.pop().unwrap();
-    let mut settings = Settings::default();
     for statement in statements {
         if let Statement::Set(Some((key, value))) = &statement {
             settings.set(key, value)?;

@@ -1,0 +1,48 @@
+//! The options that the planner gives to tables and that peers of 0.1.1 ignore.
+//!
+//! A plan has them only if no such peer is a member. Its format then keeps one that comes back from running it.
+
+use super::{Table, writers};
+use crate::plan::{EXTENDED_FORMAT, FORMAT, Node, Op};
+
+/// The option that lets a table which ignores errors read JSON arrays, and its value. Without it the table skips them,
+/// as 0.1.1 does. Reading them changes the numbers of events, by which a replay drops duplicates.
+fn array_option(table: &Table) -> Option<(String, Option<bool>)> {
+    let flag = |name: &str| table.flag(name).ok().flatten();
+    let ignores_errors = |prefix: &&str| flag(&format!("{prefix}.ignore-parse-errors")) == Some(true);
+    let name = format!("{}.read-arrays", ["json", "value.json"].into_iter().find(ignores_errors)?);
+    let value = flag(&name);
+    Some((name, value))
+}
+
+fn scanned(nodes: &[Node]) -> impl Iterator<Item = &Table> {
+    nodes.iter().filter_map(|node| if let Op::Scan(scan) = &node.op { Some(&scan.table) } else { None })
+}
+
+/// Whether the scans that ignore errors have the option for arrays; `None` if there is no such scan.
+pub fn has_array_options(nodes: &[Node]) -> Option<bool> {
+    scanned(nodes).filter_map(array_option).map(|(_, value)| value.is_some()).min()
+}
+
+/// Lets a table read arrays, unless it says otherwise.
+pub fn add_array_option(table: &mut Table) {
+    if let Some((name, None)) = array_option(table) {
+        table.options.insert(name, "true".to_owned());
+    }
+}
+
+/// The oldest format whose peers give these nodes their meaning.
+pub fn format(nodes: &[Node]) -> u32 {
+    let reads_arrays = scanned(nodes).filter_map(array_option).any(|(_, value)| value == Some(true));
+    if reads_arrays || writers::all(nodes).any(|writer| writer.id.is_some()) { EXTENDED_FORMAT } else { FORMAT }
+}
+
+/// What a plan does differently because it lacks these options.
+pub fn shortcomings(nodes: &[Node]) -> Vec<String> {
+    let skipping = scanned(nodes).filter(|table| matches!(array_option(table), Some((_, None))));
+    let anonymous = writers::all(nodes).filter(|writer| writer.id.is_none());
+    let mut all: Vec<String> = skipping.map(|table| format!("skips the JSON arrays in {}", table.name)).collect();
+    all.extend(anonymous.map(|writer| format!("may overwrite equal rows of other inserts into {}", writer.map)));
+    all.dedup();
+    all
+}

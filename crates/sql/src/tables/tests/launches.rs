@@ -1,0 +1,165 @@
+//! What a session launches for an insert into a map without a primary key.
+
+use crate::data::{Column, Row};
+use crate::functions::Functions;
+use crate::session::{
+    Caller, DEFAULT_MEMORY_BYTES, Engine, Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Reply, Request,
+    Resource, Result, Role, Source,
+};
+use bytes::Bytes;
+use futures::TryStreamExt;
+use parking_lot::Mutex;
+use serde_json::Value as Json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+/// Runs the insert as the job `load`. Returns its arguments, and whether there was a warning about the upgrade.
+async fn launch(grid: &Arc<Grid>) -> (Json, bool) {
+    let script = "CREATE TEMPORARY TABLE s (n INT) WITH ('connector' = 'datagen');
+        CREATE TEMPORARY TABLE m (n INT) WITH ('connector' = 'keystead');
+        SET 'pipeline.name' = 'load'; INSERT INTO m SELECT * FROM s";
+    let engine = Engine::new(grid.clone(), Functions::default(), DEFAULT_MEMORY_BYTES);
+    let request = Request { script: script.to_owned(), ..Request::default() };
+    let replies: Vec<Reply> = engine.run(request, Arc::new(Admin)).unwrap().try_collect().await.unwrap();
+    let warns =
+        |reply: &Reply| matches!(reply, Reply::Start(start) if start.session.iter().any(|it| it.contains("0.1.1")));
+    (grid.job.lock().clone().unwrap(), replies.iter().any(warns))
+}
+
+#[tokio::test]
+async fn a_repeated_launch_has_the_same_plan_and_a_later_job_of_that_name_has_another() {
+    let grid = Arc::new(Grid::default());
+    let first = launch(&grid).await;
+    assert_eq!(launch(&grid).await, first);
+    grid.job.lock().take();
+    assert_ne!(launch(&grid).await, first);
+}
+
+#[tokio::test]
+async fn a_launch_beside_older_peers_warns_and_can_be_repeated_after_the_upgrade() {
+    let grid = Arc::new(Grid { has_older_peers: true.into(), ..Grid::default() });
+    let (arguments, warns) = launch(&grid).await;
+    assert!(warns);
+    grid.has_older_peers.store(false, Relaxed);
+    assert_eq!(launch(&grid).await, (arguments, false));
+}
+
+/// Keeps the arguments of the last launch.
+#[derive(Default)]
+struct Grid {
+    job: Mutex<Option<Json>>,
+    has_older_peers: AtomicBool,
+    random: AtomicU64,
+}
+
+#[async_trait::async_trait]
+impl Host for Grid {
+    fn now_ms(&self) -> u64 {
+        0
+    }
+
+    fn random(&self) -> u64 {
+        self.random.fetch_add(1, Relaxed)
+    }
+
+    async fn objects(&self) -> Result<BTreeMap<String, String>> {
+        Ok(BTreeMap::new())
+    }
+
+    async fn launch(&self, _: &str, arguments: Json) -> Result<()> {
+        *self.job.lock() = Some(arguments);
+        Ok(())
+    }
+
+    fn has_older_peers(&self) -> bool {
+        self.has_older_peers.load(Relaxed)
+    }
+
+    fn job_arguments(&self, _: &str) -> Option<Json> {
+        self.job.lock().clone()
+    }
+
+    fn lease(&self, _: &str) -> Result<Lease> {
+        unreachable!()
+    }
+
+    fn partitions(&self) -> Result<u32> {
+        unreachable!()
+    }
+
+    async fn replace_object(&self, _: &str, _: Option<&str>, _: Option<&str>) -> Result<()> {
+        unreachable!()
+    }
+
+    async fn restore(&self, _: &str, _: Json, _: &str, _: bool) -> Result<()> {
+        unreachable!()
+    }
+
+    async fn jobs(&self) -> Result<Vec<Job>> {
+        unreachable!()
+    }
+
+    async fn finished(&self, _: &str) -> Result<()> {
+        unreachable!()
+    }
+
+    async fn cancel(&self, _: &str) -> Result<()> {
+        unreachable!()
+    }
+
+    async fn savepoint(&self, _: &str, _: Option<&str>, _: bool) -> Result<String> {
+        unreachable!()
+    }
+
+    async fn poll(&self, _: &str, _: &str, _: Option<Bytes>) -> Result<Outputs> {
+        unreachable!()
+    }
+
+    async fn acknowledge(&self, _: &str, _: &str, _: Bytes) -> Result<()> {
+        unreachable!()
+    }
+
+    async fn maps(&self) -> Result<Vec<MapInfo>> {
+        unreachable!()
+    }
+
+    async fn drop_map(&self, _: &str) -> Result<()> {
+        unreachable!()
+    }
+
+    async fn get(&self, _: &Source, _: Bytes) -> Result<Option<Entry>> {
+        unreachable!()
+    }
+
+    async fn scan(&self, _: &Source, _: Option<Bytes>, _: usize) -> Result<Entries> {
+        unreachable!()
+    }
+
+    async fn step(&self, _: u32, _: Bytes, _: Option<Bytes>) -> Result<(Bytes, Option<Bytes>)> {
+        unreachable!()
+    }
+
+    async fn system_table(&self, _: &str) -> Result<(Vec<Column>, Vec<Row>)> {
+        unreachable!()
+    }
+}
+
+struct Admin;
+
+#[async_trait::async_trait]
+impl Caller for Admin {
+    fn check(&self, _: Role, _: &Resource) -> Result<()> {
+        Ok(())
+    }
+
+    fn allows(&self, _: Role, _: &Resource) -> bool {
+        true
+    }
+
+    async fn revoked(&self) -> Error {
+        std::future::pending().await
+    }
+
+    fn audit(&self, _: &str, _: &str, _: Result<(), &Error>) {}
+}

@@ -3,9 +3,10 @@
 //! The embedder owns the allocator, so memory is counted where it can multiply, if possible before it is allocated.
 //! The functions here work on the budget that the thread runs under. Outside of a statement, as in a pipeline, each
 //! thread has one of its own that is empty between rows, so whether a row fits depends on that row alone.
+//!
+//! The budget is for what a statement multiplies. Batches of rows may take more, in proportion to the tables it reads.
 
 pub mod size;
-pub mod steps;
 
 use crate::data::Value;
 use arrow::array::{Array, ArrayRef};
@@ -14,13 +15,16 @@ use keystead_stream::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The memory of a statement, unless the peer gives its queries more.
 pub const MEMORY_BYTES: usize = 256 << 20;
-/// One value may take this fraction of the memory, because evaluation and encoding copy it.
+/// One string or encoded row may take this fraction of the memory, because evaluation and encoding copy it.
 const VALUE_SHARE: usize = 4;
+/// Batches may hold so many times what was read from tables: the columns, computed ones, and the results of `OVER`.
+const TABLE_COPIES: usize = 4;
 /// Smaller values and arrays are not counted, which keeps ordinary rows off the lock.
 const SMALL_VALUE_BYTES: usize = 1 << 10;
 const SMALL_ARRAY_BYTES: usize = 16 << 10;
@@ -43,7 +47,12 @@ pub struct Budget {
 struct Account {
     limit: usize,
     used: usize,
-    /// Arrays that count until their last owner drops them.
+    /// What batches take. Only the part beyond `for_tables` counts towards the limit.
+    rows: usize,
+    for_tables: usize,
+    /// For each table, the most bytes that one scan has read.
+    tables: BTreeMap<String, usize>,
+    /// Arrays that count as rows until their last owner drops them.
     arrays: Vec<(Weak<dyn Array>, usize)>,
     planning_limit: Duration,
     planned: Duration,
@@ -100,20 +109,26 @@ impl Budget {
 }
 
 impl Account {
-    fn take(&mut self, bytes: usize) -> Result<()> {
-        if bytes > self.limit - self.used {
+    /// Counts bytes of values and of rows.
+    fn take(&mut self, bytes: usize, rows: usize) -> Result<()> {
+        let fits = |account: &Account| {
+            let excess = account.rows.saturating_add(rows).saturating_sub(account.for_tables);
+            account.used.saturating_add(bytes).saturating_add(excess) <= account.limit
+        };
+        if !fits(self) {
             self.forget_dropped_arrays();
         }
-        if bytes > self.limit - self.used {
+        if !fits(self) {
             return Err(too_large(format!("the statement exceeds its memory budget of {} MiB", self.limit >> 20)));
         }
         self.used += bytes;
+        self.rows += rows;
         Ok(())
     }
 
     fn forget_dropped_arrays(&mut self) {
         let dropped = self.arrays.extract_if(.., |(array, _)| array.strong_count() == 0);
-        self.used -= dropped.map(|(_, bytes)| bytes).sum::<usize>();
+        self.rows -= dropped.map(|(_, bytes)| bytes).sum::<usize>();
     }
 
     fn check_time(&self) -> Result<()> {
@@ -151,20 +166,33 @@ pub struct Held(Option<Share>);
 struct Share {
     account: Arc<Mutex<Account>>,
     bytes: usize,
+    rows: usize,
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.account.lock().used -= self.bytes;
+        let mut account = self.account.lock();
+        account.used -= self.bytes;
+        account.rows -= self.rows;
     }
 }
 
 impl Held {
     /// Counts more bytes.
     pub fn add(&mut self, bytes: usize) -> Result<()> {
-        let share = self.0.get_or_insert_with(|| Share { account: account(), bytes: 0 });
-        share.account.lock().take(bytes)?;
+        self.take(bytes, 0)
+    }
+
+    /// Counts bytes of batches, which may come from tables.
+    pub fn add_rows(&mut self, bytes: usize) -> Result<()> {
+        self.take(0, bytes)
+    }
+
+    fn take(&mut self, bytes: usize, rows: usize) -> Result<()> {
+        let share = self.0.get_or_insert_with(|| Share { account: account(), bytes: 0, rows: 0 });
+        share.account.lock().take(bytes, rows)?;
         share.bytes += bytes;
+        share.rows += rows;
         Ok(())
     }
 
@@ -173,6 +201,7 @@ impl Held {
     pub(crate) fn add_value(&mut self, value: &Value) -> Result<()> {
         match size::of_value(value) {
             ..SMALL_VALUE_BYTES => Ok(()),
+            bytes if matches!(value, Value::List(_)) => self.add(bytes),
             bytes => fits_one_value(bytes).and_then(|()| self.add(bytes)),
         }
     }
@@ -194,9 +223,19 @@ pub fn check() -> Result<()> {
     })
 }
 
-/// Whether the thread works for a statement, and not for a job.
-pub(crate) fn has_statement() -> bool {
-    SCOPE.with_borrow(Option::is_some)
+/// The bytes of the thread's budget.
+pub fn limit() -> usize {
+    account().lock().limit
+}
+
+/// Makes room for the rows of a table, of which one scan has read so many bytes by now. Further scans add none.
+pub fn allow_table(name: &str, bytes: usize) {
+    let Some(budget) = entered() else { return };
+    let mut account = budget.account.lock();
+    let most = account.tables.entry(name.to_owned()).or_default();
+    let more = bytes.saturating_sub(*most);
+    *most += more;
+    account.for_tables += TABLE_COPIES * more;
 }
 
 /// Whether the thread is inside [`Budget::plan`].
@@ -215,7 +254,7 @@ pub fn fits(bytes: usize) -> Result<()> {
     if bytes < SMALL_VALUE_BYTES { Ok(()) } else { Held::default().add(bytes) }
 }
 
-/// Fails unless one value may have so many bytes.
+/// Fails unless one string or encoded row may have so many bytes.
 #[inline]
 pub fn fits_one_value(bytes: usize) -> Result<()> {
     if bytes < MEMORY_BYTES / VALUE_SHARE {
@@ -231,18 +270,27 @@ pub fn fits_one_value(bytes: usize) -> Result<()> {
 
 /// Fails unless each row of an array may become a [`Value`], which can take far more memory.
 pub fn fits_as_values(array: &dyn Array) -> Result<()> {
-    fits_one_value(size::as_values(array, 0..array.len()))
-        .or_else(|_| (0..array.len()).try_for_each(|row| fits_one_value(size::as_values(array, row..row + 1))))
+    fits(size::as_values(array, 0..array.len()))
+        .or_else(|_| (0..array.len()).try_for_each(|row| fits(size::as_values(array, row..row + 1))))
 }
 
 /// Counts bytes until the innermost [`Budget::run`] or [`Budget::plan`] returns.
 pub fn charge(bytes: usize) -> Result<()> {
+    charge_scope(bytes, 0)
+}
+
+/// As [`charge`], for bytes of batches.
+pub fn charge_rows(bytes: usize) -> Result<()> {
+    charge_scope(0, bytes)
+}
+
+fn charge_scope(bytes: usize, rows: usize) -> Result<()> {
     let charged = SCOPE.with_borrow_mut(|scope| {
         let Scope { budget, charged, .. } = scope.as_mut()?;
-        charged.0.get_or_insert_with(|| Share { account: budget.account.clone(), bytes: 0 });
-        Some(charged.add(bytes))
+        charged.0.get_or_insert_with(|| Share { account: budget.account.clone(), bytes: 0, rows: 0 });
+        Some(charged.take(bytes, rows))
     });
-    charged.unwrap_or_else(|| fits(bytes))
+    charged.unwrap_or_else(|| fits(bytes.saturating_add(rows)))
 }
 
 /// Counts an array for as long as it lives.
@@ -255,7 +303,7 @@ pub fn track(array: ArrayRef) -> Result<ArrayRef> {
     let (mut account, tracked) = (budget.account.lock(), Arc::downgrade(&array));
     account.forget_dropped_arrays();
     if !account.arrays.iter().any(|(other, _)| other.ptr_eq(&tracked)) {
-        account.take(bytes)?;
+        account.take(0, bytes)?;
         account.arrays.push((tracked, bytes));
     }
     Ok(array)
@@ -281,6 +329,17 @@ mod tests {
             assert!(fits(most).is_err() && fits(usize::MAX).is_err());
         });
         assert_eq!(budget.run(|| fits(100_000)), Ok(()));
+    }
+
+    #[test]
+    fn a_table_makes_room_once_and_only_for_rows() {
+        Budget::new(100_000).run(|| {
+            allow_table("t", 50_000);
+            allow_table("t", 40_000);
+            assert!(fits(100_001).is_err());
+            charge_rows(290_000).unwrap();
+            assert!(fits(10_000).is_ok() && fits(10_001).is_err() && charge_rows(10_001).is_err());
+        });
     }
 
     #[test]

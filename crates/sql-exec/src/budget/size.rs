@@ -58,9 +58,19 @@ pub fn of_rows(columns: &[ArrayRef], rows: Range<usize>) -> usize {
 
 /// The bytes of the largest row.
 pub fn of_widest_row(columns: &[ArrayRef]) -> usize {
-    let is_fixed = columns.iter().all(|column| column.data_type().is_primitive());
+    let is_fixed =
+        columns.iter().all(|column| column.data_type().is_primitive() || *column.data_type() == DataType::Boolean);
     let rows = columns.first().map_or(0, |column| if is_fixed { column.len().min(1) } else { column.len() });
     (0..rows).map(|row| of_rows(columns, row..row + 1)).max().unwrap_or(0)
+}
+
+/// The sum of each column's largest cell. It is at least [`of_widest_row`], and quicker to find.
+pub fn of_widest_cells(columns: &[ArrayRef]) -> usize {
+    let widest = |column: &ArrayRef| match column.as_string_opt::<i32>() {
+        Some(texts) => size_of::<i32>() + texts.offsets().lengths().max().unwrap_or(0),
+        None => of_widest_row(std::slice::from_ref(column)),
+    };
+    columns.iter().map(widest).sum()
 }
 
 /// The elements of a list, or the bytes of a string. Anything else has none.

@@ -117,7 +117,10 @@ impl Cells {
             Data::Bytes(bytes) => Value::Bytes(bytes.value(row).to_vec()),
             Data::List(offsets, parts) => {
                 let range = offsets[row] as usize..offsets[row + 1] as usize;
-                Value::List(range.flat_map(|at| parts.iter().map(move |part| part.get(at))).collect())
+                // The budget counts a list's length, so it must have no spare room.
+                let mut values = Vec::with_capacity(range.len() * parts.len());
+                range.for_each(|at| values.extend(parts.iter().map(|part| part.get(at))));
+                Value::List(values)
             }
             Data::Row(fields) => Value::List(fields.iter().map(|field| field.get(row)).collect()),
         }

@@ -16,6 +16,7 @@ use arrow::compute::kernels::{cmp, numeric};
 use arrow::compute::{interleave, is_not_null, is_null, nullif};
 use keystead_stream::{Error, ErrorKind, Result};
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 impl RowEvaluator {
@@ -62,6 +63,10 @@ impl Node {
     }
 
     fn array(&self, columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<ArrayRef> {
+        if let Some(kernel) = self.on_columns {
+            let arguments = self.arguments.iter().map(|argument| argument.array(columns, mask));
+            return kernel(&arguments.collect::<Result<Vec<_>>>()?, mask, &self.ty);
+        }
         let rows = mask.len();
         let mismatch = || Error::new(ErrorKind::Fatal, "a batch does not have the columns of its table");
         match (&self.operation, &self.arguments[..]) {
@@ -170,13 +175,13 @@ impl Node {
         Some(Arc::new(compared.ok()?))
     }
 
-    fn by_row(&self, operands: &[Operand<'_>], mask: &BooleanBuffer) -> Result<ArrayRef> {
+    fn by_row<'a>(&self, operands: &[Operand<'a>], mask: &BooleanBuffer) -> Result<ArrayRef> {
         let mut held = Held::default();
-        let argument = |operand: &Operand<'_>| match operand {
-            Operand::Constant(value, _) => Ok((None, (*value).clone())),
+        let argument = |operand: &Operand<'a>| match operand {
+            Operand::Constant(value, _) => Ok((None, Cow::Borrowed(*value))),
             Operand::Array(array) => {
                 budget::fits_as_values(array)?;
-                Ok((Some(Cells::new(array)?), Value::Null))
+                Ok((Some(Cells::new(array)?), Cow::Owned(Value::Null)))
             }
         };
         let mut arguments = operands.iter().map(argument).collect::<Result<Vec<_>>>()?;
@@ -185,11 +190,12 @@ impl Node {
             let mut loaded = Held::default();
             for (cells, value) in &mut arguments {
                 if let Some(cells) = cells {
-                    cells.load(row, value);
+                    cells.load(row, value.to_mut());
                     loaded.add_value(value)?;
                 }
             }
-            results[row] = self.apply(&arguments.iter().map(|(_, value)| value).collect::<SmallVec<[&Value; 4]>>())?;
+            results[row] =
+                self.apply(&arguments.iter().map(|(_, value)| &**value).collect::<SmallVec<[&Value; 4]>>())?;
             held.add_value(&results[row])?;
         }
         let array = to_array(&self.ty, results.iter())?;

@@ -1,6 +1,7 @@
 //! Scalar expressions: their stored form and their evaluation.
 
 pub(crate) mod batch;
+mod lists;
 pub(crate) mod node;
 mod row;
 mod stored;

@@ -1,11 +1,11 @@
 //! An expression with its functions resolved: what both evaluators run.
 
-use super::Expr;
-use crate::budget::{self, size, steps};
+use super::{Expr, lists};
+use crate::budget::{self, size};
 use crate::data::{SqlType, Value};
 use crate::functions::arithmetic::Arithmetic;
 use crate::functions::{Args, Functions, Kernel, cast};
-use keystead_stream::engine::Cancellation;
+use keystead_stream::engine::{Cancellation, MAX_EVENT_BYTES};
 use keystead_stream::{Error, ErrorKind, Result};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -15,6 +15,8 @@ pub(crate) struct Node {
     pub(crate) operation: Operation,
     pub(crate) arguments: Vec<Node>,
     pub(crate) ty: SqlType,
+    /// The same operation for whole columns.
+    pub(super) on_columns: Option<lists::Kernel>,
 }
 
 pub(crate) enum Operation {
@@ -84,7 +86,7 @@ impl Comparison {
 
 impl Node {
     pub(crate) fn new(expr: &Expr, input: &[SqlType], functions: &Functions) -> Result<Node> {
-        let leaf = |operation| Ok(Node { operation, arguments: Vec::new(), ty: expr.ty(input) });
+        let leaf = |operation| Ok(Node { operation, arguments: Vec::new(), ty: expr.ty(input), on_columns: None });
         let (name, arguments, ty) = match expr {
             Expr::Column(column) if *column < input.len() => return leaf(Operation::Column(*column)),
             Expr::Column(column) => {
@@ -99,9 +101,12 @@ impl Node {
         budget::check()?;
         let bound = functions.bind(name, arguments, input)?;
         let argument = |(argument, ty)| Node::new(argument, input, functions)?.cast(ty, false);
-        let arguments = arguments.iter().zip(&bound.parameters).map(argument).collect::<Result<_>>()?;
-        Node { operation: within_budget(name, bound.operation, &bound.result), arguments, ty: bound.result }
-            .cast(ty, false)
+        let arguments: Vec<Node> = arguments.iter().zip(&bound.parameters).map(argument).collect::<Result<_>>()?;
+        // A constant would have to be copied for each row first.
+        let has_constant = arguments.iter().any(|argument| matches!(argument.operation, Operation::Literal(_)));
+        let on_columns = lists::kernel(name, &bound.parameters).filter(|_| !has_constant);
+        let operation = within_budget(name, bound.operation, &bound.result);
+        Node { operation, arguments, ty: bound.result, on_columns }.cast(ty, false)
     }
 
     fn cast(self, to: &SqlType, is_try: bool) -> Result<Node> {
@@ -112,9 +117,9 @@ impl Node {
         if let Operation::Literal(value) = &self.operation
             && let Ok(value) = cast::cast_value(value, &self.ty, to)
         {
-            return Ok(Node { operation: Operation::Literal(value), arguments: Vec::new(), ty });
+            return Ok(Node { operation: Operation::Literal(value), arguments: Vec::new(), ty, on_columns: None });
         }
-        Ok(Node { operation, arguments: vec![self], ty })
+        Ok(Node { operation, arguments: vec![self], ty, on_columns: None })
     }
 
     /// The result for these values of the arguments, of an operation that needs them all.
@@ -133,36 +138,23 @@ impl Node {
     }
 }
 
-/// Makes a call that can take much more memory or time than its largest argument ask the budget first.
+/// Makes a call whose result may hold a copy of each argument ask the budget first.
 fn within_budget(name: &str, operation: Operation, result: &SqlType) -> Operation {
-    let Operation::Call(kernel, is_strict) = operation else { return operation };
-    let kernel: Kernel = if steps::per_pair(name).is_some() {
-        let name = name.to_owned();
-        Arc::new(move |arguments: Args<'_>| {
-            if let [Value::Text(text), Value::Text(other), ..] = arguments.0
-                && other.len() > steps::SHORT
-                // Jobs may match long lists of words, which takes linear time.
-                && (budget::has_statement() || !name.starts_with("regexp"))
-            {
-                // Up to its first `%`, a pattern is compared only once.
-                let anchored = if name.ends_with("like") { other.find('%').unwrap_or(other.len()) } else { 0 };
-                steps::check(&name, text.len(), other.len() - anchored)?;
-            }
-            kernel(arguments)
-        })
-    } else if result.is_nested() || *result == SqlType::String {
-        Arc::new(move |arguments: Args<'_>| {
-            // The result may hold a copy of each argument. Measuring a lone array would slow down a subscript.
-            if matches!(arguments.0, [_, Value::List(_)] | [_, _, _, ..]) {
-                arguments.0.iter().try_fold(0, |before, value| {
-                    let bytes = before + size::of_value(value);
-                    budget::fits_one_value(bytes).map(|()| bytes)
-                })?;
-            }
-            kernel(arguments)
-        })
-    } else {
-        kernel
-    };
-    Operation::Call(kernel, is_strict)
+    // Measuring an array would slow down a subscript.
+    let may_copy = (result.is_nested() || *result == SqlType::String) && name != "item";
+    match operation {
+        Operation::Call(kernel, is_strict) if may_copy => {
+            let checked = move |arguments: Args<'_>| {
+                if matches!(arguments.0, [Value::List(_), ..] | [_, Value::List(_)] | [_, _, _, ..]) {
+                    arguments.0.iter().try_fold(0, |before, value| {
+                        let bytes = before + size::of_value(value);
+                        if bytes > MAX_EVENT_BYTES { budget::fits(bytes).map(|()| bytes) } else { Ok(bytes) }
+                    })?;
+                }
+                kernel(arguments)
+            };
+            Operation::Call(Arc::new(checked), is_strict)
+        }
+        other => other,
+    }
 }

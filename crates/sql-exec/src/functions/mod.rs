@@ -14,11 +14,15 @@ mod java_time;
 mod json;
 mod json_path;
 mod library;
+mod like;
 mod logic;
 mod math;
+#[doc(hidden)]
+pub mod pairwise;
 mod patterns;
 #[doc(hidden)]
 pub mod postgres;
+mod search;
 mod site;
 mod strings;
 mod temporal;

@@ -1,18 +1,19 @@
-//! `LIKE`, `SIMILAR TO` and regular expressions. Matching takes time linear in the text.
+//! `LIKE`, `SIMILAR TO` and regular expressions.
 
-use super::java_regex::{JavaRegex, compile};
+use super::java_regex::JavaRegex;
 use super::library::{Builtin, function, syntax};
+use super::like::{Like, ends_with_escape};
+use super::search::Search;
 use super::site::{Args, Bound, Site, check_length, text};
 use super::strings::length;
 use crate::data::SqlType::{BigInt, Boolean, Int, String as Text};
-use crate::data::text::quoted;
 use crate::data::{SqlType, Value};
-use keystead_stream::{Error, Result};
+use keystead_stream::Result;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
-    syntax(&["like"], |site| like(site, "s", false)),
-    syntax(&["ilike"], |site| like(site, "si", false)),
-    syntax(&["similar_to"], |site| like(site, "s", true)),
+    syntax(&["like"], |site| like(site, false)),
+    syntax(&["ilike"], |site| like(site, true)),
+    syntax(&["similar_to"], similar),
     function(&["regexp"], |site| with_regex(site, &[], Boolean, |regex, a| regex.is_match(a.text(0)).map(Value::Bool))),
     function(&["regexp_count"], |site| {
         with_regex(site, &[], Int, |regex, a| {
@@ -85,23 +86,34 @@ fn to_map(all: &str, between: &JavaRegex, within: &JavaRegex) -> Result<Value> {
     super::collections::map(entries.into_iter().map(entry).collect::<Result<Vec<_>>>()?.into_iter())
 }
 
-/// Matches with a regular expression that has these flags.
-fn like(site: &Site<'_>, flags: &'static str, is_similar: bool) -> Result<Bound> {
-    let escape = match site.constant(2) {
-        Some(Value::Text(escape)) if length(escape) == 1 => escape.chars().next(),
-        _ if site.types.len() < 3 => None,
-        _ => return Err(site.refuse("needs one constant character after ESCAPE")),
-    };
+fn escape(site: &Site<'_>) -> Result<Option<char>> {
+    match site.constant(2) {
+        Some(Value::Text(escape)) if length(escape) == 1 => Ok(escape.chars().next()),
+        _ if site.types.len() < 3 => Ok(None),
+        _ => Err(site.refuse("needs one constant character after ESCAPE")),
+    }
+}
+
+fn like(site: &Site<'_>, ignores_case: bool) -> Result<Bound> {
+    let escape = escape(site)?;
+    let like = site.prepare(1, move |pattern| Like::new(pattern, escape, ignores_case))?;
+    site.function(&[Text, Text, Text], 2, Boolean, move |a| {
+        like.with(a.text(1), |like| like.is_match(a.text(0)).map(Value::Bool))
+    })
+}
+
+fn similar(site: &Site<'_>) -> Result<Bound> {
+    let escape = escape(site)?;
     let regex = site.prepare(1, move |pattern| {
-        let (mut regex, mut letters) = (format!("(?{flags})^(?:"), pattern.chars());
+        let (mut regex, mut letters) = ("(?s)^(?:".to_owned(), pattern.chars());
         while let Some(letter) = letters.next() {
             match letter {
                 _ if Some(letter) == escape => {
-                    let cause = || Error::failed(format!("the pattern {} ends with its escape", quoted(pattern)));
-                    regex.push_str(&regex::escape(&letters.next().ok_or_else(cause)?.to_string()));
+                    let plain = letters.next().ok_or_else(|| ends_with_escape(pattern))?;
+                    regex.push_str(&regex::escape(&plain.to_string()));
                 }
                 // SQL writes the names of classes in upper case.
-                '[' if is_similar && letters.as_str().starts_with(':') => {
+                '[' if letters.as_str().starts_with(':') => {
                     let after = letters.as_str()[1..].trim_start_matches(|next: char| next.is_ascii_uppercase());
                     regex.push('[');
                     if after.starts_with(":]") {
@@ -112,13 +124,13 @@ fn like(site: &Site<'_>, flags: &'static str, is_similar: bool) -> Result<Bound>
                 }
                 '%' => regex.push_str(".*"),
                 '_' => regex.push('.'),
-                _ if is_similar && !matches!(letter, '\\' | '$') => regex.push(letter),
-                _ => regex.push_str(&regex::escape(&letter.to_string())),
+                '\\' | '$' => regex.extend(['\\', letter]),
+                _ => regex.push(letter),
             }
         }
-        compile(&(regex + ")$"), pattern)
+        Search::new(&(regex + ")$"), pattern)
     })?;
     site.function(&[Text, Text, Text], 2, Boolean, move |a| {
-        regex.with(a.text(1), |regex| Ok(Value::Bool(regex.is_match(a.text(0)))))
+        regex.with(a.text(1), |regex| regex.is_match(a.text(0)).map(Value::Bool))
     })
 }

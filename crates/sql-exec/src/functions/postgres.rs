@@ -1,6 +1,6 @@
 //! PostgreSQL's meaning of functions that DataFusion offers to batch queries under its names.
 
-use super::java_regex::compile;
+use super::search::Search;
 use super::site::text;
 use super::to_char::Template;
 use crate::data::arrow::{to_array, to_values};
@@ -55,12 +55,13 @@ pub fn regexp_match(texts: &ArrayRef, patterns: &ArrayRef, flags: Option<&ArrayR
         let regex = match (last.take(), flags.get(at)) {
             (Some((known, regex)), _) if known == key => regex,
             (_, Some(Value::Null)) => continue,
-            (_, Some(Value::Text(flags))) if !flags.is_empty() => compile(&format!("(?{flags}){source}"), source)?,
-            _ => compile(source, source)?,
+            (_, Some(Value::Text(flags))) if !flags.is_empty() => Search::new(&format!("(?{flags}){source}"), source)?,
+            _ => Search::new(source, source)?,
         };
-        if let Some(groups) = regex.captures(&all) {
-            let wanted = groups.iter().skip(usize::from(groups.len() > 1));
-            *result = Value::List(wanted.map(|group| text(group.map(|group| group.as_str()))).collect());
+        if let Some(whole) = regex.find(&all, 0, 0)? {
+            let groups = regex.groups();
+            let group = |at: &usize| Ok(text(regex.find(&all, whole.range.start, *at)?.and_then(|found| found.group)));
+            *result = Value::List(groups[usize::from(groups.len() > 1)..].iter().map(group).collect::<Result<_>>()?);
         }
         last = Some((key, regex));
     }

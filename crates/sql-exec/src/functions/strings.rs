@@ -4,9 +4,13 @@ use super::library::{Builtin, function};
 use super::site::{Args, Bound, Site, check_length, text};
 use crate::data::SqlType::{BigInt, Boolean, Int, String as Text};
 use crate::data::{SqlType, Value};
+use foldhash::{HashMap, HashSet};
 use keystead_stream::Result;
 use regex::Regex;
 use std::sync::LazyLock;
+
+/// A longer list of characters is hashed, which keeps the time linear.
+const MAX_SCANNED_BYTES: usize = 64;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["||", "concat"], |site| {
@@ -71,8 +75,15 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     }),
     function(&["translate"], |site| {
         site.function(&[Text, Text, Text], 3, Text, |a| {
-            let place = |letter| a.text(1).chars().position(|from| from == letter);
-            let translate = |letter| place(letter).map_or(Some(letter), |at| a.text(2).chars().nth(at));
+            let pairs = || a.text(1).chars().zip(a.text(2).chars().map(Some).chain(std::iter::repeat(None)));
+            let mut table = HashMap::default();
+            if a.text(1).len() > MAX_SCANNED_BYTES {
+                pairs().for_each(|(from, to)| _ = table.entry(from).or_insert(to));
+            }
+            let translate = |letter| match table.is_empty() {
+                true => pairs().find(|(from, _)| *from == letter).map_or(Some(letter), |(_, to)| to),
+                false => table.get(&letter).copied().unwrap_or(Some(letter)),
+            };
             Ok(text(a.optional_text(0).map(|all| all.chars().filter_map(translate).collect::<String>())))
         })
         .map(Bound::with_nulls)
@@ -162,10 +173,15 @@ fn is(site: &Site<'_>, test: fn(&str) -> bool) -> Result<Bound> {
 
 fn trim(site: &Site<'_>, start: bool, end: bool) -> Result<Bound> {
     site.function(&[Text, Text], 1, Text, move |a| {
-        let is_trimmed = |letter| a.optional_text(1).unwrap_or(" ").contains::<char>(letter);
-        let rest = if start { a.text(0).trim_start_matches(is_trimmed) } else { a.text(0) };
-        Ok(text(Some(if end { rest.trim_end_matches(is_trimmed) } else { rest })))
+        Ok(trimmed(a.text(0), a.optional_text(1).unwrap_or(" "), start, end))
     })
+}
+
+pub(super) fn trimmed(all: &str, letters: &str, start: bool, end: bool) -> Value {
+    let set = (letters.len() > MAX_SCANNED_BYTES).then(|| letters.chars().collect::<HashSet<char>>());
+    let is_trimmed = |letter: char| set.as_ref().map_or_else(|| letters.contains(letter), |set| set.contains(&letter));
+    let rest = if start { all.trim_start_matches(is_trimmed) } else { all };
+    text(Some(if end { rest.trim_end_matches(is_trimmed) } else { rest }))
 }
 
 pub(super) fn length(text: &str) -> i64 {

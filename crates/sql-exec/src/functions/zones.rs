@@ -4,6 +4,22 @@ use crate::data::calendar::{self, DAY, HOUR, MINUTE, SECOND};
 use arrow::array::timezone::Tz;
 use chrono::{DateTime, Offset, TimeZone};
 
+/// The abbreviations that Java 17 reads in the US locale.
+const JAVAS: &str = "\
+    ACDT ACST ACT ACWDT ACWST ADT AEDT AEST AFST AFT AKDT AKST ALMST ALMT AMST AMT ANAST ANAT AQTST AQTT ARST ART \
+    AST AWDT AWST AZOST AZOT AZST AZT BDST BDT BNST BNT BOST BOT BRST BRT BST BTST BTT CAST CAT CCST CCT CDT CEST \
+    CET CHADT CHAST CHDT CHOST CHOT CHST CHUST CHUT CIST CKHST CKT CLST CLT COST COT CST CVST CVT CXST CXT DAVST \
+    DAVT DDUST DDUT EASST EAST EAT ECST ECT EDT EEST EET EGST EGT EIST EST FJST FJT FKST FKT FNST FNT GALST GALT \
+    GAMST GAMT GDT GEST GET GFST GFT GHST GILST GILT GST GYST GYT HADT HAST HDT HKST HKT HOVST HOVT HST ICST ICT IDT \
+    IOST IOT IRDT IRKST IRKT IRST IST JDT JST KDT KGST KGT KOSST KOST KRAST KRAT KST LHDT LHST LINST LINT MAGST MAGT \
+    MARST MART MAWST MAWT MDT MEST MET MHST MHT MMST MMT MSD MSK MST MUST MUT MVST MVT MYST MYT NCST NCT NDT NFST \
+    NFT NOVST NOVT NPST NPT NRST NRT NST NUST NUT NZDT NZST OMSST OMST ORAST ORAT PDT PEST PET PETST PETT PGST PGT \
+    PHOST PHOT PKST PKT PMDT PMST PONST PONT PST PWST PWT PYST PYT QOSST QOST QYZST QYZT REST RET ROTST ROTT SAKST \
+    SAKT SAMST SAMT SAST SBST SBT SCST SCT SDT SGST SGT SREDT SRET SRST SRT SST SYOST SYOT TAHST TAHT TFST TFT TJST \
+    TJT TKST TKT TLST TLT TMST TMT TOST TOT TRST TRT TVST TVT ULAST ULAT UTC UYST UYT UZST UZT VEST VET VLAST VLAT \
+    VOSST VOST VUST VUT WAKST WAKT WAST WAT WEST WET WFST WFT WGST WGT WIB WIST WIT WITA WSDT WSST XJDT XJT YAKST \
+    YAKT YEKST YEKT";
+
 #[derive(Clone, Copy)]
 pub(super) enum Zone {
     /// Microseconds ahead of UTC.
@@ -22,6 +38,11 @@ impl Zone {
     pub(super) fn in_text(name: &str) -> Option<Zone> {
         let region = || name.parse().ok().map(Zone::Region);
         offset(name).map(Zone::Fixed).or_else(|| abbreviation(name)).or_else(region)
+    }
+
+    /// Whether Java finds an abbreviation at the start of a name.
+    pub(super) fn is_javas(name: &str) -> bool {
+        JAVAS.split(' ').any(|known| name.get(..known.len()).is_some_and(|start| start.eq_ignore_ascii_case(known)))
     }
 
     pub(super) fn to_local(self, utc: i64) -> Option<i64> {

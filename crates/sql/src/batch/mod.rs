@@ -20,7 +20,7 @@ use crate::budget::{self, Budget};
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, Row, SqlType, arrow};
 use crate::functions::{Functions, install};
-use crate::planner::{self, Parameter, Tables};
+use crate::planner::{self, Parameter, Tables, analyze_and_optimize};
 use crate::results::inserts;
 use crate::session::{Error, Result, Rows, Shared};
 use crate::syntax::{Create, Query};
@@ -32,7 +32,7 @@ use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionConfig;
 use futures::{StreamExt, TryStreamExt};
-use keystead_sql_exec::budget::{fits_one_value, size};
+use keystead_sql_exec::budget::{fits, fits_one_value, size};
 use keystead_stream::{ErrorKind, Timestamp};
 use std::collections::BTreeMap;
 
@@ -93,8 +93,8 @@ impl Batch {
     /// The result's columns and the optimised plan.
     fn plan(&self, query: &Query, parameters: &[Parameter]) -> Result<(Vec<Column>, LogicalPlan)> {
         let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, Some(parameters))?;
-        let plan =
-            Budget::current().plan(|| partial::push_down(self.state.optimize(&shadowing::separate(logical)?)?))??;
+        let plan = Budget::current()
+            .plan(|| partial::push_down(analyze_and_optimize(&self.state, shadowing::separate(logical)?)?))??;
         Ok((arrow::columns(plan.schema().as_arrow())?, plan))
     }
 
@@ -128,7 +128,7 @@ impl Batch {
 
     pub(crate) async fn run(self, query: &Query, parameters: &[Parameter]) -> Result<Rows> {
         let (columns, plan) = self.plan(query, parameters)?;
-        let (batches, budget) = (budget::execute(plan, &self.state).await?, Budget::current());
+        let (batches, budget) = (budget::execute(plan, self.state).await?, Budget::current());
         let changes =
             batches.map_err(at_run_time).map_ok(|batch| futures::stream::iter(pages(batch)).map(Ok)).try_flatten();
         let changes = changes.map(move |page: Result<RecordBatch>| budget.run(|| Ok(inserts(rows(&page?)?))));
@@ -149,7 +149,8 @@ fn pages(batch: RecordBatch) -> Vec<RecordBatch> {
 }
 
 fn rows(page: &RecordBatch) -> Result<Vec<Row>> {
-    fits_one_value(bytes_as_rows(page))?;
+    fits_one_value(size::of_rows(page.columns(), 0..page.num_rows()))?;
+    fits(bytes_as_rows(page))?;
     Ok(arrow::to_rows(page)?)
 }
 

@@ -7,6 +7,7 @@ use crate::functions::Functions;
 use crate::session::{Entry, Error, Guard, Result, Shared, Source};
 use crate::tables::Table;
 use bytes::Bytes;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
@@ -21,9 +22,11 @@ use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use keystead_sql_exec::batch::step::{self, FORMAT, Fold, Fragment, Step};
+use keystead_sql_exec::budget::{self, size};
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Partitions that one scan reads at a time.
 const PARALLEL_PARTITIONS: u32 = 4;
@@ -166,7 +169,7 @@ impl TableProvider for GridTable {
             }
         };
         let schema = arrow::schema(&columns);
-        let scan = Arc::new(Scan { table: self.clone(), fragment, columns, schema: schema.clone() });
+        let scan = Arc::new(Scan { table: self.clone(), fragment, columns, schema: schema.clone(), read: 0.into() });
         let readers = shares.into_iter().map(|share| Arc::new(Reader { scan: scan.clone(), share }) as _).collect();
         Ok(Arc::new(StreamingTableExec::try_new(schema, readers, None, [], false, limit)?))
     }
@@ -178,6 +181,8 @@ struct Scan {
     fragment: Fragment,
     columns: Vec<Column>,
     schema: SchemaRef,
+    /// The bytes of its batches so far.
+    read: AtomicUsize,
 }
 
 /// What one reader of a scan reads.
@@ -201,6 +206,12 @@ impl Scan {
         let mut step = Step::new(&self.fragment, &self.table.functions)?;
         entries.into_iter().try_for_each(|entry| step.add(&entry.key, entry.codec, &entry.value))?;
         Ok(step.finish().into())
+    }
+
+    /// Makes room for a batch in the statement's budget.
+    fn count(&self, batch: &RecordBatch) {
+        let bytes = size::of_rows(batch.columns(), 0..batch.num_rows());
+        budget::allow_table(&format!("{:?}", self.table.source), self.read.fetch_add(bytes, Relaxed) + bytes);
     }
 
     async fn key(self: Arc<Self>, key: Bytes) -> Result<Bytes> {
@@ -234,7 +245,7 @@ impl PartitionStream for Reader {
     }
 
     fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let (scan, decoder) = (self.scan.clone(), self.scan.clone());
+        let (scan, decoder, counter) = (self.scan.clone(), self.scan.clone(), self.scan.clone());
         let outputs = match self.share.clone() {
             Share::Keys(keys) => {
                 stream::iter(keys).map(move |key| scan.clone().key(key)).buffered(PARALLEL_KEYS).boxed()
@@ -247,7 +258,7 @@ impl PartitionStream for Reader {
         let decode = move |output: Result<Bytes>| -> Result<_> {
             Ok(stream::iter(step::batches(&output?, &decoder.columns)?).map_err(Error::from))
         };
-        let batches = outputs.map(decode).try_flatten();
+        let batches = outputs.map(decode).try_flatten().inspect_ok(move |batch| counter.count(batch));
         Box::pin(RecordBatchStreamAdapter::new(self.scan.schema.clone(), batches.map_err(DataFusionError::from)))
     }
 }

@@ -1,6 +1,6 @@
 //! The wrapper of scalar functions. DataFusion calls it while it types, simplifies, folds and evaluates expressions.
 
-use super::{carry, growth, weight};
+use super::{carry, growth, pairwise, weight};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNode;
@@ -50,8 +50,7 @@ impl Metered {
     fn hold<'a>(&self, constants: impl Iterator<Item = &'a ScalarValue>) -> Result<Held> {
         let mut held = Held::default();
         for constant in constants.filter(|constant| self.is_own && constant.data_type().is_nested()) {
-            let bytes = size::as_values(&constant.to_array()?, 0..1);
-            carry(budget::fits_one_value(bytes).and_then(|()| held.add(bytes)))?;
+            carry(held.add(size::as_values(&constant.to_array()?, 0..1)))?;
         }
         Ok(held)
     }
@@ -109,7 +108,8 @@ impl ScalarUDFImpl for Metered {
             }
             carry(held.add(bytes))?;
         }
-        let result = self.function.inner().invoke_with_args(call)?;
+        let replaced = if self.is_own { None } else { pairwise::evaluate(self.name(), &call)? };
+        let result = replaced.map_or_else(|| self.function.inner().invoke_with_args(call), Ok)?;
         drop(held);
         carry(match &result {
             // A folded constant stays in the plan.

@@ -3,12 +3,12 @@
 //!
 //! A result is about as large as the arguments, except for the functions that multiply one argument by another.
 
-use super::{carry, weight};
+use super::weight;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
-use keystead_sql_exec::budget::{size, steps};
+use keystead_sql_exec::budget::size;
 
 const DAY_NANOS: i128 = 86_400_000_000_000;
 /// These search a constant without copying it for each row.
@@ -34,7 +34,7 @@ fn multiplier(function: &str) -> Option<fn(&Row<'_>) -> usize> {
     })
 }
 
-/// The bytes that a call allocates. Fails if it would take too many steps.
+/// The bytes that a call allocates.
 pub(super) fn of_call(function: &str, call: &ScalarFunctionArgs) -> Result<usize> {
     let copies = if SEARCHES.contains(&function) { 1 } else { call.number_rows };
     let copied = call.args.iter().map(|argument| match argument {
@@ -42,16 +42,10 @@ pub(super) fn of_call(function: &str, call: &ScalarFunctionArgs) -> Result<usize
         ColumnarValue::Scalar(scalar) => weight::of_scalar(scalar).saturating_mul(copies),
     });
     let mut bytes = copied.fold(0, usize::saturating_add);
-    let (multiplier, is_quadratic) = (multiplier(function), steps::per_pair(function).is_some());
-    if multiplier.is_some() || is_quadratic {
+    if let Some(multiplier) = multiplier(function) {
         let arguments = call.args.iter().map(|argument| argument.to_array(1)).collect::<Result<Vec<_>>>()?;
-        for at in 0..call.number_rows {
-            let row = Row { arguments: &arguments, at };
-            bytes = bytes.saturating_add(multiplier.map_or(0, |bytes| bytes(&row)));
-            if is_quadratic {
-                carry(steps::check(function, row.length(0), row.length(1)))?;
-            }
-        }
+        let added = (0..call.number_rows).map(|at| multiplier(&Row { arguments: &arguments, at }));
+        bytes = added.fold(bytes, usize::saturating_add);
     }
     Ok(bytes)
 }

@@ -60,7 +60,7 @@ fn over_frames(mut expr: Expr) -> Transformed<Expr> {
 /// Counts a window's result until its operator emits or waits.
 fn charged(result: ScalarValue, copies: usize) -> Result<ScalarValue> {
     let bytes = weight::of_scalar(&result).saturating_mul(copies);
-    carry(budget::check().and_then(|()| if bytes == 0 { Ok(()) } else { budget::charge(bytes) })).map(|()| result)
+    carry(budget::check().and_then(|()| if bytes == 0 { Ok(()) } else { budget::charge_rows(bytes) })).map(|()| result)
 }
 
 /// An aggregate that has a result for each row.

@@ -4,10 +4,12 @@
 //! rule and physical operator gets a wrapper that asks the budget.
 
 mod admission;
+mod batches;
 mod functions;
 mod growth;
 mod loops;
 mod operators;
+mod pairwise;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -17,11 +19,15 @@ pub(crate) use admission::{admit, admit_plan};
 pub(crate) use functions::{metered, metered_own, unwrapped};
 pub(crate) use keystead_sql_exec::budget::{Budget, MEMORY_BYTES};
 pub(crate) use rules::metered_rules;
+pub(crate) use weight::check_quantifiers;
 
+use batches::Attempt;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::execute_stream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::{StreamExt, TryStreamExt, stream};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -47,10 +53,26 @@ pub(crate) fn planning<T>(work: impl Future<Output = Result<T>>) -> impl Future<
 }
 
 /// Starts an optimised plan. Its operators keep the current budget, on whichever thread they run.
-pub(crate) async fn execute(plan: LogicalPlan, state: &SessionState) -> Result<SendableRecordBatchStream> {
-    let physical = planning(async {
-        operators::metered(state.query_planner().create_physical_plan(&loops::metered(plan)?, state).await?)
+pub(crate) async fn execute(plan: LogicalPlan, mut state: SessionState) -> Result<SendableRecordBatchStream> {
+    let (plan, mut attempt) = (loops::metered(plan)?, Arc::<Attempt>::default());
+    let mut batches = start(&plan, &state, &attempt).await?;
+    let schema = batches.schema();
+    let settled = within(Budget::current(), async move {
+        loop {
+            let first = batches.next().await;
+            let Some(rows) = attempt.settle() else { return Result::<_>::Ok(stream::iter(first).chain(batches)) };
+            drop((first, batches));
+            state.config_mut().options_mut().set("datafusion.execution.batch_size", &rows.to_string())?;
+            attempt = Arc::new(Attempt::repeated());
+            batches = start(&plan, &state, &attempt).await?;
+        }
     });
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::once(settled).try_flatten())))
+}
+
+async fn start(plan: &LogicalPlan, state: &SessionState, attempt: &Arc<Attempt>) -> Result<SendableRecordBatchStream> {
+    let physical =
+        planning(async { operators::metered(state.query_planner().create_physical_plan(plan, state).await?, attempt) });
     execute_stream(physical.await?, state.task_ctx())
 }
 

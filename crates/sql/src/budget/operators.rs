@@ -1,6 +1,7 @@
 //! The wrapper of physical operators. It runs its operator under the budget, and passes a batch on only if what the
 //! next operator makes of it fits.
 
+use super::batches::{Attempt, Parts};
 use super::{Budget, carry, weight};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::Result;
@@ -29,16 +30,23 @@ const WIDE_BYTES: usize = 800 << 10;
 const BATCHES_PER_TURN: usize = 16;
 
 /// Wraps each operator of a plan.
-pub(super) fn metered(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    wrap(plan, Arc::default(), 0)
+pub(super) fn metered(plan: Arc<dyn ExecutionPlan>, attempt: &Arc<Attempt>) -> Result<Arc<dyn ExecutionPlan>> {
+    wrap(plan, attempt, Arc::default(), 0)
 }
 
-fn wrap(plan: Arc<dyn ExecutionPlan>, consumer: Arc<Intake>, side: usize) -> Result<Arc<dyn ExecutionPlan>> {
-    let intake = Arc::new(Intake::of(&*plan)?);
-    let inputs = plan.children().into_iter().enumerate().map(|(side, input)| wrap(input.clone(), intake.clone(), side));
+fn wrap(
+    plan: Arc<dyn ExecutionPlan>,
+    attempt: &Arc<Attempt>,
+    consumer: Arc<Intake>,
+    side: usize,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let mut intake = Intake::of(&*plan)?;
+    intake.reaches_join = consumer.reaches_join || matches!(intake.usage, Use::Joins(_));
+    let (intake, inputs) = (Arc::new(intake), plan.children().into_iter().enumerate());
+    let inputs = inputs.map(|(side, input)| wrap(input.clone(), attempt, intake.clone(), side));
     let inputs = inputs.collect::<Result<_>>()?;
     let plan = replace_children_if_necessary(plan, inputs)?;
-    Ok(Arc::new(Metered { plan, budget: Budget::current(), intake, consumer, side }))
+    Ok(Arc::new(Metered { plan, budget: Budget::current(), attempt: attempt.clone(), intake, consumer, side }))
 }
 
 /// What an operator does with its input, outside of the memory pool.
@@ -60,6 +68,8 @@ enum Use {
 #[derive(Debug, Default)]
 struct Intake {
     usage: Use,
+    /// Whether it or an operator above it is a join.
+    reaches_join: bool,
     /// The constants that it copies for each row.
     constants: Vec<Arc<dyn PhysicalExpr>>,
     /// For each side of a join: the rows, and the bytes of the widest.
@@ -102,14 +112,15 @@ impl Intake {
             Ok(ColumnarValue::Scalar(scalar)) => weight::of_scalar(&scalar),
             _ => 0,
         });
-        budget::fits(bytes.max(constants.sum::<usize>().saturating_mul(rows)))?;
+        budget::fits(constants.sum::<usize>().saturating_mul(rows))?;
+        Held::default().add_rows(bytes)?;
         let widest = |least: usize| {
             (bytes >= least).then(|| size::of_widest_row(columns)).filter(|widest| *widest >= least).unwrap_or(0)
         };
         match &self.usage {
-            Use::Gathers if widest(WIDE_BYTES) > 0 => self.pending.lock().add(bytes),
+            Use::Gathers if widest(WIDE_BYTES) > 0 => self.pending.lock().add_rows(bytes),
             Use::Passes | Use::Gathers => Ok(()),
-            Use::Windows => self.pending.lock().add(bytes),
+            Use::Windows => self.pending.lock().add_rows(bytes),
             Use::Joins(least) => {
                 let (widest, mut sides) = (widest(*least), self.sides.lock());
                 sides[side] = (sides[side].0 + rows, sides[side].1.max(widest));
@@ -139,10 +150,36 @@ impl Intake {
 struct Metered {
     plan: Arc<dyn ExecutionPlan>,
     budget: Budget,
+    attempt: Arc<Attempt>,
     intake: Arc<Intake>,
     consumer: Arc<Intake>,
     /// Which of the consumer's inputs this is.
     side: usize,
+}
+
+impl Metered {
+    /// The next batch for the consumer: the operator's new one, or a part of it or of the one before.
+    fn pass_on(
+        &self,
+        mut batch: Option<RecordBatch>,
+        parts: &mut Option<Parts>,
+        batch_rows: usize,
+    ) -> Result<Option<RecordBatch>> {
+        if let Some(new) = &batch {
+            *self.intake.pending.lock() = Held::default();
+            if self.consumer.reaches_join {
+                self.attempt.inspect(new, batch_rows)?;
+            }
+        }
+        if let Some(large) = batch.take_if(|new| self.attempt.must_split(new, batch_rows)) {
+            *parts = Some(carry(Parts::new(large))?);
+        }
+        if let Some(rest) = parts {
+            batch = Some(rest.take(batch_rows)?);
+            parts.take_if(|rest| rest.is_empty());
+        }
+        batch.map(|batch| carry(self.consumer.admit(self.side, &batch, batch_rows)).map(|()| batch)).transpose()
+    }
 }
 
 impl DisplayAs for Metered {
@@ -178,22 +215,23 @@ impl ExecutionPlan for Metered {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (own, batch_rows) = (self.clone(), context.session_config().batch_size());
         let mut batches = self.plan.execute(partition, context)?;
-        let (schema, mut emitted) = (batches.schema(), 0);
+        let (schema, mut emitted, mut parts) = (batches.schema(), 0, None);
         let metered = futures::stream::poll_fn(move |context| {
             if emitted == BATCHES_PER_TURN {
                 emitted = 0;
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            let next = own.budget.run(|| {
+            let next = ready!(own.budget.run(|| {
                 carry(budget::check())?;
+                if parts.is_some() {
+                    return Poll::Ready(None);
+                }
                 batches.poll_next_unpin(context)
-            });
-            let Some(batch) = ready!(next).transpose()? else { return Poll::Ready(None) };
+            }));
             emitted += 1;
-            *own.intake.pending.lock() = Held::default();
-            carry(own.budget.run(|| own.consumer.admit(own.side, &batch, batch_rows)))?;
-            Poll::Ready(Some(Ok(batch)))
+            // The operator's own charges have ended with its poll.
+            Poll::Ready(own.budget.run(|| own.pass_on(next.transpose()?, &mut parts, batch_rows)).transpose())
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, metered)))
     }

@@ -132,12 +132,16 @@ fn of_case(case: &Case, compared: Option<&ScalarValue>, schema: &DFSchema) -> us
 
 /// Fails unless a plan fits the budget once it is simplified, with each use of a shared subplan counted.
 pub(super) fn check_plan(plan: &LogicalPlan) -> Result<()> {
-    hold_plan(plan, 0, &mut Held::default())
+    hold_plan(plan, 1, 1, &mut Held::default())
 }
 
-fn hold_plan(plan: &LogicalPlan, depth: u32, held: &mut Held) -> Result<()> {
-    // DataFusion walks a subquery twice for each subquery around it. That matters only in deep ones.
-    let walks = if depth < 4 { 1 } else { 2_usize.saturating_pow(depth) };
+/// As [`check_plan`], for DataFusion's own rules for subqueries, which copy those of `ALL` and `ANY`.
+pub(crate) fn check_quantifiers(plan: &LogicalPlan) -> Result<()> {
+    hold_plan(plan, 1, QUANTIFIER_COPIES, &mut Held::default())
+}
+
+/// The plan counts `uses` times, and the subquery of a quantifier in it `factor` times as often.
+fn hold_plan(plan: &LogicalPlan, uses: usize, factor: usize, held: &mut Held) -> Result<()> {
     let checked = plan.apply(|node| {
         let (mut bytes, schema) = (NODE_BYTES, node.inputs().first().copied().unwrap_or(node).schema());
         node.apply_expressions(|expr| {
@@ -145,11 +149,11 @@ fn hold_plan(plan: &LogicalPlan, depth: u32, held: &mut Held) -> Result<()> {
             expr.apply(|part| {
                 written = written.saturating_add(of_node(part));
                 match part {
-                    Expr::ScalarSubquery(query) => hold_plan(&query.subquery, depth + 1, held)?,
-                    Expr::Exists(test) => hold_plan(&test.subquery.subquery, depth + 1, held)?,
-                    Expr::InSubquery(test) => hold_plan(&test.subquery.subquery, depth + 1, held)?,
+                    Expr::ScalarSubquery(query) => hold_plan(&query.subquery, uses, factor, held)?,
+                    Expr::Exists(test) => hold_plan(&test.subquery.subquery, uses, factor, held)?,
+                    Expr::InSubquery(test) => hold_plan(&test.subquery.subquery, uses, factor, held)?,
                     Expr::SetComparison(test) => {
-                        hold_plan(&test.subquery.subquery, depth + QUANTIFIER_COPIES.ilog2(), held)?
+                        hold_plan(&test.subquery.subquery, uses.saturating_mul(factor), factor, held)?
                     }
                     _ => {}
                 }
@@ -164,7 +168,7 @@ fn hold_plan(plan: &LogicalPlan, depth: u32, held: &mut Held) -> Result<()> {
         for field in node.schema().fields().iter().filter(|field| field.data_type().is_nested()) {
             bytes = bytes.saturating_add(of_type(field.data_type())?);
         }
-        carry(budget::check().and_then(|()| held.add(bytes.saturating_mul(walks)))).map(|()| Continue)
+        carry(budget::check().and_then(|()| held.add(bytes.saturating_mul(uses)))).map(|()| Continue)
     });
     checked.map(drop)
 }

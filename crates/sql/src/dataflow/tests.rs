@@ -1,6 +1,7 @@
 //! Tests of what runs inside sources and behind stages.
 
 use super::{RESULT, build, testing};
+use crate::budget::Budget;
 use crate::catalog::Catalog;
 use crate::data::Value;
 use crate::functions::Functions;
@@ -9,7 +10,7 @@ use crate::planner::{self, Settings};
 use crate::syntax::{self, Statement};
 use keystead_stream::engine::Kind::{self, Delete, Insert, UpdateAfter, UpdateBefore};
 use keystead_stream::testing::Setup;
-use keystead_stream::{ErrorPolicy, Result, Timestamp};
+use keystead_stream::{ErrorKind, ErrorPolicy, Result, Timestamp};
 
 /// Plans a query over the table `t(k INT, v INT, ...)` with these rows.
 fn plan(more_columns: &str, data: &str, query: &str) -> Result<Plan> {
@@ -150,4 +151,20 @@ fn a_stored_plan_of_format_1_runs_with_the_same_uids() {
     let stored: serde_json::Value = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
     assert_eq!(serde_json::to_value(&plan).unwrap(), stored);
     assert!(build(&Plan { format: 3, ..plan }, &Functions::new()).is_err());
+}
+
+#[test]
+fn a_retraction_that_exceeds_a_limit_is_reported() {
+    let start = |data: &str, query: &str| {
+        let plan = Plan { on_error: ErrorPolicy::DeadLetter, ..plan("", data, query).unwrap() };
+        testing::start(&plan, &Functions::new(), Setup::batched()).unwrap()
+    };
+    let mut alone = start("-U,1,2000000; +U,1,5", "SELECT REPEAT('x', v) FROM t");
+    alone.run_to_end().unwrap();
+    assert_eq!(alone.dead_letters().unwrap().len(), 1);
+
+    // Each row of this update fits alone.
+    let mut pair = start("-U,1,900000; +U,1,900001", "SELECT REPEAT('x', v), REPEAT('y', v), REPEAT('z', v) FROM t");
+    let error = Budget::new(4 << 20).run(|| pair.run_to_end()).unwrap_err();
+    assert!(error.kind() == ErrorKind::Fatal && error.cause().contains("budget"), "{error}");
 }

@@ -133,6 +133,8 @@ impl Udf {
             clock::set(Timestamp(chrono::Utc::now().timestamp_millis()));
         }
         let evaluator = RowEvaluator::new(&expr, &input, &self.functions)?;
+        // The evaluator has its own copy of each constant, and the budget counts one.
+        drop(expr);
         let array = evaluator.eval_batch(&columns, &BooleanBuffer::new_set(call.number_rows))?;
         Ok(ColumnarValue::Array(convert(&array, call.return_type())?))
     }

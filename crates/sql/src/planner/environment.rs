@@ -1,7 +1,7 @@
 //! What DataFusion's planner needs from us: functions, tables and options.
 
 use super::errors::explain_error;
-use super::{markers, optimize};
+use super::{markers, optimize, passes};
 use crate::expr::{Expr, from_datafusion};
 use crate::functions::{Functions, install};
 use crate::syntax::invalid;
@@ -53,7 +53,7 @@ impl Environment {
     /// Resolves the types of a plan.
     pub(super) fn analyze(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let plan = markers::assign_group_windows(plan)?;
-        self.state.analyzer().execute_and_check(plan, self.state.config_options(), |_, _| {}).map_err(explain_error)
+        passes::analyze(self.state.analyzer(), plan, self.state.config_options()).map_err(explain_error)
     }
 
     /// Types, simplifies and converts an expression that is not part of a logical plan.

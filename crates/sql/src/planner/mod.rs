@@ -18,6 +18,7 @@ mod lower;
 mod markers;
 mod normalize;
 mod optimize;
+mod passes;
 mod pattern;
 mod relations;
 mod resolve;
@@ -33,6 +34,7 @@ mod tests;
 pub(crate) use errors::carry;
 pub use errors::explain_error;
 pub use explain::explain;
+pub(crate) use passes::analyze_and_optimize;
 pub use settings::Settings;
 
 use crate::catalog::{Catalog, Entry};

@@ -4,6 +4,7 @@
 //! must stay where they are), that push limits down, and that split one aggregation into two stateful ones.
 
 use super::errors::explain_error;
+use super::passes;
 use super::rules::corrected;
 use super::subqueries::SubqueriesToJoins;
 use crate::budget::metered_rules;
@@ -46,9 +47,8 @@ fn apply(rules: Rules, plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut options = ConfigOptions::default();
     options.optimizer.enable_physical_uncorrelated_scalar_subquery = false;
     let context = OptimizerContext::new_with_config_options(Arc::new(options)).without_query_execution_start_time();
-    Optimizer::with_rules(metered_rules(corrected(rules), false))
-        .optimize(plan, &context, |_, _| {})
-        .map_err(explain_error)
+    let optimizer = Optimizer::with_rules(metered_rules(corrected(rules), false));
+    passes::optimize(&optimizer, plan, &context).map_err(explain_error)
 }
 
 /// The size of each column's expression with all projections below it inlined; `None` if one is too large.

@@ -128,6 +128,7 @@ impl PgCatalog {
         let (state, statement) = (self.context.state(), DfStatement::Statement(Box::new(query.statement.clone())));
         let plan = budget::planning(state.statement_to_plan(statement)).await?;
         budget::admit_plan(&plan)?;
+        budget::check_quantifiers(&plan)?;
         SQLOptions::new()
             .with_allow_ddl(false)
             .with_allow_dml(false)
@@ -135,9 +136,11 @@ impl PgCatalog {
             .verify_plan(&plan)?;
         let values = parameters.iter().map(|(value, ty)| arrow::to_scalar(value, ty)).collect::<Result<Vec<_>, _>>()?;
         let plan = budget::planning(async {
-            state.optimize(&crate::batch::shadowing::separate(plan.with_param_values(ParamValues::from(values))?)?)
+            let plan = crate::batch::shadowing::separate(plan.with_param_values(ParamValues::from(values))?)?;
+            crate::planner::analyze_and_optimize(&state, plan)
         });
-        Ok(budget::execute(plan.await?, &state).await?)
+        let plan = plan.await?;
+        Ok(budget::execute(plan, state).await?)
     }
 
     /// Lists the session's objects and the maps. A map's columns take a sample, so they are found only if needed.

@@ -1,30 +1,12 @@
-//! Java's regular expressions on the `regex` crate, which has neither lookahead nor possessive quantifiers.
-//!
-//! Both are made up for with extra groups. Only a text that needs them pays for finding the groups.
+//! Java's regular expressions, translated for a [`Search`].
 
 mod classes;
 mod translate;
 
-use crate::data::text::quoted;
-use keystead_stream::{Error, Result};
-use regex::{Regex, RegexBuilder};
-use std::ops::Range;
-use translate::{BEFORE_BREAK, POSSESSIVE, translate};
-
-/// The memory of one compiled pattern.
-const MAX_COMPILED_BYTES: usize = 4 << 20;
-
-/// Compiles `regex`, which was made of the user's `source`.
-pub(super) fn compile(regex: &str, source: &str) -> Result<Regex> {
-    RegexBuilder::new(regex).size_limit(MAX_COMPILED_BYTES).build().map_err(|error| {
-        invalid(source, error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: "))
-    })
-}
-
-fn invalid(source: &str, reason: &str) -> Error {
-    Error::failed(format!("the pattern {} is not valid: {reason}", quoted(source)))
-        .with_remedy("see docs/SQL-FUNCTIONS.md for the syntax")
-}
+use super::search::{Found, Search, invalid};
+use crate::budget;
+use keystead_stream::Result;
+use translate::translate;
 
 pub(super) struct JavaRegex {
     usual: Compiled,
@@ -35,19 +17,9 @@ pub(super) struct JavaRegex {
 }
 
 struct Compiled {
-    regex: Regex,
+    search: Search,
     /// The indexes of the user's groups.
     groups: Vec<usize>,
-    /// The groups in which a `$` takes the last line break, which is not part of the match.
-    breaks: Vec<usize>,
-    /// The groups of possessive repetitions, each with its own expression.
-    possessive: Vec<(usize, Regex)>,
-}
-
-/// Where a match is, and the group that was asked for.
-pub(super) struct Found<'a> {
-    pub(super) range: Range<usize>,
-    pub(super) group: Option<&'a str>,
 }
 
 impl JavaRegex {
@@ -71,9 +43,9 @@ impl JavaRegex {
     }
 
     pub(super) fn is_match(&self, text: &str) -> Result<bool> {
-        match self.usual.possessive.is_empty() && !self.starts_line {
-            true => Ok(self.compiled_for(text).regex.is_match(text)),
-            false => Ok(self.first(text, 0)?.is_some()),
+        match self.starts_line {
+            true => Ok(self.first(text, 0)?.is_some()),
+            false => self.compiled_for(text).search.is_match(text),
         }
     }
 
@@ -113,40 +85,19 @@ impl JavaRegex {
 
 impl Compiled {
     fn new(translated: &translate::Translated, source: &str) -> Result<Compiled> {
-        let regex = compile(&translated.regex, source)?;
-        let (mut groups, mut breaks, mut possessive) = (Vec::new(), Vec::new(), Vec::new());
-        for (at, name) in regex.capture_names().enumerate() {
-            let repetition =
-                |name: &str| translated.possessive.get(name.strip_prefix(POSSESSIVE)?.parse::<usize>().ok()?);
-            match name.and_then(repetition) {
-                Some(repetition) => possessive.push((at, compile(repetition, source)?)),
-                None if name.is_some_and(|name| name.starts_with(BEFORE_BREAK)) => breaks.push(at),
-                None => groups.push(at),
-            }
-        }
-        Ok(Compiled { regex, groups, breaks, possessive })
+        let search = Search::new(&translated.regex, source)?;
+        Ok(Compiled { groups: search.groups(), search })
     }
 
     #[inline]
     fn find<'a>(&self, text: &'a str, start: usize, group: usize) -> Result<Option<Found<'a>>> {
-        if group == 0 && self.breaks.is_empty() && self.possessive.is_empty() {
-            let found = self.regex.find_at(text, start);
-            return Ok(found.map(|found| Found { range: found.range(), group: Some(found.as_str()) }));
+        // Each of many searches may read the whole text.
+        if start > 0 {
+            budget::check()?;
         }
-        let Some(groups) = self.regex.captures_at(text, start) else { return Ok(None) };
-        // A greedy repetition that gave nothing back has matched as a possessive one would.
-        for (at, alone) in &self.possessive {
-            if groups
-                .get(*at)
-                .is_some_and(|taken| alone.find_at(text, taken.start()).map(|most| most.end()) != Some(taken.end()))
-            {
-                return Err(Error::failed(format!("a possessive quantifier cannot be applied to {}", quoted(text)))
-                    .with_remedy("write the pattern without *+, ++ and ?+"));
-            }
+        match self.groups.get(group) {
+            Some(group) => self.search.find(text, start, *group),
+            None => Ok(self.search.find(text, start, 0)?.map(|found| Found { group: None, ..found })),
         }
-        let end = self.breaks.iter().find_map(|at| groups.get(*at)).map_or(text.len(), |taken| taken.start());
-        let range = |at: usize| groups.get(at).map(|found| found.start().min(end)..found.end().min(end));
-        let group = self.groups.get(group).and_then(|at| range(*at)).map(|range| &text[range]);
-        Ok(range(0).map(|range| Found { range, group }))
     }
 }

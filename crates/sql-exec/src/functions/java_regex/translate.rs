@@ -3,21 +3,14 @@
 //! The flags mean other things there, so they are applied here. What only the crate knows is passed on.
 
 use super::classes;
+use crate::functions::search::{AHEAD, ATOMIC, ATOMIC_RUN};
 use std::fmt::Write;
-
-/// The names of the added groups start with these, which Java's names cannot.
-pub(super) const BEFORE_BREAK: &str = "_break.";
-pub(super) const POSSESSIVE: &str = "_possessive.";
-/// Each possessive repetition is compiled once more by itself.
-const MAX_POSSESSIVE: usize = 32;
 
 type Outcome<T = ()> = Result<T, &'static str>;
 
 #[derive(Default)]
 pub(super) struct Translated {
     pub(super) regex: String,
-    /// The possessive repetitions, as greedy ones.
-    pub(super) possessive: Vec<String>,
     pub(super) starts_line: bool,
 }
 
@@ -50,6 +43,8 @@ struct Translator<'a> {
     groups: Vec<(usize, Flags)>,
     /// Where the part starts that a quantifier would repeat.
     atom: usize,
+    /// Whether that part is one character.
+    is_letter: bool,
     with_break: bool,
     out: Translated,
 }
@@ -102,18 +97,28 @@ impl<'a> Translator<'a> {
         u32::from_str_radix(self.argument(length)?, radix).map_err(|_| "an escape has an invalid number")
     }
 
+    /// Skips what the flag `x` ignores.
+    fn skip_comments(&mut self) {
+        while self.flags.comments && !self.is_quoted {
+            self.rest = self.rest.trim_start_matches(|letter| matches!(letter, ' ' | '\t'..='\r'));
+            if !self.eat("#") {
+                break;
+            }
+            self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest);
+        }
+    }
+
     fn token(&mut self) -> Outcome<Option<Token>> {
-        while let Some(letter) = self.letter() {
-            match letter {
-                '\\' if self.eat(if self.is_quoted { "E" } else { "Q" }) => self.is_quoted = !self.is_quoted,
-                _ if self.is_quoted => return Ok(Some(Token::Literal(letter))),
-                '\\' => return self.escape().map(Some),
-                '#' if self.flags.comments => self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest),
-                ' ' | '\t'..='\r' if self.flags.comments => {}
-                _ => return Ok(Some(Token::Bare(letter))),
+        loop {
+            self.skip_comments();
+            match self.letter() {
+                None => return Ok(None),
+                Some('\\') if self.eat(if self.is_quoted { "E" } else { "Q" }) => self.is_quoted = !self.is_quoted,
+                Some(letter) if self.is_quoted => return Ok(Some(Token::Literal(letter))),
+                Some('\\') => return self.escape().map(Some),
+                Some(letter) => return Ok(Some(Token::Bare(letter))),
             }
         }
-        Ok(None)
     }
 
     fn escape(&mut self) -> Outcome<Token> {
@@ -153,6 +158,7 @@ impl<'a> Translator<'a> {
 
     fn part(&mut self, token: Token) -> Outcome {
         let (mut start, flags) = (self.out.regex.len(), self.flags);
+        let is_letter = !matches!(token, Token::Bare('(' | ')' | '|' | '^' | '$') | Token::Escape(_));
         match token {
             Token::Bare(letter @ ('*' | '+' | '?' | '{')) => return self.quantifier(letter),
             Token::Bare('(') => self.open()?,
@@ -174,7 +180,7 @@ impl<'a> Translator<'a> {
             Token::Bare('^') => self.push("^"),
             Token::Bare('$') | Token::Escape('Z') if self.with_break => {
                 let line_break = if flags.unix_lines { r"\n" } else { r"(?mR:$)(?:\r?\n|\r)|[\x{85}\x{2028}\x{2029}]" };
-                self.push(&format!("(?:(?<{BEFORE_BREAK}{start}>{line_break})?$)"));
+                self.push(&format!("(?:(?<{AHEAD}{start}>{line_break})?$)"));
             }
             Token::Bare('$') | Token::Escape('Z') => self.push("$"),
             Token::Escape('R') => self.push(r"(?:\r\n|[\n-\r\x{85}\x{2028}\x{2029}])"),
@@ -193,7 +199,7 @@ impl<'a> Translator<'a> {
                 }
             }
         }
-        self.atom = start;
+        (self.atom, self.is_letter) = (start, is_letter);
         Ok(())
     }
 
@@ -202,19 +208,24 @@ impl<'a> Translator<'a> {
         self.push(")");
     }
 
+    fn make_atomic(&mut self, prefix: &str) {
+        self.wrap(self.atom, &format!("(?<{prefix}{}>", self.out.regex.len()));
+    }
+
     fn quantifier(&mut self, letter: char) -> Outcome {
-        self.out.regex.push(letter);
-        if letter == '{' {
-            let bounds = self.until('}')?;
-            self.out.regex.extend([bounds, "}"]);
+        let quantifier = if letter == '{' { format!("{{{}}}", self.until('}')?) } else { letter.to_string() };
+        let is_letter = std::mem::take(&mut self.is_letter);
+        self.skip_comments();
+        let is_possessive = self.eat("+");
+        // Java does not go back into an earlier repetition even to reach the minimum.
+        if is_possessive && letter == '{' && !is_letter {
+            self.make_atomic(ATOMIC);
         }
-        if self.eat("+") {
-            let count = self.out.possessive.len();
-            if count == MAX_POSSESSIVE {
-                return Err("it has too many possessive quantifiers");
-            }
-            self.out.possessive.push(self.out.regex[self.atom..].to_owned());
-            self.wrap(self.atom, &format!("(?<{POSSESSIVE}{count}>"));
+        self.push(&quantifier);
+        if is_possessive {
+            self.make_atomic(if is_letter && matches!(letter, '*' | '+') { ATOMIC_RUN } else { ATOMIC });
+        } else if self.eat("?") {
+            self.push("?");
         }
         Ok(())
     }
@@ -222,6 +233,7 @@ impl<'a> Translator<'a> {
     /// Reads what follows `(`.
     fn open(&mut self) -> Outcome {
         self.groups.push((self.out.regex.len(), self.flags));
+        self.skip_comments();
         if ["?=", "?!", "?<=", "?<!", "?>"].iter().any(|opening| self.rest.starts_with(opening)) {
             return Err("lookaround and atomic groups are not supported");
         }
@@ -289,6 +301,7 @@ impl<'a> Translator<'a> {
                 }
                 Token::Bare('&') if self.eat("&") => self.push("&&"),
                 Token::Bare(first) | Token::Literal(first) => {
+                    self.skip_comments();
                     let is_alone = self.is_quoted || self.rest.starts_with("-]") || self.rest.starts_with("-[");
                     match if !is_alone && self.eat("-") { self.token()?.ok_or(UNCLOSED)? } else { token } {
                         Token::Bare(last) | Token::Literal(last) => self.range(first, last),

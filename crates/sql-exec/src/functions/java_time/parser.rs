@@ -54,17 +54,21 @@ impl Parser {
     /// The time in a text. As in Flink, text that does not match may still have the standard form.
     pub(in crate::functions) fn parse(&self, text: &str) -> Result<Option<i64>> {
         let read = self.read(text).and_then(|fields| Some((fields.resolve(self.pattern.dialect)?, fields.zone)));
-        match read {
+        let local = match read {
             Some((local, Some(name))) if self.pattern.dialect == Dialect::Simple => match Zone::in_text(name) {
-                Some(zone) => Ok(zone.to_utc(local)),
-                None => Err(Error::failed(format!("the time zone {} is unknown or ambiguous", quoted(name)))
-                    .with_remedy("use REPLACE to turn it into an offset such as +05:30")),
+                Some(zone) => return Ok(zone.to_utc(local)),
+                // Java would find a time, so "no match" would be wrong.
+                None if Zone::is_javas(name) || text.to_lowercase().contains(" time") => {
+                    return Err(Error::failed(format!("the time zone {} is unknown or ambiguous", quoted(name)))
+                        .with_remedy("use REPLACE to turn it into an offset such as +05:30"));
+                }
+                None => None,
             },
-            Some((local, _)) => Ok(Some(local)),
-            None => match (calendar::parse_timestamp(text.trim_ascii()), &self.foreign) {
-                (None, Some(error)) => Err(error.clone()),
-                (time, _) => Ok(time),
-            },
+            other => other.map(|(local, _)| local),
+        };
+        match (local.or_else(|| calendar::parse_timestamp(text.trim_ascii())), &self.foreign) {
+            (None, Some(error)) => Err(error.clone()),
+            (time, _) => Ok(time),
         }
     }
 

@@ -5,6 +5,7 @@ use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue, TableReference};
+use datafusion::functions_aggregate::count::count;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Distinct, Expr, FetchType, Join, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, Operator,
@@ -156,7 +157,7 @@ impl Separator<'_> {
                 }
                 _ => Err(correlated_in("the input of LIMIT or OFFSET")),
             },
-            LogicalPlan::Window(window) => self.window(window),
+            LogicalPlan::Window(window) => self.window(window, need),
             LogicalPlan::Unnest(unnest) => {
                 let inner = self.separate(&unnest.input, need.max(Need::DistinctRows))?;
                 Ok(Inner { plan: plan.with_new_exprs(Vec::new(), vec![inner.plan])?, ..inner })
@@ -183,13 +184,13 @@ impl Separator<'_> {
         })
     }
 
-    fn window(self, window: &Window) -> Result<Inner> {
+    fn window(self, window: &Window, need: Need) -> Result<Inner> {
         let Inner { plan, conditions } = self.separate(&window.input, Need::AllRows)?;
         let keeps_partitions = |call: &Expr| {
             matches!(call.clone().unalias_nested().data, Expr::WindowFunction(call)
                 if conditions.iter().all(|condition| reads_only(condition, &call.params.partition_by)))
         };
-        if !window.window_expr.iter().all(keeps_partitions) {
+        if need != Need::Existence && !window.window_expr.iter().all(keeps_partitions) {
             let cause = "a subquery with OVER can be tied to the outer query only by the columns of PARTITION BY";
             return Err(unsupported(cause, "add the compared columns to PARTITION BY"));
         }
@@ -239,6 +240,20 @@ pub(super) fn keeps_first_row(limit: &Limit) -> Option<bool> {
         (SkipType::Literal(skip), FetchType::Literal(fetch)) => Some(skip == 0 && fetch != Some(0)),
         _ => None,
     }
+}
+
+/// For `EXISTS` over an `OFFSET`: a plan that has a row if more rows than that are counted.
+pub(super) fn beyond_offset(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+    let LogicalPlan::Limit(limit) = plan else { return Ok(None) };
+    let (SkipType::Literal(skip @ 1..), FetchType::Literal(None | Some(1..))) =
+        (limit.get_skip_type()?, limit.get_fetch_type()?)
+    else {
+        return Ok(None);
+    };
+    let counted = Aggregate::try_new(limit.input.clone(), Vec::new(), vec![count(lit(1_i64)).alias("$rows")])?;
+    let counted = LogicalPlan::Aggregate(counted);
+    let has_more = columns(&counted).remove(0).gt(lit(i64::try_from(skip).unwrap_or(i64::MAX)));
+    filter(counted, vec![has_more]).map(Some)
 }
 
 /// Whether a subquery has at most one row for each outer row.

@@ -1,9 +1,11 @@
 //! The joins that each kind of subquery becomes.
 
-use super::correlation::{Inner, Need, Separator, has_one_row};
+use super::correlation::{Inner, Need, Separator, beyond_offset, has_one_row};
 use super::nullable::uncast;
 use super::total::Total;
-use super::{columns, filter, flatten, has_subquery, project, runs_once, subquery_of, substitute, unsupported};
+use super::{
+    columns, filter, flatten, has, has_subquery, needs_join, project, runs_once, subquery_of, substitute, unsupported,
+};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{JoinConstraint, NullEquality, Result, ScalarValue};
 use datafusion::logical_expr::expr::SetQuantifier;
@@ -16,6 +18,9 @@ use std::sync::Arc;
 
 /// A test for `NULL` reads its subquery a second time, so nesting such tests doubles the plan at each level.
 const MAX_COPIED_NODES: usize = 4_000;
+/// The copies in five such levels. Further ones compare all pairs of rows instead, where that is possible.
+const MAX_NULL_TESTS: usize = 31;
+const NULL_KEY: &str = "$null";
 
 /// `[NOT] EXISTS (subquery)`, or `[NOT] operand operator ANY (subquery)`.
 struct Test<'a> {
@@ -64,10 +69,11 @@ impl<'a> Outer<'a> {
     /// The rows for which all conditions hold.
     pub(super) fn keep(mut self, conditions: Vec<Expr>) -> Result<LogicalPlan> {
         let own = columns(&self.plan);
+        let (lifted, conditions): (Vec<_>, Vec<_>) = conditions.into_iter().partition(tests_only_outer_row);
         let tested = conditions.into_iter().map(|condition| self.condition(condition, Place::Filter));
         let rest = tested.collect::<Result<Vec<_>>>()?.into_iter().filter(|condition| *condition != lit(true));
-        let rest = rest.map(|condition| self.value(condition)).collect::<Result<_>>()?;
-        let kept = filter(self.plan, rest)?;
+        let rest: Vec<_> = rest.map(|condition| self.value(condition)).collect::<Result<_>>()?;
+        let kept = filter(self.plan, [rest, lifted].concat())?;
         if kept.schema().fields().len() == own.len() { Ok(kept) } else { project(kept, own) }
     }
 
@@ -117,8 +123,11 @@ impl<'a> Outer<'a> {
         let comparison = comparison.transpose()?;
         let negate = |expr: Expr| if test.negated { !expr } else { expr };
         let ignores_null = place != Place::Value && !test.negated;
-        let total = Total::of(&test.subquery.subquery)
-            .filter(|_| comparison.is_none() || !test.subquery.outer_ref_columns.is_empty());
+        let (written, is_correlated) = (&*test.subquery.subquery, !test.subquery.outer_ref_columns.is_empty());
+        let may_count = comparison.is_none() && is_correlated && Total::of(written).is_none();
+        let counted = if may_count { beyond_offset(written)? } else { None };
+        let subquery = counted.as_ref().unwrap_or(written);
+        let total = Total::of(subquery).filter(|_| comparison.is_none() || is_correlated);
         if let Some(total) = &total
             && !total.vanishes()?
             && !(comparison.is_some() && ignores_null && total.is_null_without_input()?)
@@ -126,13 +135,23 @@ impl<'a> Outer<'a> {
             return self.test_total(total, comparison).map(negate);
         }
         let need = if comparison.is_some() { Need::DistinctRows } else { Need::Existence };
-        let inner = self.inner(&test.subquery.subquery, need, total.is_some())?;
+        let inner = self.inner(subquery, need, total.is_some())?;
         let (mut matches, mut unknown) = (None, None);
         if let Some((operand, op)) = comparison {
+            let value = columns(&inner.plan).remove(0);
+            let mut compared = binary_expr(operand.clone(), op, value.clone());
             if !ignores_null && (operand.nullable(self.plan.schema())? || inner.plan.schema().field(0).is_nullable()) {
-                unknown = Some(self.null_pairs(inner.clone(), operand.clone())?);
+                let (nodes, null_tests) = size(&inner.plan)?;
+                if place != Place::Value && (nodes > MAX_COPIED_NODES || null_tests >= MAX_NULL_TESTS) {
+                    // The test is negated, so a pair that gives NULL has the effect of a match.
+                    compared = compared.or(operand.is_null()).or(value.is_null());
+                } else if nodes > MAX_COPIED_NODES {
+                    return Err(unsupported("subqueries with IN as a value are nested too deeply", "use EXISTS"));
+                } else {
+                    unknown = Some(self.null_pairs(inner.clone(), operand)?);
+                }
             }
-            matches = Some(binary_expr(operand, op, columns(&inner.plan).remove(0)));
+            matches = Some(compared);
         }
         if place == Place::Filter {
             self.join(inner, if test.negated { JoinType::LeftAnti } else { JoinType::LeftSemi }, matches)?;
@@ -156,12 +175,8 @@ impl<'a> Outer<'a> {
     /// Matches an outer row if comparing `operand` with one of its inner rows gives `NULL`. Without correlation it has
     /// at most two rows, which rarely change, so the join without keys is cheap.
     fn null_pairs(&self, inner: Inner, operand: Expr) -> Result<Inner> {
-        let mut nodes = 0..MAX_COPIED_NODES;
-        if inner.plan.exists(|_| Ok(nodes.next().is_none()))? {
-            return Err(unsupported("subqueries with NOT IN are nested too deeply", "use NOT EXISTS"));
-        }
         let names = self.config.alias_generator();
-        let is_null = columns(&inner.plan).remove(0).is_null().alias(names.next("$null"));
+        let is_null = columns(&inner.plan).remove(0).is_null().alias(names.next(NULL_KEY));
         let distinct = |input, keys| Aggregate::try_new(Arc::new(input), keys, Vec::new()).map(LogicalPlan::Aggregate);
         let mut pairs = inner.extend(vec![is_null], names, &distinct)?.renamed(names)?;
         pairs.conditions.push(operand.is_null().or(columns(&pairs.plan).remove(0)));
@@ -256,7 +271,11 @@ impl<'a> Outer<'a> {
     }
 
     fn join(&mut self, inner: Inner, join_type: JoinType, first: Option<Expr>) -> Result<()> {
-        let rest = inner.conditions.into_iter().map(|condition| self.bind(condition)).collect::<Result<Vec<_>>>()?;
+        let bound = |condition| match self.bind(condition)? {
+            lifted if needs_join(&lifted, self.config) => self.value(lifted),
+            plain => Ok(plain),
+        };
+        let rest = inner.conditions.into_iter().map(bound).collect::<Result<Vec<_>>>()?;
         let condition = conjunction(first.into_iter().chain(rest)).or(Some(lit(true)));
         let (left, right) = (Arc::new(std::mem::take(&mut self.plan)), Arc::new(inner.plan));
         let nulls = NullEquality::NullEqualsNothing;
@@ -267,10 +286,30 @@ impl<'a> Outer<'a> {
 
     /// Adds a column that says whether a row has a partner.
     fn mark(&mut self, inner: Inner, first: Option<Expr>) -> Result<Expr> {
-        let at = self.plan.schema().fields().len();
         self.join(inner, JoinType::LeftMark, first)?;
-        Ok(columns(&self.plan).remove(at))
+        Ok(columns(&self.plan).remove(self.plan.schema().fields().len() - 1))
     }
+}
+
+/// Whether a condition of a subquery looks up the outer row in a further subquery, and reads nothing of its own rows.
+/// It leaves with the other correlated conditions, and its subquery is joined to the outer query.
+fn tests_only_outer_row(condition: &Expr) -> bool {
+    let is_tied = |part: &Expr| subquery_of(part).is_some_and(|inner| !inner.outer_ref_columns.is_empty());
+    has(condition, &|part| subquery_of(part).is_some() && part.contains_outer())
+        && !condition.any_column_refs()
+        && !has(condition, &is_tied)
+}
+
+/// The nodes of a plan, and the tests for `NULL` among them.
+fn size(plan: &LogicalPlan) -> Result<(usize, usize)> {
+    let (mut nodes, mut null_tests) = (0, 0);
+    plan.exists(|node| {
+        let is_test = matches!(node, LogicalPlan::Aggregate(distinct)
+            if matches!(&distinct.group_expr[..], [Expr::Alias(key), ..] if key.name.starts_with(NULL_KEY)));
+        (nodes, null_tests) = (nodes + 1, null_tests + usize::from(is_test));
+        Ok(nodes > MAX_COPIED_NODES)
+    })?;
+    Ok((nodes, null_tests))
 }
 
 fn only_if(condition: &Expr, value: &Expr) -> Result<Expr> {

@@ -50,7 +50,7 @@ fn correlated_in(place: &str) -> DataFusionError {
     unsupported(format!("a subquery cannot use a column of the outer query in {place}"), "use a join")
 }
 
-fn subquery_of(expr: &Expr) -> Option<&Subquery> {
+pub(super) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
     match expr {
         Expr::ScalarSubquery(subquery) => Some(subquery),
         Expr::Exists(exists) => Some(&exists.subquery),

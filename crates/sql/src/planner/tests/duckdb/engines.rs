@@ -1,14 +1,16 @@
 //! The same tables as streams and as maps.
 
-use super::grid::{Admin, Grid};
+use super::grid::{Grid, User};
+use crate::budget::{Budget, within};
 use crate::catalog::Entry as Object;
 use crate::data::{Column, Row, json};
 use crate::functions::Functions;
 use crate::planner::tests::{Script, result_columns, run};
-use crate::session::{DEFAULT_MEMORY_BYTES, Engine, Entry, Reply, Request, Result};
+use crate::session::{DEFAULT_MEMORY_BYTES, Engine, Entry, Reply, Request, Result, Session};
+use crate::syntax;
 use crate::tables::MapFormat;
 use futures::TryStreamExt;
-use keystead_stream::engine::{MapCodec, contain};
+use keystead_stream::engine::{Cancellation, MapCodec, contain};
 use keystead_stream::testing::Setup;
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -27,6 +29,8 @@ pub(super) struct Table {
 pub(super) struct Engines {
     streams: Script,
     engine: Engine,
+    /// The statements that declare the maps, and a session that has run them.
+    script: String,
     session: String,
 }
 
@@ -42,7 +46,7 @@ impl Engines {
             script += &create;
         }
         let engine = Engine::new(Arc::new(Grid(maps)), Functions::default(), DEFAULT_MEMORY_BYTES);
-        let mut engines = Engines { streams, engine, session: String::new() };
+        let mut engines = Engines { streams, engine, script: script.clone(), session: String::new() };
         for reply in engines.replies(&script).unwrap() {
             if let Reply::Start(start) = reply {
                 engines.session = start.session.unwrap();
@@ -66,9 +70,28 @@ impl Engines {
         Ok(rows.map(|(_, row)| line(&serde_json::from_str::<Vec<Json>>(&row).unwrap())).collect())
     }
 
+    /// Runs a statement with a budget of its own, for a user who has roles only on maps.
+    pub(super) fn batch_under(&self, cancellation: &Cancellation, bytes: usize, text: &str) -> Result<Vec<String>> {
+        let mut session = Session::open(self.engine.admit(Arc::new(User { is_admin: false }))?);
+        let (creates, statements) = (syntax::parse(&self.script)?, syntax::parse(text)?);
+        let lines = async {
+            for create in &creates {
+                session.execute(create, &[]).await?;
+            }
+            let budget = cancellation.run(|| Budget::new(bytes));
+            let rows = within(budget, session.execute(&statements[0], &[])).await?.rows.unwrap();
+            let changes = rows.changes.try_concat().await?;
+            Ok(changes.iter().map(|(_, row)| line(&cells(row, &rows.columns))).collect())
+        };
+        let run = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(lines);
+        std::thread::scope(|scope| {
+            std::thread::Builder::new().stack_size(64 << 20).spawn_scoped(scope, run).unwrap().join().unwrap()
+        })
+    }
+
     fn replies(&self, script: &str) -> Result<Vec<Reply>> {
         let request = Request { script: script.to_owned(), session: self.session.clone(), ..Request::default() };
-        futures::executor::block_on(self.engine.run(request, Arc::new(Admin))?.try_collect())
+        futures::executor::block_on(self.engine.run(request, Arc::new(User { is_admin: true }))?.try_collect())
     }
 }
 

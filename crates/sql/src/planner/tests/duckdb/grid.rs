@@ -107,16 +107,19 @@ impl Host for Grid {
     }
 }
 
-pub(super) struct Admin;
+/// May use every map.
+pub(super) struct User {
+    pub(super) is_admin: bool,
+}
 
 #[async_trait::async_trait]
-impl Caller for Admin {
+impl Caller for User {
     fn check(&self, _: Role, _: &Resource) -> Result<()> {
         Ok(())
     }
 
-    fn allows(&self, _: Role, _: &Resource) -> bool {
-        true
+    fn allows(&self, _: Role, resource: &Resource) -> bool {
+        self.is_admin || !matches!(resource, Resource::Grid)
     }
 
     async fn revoked(&self) -> Error {

@@ -1,5 +1,7 @@
 //! Short batch queries that would take gigabytes or hours. The planner's tests have the streaming ones.
 
+mod large;
+
 use super::{Budget, MEMORY_BYTES, within};
 use crate::batch::Batch;
 use crate::data::{Row, Value};
@@ -50,8 +52,6 @@ fn what_would_exceed_the_budget_is_refused() {
         format!("SELECT range(0, a * 400000000) FROM {TWO}"),
         "SELECT generate_series(400000000)".to_owned(),
         format!("SELECT array_to_string(range(0, 10000), s) FROM {wide}"),
-        format!("SELECT levenshtein(s, s) FROM {wide}"),
-        format!("SELECT s LIKE '%' || LEFT(s, 30000) || 'b' FROM {wide}"),
         format!("SELECT s, UNNEST(range(0, 10000)) FROM {wide}"),
         format!("SELECT * FROM {wide}, {MANY}"),
         format!("SELECT a, REPEAT('x', 900000) FROM {MANY}"),
@@ -60,10 +60,10 @@ fn what_would_exceed_the_budget_is_refused() {
         format!("SELECT first_value(REPEAT('x', 900000 - 900000 * a)) OVER () FROM {MANY}"),
         format!("SELECT {} FROM {TWO}", nested("NVL(#, a + 1)", "a")),
         format!("SELECT {}", nested("(# > ALL (SELECT TRUE))", "TRUE")),
-        nested("SELECT 1 WHERE 1 IN (#)", "SELECT 1"),
         format!("SELECT approx_percentile_cont(a, 0.5, 4000000000) FROM {TWO}"),
         format!("SELECT COUNT(*) FROM {TWO} GROUP BY CUBE ({})", keys.join(", ")),
         format!("SELECT * FROM {}", stacked("a", "ROW(a, a)")),
+        format!("SELECT * FROM {}", stacked("a", "ARRAY[a, a]")),
         format!("SELECT * FROM {}", stacked("ARRAY[a]", "ARRAY_CONCAT(a, a)")),
     ] {
         let refusal = run(&text).map(|rows| rows.len()).expect_err(&text);

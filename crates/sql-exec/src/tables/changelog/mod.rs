@@ -5,7 +5,6 @@
 
 mod keyed;
 mod keyless;
-mod live_values;
 mod unavailable;
 
 use super::Table;
@@ -18,8 +17,6 @@ use std::sync::Arc;
 
 /// The option that marks a scan's table. It is stored with plans, and no statement can set it.
 const MARK: &str = "scan.changelog.normalized";
-/// How many of the columns that a marked scan reads are the query's, if the others only identify a row without a key.
-const USED_COLUMNS: &str = "scan.changelog.used-columns";
 /// The metadata that a marked Kafka table gains: whether the row is from a message without a value.
 pub(super) const TOMBSTONE: &str = "$tombstone";
 
@@ -35,9 +32,6 @@ pub fn mark(scan: &mut Scan) {
     // Without a key, all columns identify a row.
     let identifies = |at: &usize| table.primary_key.is_empty() || table.primary_key.contains(at);
     let unread: Vec<usize> = (0..table.physical().len()).filter(|at| identifies(at) && !read.contains(at)).collect();
-    if table.primary_key.is_empty() && !unread.is_empty() {
-        table.options.insert(USED_COLUMNS.to_owned(), read.len().to_string());
-    }
     read.extend(unread);
     if table.connector() == "kafka" && !table.primary_key.is_empty() {
         read.push(table.columns.len());
@@ -48,7 +42,6 @@ pub fn mark(scan: &mut Scan) {
 
 /// Restores a scan's table as it was defined.
 pub fn unmark(table: &mut Table) {
-    table.options.remove(USED_COLUMNS);
     if table.options.remove(MARK).is_some() && table.metadata.pop_if(|(key, _)| key == TOMBSTONE).is_some() {
         table.columns.pop();
     }
@@ -57,11 +50,6 @@ pub fn unmark(table: &mut Table) {
 /// Whether a scan of this table was marked.
 pub fn is_marked(table: &Table) -> bool {
     table.option(MARK).is_some()
-}
-
-/// The index of the first column that a scan reads only to identify a row. Such values need not be valid.
-pub(super) fn first_unused(table: &Table) -> Option<usize> {
-    table.option(USED_COLUMNS)?.parse().ok()
 }
 
 /// The marked scan that a node reads, if any.
@@ -104,8 +92,6 @@ struct Shape {
     columns: Vec<Column>,
     /// The physical columns outside the key.
     values: Vec<usize>,
-    /// See [`first_unused`].
-    first_unused: usize,
     time: Option<usize>,
     tombstone: Option<usize>,
     used: Use,
@@ -147,7 +133,6 @@ pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Re
     let shape = Shape {
         columns: plan.nodes[node].columns.clone(),
         values: (0..scan.read.len()).filter(|at| !keys.contains(at) && metadata(at).is_none()).collect(),
-        first_unused: first_unused(&scan.table).unwrap_or(scan.read.len()),
         time: scan.watermark.as_ref().map(|(time, _)| *time),
         tombstone: (0..scan.read.len()).find(|at| metadata(at) == Some(TOMBSTONE)),
         used,
@@ -157,7 +142,7 @@ pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Re
     let format = if keys.is_empty() { "sql-changelog-counts/1" } else { "sql-changelog/1" };
     let create = if keys.is_empty() { keyless::create } else { keyed::create };
     let create = Arc::new(move || create(shape.clone()));
-    let names = if keys.is_empty() { ["rows", "values"] } else { ["rows", "deleted"] };
+    let names = if keys.is_empty() { &["rows"][..] } else { &["rows", "deleted"] };
     let states = names.iter().map(|name| (*name, format.to_owned())).collect();
     Ok(Built { keys: vec![keys.to_vec()], states, create })
 }

@@ -9,7 +9,7 @@ const TEXT: &str = "__debezium_unavailable_value";
 const HSTORE: &str = r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#;
 const UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
 
-pub(super) fn is_placeholder(value: &Value) -> bool {
+fn is_placeholder(value: &Value) -> bool {
     match value {
         Value::Text(text) => [TEXT, HSTORE, UUID].contains(&text.as_str()),
         Value::Bytes(bytes) => bytes == TEXT.as_bytes(),

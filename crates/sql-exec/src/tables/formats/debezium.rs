@@ -27,8 +27,6 @@ pub(super) struct Envelope {
     is_normalized: bool,
     /// The names of the key's columns, if old rows need no others.
     key: Vec<String>,
-    /// See [`changelog::first_unused`].
-    first_unused: usize,
 }
 
 impl Envelope {
@@ -36,8 +34,7 @@ impl Envelope {
         let has_schema = table.flag(&format!("{prefix}schema-include"))?.unwrap_or(false);
         let is_normalized = changelog::is_marked(table);
         let key = table.primary_key.iter().filter(|_| is_normalized).map(|at| table.columns[*at].name.clone());
-        let first_unused = changelog::first_unused(table).unwrap_or(usize::MAX);
-        Ok(Envelope { has_schema, is_normalized, key: key.collect(), first_unused })
+        Ok(Envelope { has_schema, is_normalized, key: key.collect() })
     }
 }
 
@@ -48,29 +45,18 @@ pub(super) struct Decoder {
     envelope: Envelope,
     pub(super) new: json::Decoder,
     old: json::Decoder,
-    /// Reads the columns that only identify a row, with `NULL` for a wrong value.
-    unused: json::Decoder,
-    unused_names: Vec<String>,
 }
 
 impl Decoder {
     pub(super) fn new(envelope: Envelope, style: json::Style, fields: &[Field]) -> Decoder {
         // What stands in for the values that an old row lacks need not fit their types.
         let old = json::Style { lenient: style.lenient || !envelope.key.is_empty(), ..style };
-        let (unused, used): (Vec<Field>, Vec<Field>) =
-            fields.iter().cloned().partition(|field| field.slot.is_some_and(|slot| slot >= envelope.first_unused));
-        Decoder {
-            envelope,
-            new: json::Decoder::new(style, &used),
-            old: json::Decoder::new(old, &used),
-            unused: json::Decoder::new(json::Style { lenient: true, ..style }, &unused),
-            unused_names: unused.into_iter().map(|field| field.column.name).collect(),
-        }
+        Decoder { envelope, new: json::Decoder::new(style, fields), old: json::Decoder::new(old, fields) }
     }
 
     /// Appends the rows of a change event, which are at most two.
     pub(super) fn decode(&self, message: &[u8], out: &mut Columns, rest: Rest<'_>) -> Result<()> {
-        let (text, Envelope { has_schema, is_normalized, key, .. }) = (scalar::utf8(message)?, &self.envelope);
+        let (text, Envelope { has_schema, is_normalized, key }) = (scalar::utf8(message)?, &self.envelope);
         let event = if *has_schema && !is_tombstone(&text) { payload(&text)?.unwrap_or("{}") } else { &text };
         if *is_normalized && is_tombstone(event) {
             return Ok(());
@@ -117,24 +103,15 @@ impl Decoder {
     }
 
     fn add(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<()> {
-        self.fill(&self.new, row.ok_or_else(|| bad("an insert or update has no row in 'after'"))?, out)?;
+        self.new.decode(row.ok_or_else(|| bad("an insert or update has no row in 'after'"))?.as_bytes(), out)?;
         rest(out)?;
-        self.end_row(kind, out)
-    }
-
-    fn fill(&self, used: &json::Decoder, row: &str, out: &mut Columns) -> Result<()> {
-        used.decode(row.as_bytes(), out)?;
-        if self.unused_names.is_empty() { Ok(()) } else { self.unused.decode(row.as_bytes(), out) }
-    }
-
-    fn end_row(&self, kind: Kind, out: &mut Columns) -> Result<()> {
-        out.end_row_with(kind, |column| !column.nullable && !self.unused_names.contains(&column.name))
+        out.end_row(kind)
     }
 
     fn retract(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<()> {
         let key = &self.envelope.key;
         match row {
-            Some(row) => self.fill(&self.old, row, out)?,
+            Some(row) => self.old.decode(row.as_bytes(), out)?,
             None if key.is_empty() => {
                 return Err(bad("an update or delete has no row in 'before'").with_remedy(IDENTITY_REMEDY));
             }
@@ -142,7 +119,7 @@ impl Decoder {
         }
         rest(out)?;
         if key.is_empty() {
-            return self.end_row(kind, out).map_err(|error| error.with_remedy(IDENTITY_REMEDY));
+            return out.end_row(kind).map_err(|error| error.with_remedy(IDENTITY_REMEDY));
         }
         out.end_row_with(kind, |column| key.contains(&column.name)).map_err(|error| {
             bad("an update or delete has no valid key in 'before'")

@@ -5,8 +5,8 @@ use super::notations::{self, Written};
 use super::{Field, bad, in_column, scalar};
 use crate::data::{SqlType, Value};
 use crate::tables::Table;
-use crate::tables::options::{printable, resembles};
-use keystead_connectors::text::csv::{self, FirstRow, Guard, Notation, Quoting, Splitter, Style};
+use crate::tables::options::printable;
+use keystead_connectors::text::csv::{self, Guard, Quoting, Splitter, Style};
 use keystead_stream::{Error, Result};
 
 pub(super) const OPTIONS: [&str; 11] = [
@@ -119,8 +119,6 @@ pub(in crate::tables) struct Decoder {
     skips_empty: bool,
     /// The current file's header if it lacks a column, and the error for that row.
     bad_header: Option<(Vec<u8>, Error)>,
-    /// The current file's header if it has other names for some columns, and the cells are taken in order.
-    skipped_header: Option<Vec<u8>>,
 }
 
 impl Decoder {
@@ -136,7 +134,6 @@ impl Decoder {
             is_padded: false,
             skips_empty: false,
             bad_header: None,
-            skipped_header: None,
         }
     }
 
@@ -160,8 +157,7 @@ impl Decoder {
         let Dialect { syntax, detects_delimiter, has_header, writes_header, .. } = self.dialect;
         let names: Vec<&str> = self.fields.iter().map(|field| field.column.name.as_str()).collect();
         (self.splitter, self.layout) = (Splitter::new(syntax), (0..names.len()).map(Some).collect());
-        (self.is_split, self.is_padded, self.skips_empty) = (false, false, false);
-        (self.bad_header, self.skipped_header) = (None, None);
+        (self.is_split, self.is_padded, self.skips_empty, self.bad_header) = (false, false, false, None);
         if has_header == Some(false) {
             return Ok(0);
         }
@@ -173,23 +169,15 @@ impl Decoder {
         match (0..names.len()).find(|at| !header.columns.contains(&Some(*at))) {
             None => self.layout = header.columns,
             Some(_) if has_header == Some(true) => {}
-            Some(_) if header.dialect == syntax && self.is_data(&header) => return Ok(0),
             Some(missing) => {
-                let row = text[start..][..header.length].trim_ascii().to_vec();
-                let is_first =
-                    header.dialect == syntax && self.splitter.split(&text[start..], true) == Some(header.length);
+                let error = lacks_column(names[missing], &header.names);
                 let is_bad_row =
                     self.fields.iter().any(|field| field.slot.is_some() && field.column.ty != SqlType::String);
-                if is_first && is_in_order && (self.lenient || !is_bad_row) {
-                    self.skipped_header = Some(row);
-                    return Ok(0);
-                }
-                let error = lacks_column(names[missing], &header.names);
                 // Jobs get past such a header with the error policy, or with the option that ignores errors.
                 if !(is_resumed || is_in_order && (self.lenient || is_bad_row)) {
                     return Err(error);
                 }
-                self.bad_header = Some((row, error));
+                self.bad_header = Some((text[start..][..header.length].trim_ascii().to_vec(), error));
                 return Ok(0);
             }
         }
@@ -199,28 +187,10 @@ impl Decoder {
         Ok(start + header.length)
     }
 
-    /// Whether a row has the names of some columns only by chance: another cell is a time or a boolean, or nothing
-    /// but one name speaks for a header.
-    fn is_data(&self, row: &FirstRow) -> bool {
-        let mut is_header = row.matches() > 1;
-        for (name, field) in row.names.iter().zip(&self.fields) {
-            let ty = &field.column.ty;
-            let is_typed = matches!(ty, SqlType::Boolean | SqlType::Date | SqlType::Time | SqlType::Timestamp(_));
-            match self.value(name.as_bytes(), ty) {
-                Ok(value) if is_typed && !value.is_null() => return true,
-                Ok(_) => {}
-                Err(_) => is_header |= !name.contains(char::is_numeric) && Notation::boolean(name).is_none(),
-            }
-        }
-        let mut others = row.names.iter().zip(&row.columns).filter(|(_, column)| column.is_none());
-        !is_header && !others.any(|(name, _)| self.fields.iter().any(|field| resembles(name, &field.column.name)))
-    }
-
     /// Whether the record that has just been split is left out.
     #[inline]
-    pub(in crate::tables) fn is_skipped(&self, record: &[u8]) -> bool {
+    pub(in crate::tables) fn is_skipped(&self) -> bool {
         self.skips_empty && self.splitter.cells().iter().all(|cell| cell.is_empty() && !cell.is_quoted())
-            || self.skipped_header.as_ref().is_some_and(|header| header == record.trim_ascii())
     }
 
     /// The length of the blank line or comment that starts the text: 0 if there is none, `None` if it is incomplete.

@@ -115,7 +115,7 @@ fn a_header_is_never_read_as_a_row() {
         assert_eq!(read(text, "").unwrap(), ["Ann|Oslo|a"], "{text}");
     }
     let renamed = "name,city,mail address\nAnn,Oslo,a\n";
-    for text in ["city,name,mail\nOslo,Ann,a\n", "name,mail address,city\nAnn,a,Oslo\n"] {
+    for text in [renamed, "city,name,mail\nOslo,Ann,a\n", "name,mail address,city\nAnn,a,Oslo\n"] {
         assert!(read(text, "").unwrap_err().cause().contains("no column 'email'"), "{text}");
     }
     for text in [renamed, "city,name,mail\nAnn,Oslo,a\n", "x,y,z\nAnn,Oslo,a\n"] {
@@ -259,22 +259,10 @@ fn a_point_is_a_decimal_point_unless_the_file_shows_otherwise() {
 }
 
 #[test]
-fn a_first_row_that_has_some_names_by_chance_is_data() {
-    assert_eq!(read_csv("word STRING, lang STRING", "word,en\nord,no", "", "*").unwrap(), ["ord|no", "word|en"]);
-    let rows = read_csv("field STRING, kind STRING, due DATE", "kind,field,2024-01-31", "", "*").unwrap();
-    assert_eq!(rows, ["kind|field|2024-01-31"]);
-}
-
-#[test]
-fn a_header_with_other_names_in_the_tables_order_is_left_out() {
-    for (columns, text, options) in [
-        ("name STRING, city STRING, c STRING", "name,city,email\nAnn,Oslo,a", ""),
-        ("name STRING, email STRING", "name,E-mail address\nAnn,a", ""),
-        ("name STRING, amount INT", "name,sum\nAnn,5", ""),
-        ("name STRING, id INT, n INT", "name,id,sum\nAnn,1,5", ", 'csv.ignore-parse-errors' = 'true'"),
-    ] {
-        assert_eq!(read_csv(columns, text, options, "name").unwrap(), ["Ann"], "{text}");
-    }
+fn a_first_row_that_may_be_a_header_or_data_is_refused() {
+    let read = |options| read_csv("word STRING, plural STRING", "word,words\ncat,cats", options, "*");
+    assert!(read("").unwrap_err().cause().contains("no column 'plural'"));
+    assert_eq!(read(", 'csv.header' = 'false'").unwrap(), ["cat|cats", "word|words"]);
 }
 
 /// A replay drops duplicates by these numbers, and may follow a peer of 0.1.1.

@@ -84,7 +84,7 @@ impl Reader {
                     self.constants.iter().for_each(|(slot, value)| out.set(*slot, value.clone()));
                     Ok(())
                 };
-                let is_skipped = self.decoder.csv().is_some_and(|csv| csv.is_skipped(record));
+                let is_skipped = self.decoder.csv().is_some_and(|csv| csv.is_skipped());
                 let decoded = self.decoder.decode(record, &mut self.columns, constants);
                 if is_skipped && (decoded.is_err() || self.columns.rows() > self.rows.len()) {
                     self.columns.truncate(self.rows.len());

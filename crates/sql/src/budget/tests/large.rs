@@ -41,6 +41,7 @@ fn two_long_arguments_are_accepted() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
 fn a_cancellation_ends_a_long_call() {
     // Each would take hours.
     let long = format!("(SELECT REPEAT(s, 1000000) AS s FROM {TWO})");

@@ -194,6 +194,6 @@ fn a_message_passes_a_costly_pattern_in_slices_and_reaches_every_subscriber() {
 #[test]
 fn a_computed_score_keeps_the_sign_of_zero() {
     let mut client = Client::new();
-    client.text("zadd x 0 a\nzadd y 0 b");
-    assert_eq!(client.text("zunion 2 x y weights 1 -1 withscores"), "*4 $1 a $1 0 $1 b $2 -0");
+    client.text("zadd {z}x 0 a\nzadd {z}y 0 b");
+    assert_eq!(client.text("zunion 2 {z}x {z}y weights 1 -1 withscores"), "*4 $1 a $1 0 $1 b $2 -0");
 }

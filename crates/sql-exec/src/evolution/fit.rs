@@ -9,6 +9,7 @@ use crate::expr::{Expr, RowEvaluator};
 use crate::operators::convert::{ColumnMap, Difference, conversion};
 use crate::operators::state::damaged;
 use crate::plan::{Join, JoinKind, Node, Op};
+use crate::tables::changelog::source_options;
 use keystead_stream::Result;
 use keystead_stream::engine::Role;
 use keystead_stream::engine::savepoint::{Origin, Rekey};
@@ -105,7 +106,7 @@ impl Comparison<'_> {
         from.zip(to).for_each(|(from, to)| self.mapping.nodes[to] = Some(Origin::unchanged(from)));
         let (mut changed, what) = (BTreeSet::new(), self.describe_new(new));
         if let (Op::Scan(was), Op::Scan(now)) = (&self.old.node(old).op, &self.new.node(new).op) {
-            let (was, now) = (&was.table.options, &now.table.options);
+            let (was, now) = (source_options(&was.table), source_options(&now.table));
             changed.extend(was.keys().chain(now.keys()).filter(|name| was.get(*name) != now.get(*name)).cloned());
         }
         match Vec::from_iter(changed).join("', '") {

@@ -5,6 +5,7 @@ use super::terms::Id;
 use super::{Comparison, Fate, IGNORE_FILTERS, Options, Output};
 use crate::dataflow::is_stateless;
 use crate::plan::{Node, Op};
+use crate::tables::changelog::source_options;
 use keystead_stream::Result;
 use keystead_stream::engine::savepoint::Item;
 use std::cmp::Reverse;
@@ -31,7 +32,8 @@ fn is_stateful(op: &Op) -> bool {
 /// How sure it is that two scans read the same table: by name and options, by options alone, or by name alone.
 fn likeness(old: &Node, new: &Node) -> Option<u8> {
     let (Op::Scan(a), Op::Scan(b)) = (&old.op, &new.op) else { return None };
-    let (same_name, same_options) = (a.table.name == b.table.name, a.table.options == b.table.options);
+    let (same_name, same_options) =
+        (a.table.name == b.table.name, source_options(&a.table) == source_options(&b.table));
     let is_alike = a.table.connector() == b.table.connector() && old.updating == new.updating;
     Some(u8::from(same_name) + 2 * u8::from(same_options)).filter(|likeness| is_alike && *likeness > 0)
 }

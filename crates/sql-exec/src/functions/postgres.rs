@@ -3,6 +3,7 @@
 use super::search::Search;
 use super::site::text;
 use super::to_char::Template;
+use crate::budget;
 use crate::data::arrow::{to_array, to_values};
 use crate::data::{SqlType, Value};
 use arrow::array::ArrayRef;
@@ -45,6 +46,36 @@ pub fn time_part(times: &ArrayRef, unit: i64, period: i64, result: &SqlType) -> 
     to_array(result, parts.iter())
 }
 
+/// Whether each text has a match. A constant is an array of one row.
+pub fn regexp_like(arguments: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+    /// A join may alternate between patterns.
+    const KEPT_PATTERNS: usize = 16;
+    let arguments = arguments.iter().map(|argument| to_values(argument)).collect::<Result<Vec<_>>>()?;
+    let (mut results, mut known) = (vec![Value::Null; rows], Vec::new());
+    for (row, result) in results.iter_mut().enumerate() {
+        let text = |at: usize| match arguments.get(at).and_then(|cells| cells.get(row).or(cells.first())) {
+            Some(Value::Text(text)) => Some(text.as_str()),
+            _ => None,
+        };
+        let (Some(all), Some(source), flags) = (text(0), text(1), text(2).unwrap_or_default()) else { continue };
+        budget::check()?;
+        let at = match known.iter().position(|(key, _)| *key == (source, flags)) {
+            Some(at) => at,
+            None => {
+                known.truncate(KEPT_PATTERNS - 1);
+                known.push(((source, flags), with_flags(source, flags)?));
+                known.len() - 1
+            }
+        };
+        *result = Value::Bool(known[at].1.is_match(all)?);
+    }
+    to_array(&SqlType::Boolean, results.iter())
+}
+
+fn with_flags(source: &str, flags: &str) -> Result<Search> {
+    if flags.is_empty() { Search::new(source, source) } else { Search::new(&format!("(?{flags}){source}"), source) }
+}
+
 /// The groups of the first match, or the match if there are none. A group that took no part in it is `NULL`.
 pub fn regexp_match(texts: &ArrayRef, patterns: &ArrayRef, flags: Option<&ArrayRef>) -> Result<ArrayRef> {
     let (patterns, flags) = (to_values(patterns)?, flags.map(to_values).transpose()?.unwrap_or_default());
@@ -55,7 +86,7 @@ pub fn regexp_match(texts: &ArrayRef, patterns: &ArrayRef, flags: Option<&ArrayR
         let regex = match (last.take(), flags.get(at)) {
             (Some((known, regex)), _) if known == key => regex,
             (_, Some(Value::Null)) => continue,
-            (_, Some(Value::Text(flags))) if !flags.is_empty() => Search::new(&format!("(?{flags}){source}"), source)?,
+            (_, Some(Value::Text(flags))) => with_flags(source, flags)?,
             _ => Search::new(source, source)?,
         };
         if let Some(whole) = regex.find(&all, 0, 0)? {

@@ -1,6 +1,7 @@
 //! The memory and the spill files that a peer's batch queries share.
 
 use crate::budget::metered_rules;
+use crate::functions::Interruptible;
 use datafusion::error::Result;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::disk_manager::DiskManagerBuilder;
@@ -87,7 +88,9 @@ pub(super) fn state_builder(resources: Arc<RuntimeEnv>, bytes: usize, config: Se
     // This rule multiplies a filter at each projection, and none of our scans takes a physical filter.
     let mut physical = PhysicalOptimizer::new().rules;
     physical.retain(|rule| !rule.name().starts_with("FilterPushdown"));
-    let builder = SessionStateBuilder::new().with_config(config).with_runtime_env(resources).with_default_features();
+    let mut builder =
+        SessionStateBuilder::new().with_config(config).with_runtime_env(resources).with_default_features();
+    builder.analyzer().get_or_insert_default().add_function_rewrite(Arc::new(Interruptible));
     builder.with_optimizer_rules(metered_rules(Optimizer::new().rules, true)).with_physical_optimizer_rules(physical)
 }
 

@@ -12,7 +12,7 @@ use keystead_sql_exec::budget::size;
 
 const DAY_NANOS: i128 = 86_400_000_000_000;
 /// These search a constant without copying it for each row.
-const SEARCHES: [&str; 3] = ["array_has", "array_has_any", "contains"];
+const SEARCHES: [&str; 4] = ["array_has", "array_has_any", "contains", "regexp_like"];
 
 /// The bytes that a function adds for one row.
 fn multiplier(function: &str) -> Option<fn(&Row<'_>) -> usize> {

@@ -3,10 +3,12 @@
 //! Each function has one implementation, over [`Value`](crate::data::Value)s. Constant folding, batch queries and
 //! pipelines all run it.
 
+mod interruptible;
 mod planner;
 mod postgres;
 pub(crate) mod udf;
 
+pub(crate) use interruptible::Interruptible;
 pub use keystead_sql_exec::functions::{AggregateFunction, Functions};
 
 use crate::aggregates;

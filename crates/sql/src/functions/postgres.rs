@@ -23,6 +23,11 @@ pub(super) fn correct(functions: &mut Vec<Arc<ScalarUDF>>) {
     functions.push(Arc::new(Arc::unwrap_or_clone(array_replace_all_udf()).with_aliases(["array_replace"])));
 }
 
+/// The function with a search that a cancellation ends.
+pub(super) fn interruptible_regexp_like() -> Arc<ScalarUDF> {
+    Arc::new(ScalarUDF::new_from_impl(Corrected(datafusion::functions::regex::regexp_like())))
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Corrected(Arc<ScalarUDF>);
 
@@ -57,6 +62,13 @@ impl Corrected {
                 &array(patterns)?,
                 flags.first().map(array).transpose()?.as_ref(),
             )?,
+            ("regexp_like", arguments) => {
+                let arguments = arguments.iter().map(|argument| match argument {
+                    ColumnarValue::Array(array) => Ok(array.clone()),
+                    ColumnarValue::Scalar(constant) => constant.to_array(),
+                });
+                postgres::regexp_like(&arguments.collect::<DfResult<Vec<_>>>()?, call.number_rows)?
+            }
             ("date_part", [ColumnarValue::Scalar(name), times]) => {
                 let Some((unit, period, _)) = time_field(name, &times.data_type()) else { return Ok(None) };
                 postgres::time_part(&array(times)?, unit, period, &SqlType::from_arrow(call.return_type())?)?

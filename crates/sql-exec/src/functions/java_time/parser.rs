@@ -9,8 +9,8 @@ use keystead_stream::{Error, Result};
 
 pub(in crate::functions) struct Parser {
     pattern: Pattern,
-    /// The error for text that does not match, if the pattern was written for another system.
-    foreign: Option<Error>,
+    /// For text that does not match, if the pattern was written for another system.
+    foreign: Option<Box<Parser>>,
 }
 
 /// What has been read.
@@ -43,12 +43,8 @@ impl Parser {
         if pattern.has("ML") && !pattern.has("d") {
             pattern.replace(Part::Field('D', 2), Part::Field('d', 2));
         }
-        let is_foreign = ["%y", "%m", "%s", "hh24", "hh12"].iter().any(|code| source.to_lowercase().contains(code));
-        let foreign = is_foreign.then(|| {
-            Error::failed(format!("the date pattern {} is not one of Java's", quoted(source)))
-                .with_remedy("write it like 'yyyy-MM-dd HH:mm:ss'")
-        });
-        Ok(Parser { pattern, foreign })
+        let foreign = as_javas(source).and_then(|java| Pattern::new(&java, Dialect::Formatter).ok());
+        Ok(Parser { pattern, foreign: foreign.map(|pattern| Box::new(Parser { pattern, foreign: None })) })
     }
 
     /// The time in a text. As in Flink, text that does not match may still have the standard form.
@@ -67,7 +63,7 @@ impl Parser {
             other => other.map(|(local, _)| local),
         };
         match (local.or_else(|| calendar::parse_timestamp(text.trim_ascii())), &self.foreign) {
-            (None, Some(error)) => Err(error.clone()),
+            (None, Some(foreign)) => foreign.parse(text),
             (time, _) => Ok(time),
         }
     }
@@ -159,6 +155,19 @@ impl Fields<'_> {
         let (first, day) = (NaiveDate::from_ymd_opt(year, self.month.unwrap_or(1), 1)?, self.day.unwrap_or(1));
         let last = if dialect == Dialect::Simple { 31 } else { first.num_days_in_month().into() };
         (day <= last || self.year.is_some()).then(|| calendar::days(first) + i64::from(day.min(last)) - 1)
+    }
+}
+
+/// Translates a pattern that has the codes of `strftime`, or PostgreSQL's for hours.
+fn as_javas(source: &str) -> Option<String> {
+    const STRFTIME: [(&str, &str); 7] =
+        [("%Y", "yyyy"), ("%y", "yy"), ("%m", "MM"), ("%d", "dd"), ("%H", "HH"), ("%M", "mm"), ("%S", "ss")];
+    const POSTGRES: [(&str, &str); 3] = [("hh24", "HH"), ("hh12", "hh"), ("mm", "MM")];
+    let replace = |text, codes: &[(&str, &str)]| codes.iter().fold(text, |text: String, (a, b)| text.replace(a, b));
+    let lower = source.to_lowercase();
+    match lower.contains("hh24") || lower.contains("hh12") {
+        true => Some(replace(lower, &POSTGRES)),
+        false => Some(replace(source.to_owned(), &STRFTIME)).filter(|java| java != source && !java.contains('%')),
     }
 }
 

@@ -13,10 +13,13 @@ use crate::operators::{Built, Change};
 use crate::plan::{JoinKind, Node, Op, Plan, Scan};
 use keystead_stream::Result;
 use keystead_stream::engine::Context;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The option that marks a scan's table. It is stored with plans, and no statement can set it.
 const MARK: &str = "scan.changelog.normalized";
+/// The indexes of the columns that a marked scan without a key reads only to identify rows.
+const UNUSED: &str = "scan.changelog.unused-columns";
 /// The metadata that a marked Kafka table gains: whether the row is from a message without a value.
 pub(super) const TOMBSTONE: &str = "$tombstone";
 
@@ -32,6 +35,9 @@ pub fn mark(scan: &mut Scan) {
     // Without a key, all columns identify a row.
     let identifies = |at: &usize| table.primary_key.is_empty() || table.primary_key.contains(at);
     let unread: Vec<usize> = (0..table.physical().len()).filter(|at| identifies(at) && !read.contains(at)).collect();
+    if table.primary_key.is_empty() && !unread.is_empty() {
+        table.options.insert(UNUSED.to_owned(), Vec::from_iter(unread.iter().map(usize::to_string)).join(","));
+    }
     read.extend(unread);
     if table.connector() == "kafka" && !table.primary_key.is_empty() {
         read.push(table.columns.len());
@@ -42,6 +48,7 @@ pub fn mark(scan: &mut Scan) {
 
 /// Restores a scan's table as it was defined.
 pub fn unmark(table: &mut Table) {
+    table.options.remove(UNUSED);
     if table.options.remove(MARK).is_some() && table.metadata.pop_if(|(key, _)| key == TOMBSTONE).is_some() {
         table.columns.pop();
     }
@@ -50,6 +57,19 @@ pub fn unmark(table: &mut Table) {
 /// Whether a scan of this table was marked.
 pub fn is_marked(table: &Table) -> bool {
     table.option(MARK).is_some()
+}
+
+/// The names of the columns whose values no query uses, and which therefore need not fit their types.
+pub(super) fn unused_columns(table: &Table) -> Vec<String> {
+    let name = |at: &str| Some(table.columns.get(at.parse::<usize>().ok()?)?.name.clone());
+    table.option(UNUSED).into_iter().flat_map(|list| list.split(',')).filter_map(name).collect()
+}
+
+/// A scan's options, without those that depend on the query.
+pub(crate) fn source_options(table: &Table) -> BTreeMap<String, String> {
+    let mut options = table.options.clone();
+    options.remove(UNUSED);
+    options
 }
 
 /// The marked scan that a node reads, if any.

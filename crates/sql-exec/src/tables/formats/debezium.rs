@@ -27,6 +27,7 @@ pub(super) struct Envelope {
     is_normalized: bool,
     /// The names of the key's columns, if old rows need no others.
     key: Vec<String>,
+    unused: Vec<String>,
 }
 
 impl Envelope {
@@ -34,7 +35,7 @@ impl Envelope {
         let has_schema = table.flag(&format!("{prefix}schema-include"))?.unwrap_or(false);
         let is_normalized = changelog::is_marked(table);
         let key = table.primary_key.iter().filter(|_| is_normalized).map(|at| table.columns[*at].name.clone());
-        Ok(Envelope { has_schema, is_normalized, key: key.collect() })
+        Ok(Envelope { has_schema, is_normalized, key: key.collect(), unused: changelog::unused_columns(table) })
     }
 }
 
@@ -51,12 +52,13 @@ impl Decoder {
     pub(super) fn new(envelope: Envelope, style: json::Style, fields: &[Field]) -> Decoder {
         // What stands in for the values that an old row lacks need not fit their types.
         let old = json::Style { lenient: style.lenient || !envelope.key.is_empty(), ..style };
-        Decoder { envelope, new: json::Decoder::new(style, fields), old: json::Decoder::new(old, fields) }
+        let [new, old] = [style, old].map(|style| json::Decoder::new(style, fields).lenient_in(&envelope.unused));
+        Decoder { envelope, new, old }
     }
 
     /// Appends the rows of a change event, which are at most two.
     pub(super) fn decode(&self, message: &[u8], out: &mut Columns, rest: Rest<'_>) -> Result<()> {
-        let (text, Envelope { has_schema, is_normalized, key }) = (scalar::utf8(message)?, &self.envelope);
+        let (text, Envelope { has_schema, is_normalized, key, .. }) = (scalar::utf8(message)?, &self.envelope);
         let event = if *has_schema && !is_tombstone(&text) { payload(&text)?.unwrap_or("{}") } else { &text };
         if *is_normalized && is_tombstone(event) {
             return Ok(());
@@ -105,7 +107,11 @@ impl Decoder {
     fn add(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<()> {
         self.new.decode(row.ok_or_else(|| bad("an insert or update has no row in 'after'"))?.as_bytes(), out)?;
         rest(out)?;
-        out.end_row(kind)
+        self.end_row(kind, out)
+    }
+
+    fn end_row(&self, kind: Kind, out: &mut Columns) -> Result<()> {
+        out.end_row_with(kind, |column| !column.nullable && !self.envelope.unused.contains(&column.name))
     }
 
     fn retract(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<()> {
@@ -119,7 +125,7 @@ impl Decoder {
         }
         rest(out)?;
         if key.is_empty() {
-            return out.end_row(kind).map_err(|error| error.with_remedy(IDENTITY_REMEDY));
+            return self.end_row(kind, out).map_err(|error| error.with_remedy(IDENTITY_REMEDY));
         }
         out.end_row_with(kind, |column| key.contains(&column.name)).map_err(|error| {
             bad("an update or delete has no valid key in 'before'")

@@ -205,6 +205,8 @@ struct Member {
     slot: usize,
     /// The members of a `ROW`.
     nested: Option<Vec<Member>>,
+    /// A value of the wrong type is `NULL`, whatever the style says.
+    is_lenient: bool,
 }
 
 impl Member {
@@ -214,7 +216,7 @@ impl Member {
         } else {
             None
         };
-        Member { name: name.to_owned(), slot, nested }
+        Member { name: name.to_owned(), slot, nested, is_lenient: false }
     }
 }
 
@@ -227,6 +229,11 @@ impl Decoder {
     pub(in crate::tables) fn new(style: Style, fields: &[Field]) -> Decoder {
         let member = |Field { column, slot }: &Field| slot.map(|slot| Member::new(&column.name, &column.ty, slot));
         Decoder { members: fields.iter().filter_map(member).collect(), style }
+    }
+
+    pub(super) fn lenient_in(mut self, names: &[String]) -> Decoder {
+        self.members.iter_mut().for_each(|member| member.is_lenient = names.contains(&member.name));
+        self
     }
 
     #[inline]
@@ -327,6 +334,7 @@ impl<'de> Visitor<'de> for Object<'_> {
                 continue;
             };
             let builder = &mut self.builders[member.slot];
+            let style = Style { lenient: style.lenient || member.is_lenient, ..style };
             // Of two members with one name the last counts.
             if builder.len() > row {
                 builder.truncate(row);

@@ -32,6 +32,8 @@ fn two_long_arguments_are_accepted() {
         "levenshtein(s, s) = 0",
         "levenshtein('a' || LEFT(s, 12000), LEFT(s, 11998) || 'b') = 3",
         "array_has_all(l, array_reverse(l)) AND NOT array_has_all(l, range(0, 20000))",
+        "range(0, 500000) @> array_reverse(range(1, 500000)) AND NOT range(0, 20000) <@ l",
+        "s ~ '^x+$' AND s ~* 'X' AND s !~ 'X' AND NOT s !~* p AND regexp_like(s, 'X', 'i') AND (s ~ NULL) IS NULL",
         "NOT array_has_any(l, range(20000, 40000)) AND array_has_any(l, range(19999, 40000))",
     ];
     assert_numbers(
@@ -52,6 +54,9 @@ fn a_cancellation_ends_a_long_call() {
         "REGEXP(s, '[xy]{30000}[ab]')",
         "REGEXP_COUNT(s, 'x*[ab]|x')",
         "regexp_match(s, '[xy]{30000}[ab]')",
+        "s ~ '[xy]{30000}[ab]'",
+        "s !~* '[xy]{30000}[ab]'",
+        "regexp_like(s, '[xy]{30000}[ab]', 'm')",
     ] {
         let cancellation = Cancellation::default();
         let later = cancellation.clone();

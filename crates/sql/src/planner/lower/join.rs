@@ -50,6 +50,14 @@ pub(super) fn equality(condition: &Expr, left_width: usize) -> Option<Equality> 
     Some(Equality { left: left.clone(), right, null_matches: name != "=" })
 }
 
+/// The equality in `x = y OR x IS NULL OR y IS NULL`, if that is the whole condition.
+fn compared(condition: &Condition) -> Option<Equality> {
+    match &condition.parts[..] {
+        [Expr::Call(name, terms, _)] if name == "or" => equality(terms.first()?, condition.left_width),
+        _ => None,
+    }
+}
+
 fn is_restrictive(condition: &Expr) -> bool {
     !matches!(condition, Expr::Literal(Value::Bool(true), _))
 }
@@ -89,9 +97,23 @@ impl Graph {
             }
             _ => {
                 let right = self.lower(&join.right)?;
-                self.join_streams(left, right, join_type, condition)
+                match compared(&condition).filter(|_| join.null_aware) {
+                    Some(key) => self.not_in(&left, &right, key),
+                    None => self.join_streams(left, right, join_type, condition),
+                }
             }
         }
+    }
+
+    /// `x NOT IN (SELECT y ...)` holds if no `y` equals `x`, and neither is `NULL` in any pair.
+    fn not_in(&mut self, left: &Rel, right: &Rel, key: Equality) -> Result<Rel> {
+        let is_null = |value: &Expr| Expr::Call("is_null".to_owned(), vec![value.clone()], SqlType::Boolean);
+        let nulls = self.calc(right, None, vec![is_null(&key.right)]);
+        let nulls = self.group(&nulls, &[0], Vec::new());
+        let unknown =
+            Expr::Call("or".to_owned(), vec![is_null(&key.left), Expr::Column(left.roles.len())], SqlType::Boolean);
+        let unequal = self.add_join((left, right), JoinKind::Regular, JoinType::Anti, vec![key], Vec::new())?;
+        self.add_join((&unequal, &nulls), JoinKind::Regular, JoinType::Anti, Vec::new(), vec![unknown])
     }
 
     /// `IN` or `EXISTS` inside a larger condition: each left row, and whether it has a partner.

@@ -1,12 +1,13 @@
 //! Takes the conditions on the outer query's columns out of a subquery, so that they can become those of a join.
 
+use super::total::{Guard, Total};
 use super::{columns, correlated_in, filter, project, substitute, unsupported};
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue, TableReference};
 use datafusion::functions_aggregate::count::count;
-use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
+use datafusion::logical_expr::utils::{conjunction, disjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Distinct, Expr, FetchType, Join, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, Operator,
     SkipType, Window, lit,
@@ -115,12 +116,25 @@ pub(super) struct Separator<'a> {
 
 impl Separator<'_> {
     pub(super) fn separate(self, plan: &LogicalPlan, need: Need) -> Result<Inner> {
+        self.separate_below(&[], plan, need)
+    }
+
+    /// The consumer ignores the rows of `plan` that fail one of the `guards`.
+    fn separate_below(mut self, guards: &[Guard<'_>], plan: &LogicalPlan, need: Need) -> Result<Inner> {
         if !plan.exists(|node| Ok(node.contains_outer_reference()))? {
             return Ok(Inner { plan: plan.clone(), conditions: Vec::new() });
         }
+        if !self.allows_total
+            && let Some(total) = Total::of(plan)
+            && total.is_ignored_without_input(plan, guards)?
+        {
+            (self.allows_total, self.marks_total) = (true, false);
+        }
         match plan {
             LogicalPlan::Filter(node) => {
-                let Inner { plan, mut conditions } = self.separate(&node.input, need.max(Need::DistinctRows))?;
+                let guards = [guards, &[(&node.predicate, node.input.schema())]].concat();
+                let inner = self.separate_below(&guards, &node.input, need.max(Need::DistinctRows))?;
+                let Inner { plan, mut conditions } = inner;
                 let own = take_correlated(Some(node.predicate.clone()), &mut conditions);
                 Ok(Inner { plan: filter(plan, own)?, conditions })
             }
@@ -133,7 +147,7 @@ impl Separator<'_> {
                 let values = node.expr.iter().zip(node.schema.iter()).map(value).collect::<Result<_>>()?;
                 self.separate(&node.input, need)?.extend(values, self.names, &project)
             }
-            LogicalPlan::Join(join) => self.join(join, need.max(Need::DistinctRows)),
+            LogicalPlan::Join(join) => self.join(guards, join, need.max(Need::DistinctRows)),
             LogicalPlan::Sort(sort) if sort.fetch.is_none() => self.separate(&sort.input, need),
             _ if plan.contains_outer_reference() => Err(correlated_in("an aggregate, GROUP BY, OVER or VALUES")),
             LogicalPlan::SubqueryAlias(alias) => {
@@ -172,7 +186,9 @@ impl Separator<'_> {
             return Err(correlated_in("the input of grouping sets or of a nested aggregate without GROUP BY"));
         }
         let of_input = if calls.is_empty() { Need::DistinctRows } else { Need::AllRows };
-        let inner = Separator { allows_total: false, ..self }.separate(&aggregate.input, of_input)?;
+        let counted = counted_rows(calls).filter(|_| keys.is_empty());
+        let guards = Vec::from_iter(counted.iter().map(|counted| (counted, aggregate.input.schema())));
+        let inner = Separator { allows_total: false, ..self }.separate_below(&guards, &aggregate.input, of_input)?;
         if need.max(of_input) == Need::AllRows {
             inner.check_groups(keys)?;
         }
@@ -200,8 +216,11 @@ impl Separator<'_> {
         })
     }
 
-    fn join(self, join: &Join, need: Need) -> Result<Inner> {
-        let (left, right) = (self.separate(&join.left, need)?, self.separate(&join.right, need)?);
+    fn join(self, above: &[Guard<'_>], join: &Join, need: Need) -> Result<Inner> {
+        let guards = above.iter().copied().chain(join.filter.iter().map(|condition| (condition, &join.schema)));
+        let guards = Vec::from_iter(guards.filter(|_| join.join_type == JoinType::Inner));
+        let side = |side| self.separate_below(&guards, side, need);
+        let (left, right) = (side(&join.left)?, side(&join.right)?);
         let mut on = Vec::new();
         let own = conjunction(take_correlated(join.filter.clone(), &mut on));
         let is_movable = match join.join_type {
@@ -219,6 +238,17 @@ impl Separator<'_> {
         let conditions = [left.conditions, right.conditions, on].concat();
         Ok(Inner { plan: LogicalPlan::Join(join).recompute_schema()?, conditions })
     }
+}
+
+/// A condition that holds for each row that one of these aggregates takes in, if they all skip `NULL`.
+fn counted_rows(calls: &[Expr]) -> Option<Expr> {
+    let counted = |call: &Expr| match call.clone().unalias_nested().data {
+        Expr::AggregateFunction(call) if ["min", "max", "sum", "avg", "count"].contains(&call.func.name()) => {
+            call.params.args.into_iter().next().map(Expr::is_not_null)
+        }
+        _ => None,
+    };
+    disjunction(calls.iter().map(counted).collect::<Option<Vec<_>>>()?)
 }
 
 /// A stand-in for a column whose value does not matter.

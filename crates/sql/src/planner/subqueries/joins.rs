@@ -4,7 +4,8 @@ use super::correlation::{Inner, Need, Separator, beyond_offset, has_one_row};
 use super::nullable::uncast;
 use super::total::Total;
 use super::{
-    columns, filter, flatten, has, has_subquery, needs_join, project, runs_once, subquery_of, substitute, unsupported,
+    columns, filter, flatten, has, has_subquery, is_batch, needs_join, project, runs_once, subquery_of, substitute,
+    unsupported,
 };
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{JoinConstraint, NullEquality, Result, ScalarValue};
@@ -136,7 +137,7 @@ impl<'a> Outer<'a> {
         }
         let need = if comparison.is_some() { Need::DistinctRows } else { Need::Existence };
         let inner = self.inner(subquery, need, total.is_some())?;
-        let (mut matches, mut unknown) = (None, None);
+        let (mut matches, mut unknown, mut is_not_in) = (None, None, false);
         if let Some((operand, op)) = comparison {
             let value = columns(&inner.plan).remove(0);
             let mut compared = binary_expr(operand.clone(), op, value.clone());
@@ -145,6 +146,7 @@ impl<'a> Outer<'a> {
                 if place != Place::Value && (nodes > MAX_COPIED_NODES || null_tests >= MAX_NULL_TESTS) {
                     // The test is negated, so a pair that gives NULL has the effect of a match.
                     compared = compared.or(operand.is_null()).or(value.is_null());
+                    is_not_in = op == Operator::Eq && !is_correlated;
                 } else if nodes > MAX_COPIED_NODES {
                     return Err(unsupported("subqueries with IN as a value are nested too deeply", "use EXISTS"));
                 } else {
@@ -155,6 +157,10 @@ impl<'a> Outer<'a> {
         }
         if place == Place::Filter {
             self.join(inner, if test.negated { JoinType::LeftAnti } else { JoinType::LeftSemi }, matches)?;
+            if let LogicalPlan::Join(join) = &mut self.plan {
+                // A stream can read the subquery twice without a copy. The flag asks `lower` to do so.
+                join.null_aware = is_not_in && !is_batch(self.config);
+            }
             unknown.map(|unknown| self.join(unknown, JoinType::LeftAnti, None)).transpose()?;
             return Ok(lit(true));
         }

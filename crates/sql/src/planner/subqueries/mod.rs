@@ -17,7 +17,8 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DataFusionError, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Filter, Join, JoinType, LogicalPlan, Projection, Subquery};
+use datafusion::logical_expr::{Distinct, Expr, Filter, Join, JoinType, LogicalPlan, Projection, Subquery};
+use datafusion::optimizer::replace_distinct_aggregate::ReplaceDistinctWithAggregate;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use joins::Outer;
 use std::sync::Arc;
@@ -70,8 +71,11 @@ fn has_subquery(expr: &Expr) -> bool {
 
 /// Whether DataFusion's batch engine evaluates this subquery itself, once.
 fn runs_once(expr: &Expr, config: &dyn OptimizerConfig) -> bool {
-    matches!(expr, Expr::ScalarSubquery(subquery) if subquery.outer_ref_columns.is_empty())
-        && config.options().optimizer.enable_physical_uncorrelated_scalar_subquery
+    matches!(expr, Expr::ScalarSubquery(subquery) if subquery.outer_ref_columns.is_empty()) && is_batch(config)
+}
+
+fn is_batch(config: &dyn OptimizerConfig) -> bool {
+    config.options().optimizer.enable_physical_uncorrelated_scalar_subquery
 }
 
 fn needs_join(expr: &Expr, config: &dyn OptimizerConfig) -> bool {
@@ -116,6 +120,12 @@ fn flatten(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transforme
         {
             let joined = Outer::new((*join.left).clone(), config).lateral(join, subquery)?;
             return Ok(Transformed::yes(flatten(joined, config)?.data));
+        }
+        if matches!(node, LogicalPlan::Distinct(Distinct::On(_)))
+            && node.exists(|below| Ok(below.contains_outer_reference()))?
+        {
+            let grouped = ReplaceDistinctWithAggregate::new().rewrite(node, config)?;
+            return Ok(Transformed::yes(flatten(grouped.data, config)?.data));
         }
         let stop_at_subquery =
             |expr: &Expr| Ok(if has_subquery(expr) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });

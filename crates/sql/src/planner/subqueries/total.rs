@@ -2,14 +2,19 @@
 
 use super::correlation::keeps_first_row;
 use super::{columns, has, subquery_of, substitute};
-use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, lit};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use std::cell::Cell;
+use std::sync::Arc;
 
 /// Merging projections can multiply the size of their expressions.
 const MAX_NODES: usize = 10_000;
+
+/// A condition, and the columns that it may read.
+pub(super) type Guard<'a> = (&'a Expr, &'a DFSchemaRef);
 
 /// The subquery's only row, as expressions over the aggregate's results and the outer row.
 pub(super) struct Total {
@@ -70,6 +75,27 @@ impl Total {
         Ok(self.without_input(&self.passes.clone().is_true())? == lit(false)
             && self.passes != lit(false)
             && self.is_local())
+    }
+
+    /// Whether its own filters or one of the `guards` remove the row of `plan` when there is no input.
+    pub(super) fn is_ignored_without_input(&self, plan: &LogicalPlan, guards: &[Guard<'_>]) -> Result<bool> {
+        if self.passes == lit(false) || !self.is_local() {
+            return Ok(false);
+        }
+        let mut value = |part: &Expr| {
+            let at = part.try_as_col().and_then(|column| plan.schema().maybe_index_of_column(column));
+            at.map(|at| self.without_input(&self.values[at])).transpose()
+        };
+        for (guard, schema) in guards {
+            let simplifier = ExprSimplifier::new(SimplifyContext::builder().with_schema(Arc::clone(schema)).build());
+            for part in split_conjunction(guard) {
+                let holds = simplifier.simplify(substitute(part.clone(), &mut value)?.is_true());
+                if holds.is_ok_and(|holds| holds == lit(false)) {
+                    return Ok(true);
+                }
+            }
+        }
+        self.vanishes()
     }
 
     pub(super) fn is_null_without_input(&self) -> Result<bool> {

@@ -145,6 +145,17 @@ fn a_delete_of_an_unknown_row_reaches_a_sink_but_no_aggregate() {
 }
 
 #[test]
+fn a_column_that_no_query_reads_need_not_fit_its_type() {
+    // Debezium's default forms of a date and a decimal.
+    let row = |s| json!({ "born": 19_787, "price": "AJY=", "place": { "since": 1 }, "s": s });
+    let events = [("c", "after", "a"), ("c", "after", "b"), ("d", "before", "a")];
+    let columns = "born DATE NOT NULL, price DECIMAL(5, 2), place ROW<since DATE>, s STRING";
+    let (_file, t) = table(columns, &events.map(|(op, side, s)| json!({ "op": op, side: row(s) })));
+    assert_eq!(query(&format!("{t} SELECT s FROM t")).unwrap(), ["b"]);
+    assert!(query(&format!("{t} SELECT price FROM t")).unwrap_err().to_string().contains("AJY="));
+}
+
+#[test]
 fn without_the_setting_a_scan_is_planned_as_it_is_defined() {
     let (_file, t) = table(KEYED, &[]);
     let plan = plan(&format!("SET 'table.exec.source.cdc-events-duplicate' = 'false'; {t} SELECT s FROM t")).unwrap();

@@ -254,8 +254,11 @@ fn a_point_is_a_decimal_point_unless_the_file_shows_otherwise() {
     };
     assert_eq!(read("1.000;;\n25.000;;", "n"), "1 25");
     assert_eq!(read("1.000;1.5;4,95", "n"), "1");
-    let late = format!("{}1;0.125;", ";4,95;\n".repeat(1_000));
-    assert_eq!(read(&late, "MIN(x)"), "0.125");
+    // It is too long to be reopened after every row.
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("in.csv"), format!("n;x;y\n{}1;0.125;", ";4,95;\n".repeat(1_000))).unwrap();
+    let table = table("n INT, x DOUBLE, y DOUBLE", dir.path(), "'format' = 'csv'");
+    assert_eq!(query_in(&format!("{table} SELECT MIN(x) FROM t"), Setup::batched()).unwrap(), ["0.125"]);
 }
 
 #[test]
@@ -284,9 +287,23 @@ fn parquet_values_that_fit_their_declaration_are_read() {
     let dir = tempfile::tempdir().unwrap();
     let table = |columns| table(columns, dir.path(), "'format' = 'parquet'");
     let written = table("p ROW<lat INT, lon INT, first_name INT>, a ARRAY<DOUBLE>");
-    insert(&format!("{written} INSERT INTO t SELECT ROW(1, 2, 3), ARRAY[4e0]"));
+    insert(&format!("{written} INSERT INTO t SELECT ROW(1, 2, 3), ARRAY[4e0, CAST('-0.0' AS DOUBLE)]"));
     let read = |columns| query(&format!("{} SELECT * FROM t", table(columns)));
     assert_eq!(read("p ROW<lat INT, longitude INT, firstName INT>").unwrap(), ["(1, 2, 3)"]);
     assert!(read("p ROW<longitude INT, latitude INT, first_name INT>").is_err());
-    assert_eq!(read("a ARRAY<INT>").unwrap(), ["[4]"]);
+    assert_eq!(read("a ARRAY<INT>").unwrap(), ["[4, 0]"]);
+}
+
+#[test]
+fn nested_parquet_numbers_are_times_if_only_the_declared_unit_fits() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = |columns: &str| table(columns, dir.path(), "'format' = 'parquet'");
+    let written = table("ms ARRAY<BIGINT>, r ROW<days INT>, top BIGINT");
+    insert(&format!("{written} INSERT INTO t SELECT ARRAY[1709633472000, 1000], ROW(19787), 1709633472000"));
+    let read = |columns| query(&format!("{} SELECT * FROM t", table(columns)));
+    let times = "[2024-03-05 10:11:12.000, 1970-01-01 00:00:01.000]|(2024-03-05)";
+    assert_eq!(read("ms ARRAY<TIMESTAMP(3)>, r ROW<days DATE>").unwrap(), [times]);
+    for columns in ["ms ARRAY<TIMESTAMP(0)>", "ms ARRAY<TIMESTAMP(6)>", "r ROW<days TIME>", "top TIMESTAMP(3)"] {
+        assert!(read(columns).unwrap_err().cause().contains("it has the type Int"), "{columns}");
+    }
 }

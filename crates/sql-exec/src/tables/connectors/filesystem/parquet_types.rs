@@ -3,7 +3,7 @@
 use crate::tables::options::{printable, resembles};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StringArray, StructArray, new_null_array};
 use arrow::compute::{CastOptions, cast_with_options};
-use arrow::datatypes::{DataType, Fields};
+use arrow::datatypes::{DataType, Fields, Float64Type, Int64Type, TimeUnit};
 use arrow::error::ArrowError;
 use std::sync::Arc;
 
@@ -33,12 +33,13 @@ pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, Arrow
         }
         (DataType::List(_), DataType::List(element)) => {
             let list = array.as_list::<i32>();
-            let values = convert(list.values(), element.data_type())?;
+            let values = convert_nested(list.values(), element.data_type())?;
             Arc::new(ListArray::try_new(Arc::clone(element), list.offsets().clone(), values, list.nulls().cloned())?)
         }
         (DataType::Map(..), DataType::Map(entry, is_sorted)) => {
             let (map, DataType::Struct(pair)) = (array.as_map(), entry.data_type()) else { return cast(to) };
-            let sides = map.entries().columns().iter().zip(pair).map(|(side, field)| convert(side, field.data_type()));
+            let sides = map.entries().columns().iter().zip(pair);
+            let sides = sides.map(|(side, field)| convert_nested(side, field.data_type()));
             let entries = StructArray::try_new(pair.clone(), sides.collect::<Result<_, _>>()?, None)?;
             let (offsets, nulls) = (map.offsets().clone(), map.nulls().cloned());
             Arc::new(MapArray::try_new(Arc::clone(entry), offsets, entries, nulls, *is_sorted)?)
@@ -48,14 +49,38 @@ pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, Arrow
         }
         // Arrow would drop a fraction, or guess the unit of a time.
         (from, to) if from.is_numeric() && (to.is_temporal() || to.is_integer() && !from.is_integer()) => {
-            let is_exact = |whole: &ArrayRef| {
-                arrow::compute::cast(whole, from).is_ok_and(|back| back.to_data() == array.to_data())
+            // In Arrow's order the two zeros of a float differ.
+            let floats = |array: &ArrayRef| arrow::compute::cast(array, &DataType::Float64).ok();
+            let is_exact = |whole: &ArrayRef| match from.is_floating() {
+                true => (floats(whole).zip(floats(array)))
+                    .is_some_and(|(a, b)| a.as_primitive::<Float64Type>().iter().eq(b.as_primitive::<Float64Type>())),
+                false => arrow::compute::cast(whole, from).is_ok_and(|back| back.to_data() == array.to_data()),
             };
             let whole = cast(to).ok().filter(|whole| to.is_integer() && is_exact(whole));
             whole.ok_or_else(|| ArrowError::CastError(format!("it has the type {from}")))?
         }
         _ => cast(to)?,
     })
+}
+
+/// A number inside a column is a time in the declared type's unit, unless the largest number suggests another unit.
+fn convert_nested(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> {
+    // From 1973 to 9999.
+    let seconds = |unit: u64| unit * 100_000_000..unit * 253_402_300_800;
+    let plausible = match to {
+        _ if !array.data_type().is_numeric() => return convert(array, to),
+        DataType::Timestamp(TimeUnit::Second, _) => seconds(1),
+        DataType::Timestamp(TimeUnit::Millisecond, _) => seconds(1_000),
+        DataType::Timestamp(TimeUnit::Microsecond, _) => seconds(1_000_000),
+        DataType::Date32 => 0..2_932_897,
+        DataType::Time64(TimeUnit::Microsecond) => 86_400_000..86_400_000_000,
+        _ => return convert(array, to),
+    };
+    let numbers = convert(array, &DataType::Int64)?;
+    match numbers.as_primitive::<Int64Type>().iter().flatten().map(i64::unsigned_abs).max() {
+        Some(largest @ 1..) if !plausible.contains(&largest) => convert(array, to),
+        _ => arrow::compute::cast(&numbers, to),
+    }
 }
 
 fn convert_row(row: &StructArray, declared: &Fields) -> Result<StructArray, ArrowError> {
@@ -71,7 +96,7 @@ fn convert_row(row: &StructArray, declared: &Fields) -> Result<StructArray, Arro
         });
     let columns = declared.iter().enumerate().map(|(index, field)| {
         match position(stored, field.name()).or((is_tuple || is_respelt).then_some(index)) {
-            Some(at) => convert(row.column(at), field.data_type()),
+            Some(at) => convert_nested(row.column(at), field.data_type()),
             // With as many fields as are declared, it has been renamed rather than added.
             None if !is_as_wide && mistaken(stored, &names, field.name()).is_none() => {
                 Ok(new_null_array(field.data_type(), row.len()))

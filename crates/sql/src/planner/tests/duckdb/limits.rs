@@ -1,7 +1,8 @@
 //! Queries over tables that come close to a statement's budget.
 
 use super::engines::{Engines, Table};
-use crate::planner::tests::assert_none;
+use crate::plan::Op;
+use crate::planner::tests::{Script, assert_none};
 use keystead_stream::engine::Cancellation;
 use keystead_stream::testing::Setup;
 
@@ -40,6 +41,18 @@ fn deep_subqueries_are_planned() {
     // DataFusion's checks still apply.
     let several = nested("SELECT a FROM t WHERE a IN (#)", "SELECT (SELECT a FROM t u WHERE u.a = t.id) FROM t", 22);
     assert!(engines.batch(&several).unwrap_err().cause.contains("must be aggregated"));
+}
+
+/// A savepoint of 0.1.1 has these operators.
+#[test]
+fn each_level_of_not_in_has_two_joins_and_an_aggregate() {
+    let mut script = Script::default();
+    script.execute("CREATE TABLE t (a INT) WITH ('connector' = 'values', 'data' = '1')", &[]).unwrap();
+    let plan = script.plan(&nested("SELECT a FROM t WHERE a NOT IN (#)", "SELECT a FROM t", 9)).unwrap();
+    let count = |is_wanted: fn(&Op) -> bool| plan.nodes.iter().filter(|node| is_wanted(&node.op)).count();
+    assert_eq!(count(|op| matches!(op, Op::Join(join) if join.keys.len() == 1)), 9);
+    assert_eq!(count(|op| matches!(op, Op::Join(join) if join.keys.is_empty())), 9);
+    assert_eq!(count(|op| matches!(op, Op::Group(_))), 9);
 }
 
 #[test]

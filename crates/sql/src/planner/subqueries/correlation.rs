@@ -1,6 +1,6 @@
 //! Takes the conditions on the outer query's columns out of a subquery, so that they can become those of a join.
 
-use super::total::{Guard, Total};
+use super::total::{Guard, Total, has_empty_set};
 use super::{columns, correlated_in, filter, project, substitute, unsupported};
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::alias::AliasGenerator;
@@ -108,7 +108,7 @@ fn reads_only(expr: &Expr, columns: &[Expr]) -> bool {
 #[derive(Clone, Copy)]
 pub(super) struct Separator<'a> {
     pub(super) names: &'a AliasGenerator,
-    /// Whether the caller accounts for the row that the topmost aggregate without `GROUP BY` has for no input.
+    /// Whether the caller accounts for the row that the topmost aggregate has for no input, if it has one.
     pub(super) allows_total: bool,
     /// Whether that aggregate gets `TRUE` as its last key, by which an outer join shows that it found the group.
     pub(super) marks_total: bool,
@@ -125,7 +125,7 @@ impl Separator<'_> {
             return Ok(Inner { plan: plan.clone(), conditions: Vec::new() });
         }
         if !self.allows_total
-            && let Some(total) = Total::of(plan)
+            && let Some(total) = Total::of(plan).or_else(|| Total::of_sets(plan))
             && total.is_ignored_without_input(plan, guards)?
         {
             (self.allows_total, self.marks_total) = (true, false);
@@ -182,13 +182,23 @@ impl Separator<'_> {
 
     pub(super) fn aggregate(self, aggregate: &Aggregate, need: Need) -> Result<Inner> {
         let (keys, calls) = (&aggregate.group_expr, &aggregate.aggr_expr);
-        if matches!(keys[..], [Expr::GroupingSet(_)]) || (keys.is_empty() && !self.allows_total) {
+        if (keys.is_empty() || has_empty_set(keys)) && !self.allows_total {
             return Err(correlated_in("the input of grouping sets or of a nested aggregate without GROUP BY"));
         }
         let of_input = if calls.is_empty() { Need::DistinctRows } else { Need::AllRows };
         let counted = counted_rows(calls).filter(|_| keys.is_empty());
         let guards = Vec::from_iter(counted.iter().map(|counted| (counted, aggregate.input.schema())));
         let inner = Separator { allows_total: false, ..self }.separate_below(&guards, &aggregate.input, of_input)?;
+        if let [sets @ Expr::GroupingSet(_)] = &keys[..] {
+            inner.check_groups(&[])?;
+            // The added keys are copies, because no set may leave them out. In front, they keep the bits of GROUPING.
+            return inner.extend(Vec::new(), self.names, &|input, added| {
+                let count = added.len();
+                let input = project(input.clone(), [added, columns(&input)].concat())?;
+                let keys = columns(&input).into_iter().take(count).chain([sets.clone()]).collect();
+                Aggregate::try_new(Arc::new(input), keys, calls.clone()).map(LogicalPlan::Aggregate)
+            });
+        }
         if need.max(of_input) == Need::AllRows {
             inner.check_groups(keys)?;
         }

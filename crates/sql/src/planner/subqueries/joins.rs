@@ -136,7 +136,10 @@ impl<'a> Outer<'a> {
             return self.test_total(total, comparison).map(negate);
         }
         let need = if comparison.is_some() { Need::DistinctRows } else { Need::Existence };
-        let inner = self.inner(subquery, need, total.is_some())?;
+        let skips_empty_set = comparison.is_some()
+            && ignores_null
+            && Total::of_sets(subquery).map_or(Ok(false), |total| total.is_null_without_input())?;
+        let inner = self.inner(subquery, need, total.is_some() || skips_empty_set)?;
         let (mut matches, mut unknown, mut is_not_in) = (None, None, false);
         if let Some((operand, op)) = comparison {
             let value = columns(&inner.plan).remove(0);

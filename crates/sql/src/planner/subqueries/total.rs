@@ -2,10 +2,11 @@
 
 use super::correlation::keeps_first_row;
 use super::{columns, has, subquery_of, substitute};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, lit};
+use datafusion::logical_expr::{Aggregate, Distinct, Expr, GroupingSet, LogicalPlan, lit};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -26,8 +27,18 @@ pub(super) struct Total {
 
 impl Total {
     pub(super) fn of(plan: &LogicalPlan) -> Option<Total> {
+        Total::over(plan, &<[Expr]>::is_empty)
+    }
+
+    /// The row of the empty grouping set, which is one among others.
+    pub(super) fn of_sets(plan: &LogicalPlan) -> Option<Total> {
+        let has_limit = plan.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_)))).ok()?;
+        Total::over(plan, &has_empty_set).filter(|_| !has_limit)
+    }
+
+    fn over(plan: &LogicalPlan, is_total: &dyn Fn(&[Expr]) -> bool) -> Option<Total> {
         let input = match plan {
-            LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {
+            LogicalPlan::Aggregate(aggregate) if is_total(&aggregate.group_expr) => {
                 let total = Total { aggregate: aggregate.clone(), passes: lit(true), values: columns(plan) };
                 return (!plan.contains_outer_reference()).then_some(total);
             }
@@ -40,7 +51,7 @@ impl Total {
             | LogicalPlan::Distinct(Distinct::All(_)) => plan.inputs()[0],
             _ => return None,
         };
-        let mut total = Total::of(input)?;
+        let mut total = Total::over(input, is_total)?;
         let nodes = Cell::new(0);
         let mut inline = |expr: &Expr| inline(expr, input.schema(), &total.values, &nodes);
         match plan {
@@ -61,10 +72,14 @@ impl Total {
             let Expr::Column(column) = part else { return Ok(None) };
             let at = schema.index_of_column(column)?;
             let ty = schema.field(at).data_type();
-            Ok(Some(lit(match aggr_expr[at].clone().unalias_nested().data {
-                Expr::AggregateFunction(call) => call.func.default_value(ty)?,
-                _ => ScalarValue::try_new_null(ty)?,
-            })))
+            let call = at.checked_sub(schema.fields().len() - aggr_expr.len());
+            Ok(match call.map(|at| aggr_expr[at].clone().unalias_nested().data) {
+                // What says which keys are missing stays unknown.
+                None if column.name == Aggregate::INTERNAL_GROUPING_ID => None,
+                Some(Expr::AggregateFunction(call)) if call.func.name() == "grouping" => None,
+                Some(Expr::AggregateFunction(call)) => Some(lit(call.func.default_value(ty)?)),
+                _ => Some(lit(ScalarValue::try_new_null(ty)?)),
+            })
         })?;
         // An error, such as a division by the count, matters only if some outer row has no input.
         Ok(ExprSimplifier::new(SimplifyContext::builder().build()).simplify(constant.clone()).unwrap_or(constant))
@@ -109,6 +124,13 @@ impl Total {
 
     fn is_local(&self) -> bool {
         !self.values.iter().any(Expr::contains_outer)
+    }
+}
+
+pub(super) fn has_empty_set(keys: &[Expr]) -> bool {
+    match keys {
+        [Expr::GroupingSet(GroupingSet::GroupingSets(sets))] => sets.iter().any(Vec::is_empty),
+        _ => matches!(keys, [Expr::GroupingSet(_)]),
     }
 }
 

@@ -32,7 +32,11 @@ fn sorted_lines(text: &str) -> Vec<&str> {
 
 impl Released {
     fn unpack() -> Self {
-        let file = fs::File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/data/889cc2e.tar.gz"));
+        Self::unpack_archive("889cc2e.tar.gz")
+    }
+
+    fn unpack_archive(name: &str) -> Self {
+        let file = fs::File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/data").join(name));
         let dir = tempfile::tempdir().unwrap();
         tar::Archive::new(flate2::read::GzDecoder::new(file.unwrap())).unpack(dir.path()).unwrap();
         let [address, redis] = addresses(&free_ports(2)).try_into().unwrap();
@@ -216,4 +220,45 @@ async fn a_changed_statement_finds_its_state_in_a_savepoint() {
     );
     released.run(&["sql", "-e", &script]);
     released.assert_restored_jobs_continue(&["totals"]).await;
+}
+
+/// `write-subquery.sh` describes this archive.
+#[tokio::test]
+async fn a_statement_that_is_now_planned_differently_keeps_its_saved_plan() {
+    let mut released = Released::unpack_archive("889cc2e-subquery.tar.gz");
+    released.start("new", "3").await;
+    released.run(&["sql", "-f", "tables.sql"]);
+    let restore = |insert: &str| {
+        let path = released.path("savepoint");
+        released.as_root(&[
+            "sql",
+            "-e",
+            &format!("SET 'execution.state-recovery.path' = '{}'; {insert}", path.display()),
+        ])
+    };
+    let changed = restore(&released.text("job.sql").replace("> 0", "> 1"));
+    assert!(String::from_utf8_lossy(&changed.stderr).contains("the savepoint has the state of"), "{changed:?}");
+    let same = restore(&released.text("job.sql"));
+    assert!(same.status.success() && String::from_utf8_lossy(&same.stderr).contains("plan of 0.1.1"), "{same:?}");
+    // The parents of the other two new nodes are only in the saved state.
+    released.add_later_input();
+    fs::write(released.path("expected"), "id,parent\n8,20\n").unwrap();
+    released.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM orphans"], "expected").await;
+}
+
+#[tokio::test]
+async fn an_edit_that_the_released_planner_ignored_is_refused_for_a_new_job() {
+    let mut released = Released::unpack_archive("889cc2e-subquery.tar.gz");
+    released.start("new", "2").await;
+    released.run(&["sql", "-f", "tables.sql"]);
+    let insert = |offset: &str| {
+        format!(
+            "INSERT INTO orphans SELECT * FROM nodes n WHERE EXISTS (SELECT 1 FROM nodes WHERE id = n.parent {offset})"
+        )
+    };
+    released.run(&["sql", "-e", &format!("SET 'pipeline.name' = 'j'; {}", insert(""))]);
+    let saved = released.run(&["pipeline", "stop", "j", "--savepoint", &released.path("saved").display().to_string()]);
+    let script = format!("SET 'execution.state-recovery.path' = '{}'; {}", saved.trim(), insert("LIMIT 1 OFFSET 1"));
+    let output = released.as_root(&["sql", "-e", &script]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the savepoint has the state of"), "{output:?}");
 }

@@ -31,7 +31,7 @@ fn replacement(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
             (is_negated, arguments.iter().all(is_text).then(|| regexp_like(arguments))?)
         }
         Expr::ScalarFunction(ScalarFunction { func, args }) => match func.name() {
-            "regexp_like" => (false, regexp_like(args.clone())),
+            "regexp_like" if !udf::is_own(func) => (false, regexp_like(args.clone())),
             // `@>` and `<@` become calls of a function that is not the session's.
             "array_has_all" => (false, metered(func).call(args.clone())),
             _ => return None,

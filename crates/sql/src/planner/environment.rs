@@ -26,6 +26,8 @@ pub(super) struct Environment {
     pub(super) state: SessionState,
     pub(super) functions: Functions,
     pub(super) is_streaming: bool,
+    /// Whether queries are planned as in 0.1.1.
+    pub(super) has_first_rules: bool,
     types: Option<Arc<dyn TypePlanner>>,
 }
 
@@ -36,18 +38,30 @@ impl fmt::Debug for Environment {
 }
 
 impl Environment {
-    pub(super) fn streaming(functions: &Functions) -> Arc<Self> {
+    pub(super) fn streaming(functions: &Functions, has_first_rules: bool) -> Arc<Self> {
         let mut builder = install(functions, SessionStateBuilder::new().with_default_features());
         markers::install(&mut builder);
         // `lower` knows the value of GROUPING() in each set, so it needs no bit arithmetic.
         builder.analyzer().get_or_insert_default().rules.retain(|rule| rule.name() != "resolve_grouping_function");
         let types = builder.type_planner().clone();
-        Arc::new(Environment { state: builder.build(), functions: functions.clone(), is_streaming: true, types })
+        Arc::new(Environment {
+            state: builder.build(),
+            functions: functions.clone(),
+            is_streaming: true,
+            has_first_rules,
+            types,
+        })
     }
 
     pub(super) fn batch(state: &SessionState) -> Arc<Self> {
         let types = SessionStateBuilder::new_from_existing(state.clone()).type_planner().clone();
-        Arc::new(Environment { state: state.clone(), functions: Functions::default(), is_streaming: false, types })
+        Arc::new(Environment {
+            state: state.clone(),
+            functions: Functions::default(),
+            is_streaming: false,
+            has_first_rules: false,
+            types,
+        })
     }
 
     /// Resolves the types of a plan.

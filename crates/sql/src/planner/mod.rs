@@ -13,6 +13,7 @@ mod environment;
 mod errors;
 mod explain;
 mod extension;
+mod first_rules;
 mod insert;
 mod lower;
 mod markers;
@@ -72,7 +73,7 @@ pub fn plan(
         return plan(explained, catalog, settings, functions, parameters);
     }
     on_large_stack(|| {
-        let environment = Environment::streaming(functions);
+        let environment = Environment::streaming(functions, settings.has_first_rules);
         let no_tables = Tables::new();
         let mut resolver = Resolver::new(&environment, catalog, &no_tables);
         let mut graph = Graph::new(functions);
@@ -111,7 +112,7 @@ fn collect<'q>(
 /// Checks a definition and makes its entry. Whether the name is free is the caller's concern.
 pub fn define(create: &Create, catalog: &Catalog, functions: &Functions) -> Result<Entry> {
     on_large_stack(|| {
-        define::entry(create, &mut Resolver::new(&Environment::streaming(functions), catalog, &Tables::new()))
+        define::entry(create, &mut Resolver::new(&Environment::streaming(functions, false), catalog, &Tables::new()))
     })
 }
 

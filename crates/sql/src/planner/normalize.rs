@@ -1,5 +1,6 @@
 //! Rewrites a syntax tree into what DataFusion reads as Flink would, and refuses what DataFusion would ignore.
 
+use super::environment::Environment;
 use super::rows::RowComparisons;
 use super::{Parameter, scopes};
 use crate::data::{SqlType, Value};
@@ -15,12 +16,14 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 /// Without `parameters`, placeholders remain.
-pub(super) fn normalize<T: VisitMut>(tree: &mut T, is_streaming: bool, parameters: Option<&[Parameter]>) -> Result<()> {
+pub(super) fn normalize<T: VisitMut>(
+    tree: &mut T,
+    environment: &Environment,
+    parameters: Option<&[Parameter]>,
+) -> Result<()> {
     scopes::name_subqueries(tree)?;
-    visit(
-        tree,
-        &mut Normalizer { is_streaming, parameters, relations: BTreeSet::new(), rows: RowComparisons::default() },
-    )?;
+    let (is_streaming, rows) = (environment.is_streaming, (!environment.has_first_rules).then(RowComparisons::default));
+    visit(tree, &mut Normalizer { is_streaming, parameters, relations: BTreeSet::new(), rows })?;
     rewrite::rewrite(tree)
 }
 
@@ -46,7 +49,7 @@ struct Normalizer<'a> {
     parameters: Option<&'a [Parameter]>,
     /// The names and aliases of the tables so far.
     relations: BTreeSet<String>,
-    rows: RowComparisons,
+    rows: Option<RowComparisons>,
 }
 
 fn flow(result: Result<()>) -> ControlFlow<Error> {
@@ -73,7 +76,7 @@ impl VisitorMut for Normalizer<'_> {
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        flow(self.expr(expr).and_then(|()| self.rows.expand(expr)))
+        flow(self.expr(expr).and_then(|()| self.rows.as_mut().map_or(Ok(()), |rows| rows.expand(expr))))
     }
 }
 

@@ -4,9 +4,9 @@
 //! must stay where they are), that push limits down, and that split one aggregation into two stateful ones.
 
 use super::errors::explain_error;
-use super::passes;
 use super::rules::corrected;
 use super::subqueries::SubqueriesToJoins;
+use super::{first_rules, passes};
 use crate::budget::metered_rules;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -24,30 +24,31 @@ use std::sync::Arc;
 /// place of a filter decides what a job keeps in its state, so savepoints depend on this rule.
 const MAX_INLINED_NODES: usize = 1_000;
 
-type Rules = Vec<Arc<dyn OptimizerRule + Send + Sync>>;
+pub(super) type Rules = Vec<Arc<dyn OptimizerRule + Send + Sync>>;
 
-pub(super) fn optimize(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let mut rules: Rules = vec![
-        Arc::new(SimplifyExpressions::new()),
-        Arc::new(SubqueriesToJoins),
-        Arc::new(ExtractEquijoinPredicate::new()),
-        Arc::new(EliminateOuterJoin::new()),
-    ];
+pub(super) fn optimize(plan: LogicalPlan, has_first_rules: bool) -> Result<LogicalPlan> {
+    let mut rules: Rules = vec![Arc::new(SimplifyExpressions::new())];
+    match has_first_rules {
+        true => rules.extend(first_rules::for_subqueries(&plan)?),
+        false => rules.push(Arc::new(SubqueriesToJoins)),
+    }
+    rules.push(Arc::new(ExtractEquijoinPredicate::new()));
+    rules.push(Arc::new(EliminateOuterJoin::new()));
     if inlined_sizes(&plan).is_some() {
         rules.push(Arc::new(PushDownFilter::new()));
     }
-    apply(rules, plan)
+    apply(if has_first_rules { rules } else { corrected(rules) }, plan)
 }
 
 pub(super) fn simplify(plan: LogicalPlan) -> Result<LogicalPlan> {
-    apply(vec![Arc::new(SimplifyExpressions::new())], plan)
+    apply(corrected(vec![Arc::new(SimplifyExpressions::new())]), plan)
 }
 
 fn apply(rules: Rules, plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut options = ConfigOptions::default();
     options.optimizer.enable_physical_uncorrelated_scalar_subquery = false;
     let context = OptimizerContext::new_with_config_options(Arc::new(options)).without_query_execution_start_time();
-    let optimizer = Optimizer::with_rules(metered_rules(corrected(rules), false));
+    let optimizer = Optimizer::with_rules(metered_rules(rules, false));
     passes::optimize(&optimizer, plan, &context).map_err(explain_error)
 }
 

@@ -78,7 +78,7 @@ impl<'a> Resolver<'a> {
         let plan = self.logical(query, Some(parameters))?;
         let lowered = self.environment.analyze(plan).and_then(|plan| {
             let names = column_names(&plan);
-            let node = graph.lower_query(&optimize::optimize(plan)?)?;
+            let node = graph.lower_query(&optimize::optimize(plan, self.environment.has_first_rules)?)?;
             let columns = graph.columns(node).iter().zip(names).map(|(column, name)| Column { name, ..column.clone() });
             Ok((node, columns.collect()))
         });
@@ -94,7 +94,7 @@ impl<'a> Resolver<'a> {
     fn expand(&mut self, query: &Query, parameters: Option<&[Parameter]>) -> Result<(LogicalPlan, Size, usize)> {
         crate::budget::admit(&query.text, query.tree(), parameters.unwrap_or_default())?;
         let mut tree = query.tree().clone();
-        normalize(&mut tree, self.environment.is_streaming, parameters).map_err(|error| query.locate(error))?;
+        normalize(&mut tree, self.environment, parameters).map_err(|error| query.locate(error))?;
         let (mut sources, mut views) = (Sources::new(), 0);
         let size = query.measure(&mut |parts, name| {
             let resolved = self.table(&parts, &name)?;

@@ -51,6 +51,8 @@ pub struct Settings {
     /// Whether tables that ignore errors skip JSON arrays, as in the plans of 0.1.1.
     skips_arrays: bool,
     pub(crate) writers: Writers,
+    /// Whether queries are planned as in 0.1.1, wrong results included.
+    pub(crate) has_first_rules: bool,
 }
 
 impl Settings {

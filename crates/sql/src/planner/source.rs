@@ -77,7 +77,7 @@ pub(super) fn expression(query: &Query, columns: &[Column], environment: &Enviro
     let plan = || {
         query.measure(&mut |_, _| Ok(Default::default()))?.check()?;
         let mut tree = query.expression().cloned().ok_or_else(|| invalid("expected an expression"))?;
-        normalize(&mut tree, true, Some(&[]))?;
+        normalize(&mut tree, environment, Some(&[]))?;
         let schema = DFSchema::try_from(nullable_schema(columns)).map_err(explain_error)?;
         let provider = Provider { environment, sources: &Sources::new(), relations: Vec::new() };
         let expr = provider.planner().sql_to_expr(tree, &schema, &mut PlannerContext::new()).map_err(explain_error)?;

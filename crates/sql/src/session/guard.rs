@@ -151,8 +151,16 @@ impl Guard {
         self.check_all(&plan.needs)?;
         self.check(Role::Admin, &pipeline(name))?;
         let mut arguments = job::arguments(plan, None)?;
+        // A repeated launch must have the job's arguments, also if a peer of 0.1.1 repeats it.
+        let is_corrected = match self.host.job_arguments(name) {
+            Some(launched) => launched.get(job::CORRECTED).is_some(),
+            None => !savepoint.is_some_and(Savepoint::keeps_plan) && !self.has_older_peers(),
+        };
+        if is_corrected {
+            arguments[job::CORRECTED] = true.into();
+        }
         let (action, launch) = match savepoint {
-            Some(Savepoint { path, may_drop, options, job }) => {
+            Some(Savepoint { path, may_drop, options, job, .. }) => {
                 // The path may hold the state of any pipeline.
                 self.check(Role::Admin, &Resource::Grid)?;
                 if let Some((saved, _)) = job {

@@ -27,6 +27,8 @@ const PLAN: &str = "secret_plan";
 const OWNER: &str = "owner";
 /// The options of the restore that launched the job, with the launch and epoch of its savepoint.
 const RESTORE: &str = "restore";
+/// Present if the plan was not made by the rules of 0.1.1.
+pub(super) const CORRECTED: &str = "corrected";
 const MAX_PLAN_BYTES: usize = 16 << 20;
 
 /// The peer whose lease a temporary pipeline depends on.

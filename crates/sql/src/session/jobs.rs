@@ -79,16 +79,21 @@ impl Session {
         objects: &Objects,
         parameters: &[Parameter],
     ) -> Result<(Permitted, Option<Savepoint>)> {
-        let plan = self.plan(statement, objects, parameters)?;
-        if is_constant(&plan) {
-            return Ok((plan, None));
+        // A savepoint may have the plan of a statement that is refused without it.
+        let plan = self.plan(statement, objects, parameters);
+        if plan.as_ref().is_ok_and(|plan| is_constant(plan)) {
+            return Ok((plan?, None));
         }
-        let savepoint = self.recovery(Output::Tables).await?;
+        let savepoint = match self.recovery(Output::Tables).await {
+            Ok(savepoint) => savepoint,
+            Err(error) => return Err(plan.err().unwrap_or(error)),
+        };
         let launched = self.state.planning()?.name.and_then(|name| self.shared.host.plan_of_job(&plain(&name)));
         if savepoint.is_none() && launched.is_none() {
-            return Ok((plan, None));
+            return Ok((plan?, None));
         }
-        Ok((self.plan_beside(launched.as_ref(), savepoint.as_ref(), statement, objects, parameters)?, savepoint))
+        let plan = self.plan_beside(launched.as_ref(), savepoint.as_ref(), statement, objects, parameters, &|_| Ok(()));
+        Ok((plan?, savepoint))
     }
 
     pub(super) async fn insert(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {

@@ -2,11 +2,12 @@
 
 use super::guard::Permitted;
 use super::{Result, Session, job};
-use crate::plan::Plan;
+use crate::plan::{Node, Op, Plan};
 use keystead_sql_exec::evolution::{
     self, Fate, IGNORE_FILTERS, IGNORE_UNCLAIMED, Options, Output, RECOVERY_PATH, Report,
 };
 use keystead_stream::engine::savepoint::Metadata;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The savepoint that the session's jobs start from.
 pub(super) struct Savepoint {
@@ -15,6 +16,27 @@ pub(super) struct Savepoint {
     pub(super) options: Options,
     /// `None` if it is not a SQL job's, or the host cannot tell.
     pub(super) job: Option<(Metadata, Plan)>,
+    /// Whether the statement has been planned as in 0.1.1, to fit it.
+    keeps_plan: AtomicBool,
+}
+
+impl Savepoint {
+    pub(super) fn may_have_first_rules(&self) -> bool {
+        let arguments = |saved: &Metadata| serde_json::from_str::<serde_json::Value>(&saved.arguments).ok();
+        self.job.as_ref().and_then(|(saved, _)| arguments(saved)).is_some_and(|it| it.get(job::CORRECTED).is_none())
+    }
+
+    pub(super) fn keeps_plan(&self) -> bool {
+        self.keeps_plan.load(Ordering::Relaxed)
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.keeps_plan().then(|| {
+            "the saved state fits only the plan of 0.1.1, so the job keeps that plan and lacks later corrections of \
+             subqueries and row comparisons, and any edit that 0.1.1 ignored; start it without a savepoint to get them"
+                .to_owned()
+        })
+    }
 }
 
 impl Session {
@@ -26,7 +48,13 @@ impl Session {
             None => None,
         };
         let options = Options { output, ignores_filters: is_set(IGNORE_FILTERS) };
-        Ok(Some(Savepoint { path: path.to_owned(), may_drop: is_set(IGNORE_UNCLAIMED), options, job }))
+        Ok(Some(Savepoint {
+            path: path.to_owned(),
+            may_drop: is_set(IGNORE_UNCLAIMED),
+            options,
+            job,
+            keeps_plan: AtomicBool::new(false),
+        }))
     }
 
     pub(super) fn compare(&self, savepoint: &Savepoint, plan: &Plan) -> Result<Report> {
@@ -34,16 +62,41 @@ impl Session {
         Ok(evolution::compare((metadata, saved), plan, savepoint.options, &self.shared.functions)?.0)
     }
 
+    /// Whether a plan can start from the savepoint without giving up state.
+    pub(super) fn keeps_state(&self, savepoint: &Savepoint, plan: &Plan) -> bool {
+        savepoint.job.as_ref().is_some_and(|(_, saved)| job::is_unchanged(saved, plan, savepoint.options))
+            || self.compare(savepoint, plan).is_ok_and(|mut report| {
+                report.needs_drain = false;
+                report.check(false).is_ok()
+            })
+    }
+
+    /// Takes the plan that 0.1.1 makes of a statement if it is the saved one, apart from the options of its tables.
+    pub(super) fn adopts(&self, savepoint: &Savepoint, first: &Plan) -> bool {
+        let Some((_, saved)) = &savepoint.job else { return false };
+        let is_alike = |(old, new): (&Node, &Node)| {
+            let is_table = matches!((&old.op, &new.op), (Op::Scan(_), Op::Scan(_)) | (Op::Insert(_), Op::Insert(_)));
+            old.inputs == new.inputs && (is_table || old.op == new.op)
+        };
+        let is_saved = saved.nodes.len() == first.nodes.len() && saved.nodes.iter().zip(&first.nodes).all(is_alike);
+        let is_adopted = is_saved && self.keeps_state(savepoint, first);
+        savepoint.keeps_plan.store(is_adopted, Ordering::Relaxed);
+        is_adopted
+    }
+
     /// Refuses what the peers would refuse. Returns a warning for each state that does not simply continue.
     pub(super) fn check_restore(&self, savepoint: Option<&Savepoint>, plan: &Permitted) -> Result<Vec<String>> {
         let Some(savepoint) = savepoint else { return Ok(Vec::new()) };
         if savepoint.job.as_ref().is_some_and(|(_, saved)| job::is_unchanged(saved, plan, savepoint.options)) {
-            return Ok(Vec::new());
+            return Ok(savepoint.warning().into_iter().collect());
         }
         let report = self.compare(savepoint, plan)?;
         report.check(savepoint.may_drop)?;
         let changed = report.states.iter().filter(|(fate, _)| !matches!(fate, Fate::Kept | Fate::Rebuilt));
-        Ok(changed.map(|(fate, what)| format!("{fate} since the savepoint: {what}")).collect())
+        Ok(changed
+            .map(|(fate, what)| format!("{fate} since the savepoint: {what}"))
+            .chain(savepoint.warning())
+            .collect())
     }
 
     pub(super) fn explain_restore(&self, savepoint: &Savepoint, plan: &Plan) -> Result<Vec<String>> {
@@ -53,6 +106,7 @@ impl Session {
         let mut report = self.compare(savepoint, plan)?;
         let mut lines = vec![format!("State from the savepoint of {}:", metadata.pipeline)];
         lines.extend(report.states.iter().map(|(fate, what)| format!("{fate}: {what}")));
+        lines.extend(savepoint.warning());
         let needs_drain = std::mem::take(&mut report.needs_drain);
         match report.check(savepoint.may_drop) {
             Err(error) => lines.extend([format!("refused: {}", error.cause()), format!("remedy: {}", error.remedy())]),

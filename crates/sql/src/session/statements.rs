@@ -10,7 +10,7 @@ use crate::batch::{self, Batch};
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, SqlType};
 use crate::plan::{Node, Plan};
-use crate::planner::{self, Parameter};
+use crate::planner::{self, Parameter, Settings};
 use crate::syntax::{Query, Statement};
 use crate::tables::upgrades;
 use std::collections::BTreeMap;
@@ -141,22 +141,11 @@ impl Session {
 
     /// Plans a streaming statement, and checks the roles that its tables need.
     pub(super) fn plan(&self, statement: &Statement, objects: &Objects, parameters: &[Parameter]) -> Result<Permitted> {
-        self.plan_from(None, statement, objects, parameters)
+        self.plan_beside(None, None, statement, objects, parameters, &|_| Ok(()))
     }
 
-    /// As [`Session::plan`], for a job that may start from a savepoint.
-    pub(super) fn plan_from(
-        &self,
-        savepoint: Option<&Savepoint>,
-        statement: &Statement,
-        objects: &Objects,
-        parameters: &[Parameter],
-    ) -> Result<Permitted> {
-        self.plan_beside(None, savepoint, statement, objects, parameters)
-    }
-
-    /// As [`Session::plan_from`], for a job whose name is that of `launched`. Repeating a launch is no error if it
-    /// gives the same plan.
+    /// As [`Session::plan`], for a job that may start from a savepoint, and whose name may be that of `launched`.
+    /// Repeating a launch is no error if it gives the same plan. `complete` is what the caller will do to the plan.
     pub(super) fn plan_beside(
         &self,
         launched: Option<&Plan>,
@@ -164,6 +153,7 @@ impl Session {
         statement: &Statement,
         objects: &Objects,
         parameters: &[Parameter],
+        complete: &dyn Fn(&mut Plan) -> Result<()>,
     ) -> Result<Permitted> {
         let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &self.shared.functions);
         settings.writers.seed = Some(host.random());
@@ -175,10 +165,26 @@ impl Session {
             settings.follow(earlier);
             settings.writers.follow(launched.unwrap_or(earlier));
         }
-        let mut plan = planner::plan(statement, &objects.catalog, &settings, functions, parameters)?;
-        if let Some(((metadata, saved), options)) = saved.filter(|_| launched.is_none()) {
-            settings.writers.match_state(&mut plan, (metadata, saved), options, functions)?;
+        let plan_with = |settings: &Settings| -> Result<Plan> {
+            let mut plan = planner::plan(statement, &objects.catalog, settings, functions, parameters)?;
+            if let Some(((metadata, saved), options)) = saved.filter(|_| launched.is_none()) {
+                settings.writers.match_state(&mut plan, (metadata, saved), options, functions)?;
+            }
+            Ok(plan)
+        };
+        let mut plan = plan_with(&settings);
+        let completed = |plan: &Plan| {
+            let mut plan = plan.clone();
+            complete(&mut plan).ok().map(|()| plan)
+        };
+        if let Some(savepoint) = savepoint.filter(|savepoint| savepoint.may_have_first_rules())
+            && !plan.as_ref().ok().and_then(completed).is_some_and(|plan| self.keeps_state(savepoint, &plan))
+        {
+            settings.has_first_rules = true;
+            let is_adopted = |first: &Plan| completed(first).is_some_and(|first| self.adopts(savepoint, &first));
+            plan = plan_with(&settings).ok().filter(is_adopted).map_or(plan, Ok);
         }
+        let plan = plan?;
         host.permit(plan, |table| objects.is_stored(table))
     }
 

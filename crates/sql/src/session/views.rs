@@ -84,7 +84,8 @@ impl Session {
             );
             return refused(cause, &remedy);
         }
-        let mut plan = Plan::clone(&*self.plan_from(savepoint.as_ref(), statement, objects, &[])?);
+        let complete = |plan: &mut Plan| write_to_map(plan, name, &entry).map(drop);
+        let mut plan = Plan::clone(&*self.plan_beside(None, savepoint.as_ref(), statement, objects, &[], &complete)?);
         let table = write_to_map(&mut plan, name, &entry)?;
         let mut removed = BTreeSet::new();
         if let Some((view, savepoint)) = replaced.zip(savepoint.as_ref())

@@ -160,15 +160,15 @@ impl Fields<'_> {
 
 /// Translates a pattern that has the codes of `strftime`, or PostgreSQL's for hours.
 fn as_javas(source: &str) -> Option<String> {
-    const STRFTIME: [(&str, &str); 7] =
-        [("%Y", "yyyy"), ("%y", "yy"), ("%m", "MM"), ("%d", "dd"), ("%H", "HH"), ("%M", "mm"), ("%S", "ss")];
-    const POSTGRES: [(&str, &str); 3] = [("hh24", "HH"), ("hh12", "hh"), ("mm", "MM")];
-    let replace = |text, codes: &[(&str, &str)]| codes.iter().fold(text, |text: String, (a, b)| text.replace(a, b));
-    let lower = source.to_lowercase();
-    match lower.contains("hh24") || lower.contains("hh12") {
-        true => Some(replace(lower, &POSTGRES)),
-        false => Some(replace(source.to_owned(), &STRFTIME)).filter(|java| java != source && !java.contains('%')),
+    const STRFTIME: [(&str, &str); 6] =
+        [("%Y", "yyyy"), ("%m", "MM"), ("%d", "dd"), ("%H", "HH"), ("%M", "mm"), ("%S", "ss")];
+    if let Some(at) = source.to_ascii_lowercase().find("hh24") {
+        let (date, time) = (&source[..at], &source[at + 4..]);
+        return Some(format!("{}HH{}", date.replace("mm", "MM").replace("DD", "dd"), time.replacen("SS", "ss", 1)))
+            .filter(|_| !time.contains('M') && !time.contains("SSS") && !time.contains("ss.S"));
     }
+    let java = STRFTIME.iter().fold(source.to_owned(), |text, (code, letters)| text.replace(code, letters));
+    (java != source && !java.contains('%')).then_some(java)
 }
 
 fn year(number: u32, length: usize, width: usize, is_simple: bool) -> Option<u32> {

@@ -50,10 +50,11 @@ pub(super) fn equality(condition: &Expr, left_width: usize) -> Option<Equality> 
     Some(Equality { left: left.clone(), right, null_matches: name != "=" })
 }
 
-/// The equality in `x = y OR x IS NULL OR y IS NULL`, if that is the whole condition.
+/// The equality of a `NOT IN`, whose whole condition is `x = y` or `x = y OR x IS NULL OR y IS NULL`.
 fn compared(condition: &Condition) -> Option<Equality> {
     match &condition.parts[..] {
         [Expr::Call(name, terms, _)] if name == "or" => equality(terms.first()?, condition.left_width),
+        [only] => equality(only, condition.left_width),
         _ => None,
     }
 }
@@ -99,6 +100,9 @@ impl Graph {
                 let right = self.lower(&join.right)?;
                 match compared(&condition).filter(|_| join.null_aware) {
                     Some(key) => self.not_in(&left, &right, key),
+                    None if join.null_aware && !join.on.is_empty() => {
+                        Err(refuse("this NOT IN cannot refer to the outer query", "use NOT EXISTS"))
+                    }
                     None => self.join_streams(left, right, join_type, condition),
                 }
             }

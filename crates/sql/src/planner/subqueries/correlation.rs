@@ -162,6 +162,7 @@ impl Separator<'_> {
                 }
                 Ok(Inner { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(inner.plan))), ..inner })
             }
+            LogicalPlan::Distinct(Distinct::On(_)) => Err(correlated_in("the input of DISTINCT ON")),
             LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate, need),
             LogicalPlan::Limit(limit) => match keeps_first_row(limit) {
                 Some(true) if need == Need::Existence || self.allows_total => self.separate(&limit.input, need),

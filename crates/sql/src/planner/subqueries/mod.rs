@@ -122,6 +122,7 @@ fn flatten(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transforme
             return Ok(Transformed::yes(flatten(joined, config)?.data));
         }
         if matches!(node, LogicalPlan::Distinct(Distinct::On(_)))
+            && is_batch(config)
             && node.exists(|below| Ok(below.contains_outer_reference()))?
         {
             let grouped = ReplaceDistinctWithAggregate::new().rewrite(node, config)?;

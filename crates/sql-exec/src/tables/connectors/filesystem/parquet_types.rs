@@ -77,7 +77,8 @@ fn convert_nested(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowErro
         _ => return convert(array, to),
     };
     let numbers = convert(array, &DataType::Int64)?;
-    match numbers.as_primitive::<Int64Type>().iter().flatten().map(i64::unsigned_abs).max() {
+    let size = if matches!(to, DataType::Time64(_)) { i64::cast_unsigned } else { i64::unsigned_abs };
+    match numbers.as_primitive::<Int64Type>().iter().flatten().map(size).max() {
         Some(largest @ 1..) if !plausible.contains(&largest) => convert(array, to),
         _ => arrow::compute::cast(&numbers, to),
     }

@@ -110,4 +110,6 @@ fn fixed_queries_give_standard_rows() {
     assert_eq!(engines.batch(unread).map(sorted).unwrap(), ["1", "3"]);
     let first = "SELECT DISTINCT ON (b) id FROM u WHERE u.a = t.a";
     assert_eq!(engines.batch(&format!("SELECT id FROM t WHERE id IN ({first})")).map(sorted).unwrap(), ["1", "2"]);
+    let streamed = engines.streaming(&format!("SELECT id FROM t WHERE id IN ({first})"), Setup::batched());
+    assert!(streamed.unwrap_err().cause.contains("DISTINCT ON"));
 }

@@ -242,7 +242,7 @@ async fn a_statement_that_is_now_planned_differently_keeps_its_saved_plan() {
     assert!(same.status.success() && String::from_utf8_lossy(&same.stderr).contains("plan of 0.1.1"), "{same:?}");
     // The parents of the other two new nodes are only in the saved state.
     released.add_later_input();
-    fs::write(released.path("expected"), "id,parent\n8,20\n").unwrap();
+    fs::write(released.path("expected"), "\"id\",\"parent\"\n8,20\n").unwrap();
     released.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM orphans"], "expected").await;
 }
 

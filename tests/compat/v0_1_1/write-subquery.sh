@@ -12,7 +12,7 @@ export KEYSTEAD_ENDPOINT=127.0.0.1:27631
 mkdir in
 printf '1,2\n2,9\n3,4\n5,7\n' >in/first.csv
 printf '4,1\n6,5\n8,20\n' >later.csv
-echo 'no users' >root.token
+echo unused >root.token
 cat >tables.sql <<'END'
 CREATE TABLE nodes (id BIGINT, parent BIGINT)
   WITH ('connector' = 'filesystem', 'path' = 'in', 'format' = 'csv', 'source.monitor-interval' = '100 ms');

@@ -21,13 +21,22 @@ use std::sync::Arc;
 pub(super) fn metered(plan: LogicalPlan) -> Result<LogicalPlan> {
     let metered = plan.transform_up_with_subqueries(|node| match node {
         LogicalPlan::Join(mut join) => {
-            join.filter = join.filter.map(checked);
+            let key = join.on.first().map(|(key, _)| key);
+            join.filter = join.filter.take().map(|condition| checked(reading(key, condition)));
             Ok(Transformed::yes(LogicalPlan::Join(join)))
         }
         LogicalPlan::Window(_) => node.map_expressions(|expr| expr.transform_up(|expr| Ok(over_frames(expr)))),
         other => Ok(Transformed::no(other)),
     });
     Ok(metered?.data)
+}
+
+/// The same condition, such that it reads a column. DataFusion's sort-merge join ignores one that reads none.
+fn reading(key: Option<&Expr>, condition: Expr) -> Expr {
+    match key.filter(|_| !condition.any_column_refs()) {
+        Some(key) => condition.and(key.clone().is_null().or(key.clone().is_not_null())),
+        None => condition,
+    }
 }
 
 /// The same condition.

@@ -219,11 +219,18 @@ fn held_by(file: &mut File) -> io::Error {
     }
 }
 
-struct StdLock {
-    _file: File,
-}
+struct StdLock(File);
 
 impl DirLock for StdLock {}
+
+impl Drop for StdLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that is being started still shares the descriptor.
+        if let Err(error) = self.0.unlock() {
+            tracing::debug!(%error, "could not unlock the data directory");
+        }
+    }
+}
 
 impl Disk for StdDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -293,6 +300,21 @@ impl Disk for StdDisk {
         if let Err(error) = noted {
             tracing::debug!(%error, "could not write the pid to the lock file");
         }
-        Ok(Box::new(StdLock { _file: file }))
+        Ok(Box::new(StdLock(file)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_ends_although_its_descriptor_was_inherited() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = File::create(dir.path().join("lock")).unwrap();
+        file.try_lock().unwrap();
+        let _inherited = file.try_clone().unwrap();
+        drop(StdLock(file));
+        assert!(StdDisk.lock(dir.path()).is_ok());
     }
 }

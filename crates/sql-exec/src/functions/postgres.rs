@@ -50,7 +50,7 @@ pub fn time_part(times: &ArrayRef, unit: i64, period: i64, result: &SqlType) -> 
 pub fn regexp_like(arguments: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
     /// A join may alternate between patterns.
     const KEPT_PATTERNS: usize = 16;
-    let arguments = arguments.iter().map(|argument| to_values(argument)).collect::<Result<Vec<_>>>()?;
+    let arguments = arguments.iter().map(to_values).collect::<Result<Vec<_>>>()?;
     let (mut results, mut known) = (vec![Value::Null; rows], Vec::new());
     for (row, result) in results.iter_mut().enumerate() {
         let text = |at: usize| match arguments.get(at).and_then(|cells| cells.get(row).or(cells.first())) {

@@ -32,11 +32,7 @@ fn sorted_lines(text: &str) -> Vec<&str> {
 
 impl Released {
     fn unpack() -> Self {
-        Self::unpack_archive("889cc2e.tar.gz")
-    }
-
-    fn unpack_archive(name: &str) -> Self {
-        let file = fs::File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/data").join(name));
+        let file = fs::File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/data/889cc2e.tar.gz"));
         let dir = tempfile::tempdir().unwrap();
         tar::Archive::new(flate2::read::GzDecoder::new(file.unwrap())).unpack(dir.path()).unwrap();
         let [address, redis] = addresses(&free_ports(2)).try_into().unwrap();
@@ -223,9 +219,15 @@ async fn a_changed_statement_finds_its_state_in_a_savepoint() {
 }
 
 /// `write-subquery.sh` describes this archive.
+fn unpack_subquery() -> Released {
+    let (archive, dir) = (&include_bytes!("../data/889cc2e-subquery.tar.gz")[..], tempfile::tempdir().unwrap());
+    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(dir.path()).unwrap();
+    Released { dir, ..Released::unpack() }
+}
+
 #[tokio::test]
 async fn a_statement_that_is_now_planned_differently_keeps_its_saved_plan() {
-    let mut released = Released::unpack_archive("889cc2e-subquery.tar.gz");
+    let mut released = unpack_subquery();
     released.start("new", "3").await;
     released.run(&["sql", "-f", "tables.sql"]);
     let restore = |insert: &str| {
@@ -248,7 +250,7 @@ async fn a_statement_that_is_now_planned_differently_keeps_its_saved_plan() {
 
 #[tokio::test]
 async fn an_edit_that_the_released_planner_ignored_is_refused_for_a_new_job() {
-    let mut released = Released::unpack_archive("889cc2e-subquery.tar.gz");
+    let mut released = unpack_subquery();
     released.start("new", "2").await;
     released.run(&["sql", "-f", "tables.sql"]);
     let insert = |offset: &str| {

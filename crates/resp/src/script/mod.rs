@@ -1,6 +1,7 @@
 //! Lua scripts. Each run gets a fresh interpreter with limits of memory and time, so scripts share no state.
 
 mod libraries;
+mod patterns;
 
 use crate::args::{Fail, Result, ensure, fail, int, is, word};
 use crate::context::Context;
@@ -11,12 +12,14 @@ use crate::table;
 use crate::unit::Effect;
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;
+use mlua::debug::DebugEvent;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Value, Variadic, VmState};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-const INSTRUCTIONS_PER_CHECK: u32 = 10_000;
+/// Few, because one instruction can copy a large string. Each call is checked too: a library function can take longer.
+const INSTRUCTIONS_PER_CHECK: u32 = 250;
 const READ_ONLY: Fail = fail("ERR Write commands are not allowed from read-only scripts.");
 
 /// The SHA-1 digest in hexadecimal, which names a script.
@@ -60,8 +63,10 @@ pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let (stopped, checks) = (Rc::new(Cell::new(false)), Cell::new(0));
     let run = Run { cx, may_write: !word(&args[0]).ends_with("_ro"), stopped: stopped.clone() };
     let outcome = interpreter().and_then(|lua| {
-        lua.set_hook(HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK), move |_, _| {
-            checks.set(checks.get() + u64::from(INSTRUCTIONS_PER_CHECK));
+        lua.set_hook(HookTriggers::new().on_calls().every_nth_instruction(INSTRUCTIONS_PER_CHECK), move |_, debug| {
+            if debug.event() == DebugEvent::Count {
+                checks.set(checks.get() + u64::from(INSTRUCTIONS_PER_CHECK));
+            }
             stopped.set(stopped.get() || interrupt.load(Ordering::Relaxed) || checks.get() > MAX_SCRIPT_INSTRUCTIONS);
             if stopped.get() { Err(mlua::Error::runtime("stopped")) } else { Ok(VmState::Continue) }
         })?;
@@ -102,7 +107,9 @@ impl Run<'_> {
             let invoke = scope.create_function(|lua, args: Variadic<Value>| self.invoke(lua, &args))?;
             let must_stop = scope.create_function(|_, problem: Value| Ok(self.must_stop(&problem)))?;
             let prelude = lua.load(include_str!("prelude.lua")).set_name("@sandbox");
-            let (succeeded, value): (bool, Value) = prelude.call::<Function>((invoke, must_stop))?.call(script)?;
+            let rehearse = scope.create_function(|lua, arguments| self.rehearse(lua, arguments))?;
+            let sandbox: Function = prelude.call((invoke, must_stop, rehearse, lua.create_function(locate)?))?;
+            let (succeeded, value): (bool, Value) = sandbox.call(script)?;
             let mut room = MAX_UNIT_BYTES;
             let reply = to_reply(&value, 0, &mut room);
             if succeeded || self.must_stop(&value) {
@@ -127,6 +134,32 @@ impl Run<'_> {
         };
         self.stopped.set(self.stopped.get() || is_memory);
         self.stopped.get()
+    }
+
+    /// Runs [`patterns::rehearse`] with Lua's positions. It leaves arguments of the wrong type for Lua to refuse.
+    fn rehearse(&self, lua: &Lua, arguments: (Value, Value, Value, Value, bool)) -> mlua::Result<Option<usize>> {
+        let (text, pattern, first, count, may_anchor) = arguments;
+        let (Some(text), Some(pattern)) = (lua.coerce_string(text)?, lua.coerce_string(pattern)?) else {
+            return Ok(None);
+        };
+        let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+        let Some(start) = offset(lua, first, text.len())? else { return Ok(None) };
+        let count = lua.coerce_number(count)?.map_or(usize::MAX, |count| (count as i64 as i32).max(0) as usize);
+        let unanchored = pattern.strip_prefix(b"^").filter(|_| may_anchor);
+        let must_stop = || self.cx.charge(0).is_err();
+        match patterns::rehearse(
+            &text,
+            unanchored.unwrap_or(&pattern),
+            (start, count),
+            unanchored.is_some(),
+            &must_stop,
+        ) {
+            Ok(next) => Ok(next.map(|next| next + 1)),
+            Err(patterns::Stopped) => {
+                self.stopped.set(true);
+                Err(mlua::Error::runtime("stopped"))
+            }
+        }
     }
 
     /// `redis.pcall`.
@@ -182,6 +215,23 @@ impl Run<'_> {
             _ => spec.run(cx, &args),
         }
     }
+}
+
+/// The offset at which a search of `length` bytes starts, given Lua's position. `None` if that is not a number.
+fn offset(lua: &Lua, position: Value, length: usize) -> mlua::Result<Option<usize>> {
+    let position = if position.is_nil() { Some(1.0) } else { lua.coerce_number(position)? };
+    // In C, a number beyond the integers becomes the least of them.
+    let position = position.map(|position| if position < i64::MAX as f64 { position as i64 } else { i64::MIN });
+    let length = length as i64;
+    Ok(position.map(|position| if position < 0 { position + length } else { position - 1 }.clamp(0, length) as usize))
+}
+
+/// The position of plain text, or the end. Lua's own search takes quadratic time, and is started from there.
+fn locate(lua: &Lua, (text, wanted, first): (Value, Value, Value)) -> mlua::Result<Option<usize>> {
+    let (Some(text), Some(wanted)) = (lua.coerce_string(text)?, lua.coerce_string(wanted)?) else { return Ok(None) };
+    let (text, wanted) = (text.as_bytes(), wanted.as_bytes());
+    let find = |start: usize| memchr::memmem::find(&text[start..], &wanted).map_or(text.len(), |found| start + found);
+    Ok(offset(lua, first, text.len())?.map(|start| find(start) + 1))
 }
 
 fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {

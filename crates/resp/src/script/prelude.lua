@@ -1,5 +1,5 @@
 -- Turns a fresh interpreter into the sandbox of one script, and returns the function that runs the script.
-local invoke, must_stop = ...
+local invoke, must_stop, rehearse, locate = ...
 local raw_pcall, raise, type, globals = pcall, error, type, _G
 
 -- These load code, reach the host, or run code where the hook that enforces the limits does not.
@@ -8,16 +8,43 @@ for _, name in ipairs { "dofile", "loadfile", "load", "loadstring", "print", "ge
 end
 string.dump = nil
 
--- Lua 5.1 recurses once for each element of a pattern, and does not check unpack's range for overflow.
-for _, name in ipairs { "find", "match", "gmatch", "gfind", "gsub" } do
-  local raw = string[name]
-  string[name] = raw and function(text, pattern, third, fourth)
-    if type(pattern) == "string" and #pattern > 4096 and not (name == "find" and fourth) then
-      raise("the pattern exceeds the limit of 4096 bytes", 2)
-    end
-    return raw(text, pattern, third, fourth)
+-- No hook runs while Lua searches, so `rehearse` and `locate` search first. See patterns.rs.
+local raw_find, raw_match, raw_gmatch, raw_gsub = string.find, string.match, string.gmatch, string.gsub
+-- Lua 5.1 recurses once for each element of a pattern.
+local function check_length(pattern)
+  if type(pattern) == "string" and #pattern > 4096 then raise("the pattern exceeds the limit of 4096 bytes", 3) end
+end
+function string.find(text, pattern, first, is_plain)
+  if not is_plain then check_length(pattern) end
+  if is_plain or type(pattern) == "string" and not raw_find(pattern, "^%Z-[%^$*+?.(%[%%-]") then
+    first = locate(text, pattern, first) or first
+  else
+    rehearse(text, pattern, first, 1, true)
+  end
+  return raw_find(text, pattern, first, is_plain)
+end
+function string.match(text, pattern, first)
+  check_length(pattern)
+  rehearse(text, pattern, first, 1, true)
+  return raw_match(text, pattern, first)
+end
+function string.gmatch(text, pattern)
+  check_length(pattern)
+  local raw_next, first = raw_gmatch(text, pattern), 1
+  local last = #(text .. "") + 1
+  return function()
+    if first <= last then first = rehearse(text, pattern, first, 1, false) or first end
+    return raw_next()
   end
 end
+string.gfind = string.gfind and string.gmatch
+function string.gsub(text, pattern, replacement, most)
+  check_length(pattern)
+  rehearse(text, pattern, 1, most, true)
+  return raw_gsub(text, pattern, replacement, most)
+end
+
+-- Lua 5.1 does not check the range for overflow.
 local raw_unpack, abs = unpack, math.abs
 function unpack(list, first, last)
   first, last = (first or 1) + 0, (last or #list) + 0

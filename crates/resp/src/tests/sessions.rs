@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::unit::{Effect, Work};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[test]
 fn some_commands_are_split_across_slots_and_the_others_refused() {
@@ -114,6 +115,52 @@ fn scripts_are_confined_and_limited() {
     let unit = Unit { slot: None, resp3: false, writes: true, work: Work::Command(endless.to_vec()) };
     let environment = Environment { budget: 1 << 20, interrupt: Some(Arc::new(true.into())), ..Environment::default() };
     assert_eq!(execute(&Store::default(), &environment, &unit), None);
+}
+
+#[test]
+fn a_script_stops_inside_library_functions() {
+    let (text, pattern) = ("('a'):rep(200)", "('a*'):rep(30) .. 'b'");
+    for script in [
+        format!("{text}:find({pattern})"),
+        format!("pcall(string.match, {text}, {pattern}, 1e30)"),
+        format!("local _ = ('b' .. {text}):gsub({pattern}, '')"),
+        format!("for _ in ('b' .. {text}):gmatch({pattern}) do end"),
+        "string.find(12345678901234, ('.*'):rep(500) .. 'b')".to_owned(),
+        "while true do ('a'):rep(2e7):find(('a'):rep(1e7) .. 'b', 1, true) end".to_owned(),
+        "while true do (''):rep(3e8) end".to_owned(),
+    ] {
+        let work = Work::Command(vec!["eval".into(), script.clone().into(), "0".into()]);
+        let (unit, flag) = (Unit { slot: None, resp3: false, writes: true, work }, Arc::new(AtomicBool::new(false)));
+        let environment = Environment { budget: 1 << 20, interrupt: Some(flag.clone()), ..Environment::default() };
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                // Long enough for the script to start, after which only the flag can end it.
+                std::thread::sleep(std::time::Duration::from_millis(100));
+                flag.store(true, Ordering::Relaxed);
+            });
+            assert_eq!(execute(&Store::default(), &environment, &unit), None, "{script}");
+        });
+    }
+}
+
+#[test]
+fn searches_in_scripts_keep_luas_positions() {
+    let mut client = Client::new();
+    for (call, expected) in [
+        ("('abcabc'):find('bc', 3)", "*2 :5 :6"),
+        ("('abcabc'):find('bc', -2, true)", "*2 :5 :6"),
+        ("('abcabc'):find('bc', -9)", "*2 :2 :3"),
+        ("('abc'):find('', 9)", "*2 :4 :3"),
+        ("('abc'):find('x')", "*0"),
+        ("string.find(1234, 3, '2')", "*2 :3 :3"),
+        ("('a=1'):match('^(%a)=(%d)$')", "*2 $1 a $1 1"),
+        ("('aaa'):gsub('a', 'b', 2)", "*2 $3 bba :2"),
+        ("('x y'):gmatch('%a')()", "*1 $1 x"),
+    ] {
+        assert_eq!(eval(&mut client, &format!("return {{{call}}}"), "0"), expected, "{call}");
+    }
+    assert!(eval(&mut client, "return ('a'):find('a', {})", "0").contains("number expected"));
+    assert!(eval(&mut client, "return ('a'):find('[a')", "0").contains("malformed pattern"));
 }
 
 #[test]

@@ -2,11 +2,16 @@
 
 use datafusion::sql::sqlparser::ast::{Expr, UnaryOperator};
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, Precedence};
-use datafusion::sql::sqlparser::keywords::Keyword::{self, DISTINCT, EXISTS, FROM, IS, NOT};
+use datafusion::sql::sqlparser::keywords::Keyword::{
+    self, DISTINCT, EXCEPT, EXISTS, FETCH, FOR, FROM, IN, INTERSECT, IS, LIMIT, MINUS, NOT, OFFSET, ORDER, UNION,
+};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use std::any::TypeId;
 use std::cell::Cell;
+
+/// The words with which a query goes on after a part in parentheses.
+const CONTINUE_QUERIES: [Keyword; 9] = [UNION, INTERSECT, EXCEPT, MINUS, ORDER, LIMIT, OFFSET, FETCH, FOR];
 
 /// Flink's dialect, with double-quoted names and escape strings for Postgres clients.
 #[derive(Debug, Default)]
@@ -28,6 +33,36 @@ impl Flink {
 fn sees(parser: &Parser, keywords: &[Keyword]) -> bool {
     let is_at = |(at, keyword): (usize, &Keyword)| matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if word.keyword == *keyword);
     keywords.iter().enumerate().all(is_at)
+}
+
+/// Whether `IN ((...)` follows and goes on as a list of values. sqlparser would take the first for the whole subquery.
+fn sees_list(parser: &Parser) -> bool {
+    let tokens = (parser.index()..).map(|at| &parser.token_at(at).token).take_while(|token| **token != Token::EOF);
+    let mut tokens = tokens.filter(|token| !matches!(token, Token::Whitespace(_)));
+    let is_in = tokens.by_ref().take(2).any(|token| matches!(token, Token::Word(word) if word.keyword == IN));
+    if !is_in || [tokens.next(), tokens.next()] != [Some(&Token::LParen); 2] {
+        return false;
+    }
+    let mut depth = 1;
+    let mut after = tokens.skip_while(|token| {
+        let is_inside = depth > 0;
+        depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
+        is_inside
+    });
+    match after.next() {
+        None | Some(Token::RParen) => false,
+        Some(Token::Word(word)) => !CONTINUE_QUERIES.contains(&word.keyword),
+        Some(_) => true,
+    }
+}
+
+fn parse_list(parser: &mut Parser, operand: &Expr) -> Result<Expr, ParserError> {
+    let negated = parser.parse_keyword(NOT);
+    parser.expect_keyword_is(IN)?;
+    parser.expect_token(&Token::LParen)?;
+    let list = parser.parse_comma_separated(Parser::parse_expr)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::InList { expr: Box::new(operand.clone()), list, negated })
 }
 
 macro_rules! enable {
@@ -76,6 +111,9 @@ impl Dialect for Flink {
     }
 
     fn parse_infix(&self, parser: &mut Parser, operand: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+        if (sees(parser, &[IN]) || sees(parser, &[NOT, IN])) && sees_list(parser) {
+            return Some(parse_list(parser, operand));
+        }
         // sqlparser would take all that follows, including AND and OR, as the right operand.
         let build = if parser.parse_keywords(&[IS, DISTINCT, FROM]) {
             Expr::IsDistinctFrom

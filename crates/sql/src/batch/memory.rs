@@ -1,7 +1,7 @@
 //! The memory and the spill files that a peer's batch queries share.
 
 use crate::budget::metered_rules;
-use crate::functions::Interruptible;
+use crate::functions::{Interruptible, default_session};
 use datafusion::error::Result;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::disk_manager::DiskManagerBuilder;
@@ -85,11 +85,13 @@ pub(super) fn state_builder(resources: Arc<RuntimeEnv>, bytes: usize, config: Se
     config.options_mut().execution.sort_spill_reservation_bytes = bytes / 256;
     // It allocates for the whole LIMIT in advance, outside of the pool.
     config.options_mut().optimizer.enable_topk_aggregation = false;
-    // This rule multiplies a filter at each projection, and none of our scans takes a physical filter.
     let mut physical = PhysicalOptimizer::new().rules;
+    // It moves a projection below a sort-merge join and leaves the join's condition reading the old column positions.
+    // The logical plan has already dropped the unused columns.
+    physical.retain(|rule| rule.name() != "ProjectionPushdown");
+    // This rule multiplies a filter at each projection, and none of our scans takes a physical filter.
     physical.retain(|rule| !rule.name().starts_with("FilterPushdown"));
-    let mut builder =
-        SessionStateBuilder::new().with_config(config).with_runtime_env(resources).with_default_features();
+    let mut builder = default_session().with_config(config).with_runtime_env(resources);
     builder.analyzer().get_or_insert_default().add_function_rewrite(Arc::new(Interruptible));
     builder.with_optimizer_rules(metered_rules(Optimizer::new().rules, true)).with_physical_optimizer_rules(physical)
 }

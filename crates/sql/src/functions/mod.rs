@@ -12,8 +12,25 @@ pub(crate) use interruptible::Interruptible;
 pub use keystead_sql_exec::functions::{AggregateFunction, Functions};
 
 use crate::aggregates;
-use datafusion::execution::SessionStateBuilder;
+use datafusion::execution::{SessionStateBuilder, SessionStateDefaults};
+use datafusion::logical_expr::registry::{ExtensionTypeRegistry, MemoryExtensionTypeRegistry};
 use std::sync::Arc;
+
+/// A session with DataFusion's defaults, except for its file formats. Files are read by our connectors, and the linker
+/// drops what nothing names.
+pub(crate) fn default_session() -> SessionStateBuilder {
+    let types = MemoryExtensionTypeRegistry::new_empty();
+    // Only a read-only registry fails.
+    let _ = types.extend(&SessionStateDefaults::default_extension_types());
+    SessionStateBuilder::new()
+        .with_expr_planners(SessionStateDefaults::default_expr_planners())
+        .with_scalar_functions(SessionStateDefaults::default_scalar_functions())
+        .with_higher_order_functions(SessionStateDefaults::default_higher_order_functions())
+        .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
+        .with_window_functions(SessionStateDefaults::default_window_functions())
+        .with_table_function_list(SessionStateDefaults::default_table_functions())
+        .with_extension_type_registry(Arc::new(types))
+}
 
 /// Adds the functions and Flink's typing to a session that has DataFusion's defaults.
 pub(crate) fn install(functions: &Functions, mut builder: SessionStateBuilder) -> SessionStateBuilder {

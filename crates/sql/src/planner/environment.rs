@@ -3,7 +3,7 @@
 use super::errors::explain_error;
 use super::{markers, optimize, passes};
 use crate::expr::{Expr, from_datafusion};
-use crate::functions::{Functions, install};
+use crate::functions::{Functions, default_session, install};
 use crate::syntax::invalid;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
@@ -39,7 +39,7 @@ impl fmt::Debug for Environment {
 
 impl Environment {
     pub(super) fn streaming(functions: &Functions, has_first_rules: bool) -> Arc<Self> {
-        let mut builder = install(functions, SessionStateBuilder::new().with_default_features());
+        let mut builder = install(functions, default_session());
         markers::install(&mut builder);
         // `lower` knows the value of GROUPING() in each set, so it needs no bit arithmetic.
         builder.analyzer().get_or_insert_default().rules.retain(|rule| rule.name() != "resolve_grouping_function");

@@ -56,7 +56,8 @@ def rows(database: duckdb.DuckDBPyConnection, query: str) -> list[str]:
 
 
 def case(database: duckdb.DuckDBPyConnection, seed: int) -> dict[str, object]:
-    query, is_ordered = Queries(Random(seed)).statement()
+    queries = Queries(Random(seed))
+    query, is_ordered = (queries.plain_join(), False) if seed % 7 == 6 else queries.statement()
     batch, streaming = render(query, Reader.DUCKDB), render(query, Reader.DUCKDB_AS_STREAM)
     try:
         results = {version: rows(database, version) for version in {batch, streaming}}

@@ -5,8 +5,10 @@ use mlua::{Error, Lua, LuaString, Result, Table, Value, Variadic};
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess};
 use serde::ser::{self, Serialize, SerializeMap, SerializeSeq, Serializer};
 use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-pub(super) fn install(lua: &Lua) -> Result<()> {
+pub(super) fn install(lua: &Lua, interrupt: Arc<AtomicBool>) -> Result<()> {
     let library = |name: &str| -> Result<Table> {
         let table = lua.create_table()?;
         lua.globals().raw_set(name, &table).map(|()| table)
@@ -16,8 +18,10 @@ pub(super) fn install(lua: &Lua) -> Result<()> {
 
     let cjson = library("cjson")?;
     cjson.raw_set("null", Value::NULL)?;
-    let encode = |_: &Lua, value: Value| {
-        let encoded = Encoded { value: &value, is_json: true, depth: 0, room: &Cell::new(MAX_UNIT_BYTES) };
+    let flag = interrupt.clone();
+    let encode = move |_: &Lua, value: Value| {
+        let encoded =
+            Encoded { value: &value, is_json: true, depth: 0, room: &Cell::new(MAX_UNIT_BYTES), interrupt: &flag };
         serde_json::to_string(&encoded).map(|text| text.replace('/', "\\/")).map_err(Error::runtime)
     };
     cjson.raw_set("encode", lua.create_function(encode)?)?;
@@ -30,10 +34,10 @@ pub(super) fn install(lua: &Lua) -> Result<()> {
     cjson.raw_set("decode", lua.create_function(decode)?)?;
 
     let cmsgpack = library("cmsgpack")?;
-    let pack = |lua: &Lua, values: Variadic<Value>| {
+    let pack = move |lua: &Lua, values: Variadic<Value>| {
         let (mut out, room) = (Vec::new(), Cell::new(MAX_UNIT_BYTES));
         for value in values.iter() {
-            let encoded = Encoded { value, is_json: false, depth: 0, room: &room };
+            let encoded = Encoded { value, is_json: false, depth: 0, room: &room, interrupt: &interrupt };
             rmp_serde::encode::write(&mut out, &encoded).map_err(Error::runtime)?;
         }
         lua.create_string(out)
@@ -92,6 +96,8 @@ struct Encoded<'a> {
     depth: usize,
     /// Bytes that may still be produced.
     room: &'a Cell<usize>,
+    /// Walking an emptied table takes long and produces nothing.
+    interrupt: &'a AtomicBool,
 }
 
 impl Serialize for Encoded<'_> {
@@ -113,7 +119,10 @@ impl Serialize for Encoded<'_> {
             Value::Table(table) => table,
             _ => return out.serialize_unit(),
         };
-        let inner = |value| Encoded { value, is_json: self.is_json, depth: self.depth + 1, room: self.room };
+        if self.interrupt.load(Ordering::Relaxed) {
+            return Err(ser::Error::custom("stopped"));
+        }
+        let inner = |value| Encoded { value, depth: self.depth + 1, ..*self };
         let (mut count, mut is_array, length) = (0, true, table.raw_len());
         for (key, _) in table.pairs::<Value, Value>().flatten() {
             is_array &= matches!(key, Value::Integer(index) if (1..=length as i64).contains(&index));

@@ -102,7 +102,7 @@ impl Run<'_> {
             }
             lua.globals().raw_set(name, strings)?;
         }
-        libraries::install(lua)?;
+        libraries::install(lua, self.cx.environment.interrupt.clone().unwrap_or_default())?;
         lua.scope(|scope| {
             let invoke = scope.create_function(|lua, args: Variadic<Value>| self.invoke(lua, &args))?;
             let must_stop = scope.create_function(|_, problem: Value| Ok(self.must_stop(&problem)))?;

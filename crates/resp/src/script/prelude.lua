@@ -1,6 +1,6 @@
 -- Turns a fresh interpreter into the sandbox of one script, and returns the function that runs the script.
 local invoke, must_stop, rehearse, locate = ...
-local raw_pcall, raise, type, globals = pcall, error, type, _G
+local raw_pcall, raise, type, tonumber, select, globals = pcall, error, type, tonumber, select, _G
 
 -- These load code, reach the host, or run code where the hook that enforces the limits does not.
 for _, name in ipairs { "dofile", "loadfile", "load", "loadstring", "print", "getfenv", "setfenv", "newproxy", "coroutine" } do
@@ -28,20 +28,55 @@ function string.match(text, pattern, first)
   rehearse(text, pattern, first, 1, true)
   return raw_match(text, pattern, first)
 end
+-- Raises an error at the script's line. Level 2 is the function that has made a tail call to this one.
+local function passed_on(ok, ...)
+  if ok then return ... end
+  raise((...), must_stop((...)) and 0 or 3)
+end
 function string.gmatch(text, pattern)
   check_length(pattern)
   local raw_next, first = raw_gmatch(text, pattern), 1
   local last = #(text .. "") + 1
   return function()
     if first <= last then first = rehearse(text, pattern, first, 1, false) or first end
-    return raw_next()
+    return passed_on(raw_pcall(raw_next))
   end
 end
 string.gfind = string.gfind and string.gmatch
 function string.gsub(text, pattern, replacement, most)
   check_length(pattern)
-  rehearse(text, pattern, 1, most, true)
+  -- Empty captures take time and no memory. More of them would not end within the time limit.
+  local allowed = type(replacement) == "string" and #replacement > 64 and 2 ^ 32 / #replacement
+  if allowed and (tonumber(most) or allowed) >= allowed then
+    if rehearse(text, pattern, 1, allowed, true) then raise("the replacements exceed the limit of 4 GiB", 2) end
+  else
+    rehearse(text, pattern, 1, most, true)
+  end
   return raw_gsub(text, pattern, replacement, most)
+end
+
+-- The hook runs at each call of a comparator, which is too slow for short values.
+local raw_sort, rawget = table.sort, rawget
+local function is_less(a, b) return a < b end
+function table.sort(list, comparator)
+  for at = 1, comparator == nil and type(list) == "table" and #list or 0 do
+    local item = rawget(list, at)
+    if type(item) == "string" and #item > 256 then return raw_sort(list, is_less) end
+  end
+  return raw_sort(list, comparator)
+end
+-- These shift each index from the position on, also those without a value.
+for name, arguments in pairs { insert = 3, remove = 2 } do
+  local raw = table[name]
+  table[name] = function(...)
+    local list, position = ...
+    if select("#", ...) >= arguments and type(list) == "table" then
+      position = tonumber(position) or #list
+      local is_far = position <= #list and (name == "insert" or position >= 1) and #list - position > 2 ^ 28
+      if is_far or position >= 2 ^ 31 and name == "insert" then raise("the position is too far from the end", 2) end
+    end
+    return raw(...)
+  end
 end
 
 -- Lua 5.1 does not check the range for overflow.

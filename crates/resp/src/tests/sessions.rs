@@ -104,6 +104,11 @@ fn scripts_are_confined_and_limited() {
     assert!(eval(&mut client, "local t = {} t[1] = t return t", "0").contains("stack limit"));
     assert!(eval(&mut client, "local t = {} t[1] = t return cjson.encode(t)", "0").contains("too deep"));
     assert!(eval(&mut client, "return ('a'):rep(3e5):find(('.?'):rep(3e5))", "0").contains("4096 bytes"));
+    assert!(eval(&mut client, "return ('a'):rep(1e5):gsub('', ('%0'):rep(1e6))", "0").contains("4 GiB"));
+    assert!(eval(&mut client, "table.insert({}, -2e9, 1)", "0").contains("too far"));
+    let lists = "local t = {'b', ('a'):rep(300)} table.sort(t) table.insert(t, 'c') table.insert(t, 1, 'd') \
+                 return {table.remove(t, 1), #table.remove(t, 1), table.remove(t)}";
+    assert_eq!(eval(&mut client, lists, "0"), "*3 $1 d :300 $1 c");
     assert!(eval(&mut client, "return unpack({1}, 0, 2147483647)", "0").contains("too many results"));
     assert_eq!(
         eval(&mut client, "return {('a.b'):gsub('%.', '-'), ('a.b'):find('.', 1, true), unpack({7})}", "0"),
@@ -128,6 +133,10 @@ fn a_script_stops_inside_library_functions() {
         "string.find(12345678901234, ('.*'):rep(500) .. 'b')".to_owned(),
         "while true do ('a'):rep(2e7):find(('a'):rep(1e7) .. 'b', 1, true) end".to_owned(),
         "while true do (''):rep(3e8) end".to_owned(),
+        "local s, t = ('a'):rep(2e5), {} for _ = 1, 5 do s = s .. s end for i = 1, 2e4 do t[i] = s end table.sort(t)"
+            .to_owned(),
+        "local e, t = {}, {} for i = 1, 1e5 do e[i], t[i] = 1, e end for i = 1, 1e5 do e[i] = nil end cjson.encode(t)"
+            .to_owned(),
     ] {
         let work = Work::Command(vec!["eval".into(), script.clone().into(), "0".into()]);
         let (unit, flag) = (Unit { slot: None, resp3: false, writes: true, work }, Arc::new(AtomicBool::new(false)));
@@ -135,7 +144,7 @@ fn a_script_stops_inside_library_functions() {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 // Long enough for the script to start, after which only the flag can end it.
-                std::thread::sleep(std::time::Duration::from_millis(100));
+                std::thread::sleep(std::time::Duration::from_millis(300));
                 flag.store(true, Ordering::Relaxed);
             });
             assert_eq!(execute(&Store::default(), &environment, &unit), None, "{script}");
@@ -161,6 +170,7 @@ fn searches_in_scripts_keep_luas_positions() {
     }
     assert!(eval(&mut client, "return ('a'):find('a', {})", "0").contains("number expected"));
     assert!(eval(&mut client, "return ('a'):find('[a')", "0").contains("malformed pattern"));
+    assert!(eval(&mut client, "\\nfor _ in ('a'):gmatch('[a') do end", "0").contains("user_script:2: malformed"));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The memory and the spill files that a peer's batch queries share.
 
+use super::ordering::HideOrders;
 use crate::budget::metered_rules;
 use crate::functions::{Interruptible, default_session};
 use datafusion::error::Result;
@@ -91,6 +92,8 @@ pub(super) fn state_builder(resources: Arc<RuntimeEnv>, bytes: usize, config: Se
     physical.retain(|rule| rule.name() != "ProjectionPushdown");
     // This rule multiplies a filter at each projection, and none of our scans takes a physical filter.
     physical.retain(|rule| !rule.name().starts_with("FilterPushdown"));
+    let sorting = physical.iter().position(|rule| rule.name() == "EnsureRequirements");
+    physical.insert(sorting.unwrap_or_default(), Arc::new(HideOrders));
     let mut builder = default_session().with_config(config).with_runtime_env(resources);
     builder.analyzer().get_or_insert_default().add_function_rewrite(Arc::new(Interruptible));
     builder.with_optimizer_rules(metered_rules(Optimizer::new().rules, true)).with_physical_optimizer_rules(physical)

@@ -7,6 +7,7 @@ mod infer;
 mod keys;
 mod memory;
 mod names;
+mod ordering;
 mod partial;
 pub(crate) mod shadowing;
 mod table;

@@ -7,9 +7,11 @@
 mod correlation;
 mod joins;
 mod nullable;
+mod outer_types;
 mod total;
 
 pub(super) use nullable::NullableSubqueries;
+pub(super) use outer_types::with_outer_types;
 
 use super::errors::carry;
 use crate::syntax::refuse;

@@ -25,7 +25,8 @@ struct Case {
     tables: Option<Vec<Table>>,
     query: String,
     is_ordered: bool,
-    streaming: Vec<String>,
+    /// `None` for a query that only a batch can run.
+    streaming: Option<Vec<String>>,
     batch: Vec<String>,
 }
 
@@ -61,11 +62,12 @@ fn random_queries_give_duckdbs_rows() {
         let setup = if seed % 8 == 0 { Setup::restoring() } else { Setup::batched().partitions(1 + seed % 2) };
         let order = |rows| if is_ordered { rows } else { sorted(rows) };
         let results = [
-            ("streaming", engines.streaming(&query, setup), sorted(streaming)),
-            ("batch", engines.batch(&query).map(order), order(batch)),
+            streaming.map(|rows| ("streaming", engines.streaming(&query, setup), sorted(rows))),
+            Some(("batch", engines.batch(&query).map(order), order(batch))),
         ];
         count += 1;
-        for ((mode, result, expected), refused) in results.into_iter().zip(&mut refused) {
+        for (result, refused) in results.into_iter().zip(&mut refused) {
+            let Some((mode, result, expected)) = result else { continue };
             let is_known = |cause: &str| content(&refusals).any(|known| cause.contains(known));
             match result {
                 Ok(rows) if rows == expected => {}
@@ -84,14 +86,29 @@ fn random_queries_give_duckdbs_rows() {
     assert!(refused.iter().all(|refused| refused * 100 <= count.max(300) * MAX_REFUSED_PERCENT), "too many refusals");
 }
 
-#[test]
-fn fixed_queries_give_standard_rows() {
+fn fixed_tables() -> Engines {
     let table = |name: &str, data: &str| Table {
         name: name.to_owned(),
         columns: "id INT PRIMARY KEY, a INT, b BIGINT".to_owned(),
         data: data.to_owned(),
     };
-    let engines = Engines::new(&[table("t", "1,1,1; 2,1,; 3,2,2; 4,,3"), table("u", "1,1,1; 2,1,; 3,3,2; 4,,")]);
+    Engines::new(&[table("t", "1,1,1; 2,1,; 3,2,2; 4,,3"), table("u", "1,1,1; 2,1,; 3,3,2; 4,,")])
+}
+
+#[test]
+fn a_batch_sorts_and_limits_the_result_of_a_join() {
+    let engines = fixed_tables();
+    let cases = [
+        ("SELECT id FROM t WHERE NOT EXISTS (SELECT 1 FROM u WHERE u.a = t.id) ORDER BY id LIMIT 1", "2"),
+        ("SELECT id FROM t WHERE id IN (SELECT a + 2 FROM u) ORDER BY id LIMIT 1", "3"),
+        ("SELECT t.a, u.id FROM t JOIN u ON t.a = u.a ORDER BY t.a, u.id", "1,1 1,1 1,2 1,2"),
+    ];
+    assert_eq!(cases.map(|(query, _)| engines.batch(query).unwrap().join(" ")), cases.map(|(_, rows)| rows));
+}
+
+#[test]
+fn fixed_queries_give_standard_rows() {
+    let engines = fixed_tables();
     let mut problems = Vec::new();
     for line in content(&read("fixed.txt")) {
         let (query, expected) = line.split_once(" =>").unwrap();

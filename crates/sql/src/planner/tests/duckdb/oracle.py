@@ -8,6 +8,7 @@ from random import Random
 import duckdb
 from expressions import Reader, render
 from queries import TABLES, Queries
+from shapes import Shapes
 
 SEEDS_PER_DATA_SET = 50
 # The optimizer is off because its rewrites could be as wrong as ours. The other settings are Flink's rules.
@@ -56,8 +57,8 @@ def rows(database: duckdb.DuckDBPyConnection, query: str) -> list[str]:
 
 
 def case(database: duckdb.DuckDBPyConnection, seed: int) -> dict[str, object]:
-    queries = Queries(Random(seed))
-    query, is_ordered = (queries.plain_join(), False) if seed % 7 == 6 else queries.statement()
+    queries = Shapes(Random(seed)) if seed % 3 == 2 else Queries(Random(seed))
+    query, is_ordered = queries.statement()
     batch, streaming = render(query, Reader.DUCKDB), render(query, Reader.DUCKDB_AS_STREAM)
     try:
         results = {version: rows(database, version) for version in {batch, streaming}}
@@ -68,7 +69,7 @@ def case(database: duckdb.DuckDBPyConnection, seed: int) -> dict[str, object]:
         "query": render(query, Reader.KEYSTEAD),
         "is_ordered": is_ordered,
         "batch": results[batch],
-        "streaming": results[streaming],
+        "streaming": results[streaming] if isinstance(queries, Queries) or queries.is_streamable else None,
     }
 
 

@@ -78,25 +78,6 @@ class Queries(Expressions):
         order = self.maybe(self.limit(columns), 0.1)
         return prefix + text + order, bool(order)
 
-    def plain_join(self) -> str:
-        """Joins of tables with little else, which is the shape that the physical optimizer rewrites most."""
-        self.budget = 0
-        first, *others = self.random.sample(ALIASES, self.pick([2, 2, 3]))
-        table, columns = self.table()
-        text, scope = f"{table} AS {first}", qualified(first, columns)
-        for alias in others:
-            table, columns = self.table()
-            right = qualified(alias, columns)
-            ties = [self.tie(scope, right, at == 0) for at in range(self.pick([1, 2, 2, 3]))]
-            text += f" {self.pick(['INNER', 'LEFT', 'RIGHT', 'FULL'])} JOIN {table} AS {alias} ON {' AND '.join(ties)}"
-            scope += right
-        text += self.maybe(f" WHERE {self.value(BOOLEAN, scope, 1)}", 0.3)
-        chosen = [scope[at] for at in sorted(self.random.sample(range(len(scope)), self.pick([1, 2, 3, 4])))]
-        items = ", ".join(f"{term.text} AS c{at}" for at, term in enumerate(chosen))
-        if self.chance(0.25):
-            return f"SELECT {items}, COUNT(*) AS n FROM {text} GROUP BY {names(chosen)}"
-        return f"SELECT {self.maybe('DISTINCT ', 0.1)}{items} FROM {text}"
-
     def query(self, kinds: list[str]) -> Relation:
         text, columns = self.unordered(kinds)
         return text + self.maybe(self.limit(columns), 0.12), columns

@@ -79,7 +79,9 @@ class Shapes:
         self.is_streamable = False
         partition = self.pick(["", "PARTITION BY p", "PARTITION BY q"])
         call = self.pick(WINDOWS).format(partition=partition, key=self.key(), all=self.order())
-        return f"SELECT * FROM (SELECT p, {call} AS q, r FROM {x}) AS x{self.pick(['', ' WHERE q = 2', ' WHERE q < 3'])}"
+        return (
+            f"SELECT * FROM (SELECT p, {call} AS q, r FROM {x}) AS x{self.pick(['', ' WHERE q = 2', ' WHERE q < 3'])}"
+        )
 
     def simple(self, x: str, y: str) -> str:
         return self.pick(

@@ -29,9 +29,10 @@ function string.match(text, pattern, first)
   return raw_match(text, pattern, first)
 end
 -- Raises an error at the script's line. Level 2 is the function that has made a tail call to this one.
-local function passed_on(ok, ...)
+local function passed_on(name, ok, ...)
   if ok then return ... end
-  raise((...), must_stop((...)) and 0 or 3)
+  if must_stop((...)) then raise((...), 0) end
+  raise((raw_gsub((...), "'%?'", "'" .. name .. "'")), 3)
 end
 function string.gmatch(text, pattern)
   check_length(pattern)
@@ -39,7 +40,7 @@ function string.gmatch(text, pattern)
   local last = #(text .. "") + 1
   return function()
     if first <= last then first = rehearse(text, pattern, first, 1, false) or first end
-    return passed_on(raw_pcall(raw_next))
+    return passed_on("gmatch", raw_pcall(raw_next))
   end
 end
 string.gfind = string.gfind and string.gmatch
@@ -59,7 +60,8 @@ end
 local raw_sort, rawget = table.sort, rawget
 local function is_less(a, b) return a < b end
 function table.sort(list, comparator)
-  for at = 1, comparator == nil and type(list) == "table" and #list or 0 do
+  if type(list) ~= "table" then return passed_on("sort", raw_pcall(raw_sort, list)) end
+  for at = 1, comparator == nil and #list or 0 do
     local item = rawget(list, at)
     if type(item) == "string" and #item > 256 then return raw_sort(list, is_less) end
   end
@@ -75,7 +77,7 @@ for name, arguments in pairs { insert = 3, remove = 2 } do
       local is_far = position <= #list and (name == "insert" or position >= 1) and #list - position > 2 ^ 28
       if is_far or position >= 2 ^ 31 and name == "insert" then raise("the position is too far from the end", 2) end
     end
-    return raw(...)
+    return passed_on(name, raw_pcall(raw, ...))
   end
 end
 

@@ -90,6 +90,8 @@ pub(super) fn state_builder(resources: Arc<RuntimeEnv>, bytes: usize, config: Se
     // It moves a projection below a sort-merge join and leaves the join's condition reading the old column positions.
     // The logical plan has already dropped the unused columns.
     physical.retain(|rule| rule.name() != "ProjectionPushdown");
+    // It takes a constant of a branch without rows for a minimum or maximum. Our scans have no statistics to use.
+    physical.retain(|rule| rule.name() != "aggregate_statistics");
     // This rule multiplies a filter at each projection, and none of our scans takes a physical filter.
     physical.retain(|rule| !rule.name().starts_with("FilterPushdown"));
     let sorting = physical.iter().position(|rule| rule.name() == "EnsureRequirements");

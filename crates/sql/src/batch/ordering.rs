@@ -2,6 +2,8 @@
 //!
 //! It takes a join's rows to be ordered by both sides, which is false when a key repeats. And where an operator's rows
 //! already have the order that a limit needs, it moves the limit below that operator, even one that drops or adds rows.
+//! It also runs a window backwards to spare a sort, which reverses `ARRAY_AGG`, and takes a constant key of grouping sets
+//! for constant in their totals.
 
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -9,13 +11,15 @@ use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 use std::fmt;
 use std::sync::Arc;
 
-/// Hides the order of each join's result and of each limit's input. It must run before sorts are added and moved.
+/// Hides the order of the results of joins and grouping sets, and of the inputs of limits and windows. It must run
+/// before sorts are added and moved.
 #[derive(Debug)]
 pub(super) struct HideOrders;
 
@@ -28,10 +32,13 @@ impl PhysicalOptimizerRule for HideOrders {
         let hidden = plan.transform_up(|node| {
             // A limit over ordered rows relies on the sort below it, which has a limit of its own.
             let is_limit = node.fetch().is_some() && (node.is::<SortExec>() || node.output_ordering().is_none());
-            Ok(if is_limit {
+            let is_window = node.name().ends_with("WindowAggExec") && node.required_input_ordering()[0].is_some();
+            let has_sets =
+                node.downcast_ref::<AggregateExec>().is_some_and(|node| node.group_expr().has_grouping_set());
+            Ok(if is_limit || is_window {
                 let inputs = node.children().into_iter().cloned().map(Unordered::over).collect();
                 Transformed::yes(replace_children_if_necessary(node, inputs)?)
-            } else if node.name().ends_with("JoinExec") {
+            } else if has_sets || node.name().ends_with("JoinExec") {
                 Transformed::yes(Unordered::over(node))
             } else {
                 Transformed::no(node)

@@ -1,64 +1,118 @@
-//! Corrects the types of a subquery's references to the outer query.
+//! Corrects the types that DataFusion gives to the columns of a union or of `VALUES`.
 //!
-//! DataFusion gives a union the types of its first branch until the plan is analysed, and a reference keeps the type
-//! that it had then. The analysis would cast it as that type.
+//! It combines a float and a decimal to a decimal, which rounds the float. And a union has the types of its first
+//! branch until the plan is analysed, which a subquery's references to it keep, so that they are cast as that type.
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{DFSchema, ExprSchema, Result};
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, DFSchemaRef, ExprSchema, Result};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, Union};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, Subquery, Union, Values, cast};
 use datafusion::optimizer::analyzer::type_coercion::coerce_union_schema;
+use std::cell::Cell;
 use std::sync::Arc;
 
-pub(in crate::planner) fn with_outer_types(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let (mut has_union, mut has_reference) = (false, false);
-    plan.apply_with_subqueries(|node| {
-        has_union |= matches!(node, LogicalPlan::Union(_));
-        has_reference |= node.contains_outer_reference();
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    if has_union && has_reference { retyped(plan, &[]).map(|plan| plan.data) } else { Ok(plan) }
+type Rewritten = Result<Transformed<LogicalPlan>>;
+
+/// A plan without these faults stays as it is, because savepoints depend on it. Errors are left to the analysis.
+pub(super) fn corrected(plan: LogicalPlan) -> LogicalPlan {
+    let correction = Correction::default();
+    match correction.plan(plan.clone(), &[]) {
+        Ok(corrected) if correction.is_needed.get() => corrected.data,
+        _ => plan,
+    }
 }
 
-/// `outer` has the columns of the enclosing queries, innermost first.
-fn retyped(plan: LogicalPlan, outer: &[&DFSchema]) -> Result<Transformed<LogicalPlan>> {
-    let mut left = None::<DFSchema>;
-    let is_join = matches!(plan, LogicalPlan::Join(_));
-    let plan = plan.map_children(|input| {
-        let lateral = left.iter().filter(|_| is_join && is_lateral(&input));
-        let scopes: Vec<_> = lateral.chain(outer.iter().copied()).collect();
-        let input = retyped(input, &scopes)?;
-        left = Some(input.data.schema().as_ref().clone());
-        Ok(input)
-    })?;
-    let own = merge_schema(&plan.data.inputs());
-    let plan = plan
-        .transform_data(|plan| plan.map_subqueries(|subquery| retyped(subquery, &[&[&own], outer].concat())))?
-        .transform_data(|plan| plan.map_expressions(|expr| expr.transform_up(|part| Ok(reference(part, outer)))))?;
-    match plan.data {
-        LogicalPlan::Union(union) => {
-            let common = coerce_union_schema(&union.inputs)?;
-            if common
-                .iter()
-                .map(|(_, field)| field.data_type())
-                .eq(union.schema.iter().map(|(_, field)| field.data_type()))
-            {
-                return Ok(Transformed::new_transformed(LogicalPlan::Union(union), plan.transformed));
+#[derive(Default)]
+struct Correction {
+    is_needed: Cell<bool>,
+}
+
+impl Correction {
+    /// `outer` has the columns of the enclosing queries, innermost first.
+    fn plan(&self, plan: LogicalPlan, outer: &[&DFSchema]) -> Rewritten {
+        let mut left = None::<DFSchemaRef>;
+        let is_join = matches!(plan, LogicalPlan::Join(_));
+        let plan = plan.map_children(|input| {
+            let lateral = left.as_deref().filter(|_| is_join && is_lateral(&input));
+            let input = self.plan(input, &[lateral.as_slice(), outer].concat())?;
+            left = Some(Arc::clone(input.data.schema()));
+            Ok(input)
+        })?;
+        let own = merge_schema(&plan.data.inputs());
+        let references = |expr: Expr| expr.transform_up(|part| Ok(self.reference(part, outer)));
+        let plan = plan
+            .transform_data(|plan| plan.map_subqueries(|subquery| self.plan(subquery, &[&[&own], outer].concat())))?
+            .transform_data(|plan| plan.map_expressions(references))?;
+        let has_changed = plan.transformed;
+        plan.transform_data(|plan| match plan {
+            LogicalPlan::Union(union) => self.union(union),
+            LogicalPlan::Values(values) => self.values(values),
+            LogicalPlan::Subquery(subquery) if has_changed => {
+                let outer_ref_columns = subquery.subquery.all_out_ref_exprs();
+                Ok(Transformed::yes(LogicalPlan::Subquery(Subquery { outer_ref_columns, ..subquery })))
             }
-            let fields = union.schema.iter().zip(common.fields()).map(|((table, field), common)| {
-                (table.cloned(), Arc::new(common.as_ref().clone().with_name(field.name())))
-            });
-            let schema =
-                Arc::new(DFSchema::new_with_metadata(fields.collect(), union.schema.as_arrow().metadata().clone())?);
-            Ok(Transformed::yes(LogicalPlan::Union(Union { schema, ..union })))
-        }
-        LogicalPlan::Subquery(subquery) if plan.transformed => {
-            let outer_ref_columns = subquery.subquery.all_out_ref_exprs();
-            Ok(Transformed::yes(LogicalPlan::Subquery(Subquery { outer_ref_columns, ..subquery })))
-        }
-        other if plan.transformed => other.recompute_schema().map(Transformed::yes),
-        other => Ok(Transformed::no(other)),
+            other if has_changed => other.recompute_schema().map(Transformed::yes),
+            other => Ok(Transformed::no(other)),
+        })
     }
+
+    fn reference(&self, expr: Expr, outer: &[&DFSchema]) -> Transformed<Expr> {
+        if let Expr::OuterReferenceColumn(field, column) = &expr
+            && let Some(actual) = outer.iter().find_map(|schema| schema.field_from_column(column).ok())
+            && actual.data_type() != field.data_type()
+        {
+            self.is_needed.set(true);
+            return Transformed::yes(Expr::OuterReferenceColumn(actual.clone(), column.clone()));
+        }
+        Transformed::no(expr)
+    }
+
+    fn union(&self, union: Union) -> Rewritten {
+        let has_float = |at: usize| union.inputs.iter().any(|input| input.schema().field(at).data_type().is_floating());
+        let mut inputs = Vec::new();
+        for input in &union.inputs {
+            let is_mixed = |at: usize| input.schema().field(at).data_type().is_decimal() && has_float(at);
+            if !(0..input.schema().fields().len()).any(is_mixed) {
+                inputs.push(Arc::clone(input));
+                continue;
+            }
+            self.is_needed.set(true);
+            let columns = input.schema().columns().into_iter().enumerate().map(|(at, column)| match is_mixed(at) {
+                true => cast(column.clone().into(), DataType::Float64).alias_qualified(column.relation, column.name),
+                false => column.into(),
+            });
+            inputs.push(Arc::new(LogicalPlan::Projection(Projection::try_new(columns.collect(), Arc::clone(input))?)));
+        }
+        let common = coerce_union_schema(&inputs)?;
+        let schema = with_types(&union.schema, |at| common.field(at).data_type().clone())?;
+        let has_changed = schema != union.schema || self.is_needed.get();
+        Ok(Transformed::new_transformed(LogicalPlan::Union(Union { inputs, schema }), has_changed))
+    }
+
+    /// A statement's own casts are functions, so an `Expr::Cast` is DataFusion's.
+    fn values(&self, Values { mut schema, mut values }: Values) -> Rewritten {
+        let uncast = |cell: &Expr| if let Expr::Cast(cast) = cell { (*cast.expr).clone() } else { cell.clone() };
+        let is_float = |cell: &Expr| uncast(cell).get_type(&DFSchema::empty()).is_ok_and(|ty| ty.is_floating());
+        let is_mixed =
+            |at: &usize| schema.field(*at).data_type().is_decimal() && values.iter().any(|row| is_float(&row[*at]));
+        let mixed: Vec<usize> = (0..schema.fields().len()).filter(is_mixed).collect();
+        if !mixed.is_empty() {
+            self.is_needed.set(true);
+            for row in &mut values {
+                mixed.iter().for_each(|&at| row[at] = cast(uncast(&row[at]), DataType::Float64));
+            }
+            let ty = |at| if mixed.contains(&at) { DataType::Float64 } else { schema.field(at).data_type().clone() };
+            schema = with_types(&schema, ty)?;
+        }
+        Ok(Transformed::new_transformed(LogicalPlan::Values(Values { schema, values }), !mixed.is_empty()))
+    }
+}
+
+fn with_types(schema: &DFSchema, ty: impl Fn(usize) -> DataType) -> Result<DFSchemaRef> {
+    let fields = schema.iter().enumerate();
+    let fields = fields.map(|(at, (table, field))| (table.cloned(), Field::clone(field).with_data_type(ty(at)).into()));
+    DFSchema::new_with_metadata(fields.collect(), schema.metadata().clone()).map(Arc::new)
 }
 
 fn is_lateral(plan: &LogicalPlan) -> bool {
@@ -67,14 +121,4 @@ fn is_lateral(plan: &LogicalPlan) -> bool {
         LogicalPlan::Projection(projection) => is_lateral(&projection.input),
         other => matches!(other, LogicalPlan::Subquery(_)),
     }
-}
-
-fn reference(expr: Expr, outer: &[&DFSchema]) -> Transformed<Expr> {
-    if let Expr::OuterReferenceColumn(field, column) = &expr
-        && let Some(actual) = outer.iter().find_map(|schema| schema.field_from_column(column).ok())
-        && actual.data_type() != field.data_type()
-    {
-        return Transformed::yes(Expr::OuterReferenceColumn(actual.clone(), column.clone()));
-    }
-    Transformed::no(expr)
 }

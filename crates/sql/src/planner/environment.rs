@@ -1,8 +1,7 @@
 //! What DataFusion's planner needs from us: functions, tables and options.
 
 use super::errors::explain_error;
-use super::subqueries::with_outer_types;
-use super::{markers, optimize, passes};
+use super::{common_types, markers, optimize, passes};
 use crate::expr::{Expr, from_datafusion};
 use crate::functions::{Functions, default_session, install};
 use crate::syntax::invalid;
@@ -67,7 +66,7 @@ impl Environment {
 
     /// Resolves the types of a plan.
     pub(super) fn analyze(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let plan = if self.has_first_rules { plan } else { with_outer_types(plan).map_err(explain_error)? };
+        let plan = if self.has_first_rules { plan } else { common_types::corrected(plan) };
         let plan = markers::assign_group_windows(plan)?;
         passes::analyze(self.state.analyzer(), plan, self.state.config_options()).map_err(explain_error)
     }

@@ -8,6 +8,7 @@
 //! 5. `prune` removes unused columns, and `fuse` merges neighbouring projections.
 
 mod changelogs;
+mod common_types;
 mod define;
 mod environment;
 mod errors;
@@ -31,6 +32,7 @@ mod source;
 mod subqueries;
 #[cfg(test)]
 mod tests;
+mod using;
 
 pub(crate) use errors::carry;
 pub use errors::explain_error;

@@ -3,7 +3,8 @@
 //! Both check their plan several times, and that check walks a subquery twice for each subquery around it. So the rules
 //! are applied here while a plan is deep, with a check that sees each subquery once.
 
-use super::subqueries::{subquery_of, with_outer_types};
+use super::common_types;
+use super::subqueries::subquery_of;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion::Continue};
 use datafusion::common::{Result, ScalarValue};
@@ -17,7 +18,7 @@ const MAX_SHALLOW: usize = 6;
 
 /// As [`SessionState::optimize`].
 pub(crate) fn analyze_and_optimize(state: &SessionState, plan: LogicalPlan) -> Result<LogicalPlan> {
-    let plan = with_outer_types(plan)?;
+    let plan = common_types::corrected(plan);
     if depth(&plan)? <= MAX_SHALLOW {
         return state.optimize(&plan);
     }

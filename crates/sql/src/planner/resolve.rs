@@ -6,10 +6,12 @@ use super::lower::Graph;
 use super::normalize::{distinct_name, normalize};
 use super::relations::FlinkRelations;
 use super::source::StreamSource;
+use super::using::MistakenKeys;
 use super::{Parameter, Tables, optimize};
 use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
 use crate::syntax::{MAX_VIEW_DEPTH, Name, Query, Size, refuse, unknown};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::planner::RelationPlanner;
@@ -113,9 +115,17 @@ impl<'a> Resolver<'a> {
             return Err(error);
         }
         let provider = Provider { environment: self.environment, sources: &sources, relations };
-        let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));
-        let plan = plan.map_err(|error| query.locate(suggest_function(self.environment, explain_error(error))))?;
-        crate::budget::admit_plan(&plan).map_err(explain_error)?;
+        let plan_of = |tree| -> Result<LogicalPlan> {
+            let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));
+            let plan = plan.map_err(|error| query.locate(suggest_function(self.environment, explain_error(error))))?;
+            crate::budget::admit_plan(&plan).map(|()| plan).map_err(explain_error)
+        };
+        let mut plan = plan_of(tree)?;
+        if let Some(keys) = MistakenKeys::of(&plan).filter(|_| !self.environment.has_first_rules) {
+            let mut tree = query.tree().clone();
+            normalize(&mut tree, self.environment, parameters).and_then(|()| keys.replace_in(&mut tree))?;
+            plan = plan_of(tree)?;
+        }
         Ok((plan, size, views))
     }
 
@@ -195,12 +205,16 @@ impl<'a> Resolver<'a> {
         })?;
         let plan = self.environment.analyze(plan)?;
         let types = |columns: &[Column]| columns.iter().map(|column| column.ty.to_arrow()).collect::<Vec<_>>();
-        if types(&columns(&plan)?) != types(&view.columns) {
+        let (found, declared) = (types(&columns(&plan)?), types(&view.columns));
+        // A view of 0.1.1 has a decimal with 7 or more places where a union or VALUES mixes floats and decimals.
+        let was_decimal = |at: usize| found[at].is_floating() && matches!(declared[at], DataType::Decimal128(_, 7..));
+        if found.len() != declared.len() || (0..found.len()).any(|at| found[at] != declared[at] && !was_decimal(at)) {
             let cause = format!("the columns of the view `{name}` have changed since it was created");
             return Err(refuse(cause, "drop the view and create it again"));
         }
-        let named = plan.schema().columns().into_iter().zip(&view.columns);
-        let named: Vec<df::Expr> = named.map(|(old, new)| df::Expr::Column(old).alias(&new.name)).collect();
+        let named = plan.schema().columns().into_iter().map(df::Expr::Column).enumerate();
+        let named = named.map(|(at, old)| if was_decimal(at) { df::cast(old, declared[at].clone()) } else { old });
+        let named: Vec<df::Expr> = named.zip(&view.columns).map(|(old, new)| old.alias(&new.name)).collect();
         let plan = LogicalPlanBuilder::from(plan).project(named).and_then(LogicalPlanBuilder::build);
         Ok(Resolved { source: Arc::new(ViewSource(plan.map_err(explain_error)?)), size, views: views + 1 })
     }

@@ -1,6 +1,7 @@
 //! Keeps the rules of DataFusion's optimizer away from the plans whose results they would change.
 
 mod lists;
+mod unnests;
 
 use super::subqueries::{NullableSubqueries, SubqueriesToJoins};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -21,7 +22,12 @@ pub(crate) fn install(mut builder: SessionStateBuilder) -> SessionStateBuilder {
     // As in a streaming query, no other rule changes a subquery first.
     let simplified = rules.iter().position(|rule| rule.name() == "simplify_expressions").map_or(0, |at| at + 1);
     rules.insert(simplified, Arc::new(SubqueriesToJoins));
-    *rules = corrected(std::mem::take(rules));
+    for rule in corrected(std::mem::take(rules)) {
+        if unnests::USERS.contains(&rule.name()) {
+            rules.push(Arc::new(unnests::HideUniqueColumns));
+        }
+        rules.push(rule);
+    }
     // The check fails where simplification has only shown that a column cannot be NULL.
     builder.config().get_or_insert_default().options_mut().execution.skip_physical_aggregate_schema_check = true;
     builder

@@ -7,11 +7,9 @@
 mod correlation;
 mod joins;
 mod nullable;
-mod outer_types;
 mod total;
 
 pub(super) use nullable::NullableSubqueries;
-pub(super) use outer_types::with_outer_types;
 
 use super::errors::carry;
 use crate::syntax::refuse;

@@ -1,7 +1,8 @@
 //! Entries of the catalogue.
 
-use super::Script;
-use crate::catalog::Catalog;
+use super::{Script, lines};
+use crate::catalog::{Catalog, Entry};
+use keystead_stream::testing::Setup;
 
 const TABLE: &str = "CREATE TEMPORARY TABLE IF NOT EXISTS default_database.`odd ``name` (
   id BIGINT COMMENT 'it''s the key',
@@ -46,4 +47,16 @@ fn like_takes_what_is_not_excluded() {
         like("(twice AS id + id) WITH ('connector' = 'print') LIKE `odd ``name` (EXCLUDING ALL OVERWRITING GENERATED)");
     assert!(few.contains("NOT NULL,\n  `twice` AS id + id,\n  `nested`"), "{few}");
     assert!(["origin", "WATERMARK", "PRIMARY", "path"].iter().all(|part| !few.contains(part)), "{few}");
+}
+
+#[test]
+fn floats_beside_decimals_still_fit_a_stored_view_and_a_decimal_column() {
+    let (mut script, mixed) = (Script::default(), "SELECT 1.5 AS x UNION ALL SELECT 25e-1");
+    script.execute("CREATE VIEW v AS SELECT CAST(0 AS DECIMAL(30, 15)) AS x", &[]).unwrap();
+    let Some(Entry::View(view)) = script.catalog.entries.values_mut().next() else { panic!("no view") };
+    view.query = mixed.to_owned();
+    let plan = script.plan("SELECT CAST(SUM(x) AS STRING) FROM v").unwrap();
+    assert!(lines(&plan, Setup::batched()).unwrap().concat().contains("4.000000000000000"));
+    let insert = format!("CREATE TABLE d (x DECIMAL(4, 1)) WITH ('connector' = 'blackhole'); INSERT INTO d {mixed}");
+    assert!(script.execute(&insert, &[]).unwrap().is_some());
 }

@@ -96,14 +96,31 @@ fn fixed_tables() -> Engines {
 }
 
 #[test]
-fn a_batch_sorts_and_limits_the_result_of_a_join() {
+fn a_batch_relies_on_no_false_order_or_uniqueness() {
     let engines = fixed_tables();
     let cases = [
         ("SELECT id FROM t WHERE NOT EXISTS (SELECT 1 FROM u WHERE u.a = t.id) ORDER BY id LIMIT 1", "2"),
         ("SELECT id FROM t WHERE id IN (SELECT a + 2 FROM u) ORDER BY id LIMIT 1", "3"),
         ("SELECT t.a, u.id FROM t JOIN u ON t.a = u.a ORDER BY t.a, u.id", "1,1 1,1 1,2 1,2"),
+        ("SELECT a FROM (SELECT 1 a FROM t) x GROUP BY ROLLUP (a) ORDER BY a DESC", "1 null"),
+        (
+            "SELECT array_agg(id) OVER (ORDER BY id), ROW_NUMBER() OVER (ORDER BY id DESC) n FROM t ORDER BY n LIMIT 1",
+            "[1,2,3,4],1",
+        ),
+        ("SELECT DISTINCT a FROM (SELECT a, UNNEST(ARRAY[2, 1]) z FROM (SELECT a FROM t WHERE a = 1 GROUP BY a))", "1"),
+        (
+            "SELECT z FROM (SELECT a, UNNEST(ARRAY[2, 1]) z FROM (SELECT DISTINCT a FROM t WHERE a = 1)) ORDER BY a, z",
+            "1 2",
+        ),
+        (
+            "SELECT COUNT(*) FROM (SELECT a, UNNEST(ARRAY[2, 1]) z FROM (SELECT a FROM t WHERE a = 1 GROUP BY a)) GROUP BY a, z",
+            "1 1",
+        ),
     ];
     assert_eq!(cases.map(|(query, _)| engines.batch(query).unwrap().join(" ")), cases.map(|(_, rows)| rows));
+    let empty = "CREATE TEMPORARY TABLE e (id INT PRIMARY KEY) WITH ('connector' = 'keystead');";
+    let least = "SELECT MIN(z) FROM (SELECT 1 z FROM e UNION ALL SELECT 2)";
+    assert_eq!(engines.batch(&format!("{empty} {least}")).unwrap(), ["2"]);
 }
 
 #[test]

@@ -143,7 +143,8 @@ class Queries(Expressions):
         """GROUP BY and HAVING, and the aggregates and keys."""
         keys = self.random.sample(scope, 0 if is_total else min(len(scope), self.pick([0, 1, 1, 2])))
         has_sets = bool(keys) and not keeps_empty and self.chance(0.15)
-        if keys and keys[0].kind == INT and not has_sets and self.chance(0.15):
+        # In HAVING, DuckDB would take a bare name inside this key for an alias of the select list.
+        if keys and keys[0].kind == INT and not has_sets and self.chance(0.15) and "." in keys[0].text:
             keys[0] = Term(f"COALESCE({keys[0].text}, 1)", INT)
         text = f" GROUP BY {names(keys)}" if keys else ""
         if has_sets:

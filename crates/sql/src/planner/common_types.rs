@@ -1,4 +1,5 @@
-//! Corrects the types that DataFusion gives to the columns of a union or of `VALUES`.
+//! Corrects the types that DataFusion gives to the columns of a union or of `VALUES`, and to the keys of set
+//! operations, `USING` and `IN`.
 //!
 //! It combines a float and a decimal to a decimal, which rounds the float. And a union has the types of its first
 //! branch until the plan is analysed, which a subquery's references to it keep, so that they are cast as that type.
@@ -6,6 +7,7 @@
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, DFSchemaRef, ExprSchema, Result};
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, Subquery, Union, Values, cast};
 use datafusion::optimizer::analyzer::type_coercion::coerce_union_schema;
@@ -40,7 +42,9 @@ impl Correction {
             Ok(input)
         })?;
         let own = merge_schema(&plan.data.inputs());
-        let references = |expr: Expr| expr.transform_up(|part| Ok(self.reference(part, outer)));
+        let references = |expr: Expr| {
+            expr.transform_up(|part| self.reference(part, outer).transform_data(|part| self.test(part, &own)))
+        };
         let plan = plan
             .transform_data(|plan| plan.map_subqueries(|subquery| self.plan(subquery, &[&[&own], outer].concat())))?
             .transform_data(|plan| plan.map_expressions(references))?;
@@ -48,6 +52,22 @@ impl Correction {
         plan.transform_data(|plan| match plan {
             LogicalPlan::Union(union) => self.union(union),
             LogicalPlan::Values(values) => self.values(values),
+            LogicalPlan::Join(mut join)
+                if join
+                    .on
+                    .iter()
+                    .any(|(left, right)| is_mixed(left, join.left.schema(), right, join.right.schema())) =>
+            {
+                self.is_needed.set(true);
+                for (left, right) in join
+                    .on
+                    .iter_mut()
+                    .filter(|(left, right)| is_mixed(left, join.left.schema(), right, join.right.schema()))
+                {
+                    (*left, *right) = (double(left.clone()), double(right.clone()));
+                }
+                LogicalPlan::Join(join).recompute_schema().map(Transformed::yes)
+            }
             LogicalPlan::Subquery(subquery) if has_changed => {
                 let outer_ref_columns = subquery.subquery.all_out_ref_exprs();
                 Ok(Transformed::yes(LogicalPlan::Subquery(Subquery { outer_ref_columns, ..subquery })))
@@ -68,18 +88,37 @@ impl Correction {
         Transformed::no(expr)
     }
 
+    /// `IN`, `ANY` and `ALL` over a subquery.
+    fn test(&self, mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+        let (Expr::InSubquery(InSubquery { expr: operand, subquery, .. })
+        | Expr::SetComparison(SetComparison { expr: operand, subquery, .. })) = &mut expr
+        else {
+            return Ok(Transformed::no(expr));
+        };
+        let inner = Arc::clone(&subquery.subquery);
+        let [column] = &inner.schema().columns()[..] else { return Ok(Transformed::no(expr)) };
+        if !is_mixed(operand, schema, &column.clone().into(), inner.schema()) {
+            return Ok(Transformed::no(expr));
+        }
+        self.is_needed.set(true);
+        **operand = double((**operand).clone());
+        let value = double(column.clone().into()).alias(&column.name);
+        subquery.subquery = Arc::new(LogicalPlan::Projection(Projection::try_new(vec![value], Arc::clone(&inner))?));
+        Ok(Transformed::yes(expr))
+    }
+
     fn union(&self, union: Union) -> Rewritten {
         let has_float = |at: usize| union.inputs.iter().any(|input| input.schema().field(at).data_type().is_floating());
         let mut inputs = Vec::new();
         for input in &union.inputs {
-            let is_mixed = |at: usize| input.schema().field(at).data_type().is_decimal() && has_float(at);
-            if !(0..input.schema().fields().len()).any(is_mixed) {
+            let needs_cast = |at: usize| input.schema().field(at).data_type().is_decimal() && has_float(at);
+            if !(0..input.schema().fields().len()).any(needs_cast) {
                 inputs.push(Arc::clone(input));
                 continue;
             }
             self.is_needed.set(true);
-            let columns = input.schema().columns().into_iter().enumerate().map(|(at, column)| match is_mixed(at) {
-                true => cast(column.clone().into(), DataType::Float64).alias_qualified(column.relation, column.name),
+            let columns = input.schema().columns().into_iter().enumerate().map(|(at, column)| match needs_cast(at) {
+                true => double(column.clone().into()).alias_qualified(column.relation, column.name),
                 false => column.into(),
             });
             inputs.push(Arc::new(LogicalPlan::Projection(Projection::try_new(columns.collect(), Arc::clone(input))?)));
@@ -94,19 +133,29 @@ impl Correction {
     fn values(&self, Values { mut schema, mut values }: Values) -> Rewritten {
         let uncast = |cell: &Expr| if let Expr::Cast(cast) = cell { (*cast.expr).clone() } else { cell.clone() };
         let is_float = |cell: &Expr| uncast(cell).get_type(&DFSchema::empty()).is_ok_and(|ty| ty.is_floating());
-        let is_mixed =
+        let has_both =
             |at: &usize| schema.field(*at).data_type().is_decimal() && values.iter().any(|row| is_float(&row[*at]));
-        let mixed: Vec<usize> = (0..schema.fields().len()).filter(is_mixed).collect();
+        let mixed: Vec<usize> = (0..schema.fields().len()).filter(has_both).collect();
         if !mixed.is_empty() {
             self.is_needed.set(true);
             for row in &mut values {
-                mixed.iter().for_each(|&at| row[at] = cast(uncast(&row[at]), DataType::Float64));
+                mixed.iter().for_each(|&at| row[at] = double(uncast(&row[at])));
             }
             let ty = |at| if mixed.contains(&at) { DataType::Float64 } else { schema.field(at).data_type().clone() };
             schema = with_types(&schema, ty)?;
         }
         Ok(Transformed::new_transformed(LogicalPlan::Values(Values { schema, values }), !mixed.is_empty()))
     }
+}
+
+fn double(expr: Expr) -> Expr {
+    cast(expr, DataType::Float64)
+}
+
+/// Whether one is a float and the other a decimal.
+fn is_mixed(left: &Expr, left_schema: &DFSchema, right: &Expr, right_schema: &DFSchema) -> bool {
+    let (Ok(left), Ok(right)) = (left.get_type(left_schema), right.get_type(right_schema)) else { return false };
+    left.is_floating() && right.is_decimal() || left.is_decimal() && right.is_floating()
 }
 
 fn with_types(schema: &DFSchema, ty: impl Fn(usize) -> DataType) -> Result<DFSchemaRef> {

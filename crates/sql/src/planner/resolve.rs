@@ -6,7 +6,7 @@ use super::lower::Graph;
 use super::normalize::{distinct_name, normalize};
 use super::relations::FlinkRelations;
 use super::source::StreamSource;
-use super::using::MistakenKeys;
+use super::using;
 use super::{Parameter, Tables, optimize};
 use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
@@ -121,10 +121,10 @@ impl<'a> Resolver<'a> {
             crate::budget::admit_plan(&plan).map(|()| plan).map_err(explain_error)
         };
         let mut plan = plan_of(tree)?;
-        if let Some(keys) = MistakenKeys::of(&plan).filter(|_| !self.environment.has_first_rules) {
+        if !self.environment.has_first_rules && using::is_doubtful(&plan) {
             let mut tree = query.tree().clone();
-            normalize(&mut tree, self.environment, parameters).and_then(|()| keys.replace_in(&mut tree))?;
-            plan = plan_of(tree)?;
+            normalize(&mut tree, self.environment, parameters)?;
+            plan = plan_of(using::with_named_keys(tree, plan_of)?)?;
         }
         Ok((plan, size, views))
     }

@@ -119,7 +119,7 @@ fn factors(from: &mut [TableWithJoins]) -> Vec<&mut TableFactor> {
     all
 }
 
-pub(super) fn name_of(factor: &TableFactor) -> Option<String> {
+fn name_of(factor: &TableFactor) -> Option<String> {
     match factor {
         TableFactor::Table { name, alias: None, .. } => Some(name.0.last()?.as_ident()?.value.clone()),
         TableFactor::Table { alias, .. }

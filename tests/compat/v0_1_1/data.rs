@@ -259,6 +259,9 @@ async fn an_edit_that_the_released_planner_ignored_is_refused_for_a_new_job() {
         )
     };
     released.run(&["sql", "-e", &format!("SET 'pipeline.name' = 'j'; {}", insert(""))]);
+    // The refusal names the join's state only if the job has some.
+    fs::write(released.path("expected"), "\"id\",\"parent\"\n1,2\n").unwrap();
+    released.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM orphans"], "expected").await;
     let saved = released.run(&["pipeline", "stop", "j", "--savepoint", &released.path("saved").display().to_string()]);
     let script = format!("SET 'execution.state-recovery.path' = '{}'; {}", saved.trim(), insert("LIMIT 1 OFFSET 1"));
     let output = released.as_root(&["sql", "-e", &script]);

@@ -73,9 +73,11 @@ for name, arguments in pairs { insert = 3, remove = 2 } do
   table[name] = function(...)
     local list, position = ...
     if select("#", ...) >= arguments and type(list) == "table" then
-      position = tonumber(position) or #list
-      local is_far = position <= #list and (name == "insert" or position >= 1) and #list - position > 2 ^ 28
-      if is_far or position >= 2 ^ 31 and name == "insert" then raise("the position is too far from the end", 2) end
+      -- Lua keeps the low 32 bits of a position.
+      position = ((tonumber(position) or #list) + 2 ^ 31) % 2 ^ 32 - 2 ^ 31
+      if (name == "insert" or position >= 1) and #list - position > 2 ^ 28 then
+        raise("the position is too far from the end", 2)
+      end
     end
     return passed_on(name, raw_pcall(raw, ...))
   end

@@ -106,6 +106,7 @@ fn scripts_are_confined_and_limited() {
     assert!(eval(&mut client, "return ('a'):rep(3e5):find(('.?'):rep(3e5))", "0").contains("4096 bytes"));
     assert!(eval(&mut client, "return ('a'):rep(1e5):gsub('', ('%0'):rep(1e6))", "0").contains("4 GiB"));
     assert!(eval(&mut client, "table.insert({}, -2e9, 1)", "0").contains("too far"));
+    assert_eq!(eval(&mut client, "local t = {} table.insert(t, 2^32 + 1, 7) return t[1]", "0"), ":7");
     assert!(eval(&mut client, "table.insert(nil, 1)", "0").contains("user_script:1: bad argument #1 to 'insert'"));
     let lists = "local t = {'b', ('a'):rep(300)} table.sort(t) table.insert(t, 'c') table.insert(t, 1, 'd') \
                  return {table.remove(t, 1), #table.remove(t, 1), table.remove(t)}";

@@ -22,6 +22,7 @@ use std::sync::Arc;
 /// The tables and views that one query reads, by the parts of their names.
 pub(super) type Sources = BTreeMap<Vec<String>, Arc<dyn TableSource>>;
 
+#[derive(Clone)]
 pub(super) struct Environment {
     pub(super) state: SessionState,
     pub(super) functions: Functions,
@@ -62,6 +63,11 @@ impl Environment {
             has_first_rules: false,
             types,
         })
+    }
+
+    /// The same with the rules of 0.1.1, unless it has them.
+    pub(super) fn with_first_rules(&self) -> Option<Self> {
+        (!self.has_first_rules).then(|| Environment { has_first_rules: true, ..self.clone() })
     }
 
     /// Resolves the types of a plan.

@@ -11,8 +11,7 @@ use super::{Parameter, Tables, optimize};
 use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
 use crate::syntax::{MAX_VIEW_DEPTH, Name, Query, Size, refuse, unknown};
-use datafusion::arrow::datatypes::DataType;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::planner::RelationPlanner;
 use datafusion::logical_expr::{self as df, LogicalPlan, LogicalPlanBuilder, TableSource};
@@ -204,20 +203,31 @@ impl<'a> Resolver<'a> {
             false => refuse(format!("{}, in the view `{name}`", error.cause()), error.remedy()),
         })?;
         let plan = self.environment.analyze(plan)?;
-        let types = |columns: &[Column]| columns.iter().map(|column| column.ty.to_arrow()).collect::<Vec<_>>();
-        let (found, declared) = (types(&columns(&plan)?), types(&view.columns));
-        // A view of 0.1.1 has a decimal with 7 or more places where a union or VALUES mixes floats and decimals.
-        let was_decimal = |at: usize| found[at].is_floating() && matches!(declared[at], DataType::Decimal128(_, 7..));
-        if found.len() != declared.len() || (0..found.len()).any(|at| found[at] != declared[at] && !was_decimal(at)) {
+        let (found, declared) = (arrow_types(&columns(&plan)?), arrow_types(&view.columns));
+        // A correction of the planner must not invalidate a stored view.
+        if found != declared && (found.len() != declared.len() || self.first_types(view).as_ref() != Some(&declared)) {
             let cause = format!("the columns of the view `{name}` have changed since it was created");
             return Err(refuse(cause, "drop the view and create it again"));
         }
         let named = plan.schema().columns().into_iter().map(df::Expr::Column).enumerate();
-        let named = named.map(|(at, old)| if was_decimal(at) { df::cast(old, declared[at].clone()) } else { old });
+        let named =
+            named.map(|(at, old)| if found[at] == declared[at] { old } else { df::cast(old, declared[at].clone()) });
         let named: Vec<df::Expr> = named.zip(&view.columns).map(|(old, new)| old.alias(&new.name)).collect();
         let plan = LogicalPlanBuilder::from(plan).project(named).and_then(LogicalPlanBuilder::build);
         Ok(Resolved { source: Arc::new(ViewSource(plan.map_err(explain_error)?)), size, views: views + 1 })
     }
+
+    /// The types that 0.1.1 gives to a view's columns, or `None` if this is already its planner.
+    fn first_types(&self, view: &ViewEntry) -> Option<Vec<DataType>> {
+        let first = Arc::new(self.environment.with_first_rules()?);
+        let columns =
+            Resolver::new(&first, self.catalog, self.tables).columns(&Query::parse(&view.query).ok()?).ok()?;
+        Some(arrow_types(&columns))
+    }
+}
+
+fn arrow_types(columns: &[Column]) -> Vec<DataType> {
+    columns.iter().map(|column| column.ty.to_arrow()).collect()
 }
 
 /// Adds the nearest name to the error for an unknown function.

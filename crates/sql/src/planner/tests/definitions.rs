@@ -50,13 +50,24 @@ fn like_takes_what_is_not_excluded() {
 }
 
 #[test]
-fn floats_beside_decimals_still_fit_a_stored_view_and_a_decimal_column() {
-    let (mut script, mixed) = (Script::default(), "SELECT 1.5 AS x UNION ALL SELECT 25e-1");
-    script.execute("CREATE VIEW v AS SELECT CAST(0 AS DECIMAL(30, 15)) AS x", &[]).unwrap();
-    let Some(Entry::View(view)) = script.catalog.entries.values_mut().next() else { panic!("no view") };
-    view.query = mixed.to_owned();
-    let plan = script.plan("SELECT CAST(SUM(x) AS STRING) FROM v").unwrap();
-    assert!(lines(&plan, Setup::batched()).unwrap().concat().contains("4.000000000000000"));
+fn a_stored_view_keeps_the_types_that_it_had_before_the_planners_corrections() {
+    let mixed = "SELECT 1.5 AS x UNION ALL SELECT 25e-1";
+    let keys = "SELECT * FROM (SELECT 4 AS x) z LEFT JOIN (SELECT CAST(2 AS BIGINT) AS x) y USING (x)";
+    for (ty, query, total) in [
+        ("DECIMAL(30, 15)", mixed, Some("4.000000000000000")),
+        ("BIGINT", keys, Some("4")),
+        ("DECIMAL(20, 8)", "SELECT 4e0 AS x", None),
+    ] {
+        let mut script = Script::default();
+        script.execute(&format!("CREATE VIEW v AS SELECT CAST(0 AS {ty}) AS x"), &[]).unwrap();
+        let Some(Entry::View(view)) = script.catalog.entries.values_mut().next() else { panic!("no view") };
+        view.query = query.to_owned();
+        match (script.plan("SELECT CAST(SUM(x) AS STRING) FROM v"), total) {
+            (Ok(plan), Some(total)) => assert!(lines(&plan, Setup::batched()).unwrap().concat().contains(total)),
+            (Err(error), None) => assert!(error.cause().contains("have changed"), "{query}: {error}"),
+            (result, _) => panic!("{query}: {:?}", result.map(drop)),
+        }
+    }
     let insert = format!("CREATE TABLE d (x DECIMAL(4, 1)) WITH ('connector' = 'blackhole'); INSERT INTO d {mixed}");
-    assert!(script.execute(&insert, &[]).unwrap().is_some());
+    assert!(Script::default().execute(&insert, &[]).unwrap().is_some());
 }

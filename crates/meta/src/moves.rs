@@ -8,7 +8,7 @@
 
 use super::desired::{DesiredPlacement, desired};
 use super::keys::MetaKey;
-use super::pause::MoveReason;
+use super::pause::{MoveReason, same_pause};
 use super::planner::{RowChange, issue, missing};
 use super::rows::{MemberIntent, MemberRow, PlacementRow};
 use super::view::{MetaView, Versioned};
@@ -100,7 +100,11 @@ pub fn plan_moves_avoiding(
     avoided: &Avoided,
     limits: &MoveLimits,
 ) -> Result<MovePlan> {
-    plan(view, liveness, avoided, limits, MAX_REORDERED)
+    let mut plan = plan(view, liveness, avoided, limits, MAX_REORDERED)?;
+    if !plan.begun.is_empty() {
+        plan.changes.insert(0, same_pause(view)?);
+    }
+    Ok(plan)
 }
 
 /// The liveness for one partition: its avoided nodes count as full.

@@ -137,6 +137,14 @@ pub fn pause(view: &MetaView, by: &str, now_ms: u64, repairs_too: bool) -> Resul
     RowChange::of(&MetaKey::Pause, present.map(|pause| pause.revision), &row).map(|change| vec![change])
 }
 
+/// A guard for moves that were planned from this view, so that none starts after a pause that the view lacks.
+pub(super) fn same_pause(view: &MetaView) -> Result<RowChange> {
+    match &view.pause {
+        Some(pause) => RowChange::of(&MetaKey::Pause, Some(pause.revision), &pause.row),
+        None => Ok(RowChange::absent(&MetaKey::Pause)),
+    }
+}
+
 /// Resumes movement; no change if it is not paused.
 pub fn resume(view: &MetaView) -> Vec<RowChange> {
     view.pause.iter().map(|pause| RowChange::delete(&MetaKey::Pause, pause.revision)).collect()

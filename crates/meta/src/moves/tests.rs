@@ -516,6 +516,21 @@ fn a_task_registered_only_on_a_dead_peer_does_not_block_leadership() {
 }
 
 #[test]
+fn a_move_that_was_planned_before_a_pause_does_not_start() {
+    let mut rows = grid(4, 16, 3);
+    let mut liveness = all_alive(&rows);
+    liveness.alive.remove(&NodeId(22));
+    liveness.gone.insert(NodeId(22));
+    for repairs_too in [false, true] {
+        let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
+        let is_written = |mut rows: Rows| plan.changes.iter().all(|change| rows.write(change).is_ok());
+        assert!(!plan.begun.is_empty() && is_written(rows.clone()));
+        rows.write_all(&super::super::pause(&rows.view(), "ann", 5, repairs_too).expect("encodes"));
+        assert!(!is_written(rows.clone()), "repairs_too: {repairs_too}");
+    }
+}
+
+#[test]
 fn only_repairs_proceed_while_movement_is_paused() {
     let mut rows = grid(4, 16, 3);
     join(&mut rows, 55, None);

@@ -1,12 +1,19 @@
 //! The changelog of a table with a primary key. State 0 has each key's row, in the row codec. State 1 has an empty row
 //! for each deleted key, where a repeated delete could remove another row from a sink.
+//!
+//! The sub-key is empty, or the XXH3-128 of the row's [unfit text](super::UNFIT).
 
 use super::{Shape, Use, is_blank, unavailable};
 use crate::data::{Row, Value};
+use crate::operators::state::Piece;
 use crate::operators::{Change, Changes, Replay, RowOperator};
 use crate::tables::normalize::Encoded;
 use keystead_stream::Result;
-use keystead_stream::engine::{Cache, Context, Kind, Scope, StateId};
+use keystead_stream::engine::{Cache, Context, Kind, Scope, StateCodec, StateId};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The most rows in one piece of a replay.
+const REPLAYED_ROWS: usize = 64;
 
 pub(super) fn create(shape: Shape) -> Box<dyn RowOperator> {
     Box::new(LastRows { shape, rows: Cache::new(StateId(0)), deleted: Cache::new(StateId(1)), claimed: None })
@@ -34,11 +41,13 @@ impl RowOperator for LastRows {
         if change.kind == Kind::UpdateBefore {
             return Ok(());
         }
-        let (entry, claimed) = (self.rows.entry(cx, change.scope, &[])?, self.claimed.take());
+        let hash = shape.unfit_text(row).map(|text| xxh3_128(text).to_be_bytes());
+        let sub = hash.as_ref().map_or(&[][..], |hash| hash);
+        let (entry, claimed) = (self.rows.entry(cx, change.scope, sub)?, self.claimed.take());
         let remembers = shape.passes_unknown() && (shape.used == Use::Copy || !shape.key_suffices);
         let was_deleted = remembers
             && (!adds || entry.is_none())
-            && std::mem::replace(self.deleted.entry(cx, change.scope, &[])?, (!adds).then(Row::new)).is_some();
+            && std::mem::replace(self.deleted.entry(cx, change.scope, sub)?, (!adds).then(Row::new)).is_some();
         let claimed = claimed.filter(|_| !was_deleted);
         let new = adds.then(|| unavailable::completed(row, entry.as_deref(), &shape.columns)).transpose()?;
         let old = std::mem::replace(entry, new.clone()).or_else(|| claimed.filter(|old| Some(old) != new.as_ref()));
@@ -77,11 +86,19 @@ impl Replay for LastRows {
     fn replay(
         &mut self,
         scope: Scope<'_>,
-        _: &[u8],
+        cursor: &[u8],
         cx: &mut Context<'_>,
         rows: &mut Vec<Row>,
     ) -> Result<Option<Vec<u8>>> {
-        rows.extend(self.rows.get(cx, scope, &[])?.cloned());
+        let [prefix, from] = [&[][..], cursor].map(|sub| cx.row(StateId(0), scope, sub));
+        let mut piece = Piece::default();
+        for (at, (key, value)) in cx.scan(&prefix, &from, REPLAYED_ROWS + 1)?.iter().enumerate() {
+            if at == REPLAYED_ROWS || piece.is_full() {
+                return Ok(Some(key[prefix.len()..].to_vec()));
+            }
+            piece.count(value);
+            rows.push(Encoded::decode(value)?);
+        }
         Ok(None)
     }
 }

@@ -1,7 +1,7 @@
 //! The changelog of a table without a primary key. A partial old row cannot be completed, so it is refused.
 //!
-//! The state has the count of each row under the XXH3-128 of its encoded values, and under the empty sub-key whether
-//! old rows are known to be whole. All rows have one key, which keeps their order.
+//! The state has the count of each row under the XXH3-128 of its encoded values and unfit text, and under the empty
+//! sub-key whether old rows are known to be whole. All rows have one key, which keeps their order.
 
 use super::{Shape, is_blank, unavailable};
 use crate::data::codec;
@@ -31,6 +31,7 @@ impl RowOperator for Counts {
         shape.relay_watermark(change, cx);
         self.encoded.clear();
         shape.values.iter().for_each(|at| codec::put_value(&mut self.encoded, &row[*at]));
+        self.encoded.extend_from_slice(shape.unfit_text(row).unwrap_or_default());
         let hash = xxh3_128(&self.encoded).to_be_bytes();
         if matches!(kind, Kind::Insert | Kind::UpdateAfter) {
             out.push(*kind, *time, unavailable::completed(row, None, &shape.columns)?);

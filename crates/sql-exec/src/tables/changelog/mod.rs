@@ -18,10 +18,13 @@ use std::sync::Arc;
 
 /// The option that marks a scan's table. It is stored with plans, and no statement can set it.
 const MARK: &str = "scan.changelog.normalized";
-/// The indexes of the columns that a marked scan without a key reads only to identify rows.
+/// The indexes of the columns that a marked scan reads only to identify rows.
 const UNUSED: &str = "scan.changelog.unused-columns";
 /// The metadata that a marked Kafka table gains: whether the row is from a message without a value.
 pub(super) const TOMBSTONE: &str = "$tombstone";
+/// The metadata with the text of those unused values that do not fit their types, or `NULL`. The format sets it. Their
+/// own columns are `NULL`, so this tells such rows apart.
+pub(super) const UNFIT: &str = "$unfit";
 
 /// Whether a table's messages are captured change events.
 pub fn is_captured(table: &Table) -> bool {
@@ -35,21 +38,26 @@ pub fn mark(scan: &mut Scan) {
     // Without a key, all columns identify a row.
     let identifies = |at: &usize| table.primary_key.is_empty() || table.primary_key.contains(at);
     let unread: Vec<usize> = (0..table.physical().len()).filter(|at| identifies(at) && !read.contains(at)).collect();
-    if table.primary_key.is_empty() && !unread.is_empty() {
+    let (has_key, has_unused) = (!table.primary_key.is_empty(), !unread.is_empty());
+    if has_unused {
         table.options.insert(UNUSED.to_owned(), Vec::from_iter(unread.iter().map(usize::to_string)).join(","));
     }
     read.extend(unread);
-    if table.connector() == "kafka" && !table.primary_key.is_empty() {
+    let tombstone = (table.connector() == "kafka" && has_key).then_some((TOMBSTONE, SqlType::Boolean));
+    // The counts of a table without a key cannot be converted, so its columns must not depend on the query.
+    let unfit = (has_unused || !has_key).then_some((UNFIT, SqlType::String));
+    for (name, ty) in tombstone.into_iter().chain(unfit) {
         read.push(table.columns.len());
-        table.columns.push(Column::new(TOMBSTONE, SqlType::Boolean));
-        table.metadata.push((TOMBSTONE.to_owned(), true));
+        table.columns.push(Column::new(name, ty));
+        table.metadata.push((name.to_owned(), true));
     }
 }
 
 /// Restores a scan's table as it was defined.
 pub fn unmark(table: &mut Table) {
     table.options.remove(UNUSED);
-    if table.options.remove(MARK).is_some() && table.metadata.pop_if(|(key, _)| key == TOMBSTONE).is_some() {
+    let is_marked = table.options.remove(MARK).is_some();
+    while is_marked && table.metadata.pop_if(|(key, _)| key == TOMBSTONE || key == UNFIT).is_some() {
         table.columns.pop();
     }
 }
@@ -114,6 +122,7 @@ struct Shape {
     values: Vec<usize>,
     time: Option<usize>,
     tombstone: Option<usize>,
+    unfit: Option<usize>,
     used: Use,
     /// Whether the keys of all sinks follow from the table's key.
     key_suffices: bool,
@@ -121,6 +130,11 @@ struct Shape {
 }
 
 impl Shape {
+    /// See [`UNFIT`].
+    fn unfit_text<'a>(&self, row: &'a [Value]) -> Option<&'a [u8]> {
+        if let Value::Text(text) = &row[self.unfit?] { Some(text.as_bytes()) } else { None }
+    }
+
     /// Whether the retraction of a row that was never added is passed on: a changelog may start in the middle.
     fn passes_unknown(&self) -> bool {
         matches!(self.used, Use::Upserts | Use::Copy)
@@ -155,6 +169,7 @@ pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Re
         values: (0..scan.read.len()).filter(|at| !keys.contains(at) && metadata(at).is_none()).collect(),
         time: scan.watermark.as_ref().map(|(time, _)| *time),
         tombstone: (0..scan.read.len()).find(|at| metadata(at) == Some(TOMBSTONE)),
+        unfit: (0..scan.read.len()).find(|at| metadata(at) == Some(UNFIT)),
         used,
         key_suffices,
         has_one_split: super::source(scan)?.splits == 1,

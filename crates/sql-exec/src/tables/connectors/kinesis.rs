@@ -10,7 +10,7 @@ use crate::tables::formats::columns::Columns;
 use crate::tables::formats::{Decoder, Field, Format, located, scalar};
 use crate::tables::sink::{Encode, End, Mode, Target};
 use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source, event_of, excerpt};
-use crate::tables::{Capabilities, Table, options};
+use crate::tables::{Capabilities, Table, changelog, options};
 use keystead_connectors::kinesis::{
     Kinesis as Stream, KinesisMessage, KinesisReader, KinesisRecord, KinesisShards, KinesisStart, KinesisWriter,
 };
@@ -154,6 +154,7 @@ impl Connector for Kinesis {
     fn source(&self, table: &Table, read: &[usize]) -> Result<Source> {
         let extract = |at: usize| -> Option<Extract> {
             Some(match table.metadata_key(at)? {
+                changelog::UNFIT => return None,
                 "timestamp" => |message| message.arrival.map_or(Value::Null, Value::timestamp),
                 "shard-id" => |message| Value::Text(message.shard.to_owned()),
                 "sequence-number" => |message| Value::Text(message.sequence_number.to_owned()),

@@ -1,7 +1,9 @@
 //! The envelope of Debezium's change events: the row before and after, and the operation.
 
 use super::columns::Columns;
+use super::json::Unfit;
 use super::{Field, bad, json, scalar};
+use crate::data::Value;
 use crate::tables::options::printable;
 use crate::tables::{Table, changelog};
 use keystead_stream::Result;
@@ -52,7 +54,7 @@ impl Decoder {
     pub(super) fn new(envelope: Envelope, style: json::Style, fields: &[Field]) -> Decoder {
         // What stands in for the values that an old row lacks need not fit their types.
         let old = json::Style { lenient: style.lenient || !envelope.key.is_empty(), ..style };
-        let [new, old] = [style, old].map(|style| json::Decoder::new(style, fields).lenient_in(&envelope.unused));
+        let [new, old] = [style, old].map(|style| json::Decoder::new(style, fields).with_unused(&envelope.unused));
         Decoder { envelope, new, old }
     }
 
@@ -65,19 +67,10 @@ impl Decoder {
         }
         let [before, after, operation] = parts(event, ["before", "after", "op"])?;
         match operation.map(|operation| operation.trim_matches('"')) {
-            Some("c" | "r") => self.add(Kind::Insert, after, out, rest),
-            Some("u") if before.is_none() && !key.is_empty() => self.add(Kind::Insert, after, out, rest),
-            Some("u") => {
-                self.retract(Kind::UpdateBefore, before, out, rest)?;
-                self.add(Kind::UpdateAfter, after, out, rest)?;
-                // The pair would be dropped as no change, but the old row may only lack the values that became NULL.
-                if !key.is_empty() && out.ends_in_equal_rows() {
-                    out.truncate(out.rows() - 2);
-                    self.add(Kind::Insert, after, out, rest)?;
-                }
-                Ok(())
-            }
-            Some("d") => self.retract(Kind::Delete, before, out, rest),
+            Some("c" | "r") => self.add(Kind::Insert, after, out, rest).map(drop),
+            Some("u") if before.is_none() && !key.is_empty() => self.add(Kind::Insert, after, out, rest).map(drop),
+            Some("u") => self.update(before, after, out, rest),
+            Some("d") => self.retract(Kind::Delete, before, out, rest).map(drop),
             // A message that an application has written to the database's log.
             Some("m") if *is_normalized => Ok(()),
             Some("t") => Err(bad("the captured table was truncated, and the event does not name its rows").with_remedy(
@@ -104,35 +97,64 @@ impl Decoder {
         }
     }
 
-    fn add(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<()> {
-        self.new.decode(row.ok_or_else(|| bad("an insert or update has no row in 'after'"))?.as_bytes(), out)?;
-        rest(out)?;
-        self.end_row(kind, out)
-    }
-
-    fn end_row(&self, kind: Kind, out: &mut Columns) -> Result<()> {
-        out.end_row_with(kind, |column| !column.nullable && !self.envelope.unused.contains(&column.name))
-    }
-
-    fn retract(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<()> {
-        let key = &self.envelope.key;
-        match row {
-            Some(row) => self.old.decode(row.as_bytes(), out)?,
-            None if key.is_empty() => {
-                return Err(bad("an update or delete has no row in 'before'").with_remedy(IDENTITY_REMEDY));
+    fn update(&self, before: Option<&str>, after: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<()> {
+        let is_moved =
+            self.retract(Kind::UpdateBefore, before, out, rest)? != self.add(Kind::UpdateAfter, after, out, rest)?;
+        // An equal pair would be dropped as no change, but the old row may only lack the values that became NULL.
+        if !self.envelope.key.is_empty() && (is_moved || out.ends_in_equal_rows()) {
+            out.truncate(out.rows() - 2);
+            // The key's columns do not show that it has changed.
+            if is_moved {
+                self.retract(Kind::Delete, before, out, rest)?;
             }
-            None => {}
+            self.add(Kind::Insert, after, out, rest)?;
         }
-        rest(out)?;
-        if key.is_empty() {
-            return self.end_row(kind, out).map_err(|error| error.with_remedy(IDENTITY_REMEDY));
-        }
-        out.end_row_with(kind, |column| key.contains(&column.name)).map_err(|error| {
-            bad("an update or delete has no valid key in 'before'")
-                .at(error.location())
-                .with_remedy("declare the captured table's own key, or set REPLICA IDENTITY FULL in PostgreSQL")
-        })
+        Ok(())
     }
+
+    fn add(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<Unfit> {
+        let unfit = fill(&self.new, row.ok_or_else(|| bad("an insert or update has no row in 'after'"))?, out, rest)?;
+        self.end_row(kind, &unfit, out).map(|()| unfit)
+    }
+
+    fn end_row(&self, kind: Kind, unfit: &Unfit, out: &mut Columns) -> Result<()> {
+        let Envelope { key, unused, .. } = &self.envelope;
+        let may_be_null = |name: &String| if key.is_empty() { unused.contains(name) } else { unfit.contains_key(name) };
+        out.end_row_with(kind, |column| !column.nullable && !may_be_null(&column.name))
+    }
+
+    fn retract(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<Unfit> {
+        let key = &self.envelope.key;
+        if row.is_none() && key.is_empty() {
+            return Err(bad("an update or delete has no row in 'before'").with_remedy(IDENTITY_REMEDY));
+        }
+        let unfit = fill(&self.old, row.unwrap_or("{}"), out, rest)?;
+        if key.is_empty() {
+            self.end_row(kind, &unfit, out).map_err(|error| error.with_remedy(IDENTITY_REMEDY))?;
+            return Ok(unfit);
+        }
+        out.end_row_with(kind, |column| key.contains(&column.name) && !unfit.contains_key(&column.name)).map_err(
+            |error| {
+                bad("an update or delete has no valid key in 'before'")
+                    .at(error.location())
+                    .with_remedy("declare the captured table's own key, or set REPLICA IDENTITY FULL in PostgreSQL")
+            },
+        )?;
+        Ok(unfit)
+    }
+}
+
+/// Sets all columns of the current row.
+fn fill(decoder: &json::Decoder, row: &str, out: &mut Columns, rest: Rest<'_>) -> Result<Unfit> {
+    let mut unfit = Unfit::new();
+    decoder.decode_with(row.as_bytes(), out, Some(&mut unfit))?;
+    rest(out)?;
+    if !unfit.is_empty()
+        && let Some(slot) = out.builders.iter().rposition(|builder| builder.column.name == changelog::UNFIT)
+    {
+        out.set(slot, Value::Text(serde_json::to_string(&unfit)?));
+    }
+    Ok(unfit)
 }
 
 /// Whether this is how a tool writes a message without a value.

@@ -10,6 +10,7 @@ use keystead_stream::{Error, ErrorKind, Result};
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// The rows of an array are one event of the source, which has room for 65,535 records.
@@ -205,8 +206,8 @@ struct Member {
     slot: usize,
     /// The members of a `ROW`.
     nested: Option<Vec<Member>>,
-    /// A value of the wrong type is `NULL`, whatever the style says.
-    is_lenient: bool,
+    /// A value of the wrong type is `NULL` and is listed as [`Unfit`], whatever the style says.
+    is_unused: bool,
 }
 
 impl Member {
@@ -216,9 +217,12 @@ impl Member {
         } else {
             None
         };
-        Member { name: name.to_owned(), slot, nested, is_lenient: false }
+        Member { name: name.to_owned(), slot, nested, is_unused: false }
     }
 }
+
+/// The JSON text of the unused members that do not fit their types, by name.
+pub(super) type Unfit = BTreeMap<String, String>;
 
 pub(in crate::tables) struct Decoder {
     members: Vec<Member>,
@@ -231,8 +235,8 @@ impl Decoder {
         Decoder { members: fields.iter().filter_map(member).collect(), style }
     }
 
-    pub(super) fn lenient_in(mut self, names: &[String]) -> Decoder {
-        self.members.iter_mut().for_each(|member| member.is_lenient = names.contains(&member.name));
+    pub(super) fn with_unused(mut self, names: &[String]) -> Decoder {
+        self.members.iter_mut().for_each(|member| member.is_unused = names.contains(&member.name));
         self
     }
 
@@ -276,10 +280,17 @@ impl Decoder {
     /// Sets the fields of the current row.
     #[inline]
     pub(in crate::tables) fn decode(&self, message: &[u8], out: &mut Columns) -> Result<()> {
+        self.decode_with(message, out, None)
+    }
+
+    /// Sets the fields of the current row, and lists the unused members that it leaves `NULL` for their type.
+    #[inline]
+    pub(super) fn decode_with(&self, message: &[u8], out: &mut Columns, unfit: Option<&mut Unfit>) -> Result<()> {
         let (text, mut problem) = (scalar::utf8(message)?, None);
         let mut parser = serde_json::Deserializer::from_str(&text);
         let (row, style) = (out.rows(), self.style);
-        let object = Object { members: &self.members, builders: &mut out.builders, row, style, problem: &mut problem };
+        let object =
+            Object { members: &self.members, builders: &mut out.builders, row, style, problem: &mut problem, unfit };
         match object.deserialize(&mut parser).and_then(|is_object| parser.end().map(|()| is_object)) {
             Ok(true) => Ok(()),
             Ok(false) => Err(bad("the JSON value is null, but an object is required")),
@@ -296,6 +307,7 @@ struct Object<'a> {
     style: Style,
     /// Carries an error past the parser, which has an error type of its own.
     problem: &'a mut Option<Error>,
+    unfit: Option<&'a mut Unfit>,
 }
 
 impl Object<'_> {
@@ -334,13 +346,27 @@ impl<'de> Visitor<'de> for Object<'_> {
                 continue;
             };
             let builder = &mut self.builders[member.slot];
-            let style = Style { lenient: style.lenient || member.is_lenient, ..style };
             // Of two members with one name the last counts.
             if builder.len() > row {
                 builder.truncate(row);
             }
-            if let Some(members) = member.nested.as_ref().filter(|_| !style.lenient) {
-                let nested = Object { members, builders: builder.fields(), row, style, problem: &mut *self.problem };
+            if member.is_unused
+                && let Some(unfit) = &mut self.unfit
+            {
+                let json = map.next_value::<&RawValue>()?.get();
+                match push(json, builder, Style { lenient: false, ..style }) {
+                    Ok(()) => unfit.remove(&member.name),
+                    Err(_) => unfit.insert(member.name.clone(), json.to_owned()),
+                };
+            } else if let Some(members) = member.nested.as_ref().filter(|_| !style.lenient) {
+                let nested = Object {
+                    members,
+                    builders: builder.fields(),
+                    row,
+                    style,
+                    problem: &mut *self.problem,
+                    unfit: None,
+                };
                 match map.next_value_seed(nested) {
                     Ok(true) => builder.end_fields(),
                     Ok(false) => builder.push(Value::Null),

@@ -258,6 +258,25 @@ fn captured_deletes_find_their_rows_after_a_column_is_added() {
     }
 }
 
+#[test]
+fn a_new_insert_gets_all_captured_rows_whose_key_does_not_fit_its_type() {
+    let file = tempfile::Builder::new().prefix("events").tempfile().unwrap();
+    let event =
+        |op: &str, side: &str, k: u64| format!("{}\n", serde_json::json!({ "op": op, side: { "k": k, "a": k } }));
+    let events: String = (1..=150).map(|k| event("c", "after", k)).chain([event("d", "before", 150)]).collect();
+    std::fs::write(&file, events).unwrap();
+    let table = format!(
+        "CREATE TABLE d (k DATE PRIMARY KEY NOT ENFORCED, a BIGINT)
+         WITH ('connector' = 'filesystem', 'path' = '{}', 'format' = 'debezium-json');",
+        file.path().display()
+    );
+    let (old, added) = ("o a an: SELECT a, COUNT(*) FROM d GROUP BY a", "p - s: SELECT SUM(a) FROM d");
+    let mut job = Job::start(&format!("{table} {}", inserts(&[old])));
+    let mut job =
+        job.read(140).change(&format!("{table} {}", inserts(&[old, added])), Options::default(), false).unwrap();
+    assert_eq!(job.finish("p"), [serde_json::json!({ "s": 149 * 150 / 2 })]);
+}
+
 fn view(name: &str, query: &str) -> String {
     format!("{}\nCREATE MATERIALIZED VIEW {name} AS {query}", sources())
 }

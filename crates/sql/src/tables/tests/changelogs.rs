@@ -156,6 +156,37 @@ fn a_column_that_no_query_reads_need_not_fit_its_type() {
 }
 
 #[test]
+fn a_key_that_no_query_reads_identifies_rows_without_fitting_its_type() {
+    let row = |day: u32, s: &str| json!({ "id": 1, "born": day, "s": s });
+    let mut events = Vec::from_iter(
+        [(1, "a"), (2, "b"), (2, "b"), (3, "c"), (4, "d")].map(|(day, s)| json!({ "op": "c", "after": row(day, s) })),
+    );
+    events.extend([
+        json!({ "op": "d", "before": { "born": 1, "id": 1 } }),
+        json!({ "op": "u", "before": row(3, "c"), "after": row(5, "moved") }),
+        json!({ "op": "u", "after": row(4, "changed") }),
+    ]);
+    let columns = "id INT, born DATE, s STRING, PRIMARY KEY (id, born) NOT ENFORCED";
+    let (_file, t) = table(columns, &events);
+    for hint in ["/*+ OPTIONS('debezium-json.ignore-parse-errors' = 'true') */", ""] {
+        assert_eq!(query(&format!("{t} SELECT s FROM t {hint}")).unwrap(), ["b", "changed", "moved"]);
+    }
+    assert!(query(&format!("{t} SELECT born FROM t")).unwrap_err().to_string().contains("born"));
+    let (_file, t) = table(columns, &[json!({ "op": "c", "after": { "born": 1, "s": "a" } })]);
+    assert!(query(&format!("{t} SELECT s FROM t")).unwrap_err().to_string().contains("NOT NULL"));
+}
+
+#[test]
+fn a_repeated_delete_spares_a_row_that_differs_only_in_a_value_of_the_wrong_type() {
+    let row = |day: u32| json!({ "born": day, "s": "a" });
+    let [first, second] = [1, 2].map(|day| json!({ "op": "c", "after": row(day) }));
+    let (update, delete) =
+        (json!({ "op": "u", "before": row(2), "after": row(3) }), json!({ "op": "d", "before": row(3) }));
+    let (_file, t) = table("born DATE, s STRING", &[first, second, update, delete.clone(), delete]);
+    assert_eq!(query(&format!("{t} SELECT s FROM t")).unwrap(), ["a"]);
+}
+
+#[test]
 fn without_the_setting_a_scan_is_planned_as_it_is_defined() {
     let (_file, t) = table(KEYED, &[]);
     let plan = plan(&format!("SET 'table.exec.source.cdc-events-duplicate' = 'false'; {t} SELECT s FROM t")).unwrap();

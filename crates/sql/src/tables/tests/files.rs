@@ -295,6 +295,18 @@ fn parquet_values_that_fit_their_declaration_are_read() {
 }
 
 #[test]
+fn nested_parquet_numbers_may_be_times_around_1970() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = |columns: &str| table(columns, dir.path(), "'format' = 'parquet'");
+    insert(&format!(
+        "{} INSERT INTO t SELECT ARRAY[31536000000], ARRAY[60]",
+        table("ms ARRAY<BIGINT>, s ARRAY<BIGINT>")
+    ));
+    let rows = query(&format!("{} SELECT * FROM t", table("ms ARRAY<TIMESTAMP(3)>, s ARRAY<TIMESTAMP(0)>")));
+    assert_eq!(rows.unwrap(), ["[1971-01-01 00:00:00.000]|[1970-01-01 00:01:00]"]);
+}
+
+#[test]
 fn nested_parquet_numbers_are_times_if_only_the_declared_unit_fits() {
     let dir = tempfile::tempdir().unwrap();
     let table = |columns: &str| table(columns, dir.path(), "'format' = 'parquet'");

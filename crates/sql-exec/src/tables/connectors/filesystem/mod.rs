@@ -13,7 +13,7 @@ use crate::tables::formats::{Field, Format, in_column};
 use crate::tables::options::printable;
 use crate::tables::sink::Target;
 use crate::tables::source::Source;
-use crate::tables::{Capabilities, Table};
+use crate::tables::{Capabilities, Table, changelog};
 use keystead_connectors::{FileOptions, ToFiles, store};
 use keystead_stream::{Error, ErrorKind, Next, Result, Timestamp};
 use partitions::Partitions;
@@ -97,6 +97,7 @@ impl Scan {
     /// The columns that follow from a file's path, by their index in the batch.
     fn constants(&self, file: &Path) -> Result<Vec<(usize, Value)>> {
         let constant = |at: usize| match self.table.metadata_key(at) {
+            Some(changelog::UNFIT) => Ok(Value::Null),
             Some("file.name") => Ok(Value::Text(file.file_name().unwrap_or_default().to_string_lossy().into_owned())),
             Some(_) => Ok(Value::Text(file.to_string_lossy().into_owned())),
             None => self.spec.partitions.value(file, at).map_err(|error| {

@@ -65,23 +65,27 @@ pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, Arrow
 
 /// A number inside a column is a time in the declared type's unit, unless the largest number suggests another unit.
 fn convert_nested(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> {
-    // From 1973 to 9999.
-    let seconds = |unit: u64| unit * 100_000_000..unit * 253_402_300_800;
-    let plausible = match to {
+    let is_plausible: fn(u64) -> bool = match to {
         _ if !array.data_type().is_numeric() => return convert(array, to),
-        DataType::Timestamp(TimeUnit::Second, _) => seconds(1),
-        DataType::Timestamp(TimeUnit::Millisecond, _) => seconds(1_000),
-        DataType::Timestamp(TimeUnit::Microsecond, _) => seconds(1_000_000),
-        DataType::Date32 => 0..2_932_897,
-        DataType::Time64(TimeUnit::Microsecond) => 86_400_000..86_400_000_000,
+        DataType::Timestamp(TimeUnit::Second, _) => |number| is_timestamp(number, 1),
+        DataType::Timestamp(TimeUnit::Millisecond, _) => |number| is_timestamp(number, 1_000),
+        DataType::Timestamp(TimeUnit::Microsecond, _) => |number| is_timestamp(number, 1_000_000),
+        DataType::Date32 => |days| days < 2_932_897,
+        DataType::Time64(TimeUnit::Microsecond) => |micros| (86_400_000..86_400_000_000).contains(&micros),
         _ => return convert(array, to),
     };
     let numbers = convert(array, &DataType::Int64)?;
     let size = if matches!(to, DataType::Time64(_)) { i64::cast_unsigned } else { i64::unsigned_abs };
     match numbers.as_primitive::<Int64Type>().iter().flatten().map(size).max() {
-        Some(largest @ 1..) if !plausible.contains(&largest) => convert(array, to),
+        Some(largest @ 1..) if !is_plausible(largest) => convert(array, to),
         _ => arrow::compute::cast(&numbers, to),
     }
+}
+
+/// Whether a number is a time before the year 10000 in this unit, and none from 1973 to 2099 in a longer unit.
+fn is_timestamp(number: u64, per_second: u64) -> bool {
+    let is_recent = |unit: u64| unit < per_second && (100_000_000..4_102_444_800).contains(&(number / unit));
+    number / per_second < 253_402_300_800 && ![1, 1_000].into_iter().any(is_recent)
 }
 
 fn convert_row(row: &StructArray, declared: &Fields) -> Result<StructArray, ArrowError> {

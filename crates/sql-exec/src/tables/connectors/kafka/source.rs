@@ -118,6 +118,7 @@ impl Rows {
         let extract = |at: usize| -> Option<Extract> {
             Some(match (table.metadata_key(at)?, &table.columns[at].ty) {
                 (changelog::TOMBSTONE, _) => |message| Value::Bool(message.value.is_none()),
+                (changelog::UNFIT, _) => return None,
                 ("topic", _) => |message| Value::Text(message.topic.to_owned()),
                 ("partition", _) => |message| Value::Int(message.partition.into()),
                 ("offset", _) => |message| Value::Int(message.offset),

@@ -267,3 +267,18 @@ async fn an_edit_that_the_released_planner_ignored_is_refused_for_a_new_job() {
     let output = released.as_root(&["sql", "-e", &script]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("the savepoint has the state of"), "{output:?}");
 }
+
+/// `write-view.sh` describes the archive.
+#[tokio::test]
+async fn a_view_that_keeps_its_saved_plan_keeps_that_plans_types() {
+    let (archive, dir) = (&include_bytes!("../data/889cc2e-view.tar.gz")[..], tempfile::tempdir().unwrap());
+    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(dir.path()).unwrap();
+    let mut released = Released { dir, ..Released::unpack() };
+    released.start("new", "3").await;
+    released.run(&["sql", "-f", "tables.sql"]);
+    let path = format!("SET 'execution.state-recovery.path' = '{}';", released.path("savepoint").display());
+    released.run(&["sql", "-e", &(path + &released.text("view.sql"))]);
+    released.add_later_input();
+    fs::write(released.path("expected"), "\"id\",\"total\"\n1,4.500000000000000\n").unwrap();
+    released.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM totals"], "expected").await;
+}

@@ -45,13 +45,18 @@ pub(crate) fn admit(text: &str, tree: &ast::Query, parameters: &[Parameter]) -> 
 pub(crate) fn admit_plan(plan: &LogicalPlan) -> datafusion::common::Result<()> {
     weight::check_plan(plan)?;
     let granted = plan.apply_with_subqueries(|node| {
-        let mut inputs = node.inputs().len() as u32;
+        let mut inputs = node.inputs().len();
         node.apply_subqueries(|_| {
             inputs += 1;
             Ok(TreeNodeRecursion::Continue)
         })?;
-        budget::allow(TIME_PER_FURTHER_INPUT * inputs.saturating_sub(1));
+        allow_inputs(inputs.saturating_sub(1));
         Ok(TreeNodeRecursion::Continue)
     });
     granted.map(drop)
+}
+
+/// Grants the planning time for further inputs.
+pub(crate) fn allow_inputs(count: usize) {
+    budget::allow(TIME_PER_FURTHER_INPUT * count as u32);
 }

@@ -15,7 +15,7 @@ mod rules;
 mod tests;
 mod weight;
 
-pub(crate) use admission::{admit, admit_plan};
+pub(crate) use admission::{admit, admit_plan, allow_inputs};
 pub(crate) use functions::{metered, metered_own, unwrapped};
 pub(crate) use keystead_sql_exec::budget::{Budget, MEMORY_BYTES};
 pub(crate) use rules::metered_rules;

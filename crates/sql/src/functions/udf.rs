@@ -91,7 +91,7 @@ pub(crate) fn stored(name: &str, mut arguments: Vec<Expr>, input: &[SqlType], fu
 }
 
 /// Casts with our rules, unless it has the type.
-pub(super) fn cast_to(expr: DfExpr, from: &DataType, to: &SqlType, functions: &Functions) -> DfExpr {
+pub(crate) fn cast_to(expr: DfExpr, from: &DataType, to: &SqlType, functions: &Functions) -> DfExpr {
     match *from == to.to_arrow() {
         true => expr,
         false => new("cast", functions).call(vec![expr, lit(serde_json::to_string(to).unwrap_or_default())]),

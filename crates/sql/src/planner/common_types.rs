@@ -4,12 +4,14 @@
 //! It combines a float and a decimal to a decimal, which rounds the float. And a union has the types of its first
 //! branch until the plan is analysed, which a subquery's references to it keep, so that they are cast as that type.
 
+use crate::data::SqlType;
+use crate::functions::{Functions, udf};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, DFSchemaRef, ExprSchema, Result};
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, Subquery, Union, Values, cast};
+use datafusion::logical_expr::{Expr, ExprSchemable, JoinConstraint, LogicalPlan, Projection, Subquery, Union, Values};
 use datafusion::optimizer::analyzer::type_coercion::coerce_union_schema;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -66,6 +68,7 @@ impl Correction {
                 {
                     (*left, *right) = (double(left.clone()), double(right.clone()));
                 }
+                join.join_constraint = JoinConstraint::On;
                 LogicalPlan::Join(join).recompute_schema().map(Transformed::yes)
             }
             LogicalPlan::Subquery(subquery) if has_changed => {
@@ -148,8 +151,9 @@ impl Correction {
     }
 }
 
+/// Arrow's cast of a wide decimal does not give the nearest float.
 fn double(expr: Expr) -> Expr {
-    cast(expr, DataType::Float64)
+    udf::cast_to(expr, &DataType::Null, &SqlType::Double, &Functions::default())
 }
 
 /// Whether one is a float and the other a decimal.

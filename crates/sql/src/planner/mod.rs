@@ -113,8 +113,19 @@ fn collect<'q>(
 
 /// Checks a definition and makes its entry. Whether the name is free is the caller's concern.
 pub fn define(create: &Create, catalog: &Catalog, functions: &Functions) -> Result<Entry> {
+    define_by(false, create, catalog, functions)
+}
+
+/// Like [`define`], with today's rules or those of 0.1.1.
+pub(crate) fn define_by(
+    has_first_rules: bool,
+    create: &Create,
+    catalog: &Catalog,
+    functions: &Functions,
+) -> Result<Entry> {
     on_large_stack(|| {
-        define::entry(create, &mut Resolver::new(&Environment::streaming(functions, false), catalog, &Tables::new()))
+        let environment = Environment::streaming(functions, has_first_rules);
+        define::entry(create, &mut Resolver::new(&environment, catalog, &Tables::new()))
     })
 }
 

@@ -15,16 +15,17 @@ use keystead_stream::{Error, Result};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-/// Without `parameters`, placeholders remain.
+/// Without `parameters`, placeholders remain. Returns whether the tree has a join with `USING` or `NATURAL`.
 pub(super) fn normalize<T: VisitMut>(
     tree: &mut T,
     environment: &Environment,
     parameters: Option<&[Parameter]>,
-) -> Result<()> {
+) -> Result<bool> {
     scopes::name_subqueries(tree)?;
     let (is_streaming, rows) = (environment.is_streaming, (!environment.has_first_rules).then(RowComparisons::default));
-    visit(tree, &mut Normalizer { is_streaming, parameters, relations: BTreeSet::new(), rows })?;
-    rewrite::rewrite(tree)
+    let mut normalizer = Normalizer { is_streaming, parameters, relations: BTreeSet::new(), rows, has_using: false };
+    visit(tree, &mut normalizer)?;
+    rewrite::rewrite(tree).map(|()| normalizer.has_using)
 }
 
 /// `name`, or `name0`, `name1`, ... if that is taken.
@@ -50,9 +51,10 @@ struct Normalizer<'a> {
     /// The names and aliases of the tables so far.
     relations: BTreeSet<String>,
     rows: Option<RowComparisons>,
+    has_using: bool,
 }
 
-fn flow(result: Result<()>) -> ControlFlow<Error> {
+pub(super) fn flow(result: Result<()>) -> ControlFlow<Error> {
     result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
 }
 
@@ -111,11 +113,11 @@ impl Normalizer<'_> {
         Ok(())
     }
 
-    fn select(&self, select: &mut ast::Select) -> Result<()> {
+    fn select(&mut self, select: &mut ast::Select) -> Result<()> {
         if select.into.is_some() {
             return unsupported("INTO in a SELECT", "use INSERT INTO");
         }
-        select.from.iter().try_for_each(check_joins)?;
+        select.from.iter_mut().try_for_each(|from| self.joins(from))?;
         for window in &mut select.named_window {
             if let NamedWindowExpr::WindowSpec(spec) = &mut window.1 {
                 frame_in_microseconds(spec)?;
@@ -127,6 +129,25 @@ impl Normalizer<'_> {
             *keys = std::mem::take(keys).into_iter().flat_map(group_window_keys).collect();
         }
         self.name_columns(&mut select.projection);
+        match &mut select.distinct {
+            Some(ast::Distinct::On(keys)) => {
+                keys.iter_mut().try_for_each(|key| resolve_position(key, &select.projection))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn joins(&mut self, from: &mut TableWithJoins) -> Result<()> {
+        use JoinOperator::{FullOuter, Right, RightOuter};
+        for operator in from.joins.iter_mut().map(|join| &mut join.join_operator) {
+            let has_using =
+                matches!(constraint_mut(operator), Some(JoinConstraint::Using(_) | JoinConstraint::Natural));
+            // The key is the left side's column, even where that side has no row.
+            if has_using && matches!(operator, FullOuter(_) | Right(_) | RightOuter(_)) {
+                return unsupported("USING or NATURAL in a RIGHT or FULL join", "use ON, and COALESCE for the key");
+            }
+            self.has_using |= has_using;
+        }
         Ok(())
     }
 
@@ -157,7 +178,7 @@ impl Normalizer<'_> {
     }
 
     fn factor(&mut self, factor: &mut TableFactor) -> Result<()> {
-        let (alias, streaming_only) = match &*factor {
+        let (alias, streaming_only) = match factor {
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
                 return unsupported("TABLESAMPLE", "filter with RAND()");
             }
@@ -172,7 +193,7 @@ impl Normalizer<'_> {
             TableFactor::MatchRecognize { alias, .. } => (alias, Some("MATCH_RECOGNIZE")),
             TableFactor::Derived { alias, .. } | TableFactor::UNNEST { alias, .. } => (alias, None),
             TableFactor::NestedJoin { table_with_joins, alias } => {
-                (alias, check_joins(table_with_joins).map(|()| None)?)
+                (alias, self.joins(table_with_joins).map(|()| None)?)
             }
             TableFactor::Function { .. } => return unsupported("LATERAL with a table function", "use UNNEST"),
             _ => return unsupported("FROM with this kind of table", "use a table, a subquery or a window function"),
@@ -218,16 +239,30 @@ impl Normalizer<'_> {
     }
 }
 
-/// DataFusion takes a `USING` column from the left side even where that side has no row.
-fn check_joins(from: &TableWithJoins) -> Result<()> {
-    use JoinOperator::{FullOuter, Right, RightOuter};
-    for join in &from.joins {
-        if let FullOuter(on) | Right(on) | RightOuter(on) = &join.join_operator
-            && matches!(on, JoinConstraint::Using(_) | JoinConstraint::Natural)
-        {
-            return unsupported("USING or NATURAL in a RIGHT or FULL join", "use ON, and COALESCE for the key");
-        }
+/// The condition of a join that DataFusion plans.
+pub(super) fn constraint_mut(operator: &mut JoinOperator) -> Option<&mut JoinConstraint> {
+    use JoinOperator::{
+        FullOuter, Inner, Join, Left, LeftAnti, LeftOuter, LeftSemi, Right, RightAnti, RightOuter, RightSemi,
+    };
+    match operator {
+        Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on) | FullOuter(on) | LeftSemi(on)
+        | RightSemi(on) | LeftAnti(on) | RightAnti(on) => Some(on),
+        _ => None,
     }
+}
+
+/// DataFusion takes a position in `DISTINCT ON` for a constant.
+fn resolve_position(key: &mut Expr, items: &[SelectItem]) -> Result<()> {
+    let Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(number, _), .. }) = &*key else { return Ok(()) };
+    let Ok(position) = number.parse::<usize>() else { return Ok(()) };
+    let mut values = items.iter().map_while(|item| match item {
+        SelectItem::UnnamedExpr(column) => Some(column.clone()),
+        SelectItem::ExprWithAlias { alias, .. } => Some(Expr::Identifier(alias.clone())),
+        _ => None,
+    });
+    *key = position.checked_sub(1).and_then(|at| values.nth(at)).ok_or_else(|| {
+        refuse(format!("the position {position} in DISTINCT ON is not that of a listed column"), "name the column")
+    })?;
     Ok(())
 }
 

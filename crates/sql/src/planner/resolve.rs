@@ -14,6 +14,7 @@ use crate::syntax::{MAX_VIEW_DEPTH, Name, Query, Size, refuse, unknown};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::planner::RelationPlanner;
+use datafusion::logical_expr::type_coercion::binary::binary_numeric_coercion;
 use datafusion::logical_expr::{self as df, LogicalPlan, LogicalPlanBuilder, TableSource};
 use datafusion::sql::sqlparser::ast;
 use keystead_stream::{Error, Result};
@@ -95,7 +96,7 @@ impl<'a> Resolver<'a> {
     fn expand(&mut self, query: &Query, parameters: Option<&[Parameter]>) -> Result<(LogicalPlan, Size, usize)> {
         crate::budget::admit(&query.text, query.tree(), parameters.unwrap_or_default())?;
         let mut tree = query.tree().clone();
-        normalize(&mut tree, self.environment, parameters).map_err(|error| query.locate(error))?;
+        let has_using = normalize(&mut tree, self.environment, parameters).map_err(|error| query.locate(error))?;
         let (mut sources, mut views) = (Sources::new(), 0);
         let size = query.measure(&mut |parts, name| {
             let resolved = self.table(&parts, &name)?;
@@ -119,12 +120,16 @@ impl<'a> Resolver<'a> {
             let plan = plan.map_err(|error| query.locate(suggest_function(self.environment, explain_error(error))))?;
             crate::budget::admit_plan(&plan).map(|()| plan).map_err(explain_error)
         };
-        let mut plan = plan_of(tree)?;
-        if !self.environment.has_first_rules && using::is_doubtful(&plan) {
-            let mut tree = query.tree().clone();
-            normalize(&mut tree, self.environment, parameters)?;
-            plan = plan_of(using::with_named_keys(tree, plan_of)?)?;
-        }
+        let with_named_keys =
+            |tree| plan_of(using::with_named_keys(tree, &provider).map_err(|error| query.locate(error))?);
+        let plan = match (self.environment.has_first_rules, has_using) {
+            (true, _) => plan_of(tree)?,
+            (false, true) => with_named_keys(tree)?,
+            (false, false) => match plan_of(tree.clone())? {
+                plan if using::skips_ambiguous_name(&plan) => with_named_keys(tree)?,
+                plan => plan,
+            },
+        };
         Ok((plan, size, views))
     }
 
@@ -202,27 +207,37 @@ impl<'a> Resolver<'a> {
             true => error,
             false => refuse(format!("{}, in the view `{name}`", error.cause()), error.remedy()),
         })?;
-        let plan = self.environment.analyze(plan)?;
-        let (found, declared) = (arrow_types(&columns(&plan)?), arrow_types(&view.columns));
-        // A correction of the planner must not invalidate a stored view.
-        if found != declared && (found.len() != declared.len() || self.first_types(view).as_ref() != Some(&declared)) {
+        let Some(plan) = self.as_declared(plan, view)? else {
             let cause = format!("the columns of the view `{name}` have changed since it was created");
             return Err(refuse(cause, "drop the view and create it again"));
-        }
-        let named = plan.schema().columns().into_iter().map(df::Expr::Column).enumerate();
-        let named =
-            named.map(|(at, old)| if found[at] == declared[at] { old } else { df::cast(old, declared[at].clone()) });
+        };
+        // The stored type of a join's key may be the right side's, and too narrow for the left one.
+        let typed = |((old, found), declared): ((_, DataType), DataType)| {
+            let is_widened =
+                found != declared && binary_numeric_coercion(&found, &declared).as_ref() == Some(&declared);
+            if is_widened { df::cast(df::Expr::Column(old), declared) } else { df::Expr::Column(old) }
+        };
+        let found = plan.schema().columns().into_iter().zip(arrow_types(&columns(&plan)?));
+        let named = found.zip(arrow_types(&view.columns)).map(typed);
         let named: Vec<df::Expr> = named.zip(&view.columns).map(|(old, new)| old.alias(&new.name)).collect();
         let plan = LogicalPlanBuilder::from(plan).project(named).and_then(LogicalPlanBuilder::build);
         Ok(Resolved { source: Arc::new(ViewSource(plan.map_err(explain_error)?)), size, views: views + 1 })
     }
 
-    /// The types that 0.1.1 gives to a view's columns, or `None` if this is already its planner.
-    fn first_types(&self, view: &ViewEntry) -> Option<Vec<DataType>> {
-        let first = Arc::new(self.environment.with_first_rules()?);
-        let columns =
-            Resolver::new(&first, self.catalog, self.tables).columns(&Query::parse(&view.query).ok()?).ok()?;
-        Some(arrow_types(&columns))
+    /// Analyses a view's plan; `None` if its tables have changed. A correction of the planner must not invalidate a
+    /// view that 0.1.1 has stored, so such a view keeps that version's rules for types.
+    fn as_declared(&self, plan: LogicalPlan, view: &ViewEntry) -> Result<Option<LogicalPlan>> {
+        let fits = |plan: &LogicalPlan| columns(plan).map(|found| arrow_types(&found) == arrow_types(&view.columns));
+        let analyzed = self.environment.analyze(plan.clone())?;
+        if fits(&analyzed)? {
+            return Ok(Some(analyzed));
+        }
+        let Some(first) = self.environment.with_first_rules().map(Arc::new) else { return Ok(None) };
+        let stored = Resolver::new(&first, self.catalog, self.tables).logical(&Query::parse(&view.query)?, Some(&[]));
+        match stored.and_then(|stored| first.analyze(stored)).ok().filter(|stored| fits(stored).unwrap_or(false)) {
+            Some(_) if plan.schema().fields().len() == view.columns.len() => first.analyze(plan).map(Some),
+            stored => Ok(stored),
+        }
     }
 }
 

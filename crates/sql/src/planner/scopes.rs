@@ -45,7 +45,7 @@ impl VisitorMut for Scopes {
     type Break = Error;
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
-        let tables = factors(&mut select.from).into_iter().filter_map(|factor| name_of(factor)).collect();
+        let tables = factors(&mut select.from).into_iter().filter_map(name_of).collect();
         self.selects.push(Scope { tables, ..Scope::default() });
         Continue(())
     }
@@ -104,7 +104,8 @@ fn filters_by_alias(select: &mut Select) -> bool {
     is_found && !items.iter().any(|item| matches!(item, SelectItem::Wildcard(_)))
 }
 
-fn factors(from: &mut [TableWithJoins]) -> Vec<&mut TableFactor> {
+/// The tables that a select can name.
+pub(super) fn factors(from: &mut [TableWithJoins]) -> Vec<&mut TableFactor> {
     let mut all = Vec::new();
     for TableWithJoins { relation, joins } in from {
         for factor in std::iter::once(relation).chain(joins.iter_mut().map(|join| &mut join.relation)) {
@@ -119,15 +120,21 @@ fn factors(from: &mut [TableWithJoins]) -> Vec<&mut TableFactor> {
     all
 }
 
-fn name_of(factor: &TableFactor) -> Option<String> {
+fn name_of(factor: &mut TableFactor) -> Option<String> {
     match factor {
         TableFactor::Table { name, alias: None, .. } => Some(name.0.last()?.as_ident()?.value.clone()),
+        _ => Some(alias_mut(factor)?.as_ref()?.name.value.clone()),
+    }
+}
+
+pub(super) fn alias_mut(factor: &mut TableFactor) -> Option<&mut Option<TableAlias>> {
+    match factor {
         TableFactor::Table { alias, .. }
         | TableFactor::Derived { alias, .. }
         | TableFactor::TableFunction { alias, .. }
         | TableFactor::UNNEST { alias, .. }
         | TableFactor::NestedJoin { alias, .. }
-        | TableFactor::MatchRecognize { alias, .. } => Some(alias.as_ref()?.name.value.clone()),
+        | TableFactor::MatchRecognize { alias, .. } => Some(alias),
         _ => None,
     }
 }

@@ -92,7 +92,8 @@ impl Session {
         if savepoint.is_none() && launched.is_none() {
             return Ok((plan?, None));
         }
-        let plan = self.plan_beside(launched.as_ref(), savepoint.as_ref(), statement, objects, parameters, &|_| Ok(()));
+        let plan =
+            self.plan_beside(launched.as_ref(), savepoint.as_ref(), statement, objects, parameters, &|_, _| Ok(()));
         Ok((plan?, savepoint))
     }
 

@@ -141,11 +141,12 @@ impl Session {
 
     /// Plans a streaming statement, and checks the roles that its tables need.
     pub(super) fn plan(&self, statement: &Statement, objects: &Objects, parameters: &[Parameter]) -> Result<Permitted> {
-        self.plan_beside(None, None, statement, objects, parameters, &|_| Ok(()))
+        self.plan_beside(None, None, statement, objects, parameters, &|_, _| Ok(()))
     }
 
     /// As [`Session::plan`], for a job that may start from a savepoint, and whose name may be that of `launched`.
-    /// Repeating a launch is no error if it gives the same plan. `complete` is what the caller will do to the plan.
+    /// Repeating a launch is no error if it gives the same plan. `complete` is what the caller will do to the plan,
+    /// given whether that has the rules of 0.1.1.
     pub(super) fn plan_beside(
         &self,
         launched: Option<&Plan>,
@@ -153,7 +154,7 @@ impl Session {
         statement: &Statement,
         objects: &Objects,
         parameters: &[Parameter],
-        complete: &dyn Fn(&mut Plan) -> Result<()>,
+        complete: &dyn Fn(&mut Plan, bool) -> Result<()>,
     ) -> Result<Permitted> {
         let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &self.shared.functions);
         settings.writers.seed = Some(host.random());
@@ -173,15 +174,19 @@ impl Session {
             Ok(plan)
         };
         let mut plan = plan_with(&settings);
-        let completed = |plan: &Plan| {
+        let completed = |plan: &Plan, has_first_rules| {
             let mut plan = plan.clone();
-            complete(&mut plan).ok().map(|()| plan)
+            complete(&mut plan, has_first_rules).ok().map(|()| plan)
         };
         if let Some(savepoint) = savepoint.filter(|savepoint| savepoint.may_have_first_rules())
-            && !plan.as_ref().ok().and_then(completed).is_some_and(|plan| self.keeps_state(savepoint, &plan))
+            && !plan
+                .as_ref()
+                .ok()
+                .and_then(|plan| completed(plan, false))
+                .is_some_and(|plan| self.keeps_state(savepoint, &plan))
         {
             settings.has_first_rules = true;
-            let is_adopted = |first: &Plan| completed(first).is_some_and(|first| self.adopts(savepoint, &first));
+            let is_adopted = |first: &Plan| completed(first, true).is_some_and(|first| self.adopts(savepoint, &first));
             plan = plan_with(&settings).ok().filter(is_adopted).map_or(plan, Ok);
         }
         let plan = plan?;

@@ -66,7 +66,6 @@ impl Session {
     pub(super) async fn plan_view(&self, statement: &Statement, create: &Create, objects: &Objects) -> Result<View> {
         let name = &create.name.text;
         let refused = |cause: String, remedy: &str| Err(Error::invalid(cause, remedy).at(create.name.location()));
-        let entry = planner::define(create, &objects.catalog, &self.shared.functions)?;
         if create.temporary {
             return refused("a materialized view cannot be temporary".to_owned(), "leave out TEMPORARY");
         }
@@ -84,8 +83,12 @@ impl Session {
             );
             return refused(cause, &remedy);
         }
-        let complete = |plan: &mut Plan| write_to_map(plan, name, &entry).map(drop);
+        // The map's columns must have the types of the plan that writes them.
+        let define =
+            |has_first_rules| planner::define_by(has_first_rules, create, &objects.catalog, &self.shared.functions);
+        let complete = |plan: &mut Plan, has_first_rules| write_to_map(plan, name, &define(has_first_rules)?).map(drop);
         let mut plan = Plan::clone(&*self.plan_beside(None, savepoint.as_ref(), statement, objects, &[], &complete)?);
+        let entry = define(savepoint.as_ref().is_some_and(Savepoint::keeps_plan))?;
         let table = write_to_map(&mut plan, name, &entry)?;
         let mut removed = BTreeSet::new();
         if let Some((view, savepoint)) = replaced.zip(savepoint.as_ref())

@@ -55,7 +55,10 @@ fn a_stored_view_keeps_the_types_that_it_had_before_the_planners_corrections() {
     let keys = "SELECT * FROM (SELECT 4 AS x) z LEFT JOIN (SELECT CAST(2 AS BIGINT) AS x) y USING (x)";
     for (ty, query, total) in [
         ("DECIMAL(30, 15)", mixed, Some("4.000000000000000")),
+        ("DECIMAL(30, 15)", "SELECT 1234568.1 AS x UNION ALL SELECT 0e0", Some("1234568.100000000000000")),
         ("BIGINT", keys, Some("4")),
+        // The stored type cannot hold the left key.
+        ("INT", "SELECT * FROM (SELECT 0.5 AS x) z LEFT JOIN (SELECT 1 AS x) y USING (x)", Some("0.5")),
         ("DECIMAL(20, 8)", "SELECT 4e0 AS x", None),
     ] {
         let mut script = Script::default();

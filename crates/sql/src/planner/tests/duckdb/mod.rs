@@ -124,6 +124,16 @@ fn a_batch_relies_on_no_false_order_or_uniqueness() {
 }
 
 #[test]
+fn distinct_on_takes_positions_and_aliases() {
+    let engines = fixed_tables();
+    for query in ["SELECT DISTINCT ON (1) a FROM u", "SELECT DISTINCT ON (id) u.a AS id FROM u LEFT JOIN t USING (id)"]
+    {
+        assert_eq!(engines.batch(query).map(sorted).unwrap(), ["1", "3", "null"], "{query}");
+    }
+    assert!(engines.batch("SELECT DISTINCT ON (2) a FROM u").unwrap_err().cause.contains("DISTINCT ON"));
+}
+
+#[test]
 fn fixed_queries_give_standard_rows() {
     let engines = fixed_tables();
     let mut problems = Vec::new();

@@ -1,0 +1,194 @@
+//! The columns of a `FROM`, and which of them are one key.
+
+use crate::planner::normalize::{constraint_mut, distinct_name};
+use datafusion::common::Column;
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, Distinct, Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, OrderByExpr, Select, SelectItem,
+    SelectItemQualifiedWildcardKind, Value,
+};
+use std::collections::BTreeSet;
+
+#[derive(Clone)]
+struct Key {
+    left: Column,
+    right: Column,
+    /// Whether the right column is `NULL` in a row without a match.
+    is_optional: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Source {
+    columns: Vec<Column>,
+    /// Those of a nested join come before those of the join around it.
+    keys: Vec<Key>,
+    tables: usize,
+    /// Whether one of its tables has not been planned.
+    pub(super) is_partial: bool,
+}
+
+/// What a bare name stands for.
+pub(super) enum Meaning<'a> {
+    Nothing,
+    Column(&'a Column),
+    /// The leftmost of the key's columns.
+    Key(&'a Column),
+    Ambiguous,
+}
+
+impl Source {
+    pub(super) fn of_table(columns: Option<&Vec<Column>>) -> Source {
+        Source {
+            columns: columns.cloned().unwrap_or_default(),
+            keys: Vec::new(),
+            tables: 1,
+            is_partial: columns.is_none(),
+        }
+    }
+
+    pub(super) fn beside(&self, right: &Source) -> Source {
+        Source {
+            columns: [&self.columns[..], &right.columns].concat(),
+            keys: [&self.keys[..], &right.keys].concat(),
+            tables: self.tables + right.tables,
+            is_partial: self.is_partial || right.is_partial,
+        }
+    }
+
+    fn named<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Column> {
+        self.columns.iter().filter(move |column| column.name == name)
+    }
+
+    /// The columns of `table.*`.
+    pub(super) fn columns_of<'a>(
+        &'a self,
+        table: &'a SelectItemQualifiedWildcardKind,
+    ) -> impl Iterator<Item = &'a Column> {
+        let name = if let SelectItemQualifiedWildcardKind::ObjectName(name) = table { name.0.last() } else { None };
+        let name = name.and_then(|part| part.as_ident()).map(|part| &*part.value);
+        self.columns.iter().filter(move |column| column.relation.as_ref().is_some_and(|own| Some(own.table()) == name))
+    }
+
+    pub(super) fn meaning(&self, name: &str) -> Meaning<'_> {
+        let mut own = self.named(name).filter(|column| self.keys.iter().all(|key| key.right != **column));
+        match (own.next(), own.next()) {
+            (None, _) => Meaning::Nothing,
+            (Some(column), None) if self.named(name).count() == 1 => Meaning::Column(column),
+            (Some(column), None) => Meaning::Key(column),
+            _ => Meaning::Ambiguous,
+        }
+    }
+
+    /// Both sides with the join's keys. A join that DataFusion would refuse or misread gets its keys as `ON`.
+    pub(super) fn join(&self, right: &Source, operator: &mut JoinOperator) -> Source {
+        let mut both = self.beside(right);
+        let is_optional = matches!(operator, JoinOperator::Left(_) | JoinOperator::LeftOuter(_));
+        let Some(constraint) = constraint_mut(operator).filter(|_| !both.is_partial) else { return both };
+        let names: BTreeSet<&str> = match &*constraint {
+            JoinConstraint::Using(names) => {
+                names.iter().flat_map(|name| &name.0).filter_map(|part| Some(&*part.as_ident()?.value)).collect()
+            }
+            JoinConstraint::Natural => right
+                .columns
+                .iter()
+                .map(|column| &*column.name)
+                .filter(|name| self.named(name).next().is_some())
+                .collect(),
+            _ => return both,
+        };
+        let key = |name: &&str| match (self.meaning(name), right.meaning(name)) {
+            (Meaning::Column(left) | Meaning::Key(left), Meaning::Column(right) | Meaning::Key(right)) => {
+                Some(Key { left: left.clone(), right: right.clone(), is_optional })
+            }
+            _ => None,
+        };
+        let Some(keys) = names.iter().map(key).collect::<Option<Vec<_>>>() else {
+            return Source { is_partial: true, ..both };
+        };
+        // It finds a key among two columns at most, and makes any join without keys a cross join.
+        let is_long = |name: &&str| self.named(name).count() > 2 || right.named(name).count() > 2;
+        if names.iter().any(is_long) || keys.is_empty() && is_optional {
+            let binary = |left, op, right| Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) };
+            let equalities =
+                keys.iter().map(|key| binary(identifier(&key.left), BinaryOperator::Eq, identifier(&key.right)));
+            let all = equalities.reduce(|left, right| binary(left, BinaryOperator::And, right));
+            *constraint = JoinConstraint::On(all.unwrap_or_else(|| Expr::value(Value::Boolean(true))));
+        }
+        both.keys.extend(keys);
+        both
+    }
+
+    /// The column that has a key's value in every row. It is the column itself where that does.
+    fn value_of<'a>(&'a self, column: &'a Column) -> &'a Column {
+        let (mut value, mut leftmost) = (column, column);
+        for key in &self.keys {
+            if key.right == *leftmost {
+                leftmost = &key.left;
+                value = if key.is_optional { leftmost } else { value };
+            }
+        }
+        value
+    }
+
+    /// The places of `*`. As in 0.1.1, on which views and inserts depend, a join's key has that of the table whose name
+    /// sorts first.
+    fn wildcard(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|column| self.keys.iter().all(|key| (&key.left).max(&key.right) != *column))
+    }
+
+    /// Replaces `*` over several tables by its columns.
+    pub(super) fn expand(&self, select: &mut Select, order: &[OrderByExpr]) {
+        let is_plain =
+            |item: &SelectItem| matches!(item, SelectItem::Wildcard(options) if options.to_string().is_empty());
+        let items = &mut select.projection;
+        if self.is_partial || self.tables < 2 || !items.iter().any(is_plain) {
+            return;
+        }
+        let columns: Vec<_> = self.wildcard().map(|column| identifier(self.value_of(column))).collect();
+        let is_sorted_by = |column: &Column| order.iter().any(|key| names_column(&key.expr, column));
+        // DISTINCT can sort only by what it selects. The right keys follow from the other columns, so they split no group.
+        if let (Some(Distinct::Distinct), [_], None) = (&select.distinct, &items[..], &select.qualify)
+            && let GroupByExpr::Expressions(keys, _) = &mut select.group_by
+            && keys.is_empty()
+            && self.wildcard().any(|column| self.value_of(column) != column && is_sorted_by(column))
+        {
+            (select.distinct, *keys) = (None, self.columns.iter().map(identifier).collect());
+        }
+        let columns: Vec<_> = columns.into_iter().map(SelectItem::UnnamedExpr).collect();
+        *items = items.drain(..).flat_map(|item| if is_plain(&item) { columns.clone() } else { vec![item] }).collect();
+        self.rename_repeats(items);
+    }
+
+    /// A left key may be selected twice, which DataFusion refuses.
+    fn rename_repeats(&self, items: &mut [SelectItem]) {
+        let aliases = items.iter().filter_map(|item| match item {
+            SelectItem::ExprWithAlias { alias, .. } => Some(&alias.value),
+            _ => None,
+        });
+        let mut taken = self.columns.iter().map(|column| &column.name).chain(aliases).cloned().collect();
+        let mut seen = BTreeSet::new();
+        for item in items {
+            let SelectItem::UnnamedExpr(Expr::CompoundIdentifier(parts)) = &*item else { continue };
+            let [.., table, name] = &parts[..] else { continue };
+            if !seen.insert((table.value.clone(), name.value.clone())) {
+                let alias = Ident::with_quote('`', distinct_name(&name.value, &mut taken));
+                *item = SelectItem::ExprWithAlias { expr: Expr::CompoundIdentifier(parts.clone()), alias };
+            }
+        }
+    }
+}
+
+pub(super) fn identifier(column: &Column) -> Expr {
+    let quoted = |name: &str| Ident::with_quote('`', name);
+    match &column.relation {
+        Some(table) => {
+            Expr::CompoundIdentifier(table.to_vec().iter().chain([&column.name]).map(|name| quoted(name)).collect())
+        }
+        None => Expr::Identifier(quoted(&column.name)),
+    }
+}
+
+/// Whether an expression is the column's name with that of its table.
+pub(super) fn names_column(expr: &Expr, column: &Column) -> bool {
+    let (Expr::CompoundIdentifier(parts), Some(own)) = (expr, &column.relation) else { return false };
+    matches!(&parts[..], [.., table, name] if table.value == own.table() && name.value == column.name)
+}

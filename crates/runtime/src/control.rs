@@ -26,6 +26,7 @@ const MAX_MAP_NAME_BYTES: usize = 128;
 const REPORT_WAIT: Duration = Duration::from_secs(3);
 
 #[async_trait::async_trait]
+#[keystead_macros::outline]
 impl PipelineService for Runtime {
     fn kinds(&self) -> Vec<String> {
         self.kinds.keys().cloned().collect()

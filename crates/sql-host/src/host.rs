@@ -111,6 +111,7 @@ impl PeerHost {
 }
 
 #[async_trait::async_trait]
+#[keystead_macros::outline]
 impl Host for PeerHost {
     fn now_ms(&self) -> u64 {
         self.ports.clock.unix_ms()

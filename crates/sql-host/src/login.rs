@@ -56,6 +56,7 @@ impl PostgresLogin {
 }
 
 #[async_trait::async_trait]
+#[keystead_macros::outline]
 impl Login for PostgresLogin {
     fn has_tls(&self) -> bool {
         self.acceptor.has_tls()

@@ -37,6 +37,7 @@ pub(crate) struct UserMetadata {
 }
 
 #[async_trait::async_trait]
+#[keystead_macros::outline]
 impl Metadata for UserMetadata {
     fn view(&self) -> Arc<MetaView> {
         self.store.directory().view()

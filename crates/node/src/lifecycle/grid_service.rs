@@ -73,6 +73,7 @@ impl Node {
 }
 
 #[async_trait::async_trait]
+#[keystead_macros::outline]
 impl ComputeService for Node {
     async fn broadcast(&self, request: Broadcast) -> Result<mpsc::Receiver<PartitionAnswer>> {
         broadcast::start(self, request)
@@ -129,6 +130,7 @@ impl ComputeService for Node {
 }
 
 #[async_trait::async_trait]
+#[keystead_macros::outline]
 impl GridService for Node {
     async fn execute(&self, request: Request, hops: u32) -> Result<Reply> {
         self.execute_command(request.into(), hops).await

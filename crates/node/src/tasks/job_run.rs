@@ -155,6 +155,7 @@ struct LocalGrid {
 }
 
 #[async_trait::async_trait]
+#[keystead_macros::outline]
 impl JobGrid for LocalGrid {
     async fn execute(&self, op: Op) -> Result<Reply> {
         let lost = || Error::new(Code::TaskCancelled, "the job's peer no longer leads its partition");

@@ -67,6 +67,7 @@ pub(crate) async fn raise_version_on_request(metadata: &MetaStore) {
 }
 
 #[async_trait::async_trait]
+#[keystead_macros::outline]
 impl Cluster for Peer {
     fn me(&self) -> NodeId {
         self.directory.me()

@@ -5,6 +5,7 @@
 //! rewritten query has the same plan, on which savepoints depend.
 
 mod names;
+mod outputs;
 mod source;
 
 use super::environment::Provider;
@@ -127,6 +128,7 @@ impl RelationPlanner for Recorder {
         context: &mut dyn RelationPlannerContext,
     ) -> common::Result<RelationPlanning> {
         let Some(number) = unmark(&mut factor) else { return Ok(RelationPlanning::Original(Box::new(factor))) };
+        keystead_sql_exec::budget::check().map_err(super::carry)?;
         let plan = context.plan(factor)?;
         self.0.lock().insert(number, plan.schema().columns());
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))

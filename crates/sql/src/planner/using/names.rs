@@ -1,24 +1,26 @@
 //! Walks each clause of a query with the columns that it can see, and qualifies the bare names of keys.
 
-use super::source::{Meaning, Source, identifier, names_column};
+use super::outputs::{Outputs, Preferred};
+use super::source::{Meaning, Source, identifier};
 use super::{Columns, number_of};
 use crate::planner::environment::Environment;
 use crate::planner::normalize::{constraint_mut, flow, upper_name};
 use crate::syntax::{Name, refuse, visit, visit_expressions};
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, Ident, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SelectItem, SetExpr, TableFactor,
-    TableWithJoins, VisitMut, VisitorMut,
+    Expr, Ident, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SetExpr, TableFactor, TableWithJoins, VisitMut,
+    VisitorMut,
 };
+use keystead_sql_exec::budget;
+use keystead_sql_exec::functions::is_volatile;
 use keystead_stream::{Error, Result};
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+
+/// An estimate for one node of a copied expression, in all the trees that hold it at once.
+const COPIED_BYTES: usize = 8 << 10;
 
 pub(super) fn resolve(query: &mut Query, columns: &Columns, environment: &Environment) -> Result<()> {
     Scope { columns, environment, source: &Source::default(), outer: None }.query(query)
 }
-
-/// The names of a select list that a clause prefers to the tables' columns, with what replaces each, if anything.
-type Outputs = BTreeMap<String, Option<Expr>>;
 
 #[derive(Clone, Copy)]
 struct Scope<'a> {
@@ -43,13 +45,13 @@ impl Scope<'_> {
 
     fn body(&self, body: &mut SetExpr) -> Result<()> {
         match body {
-            SetExpr::Select(select) => self.select(select, &mut Vec::new()),
+            SetExpr::Select(select) => self.select(select, &mut []),
             SetExpr::SetOperation { left, right, .. } => self.body(left).and_then(|()| self.body(right)),
             other => self.clause(other),
         }
     }
 
-    fn select(&self, select: &mut Select, order: &mut Vec<OrderByExpr>) -> Result<()> {
+    fn select(&self, select: &mut Select, order: &mut [OrderByExpr]) -> Result<()> {
         let mut source = Source::default();
         for from in &mut select.from {
             source = source.beside(&self.joins(from, &source)?);
@@ -57,34 +59,21 @@ impl Scope<'_> {
         let scope = self.inside(&source);
         scope.clause(&mut select.projection)?;
         scope.clause(&mut select.selection)?;
-        scope.clause(&mut select.group_by)?;
         scope.clause(&mut select.named_window)?;
-        source.expand(select, order);
+        source.expand(select, order, &|expr| self.call(expr).is_none());
 
-        let mut outputs = outputs(&select.projection, &source);
-        let is_alias = |name: &str| {
-            select
-                .projection
-                .iter()
-                .any(|item| matches!(item, SelectItem::ExprWithAlias { alias, .. } if alias.value == name))
-        };
-        // These two clauses find an alias by themselves.
-        let sorted =
-            outputs.iter().map(|(name, value)| (name.clone(), value.clone().filter(|_| !is_alias(name)))).collect();
-        scope.clause_with(order, &sorted)?;
-        scope.clause_with(&mut select.distinct, &sorted)?;
-        scope.clause_with(&mut select.qualify, &outputs)?;
-        if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
-            for key in keys {
-                visit_expressions(key, &mut |part| {
-                    outputs.retain(
-                        |name, _| !matches!(source.meaning(name), Meaning::Key(key) if names_column(part, key)),
-                    );
-                    ControlFlow::Continue(())
-                })?;
-            }
-        }
-        scope.clause_with(&mut select.having, &outputs)
+        let outputs = Outputs::new(&select.projection, &source);
+        let grouping = outputs.for_group_by(select);
+        scope.clause_with(&mut select.group_by, &grouping, &grouping)?;
+        let (groups, windows) = (outputs.for_groups(select), outputs.for_windows(select));
+        let (rows, sorted, sort_keys) =
+            (outputs.for_rows(select, false), outputs.for_rows(select, true), outputs.for_sort_key());
+        scope.clause_with(&mut select.having, &groups, &windows)?;
+        scope.clause_with(&mut select.qualify, &rows, &windows)?;
+        scope.clause_with(&mut select.distinct, &sort_keys, &windows)?;
+        order.iter_mut().try_for_each(|OrderByExpr { expr, .. }| {
+            scope.clause_with(expr, if matches!(expr, Expr::Identifier(_)) { &sort_keys } else { &sorted }, &windows)
+        })
     }
 
     /// `before` has the tables to the left, which a lateral one can see.
@@ -120,11 +109,20 @@ impl Scope<'_> {
     }
 
     fn clause(&self, clause: &mut impl VisitMut) -> Result<()> {
-        self.clause_with(clause, &Outputs::new())
+        self.clause_with(clause, &Preferred::new(), &Preferred::new())
     }
 
-    fn clause_with(&self, clause: &mut impl VisitMut, outputs: &Outputs) -> Result<()> {
-        visit(clause, &mut Clause { scope: self, outputs, queries: 0, aggregates: 0 })
+    fn clause_with(&self, clause: &mut impl VisitMut, preferred: &Preferred, in_windows: &Preferred) -> Result<()> {
+        visit(clause, &mut Clause { scope: self, preferred, in_windows, queries: 0, calls: Vec::new() })
+    }
+
+    fn call(&self, expr: &Expr) -> Option<Call> {
+        let Expr::Function(call) = expr else { return None };
+        match upper_name(&call.name).to_lowercase() {
+            _ if call.over.is_some() => Some(Call::Window),
+            name if self.environment.state.aggregate_functions().contains_key(&name) => Some(Call::Aggregate),
+            name => is_volatile(&name).then_some(Call::Volatile),
+        }
     }
 
     /// The column of a name that stands for a key.
@@ -145,45 +143,41 @@ impl Scope<'_> {
     }
 }
 
-/// The selected names that do not mean just one column of the tables.
-fn outputs(items: &[SelectItem], source: &Source) -> Outputs {
-    let mut named = BTreeMap::<String, Vec<Option<Expr>>>::new();
-    let mut add = |name: &str, value| named.entry(name.to_owned()).or_default().push(value);
-    for item in items {
-        match item {
-            SelectItem::ExprWithAlias { alias, expr } => {
-                add(
-                    &alias.value,
-                    Some(expr.clone()).filter(|_| !matches!(source.meaning(&alias.value), Meaning::Nothing)),
-                );
-            }
-            SelectItem::UnnamedExpr(expr @ Expr::CompoundIdentifier(parts)) => {
-                parts.last().into_iter().for_each(|name| add(&name.value, Some(expr.clone())));
-            }
-            SelectItem::QualifiedWildcard(table, _) => {
-                source.columns_of(table).for_each(|column| add(&column.name, Some(identifier(column))));
-            }
-            _ => {}
-        }
-    }
-    named.retain(|name, values| values.len() == 1 && !matches!(source.meaning(name), Meaning::Column(_)));
-    named.into_iter().map(|(name, mut values)| (name, values.remove(0))).collect()
+/// A call whose value does not follow from one row.
+#[derive(PartialEq)]
+enum Call {
+    Aggregate,
+    Window,
+    Volatile,
 }
 
 struct Clause<'a> {
     scope: &'a Scope<'a>,
-    outputs: &'a Outputs,
+    preferred: &'a Preferred,
+    in_windows: &'a Preferred,
     /// How many subqueries the walk is in. They have a walk of their own.
     queries: usize,
-    /// How many aggregates or window functions it is in. Their arguments are the tables' columns.
-    aggregates: usize,
+    /// The calls that it is in.
+    calls: Vec<Call>,
 }
 
 impl Clause<'_> {
-    fn is_aggregate(&self, expr: &Expr) -> bool {
-        let known = self.scope.environment.state.aggregate_functions();
-        matches!(expr, Expr::Function(call) if call.over.is_some() || known.contains_key(&upper_name(&call.name).to_lowercase()))
+    fn replacement(&self, name: &Ident) -> Result<Option<Expr>> {
+        let output = match self.scope.source.meaning(&name.value) {
+            Meaning::Nothing => self.preferred.get(&name.value),
+            _ if self.calls.contains(&Call::Aggregate) => None,
+            _ if self.calls.contains(&Call::Window) => self.in_windows.get(&name.value),
+            _ => self.preferred.get(&name.value),
+        };
+        output.map_or_else(|| self.scope.key(name), |value| value.as_ref().map(copy).transpose())
     }
+}
+
+/// The budget counts each copy, because they multiply in nested subqueries.
+fn copy(value: &Expr) -> Result<Expr> {
+    let mut copy = value.clone();
+    visit_expressions(&mut copy, &mut |_| flow(budget::charge(COPIED_BYTES)))?;
+    Ok(copy)
 }
 
 impl VisitorMut for Clause<'_> {
@@ -200,21 +194,13 @@ impl VisitorMut for Clause<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        self.aggregates += usize::from(self.is_aggregate(expr));
+        self.calls.extend(self.scope.call(expr));
         ControlFlow::Continue(())
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        self.aggregates -= usize::from(self.is_aggregate(expr));
+        self.calls.pop_if(|_| self.scope.call(expr).is_some());
         let (Expr::Identifier(name), 0) = (&*expr, self.queries) else { return ControlFlow::Continue(()) };
-        let replacement = match self.outputs.get(&name.value) {
-            Some(output)
-                if self.aggregates == 0 || matches!(self.scope.source.meaning(&name.value), Meaning::Nothing) =>
-            {
-                Ok(output.clone())
-            }
-            _ => self.scope.key(name),
-        };
-        flow(replacement.map(|new| new.into_iter().for_each(|new| *expr = new)))
+        flow(self.replacement(name).map(|new| new.into_iter().for_each(|new| *expr = new)))
     }
 }

@@ -1,12 +1,14 @@
 //! The columns of a `FROM`, and which of them are one key.
 
 use crate::planner::normalize::{constraint_mut, distinct_name};
+use crate::syntax::visit_expressions;
 use datafusion::common::Column;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, OrderByExpr, Select, SelectItem,
     SelectItemQualifiedWildcardKind, Value,
 };
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 #[derive(Clone)]
 struct Key {
@@ -58,14 +60,15 @@ impl Source {
         self.columns.iter().filter(move |column| column.name == name)
     }
 
-    /// The columns of `table.*`.
-    pub(super) fn columns_of<'a>(
-        &'a self,
-        table: &'a SelectItemQualifiedWildcardKind,
-    ) -> impl Iterator<Item = &'a Column> {
-        let name = if let SelectItemQualifiedWildcardKind::ObjectName(name) = table { name.0.last() } else { None };
-        let name = name.and_then(|part| part.as_ident()).map(|part| &*part.value);
-        self.columns.iter().filter(move |column| column.relation.as_ref().is_some_and(|own| Some(own.table()) == name))
+    /// The columns of an item that is `table.column` or `table.*`.
+    pub(super) fn selected_by<'a>(&'a self, item: &SelectItem) -> impl Iterator<Item = &'a Column> {
+        self.columns.iter().filter(move |column| match (item, &column.relation) {
+            (SelectItem::UnnamedExpr(expr), _) => names_column(expr, column),
+            (SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), _), Some(own)) => {
+                table.0.last().and_then(|part| part.as_ident()).is_some_and(|table| table.value == own.table())
+            }
+            _ => false,
+        })
     }
 
     pub(super) fn meaning(&self, name: &str) -> Meaning<'_> {
@@ -118,7 +121,7 @@ impl Source {
     }
 
     /// The column that has a key's value in every row. It is the column itself where that does.
-    fn value_of<'a>(&'a self, column: &'a Column) -> &'a Column {
+    pub(super) fn value_of<'a>(&'a self, column: &'a Column) -> &'a Column {
         let (mut value, mut leftmost) = (column, column);
         for key in &self.keys {
             if key.right == *leftmost {
@@ -135,8 +138,8 @@ impl Source {
         self.columns.iter().filter(|column| self.keys.iter().all(|key| (&key.left).max(&key.right) != *column))
     }
 
-    /// Replaces `*` over several tables by its columns.
-    pub(super) fn expand(&self, select: &mut Select, order: &[OrderByExpr]) {
+    /// Replaces `*` over several tables by its columns. `is_scalar` says whether equal rows give an expression one value.
+    pub(super) fn expand(&self, select: &mut Select, order: &[OrderByExpr], is_scalar: &dyn Fn(&Expr) -> bool) {
         let is_plain =
             |item: &SelectItem| matches!(item, SelectItem::Wildcard(options) if options.to_string().is_empty());
         let items = &mut select.projection;
@@ -144,11 +147,13 @@ impl Source {
             return;
         }
         let columns: Vec<_> = self.wildcard().map(|column| identifier(self.value_of(column))).collect();
-        let is_sorted_by = |column: &Column| order.iter().any(|key| names_column(&key.expr, column));
+        let is_sorted_by = |column: &Column| order.iter().any(|key| has(&key.expr, &|part| names_column(part, column)));
+        let varies = |item: &SelectItem| matches!(item, SelectItem::ExprWithAlias { expr, .. } if has(expr, &|part| !is_scalar(part)));
         // DISTINCT can sort only by what it selects. The right keys follow from the other columns, so they split no group.
-        if let (Some(Distinct::Distinct), [_], None) = (&select.distinct, &items[..], &select.qualify)
+        if let (Some(Distinct::Distinct), None) = (&select.distinct, &select.qualify)
             && let GroupByExpr::Expressions(keys, _) = &mut select.group_by
             && keys.is_empty()
+            && !items.iter().any(varies)
             && self.wildcard().any(|column| self.value_of(column) != column && is_sorted_by(column))
         {
             (select.distinct, *keys) = (None, self.columns.iter().map(identifier).collect());
@@ -175,6 +180,16 @@ impl Source {
             }
         }
     }
+}
+
+fn has(expr: &Expr, is_wanted: &dyn Fn(&Expr) -> bool) -> bool {
+    let mut is_found = false;
+    // The walk fails only if the callback does.
+    let _ = visit_expressions(&mut expr.clone(), &mut |part| {
+        is_found |= is_wanted(part);
+        ControlFlow::Continue(())
+    });
+    is_found
 }
 
 pub(super) fn identifier(column: &Column) -> Expr {

@@ -79,3 +79,16 @@ fn a_cancelled_listing_fails_instead_of_hiding_views() {
     cancellation.cancel();
     assert!(engines.batch_under(&cancellation, 1 << 20, "SHOW VIEWS").unwrap_err().cause.contains("cancelled"));
 }
+
+#[test]
+fn copies_of_an_alias_with_the_name_of_a_key_count_towards_the_budget() {
+    let nest = |inner, _| {
+        format!(
+            "SELECT ({inner}) AS id FROM t JOIN u USING (id) GROUP BY t.a HAVING COALESCE({}) > 0",
+            ["id"; 9].join(", ")
+        )
+    };
+    let query = (0..5).fold("SELECT 1".to_owned(), nest);
+    let error = super::fixed_tables().batch_under(&Cancellation::default(), 16 << 20, &query).unwrap_err();
+    assert!(error.cause.contains("MiB"), "{error}");
+}

@@ -218,7 +218,7 @@ pub fn check() -> Result<()> {
     SCOPE.with_borrow_mut(|scope| {
         let Some(Scope { budget, planned_until: Some(until), .. }) = scope else { return Ok(()) };
         let (now, mut account) = (cpu_time(), budget.account.lock());
-        account.planned += now.saturating_sub(std::mem::replace(until, now));
+        account.planned += now.saturating_sub(std::mem::replace(until, now.max(*until)));
         account.check_time()
     })
 }
@@ -241,6 +241,19 @@ pub fn allow_table(name: &str, bytes: usize) {
 /// Whether the thread is inside [`Budget::plan`].
 pub fn is_planning() -> bool {
     SCOPE.with_borrow(|scope| scope.as_ref().is_some_and(|scope| scope.planned_until.is_some()))
+}
+
+/// Runs the call of a function. If the planner folds it, its time is still running time, which has no limit.
+pub fn evaluate<T>(call: impl FnOnce() -> T) -> T {
+    let set = |until| SCOPE.with_borrow_mut(|scope| scope.as_mut()?.planned_until.replace(until));
+    if !is_planning() {
+        return call();
+    }
+    // Checks count only the time after this mark.
+    let (started, until) = (cpu_time(), set(Duration::MAX));
+    let result = call();
+    set(until.unwrap_or(started).saturating_add(cpu_time().saturating_sub(started)));
+    result
 }
 
 /// Grants more planning time.
@@ -348,5 +361,17 @@ mod tests {
         budget.account.lock().planning_limit = Duration::from_millis(1);
         assert!(budget.plan(|| while check().is_ok() {}).unwrap_err().cause().contains("CPU time"));
         assert_eq!(budget.run(check), Ok(()));
+    }
+
+    #[test]
+    fn a_folded_call_takes_no_planning_time() {
+        let budget = Budget::new(MEMORY_BYTES);
+        let planned = budget.plan(|| {
+            evaluate(|| (0..1_000).try_for_each(|_| check())).unwrap();
+            assert_eq!(budget.account.lock().planned, Duration::ZERO);
+            budget.account.lock().planning_limit = Duration::ZERO;
+            (0..10_000_000).try_for_each(|_| check())
+        });
+        assert!(planned.unwrap_err().cause().contains("CPU time"));
     }
 }

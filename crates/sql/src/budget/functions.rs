@@ -108,8 +108,10 @@ impl ScalarUDFImpl for Metered {
             }
             carry(held.add(bytes))?;
         }
-        let replaced = if self.is_own { None } else { pairwise::evaluate(self.name(), &call)? };
-        let result = replaced.map_or_else(|| self.function.inner().invoke_with_args(call), Ok)?;
+        let result = budget::evaluate(|| {
+            let replaced = if self.is_own { None } else { pairwise::evaluate(self.name(), &call)? };
+            replaced.map_or_else(|| self.function.inner().invoke_with_args(call), Ok)
+        })?;
         drop(held);
         carry(match &result {
             // A folded constant stays in the plan.

@@ -25,6 +25,7 @@ mod shape;
 mod survey;
 mod transfers;
 mod variants;
+mod views;
 mod walks;
 mod watchers;
 mod workload;
@@ -213,6 +214,11 @@ pub fn harsh_moving(seed: u64) -> Vec<Violation> {
 /// A pipeline under faults and moves: each event takes effect once, and watermarks are neither early nor stuck.
 pub fn pipelines(seed: u64) -> Vec<Violation> {
     pipelines::run(seed)
+}
+
+/// Pipelines that follow maps, under faults and moves: views of views equal a recomputation.
+pub fn views(seed: u64) -> Vec<Violation> {
+    views::run(seed)
 }
 
 fn run(seed: u64, kind: Kind) -> Vec<Violation> {

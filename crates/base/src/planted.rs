@@ -48,11 +48,13 @@ pub enum Bug {
     PublishEarly,
     /// A restored split sends all records after its checkpoint, although the saved state has some of them.
     ReplayAll,
+    /// A source follows a map from the end of its scan, and misses the changes during it.
+    SkipJournal,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 20] = [
+    pub const ALL: [Bug; 21] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -73,6 +75,7 @@ impl Bug {
         Bug::UngatedWatermark,
         Bug::PublishEarly,
         Bug::ReplayAll,
+        Bug::SkipJournal,
     ];
 
     /// Its name on the command line.
@@ -98,6 +101,7 @@ impl Bug {
             Bug::UngatedWatermark => "ungated-watermark",
             Bug::PublishEarly => "publish-early",
             Bug::ReplayAll => "replay-all",
+            Bug::SkipJournal => "skip-journal",
         }
     }
 

@@ -12,6 +12,7 @@ use super::view::{MetaView, Versioned, put, read};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Condition, NodeId};
 use keystead_stream::engine::Graph;
+use keystead_stream::engine::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -19,6 +20,8 @@ use std::collections::BTreeMap;
 pub const PIPELINES_VERSION: u32 = 2;
 /// The format version that a restore needs if it converts state, and the newest that this release knows.
 pub const CONVERSIONS_VERSION: u32 = 3;
+/// The format version of journals and of SQL's writes to tables.
+pub const TABLES_VERSION: u32 = 3;
 /// Every peer keeps all meta rows decoded, so their number is limited.
 const MAX_PIPELINES: usize = 256;
 
@@ -81,6 +84,21 @@ pub struct PipelineRow {
     pub checkpoints: Option<CheckpointsRow>,
     #[serde(flatten)]
     pub extra: Extra,
+}
+
+impl PipelineRow {
+    /// The maps that its sources follow.
+    pub fn followed_maps(&self) -> impl Iterator<Item = &str> {
+        self.graph.nodes.iter().filter_map(|node| if let Role::Follow(it) = &node.role { Some(&*it.map) } else { None })
+    }
+
+    /// The maps that its sinks write, without that of its dead letters.
+    pub fn written_maps(&self) -> impl Iterator<Item = &str> {
+        self.graph.nodes.iter().filter_map(|node| match &node.role {
+            Role::MapSink { map, .. } if !map.is_empty() => Some(map.as_str()),
+            _ => None,
+        })
+    }
 }
 
 /// The savepoint that a pipeline was launched from. Its URL may hold secrets.
@@ -217,7 +235,11 @@ pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
     let is_older = |member: &&MemberRow| !view.has_version(member.node, version);
     let older: Vec<&str> = view.members.values().map(|each| &each.row).filter(is_older).map(|row| &*row.name).collect();
     if !older.is_empty() {
-        let feature = if version < CONVERSIONS_VERSION { "pipelines" } else { "restoring a changed SQL job" };
+        let feature = if version < CONVERSIONS_VERSION {
+            "pipelines"
+        } else {
+            "tables of the grid and restoring a changed SQL job"
+        };
         let what = format!("these members have not reported a release that supports {feature}: {}", older.join(", "));
         return Err(Error::new(Code::ProtocolMismatch, what).remedy("upgrade and start them, or remove them"));
     }
@@ -249,7 +271,7 @@ pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
         Error::new(Code::Overloaded, format!("a grid holds at most {MAX_PIPELINES} pipelines"))
             .remedy("cancel pipelines that have finished")
     })?;
-    let mut changes = activate(view, PIPELINES_VERSION)?;
+    let mut changes = activate(view, row.followed_maps().next().map_or(PIPELINES_VERSION, |_| TABLES_VERSION))?;
     changes.push(change(format!("{PREFIX}{name}"), None, Some(&PipelineRow { ids: first..ids.next, ..row.clone() }))?);
     changes.push(change(IDS.to_owned(), issuer.map(|ids| ids.revision), Some(&ids))?);
     Ok(changes)

@@ -12,6 +12,7 @@ use keystead_base::types::{JobId, MapId, SLOTS, SessionId, Slot};
 pub use self::{packed_reply_row as lot_row, parse_packed_reply_row as parse_lot_row};
 
 /// The kind of a row. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
+/// 11 and 13 are those of Redis collections, 14 of sequences, and 15 to 17 of journals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum TableId {
@@ -86,6 +87,13 @@ pub fn map_prefix(slot: Slot, map: MapId, prefix: &[u8]) -> Bytes {
     let mut row = start(slot.0, TableId::Map, map.0, prefix.len());
     put_escaped(&mut row, prefix);
     row.freeze()
+}
+
+pub(crate) const SEQUENCE_TABLE: u8 = 14;
+
+/// The row with the next number of one of a table's sequences. Without a name it is the prefix of those in the slot.
+pub(crate) fn sequence_row(slot: Slot, map: MapId, name: &[u8]) -> Bytes {
+    [&slot.0.to_be_bytes()[..], &[SEQUENCE_TABLE], &map.0.to_be_bytes(), name].concat().into()
 }
 
 /// Whether a row is a map's entry.

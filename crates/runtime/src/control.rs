@@ -35,7 +35,9 @@ impl PipelineService for Runtime {
     async fn launch(&self, name: &str, kind: &str, arguments: serde_json::Value) -> Result<PipelineInfo> {
         let row = self.define(name, kind, arguments)?;
         self.launch_row(&row, &|_| Ok(())).await?;
-        Ok(info(&find(&self.env.cluster.view(), name)?.row))
+        let launched = find(&self.env.cluster.view(), name)?.row.clone();
+        self.wait_until_following(&launched).await?;
+        Ok(info(&launched))
     }
 
     async fn list(&self) -> Result<Vec<PipelineInfo>> {
@@ -188,25 +190,13 @@ impl Runtime {
         })
     }
 
-    /// Creates the maps that a pipeline writes, or checks that they take what it writes.
+    /// Creates the maps that a pipeline writes, or checks that they take what it writes. Those that it follows must exist.
     async fn create_maps(&self, row: &PipelineRow) -> Result<()> {
         let layout = Layout::new(row, 1);
+        row.followed_maps().try_for_each(|map| followed_map(&self.env.cluster.view(), map).map(drop))?;
         for (node, sink) in row.graph.nodes.iter().enumerate() {
             let (Role::MapSink { key, codec, .. }, Some(name)) = (&sink.role, layout.map_name(node)) else { continue };
-            check_name("map", &name, MAX_MAP_NAME_BYTES)?;
-            let key_codec = match key {
-                KeyFormat::Utf8 | KeyFormat::Json => KeyCodec::Utf8,
-                KeyFormat::I64 => KeyCodec::I64,
-                _ => KeyCodec::Bytes,
-            };
-            let spec = MapSpec::new(name, key_codec, value_codec(*codec));
-            let create = |view: &MetaView| {
-                if spec.name == redis::MAP && key_codec != KeyCodec::I64 && view.map(redis::MAP).is_none() {
-                    return Ok(meta::new_map(view, &redis::map_spec())?.changes);
-                }
-                let spec = spec.clone().schema(view.map(&spec.name).map_or(0, |present| present.schema));
-                Ok(meta::new_map(view, &spec)?.changes)
-            };
+            let create = |view: &MetaView| new_sink_map(view, &name, (*key, *codec));
             self.env.cluster.change(&create).await.map_err(|error| super::errors::in_stage(error, &sink.uid))?;
         }
         Ok(())
@@ -232,6 +222,35 @@ impl Runtime {
 
 pub(super) fn find<'a>(view: &'a MetaView, name: &str) -> Result<&'a Versioned<PipelineRow>> {
     view.extensions.pipelines.get(name).ok_or_else(|| no_such_pipeline(name))
+}
+
+/// The codec of a map whose keys have this format.
+pub fn key_codec(format: KeyFormat) -> KeyCodec {
+    match format {
+        KeyFormat::Utf8 | KeyFormat::Json => KeyCodec::Utf8,
+        KeyFormat::I64 => KeyCodec::I64,
+        _ => KeyCodec::Bytes,
+    }
+}
+
+/// Creates a map for entries in these formats, or checks that it takes them.
+pub fn new_sink_map(
+    view: &MetaView,
+    name: &str,
+    (key, value): (KeyFormat, keystead_stream::MapCodec),
+) -> Result<Vec<meta::RowChange>> {
+    check_name("map", name, MAX_MAP_NAME_BYTES)?;
+    let spec = match view.map(name) {
+        None if name == redis::MAP && key != KeyFormat::I64 => redis::map_spec(),
+        present => MapSpec::new(name, key_codec(key), value_codec(value)).schema(present.map_or(0, |map| map.schema)),
+    };
+    Ok(meta::new_map(view, &spec)?.changes)
+}
+
+pub(super) fn followed_map(view: &MetaView, name: &str) -> Result<keystead_base::types::MapId> {
+    let missing =
+        || Error::new(Code::NoSuchMap, format!("there is no map {name:?} to follow")).remedy("create it first");
+    view.map(name).map(|map| map.id).ok_or_else(missing)
 }
 
 pub(super) fn no_such_pipeline(name: &str) -> Error {

@@ -94,7 +94,8 @@ pub(super) fn slot_in(map: &MapDescriptor, key: &[u8]) -> Slot {
     map.affinity().map_or_else(|| slot_of(affinity_of(key)), |affinity| slot_of(&affinity))
 }
 
-pub(super) fn value_codec(codec: MapCodec) -> ValueCodec {
+/// The codec under which a map stores such values.
+pub fn value_codec(codec: MapCodec) -> ValueCodec {
     let mut known = (0..=u8::MAX).map_while(ValueCodec::from_number);
     known.find(|known| map_codec(*known) == codec).unwrap_or(ValueCodec::Bytes)
 }

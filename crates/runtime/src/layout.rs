@@ -108,6 +108,15 @@ impl Layout {
         matches!(self.graph.nodes[node].role, Role::Sink { .. } | Role::Subscription)
     }
 
+    pub fn follows_maps(&self) -> bool {
+        self.graph.nodes.iter().any(|node| matches!(node.role, Role::Follow(_)))
+    }
+
+    /// Whether steps begin as soon as there is input. It then comes from clients, which wait to see their writes.
+    pub fn is_eager(&self) -> bool {
+        self.follows_maps() && !self.graph.nodes.iter().any(|node| matches!(node.role, Role::Source { .. }))
+    }
+
     /// The map that a map sink writes.
     pub fn map_name(&self, node: usize) -> Option<String> {
         let Role::MapSink { map, .. } = &self.graph.nodes[node].role else { return None };

@@ -33,6 +33,8 @@ pub(crate) use backup::BackupStatus;
 pub use cluster::Call;
 pub use cluster::Cluster;
 pub use cluster::PlanChange;
+pub use control::{key_codec, new_sink_map};
+pub use host::value_codec;
 pub use keystead_connectors::*;
 pub use keystead_stream::*;
 pub use keystead_wire::report::{

@@ -5,6 +5,9 @@ use keystead_base::clock::Instant;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+/// The gauge of a source that follows a map: what it has left of the journal.
+pub(super) const BACKLOG_GAUGE: &str = "backlog_bytes";
+
 /// A rate is the mean over about this time.
 const RATE_SPAN: Duration = Duration::from_secs(3);
 const SAMPLE_EVERY: Duration = Duration::from_millis(100);

@@ -21,6 +21,7 @@ use keystead_base::types::{NodeId, RunId};
 use keystead_meta::pipelines::{self, CONVERSIONS_VERSION, Capabilities, PipelineRow, PipelineState};
 use keystead_meta::{self as meta, MemberRow, MetaView, Versioned};
 use keystead_partition::executor::{Commit, RunPort};
+use keystead_partition::journal::Follower;
 use keystead_stream::engine::{Dataflow, Factory, contain};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
@@ -294,6 +295,10 @@ impl Runtime {
             for (node, stage) in layout.graph.nodes.iter().enumerate() {
                 let mut totals = lock(&self.env.totals).get(&(layout.launch, node)).cloned().unwrap_or_default();
                 for (partition, port) in &runs {
+                    if let Ok(Some(follower)) = Follower::load(&port.rows, layout.id(node)) {
+                        let backlog = follower.backlog(&port.rows).unwrap_or(0) as f64;
+                        *totals.gauges.entry(super::metrics::BACKLOG_GAUGE.to_owned()).or_default() += backlog;
+                    }
                     let load = |sender| ProgressRow::load(&port.rows, layout.progress(node), sender).ok();
                     for progress in layout.senders(node, *partition).into_iter().filter_map(load) {
                         for (name, value) in progress.metrics.gauges() {

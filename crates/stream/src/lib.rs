@@ -80,7 +80,7 @@ pub use pattern::{AfterMatch, Matched, Pattern, PatternMatch};
 pub use pipeline::{Pipeline, factory};
 pub use process::*;
 pub use sink::{IntoSink, Stdout, Subscription, ToMap, ToMapDeleting};
-pub use source::{Disorder, Generator, NoWatermarks, Parsed, SourceStream, WatermarkGenerator};
+pub use source::{Disorder, Generator, MapChange, NoWatermarks, Parsed, SourceStream, WatermarkGenerator};
 pub use state::{
     AggregatingState, BroadcastState, BroadcastStates, KeyedStates, ListCursor, ListState, MapCursor, MapState,
     OperatorStates, ReducingState, StateContext, ValueState,

@@ -162,7 +162,7 @@ pub fn kv_command_to_wire(request: Command) -> Option<WireOp> {
     let options = options::to_wire(&request);
     match request.op {
         Operation::Basic(op) => basic_to_wire(options, op),
-        Operation::Redis(_) => None,
+        Operation::Redis(_) | Operation::Table(_) => None,
     }
 }
 

@@ -7,6 +7,7 @@ mod encoding;
 
 use super::footprint::Footprint;
 use super::redis::RedisBatch;
+use super::table::TableOp;
 use super::{AckLevel, Op, ReadLevel, Request, SessionStamp, Slot, SlotSet, affinity_of, slot_of};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ pub enum Operation {
     /// A batch of Redis commands.
     #[serde(skip)]
     Redis(RedisBatch),
+    /// A write of SQL.
+    Table(TableOp),
 }
 
 impl Operation {
@@ -35,6 +38,7 @@ impl Operation {
         match self {
             Operation::Basic(op) => op.footprint(),
             Operation::Redis(batch) => batch.footprint(),
+            Operation::Table(op) => op.footprint(),
         }
     }
 
@@ -43,6 +47,7 @@ impl Operation {
         match self {
             Operation::Basic(op) => Some(op),
             Operation::Redis(batch) => Some(batch.into_task()),
+            Operation::Table(_) => None,
         }
     }
 
@@ -66,6 +71,7 @@ impl Operation {
         match self {
             Operation::Basic(op) => op.task_id(),
             Operation::Redis(batch) => Some(batch.id).filter(|id| *id != 0),
+            Operation::Table(_) => None,
         }
     }
 }

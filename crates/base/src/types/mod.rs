@@ -19,6 +19,7 @@ mod reply;
 mod request;
 mod schema;
 mod slot;
+pub mod table;
 mod tree;
 mod value;
 mod watch;

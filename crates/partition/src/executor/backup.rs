@@ -1,6 +1,6 @@
 //! The rows that belong in a backup, and how a run takes them back.
 //!
-//! They are the entries of maps, the pages of Redis collections, and the notes of pages that wait to be deleted.
+//! They are the entries and sequences of maps, the pages of Redis collections, and the notes of orphaned pages.
 
 use super::redis::{ORPHANS, PAGE_TABLE};
 use super::run::Run;
@@ -21,7 +21,9 @@ fn slotted(row: &[u8]) -> &[u8] {
 }
 
 pub fn is_saved(row: &[u8]) -> bool {
-    rows::is_map_row(row) || (!rows::is_partition_wide(slotted(row)) && slotted(row).get(2) == Some(&PAGE_TABLE))
+    rows::is_map_row(row)
+        || (!rows::is_partition_wide(slotted(row))
+            && matches!(slotted(row).get(2), Some(&(PAGE_TABLE | rows::SEQUENCE_TABLE))))
 }
 
 pub fn slot_of(row: &[u8]) -> u16 {

@@ -53,9 +53,29 @@ impl Run {
         self.revision += u64::from(!entries.is_empty());
         let remove = |row| RowWrite::remove(row, self.revision, RemovalCause::Deleted);
         let mut writes: Vec<RowWrite> = entries.into_iter().map(remove).collect();
-        if self.dropped.insert(map) {
+        if !self.dropped.contains(&map) {
+            match self.sequences_of(map) {
+                Ok(sequences) => writes.extend(sequences.into_iter().map(RowWrite::drop)),
+                Err(error) => return (Err(error), Vec::new()),
+            }
+            self.dropped.insert(map);
             writes.push(RowWrite::put(rows::dropped_row(map), rows::encode_number(self.time.0)));
         }
         (Ok(body), writes)
+    }
+
+    fn sequences_of(&self, map: MapId) -> Result<Vec<bytes::Bytes>> {
+        let (mut found, mut from) = (Vec::new(), 0);
+        while let Some(slot) = self.replica.first_from(&rows::slot_start(from)).and_then(|row| rows::slot_of_row(&row))
+        {
+            found.extend(
+                self.view
+                    .scan_rows(&rows::sequence_row(slot, map, &[]), None, usize::MAX)?
+                    .into_iter()
+                    .map(|(row, _)| row),
+            );
+            from = slot.0 + 1;
+        }
+        Ok(found)
     }
 }

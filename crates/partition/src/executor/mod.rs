@@ -14,6 +14,7 @@ mod expiry;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod heat;
+mod journals;
 mod limits;
 mod port;
 mod prefetch;

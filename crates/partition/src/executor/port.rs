@@ -9,6 +9,7 @@ use super::super::{ReplicaState, check_entry, rows};
 use super::direct::DirectReader;
 use super::run::{Ended, Run};
 use super::turn::Turn;
+use crate::journal::Following;
 use crate::state::expiry::expires_at;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
@@ -17,7 +18,7 @@ use keystead_raft::{Confirmer, Group};
 use keystead_stream::engine::rows::Writes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// What one log entry commits for a pipeline, atomically.
 #[derive(Default)]
@@ -26,6 +27,8 @@ pub struct Commit {
     pub writes: Writes,
     /// The writes of its map sinks. If a map refuses one, nothing is committed.
     pub maps: Vec<(MapDescriptor, Vec<MapWrite>)>,
+    /// How its sources, by their ids, follow their maps.
+    pub followers: Vec<(u32, Following)>,
     /// Rows of a backup, in a commit of their own; `None` deletes a row.
     pub restored: Vec<(Bytes, Option<Bytes>)>,
     /// Whether more rows of the backup follow.
@@ -48,6 +51,8 @@ pub struct RunPort {
     pub rows: Arc<ReplicaState>,
     pub term: u64,
     pub run: RunId,
+    /// Changes when a journal has grown.
+    pub journals: watch::Receiver<()>,
     group: Arc<Group>,
     confirmer: Arc<Confirmer>,
     pub(super) direct: Arc<DirectReader>,
@@ -99,7 +104,16 @@ impl Run {
         let commits;
         (commits, self.commits) = mpsc::unbounded_channel();
         let (group, confirmer, direct) = (self.group.clone(), self.confirmer.clone(), self.direct.clone());
-        RunPort { rows: self.replica.clone(), term: self.term, run: self.run, group, confirmer, direct, commits }
+        RunPort {
+            rows: self.replica.clone(),
+            term: self.term,
+            run: self.run,
+            journals: self.journals.grown.subscribe(),
+            group,
+            confirmer,
+            direct,
+            commits,
+        }
     }
 
     /// Proposes a pipeline's commit as a batch of its own.
@@ -112,6 +126,7 @@ impl Run {
             drop(waiter.send(Err(error)));
             return Ok(());
         }
+        commit.followers.into_iter().for_each(|(id, following)| self.follow(&mut turn, id, following));
         turn.commit = Some((commit.writes, waiter));
         self.propose(turn).await
     }
@@ -121,6 +136,7 @@ impl Run {
         let (mut keeping, mut evicting) = (Vec::new(), Vec::new());
         for (map, entries) in maps {
             self.check_not_dropped(map)?;
+            self.check_backlog([map.id])?;
             for entry in entries {
                 entry.value.iter().try_for_each(|value| check_entry(map, &entry.key, value))?;
                 if map.options.eviction == Eviction::None {

@@ -87,7 +87,8 @@ impl Run {
         mut writes: Vec<RowWrite>,
         limited: &[MapDescriptor],
     ) -> Recorded {
-        let victims = self.victims_for(limited, &writes).unwrap_or_else(|error| {
+        let admitted = self.check_backlog(writes.iter().filter_map(|write| rows::map_of(&write.row)));
+        let victims = admitted.and_then(|()| self.victims_for(limited, &writes)).unwrap_or_else(|error| {
             body = Err(error);
             writes.clear();
             Vec::new()

@@ -5,6 +5,7 @@ use super::super::sessions::Sessions;
 use super::direct::DirectReader;
 use super::expiry::sleep_until_due;
 use super::heat::Heat;
+use super::journals::Journals;
 use super::limits::Limits;
 use super::port::{Commit, Waiter};
 use super::reads::Reads;
@@ -97,6 +98,7 @@ pub(super) struct Run {
     /// The next expiry pass waits until this batch has taken effect.
     pub(super) expiry_after: u64,
     pub(super) limits: Limits,
+    pub(super) journals: Journals,
     pub(super) collections: super::redis::Collections,
     pub(super) random: Arc<dyn Random>,
     pub(super) view: View,
@@ -157,6 +159,7 @@ impl Run {
             effective: 0,
             expiry_after: 0,
             limits: Limits::default(),
+            journals: Journals::rebuild(&replica)?,
             collections: super::redis::Collections::rebuild(&replica)?,
             random: parts.random.clone(),
             view: View::new(replica.clone(), parts.maps.clone()),
@@ -354,6 +357,7 @@ impl Run {
         count(&self.stats.batches);
         self.effective = flight.number;
         self.direct.note_applied(flight.number);
+        self.journals.note_applied(flight.number);
         if let Some(permit) = flight.permit {
             permit.done();
         }

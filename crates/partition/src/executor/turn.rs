@@ -145,6 +145,7 @@ impl Run {
             true => {
                 self.direct.note_write(&write.row, self.next);
                 self.track_pages(turn, &write);
+                self.journal(turn, &write);
                 turn.entries.push(write);
             }
             false => {
@@ -246,6 +247,7 @@ impl Run {
 
     /// Proposes the turn's batch. If it has no writes, its reads wait for a confirmation round.
     pub(super) async fn propose(&mut self, mut turn: Turn) -> std::result::Result<(), Ended> {
+        self.write_journals(&mut turn);
         for write in self.sessions.take_lots() {
             self.put(&mut turn, write);
         }

@@ -10,6 +10,7 @@ pub mod jobs;
 mod numbers;
 pub(crate) mod overlay;
 pub(crate) mod scan;
+mod table;
 mod transact;
 pub(crate) mod user_code;
 
@@ -21,6 +22,7 @@ use super::state::expiry::expires_at;
 use bytes::Bytes;
 use keystead_base::error::{Error, Result};
 use keystead_base::types::footprint::Keys;
+use keystead_base::types::table::{Action, TableOp};
 use keystead_base::types::{Command, MapDescriptor, Op, Operation, ReplyBody, Slot, StoredValue, Value};
 use overlay::View;
 
@@ -101,9 +103,10 @@ impl Scope<'_> {
 /// # Errors
 /// `WrongCodec`, `NumberOverflow`, `CrossSlot`, `CorruptRow`: nothing is written.
 pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Command, revision: &mut u64) -> Result<Done> {
-    let scope = Scope { view, map, request, revision };
+    let mut scope = Scope { view, map, request, revision };
     match &request.op {
         Operation::Basic(op) => execute_basic(scope, op),
+        Operation::Table(op) => table::execute(&mut scope, &op.action),
         Operation::Redis(_) => Err(Error::internal("a batch of Redis commands was dispatched as a map operation")),
     }
 }
@@ -144,6 +147,9 @@ pub fn rows_read(view: &View, map: &MapDescriptor, request: &Command) -> Vec<Byt
             // An invalid request is reported when it is executed.
             let page = bulk::page(&scope, prefix, from.as_ref(), *until, bounds);
             page.map(|(rows, _)| rows.into_iter().map(|found| found.row).collect()).unwrap_or_default()
+        }
+        Operation::Table(TableOp { action: Action::Change(_, changes), .. }) => {
+            changes.iter().map(|change| scope.row(&change.key)).collect()
         }
         // These at most check for existence, and keys are always in RAM.
         Operation::Basic(Op::PutMany { .. }) => Vec::new(),

@@ -3,7 +3,7 @@
 //! In this order the maps hold at least what each pipeline had written at its savepoint, and a restored pipeline writes
 //! the rest again.
 
-use super::format::{DATA, MANIFEST, Manifest, SAVEPOINTS, SavedPipeline};
+use super::format::{DATA, DataFile, MANIFEST, Manifest, SAVEPOINTS, SavedPipeline};
 use super::partition::Job;
 use super::{Activity, below};
 use crate::runtime::Runtime;
@@ -26,27 +26,9 @@ impl Runtime {
         // Every member must know these messages. The version stays, since nothing new is stored in the grid.
         activate(&view, PIPELINES_VERSION)?;
 
-        let mut pipelines = Vec::new();
-        let rows: Vec<PipelineRow> = view.extensions.pipelines.all().map(|each| each.row.clone()).collect();
-        for row in rows.into_iter().filter(|row| !serves_a_client(row)) {
-            activity.set(format!("saving pipeline {}", row.name));
-            let saved = match self.create_savepoint(&row.name, Some(&below(url, SAVEPOINTS)), false).await {
-                Err(_) if cluster.view().extensions.pipelines.get(&row.name).is_none() => continue,
-                saved => saved?,
-            };
-            let path = saved.url.split('?').next().unwrap_or_default().trim_end_matches('/');
-            let savepoint = path.rsplit('/').next().unwrap_or_default().to_owned();
-            let is_paused = row.state == PipelineState::Paused;
-            pipelines.push(SavedPipeline { name: row.name, savepoint, is_paused, checkpoints: row.checkpoints });
-        }
-
-        let (partitions, mut files) = (view.partitions(), Vec::new());
-        let save = |partition| self.on_leader(partition, Job::Save { url: url.to_owned(), id: id.to_owned() });
-        let mut saving = stream::iter(0..partitions).map(save).buffer_unordered(self.parallel_partitions());
-        for done in 0..partitions {
-            activity.set(format!("saving maps: {done} of {partitions} partitions"));
-            files.extend(saving.next().await.transpose()?.into_iter().flatten());
-        }
+        let rows = view.extensions.pipelines.all().map(|each| each.row.clone());
+        let rows: Vec<PipelineRow> = rows.filter(|row| !serves_a_client(row)).collect();
+        let (pipelines, files) = self.holding(&rows, self.save_all(id, url, rows.clone(), activity)).await?;
 
         cluster.refresh().await?;
         let view = cluster.view();
@@ -70,6 +52,37 @@ impl Runtime {
             tracing::warn!(%error, "unused files stay in the backup");
         }
         Ok(manifest)
+    }
+
+    async fn save_all(
+        &self,
+        id: &str,
+        url: &str,
+        rows: Vec<PipelineRow>,
+        activity: &Activity,
+    ) -> Result<(Vec<SavedPipeline>, Vec<DataFile>)> {
+        let cluster = &self.env.cluster;
+        let mut pipelines = Vec::new();
+        for row in rows {
+            activity.set(format!("saving pipeline {}", row.name));
+            let saved = match self.create_savepoint(&row.name, Some(&below(url, SAVEPOINTS)), false).await {
+                Err(_) if cluster.view().extensions.pipelines.get(&row.name).is_none() => continue,
+                saved => saved?,
+            };
+            let path = saved.url.split('?').next().unwrap_or_default().trim_end_matches('/');
+            let savepoint = path.rsplit('/').next().unwrap_or_default().to_owned();
+            let is_paused = row.state == PipelineState::Paused;
+            pipelines.push(SavedPipeline { name: row.name, savepoint, is_paused, checkpoints: row.checkpoints });
+        }
+
+        let (partitions, mut files) = (cluster.view().partitions(), Vec::new());
+        let save = |partition| self.on_leader(partition, Job::Save { url: url.to_owned(), id: id.to_owned() });
+        let mut saving = stream::iter(0..partitions).map(save).buffer_unordered(self.parallel_partitions());
+        for done in 0..partitions {
+            activity.set(format!("saving maps: {done} of {partitions} partitions"));
+            files.extend(saving.next().await.transpose()?.into_iter().flatten());
+        }
+        Ok((pipelines, files))
     }
 }
 

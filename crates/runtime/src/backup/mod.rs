@@ -5,6 +5,7 @@
 
 mod create;
 mod format;
+mod hold;
 mod partition;
 mod polled;
 mod restore;

@@ -24,8 +24,21 @@ pub(crate) struct PushRequest {
     pub reply: oneshot::Sender<Result<u64>>,
 }
 
+/// How far a stage has committed.
+#[derive(Default)]
+pub(crate) struct Settled {
+    /// No timer is left up to this time. `None` while it has work from a scan, a restore or an acknowledged record.
+    pub watermark: Option<Timestamp>,
+    /// The positions in the journal that it follows, and of its output.
+    pub input: u64,
+    pub output: u64,
+    pub steps: u64,
+}
+
 #[derive(Default)]
 pub(crate) struct Shared {
+    /// By node.
+    pub settled: BTreeMap<usize, Settled>,
     /// By node.
     pub inboxes: BTreeMap<usize, Inbox>,
     /// By node and sender, each with the task to wake when a batch has been delivered.
@@ -112,7 +125,8 @@ impl Endpoint {
         for ((node, _), (outgoing, _)) in &self.shared().senders {
             let promise = &mut nodes[*node];
             promise.watermark = promise.watermark.min(outgoing.promise());
-            let is_source = matches!(graph.nodes[*node].role, Role::Source { .. } | Role::Push { .. });
+            let is_source =
+                matches!(graph.nodes[*node].role, Role::Source { .. } | Role::Push { .. } | Role::Follow(_));
             if is_source && outgoing.watermark < Timestamp::MAX {
                 promise.greatest = promise.greatest.max(outgoing.watermark);
                 if !outgoing.is_idle {

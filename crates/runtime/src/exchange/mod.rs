@@ -15,7 +15,7 @@ mod promises;
 #[cfg(test)]
 mod tests;
 
-pub(super) use endpoint::{Endpoint, PushRequest};
+pub(super) use endpoint::{Endpoint, PushRequest, Settled};
 pub(super) use hub::{Conclusion, Hub};
 pub(super) use inbox::{Inbox, Received};
 pub(super) use message::{Ack, Chunk, Message, decode_frame};

@@ -137,6 +137,11 @@ impl Outgoing {
         std::mem::take(&mut self.delivered)
     }
 
+    /// Whether no batch up to this id is in flight.
+    pub fn has_delivered(&self, id: u64) -> bool {
+        self.batches.front().is_none_or(|oldest| oldest.id > id)
+    }
+
     /// The watermark that receivers may assume: it never overtakes a record in flight.
     pub fn promise(&self) -> Timestamp {
         let in_flight = self.batches.front().filter(|_| !planted(Bug::UngatedWatermark));

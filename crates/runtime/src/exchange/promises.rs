@@ -17,6 +17,8 @@ pub(super) struct Promises {
     upstream: Vec<Vec<usize>>,
     /// By source: the sources whose events meet its own in some stage, itself included.
     related: Vec<Vec<usize>>,
+    /// The sources that follow maps.
+    followers: Vec<usize>,
 }
 
 impl Promises {
@@ -46,6 +48,7 @@ impl Promises {
             done: vec![false; partitions],
             upstream,
             related,
+            followers: nodes.filter(|node| matches!(graph.nodes[*node].role, Role::Follow(_))).collect(),
         }
     }
 
@@ -75,7 +78,14 @@ impl Promises {
             all_idle if all_idle.least_active == Timestamp::MAX => all_idle.greatest,
             sources => sources.least_active,
         };
-        self.upstream.iter().zip(&self.related).map(watermark).collect()
+        let mut watermarks: Vec<Timestamp> = self.upstream.iter().zip(&self.related).map(watermark).collect();
+        // A map has one watermark, however its changes are spread over the partitions.
+        for node in &self.followers {
+            let own = of(&[*node]);
+            let if_idle = if own.least_active == Timestamp::MAX { watermarks[*node] } else { Timestamp::MIN };
+            watermarks[*node] = own.greatest.max(if_idle);
+        }
+        watermarks
     }
 
     /// Whether the pipeline has finished in every partition.

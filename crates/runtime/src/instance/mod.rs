@@ -4,6 +4,7 @@
 //! acknowledgements, promises, sink output) before the step that produced it has been committed.
 
 mod attempt;
+mod follow;
 mod oversized;
 mod publish;
 mod push;
@@ -123,6 +124,9 @@ impl Instance {
         }
         let stepper = stepper::Stepper::load(self).await?;
         let mut tasks: Vec<BoxFuture<'_, _>> = vec![Box::pin(stepper.work())];
+        if self.layout().follows_maps() {
+            tasks.push(Box::pin(self.watch_journals()));
+        }
         for (node, code) in self.pipeline.dataflow.code().iter().enumerate() {
             match code {
                 NodeCode::Source(_) => {
@@ -135,6 +139,14 @@ impl Instance {
             }
         }
         Ok(tasks)
+    }
+
+    async fn watch_journals(&self) -> Result<(), Stop> {
+        let mut journals = self.endpoint.port.journals.clone();
+        while journals.changed().await.is_ok() {
+            self.endpoint.wake.notify_one();
+        }
+        Ok(())
     }
 
     fn layout(&self) -> &Layout {

@@ -6,9 +6,10 @@
 
 use super::attempt::{Pass, Phase, Plan};
 use super::chunk_of;
+use super::follow::MapReader;
 use super::oversized::Oversized;
 use crate::errors::unavailable;
-use crate::exchange::{Ack, PushRequest, Received};
+use crate::exchange::{Ack, PushRequest, Received, Settled};
 use crate::host::value_codec;
 use crate::host::{PartitionHost, slot_in};
 use crate::layout::Layout;
@@ -33,7 +34,7 @@ const MAX_LIMIT: usize = 16_384;
 /// A map sink's writes pass through the executor, which serves nothing else meanwhile.
 const MAP_SINK_LIMIT: usize = 1_024;
 /// A larger step is undone and halved.
-const STEP_BYTES: usize = 2 << 20;
+pub(super) const STEP_BYTES: usize = 2 << 20;
 /// What a single item may write and emit.
 const ITEM_BYTES: usize = 6 << 20;
 /// After a slower step the limit is halved, so that output and acknowledgements keep flowing.
@@ -51,6 +52,8 @@ pub(super) struct RunningStage {
     pub floor: Timestamp,
     /// The map that it writes, if it is a map sink.
     pub map: Option<MapDescriptor>,
+    /// Set if it follows a map.
+    pub reader: Option<MapReader>,
     pub oversized: Option<Oversized>,
     pub input: VecDeque<Received>,
     pub pushes: VecDeque<PushRequest>,
@@ -104,7 +107,7 @@ impl RunningStage {
             let error = match result {
                 Ok(()) if bytes <= STEP_BYTES || pass.items <= 1 && bytes <= ITEM_BYTES => {
                     let done = (pass, io.writes, io.late);
-                    self.adapt_limit(&done.0, bytes, began);
+                    self.adapt_limit(done.0.items, bytes, began);
                     break done;
                 }
                 Ok(()) => {
@@ -140,17 +143,35 @@ impl RunningStage {
         Ok(Effects { before, acks, outbox, replies: Vec::new() })
     }
 
+    /// Whether it has no incoming edge, and so makes its own watermark.
+    pub fn is_source(&self) -> bool {
+        self.reader.is_some() || self.is_push()
+    }
+
+    /// Notes what it has committed, after a step or a promise.
+    pub fn settle(&self, settled: &mut Settled) {
+        let timer = self.stage.next_timer(TimeDomain::Event);
+        let is_inherited = |chunk: &Received| chunk.sender == self.layout.inherited_sender(chunk.edge);
+        settled.watermark = match &self.reader {
+            Some(reader) => (!reader.is_scanning()).then_some(self.floor),
+            None if timer == Some(Timestamp::MIN) || self.input.front().is_some_and(is_inherited) => None,
+            None => Some(self.stage.watermark().min(timer.map_or(Timestamp::MAX, Timestamp::previous))),
+        };
+        settled.input = self.reader.as_ref().map_or(0, |reader| reader.follower.position);
+        settled.output = self.progress.position;
+    }
+
     pub fn undo(&mut self) {
         self.stage.undo();
-        let watermark = if self.is_push() { self.floor.min(Timestamp::MAX.previous()) } else { Timestamp::MIN };
+        let watermark = if self.is_source() { self.floor.min(Timestamp::MAX.previous()) } else { Timestamp::MIN };
         self.out.reset(self.progress.position, watermark, self.progress.metrics.clone());
     }
 
-    fn adapt_limit(&mut self, pass: &Pass, bytes: usize, began: Instant) {
+    pub fn adapt_limit(&mut self, items: usize, bytes: usize, began: Instant) {
         let most = if self.map.is_some() { MAP_SINK_LIMIT } else { MAX_LIMIT };
         if began.elapsed() > SLOW_STEP {
             self.limit = (self.limit / 2).max(1);
-        } else if pass.items >= self.limit && bytes < STEP_BYTES / 4 {
+        } else if items >= self.limit && bytes < STEP_BYTES / 4 {
             self.limit = (self.limit * 2).min(most);
         }
     }
@@ -230,7 +251,7 @@ impl RunningStage {
         let has_timers = timer.or(self.stage.next_timer(TimeDomain::Processing)).is_some();
         let floor = match self.stage.watermark() {
             _ if self.progress.ended && !has_timers => Timestamp::MAX,
-            _ if self.is_push() => self.out.watermark(),
+            _ if self.is_source() => self.out.watermark(),
             // The last timers and the end may emit with any time.
             Timestamp::MAX => self.floor,
             watermark => timer.map_or(watermark, |timer| watermark.min(timer.previous())) - self.stage.watermark_lag(),

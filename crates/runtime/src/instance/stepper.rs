@@ -1,5 +1,6 @@
 //! Decides when an instance's stages run, commits their steps one at a time, and releases what each step produced.
 
+use super::follow::MapReader;
 use super::oversized::Oversized;
 use super::stage::{Effects, FIRST_LIMIT, MapSink, RunningStage};
 use super::{Instance, RETRY, Stop};
@@ -101,6 +102,9 @@ impl<'a> Stepper<'a> {
             self.collect_trims(now);
             let (mut ready, mut is_urgent, mut promises, mut wait) = (Vec::new(), false, Vec::new(), LONGEST_SLEEP);
             for at in 0..self.stages.len() {
+                if let RunningStage { reader: Some(reader), node, .. } = &mut self.stages[at] {
+                    reader.hear(self.instance.pipeline.hub.watermark(*node), now);
+                }
                 match self.need(at, now) {
                     Need::Step { is_urgent: at_once } => {
                         ready.push(at);
@@ -152,29 +156,34 @@ impl<'a> Stepper<'a> {
             let usage = shared.senders.get(&(stage.node, stage.sender)).map_or(0.0, |(outgoing, _)| outgoing.usage());
             (has_pushes || inbox.is_some_and(|inbox| !inbox.is_empty()), inbox.is_some_and(Inbox::is_full), usage)
         };
-        let has_input = has_input || !stage.input.is_empty() || !stage.pushes.is_empty();
+        let has_input = has_input
+            || !stage.input.is_empty()
+            || !stage.pushes.is_empty()
+            || stage.reader.as_ref().is_some_and(|reader| reader.has_input(&self.host));
         let watermark = self.next_watermark(at, now);
         let timer = stage.stage.next_timer(TimeDomain::Processing);
-        let is_due = !stage.is_push()
+        let is_due = !stage.is_source()
             && (stage.stage.next_timer(TimeDomain::Event).is_some_and(|time| time <= watermark)
                 || timer.is_some_and(|time| time <= self.host.now || watermark == Timestamp::MAX)
                 || watermark == Timestamp::MAX && !stage.progress.ended);
         if has_input || is_due {
-            let is_exhausted = !is_due && self.account.memory.is_exhausted() && stage.layout.admits_events(stage.node);
-            let is_held = stage.is_push() && self.instance.gate.is_held();
+            let admits = stage.reader.as_ref().map_or(stage.layout.admits_events(stage.node), MapReader::is_scanning);
+            let is_exhausted = !is_due && self.account.memory.is_exhausted() && admits;
+            let is_held = stage.is_source() && self.instance.gate.is_held();
             let is_blocked = is_exhausted || is_held || usage >= 1.0 || self.sink_is_full(stage.node);
             // A push is answered only after its commit, so its client would wait out every interval.
-            let is_urgent = is_full || stage.is_behind || stage.is_push();
+            let is_urgent = is_full || stage.is_behind || stage.is_push() || stage.layout.is_eager();
             let waiting = is_exhausted.then(|| "waiting: the peer's memory limit is reached".to_owned());
             if schedule.retry_at.is_none() {
                 self.instance.endpoint.set_error(stage.node, stage.sender, waiting);
             }
             return if is_blocked { Need::Wait(interval) } else { Need::Step { is_urgent } };
         }
-        if watermark > if stage.is_push() { stage.floor } else { stage.stage.watermark() } {
+        if watermark > if stage.is_source() { stage.floor } else { stage.stage.watermark() } {
             return Need::Promise(watermark);
         }
         match timer {
+            _ if stage.reader.as_ref().is_some_and(MapReader::watches_clock) => Need::Wait(interval),
             _ if stage.is_push() && !stage.progress.ended => Need::Wait(interval.max(Duration::from_millis(100))),
             Some(time) => Need::Wait(Duration::from_millis(time.0.abs_diff(self.host.now.0))),
             None => Need::Wait(LONGEST_SLEEP),
@@ -185,13 +194,18 @@ impl<'a> Stepper<'a> {
     fn next_watermark(&self, at: usize, now: Instant) -> Timestamp {
         let stage = &self.stages[at];
         let announced = self.instance.pipeline.hub.watermark(stage.node);
-        let Role::Push { idle_after_ms, ingestion_time } = stage.layout.graph.nodes[stage.node].role else {
-            return announced.max(stage.stage.watermark());
+        let (idle_after_ms, ingestion_time) = match &stage.layout.graph.nodes[stage.node].role {
+            Role::Push { idle_after_ms, ingestion_time } => (*idle_after_ms, *ingestion_time),
+            Role::Follow(follow) => (follow.idle_after_ms, false),
+            _ => return announced.max(stage.stage.watermark()),
         };
         let quiet_for =
             self.schedules[at].last_event.map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
         let is_idle = idle_after_ms.is_some_and(|ms| quiet_for >= Duration::from_millis(ms));
         self.instance.endpoint.sender(stage.node, stage.sender, |outgoing| outgoing.is_idle = is_idle);
+        if let Some(reader) = &stage.reader {
+            return reader.quiet_watermark(self.host.now);
+        }
         match (ingestion_time, is_idle) {
             (true, _) => self.host.now,
             (_, true) => announced,
@@ -216,7 +230,11 @@ impl<'a> Stepper<'a> {
         }
         for (at, watermark) in promises {
             let stage = &mut self.stages[at];
-            if stage.is_push() {
+            // A write that was acknowledged before the confirmation must not become late.
+            if stage.reader.as_ref().is_some_and(|reader| reader.has_input(&self.host)) {
+                continue;
+            }
+            if stage.is_source() {
                 stage.out.advance_watermark(watermark);
             } else {
                 stage.stage.advance(watermark);
@@ -224,6 +242,7 @@ impl<'a> Stepper<'a> {
             }
             stage.raise_floor();
             self.instance.endpoint.sender(stage.node, stage.sender, |outgoing| outgoing.watermark = stage.floor);
+            stage.settle(self.instance.endpoint.shared().settled.entry(stage.node).or_default());
         }
     }
 
@@ -255,6 +274,7 @@ impl<'a> Stepper<'a> {
                 let takes_input = !is_exhausted || !stage.layout.admits_events(stage.node);
                 let result = match stage.is_push() {
                     true => stage.step_pushes(&host, heartbeat, &mut commit),
+                    false if stage.reader.is_some() => stage.step_changes(&host, heartbeat, &mut commit),
                     false => stage.step(&host, watermark, takes_input, heartbeat, &mut commit),
                 };
                 results.push((at, result));
@@ -302,6 +322,9 @@ impl<'a> Stepper<'a> {
         instance.count(stage.node, &effects.before, &stage.progress);
         let mut messages = Vec::new();
         let mut shared = instance.endpoint.shared();
+        let settled = shared.settled.entry(stage.node).or_default();
+        settled.steps += 1;
+        stage.settle(settled);
         if let Some(inbox) = shared.inboxes.get_mut(&stage.node) {
             effects.acks.iter().for_each(|ack| inbox.commit(ack.edge, ack.sender, ack.next));
             messages.extend(effects.acks.into_iter().map(Message::Ack));
@@ -346,6 +369,7 @@ async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> R
         }
         _ => return Ok(None),
     };
+    let reader = MapReader::load(instance, node).await?;
     let progress = instance.progress(node, sender)?;
     let (rows, id, watermark) = (host.clone(), layout.id(node), progress.watermark);
     let stage = instance.pipeline.pool.io(move || Stage::load(create, &rows, id, watermark)).await?;
@@ -377,6 +401,7 @@ async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> R
         progress,
         floor,
         map,
+        reader,
         oversized: Oversized::of(instance, node)?,
         input,
         pushes,
@@ -384,7 +409,7 @@ async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> R
         output_bytes,
         is_behind: false,
     };
-    if stage.is_push() {
+    if stage.is_source() && !stage.reader.as_ref().is_some_and(MapReader::holds_watermark) {
         stage.floor = watermark;
     }
     stage.undo();
@@ -392,6 +417,7 @@ async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> R
     outgoing.watermark = stage.floor;
     let mut shared = endpoint.shared();
     shared.inboxes.insert(node, inbox);
+    stage.settle(shared.settled.entry(node).or_default());
     shared.senders.insert((node, sender), (outgoing, endpoint.wake.clone()));
     Ok(Some(stage))
 }

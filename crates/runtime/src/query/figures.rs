@@ -1,11 +1,13 @@
 //! The figures of `pipeline show`: each leader reports its partition, and the peer that was asked adds them up.
 
 use super::{Answer, Leader, Request};
+use crate::metrics::BACKLOG_GAUGE;
 use crate::runtime::Runtime;
 use crate::stored::ProgressRow;
 use keystead_base::clock::Instant;
 use keystead_base::error::Result;
 use keystead_meta::pipelines::{PipelineRow, PipelineState};
+use keystead_partition::journal::Follower;
 use keystead_stream::engine::{Metrics, Node, Role};
 use keystead_stream::{Progress, Timestamp};
 use keystead_wire::report::{PipelineInfo, PipelineReport, StageReport};
@@ -138,6 +140,9 @@ impl Leader<'_> {
         let mut figures = Figures::default();
         for sender in layout.senders(node, self.partition) {
             figures.add(Figures::of(ProgressRow::load(rows, layout.progress(node), sender)?));
+        }
+        if let Some(follower) = Follower::load(rows, layout.id(node))? {
+            figures.metrics.gauge(BACKLOG_GAUGE, follower.backlog(rows)? as f64);
         }
         let has_finished = self.row.state == PipelineState::Finished;
         figures.watermark = if has_finished { Some(Timestamp::MAX) } else { figures.watermark };

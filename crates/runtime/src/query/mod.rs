@@ -4,6 +4,7 @@
 //! from its applied rows, so paused and finished pipelines need no instance.
 
 mod figures;
+mod flush;
 mod push;
 mod savepoint;
 mod state;
@@ -71,6 +72,10 @@ enum Request {
     },
     Probe(Probe),
     Save(Order),
+    Drain {
+        node: usize,
+        goal: flush::Goal,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -90,6 +95,9 @@ enum Answer {
     Acknowledged,
     Probed(savepoint::Probed),
     Saving(Saving),
+    Draining(flush::Goal),
+    /// With the node's output watermark.
+    Drained(keystead_stream::Timestamp),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -225,6 +233,7 @@ impl Leader<'_> {
             Request::Save(order) => self.save(order).await,
             Request::Get { id, key } => self.get(id, key).await,
             Request::Scan { id, from, limit } => self.scan(id, from, limit).await,
+            Request::Drain { node, goal } if node < nodes => self.drain(node, goal).await,
             Request::Push { node, push } if node < nodes => self.push(node, push).await,
             Request::Read { node, from, is_final } if node < nodes => self.read(node, from, is_final, budget).await,
             Request::Acknowledge { node, next } if node < nodes => self.acknowledge(node, next).await,

@@ -3,7 +3,7 @@
 use super::{Answer, Leader, Request, unexpected};
 use crate::runtime::Runtime;
 use crate::savepoint::{Gate, Order, Saving};
-use crate::stored::is_restored;
+use crate::stored::{ProgressRow, is_restored};
 use keystead_base::clock::Instant;
 use keystead_base::error::Result;
 use keystead_meta::pipelines::PipelineRow;
@@ -32,6 +32,9 @@ pub(crate) struct Probed {
     pub is_restored: bool,
     /// Its sources are held, and all output has been delivered except to subscribers.
     pub is_drained: bool,
+    /// The changes of maps that its sources have emitted.
+    #[serde(default)]
+    pub followed: u64,
 }
 
 impl Runtime {
@@ -81,7 +84,12 @@ impl Leader<'_> {
                     outgoing.usage() == 0.0 && (outgoing.is_held || !reads)
                 });
         }
-        Ok(Answer::Probed(Probed { epoch: gate.epoch(), is_restored: self.is_restored()?, is_drained }))
+        let mut followed = 0;
+        for (node, _) in self.layout.graph.nodes.iter().enumerate().filter(|(_, it)| matches!(it.role, Role::Follow(_)))
+        {
+            followed += ProgressRow::load(&self.port.rows, self.layout.progress(node), self.partition)?.events_in;
+        }
+        Ok(Answer::Probed(Probed { epoch: gate.epoch(), is_restored: self.is_restored()?, is_drained, followed }))
     }
 
     pub(super) async fn save(&self, order: Order) -> Result<Answer> {

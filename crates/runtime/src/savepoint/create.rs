@@ -132,7 +132,7 @@ impl Runtime {
     }
 
     /// Holds the sources until nothing is in flight. That is not needed for consistency, but lets event types change.
-    async fn drain(&self, row: &PipelineRow) {
+    pub(crate) async fn drain(&self, row: &PipelineRow) {
         let (until, mut quiet_rounds) = (Instant::now() + DRAIN_FOR, 0);
         while quiet_rounds < 3 && Instant::now() < until {
             let probed = self.probe(row, Probe { fence: None, hold: true }, Duration::from_secs(1)).await;

@@ -64,7 +64,9 @@ impl Runtime {
         loop {
             let row = find(&self.env.cluster.view(), name)?.row.clone();
             match self.probe(&row, Probe::default(), Duration::from_secs(2)).await {
-                Ok(partitions) if partitions.iter().all(|partition| partition.is_restored) => return Ok(()),
+                Ok(partitions) if partitions.iter().all(|partition| partition.is_restored) => {
+                    return self.wait_until_following(&row).await;
+                }
                 Ok(partitions) => {
                     let count = partitions.iter().filter(|partition| partition.is_restored).count();
                     if std::mem::replace(&mut loaded, count) < count {

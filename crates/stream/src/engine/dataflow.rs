@@ -35,7 +35,7 @@ type OpenReader = dyn Fn(u32, Option<&[u8]>) -> Result<Box<dyn Reader>> + Send +
 pub enum Code {
     /// For [`Role::Source`]: opens a split at its start or at a checkpoint.
     Source(Arc<OpenReader>),
-    /// For [`Role::Operator`] and [`Role::Push`].
+    /// For [`Role::Operator`], [`Role::Push`] and [`Role::Follow`].
     Operator {
         /// Makes an operator with empty caches. It is called in each partition, and again after an undo.
         create: Arc<dyn Fn() -> Box<dyn Operator> + Send + Sync>,
@@ -68,7 +68,9 @@ impl Dataflow {
         }
         graph.check()?;
         let fits = |(node, code): (&Node, &Code)| match (&node.role, code) {
-            (Role::Operator | Role::Push { .. }, Code::Operator { views, .. }) => views.len() == node.states.len(),
+            (Role::Operator | Role::Push { .. } | Role::Follow(_), Code::Operator { views, .. }) => {
+                views.len() == node.states.len()
+            }
             (Role::Source { .. }, Code::Source(_)) | (Role::Sink { .. }, Code::Sink(_)) => true,
             (Role::MapSink { .. } | Role::Subscription, Code::BuiltIn) => true,
             _ => false,
@@ -126,7 +128,7 @@ fn add_dead_letters(graph: &mut Graph) {
     let to = graph.nodes.len();
     for (from, node) in graph.nodes.iter().enumerate() {
         // A push source refuses bad events to its client instead.
-        if matches!(node.role, Role::Source { .. } | Role::Operator) {
+        if matches!(node.role, Role::Source { .. } | Role::Operator | Role::Follow(_)) {
             graph.edges.push(Edge { from, to, routing: Routing::Keyed });
         }
     }

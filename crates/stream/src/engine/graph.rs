@@ -1,5 +1,6 @@
 //! The shape of a pipeline as plain data. The grid stores it, and every peer checks its own code against it.
 
+use super::Follow;
 use crate::error::{Error, ErrorKind, Result};
 use crate::key::KeyFormat;
 use serde::{Deserialize, Serialize};
@@ -97,6 +98,9 @@ pub enum Role {
     },
     /// Keeps JSON payloads until a subscriber acknowledges them. It has one input, forwarded from an operator.
     Subscription,
+    /// A map's entries and then its changes. Its code is an `Operator` without state or timers in every partition. That
+    /// gets each as an `EntryChange` with the processing time, and advances the watermark of its output.
+    Follow(Follow),
 }
 
 /// A named state of a stage.
@@ -183,7 +187,8 @@ impl Graph {
         if self.nodes.len() > MAX_NODES || self.edges.len() > MAX_EDGES {
             return Err(invalid(format!("a pipeline has at most {MAX_NODES} stages and {MAX_EDGES} edges")));
         }
-        if !self.nodes.iter().any(|node| matches!(node.role, Role::Source { .. } | Role::Push { .. })) {
+        if !self.nodes.iter().any(|node| matches!(node.role, Role::Source { .. } | Role::Push { .. } | Role::Follow(_)))
+        {
             return Err(invalid("the pipeline has no source".to_owned()));
         }
         if !(1..=60_000).contains(&self.commit_interval_ms) {
@@ -211,6 +216,10 @@ impl Graph {
                 (inputs.is_empty() && (1..=MAX_SPLITS).contains(&splits), "a source has no input and 1 to 1,024 splits")
             }
             Role::Push { .. } => (inputs.is_empty(), "a push source has no input"),
+            Role::Follow(ref follow) => (
+                inputs.is_empty() && node.states == [follow.state()],
+                "a source that follows a map has no input and one state",
+            ),
             Role::Operator => (!inputs.is_empty(), "a stage needs an input"),
             Role::MapSink { .. } => (
                 is_last && !inputs.is_empty() && inputs.iter().all(|edge| edge.routing == Routing::Keyed),

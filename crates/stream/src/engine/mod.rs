@@ -9,6 +9,7 @@ mod cancellation;
 mod context;
 mod dataflow;
 mod dead_letters;
+mod follow;
 mod graph;
 mod memory;
 mod metrics;
@@ -33,6 +34,7 @@ pub use context::{Context, Host, MapValue, StateId, StoredRow};
 pub use dataflow::{Code, Dataflow, Factory, JsonKeys, StateView};
 #[doc(hidden)]
 pub use dead_letters::{dead_letter, publish_or_refuse};
+pub use follow::{EntryChange, Follow};
 pub use graph::{DEAD_LETTERS, Edge, ErrorPolicy, Graph, MapCodec, Node, Role, Routing, StateSpec};
 pub use memory::MemoryHost;
 pub use metrics::Metrics;

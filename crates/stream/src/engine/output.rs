@@ -89,6 +89,8 @@ pub struct Output {
     /// No record from this position on is among them.
     seen_below: u64,
     watermark: Timestamp,
+    /// While it is set, it rises instead of the watermark.
+    held: Option<Timestamp>,
     bytes: usize,
     bytes_limit: usize,
     emitted: u64,
@@ -113,6 +115,7 @@ impl Output {
             seen: Vec::new(),
             seen_below: 0,
             watermark: Timestamp::MIN,
+            held: None,
             bytes: 0,
             bytes_limit: MAX_OUTPUT_BYTES,
             emitted: 0,
@@ -199,7 +202,14 @@ impl Output {
     /// the end of the input takes it to [`Timestamp::MAX`].
     #[inline]
     pub fn advance_watermark(&mut self, watermark: Timestamp) {
-        self.watermark = self.watermark.max(watermark.min(Timestamp::MAX.previous()));
+        let raised = self.held.as_mut().unwrap_or(&mut self.watermark);
+        *raised = watermark.min(Timestamp::MAX.previous()).max(*raised);
+    }
+
+    /// For the runtime: begins or ends input that is not in the order of time. Returns the watermark held so far.
+    #[doc(hidden)]
+    pub fn hold_watermark(&mut self, held: Option<Timestamp>) -> Option<Timestamp> {
+        std::mem::replace(&mut self.held, held)
     }
 
     /// For sources: the watermark.
@@ -249,7 +259,7 @@ impl Output {
     pub fn reset(&mut self, position: u64, watermark: Timestamp, metrics: Metrics) {
         self.buffers.iter_mut().for_each(Vec::clear);
         (self.position, self.watermark, self.metrics) = (position, watermark, metrics);
-        (self.bytes, self.emitted, self.rejected) = (0, 0, 0);
+        (self.bytes, self.emitted, self.rejected, self.held) = (0, 0, 0, None);
     }
 
     /// The encoded size of what was emitted.

@@ -1,18 +1,22 @@
-//! The start of a pipeline: replayable sources, push sources, and the time of their events.
+//! The start of a pipeline: replayable sources, push sources, maps, and the time of their events.
 
+mod changes;
 mod generator;
 mod parsed;
 mod push;
 mod reader;
 mod watermark;
 
+pub use changes::MapChange;
 pub use generator::Generator;
 pub use parsed::Parsed;
 pub use watermark::{Disorder, NoWatermarks, WatermarkGenerator};
 
+use crate::Key;
 use crate::chain::Tap;
 use crate::collector::Data;
 use crate::connector::Source;
+use crate::engine::Follow;
 use crate::engine::{Code, ErrorPolicy, Node, Role};
 use crate::pipeline::Pipeline;
 use crate::stream::Stream;
@@ -61,6 +65,18 @@ impl Pipeline {
             node.role = Role::Push { idle_after_ms: settings.idle_after_ms, ingestion_time };
             node.states = vec![push::state()];
             push::code(settings.timing.clone(), tap.compile())
+        })
+    }
+
+    /// Adds a source that emits a map's entries and then every later change, exactly once and in order per key. It
+    /// runs in each of the map's partitions. The state of a [`WatermarkGenerator`] is not stored for it.
+    pub fn changes<K: Key + Data, V: Data>(&self, uid: &str, map: &str) -> SourceStream<MapChange<K, V>> {
+        let (label, follow) = (format!("changes of map {map:?}"), Follow::of(map));
+        self.add_source(uid, label, Role::Follow(follow.clone()), move |node, _, tap, settings| {
+            let clock_lag_ms = matches!(settings.timing, Timing::Ingestion).then_some(0);
+            node.role = Role::Follow(Follow { idle_after_ms: settings.idle_after_ms, clock_lag_ms, ..follow.clone() });
+            node.states = vec![follow.state()];
+            changes::code(follow.map.clone(), settings.timing.clone(), tap.compile())
         })
     }
 

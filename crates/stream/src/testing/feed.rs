@@ -4,6 +4,7 @@ use super::INPUT_LABEL;
 use super::instance::{BATCH, Queued};
 use super::run::Harness;
 use crate::collector::Data;
+use crate::engine::EntryChange;
 use crate::engine::{Code, MapCodec, MapValue, Read, Role, contain};
 use crate::error::{Error, ErrorKind, Result};
 use crate::key::Key;
@@ -30,12 +31,26 @@ impl Harness {
         self.feed(uid, false, self.now, json.into())
     }
 
+    /// Feeds a change of an entry into a source of [`Pipeline::changes`](crate::Pipeline::changes).
+    pub fn change<K: Key, V: Data>(&mut self, uid: &str, key: K, old: Option<V>, new: Option<V>) -> Result<()> {
+        let at = self.find(uid, "source that follows a map", |role| matches!(role, Role::Follow(_)))?;
+        let version =
+            |value: V| rmp_serde::to_vec_named(&value).map(|data| EntryChange::version(MapCodec::Msgpack, &data));
+        let ([old, new], mut payload) = ([old, new].map(|value| value.map_or(Ok(Vec::new()), version)), Vec::new());
+        EntryChange::write(&mut payload, &key.to_bytes(), &old?, &new?);
+        self.feed_node(uid, at, self.now, payload)
+    }
+
     fn feed(&mut self, uid: &str, is_test_input: bool, time: Timestamp, payload: Vec<u8>) -> Result<()> {
         let at = self.find(uid, "input", |role| matches!(role, Role::Push { .. }))?;
         if is_test_input != (self.dataflow.graph().nodes[at].label == INPUT_LABEL) {
             return Err(Error::new(ErrorKind::Invalid, format!("{uid:?} is another kind of input"))
                 .with_remedy("use send_to for testing::input, and push for Pipeline::push"));
         }
+        self.feed_node(uid, at, time, payload)
+    }
+
+    fn feed_node(&mut self, uid: &str, at: usize, time: Timestamp, payload: Vec<u8>) -> Result<()> {
         if self.nodes[at].watermark() == Timestamp::MAX {
             return Err(Error::new(ErrorKind::Invalid, format!("the input {uid:?} has ended")));
         }
@@ -54,7 +69,7 @@ impl Harness {
 
     /// Raises the watermark of every test input and push source, and fires the timers that are due.
     pub fn advance_watermark(&mut self, watermark: Timestamp) -> Result<()> {
-        self.raise(watermark, |_, role| matches!(role, Role::Push { .. }));
+        self.raise(watermark, |_, role| matches!(role, Role::Push { .. } | Role::Follow(_)));
         self.commit()
     }
 
@@ -84,7 +99,11 @@ impl Harness {
         self.commit()?;
         self.now = self.now.max(now);
         self.raise(self.now.min(Timestamp::MAX.previous()), |_, role| {
-            matches!(role, Role::Push { ingestion_time: true, .. })
+            matches!(
+                role,
+                Role::Push { ingestion_time: true, .. }
+                    | Role::Follow(crate::engine::Follow { clock_lag_ms: Some(0), .. })
+            )
         });
         self.commit()
     }
@@ -97,7 +116,7 @@ impl Harness {
     /// Ends all inputs and sources where they are: every timer fires, and then the end-of-input hooks run.
     pub fn end_input(&mut self) -> Result<()> {
         self.nodes.iter_mut().flat_map(|node| &mut node.splits).for_each(|split| split.has_ended = true);
-        self.raise(Timestamp::MAX, |_, role| matches!(role, Role::Push { .. } | Role::Source { .. }));
+        self.raise(Timestamp::MAX, |_, role| matches!(role, Role::Push { .. } | Role::Source { .. } | Role::Follow(_)));
         self.commit()
     }
 

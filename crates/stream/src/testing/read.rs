@@ -124,7 +124,7 @@ impl Harness {
     fn find_stage(&mut self, uid: &str) -> Result<usize> {
         self.commit()?;
         self.find(uid, "source or stage", |role| {
-            matches!(role, Role::Operator | Role::Push { .. } | Role::Source { .. })
+            matches!(role, Role::Operator | Role::Push { .. } | Role::Source { .. } | Role::Follow(_))
         })
     }
 

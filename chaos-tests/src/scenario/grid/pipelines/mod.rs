@@ -33,9 +33,9 @@ use std::time::Duration;
 use workload::{Expected, Posting, Sum, Workload};
 
 /// The grid bootstraps and the pipeline is launched before the first fault.
-const CALM_UNTIL: Duration = Duration::from_millis(1_500);
+pub(super) const CALM_UNTIL: Duration = Duration::from_millis(1_500);
 /// All faults end.
-const QUIET_FROM: Duration = Duration::from_millis(6_500);
+pub(super) const QUIET_FROM: Duration = Duration::from_millis(6_500);
 const AT_MOST: Duration = Duration::from_secs(70);
 /// The check that faults met the running pipeline.
 const TOO_LITTLE: &str = "scenario";
@@ -139,7 +139,7 @@ fn run_plan(seed: u64, plan_seed: u64) -> Vec<Violation> {
     violations
 }
 
-fn draw_plan(seed: u64, shape: &Shape) -> Plan {
+pub(super) fn draw_plan(seed: u64, shape: &Shape) -> Plan {
     let mut dice = Dice::new(seed, "kinds");
     let profile = Profile {
         nodes: shape.peers,

@@ -302,15 +302,23 @@ impl Router {
         let (mut tries, mut caught_up, mut unsure) = (Attempts::default(), false, false);
         let leader_move_deadline =
             Instant::now() + LEADER_MOVE_TIMEOUT.min(expires.saturating_duration_since(Instant::now()) / 2);
+        let mut overload: Option<Error> = None;
         loop {
             let left = expires.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(self.deadline_error(group, unsure && !request.op.is_read()));
+                let error = self.deadline_error(group, unsure && !request.op.is_read());
+                return Err(match overload {
+                    Some(cause) => Error { what: format!("{}: {}", error.what, cause.what), ..error },
+                    None => error,
+                });
             }
             let error = match self.attempt(group, &request, map.as_ref(), hops, left, &tries).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
+            if error.code == Code::Overloaded {
+                overload = Some(error.clone());
+            }
             let write_before = unsure && !request.op.is_read();
             let final_error = |error: Error| if write_before { error.of_unsure_write() } else { error };
             tries.late += u32::from(error.code == Code::DeadlineExceeded);

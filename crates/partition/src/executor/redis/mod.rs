@@ -280,6 +280,13 @@ impl Run {
                 None => {}
             }
         }
+        self.check_backlog([map.id])?;
+        // The journal repeats the entries, and the largest commands would then not fit into a log entry.
+        let limit = self.config.max_batch_bytes;
+        if self.journals.is_followed(map.id) && entries.iter().map(crate::entry::encoded_len).sum::<usize>() > limit {
+            let what = format!("while a pipeline follows the keys, a command writes at most {limit} bytes of strings");
+            return Err(Error::new(Code::TooLarge, what));
+        }
         // Removing elements rewrites an entry, and must work when memory is exhausted.
         let is_bounded = map.options.is_limited() || self.replica.memory().is_exhausted();
         let limited = if map.options.is_limited() { std::slice::from_ref(map) } else { &[] };

@@ -1,0 +1,184 @@
+//! A view of a map and a view of that view, under faults and moves: both equal a recomputation.
+//!
+//! They are launched during the faults, while clients put, delete and increment entries, some of which expire.
+
+use super::clients::{check_error, connect, count_answer, is_unknown};
+use super::pipelines::{CALM_UNTIL, QUIET_FROM, draw_plan};
+use super::shape::{self, COPIES};
+use super::variants::Kind;
+use super::{FAR_MS, GridInsight, Records, movement, peer};
+use crate::checks::{Violation, Witnessed};
+use crate::dice::Dice;
+use crate::machine::Life;
+use crate::nemesis::{Fault, Planned};
+use crate::simulation::Simulation;
+use crate::{tally, trace};
+use futures::TryStreamExt;
+use keystead::GridBuilder;
+use keystead::client::{CallOptions, Client};
+use keystead::clock::sleep;
+use keystead::error::{Code, Result};
+use keystead::stream::{MapChange, MapCodec, Pipeline, ToMap};
+use keystead::types::{Condition, KeyCodec, Op, Value, ValueCodec};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+const CHECK: &str = "views equal a recomputation";
+const KIND: &str = "sums";
+/// Each map is a view of the one before it.
+const MAPS: [&str; 3] = ["rows", "first", "second"];
+const GROUPS: i64 = 7;
+const KEYS: u64 = 600;
+const WRITERS: usize = 6;
+const SETTLES_WITHIN: Duration = Duration::from_secs(30);
+const AT_MOST: Duration = Duration::from_secs(90);
+
+/// Sums a map's values by their remainder. A counter that does not rise by one adds a group that should not exist.
+fn define(pipeline: &Pipeline, (from, to): (String, String)) {
+    let deltas = pipeline.changes("changes", &from).flat_map(|change: MapChange<String, i64>| {
+        let delta = |value: i64, sign: i64| ((value % GROUPS).to_string(), sign * value);
+        let jumps = change.key.starts_with('c') && change.old.is_some_and(|old| change.new != Some(old + 1));
+        let jump = jumps.then(|| (format!("{change:?}"), 1));
+        [change.old.map(|old| delta(old, -1)), change.new.map(|new| delta(new, 1)), jump].into_iter().flatten()
+    });
+    let sums =
+        deltas.key_by(|(group, _)| group.clone()).reduce("sums", |(group, sum), (_, delta)| (group, sum + delta));
+    let entries = sums.map(|(group, sum)| (group, Some(sum).filter(|sum| *sum != 0)));
+    entries.sink("view", ToMap::new(to).codec(MapCodec::I64).deleting());
+}
+
+struct Run {
+    seed: u64,
+    client: Client,
+    records: Records,
+    /// The writes that were acknowledged after the launch.
+    followed: Cell<Option<usize>>,
+}
+
+pub(super) fn run(seed: u64) -> Vec<Violation> {
+    let shape = Kind::Pipelines.shape(seed);
+    crate::event!("views", "{shape:?}");
+    let plan = draw_plan(seed, &shape);
+    let far = |planned: &Planned| matches!(planned.fault, Fault::Jump(_, ms) if ms.unsigned_abs() > FAR_MS);
+    let (far_jump, witnessed) = (plan.faults.iter().any(far), Witnessed::new(COPIES));
+    let records = Records { kind: Kind::Pipelines, far_jump, witnessed, ..Records::default() };
+    let mut simulation = Simulation::new(seed, AT_MOST);
+    let endpoints: Vec<String> = shape.names().iter().map(|name| shape::address(&simulation, name)).collect();
+    let given = || (shape.clone(), endpoints.clone(), records.clone());
+    for name in shape.names() {
+        let ((shape, endpoints, records), register) = (given(), |builder: GridBuilder| builder.pipeline(KIND, define));
+        simulation.machine(&name, move |life| {
+            peer::run_with(life, shape.clone(), endpoints.clone(), records.clone(), register)
+        });
+    }
+    if !shape.removals.is_empty() {
+        let (shape, endpoints, records) = given();
+        simulation.client("operator", move |life| movement::remove(life, endpoints, 0, shape, records));
+    }
+    let (_, seeds, own) = given();
+    simulation.client("caretaker", move |life| movement::remove_lost(life, seeds, own));
+    let (_, seeds, own) = given();
+    simulation.client("user", move |life| work(life, seed, seeds, own));
+    let ended = simulation.run_with(plan, Rc::new(GridInsight { records: records.clone(), spared: shape.leaving() }));
+    let unfinished = ended.err().map(|what| Violation { check: "all finish", what });
+    let found = [records.violations.take(), records.leaders.violations(), records.witnessed.violations()];
+    found.into_iter().flatten().chain(unfinished).collect()
+}
+
+async fn work(life: Life, seed: u64, endpoints: Vec<String>, records: Records) {
+    let run = Run { seed, client: connect(&life, &endpoints).await, records, followed: Cell::new(None) };
+    run.insist(async || run.client.create_map(MAPS[0], KeyCodec::Utf8, ValueCodec::I64, 0).await).await;
+    let entries = || (0..KEYS).map(|key| (format!("k{key}"), Value::i64(key.cast_signed() + 1)));
+    run.insist(async || run.client.put_many(MAPS[0], entries()).await).await;
+    futures::join!(run.operate(), futures::future::join_all((0..WRITERS).map(|writer| run.write(writer))));
+    tally::operations("followed writes", run.followed.get().unwrap_or(0));
+    let until = trace::now() + SETTLES_WITHIN;
+    while let Some(what) = run.insist(async || run.difference().await).await {
+        if trace::now() >= until {
+            run.records.violations.borrow_mut().push(Violation { check: CHECK, what });
+            break;
+        }
+        sleep(Duration::from_millis(500)).await;
+    }
+    *run.records.settled.borrow_mut() = true;
+}
+
+impl Run {
+    fn answer<T>(&self, answer: Result<T>) -> Option<T> {
+        count_answer(&answer);
+        match &answer {
+            // A member that has not started since it joined has not reported its version.
+            Err(error) if !is_unknown(error) && error.code != Code::ProtocolMismatch => {
+                check_error(error, &self.records)
+            }
+            _ => {}
+        }
+        answer.inspect_err(|error| crate::event!("user", "{error}")).ok()
+    }
+
+    async fn insist<T>(&self, mut ask: impl AsyncFnMut() -> Result<T>) -> T {
+        loop {
+            if let Some(answer) = self.answer(ask().await) {
+                return answer;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Launches each view, and pauses it for a while.
+    async fn operate(&self) {
+        let (mut dice, pipelines) = (Dice::new(self.seed, "views"), self.client.pipelines());
+        sleep((CALM_UNTIL + Duration::from_millis(dice.below(1_000))).saturating_sub(trace::now())).await;
+        for maps in MAPS.windows(2) {
+            let view = self.insist(async || pipelines.launch_as(maps[1], KIND, maps).await).await;
+            self.followed.set(self.followed.get().or(Some(0)));
+            sleep(Duration::from_millis(dice.below(600))).await;
+            self.insist(async || view.pause().await).await;
+            sleep(Duration::from_millis(dice.below(600))).await;
+            self.insist(async || view.resume().await).await;
+        }
+    }
+
+    async fn write(&self, writer: usize) {
+        let mut dice = Dice::new(self.seed, &format!("writer {writer}"));
+        while trace::now() < QUIET_FROM || self.followed.get() < Some(100) {
+            let (map, key) = (MAPS[0].to_owned(), format!("k{}", dice.below(2 * KEYS)).into());
+            let (condition, previous, value) =
+                (Condition::Always, false, Value::i64(dice.between(1, 999).cast_signed()));
+            let op = match dice.below(10) {
+                0..4 => Op::Put { map, key, value, condition, previous, ttl_ms: None },
+                4 => Op::Put { map, key, value, condition, previous, ttl_ms: Some(dice.between(1, 500)) },
+                5..7 => Op::Delete { map, key, condition, previous },
+                _ => Op::Increment { map, key: format!("c{}", dice.below(5)).into(), delta: 1 },
+            };
+            if self.answer(self.client.execute(op, CallOptions::default()).await).is_some() {
+                self.followed.set(self.followed.get().map(|count| count + 1));
+            }
+            sleep(Duration::from_millis(dice.below(40))).await;
+        }
+    }
+
+    async fn entries(&self, map: &str) -> Result<BTreeMap<String, i64>> {
+        let entries = self.client.scan(map, "").map_ok(|(key, entry)| {
+            let value = entry.value.data[..].try_into().map_or(i64::MIN, i64::from_le_bytes);
+            (String::from_utf8_lossy(&key).into_owned(), value)
+        });
+        entries.try_collect().await
+    }
+
+    async fn difference(&self) -> Result<Option<String>> {
+        for maps in MAPS.windows(2) {
+            let mut expected = BTreeMap::new();
+            for value in self.entries(maps[0]).await?.into_values() {
+                *expected.entry((value % GROUPS).to_string()).or_default() += value;
+            }
+            let found = self.entries(maps[1]).await?;
+            if found != expected {
+                return Ok(Some(format!("the view {} has {found:?} instead of {expected:?}", maps[1])));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,181 @@
+//! The rows of a map's journal: the changes that the pipelines which follow the map have not processed yet.
+//!
+//! A position is the number of bytes that the journal has taken. The formats belong to version 3.
+//!
+//! | Row | Key | Value |
+//! |---|---|---|
+//! | follower | 0xFFFF, 15, its id | 1, map, revision, position as varints, the pipeline's name |
+//! | head | 0xFFFF, 16, map | the position after the last change |
+//! | segment | slot 0, 17, map, the position after it (8) | 1, then each change's row and stored value, with lengths |
+//!
+//! Segments name a slot, whichever the partition has, because partition-wide rows never leave RAM.
+
+use crate::{ReplicaState, rows};
+use bytes::Bytes;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::MapId;
+use keystead_stream::engine::varint;
+
+const VERSION: u8 = 1;
+const FOLLOWERS: &[u8] = &[0xFF, 0xFF, 15];
+const HEADS: &[u8] = &[0xFF, 0xFF, 16];
+const SEGMENTS: &[u8] = &[0, 0, 17];
+
+/// What a follower may have left to process in one partition. Beyond it, writes to the map wait.
+pub fn backlog_limit(partitions: u32) -> u64 {
+    ((1 << 30) / u64::from(partitions.max(1))).max(64 << 20)
+}
+
+/// A source of a pipeline that follows a map.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Follower {
+    pub map: MapId,
+    /// Its part of the journal has exactly the changes after this revision.
+    pub since: u64,
+    /// It has processed the changes before this position.
+    pub position: u64,
+    pub pipeline: String,
+}
+
+/// What a commit does to a follower.
+#[derive(Clone, Debug)]
+pub enum Following {
+    /// The named pipeline follows this map from now on.
+    Join(MapId, String),
+    /// It has reached this position.
+    Advance(u64),
+    Leave,
+}
+
+/// A change of an entry.
+pub struct Change {
+    pub row: Bytes,
+    /// `None` for a removal.
+    pub value: Option<Bytes>,
+    /// The position after it.
+    pub end: u64,
+}
+
+fn damaged() -> Error {
+    Error::new(Code::CorruptRow, "a row of a map's journal cannot be decoded")
+}
+
+fn id_of(row: &[u8]) -> Result<u32> {
+    row.last_chunk().map(|id| u32::from_be_bytes(*id)).ok_or_else(damaged)
+}
+
+impl Follower {
+    pub(crate) fn row(id: u32) -> Bytes {
+        [FOLLOWERS, &id.to_be_bytes()].concat().into()
+    }
+
+    pub fn load(rows: &ReplicaState, id: u32) -> Result<Option<Self>> {
+        rows.get(&Self::row(id))?.map(|value| Self::decode(&value).ok_or_else(damaged)).transpose()
+    }
+
+    /// A partition's followers with their ids.
+    pub fn all(rows: &ReplicaState) -> Result<Vec<(u32, Self)>> {
+        let found = rows.scan(FOLLOWERS, None, usize::MAX)?;
+        found.iter().map(|(row, value)| Ok((id_of(row)?, Self::decode(value).ok_or_else(damaged)?))).collect()
+    }
+
+    /// The bytes that it has left to process.
+    pub fn backlog(&self, rows: &ReplicaState) -> Result<u64> {
+        Ok(head(rows, self.map)?.saturating_sub(self.position))
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut bytes = vec![VERSION];
+        [self.map.0.into(), self.since, self.position].into_iter().for_each(|number| varint::put(&mut bytes, number));
+        bytes.extend_from_slice(self.pipeline.as_bytes());
+        bytes.into()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let rest = &mut bytes.strip_prefix(&[VERSION])?;
+        let (map, since, position) = (varint::take(rest)?.try_into().ok()?, varint::take(rest)?, varint::take(rest)?);
+        Some(Follower { map: MapId(map), since, position, pipeline: String::from_utf8(rest.to_vec()).ok()? })
+    }
+}
+
+pub(crate) fn head_row(map: MapId) -> Bytes {
+    [HEADS, &map.0.to_be_bytes()].concat().into()
+}
+
+/// The position after a map's last applied change.
+pub fn head(rows: &ReplicaState, map: MapId) -> Result<u64> {
+    rows.get(&head_row(map))?.map_or(Some(0), |value| rows::decode_number(&value)).ok_or_else(damaged)
+}
+
+/// The maps that have a journal.
+pub fn maps(rows: &ReplicaState) -> Result<Vec<MapId>> {
+    rows.lengths(HEADS, None, usize::MAX).iter().map(|(row, _)| id_of(row).map(MapId)).collect()
+}
+
+fn segment_row(map: MapId, end: u64) -> Bytes {
+    [SEGMENTS, &map.0.to_be_bytes(), &end.to_be_bytes()].concat().into()
+}
+
+/// Adds a change to the content of a segment.
+pub(crate) fn put_change(content: &mut Vec<u8>, row: &[u8], value: Option<&Bytes>) {
+    varint::put_bytes(content, row);
+    varint::put_bytes(content, value.map_or(&[], |value| value));
+}
+
+/// The row and value of a segment.
+pub(crate) fn segment(map: MapId, end: u64, content: &[u8]) -> (Bytes, Bytes) {
+    (segment_row(map, end), [&[VERSION], content].concat().into())
+}
+
+/// The row and end of the first segment that ends after a position.
+pub(crate) fn segment_after(rows: &ReplicaState, map: MapId, position: u64) -> Option<(Bytes, u64)> {
+    let from = segment_row(map, position + 1);
+    let row = rows.first_from(&from)?;
+    let end = row.strip_prefix(&from[..from.len() - 8])?.try_into().ok().map(u64::from_be_bytes)?;
+    Some((row, end))
+}
+
+/// The changes from a position to the end of its segment; none at the head.
+pub fn read(rows: &ReplicaState, map: MapId, position: u64) -> Result<Vec<Change>> {
+    let Some((row, end)) = segment_after(rows, map, position) else { return Ok(Vec::new()) };
+    // Only another leader can have deleted it.
+    let gone = || Error::new(Code::NotReady, "a map's journal has been processed by another leader");
+    let value = rows.get(&row)?.filter(|value| value.len() as u64 > end - position).ok_or_else(gone)?;
+    decode(&value, position, end).ok_or_else(damaged)
+}
+
+fn decode(segment: &Bytes, position: u64, end: u64) -> Option<Vec<Change>> {
+    let (content, mut changes) = (segment.strip_prefix(&[VERSION])?, Vec::new());
+    let rest = &mut &content[content.len().checked_sub((end - position) as usize)?..];
+    while !rest.is_empty() {
+        let (row, value) = (segment.slice_ref(varint::take_bytes(rest)?), varint::take_bytes(rest)?);
+        let value = (!value.is_empty()).then(|| segment.slice_ref(value));
+        changes.push(Change { row, value, end: end - rest.len() as u64 });
+    }
+    Some(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rows_keep_their_bytes() {
+        let follower = Follower { map: MapId(7), since: 300, position: 5, pipeline: "p".to_owned() };
+        assert_eq!(Follower::row(9), &b"\xff\xff\x0f\0\0\0\x09"[..]);
+        assert_eq!(follower.encode(), &b"\x01\x07\xac\x02\x05p"[..]);
+        assert_eq!(Follower::decode(&follower.encode()), Some(follower));
+        assert_eq!(head_row(MapId(7)), &b"\xff\xff\x10\0\0\0\x07"[..]);
+        assert_eq!(rows::sequence_row(keystead_base::types::Slot(2), MapId(7), b"id"), &b"\0\x02\x0e\0\0\0\x07id"[..]);
+
+        let mut content = Vec::new();
+        put_change(&mut content, b"a", Some(&"v".into()));
+        put_change(&mut content, b"b", None);
+        let (row, value) = segment(MapId(7), 17, &content);
+        assert_eq!(row, &b"\0\0\x11\0\0\0\x07\0\0\0\0\0\0\0\x11"[..]);
+        assert_eq!(value, &b"\x01\x01a\x01v\x01b\0"[..]);
+
+        let from = |position| decode(&value, position, 17).map(|all| Vec::from_iter(all.iter().map(|it| it.end)));
+        assert_eq!([from(9), from(10), from(14)], [None, Some(vec![14, 17]), Some(vec![17])]);
+    }
+}

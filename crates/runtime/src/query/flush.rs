@@ -1,0 +1,183 @@
+//! Waits until pipelines have processed what was written to the maps that they follow.
+//!
+//! The nodes are drained in the graph's order. A receiver acknowledges records only with their effects committed, so
+//! when a node's senders are drained, its own output for those records has positions that can be waited for.
+
+use super::{Answer, Leader, Request, unexpected};
+use crate::control::find;
+use crate::runtime::Runtime;
+use futures::future::BoxFuture;
+use keystead_base::clock::{self, Instant};
+use keystead_base::error::{Code, Error, Result, Retry};
+use keystead_base::flow::Backoff;
+use keystead_meta::MetaView;
+use keystead_meta::pipelines::{PipelineRow, PipelineState};
+use keystead_partition::journal::{self, Follower};
+use keystead_stream::Timestamp;
+use keystead_stream::engine::Role;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A partition that is not drained answers after this time, and is asked again.
+const LONG_POLL: Duration = Duration::from_millis(250);
+const ASK_FOR: Duration = Duration::from_secs(1);
+/// The wait ends when no partition has made progress for this long.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// What a node must reach in one partition. The positions are fixed at first sight, so later writes add no waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Goal {
+    watermark: Timestamp,
+    /// The position in its map's journal.
+    input: Option<u64>,
+    /// The position of its output, once it has processed that input.
+    output: Option<u64>,
+    /// In an answer: the node's steps so far.
+    steps: u64,
+}
+
+impl Goal {
+    fn at(watermark: Timestamp) -> Self {
+        Goal { watermark, input: None, output: None, steps: 0 }
+    }
+}
+
+/// Adds a pipeline to `order`, behind those that write the maps which it follows.
+fn add_with_inputs<'a>(
+    view: &'a MetaView,
+    row: &'a PipelineRow,
+    seen: &mut BTreeSet<u64>,
+    order: &mut Vec<&'a PipelineRow>,
+) {
+    if row.followed_maps().next().is_some() && seen.insert(row.launch) {
+        for other in view.extensions.pipelines.all().map(|each| &each.row) {
+            if other.written_maps().any(|written| row.followed_maps().any(|followed| followed == written)) {
+                add_with_inputs(view, other, seen, order);
+            }
+        }
+        order.push(row);
+    }
+}
+
+impl Runtime {
+    /// Waits until the maps that a pipeline writes reflect all writes that preceded the call; without a name, those of
+    /// all pipelines. Returns why some do not: their pipelines are paused or have failed.
+    pub fn flush<'a>(&'a self, name: Option<&'a str>) -> BoxFuture<'a, Result<Vec<(String, Error)>>> {
+        Box::pin(async move {
+            self.env.cluster.refresh().await?;
+            let (view, mut seen, mut order) = (self.env.cluster.view(), BTreeSet::new(), Vec::new());
+            name.map(|name| find(&view, name)).transpose()?;
+            for row in view.extensions.pipelines.all().map(|each| &each.row) {
+                if name.map_or(row.written_maps().next().is_some(), |name| name == row.name) {
+                    add_with_inputs(&view, row, &mut seen, &mut order);
+                }
+            }
+            let mut stopped = Vec::new();
+            for row in order {
+                if let Err(error) = self.flush_one(row).await {
+                    stopped.push((row.name.clone(), self.check_running(row).err().ok_or(error)?));
+                }
+            }
+            Ok(stopped)
+        })
+    }
+
+    /// Waits until every partition keeps a journal for a new pipeline.
+    pub(crate) async fn wait_until_following(&self, row: &PipelineRow) -> Result<()> {
+        let Some(node) = row.graph.nodes.iter().position(|node| matches!(node.role, Role::Follow(_))) else {
+            return Ok(());
+        };
+        let joined = self.drain_node(row, node, Goal { output: Some(0), ..Goal::at(Timestamp::MIN) }).await;
+        self.check_running(row).map_or(Ok(()), |()| joined.map(drop))
+    }
+
+    fn check_running(&self, row: &PipelineRow) -> Result<()> {
+        let view = self.env.cluster.view();
+        match &find(&view, &row.name)?.row {
+            PipelineRow { state: PipelineState::Running, .. } => Ok(()),
+            PipelineRow { error: Some(error), .. } => Err(error.clone()),
+            PipelineRow { name, state, .. } => {
+                Err(Error::new(Code::ConditionFailed, format!("pipeline {name:?} is {}", state.name()))
+                    .remedy(format!("run `keystead pipeline resume {name}`")))
+            }
+        }
+    }
+
+    async fn flush_one(&self, row: &PipelineRow) -> Result<()> {
+        // The output watermarks of the nodes that depend on a map.
+        let (graph, mut reached) = (&row.graph, BTreeMap::<usize, Timestamp>::new());
+        for (node, each) in graph.nodes.iter().enumerate() {
+            let inputs: Vec<_> = graph.inputs(node).map(|edge| reached.get(&graph.edges[edge].from).copied()).collect();
+            let watermark = match each.role {
+                Role::Follow(_) => match self.drain_node(row, node, Goal::at(Timestamp::MIN)).await? {
+                    (least, most) if least < most => self.drain_node(row, node, Goal::at(most)).await?.0,
+                    (least, _) => least,
+                },
+                Role::Operator if inputs.iter().any(Option::is_some) => {
+                    let input = inputs.into_iter().min().flatten().unwrap_or(Timestamp::MIN);
+                    self.drain_node(row, node, Goal::at(input)).await?.0
+                }
+                _ => continue,
+            };
+            reached.insert(node, watermark);
+        }
+        Ok(())
+    }
+
+    /// Returns the lowest and highest output watermark of the node's partitions.
+    async fn drain_node(&self, row: &PipelineRow, node: usize, goal: Goal) -> Result<(Timestamp, Timestamp)> {
+        let mut open: Vec<(u32, Goal)> = (0..self.env.cluster.view().partitions()).map(|at| (at, goal)).collect();
+        let (mut least, mut most, mut progressed) = (Timestamp::MAX, Timestamp::MIN, Instant::now());
+        while !open.is_empty() {
+            self.check_running(row)?;
+            if progressed.elapsed() >= PATIENCE {
+                let what = format!("pipeline {:?} has made no progress for {} s", row.name, PATIENCE.as_secs());
+                let remedy = format!("`keystead pipeline show {}` says what it waits for", row.name);
+                return Err(Error::new(Code::DeadlineExceeded, what).remedy(remedy));
+            }
+            let requests = open.iter().map(|(at, goal)| (*at, Request::Drain { node, goal: *goal })).collect();
+            let mut left = Vec::new();
+            for (asked, answer) in open.iter().zip(self.ask(row, requests, Instant::now() + ASK_FOR).await) {
+                match answer {
+                    Ok(Answer::Drained(watermark)) => (least, most) = (least.min(watermark), most.max(watermark)),
+                    Ok(Answer::Draining(goal)) => left.push((asked.0, goal)),
+                    Err(error) if error.code.retry() != Retry::Never => left.push(*asked),
+                    other => return Err(other.err().unwrap_or_else(unexpected)),
+                }
+            }
+            if std::mem::replace(&mut open, left) != open {
+                progressed = Instant::now();
+            }
+        }
+        Ok((least, most))
+    }
+}
+
+impl Leader<'_> {
+    pub(super) async fn drain(&self, node: usize, mut goal: Goal) -> Result<Answer> {
+        self.port.confirm().await?;
+        let (until, rows) = (Instant::now() + LONG_POLL, &self.port.rows);
+        let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(10));
+        while Instant::now() < until {
+            if let Some(endpoint) = self.endpoint().filter(|endpoint| endpoint.port.run == self.port.run) {
+                if goal.input.is_none() {
+                    let follower = Follower::load(rows, self.layout.id(node))?;
+                    goal.input = Some(follower.map_or(Ok(0), |follower| journal::head(rows, follower.map))?);
+                }
+                let shared = endpoint.shared();
+                let sender = shared.senders.get(&(node, self.partition));
+                let (settled, (outgoing, _)) = shared.settled.get(&node).zip(sender).ok_or_else(unexpected)?;
+                goal.steps = settled.steps;
+                if settled.watermark >= Some(goal.watermark) && Some(settled.input) >= goal.input {
+                    goal.output.get_or_insert(settled.output);
+                }
+                if goal.output.is_some_and(|position| outgoing.has_delivered(position)) {
+                    return Ok(Answer::Drained(outgoing.watermark));
+                }
+            }
+            clock::sleep(backoff.next_delay()).await;
+        }
+        Ok(Answer::Draining(goal))
+    }
+}

@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 /// The timeout of one attempt at a call.
 pub(super) const ATTEMPT: Duration = Duration::from_secs(10);
 /// A call that fails for a passing reason is repeated for this long.
-const RETRY_FOR: Duration = Duration::from_secs(30);
+pub(super) const RETRY_FOR: Duration = Duration::from_secs(30);
 /// A subscription without output is checked for its pipeline's failure this often.
 const POLL_WAIT: Duration = Duration::from_millis(250);
 
@@ -39,7 +39,7 @@ fn stopped() -> Error {
 }
 
 /// Turns "there is none" into success.
-fn unless_absent<T>(result: Result<T>) -> Result<()> {
+pub(super) fn unless_absent<T>(result: Result<T>) -> Result<()> {
     result
         .map(drop)
         .or_else(|error| if matches!(error.code, Code::NoSuchJob | Code::NoSuchMap) { Ok(()) } else { Err(error) })
@@ -57,6 +57,20 @@ fn has_finished(node: &Node, name: &str) -> Result<bool> {
         }
         (Some(error), _) => Err(error.clone()),
         (None, state) => Ok(state == PipelineState::Finished),
+    }
+}
+
+/// Makes a change that needs a format version.
+pub(super) async fn change_metadata(node: &Node, plan: keystead_runtime::PlanChange<'_>) -> Result<()> {
+    /// A member that has just started needs a moment to report its version.
+    const REPORT_WAIT: Duration = Duration::from_secs(3);
+    let until = Instant::now() + REPORT_WAIT;
+    loop {
+        match node.meta_store.change(|view| Ok(((), plan(view)?))).await {
+            Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {}
+            changed => return changed.map_err(|error| node.router.for_clients(error)),
+        }
+        clock::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -78,7 +92,10 @@ impl PeerHost {
     }
 
     /// Runs a call on the caller's thread, but so that its tasks, timers and sockets belong to the peer's runtime.
-    async fn once<T, F: Future<Output = Result<T>>>(&self, call: impl FnOnce(Arc<Node>) -> F) -> session::Result<T> {
+    pub(super) async fn once<T, F: Future<Output = Result<T>>>(
+        &self,
+        call: impl FnOnce(Arc<Node>) -> F,
+    ) -> session::Result<T> {
         let node = self.node().map_err(of_statement)?;
         let stopping = node.stopping();
         let mut work = Box::pin(stopping.run_until_cancelled(call(node)));
@@ -90,7 +107,10 @@ impl PeerHost {
     }
 
     /// As [`PeerHost::once`] for an idempotent call, which is repeated through a failover.
-    async fn call<T, F: Future<Output = Result<T>>>(&self, call: impl Fn(Arc<Node>) -> F) -> session::Result<T> {
+    pub(super) async fn call<T, F: Future<Output = Result<T>>>(
+        &self,
+        call: impl Fn(Arc<Node>) -> F,
+    ) -> session::Result<T> {
         self.once(|node| async move {
             let until = Instant::now() + RETRY_FOR;
             let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
@@ -133,19 +153,12 @@ impl Host for PeerHost {
     }
 
     async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> session::Result<()> {
-        /// A member that has just started needs a moment to report its version.
-        const REPORT_WAIT: Duration = Duration::from_secs(3);
-        self.call(|node| async move {
-            let until = Instant::now() + REPORT_WAIT;
-            loop {
-                match node.meta_store.change(|view| Ok(((), catalog::replace(view, name, old, new)?))).await {
-                    Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {}
-                    changed => return changed.map_err(|error| node.router.for_clients(error)),
-                }
-                clock::sleep(Duration::from_millis(20)).await;
-            }
-        })
-        .await
+        self.call(|node| async move { change_metadata(&node, &|view| catalog::replace(view, name, old, new)).await })
+            .await
+    }
+
+    fn store(&self) -> Option<&dyn session::Store> {
+        Some(self)
     }
 
     async fn launch(&self, name: &str, arguments: serde_json::Value) -> session::Result<()> {

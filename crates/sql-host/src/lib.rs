@@ -12,6 +12,7 @@ mod leases;
 mod login;
 pub mod service;
 pub mod step;
+mod store;
 mod system;
 
 pub(crate) use caller::sql_caller;

@@ -12,3 +12,12 @@ pub fn sql_warnings(start: &v1::SqlStart) -> Vec<String> {
     let session = start.session.as_deref().and_then(|json| serde_json::from_str::<Session>(json).ok());
     session.map(|session| session.warnings).unwrap_or_default()
 }
+
+/// The rows that a statement has written, which travel likewise.
+pub fn sql_row_count(start: &v1::SqlStart) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct Session {
+        row_count: u64,
+    }
+    Some(serde_json::from_str::<Session>(start.session.as_deref()?).ok()?.row_count)
+}

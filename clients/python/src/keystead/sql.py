@@ -130,6 +130,7 @@ class SqlResult:
         columns: Empty if the statement has no result.
         job: The name of the pipeline that the statement left running, if any.
         warnings: What the user should know about the result, such as that a view is no longer updated.
+        row_count: The rows that an `INSERT`, `UPDATE` or `DELETE` has written; `None` for a job.
         is_updating: Whether rows can be retracted; see `Row.change`.
         is_bounded: Whether the result ends.
         has_ended: Whether all rows have arrived.
@@ -142,7 +143,9 @@ class SqlResult:
         self.tag: str = start.tag
         self.columns: list[Column] = [Column(column.name, column.type) for column in start.columns]
         self.job: str | None = start.job if start.HasField("job") else None
-        self.warnings: list[str] = json.loads(start.session or "{}").get("warnings", [])
+        session = json.loads(start.session or "{}")
+        self.warnings: list[str] = session.get("warnings", [])
+        self.row_count: int | None = session.get("row_count")
         self.is_updating: bool = start.updating
         self.is_bounded: bool = start.bounded
         self.has_ended: bool = False

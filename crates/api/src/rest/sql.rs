@@ -42,6 +42,8 @@ enum Line {
         last: bool,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         warnings: Vec<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        row_count: Option<u64>,
     },
     Rows {
         rows: Vec<Row>,
@@ -81,10 +83,10 @@ impl Line {
     fn of(reply: Option<v1::SqlReply>, as_text: bool) -> Self {
         match reply.map(|reply| reply.part) {
             Some(Some(Part::Start(start))) => {
-                let warnings = wire::sql_warnings(&start);
+                let (warnings, row_count) = (wire::sql_warnings(&start), wire::sql_row_count(&start));
                 let v1::SqlStart { tag, columns, updating, bounded, job, session, last } = start;
                 let columns = columns.iter().map(|each| json!({ "name": each.name, "type": each.r#type })).collect();
-                Line::Start { tag, columns, updating, bounded, job, session, last, warnings }
+                Line::Start { tag, columns, updating, bounded, job, session, last, warnings, row_count }
             }
             Some(Some(Part::Rows(rows))) => match rows.rows.iter().map(|row| Row::new(row, as_text)).collect() {
                 Ok(rows) => Line::Rows { rows },

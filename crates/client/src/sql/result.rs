@@ -27,6 +27,7 @@ pub struct SqlResult {
     start: v1::SqlStart,
     columns: Arc<[SqlColumn]>,
     warnings: Vec<String>,
+    row_count: Option<u64>,
     has_ended: bool,
 }
 
@@ -55,12 +56,13 @@ impl SqlResult {
         let mut replies = replies.into();
         let Some(Part::Start(mut start)) = next_part(&mut replies).await? else { return Ok(None) };
         let warnings = keystead_wire::sql_warnings(&start);
+        let row_count = keystead_wire::sql_row_count(&start);
         if let Some(state) = start.session.take() {
             *session.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
         }
         let columns =
             start.columns.drain(..).map(|column| SqlColumn { name: column.name, ty: column.r#type }).collect();
-        Ok(Some(SqlResult { session, replies, start, columns, warnings, has_ended: false }))
+        Ok(Some(SqlResult { session, replies, start, columns, warnings, row_count, has_ended: false }))
     }
 
     /// The kind of statement, such as `SELECT` or `CREATE TABLE`.
@@ -86,6 +88,11 @@ impl SqlResult {
     /// The pipeline that the statement launched and left running.
     pub fn job(&self) -> Option<&str> {
         self.start.job.as_deref()
+    }
+
+    /// The rows that an `INSERT`, `UPDATE` or `DELETE` has written; `None` for a job.
+    pub fn row_count(&self) -> Option<u64> {
+        self.row_count
     }
 
     /// What the user should know about the result, such as that a view is no longer updated.

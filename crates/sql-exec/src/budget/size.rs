@@ -17,6 +17,11 @@ pub(crate) fn of_value(value: &Value) -> usize {
     }
 }
 
+/// The memory of a row.
+pub fn of_row(row: &[Value]) -> usize {
+    size_of_val(row) + row.iter().map(of_value).sum::<usize>()
+}
+
 fn of_list(parts: &[Value]) -> usize {
     let mut bytes = size_of_val(parts);
     for part in parts {

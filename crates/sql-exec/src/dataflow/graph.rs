@@ -1,6 +1,7 @@
 //! Lays out the nodes and edges of a plan's pipeline.
 
 use super::collect::RESULT;
+use super::follow;
 use super::keys;
 use super::source::{self, Program, Timing};
 use super::stage::{self, Inputs};
@@ -13,6 +14,7 @@ use crate::functions::Functions;
 use crate::operators::{self, Built};
 use crate::plan::{EXTENDED_FORMAT, FORMAT, Op, Plan, Scan};
 use crate::tables;
+use crate::tables::managed;
 use keystead_stream::engine::{self, Code, Dataflow, Graph, Role, Routing, StateSpec};
 use keystead_stream::{Error, ErrorKind, KeyFormat, Result};
 use std::collections::BTreeMap;
@@ -101,6 +103,7 @@ fn stage_name(op: &Op) -> (&'static str, &'static str) {
         Op::Over(_) => ("over", "over aggregation"),
         Op::Rank(_) => ("rank", "top-N or deduplication"),
         Op::SortByTime(_) => ("sort", "order by time"),
+        Op::Deadlines(_) => ("clock", "comparisons with the clock"),
         Op::Join(_) => ("join", "join"),
         Op::LookupJoin(_) => ("lookup", "lookup join"),
         Op::Match(_) => ("match", "pattern matching"),
@@ -172,6 +175,10 @@ impl Builder<'_> {
             let first = self.code.len();
             let place = match (&node.op, stages.remove(&index)) {
                 (_, Some((built, keys))) => self.add_stage(index, built, keys),
+                (Op::Scan(scan), _) if managed::is_map(&scan.table) => {
+                    from_stage[index] = false;
+                    self.add_follower(scan)?
+                }
                 (Op::Scan(_) | Op::Values(_), _) => {
                     from_stage[index] = !is_replayable[index];
                     self.add_source(&node.op, is_replayable[index])?
@@ -210,13 +217,24 @@ impl Builder<'_> {
         Ok(stages)
     }
 
+    fn scan_uid(&self, scan: &Scan) -> String {
+        let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '_' };
+        let name: String = scan.table.name.chars().map(plain).take(UID_NAME_BYTES).collect();
+        self.uid(&format!("scan-{name}"), true)
+    }
+
+    /// It commits its output, so volatile functions behind it need no stage.
+    fn add_follower(&mut self, scan: &Scan) -> Result<Place> {
+        let follow = follow::spec(scan)?;
+        let (label, state) = (format!("changes of map {:?}", follow.map), follow.state());
+        let at = self.add(self.scan_uid(scan), &label, Role::Follow(follow), Code::BuiltIn);
+        self.graph.nodes[at].states.push(state);
+        Ok(Place::Source { at, table: None, stage: None })
+    }
+
     fn add_source(&mut self, op: &Op, is_replayable: bool) -> Result<Place> {
         let (uid, table) = match op {
-            Op::Scan(scan) => {
-                let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '_' };
-                let name: String = scan.table.name.chars().map(plain).take(UID_NAME_BYTES).collect();
-                (self.uid(&format!("scan-{name}"), true), Some(tables::source(scan)?))
-            }
+            Op::Scan(scan) => (self.scan_uid(scan), Some(tables::source(scan)?)),
             _ => (self.uid("values", false), None),
         };
         let (label, splits, idle_after_ms) = table
@@ -296,6 +314,7 @@ impl Builder<'_> {
                     }
                     self.code[at] = match (&node.op, table) {
                         (Op::Scan(scan), Some(table)) => source::scan(table, self.program(scan, &node.columns, steps)?),
+                        (Op::Scan(scan), None) => follow::code(scan, self.program(scan, &node.columns, steps)?)?,
                         (Op::Values(rows), _) => {
                             let rows = rows.iter().map(|row| self.projection(row, &[], &node.columns));
                             source::values(rows.collect::<Result<_>>()?, steps)

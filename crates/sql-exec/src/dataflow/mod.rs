@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod bench;
 mod collect;
+mod follow;
 mod graph;
 mod keys;
 pub(crate) mod replay;

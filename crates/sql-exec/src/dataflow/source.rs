@@ -88,7 +88,7 @@ impl Program {
     }
 
     /// Computes the output row of one side of a change.
-    fn compute(&mut self, row: &[Value], side: usize, out: &Output) -> Result<Times> {
+    pub(super) fn compute(&mut self, row: &[Value], side: usize, out: &Output) -> Result<Times> {
         self.calc.compute(row, side, &mut Held::default())?;
         let Some(Timing { column: (column, name), watermark, .. }) = &self.timing else {
             return Ok((Timestamp::MIN, None));
@@ -103,7 +103,7 @@ impl Program {
         }
     }
 
-    fn is_on_clock(&self) -> bool {
+    pub(super) fn is_on_clock(&self) -> bool {
         self.timing.as_ref().is_some_and(|timing| timing.is_clock)
     }
 }

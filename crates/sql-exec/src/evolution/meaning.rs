@@ -190,6 +190,18 @@ impl<'a> Meaning<'a> {
                 let text = format!("ORDER BY time{}", clause("then", &self.terms.list(&parts, ", ")));
                 Parameters { parts, uses_time: true, ..plain("sort", text) }
             }
+            Op::Deadlines(deadlines) => {
+                let passed = deadlines.iter().map(|it| {
+                    let text =
+                        format!("NOW() >= {} + {} ms", self.terms.text(input[it.column]), it.offset_micros / 1_000);
+                    self.terms.named(format!("deadline {}", it.offset_micros), [input[it.column]], text)
+                });
+                let parts: Vec<Id> = passed.collect();
+                definition.keys = self.pick(&crate::operators::deadlines::keys(deadlines, self.node));
+                definition.columns.extend(&parts);
+                let text = format!("the wait for {}", self.terms.list(&parts, " and "));
+                Parameters { parts, ..plain("deadlines", text) }
+            }
             Op::Join(join) => self.join(join, definition),
             Op::LookupJoin(join) => self.lookup(join, definition),
             Op::Match(spec) => self.pattern(spec, definition),

@@ -2,6 +2,7 @@
 
 mod calls;
 pub(crate) mod convert;
+pub(crate) mod deadlines;
 mod group;
 mod input;
 mod join;
@@ -137,6 +138,7 @@ fn try_build(plan: &Plan, at: usize, functions: &Functions) -> Result<Option<Bui
         Op::Over(over) => over::build(over, &input()?, functions),
         Op::Rank(rank) => rank::build(rank, &input()?, node.unique_key.as_deref()),
         Op::SortByTime(order) => sort::build(order, &input()?),
+        Op::Deadlines(list) => Ok(deadlines::build(list, node)),
         Op::Join(_) => join::build(plan, at, functions),
         Op::Match(_) => pattern::build(plan, at, functions),
         Op::Normalize(_) => crate::tables::normalize(plan, at),

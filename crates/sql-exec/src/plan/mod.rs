@@ -92,4 +92,23 @@ pub enum Op {
     Insert(Table),
     /// Sends the changes to the client, through a subscription.
     Collect,
+    /// Appends for each deadline whether the clock has reached it, and updates the row when that changes.
+    Deadlines(Vec<Deadline>),
+}
+
+/// A moment that a row gives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Deadline {
+    /// A `TIMESTAMP`.
+    pub column: usize,
+    /// What is added to it.
+    pub offset_micros: i64,
+}
+
+impl Deadline {
+    /// A column's time plus an offset.
+    pub fn new(column: usize, offset_micros: i64) -> Self {
+        Deadline { column, offset_micros }
+    }
 }

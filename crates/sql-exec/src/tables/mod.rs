@@ -7,6 +7,8 @@ pub mod changelog;
 mod connectors;
 mod formats;
 mod lookup;
+#[doc(hidden)]
+pub mod managed;
 mod normalize;
 mod options;
 mod sink;
@@ -24,6 +26,8 @@ pub use connectors::values::values;
 pub use formats::json::read_json;
 pub(crate) use lookup::lookup;
 pub(crate) use normalize::normalize;
+#[doc(hidden)]
+pub use {formats::scalar::parse as parse_scalar, sink::Encode as RowEncoder};
 #[allow(unused_imports, reason = "callers need not name every type")]
 pub(crate) use {
     lookup::KeyWriter,

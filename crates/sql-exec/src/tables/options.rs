@@ -138,7 +138,7 @@ pub(super) fn printable(text: &str) -> String {
 
 /// An option's value without secrets.
 pub(super) fn redact(name: &str, value: &str) -> String {
-    if is_secret(name) {
+    if is_secret(name) && !name.starts_with(super::managed::DEFAULT) {
         return HIDDEN.to_owned();
     } else if name == "path" && value.contains(['?', '@']) && !value.starts_with("file:") {
         return keystead_connectors::store::redact(value);

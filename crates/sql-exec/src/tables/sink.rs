@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(crate) type Emit =
     Arc<dyn Fn(&mut Output, usize, Timestamp, Option<&[Value]>, Option<&[Value]>) -> Result<()> + Send + Sync>;
 /// Appends the bytes of a row, or of its key.
-pub(super) type Encode = Box<dyn Fn(&[Value], &mut Vec<u8>) -> Result<()> + Send + Sync>;
+pub type Encode = Box<dyn Fn(&[Value], &mut Vec<u8>) -> Result<()> + Send + Sync>;
 
 /// What `dataflow` needs to end in a table.
 pub(crate) struct Sink {

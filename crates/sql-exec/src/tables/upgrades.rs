@@ -34,7 +34,12 @@ pub fn add_array_option(table: &mut Table) {
 /// The oldest format whose peers give these nodes their meaning.
 pub fn format(nodes: &[Node]) -> u32 {
     let reads_arrays = scanned(nodes).filter_map(array_option).any(|(_, value)| value == Some(true));
-    if reads_arrays || writers::all(nodes).any(|writer| writer.id.is_some()) { EXTENDED_FORMAT } else { FORMAT }
+    let has_deadlines = nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)));
+    if reads_arrays || has_deadlines || writers::all(nodes).any(|writer| writer.id.is_some()) {
+        EXTENDED_FORMAT
+    } else {
+        FORMAT
+    }
 }
 
 /// What a plan does differently because it lacks these options.

@@ -15,7 +15,7 @@ const SAMPLE_ENTRIES: usize = 1_000;
 const SAMPLE_BYTES: usize = 4 << 20;
 
 /// A table that reads a source whose values have this codec.
-pub(super) async fn table(host: &Guard, source: &Source, codec: MapCodec) -> Result<Table> {
+pub(crate) async fn table(host: &Guard, source: &Source, codec: MapCodec) -> Result<Table> {
     let (mut sample, mut bytes, mut cursor) = (Vec::new(), 0, None);
     let key_format = loop {
         let page = host.scan(source, cursor, SAMPLE_ENTRIES - sample.len()).await?;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 const MAX_KEYS: usize = 1_000;
 
 /// The encoded keys of all rows that can pass the filters, if the filters name them.
-pub(super) fn allowed(table: &Table, filters: &[Expr]) -> Option<BTreeSet<Vec<u8>>> {
+pub(crate) fn allowed(table: &Table, filters: &[Expr]) -> Option<BTreeSet<Vec<u8>>> {
     let mut keys = vec![Vec::new()];
     for at in &table.primary_key {
         let ty = &table.columns.get(*at)?.ty;

@@ -3,8 +3,8 @@
 //! The peer that was asked plans and finishes the query. The leader of each partition decodes and filters its entries
 //! and computes partial aggregates, in [`Step`]s.
 
-mod infer;
-mod keys;
+pub(crate) mod infer;
+pub(crate) mod keys;
 mod memory;
 mod names;
 mod ordering;

@@ -105,6 +105,9 @@ fn operator(node: &Node, mut names: Names, left: usize) -> String {
             let name = if rank.window.is_some() { "WindowRank" } else { "Rank" };
             format!("{name} {order} by ({})", names.columns(&rank.keys))
         }
+        Op::Deadlines(deadlines) => {
+            format!("Deadlines of ({})", list(deadlines.iter().map(|it| names.column(it.column))))
+        }
         Op::SortByTime(keys) => format!("SortByTime then ({})", names.order(keys)),
         Op::Join(join) => joined(join, &names, left),
         Op::LookupJoin(join) => {

@@ -10,6 +10,7 @@ use crate::data::{Column, SqlType, Value};
 use crate::expr::Expr;
 use crate::plan::Op;
 use crate::syntax::{Insert, invalid, refuse};
+use crate::tables::managed;
 use crate::tables::{self, Table};
 use keystead_stream::Result;
 
@@ -21,6 +22,11 @@ pub(super) fn lower(
 ) -> Result<()> {
     let name = &insert.table;
     let table = match resolver.catalog.find(name)? {
+        // Its rows would arrive in many partitions, in no common order.
+        Entry::Table(entry) if managed::is_append_only(&entry.table) && entry.watermark.is_some() => Err(refuse(
+            format!("a job cannot write `{}`, which is append-only and has a watermark", name.text),
+            "read the job's input in the views, or load the rows with COPY",
+        )),
         Entry::Table(entry) => with_options(&entry.table, &insert.options),
         other => Err(invalid(format!("`{}` is a {}, which takes no INSERT", name.text, other.kind()))),
     };
@@ -28,6 +34,12 @@ pub(super) fn lower(
     let (rows, given) = resolver.lower(&insert.query, graph, parameters)?;
     check_target(&table, graph.is_updating(rows)).map_err(|error| error.at(name.location()))?;
     let columns: Vec<Column> = table.written().into_iter().map(|index| table.columns[index].clone()).collect();
+    let is_omitted =
+        |column: &&Column| !insert.columns.is_empty() && insert.columns.iter().all(|it| it.text != column.name);
+    if let Some(column) = columns.iter().filter(is_omitted).find(|it| managed::default_of(&table, &it.name).is_some()) {
+        let cause = format!("a job does not compute the default of the column `{}`", column.name);
+        return Err(refuse(cause, "select a value for it").at(name.location()));
+    }
     let projection = assign(insert, &given, &columns)?;
     let rows = graph.project(rows, None, projection);
     graph.add_sink(Op::Insert(table), rows, columns);

@@ -33,6 +33,7 @@ mod subqueries;
 #[cfg(test)]
 mod tests;
 mod using;
+pub(crate) mod writes;
 
 pub(crate) use errors::carry;
 pub use errors::explain_error;
@@ -80,6 +81,7 @@ pub fn plan(
         let mut resolver = Resolver::new(&environment, catalog, &no_tables);
         let mut graph = Graph::new(functions);
         graph.frames.clone_from(&settings.frames);
+        graph.follows_clock = settings.follows_clock;
         let first = match statement {
             Statement::Query(query) => collect(query, &[], &mut resolver, &mut graph, parameters)?,
             Statement::Create(Create { definition: Definition::MaterializedView { columns, query }, .. }) => {

@@ -53,6 +53,8 @@ pub struct Settings {
     pub(crate) writers: Writers,
     /// Whether queries are planned as in 0.1.1, wrong results included.
     pub(crate) has_first_rules: bool,
+    /// Whether comparisons with `NOW()` change as time passes.
+    pub(crate) follows_clock: bool,
 }
 
 impl Settings {
@@ -83,6 +85,11 @@ impl Settings {
         }
     }
 
+    /// Whether an `INSERT` reads the grid once.
+    pub(crate) fn is_batch(&self) -> bool {
+        self.written.get(MODE).is_some_and(|mode| mode == "batch")
+    }
+
     /// Changes a setting.
     pub fn set(&mut self, key: &str, value: &str) -> Result<()> {
         let bad = |remedy: &str| refuse(format!("'{value}' is not a valid value of '{key}'"), remedy);
@@ -111,8 +118,10 @@ impl Settings {
             NAME => self.name = Some(value.to_owned()).filter(|name| !name.is_empty()),
             TIME_ZONE if ["UTC", "GMT", "Etc/UTC", "Z"].contains(&value) => {}
             TIME_ZONE => return Err(bad("the only time zone is 'UTC'")),
-            MODE if value.eq_ignore_ascii_case("streaming") => {}
-            MODE => return Err(bad("the only mode is 'streaming'; use --final for the result of a bounded input")),
+            MODE if ["streaming", "batch"].contains(&&*value.to_lowercase()) => {
+                self.written.insert(MODE, value.to_lowercase());
+            }
+            MODE => return Err(bad("use 'streaming' or 'batch'")),
             _ if IGNORED.iter().any(|prefix| key.starts_with(prefix)) => {}
             _ => {
                 return Err(unknown(
@@ -159,7 +168,7 @@ impl Settings {
     pub fn list(&self) -> Vec<(String, String)> {
         let written = |key, default: &'static str| self.written.get(key).map_or(default, String::as_str);
         let settings = [
-            (MODE, "streaming"),
+            (MODE, written(MODE, "streaming")),
             (NAME, self.name.as_deref().unwrap_or_default()),
             (ON_ERROR, written(ON_ERROR, "stop")),
             (CDC_DUPLICATES, written(CDC_DUPLICATES, "true")),

@@ -103,6 +103,7 @@ pub(super) fn of_plan(plan: &Plan, is_stored: impl Fn(&Table) -> bool) -> Result
             | Op::Over(_)
             | Op::Rank(_)
             | Op::SortByTime(_)
+            | Op::Deadlines(_)
             | Op::Join(_)
             | Op::Match(_)
             | Op::Collect => continue,

@@ -84,7 +84,7 @@ pub struct Start {
     pub is_bounded: bool,
     /// The pipeline that the statement launched and left running.
     pub job: Option<String>,
-    /// The session after the statement, if the statement changed it or has warnings, which are its member `warnings`.
+    /// The session after the statement, if the statement changed it, or has `warnings` or a `row_count`, which are members of it.
     pub session: Option<String>,
     /// Whether it is the script's last statement.
     pub is_last: bool,
@@ -204,8 +204,8 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
             is_updating: outcome.rows.as_ref().is_some_and(|rows| rows.is_updating),
             is_bounded: outcome.rows.as_ref().is_none_or(|rows| rows.is_bounded),
             job: outcome.job,
-            session: (session.state != known || !outcome.warnings.is_empty())
-                .then(|| session.state.encode_with(&outcome.warnings))
+            session: (session.state != known || !outcome.warnings.is_empty() || outcome.count.is_some())
+                .then(|| session.state.encode_with(&outcome.warnings, outcome.count))
                 .transpose()?,
             is_last: at + 1 == statements.len(),
         };

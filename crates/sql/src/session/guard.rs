@@ -2,12 +2,13 @@
 
 use super::access::{self, Caller, Need, Resource, Role};
 use super::restore::Savepoint;
-use super::{Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Result, Source, job};
+use super::{Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Result, Source, Store, job};
 use crate::data::{Column, Row, Value};
 use crate::dataflow::RESULT;
 use crate::plan::Plan;
+use crate::syntax::Statement;
 use crate::syntax::on_large_stack;
-use crate::tables::Table;
+use crate::tables::{MapFormat, Table, managed};
 use bytes::Bytes;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::savepoint::Metadata;
@@ -147,7 +148,13 @@ impl Guard {
     }
 
     /// Launches a job, with empty state or from a savepoint.
-    pub(super) async fn launch(&self, name: &str, plan: &Permitted, savepoint: Option<&Savepoint>) -> Result<()> {
+    pub(super) async fn launch(
+        &self,
+        name: &str,
+        statement: &Statement,
+        plan: &Permitted,
+        savepoint: Option<&Savepoint>,
+    ) -> Result<()> {
         self.check_all(&plan.needs)?;
         self.check(Role::Admin, &pipeline(name))?;
         let mut arguments = job::arguments(plan, None)?;
@@ -158,6 +165,13 @@ impl Guard {
         };
         if is_corrected {
             arguments[job::CORRECTED] = true.into();
+        }
+        let text = match self.host.job_arguments(name) {
+            Some(launched) => launched.get(job::STATEMENT).cloned(),
+            None => job::text_of(statement).filter(|_| !self.has_older_peers()).map(Into::into),
+        };
+        if let Some(text) = text {
+            arguments[job::STATEMENT] = text;
         }
         let (action, launch) = match savepoint {
             Some(Savepoint { path, may_drop, options, job, .. }) => {
@@ -219,6 +233,33 @@ impl Guard {
         Ok(maps)
     }
 
+    fn any_store(&self) -> Result<&dyn Store> {
+        self.host.store().ok_or_else(|| Error::invalid("this host has no tables of the grid", "name a connector"))
+    }
+
+    /// The store, for calls about this map that need no more than this role.
+    pub(super) fn store(&self, role: Role, map: &str) -> Result<&dyn Store> {
+        self.check(role, &Resource::Map(map.to_owned()))?;
+        self.any_store()
+    }
+
+    /// What a statement shows of them is checked there.
+    pub(super) fn followers(&self, map: &str) -> Vec<String> {
+        self.host.store().map(|store| store.followers(map)).unwrap_or_default()
+    }
+
+    pub(super) async fn flush(&self, job: Option<&str>) -> Result<Vec<(String, Error)>> {
+        self.check_session()?;
+        self.any_store()?.flush(job).await
+    }
+
+    pub(super) async fn create_table(&self, table: &Table, definition: &str) -> Result<()> {
+        self.check(Role::Admin, &Resource::Grid)?;
+        let (name, formats) = (&table.name, MapFormat::new(table)?.formats());
+        let create = self.any_store()?.create_table(name, definition, formats, managed::retention_ms(table)?);
+        self.audited("sql.create", &format!("table:{name}"), create).await
+    }
+
     pub(super) async fn drop_map(&self, name: &str) -> Result<()> {
         self.check(Role::Admin, &Resource::Map(name.to_owned()))?;
         self.audited("map.drop", &format!("map:{name}"), self.host.drop_map(name)).await
@@ -242,7 +283,7 @@ impl Guard {
         fragment: Bytes,
         cursor: Option<Bytes>,
     ) -> Result<(Bytes, Option<Bytes>)> {
-        self.check(Role::Read, &Resource::Map(crate::tables::MapFormat::new(table)?.map().to_owned()))?;
+        self.check(Role::Read, &Resource::Map(MapFormat::new(table)?.map().to_owned()))?;
         self.host.step(partition, fragment, cursor).await
     }
 

@@ -98,6 +98,12 @@ pub trait Host: Send + Sync + 'static {
     /// Replaces, creates or deletes a definition, provided that it is still `old`.
     async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> Result<()>;
 
+    /// Without it, tables are written only by pipelines.
+    #[doc(hidden)]
+    fn store(&self) -> Option<&dyn super::Store> {
+        None
+    }
+
     /// Launches a pipeline of the kind `sql`, with empty state.
     async fn launch(&self, name: &str, arguments: serde_json::Value) -> Result<()>;
 

@@ -7,6 +7,7 @@ use super::engine::STACK_BYTES;
 use crate::dataflow;
 use crate::functions::Functions;
 use crate::plan::{EXTENDED_FORMAT, FORMAT, Op, Plan};
+use crate::syntax::{Create, Definition, Name, Statement, quoted};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
@@ -29,6 +30,9 @@ const OWNER: &str = "owner";
 const RESTORE: &str = "restore";
 /// Present if the plan was not made by the rules of 0.1.1.
 pub(super) const CORRECTED: &str = "corrected";
+/// The statement, for people to read.
+pub(super) const STATEMENT: &str = "statement";
+const MAX_STATEMENT_CHARACTERS: usize = 8_000;
 const MAX_PLAN_BYTES: usize = 16 << 20;
 
 /// The peer whose lease a temporary pipeline depends on.
@@ -59,6 +63,33 @@ pub fn arguments(plan: &Plan, owner: Option<&str>) -> Result<Json> {
         arguments[OWNER] = owner.into();
     }
     Ok(arguments)
+}
+
+/// A job's statement; `None` if a hint in it has a secret.
+pub(super) fn text_of(statement: &Statement) -> Option<String> {
+    let parts = match statement {
+        Statement::Insert(inserts) => {
+            inserts.iter().map(|it| ("INSERT INTO", &it.table, &it.columns, "", &it.query)).collect()
+        }
+        Statement::Create(Create { name, definition: Definition::MaterializedView { columns, query }, .. }) => {
+            vec![("CREATE MATERIALIZED VIEW", name, columns, " AS", query)]
+        }
+        _ => return None,
+    };
+    let mut texts = Vec::new();
+    for (verb, name, columns, joint, query) in parts {
+        if query.all_options().any(|(name, value)| crate::tables::holds_secret(name, value)) {
+            return None;
+        }
+        let columns = Vec::from_iter(columns.iter().map(|column: &Name| quoted(&column.text))).join(", ");
+        let columns = if columns.is_empty() { columns } else { format!(" ({columns})") };
+        texts.push(format!("{verb} {}{columns}{joint} {}", quoted(&name.text), query.text));
+    }
+    let mut text = texts.join(";\n");
+    if let Some((end, _)) = text.char_indices().nth(MAX_STATEMENT_CHARACTERS) {
+        text.replace_range(end.., " ...");
+    }
+    Some(text)
 }
 
 pub(super) fn plan_of(arguments: &Json) -> Result<Plan> {

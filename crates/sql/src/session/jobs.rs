@@ -4,6 +4,7 @@ use super::guard::Permitted;
 use super::objects::Objects;
 use super::restore::Savepoint;
 use super::state::{SAVEPOINT_DIRECTORY, WAIT};
+use super::tables::followed_tables;
 use super::{Error, Outcome, Resource, Result, Role, Rows, Session};
 use crate::dataflow::decode_change;
 use crate::plan::{Op, Plan};
@@ -32,9 +33,15 @@ fn is_constant(plan: &Plan) -> bool {
     !plan.nodes.iter().any(|node| matches!(node.op, Op::Scan(_)))
 }
 
-fn is_bounded(plan: &Plan) -> bool {
+pub(super) fn is_bounded(plan: &Plan) -> bool {
     let ends = |table| tables::capabilities(table).is_ok_and(|table| table.bounded);
     plan.nodes.iter().all(|node| if let Op::Scan(scan) = &node.op { ends(&scan.table) } else { true })
+}
+
+/// The number of rows of inserts that have only `VALUES`.
+fn listed_rows(statement: &Statement) -> Option<u64> {
+    let Statement::Insert(inserts) = statement else { return None };
+    inserts.iter().map(|insert| Some(insert.query.values()?.len() as u64)).sum()
 }
 
 /// The number of rows after which the result of a plain `LIMIT` is complete, even if its input goes on.
@@ -58,6 +65,14 @@ pub(super) fn result_of(plan: &Plan) -> Result<Rows> {
 impl Session {
     /// Checks that the plan's files, topics and databases can be reached.
     pub(super) async fn probed(&self, plan: Permitted) -> Result<Permitted> {
+        if self.state.planning()?.is_batch() && !is_constant(&plan) {
+            let cause = "in batch mode, statements read and write only tables of the grid, and start no job";
+            return Err(Error::invalid(
+                cause,
+                "RESET 'execution.runtime-mode'; --final gives the result of a bounded input",
+            ));
+        }
+        self.prepare_streams(&plan).await?;
         let probing = tokio::task::spawn_blocking(move || tables::probe(&plan).map(|()| plan));
         Ok(probing.await.map_err(|error| Error::new(ErrorKind::Panicked, error.to_string(), ""))??)
     }
@@ -98,13 +113,19 @@ impl Session {
     }
 
     pub(super) async fn insert(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
-        let (plan, savepoint) = self.plan_inserts(statement, &self.objects().await?, parameters).await?;
+        let objects = self.objects().await?;
+        if let Some(outcome) = self.insert_directly(statement, &objects, parameters).await? {
+            return Ok(outcome);
+        }
+        let (plan, savepoint) =
+            self.plan_inserts(statement, &self.with_streams(statement, objects).await?, parameters).await?;
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
         warnings.extend(self.upgrade_warnings(&plan.nodes));
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
         if is_constant(&plan) {
-            return host.launch_temporary(&plan).await?.complete().await.map(|()| Outcome { warnings, ..done });
+            let count = listed_rows(statement).filter(|_| plan.on_error == keystead_stream::ErrorPolicy::Stop);
+            return host.launch_temporary(&plan).await?.complete().await.map(|()| Outcome { warnings, count, ..done });
         }
         let name = self.state.planning()?.name.as_deref().map(plain).unwrap_or_else(|| {
             let mut tables =
@@ -115,7 +136,10 @@ impl Session {
                 host.random() as u32
             )
         });
-        host.launch(&name, &plan, savepoint.as_ref()).await?;
+        host.launch(&name, statement, &plan, savepoint.as_ref()).await?;
+        if !followed_tables(&plan).is_empty() {
+            warnings.extend(self.catch_up(Some(&name)).await?);
+        }
         Ok(Outcome { job: self.settle(name, &plan).await?, warnings, ..done })
     }
 

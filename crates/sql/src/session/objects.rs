@@ -7,11 +7,11 @@ use super::{Error, Outcome, Resource, Result, Role, Session};
 use crate::catalog::{Catalog, Entry};
 use crate::planner;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Statement};
-use crate::tables::Table;
+use crate::tables::{Table, managed};
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::Cancellation;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const FORMAT: u32 = 1;
 
@@ -25,11 +25,18 @@ pub(super) struct Stored {
     pub(super) result: Option<Table>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) contents: Option<Contents>,
+    /// The tables and views of the grid that a materialized view follows.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) follows: BTreeSet<String>,
 }
 
 impl Stored {
     pub(super) fn new(entry: Entry, result: Option<Table>) -> Self {
-        Stored { format: FORMAT, entry, result, contents: None }
+        Stored { format: FORMAT, entry, result, contents: None, follows: BTreeSet::new() }
+    }
+
+    fn is_managed(&self) -> bool {
+        matches!(&self.entry, Entry::Table(entry) if managed::is_managed(&entry.table))
     }
 
     fn decode(name: &str, text: &str) -> Result<Stored> {
@@ -51,6 +58,8 @@ pub(crate) struct Objects {
     pub(crate) catalog: Catalog,
     /// The maps of the materialized views.
     pub(crate) results: BTreeMap<String, Table>,
+    /// The materialized views that follow the grid.
+    pub(super) following: BTreeSet<String>,
     definitions: BTreeMap<String, String>,
 }
 
@@ -77,14 +86,15 @@ fn keyword(kind: ObjectKind) -> String {
 impl Session {
     pub(crate) async fn objects(&self) -> Result<Objects> {
         let definitions = self.shared.host.objects().await?;
-        let (mut catalog, mut results) = (Catalog::default(), BTreeMap::new());
+        let (mut catalog, mut results, mut following) = (Catalog::default(), BTreeMap::new(), BTreeSet::new());
         for (name, text) in definitions.iter().filter(|(name, _)| !self.state.temporary.contains_key(*name)) {
-            let Stored { entry, result, .. } = Stored::decode(name, text)?;
+            let Stored { entry, result, follows, .. } = Stored::decode(name, text)?;
+            following.extend((!follows.is_empty()).then(|| name.clone()));
             catalog.entries.insert(name.clone(), entry);
             results.extend(result.map(|table| (name.clone(), table)));
         }
         catalog.entries.extend(self.state.temporary.clone());
-        Ok(Objects { catalog, results, definitions })
+        Ok(Objects { catalog, results, following, definitions })
     }
 
     /// The objects that listings show: the temporary ones, and those that the caller could query.
@@ -122,7 +132,7 @@ impl Session {
     }
 
     /// Every user resolves names in the one catalogue, so a changed definition redirects other users' statements.
-    fn check_administrator(&self) -> Result<()> {
+    pub(super) fn check_administrator(&self) -> Result<()> {
         self.shared.host.check(Role::Admin, &Resource::Grid)
     }
 
@@ -138,14 +148,18 @@ impl Session {
         };
         match present {
             Some(_) if create.if_not_exists => return Ok(done),
-            Some(present) if !create.or_replace || present != kind => {
+            Some(present)
+                if !create.or_replace
+                    || present != kind
+                    || objects.stored(name)?.is_some_and(|it| !create.temporary && it.is_managed()) =>
+            {
                 let remedy = format!("use IF NOT EXISTS, or DROP {} first", keyword(present));
                 return Err(Error::invalid(format!("the {present} {name} exists"), remedy).at(create.name.location()));
             }
             _ => {}
         }
         if kind == ObjectKind::MaterializedView {
-            return self.materialize(statement, create, &objects).await;
+            return self.materialize(statement, create, &self.with_streams(statement, objects).await?).await;
         }
         // `LIKE` copies options, passwords included, into a session that the client carries.
         if let Definition::Table(syntax) = &create.definition
@@ -162,13 +176,33 @@ impl Session {
         if matches!(&entry, Entry::Table(entry) if is_external(&entry.table)) {
             self.check_administrator()?;
         }
-        if create.temporary {
+        if let Entry::Table(entry) = &entry
+            && managed::is_managed(&entry.table)
+        {
+            self.create_managed(create, entry).await?;
+        } else if create.temporary {
             self.state.change(|state| drop(state.temporary.insert(name.clone(), entry)))?;
         } else {
             let definition = Stored::new(entry, None).encode()?;
             self.shared.host.replace_object(name, objects.definition(name), Some(&definition)).await?;
         }
         Ok(done)
+    }
+
+    /// Checks that an object is what a `DROP` takes it for.
+    pub(super) fn check_kind(&self, kind: ObjectKind, name: &Name, temporary: bool, objects: &Objects) -> Result<()> {
+        let (key, is_temporary) = (&name.text, self.state.temporary.contains_key(&name.text));
+        let present = objects.catalog.find(name)?.kind();
+        if present != kind || is_temporary != temporary {
+            let words = format!("{}{}", if is_temporary { "TEMPORARY " } else { "" }, keyword(present));
+            let cause = format!(
+                "{key} is a {}{}",
+                if temporary && !is_temporary { "stored " } else { "" },
+                words.to_lowercase()
+            );
+            return Err(Error::invalid(cause, format!("use DROP {words}")).at(name.location()));
+        }
+        Ok(())
     }
 
     pub(super) async fn drop_object(
@@ -187,15 +221,12 @@ impl Session {
         if if_exists && (!objects.catalog.entries.contains_key(key) || temporary && !is_temporary) {
             return done;
         }
-        let present = objects.catalog.find(name)?.kind();
-        if present != kind || is_temporary != temporary {
-            let words = format!("{}{}", if is_temporary { "TEMPORARY " } else { "" }, keyword(present));
-            let cause = format!(
-                "{key} is a {}{}",
-                if temporary && !is_temporary { "stored " } else { "" },
-                words.to_lowercase()
-            );
-            return Err(Error::invalid(cause, format!("use DROP {words}")).at(name.location()));
+        self.check_kind(kind, name, temporary, &objects)?;
+        if !temporary {
+            self.check_unused(name, &objects, &[])?;
+        }
+        if !temporary && objects.is_managed(key) {
+            self.shared.host.drop_map(key).await?;
         }
         match objects.definition(key).filter(|_| !temporary) {
             None => drop(self.state.temporary.remove(key)),

@@ -14,6 +14,8 @@ pub(crate) struct Outcome {
     /// The pipeline that it launched and left running.
     pub(crate) job: Option<String>,
     pub(crate) rows: Option<Rows>,
+    /// The rows that it has written.
+    pub(crate) count: Option<u64>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -27,7 +29,7 @@ pub(crate) struct Rows {
 
 impl Outcome {
     pub(crate) fn done(tag: impl Into<String>) -> Self {
-        Outcome { tag: tag.into(), job: None, rows: None, warnings: Vec::new() }
+        Outcome { tag: tag.into(), job: None, rows: None, count: None, warnings: Vec::new() }
     }
 
     pub(crate) fn with_rows(tag: &str, rows: Rows) -> Self {

@@ -13,11 +13,14 @@ const MAX_BYTES: usize = 256 << 10;
 
 /// Whether a statement that launches a job waits for its end: `true`, `false`, or `bounded` if its input ends.
 pub(super) const WAIT: &str = "table.dml-sync";
+/// Whether streaming statements also follow the materialized views of external tables, instead of computing them again.
+pub(super) const FOLLOW_VIEWS: &str = "table.exec.follow-views";
 /// Where savepoints are written.
 pub(super) const SAVEPOINT_DIRECTORY: &str = "execution.checkpointing.savepoint-dir";
 
 /// The settings that are not the planner's, each with the name it had in earlier versions of Flink and its default.
-const OWN: [(&str, &str, &str); 5] = [
+const OWN: [(&str, &str, &str); 6] = [
+    (FOLLOW_VIEWS, FOLLOW_VIEWS, "false"),
     (IGNORE_FILTERS, IGNORE_FILTERS, "false"),
     (IGNORE_UNCLAIMED, "execution.savepoint.ignore-unclaimed-state", "false"),
     (WAIT, WAIT, "false"),
@@ -53,16 +56,20 @@ impl State {
     }
 
     /// As [`State::encode`], with as many of a statement's warnings as fit. [`State::decode`] ignores them.
-    pub(super) fn encode_with(&self, warnings: &[String]) -> Result<String> {
+    pub(super) fn encode_with(&self, warnings: &[String], row_count: Option<u64>) -> Result<String> {
         #[derive(Serialize)]
         struct Warned<'a> {
             #[serde(flatten)]
             state: &'a State,
             warnings: &'a [String],
+            #[serde(skip_serializing_if = "Option::is_none")]
+            row_count: Option<u64>,
         }
-        let counts = std::iter::successors(Some(warnings.len()), |count| Some(count / 2)).take_while(|it| *it > 0);
-        let mut texts =
-            counts.flat_map(|count| serde_json::to_string(&Warned { state: self, warnings: &warnings[..count] }));
+        let counts = std::iter::successors(Some(warnings.len()), |count| Some(count / 2))
+            .take_while(|it| *it > 0)
+            .chain(row_count.map(|_| 0));
+        let mut texts = counts
+            .flat_map(|count| serde_json::to_string(&Warned { state: self, warnings: &warnings[..count], row_count }));
         texts.find(|text| text.len() <= MAX_BYTES).map_or_else(|| self.encode(), Ok)
     }
 
@@ -82,7 +89,7 @@ impl State {
                     "use true, false or bounded",
                 ));
             }
-            Some(IGNORE_UNCLAIMED | IGNORE_FILTERS) if !["true", "false"].contains(&value) => {
+            Some(IGNORE_UNCLAIMED | IGNORE_FILTERS | FOLLOW_VIEWS) if !["true", "false"].contains(&value) => {
                 return Err(Error::invalid(format!("{value:?} is not a value of {key}"), "use true or false"));
             }
             Some(_) => {}

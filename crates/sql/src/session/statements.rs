@@ -9,9 +9,9 @@ use super::{Error, Outcome, Result, Rows, Shared};
 use crate::batch::{self, Batch};
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, SqlType};
-use crate::plan::{Node, Plan};
+use crate::plan::{Node, Op, Plan};
 use crate::planner::{self, Parameter, Settings};
-use crate::syntax::{Query, Statement};
+use crate::syntax::{Grid, GridStatement, Query, Statement};
 use crate::tables::upgrades;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +19,8 @@ use std::sync::Arc;
 pub(crate) struct Session {
     pub(crate) shared: Arc<Shared>,
     pub(super) state: State,
+    /// Random.
+    pub(super) number: u32,
 }
 
 /// Whether reading an object takes a pipeline.
@@ -35,7 +37,7 @@ pub(super) fn is_streaming(query: &Query, catalog: &Catalog) -> Result<bool> {
 
 impl Session {
     pub(super) fn new(shared: Arc<Shared>, state: State) -> Self {
-        Session { shared, state }
+        Session { number: shared.host.random() as u32, shared, state }
     }
 
     /// A session with the default settings.
@@ -49,7 +51,7 @@ impl Session {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
                 if is_streaming(query, &objects.catalog)? {
-                    let plan = self.plan(statement, &objects, parameters)?;
+                    let plan = self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?;
                     let warnings = self.upgrade_warnings(&plan.nodes);
                     return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
                 }
@@ -68,6 +70,7 @@ impl Session {
             Statement::Drop { kind, name, if_exists, temporary } => {
                 self.drop_object(*kind, name, *if_exists, *temporary).await
             }
+            Statement::Grid(GridStatement(grid)) => self.execute_on_grid(grid, parameters).await,
             Statement::Show(show) => self.show(show).await,
             Statement::Describe(name) => self.describe(name).await,
             Statement::Set(None) => Ok(Outcome::text(
@@ -96,10 +99,13 @@ impl Session {
 
     async fn explain(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Vec<String>> {
         let (objects, lines) = (self.objects().await?, |text: String| Vec::from_iter(text.lines().map(str::to_owned)));
+        if let Statement::Query(query) = statement
+            && !is_streaming(query, &objects.catalog)?
+        {
+            return Ok(lines(self.batch(query, &objects).await?.explain(query, parameters)?));
+        }
+        let objects = self.with_streams(statement, objects).await?;
         let (plan, savepoint) = match statement {
-            Statement::Query(query) if !is_streaming(query, &objects.catalog)? => {
-                return Ok(lines(self.batch(query, &objects).await?.explain(query, parameters)?));
-            }
             Statement::Insert(_) => self.plan_inserts(statement, &objects, parameters).await?,
             Statement::Create(create) => {
                 self.plan_view(statement, create, &objects).await.map(|view| (view.plan, view.savepoint))?
@@ -116,10 +122,17 @@ impl Session {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
                 Some(match is_streaming(query, &objects.catalog)? {
-                    true => result_of(&*self.plan(statement, &objects, parameters)?)?,
+                    true => {
+                        result_of(&*self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?)?
+                    }
                     false => Rows::of(self.batch(query, &objects).await?.columns(query, parameters)?, Vec::new()),
                 })
             }
+            Statement::Grid(GridStatement(grid)) => match &**grid {
+                Grid::Write(write) if write.returning.is_some() => self.shape_of_write(write, parameters).await?,
+                Grid::ShowDependencies => self.execute(statement, parameters).await?.rows,
+                _ => None,
+            },
             Statement::Explain(_) | Statement::Show(_) | Statement::Describe(_) | Statement::Set(None) => {
                 self.execute(statement, parameters).await?.rows
             }
@@ -173,7 +186,15 @@ impl Session {
             }
             Ok(plan)
         };
+        let has_deadlines = |plan: &Plan| plan.nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)));
+        settings.follows_clock = matches!(statement, Statement::Create(_))
+            && !host.has_older_peers()
+            && saved.is_none_or(|((_, plan), _)| has_deadlines(plan));
         let mut plan = plan_with(&settings);
+        // Some operators take no retractions. 0.1.1 accepts such views, and compares each row once.
+        if std::mem::take(&mut settings.follows_clock) {
+            plan = plan.or_else(|error| plan_with(&settings).map_err(|_| error));
+        }
         let completed = |plan: &Plan, has_first_rules| {
             let mut plan = plan.clone();
             complete(&mut plan, has_first_rules).ok().map(|()| plan)

@@ -3,6 +3,7 @@
 use super::guard::Permitted;
 use super::objects::{Objects, Stored};
 use super::restore::Savepoint;
+use super::tables::{clock_warnings, followed_tables};
 use super::{Error, Outcome, Result, Session, job};
 use crate::batch::MAP_CONNECTOR;
 use crate::catalog::Entry;
@@ -11,6 +12,7 @@ use crate::planner;
 use crate::syntax::{Create, Query, Statement};
 use crate::tables::{self, Table};
 use keystead_sql_exec::evolution::{Output, RECOVERY_PATH};
+use keystead_stream::engine::savepoint::Purpose;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -18,7 +20,7 @@ use std::collections::BTreeSet;
 const MAX_VIEW_NAME_BYTES: usize = 90;
 
 /// The pipeline that maintains a materialized view.
-fn job_of_view(view: &str) -> String {
+pub(super) fn job_of_view(view: &str) -> String {
     format!("view-{view}")
 }
 
@@ -35,7 +37,9 @@ pub(super) struct Contents {
 fn is_savepoint_of(savepoint: &Savepoint, view: &Stored) -> bool {
     let Some((saved, plan)) = &savepoint.job else { return false };
     let checksum = serde_json::from_str(&saved.arguments).ok().map(|arguments| job::checksum(&arguments));
-    plan.nodes.last().map(|end| end.op.clone()) == view.result.clone().map(Op::Insert)
+    // A view that follows the grid could not undo what it wrote after an earlier savepoint.
+    (view.follows.is_empty() || saved.purpose == Purpose::Stop)
+        && plan.nodes.last().map(|end| end.op.clone()) == view.result.clone().map(Op::Insert)
         && view.contents.as_ref().is_none_or(|contents| Some(contents.plan) == checksum)
 }
 
@@ -103,6 +107,7 @@ impl Session {
             removed.retain(|name| table.columns.iter().all(|column| column.name != *name));
         }
         let mut stored = Stored::new(entry, Some(table));
+        stored.follows = followed_tables(&plan).into_iter().map(|table| table.name.clone()).collect();
         stored.contents = Some(Contents { plan: job::checksum(&job::arguments(&plan, None)?), removed });
         Ok(View { plan: self.shared.host.permit(plan, |_| false)?, savepoint, stored })
     }
@@ -134,12 +139,21 @@ impl Session {
             return Err(Error::invalid(cause, remedy).at(create.name.location()));
         }
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
+        warnings.extend(clock_warnings(&plan)?);
         // No other insert writes the view's map.
         warnings.extend(self.upgrade_warnings(&plan.nodes[..plan.nodes.len() - 1]));
         let plan = self.probed(plan).await?;
         // The definition comes first, so that DROP can clean up after a failure at any later point.
         host.replace_object(name, before, Some(&definition)).await?;
-        if let Err(error) = host.launch(&job, &plan, savepoint.as_ref()).await {
+        let start = async {
+            host.launch(&job, statement, &plan, savepoint.as_ref()).await?;
+            // A replaced view has written its map by now, so it cannot be reverted.
+            if before.is_none() && !stored.follows.is_empty() {
+                warnings.extend(self.catch_up(Some(&job)).await?);
+            }
+            Result::<_>::Ok(())
+        };
+        if let Err(error) = start.await {
             drop(self.revert_view(name, &definition, before).await);
             return Err(error);
         }
@@ -162,12 +176,18 @@ impl Session {
         if objects.results.is_empty() {
             return Ok(warnings);
         }
-        for name in planner::tables_read(query, &objects.catalog)? {
+        let (mut open, mut seen) =
+            (std::collections::VecDeque::from(planner::tables_read(query, &objects.catalog)?), BTreeSet::new());
+        while let Some(name) = open.pop_front() {
             let parts: Vec<&str> = name.iter().map(String::as_str).collect();
             let ([view] | ["public" | "maps", view]) = parts[..] else { continue };
-            if !objects.results.contains_key(view) {
+            if !objects.results.contains_key(view) || !seen.insert(view.to_owned()) {
                 continue;
             }
+            let inputs = objects.stored(view)?.into_iter().flat_map(|stored| stored.follows);
+            let is_readable =
+                |input: &String| self.shared.host.allows(super::Role::Read, &super::Resource::Map(input.clone()));
+            open.extend(inputs.filter(is_readable).map(|input| vec![input]));
             let job = job_of_view(view);
             let why = match self.shared.host.state_of_view(view, &job).await? {
                 Some("running" | "finished") => continue,

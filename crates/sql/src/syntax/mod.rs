@@ -14,6 +14,7 @@ mod tests;
 mod translate;
 mod types;
 mod visit;
+mod writes;
 
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
 pub(crate) use limits::{MAX_VIEW_DEPTH, check_backtracking, on_large_stack};
@@ -26,6 +27,8 @@ pub use table::TableSyntax;
 pub(crate) use table::{ColumnKind, Feature, Inherit};
 pub(crate) use translate::{INPUT, KEYS, WITHIN};
 pub(crate) use visit::{visit, visit_expressions};
+pub use writes::GridStatement;
+pub(crate) use writes::{Copy, Grid, Verb, Write};
 
 use keystead_stream::Result;
 use std::fmt;
@@ -79,6 +82,8 @@ pub enum Statement {
     },
     /// A statement that clients send to manage their connection, such as `BEGIN`: its first word in upper case.
     Transaction(String),
+    /// `UPDATE`, `DELETE`, `FLUSH` and the other statements for tables of the grid.
+    Grid(GridStatement),
 }
 
 /// What a catalogue entry is.

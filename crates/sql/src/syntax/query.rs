@@ -101,6 +101,30 @@ impl Query {
         }
     }
 
+    /// The select list of a query that has nothing else.
+    pub(crate) fn items(&self) -> Option<&[SelectItem]> {
+        let SetExpr::Select(select) = &*self.tree().body else { return None };
+        let items: Vec<String> = select.projection.iter().map(SelectItem::to_string).collect();
+        (self.tree().to_string() == format!("SELECT {}", items.join(", "))).then_some(&select.projection)
+    }
+
+    /// The rows of a query that is only `VALUES`.
+    pub(crate) fn values(&self) -> Option<Vec<&[Expr]>> {
+        let ast::Query { body, with: None, order_by: None, limit_clause: None, fetch: None, .. } = self.tree() else {
+            return None;
+        };
+        if let SetExpr::Values(values) = &**body {
+            Some(values.rows.iter().map(|row| &row[..]).collect())
+        } else {
+            None
+        }
+    }
+
+    /// Whether it has this word, which is given in upper case.
+    pub(crate) fn has_word(&self, word: &str) -> bool {
+        self.parsed.words.contains_key(word)
+    }
+
     /// The options that a hint gives for the table with this name.
     pub(crate) fn options(&self, table: &ast::Ident) -> &[(String, String)] {
         self.parsed.options.get(&table.span.start).map(Vec::as_slice).unwrap_or_default()

@@ -4,22 +4,18 @@ use super::cursor::Cursor;
 use super::lexer::lex;
 use super::names::{Name, invalid};
 use super::query::Query;
-use super::{Create, Definition, Insert, ObjectKind, Show, Statement, table};
+use super::{Create, Definition, Grid, Insert, ObjectKind, Show, Statement, table, writes};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use keystead_stream::Result;
 
 const QUERIES: [&str; 4] = ["SELECT", "WITH", "VALUES", "TABLE"];
 const CONNECTION: [&str; 8] = ["BEGIN", "START", "COMMIT", "END", "ROLLBACK", "DISCARD", "DEALLOCATE", "USE"];
-const UNSUPPORTED: [(&str, &str); 9] = [
+const UNSUPPORTED: [(&str, &str); 5] = [
     ("ALTER", "drop it and create it again"),
-    ("UPDATE", "use INSERT INTO a table with a primary key"),
-    ("DELETE", "use the map's API"),
-    ("TRUNCATE", "use the map's API"),
-    ("MERGE", "use INSERT INTO a table with a primary key"),
+    ("MERGE", "use INSERT with ON CONFLICT"),
     ("ADD", "connectors are built in; register functions from Rust"),
     ("LOAD", "connectors are built in; register functions from Rust"),
     ("CALL", ""),
-    ("COPY", "use a filesystem table"),
 ];
 
 pub(super) fn parse(text: &str, start: Location) -> Result<Statement> {
@@ -31,6 +27,9 @@ pub(super) fn parse(text: &str, start: Location) -> Result<Statement> {
 }
 
 fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
+    if let Some(statement) = writes::parse(cursor)? {
+        return Ok(statement.into());
+    }
     if let Some(statement) = runnable(cursor)? {
         return Ok(statement);
     }
@@ -53,7 +52,12 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
             let temporary = cursor.eat("TEMPORARY");
             let kind = kind(cursor)?;
             let if_exists = cursor.eat("IF EXISTS");
-            Ok(Statement::Drop { kind, name: cursor.object_name()?, if_exists, temporary })
+            let names = if temporary { vec![cursor.object_name()?] } else { writes::names(cursor)? };
+            let cascades = !temporary && !cursor.eat("RESTRICT") && cursor.eat("CASCADE");
+            Ok(match &names[..] {
+                [name] if !cascades => Statement::Drop { kind, name: name.clone(), if_exists, temporary },
+                _ => Grid::Drop { kind, names, if_exists, cascades }.into(),
+            })
         }
         "SHOW" => show(cursor),
         "EXPLAIN" => {
@@ -109,7 +113,7 @@ fn statement_set(cursor: &mut Cursor<'_>) -> Result<Statement> {
     Ok(Statement::Insert(inserts))
 }
 
-fn insert(cursor: &mut Cursor<'_>) -> Result<Insert> {
+pub(super) fn insert(cursor: &mut Cursor<'_>) -> Result<Insert> {
     cursor.expect("INSERT")?;
     if cursor.sees("OVERWRITE") {
         return Err(cursor.unsupported("INSERT OVERWRITE", "use INSERT INTO"));
@@ -124,7 +128,7 @@ fn insert(cursor: &mut Cursor<'_>) -> Result<Insert> {
     Ok(Insert { table, columns, query: query(cursor)?, options })
 }
 
-fn column_names(cursor: &mut Cursor<'_>) -> Result<Vec<Name>> {
+pub(super) fn column_names(cursor: &mut Cursor<'_>) -> Result<Vec<Name>> {
     match cursor.rest {
         [open, next, ..] if open.token == Token::LParen && next.token != Token::LParen && !next.is_any(&QUERIES) => {
             cursor.list(Cursor::name)

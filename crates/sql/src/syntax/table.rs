@@ -5,11 +5,15 @@ use super::names::{Name, invalid, position};
 use super::query::Query;
 use super::types;
 use crate::data::SqlType;
+use crate::tables::managed;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use keystead_stream::Result;
 
 /// The most columns of a table.
 const MAX_COLUMNS: usize = 1_000;
+const SERIALS: [(&str, SqlType); 3] =
+    [("SMALLSERIAL", SqlType::SmallInt), ("SERIAL", SqlType::Int), ("BIGSERIAL", SqlType::BigInt)];
+const UNCHECKED: [&str; 4] = ["UNIQUE", "CHECK", "REFERENCES", "FOREIGN"];
 
 /// A table as it was written.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +24,19 @@ pub struct TableSyntax {
     pub(crate) partition_keys: Vec<Name>,
     pub(crate) options: Vec<(Name, String)>,
     pub(crate) like: Option<(Name, Vec<(Inherit, Feature)>)>,
+    pub(crate) is_key_unenforced: bool,
+    /// The columns whose type's name means a wider type in Postgres.
+    pub(crate) wider: Vec<(usize, SqlType)>,
+}
+
+impl TableSyntax {
+    pub(crate) fn widen_as_postgres(&mut self) {
+        for (at, wider) in self.wider.drain(..) {
+            if let ColumnKind::Physical { ty, .. } = &mut self.columns[at].1 {
+                *ty = wider;
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -61,13 +78,19 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
         table.partition_keys = cursor.list(Cursor::name)?;
     }
     if cursor.eat("WITH") {
-        table.options = cursor.options()?;
+        table.options.extend(cursor.options()?);
     }
     if cursor.eat("LIKE") {
         table.like = Some((cursor.object_name()?, like_options(cursor)?));
     }
     if cursor.sees("AS") {
         return Err(cursor.unsupported("CREATE TABLE AS", "use CREATE TABLE and INSERT INTO, or a materialized view"));
+    }
+    if table.like.is_none() && table.options.iter().all(|(key, _)| key.text != "connector") {
+        let unenforced = table.is_key_unenforced.then_some((managed::KEY_ENFORCED, "false"));
+        let implied = [("connector", "keystead"), (managed::MANAGED, "true")].into_iter().chain(unenforced);
+        table.options.extend(implied.map(|(key, value)| (Name::new(key, cursor.here()), value.to_owned())));
+        table.widen_as_postgres();
     }
     Ok(table)
 }
@@ -79,7 +102,7 @@ pub(super) fn comment(cursor: &mut Cursor<'_>) -> Result<()> {
     Ok(())
 }
 
-fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Result<()> {
+pub(super) fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Result<()> {
     let at = position(cursor.here());
     if cursor.eat("WATERMARK FOR") {
         let column = cursor.name()?;
@@ -93,23 +116,65 @@ fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Result<()> {
     if table.columns.len() == MAX_COLUMNS {
         return Err(invalid(format!("a table has at most {MAX_COLUMNS} columns")).at(at));
     }
+    if cursor.sees("FOREIGN KEY") || cursor.rest.get(1).is_some_and(|next| next.token == Token::LParen) {
+        refuse_constraint(cursor)?;
+    }
     let name = cursor.name()?;
     let kind = if cursor.eat("AS") {
         ColumnKind::Computed(expression(cursor)?)
+    } else if let Some((_, ty)) = SERIALS.into_iter().find(|(word, _)| cursor.eat(word)) {
+        table.options.push((default_of(&name), managed::SERIAL.to_owned()));
+        constraints(cursor, table, &name)?;
+        ColumnKind::Physical { ty, nullable: false }
     } else {
+        let is_bare = cursor.rest.get(1).is_none_or(|next| next.token != Token::LParen);
+        let is_real = cursor.sees("REAL") || cursor.sees("FLOAT4");
         let (ty, nullable) = types::parse(cursor)?;
+        match ty {
+            SqlType::Float if is_bare && !is_real => table.wider.push((table.columns.len(), SqlType::Double)),
+            SqlType::Decimal(..) if is_bare => table.wider.push((table.columns.len(), SqlType::Decimal(28, 9))),
+            _ => {}
+        }
         if cursor.eat("METADATA") {
             let key = if cursor.eat("FROM") { cursor.string()? } else { name.text.clone() };
             ColumnKind::Metadata { ty, key, is_virtual: cursor.eat("VIRTUAL") }
         } else {
-            if cursor.sees("PRIMARY") || cursor.sees("CONSTRAINT") {
-                primary_key(cursor, table, Some(&name))?;
-            }
-            ColumnKind::Physical { ty, nullable }
+            ColumnKind::Physical { ty, nullable: constraints(cursor, table, &name)? && nullable }
         }
     };
     table.columns.push((name, kind));
     comment(cursor)
+}
+
+fn default_of(column: &Name) -> Name {
+    Name { text: format!("{}{}", managed::DEFAULT, column.text), ..column.clone() }
+}
+
+/// Reads what follows a column's type. Returns whether it allows `NULL`.
+fn constraints(cursor: &mut Cursor<'_>, table: &mut TableSyntax, column: &Name) -> Result<bool> {
+    let mut nullable = true;
+    loop {
+        if cursor.sees("PRIMARY") || cursor.sees("CONSTRAINT") {
+            primary_key(cursor, table, Some(column))?;
+        } else if cursor.eat("NOT NULL") {
+            nullable = false;
+        } else if cursor.eat("GENERATED BY DEFAULT AS IDENTITY") {
+            table.options.push((default_of(column), managed::SERIAL.to_owned()));
+            nullable = false;
+        } else if cursor.eat("DEFAULT") {
+            let ends = ["NOT", "PRIMARY", "CONSTRAINT", "COMMENT"];
+            let value =
+                cursor.take_until(|next| next.token == Token::Comma || next.is_any(&ends) || next.is_any(&UNCHECKED));
+            table.options.push((default_of(column), Query::of_expression(cursor.text, value)?.text));
+        } else {
+            return refuse_constraint(cursor).map(|()| nullable);
+        }
+    }
+}
+
+fn refuse_constraint(cursor: &Cursor<'_>) -> Result<()> {
+    let found = UNCHECKED.into_iter().find(|word| cursor.sees(word));
+    found.map_or(Ok(()), |word| Err(cursor.unsupported(word, "remove it: only PRIMARY KEY and NOT NULL are enforced")))
 }
 
 fn expression(cursor: &mut Cursor<'_>) -> Result<Query> {
@@ -129,12 +194,13 @@ fn primary_key(cursor: &mut Cursor<'_>, table: &mut TableSyntax, column: Option<
     if cursor.eat("CONSTRAINT") {
         cursor.name()?;
     }
+    refuse_constraint(cursor)?;
     cursor.expect("PRIMARY KEY")?;
     table.primary_key = match column {
         Some(column) => vec![column.clone()],
         None => cursor.list(Cursor::name)?,
     };
-    cursor.eat("NOT ENFORCED");
+    table.is_key_unenforced = cursor.eat("NOT ENFORCED");
     Ok(())
 }
 

@@ -35,7 +35,7 @@ impl Printer<'_> {
                 false => remark(&format!("The job {job} is running.")),
             }
         } else if self.is_shell && result.columns().is_empty() {
-            remark(result.tag());
+            remark(&result.row_count().map_or(result.tag().to_owned(), |count| format!("{} {count}", result.tag())));
         }
         if result.columns().is_empty() {
             return Ok(());

@@ -6,6 +6,8 @@ mod command;
 mod jobs;
 mod postgres;
 mod queries;
+mod tables;
+mod views;
 
 use crate::common::TIMEOUT;
 use keystead::{Client, Grid, GridBuilder};

@@ -1,4 +1,4 @@
-//! The connector `keystead`: a map of the grid as an upsert sink and as a lookup table.
+//! The connector `keystead`: a map of the grid as a stream, an upsert sink and a lookup table.
 
 use super::{Connector, names};
 use crate::data::{Column, Row, SqlType, Value};
@@ -7,8 +7,9 @@ use crate::tables::formats::{Field, bad, in_column, json_writer, located, msgpac
 use crate::tables::lookup::Lookup;
 use crate::tables::options::printable;
 use crate::tables::sink::{Encode, End, Mode, Target};
-use crate::tables::{Capabilities, Table};
+use crate::tables::{Capabilities, Table, managed};
 use keystead_stream::{Error, Key, KeyFormat, MapCodec, Result};
+use serde_json::Value as Json;
 use std::sync::Arc;
 
 /// How the entries of a map are the rows of a table: the key is the primary key, and the value an object with a
@@ -69,6 +70,45 @@ impl MapFormat {
         &self.map
     }
 
+    /// The formats of its keys and values.
+    #[doc(hidden)]
+    pub fn formats(&self) -> (KeyFormat, MapCodec) {
+        (self.key_format, self.codec)
+    }
+
+    /// Names an entry in an error.
+    pub(crate) fn place(&self, key: &[u8]) -> String {
+        format!("map {}, key {}", printable(&self.map), printable(&self.key_format.show(key)))
+    }
+
+    /// Refuses an entry that would lose something if its row were written back.
+    #[doc(hidden)]
+    pub fn check_declared(&self, key: &[u8], codec: MapCodec, value: &[u8]) -> Result<()> {
+        let converted = (codec == MapCodec::Msgpack).then(|| msgpack::to_json(value)).transpose()?;
+        let json = serde_json::from_slice(converted.as_deref().unwrap_or(value)).unwrap_or(Json::Null);
+        let is_json = matches!(codec, MapCodec::Json | MapCodec::Msgpack);
+        let ty = self.sole.filter(|_| self.is_raw).map_or(&self.row_type, |at| &self.columns[at].ty);
+        let (cause, remedy) = match undeclared(&json, ty).filter(|_| is_json) {
+            Some(name) => {
+                (format!("the entry has a field '{}', which the update would lose", printable(name)), "declare it")
+            }
+            None if codec == self.codec && (self.is_raw || json.is_object()) => return Ok(()),
+            None => ("the update would change the entry's format".to_owned(), "set the table's option 'value.format'"),
+        };
+        Err(bad(cause).at(self.place(key)).with_remedy(remedy))
+    }
+
+    /// Enforces `NOT NULL`.
+    #[doc(hidden)]
+    pub fn check_null(value: &Value, column: &Column) -> Result<()> {
+        if value.is_null() && !column.nullable {
+            return Err(
+                bad(format!("the column `{}` is NOT NULL, but gets NULL", column.name)).with_remedy("give it a value")
+            );
+        }
+        Ok(())
+    }
+
     /// Appends the key with these values of the primary key.
     pub fn write_key(&self, key: &[Value], out: &mut Vec<u8>) -> Result<()> {
         self.write_key_of(key.iter(), out)
@@ -101,9 +141,7 @@ impl MapFormat {
             self.key.iter().zip(self.read_key(key)?).for_each(|(at, value)| values[*at] = value);
             Ok(values)
         };
-        row.extend(read().map_err(|error| {
-            located(error, &format!("map {}, key {}", printable(&self.map), printable(&self.key_format.show(key))))
-        })?);
+        row.extend(read().map_err(|error| located(error, &self.place(key)))?);
         Ok(())
     }
 
@@ -154,7 +192,20 @@ impl MapFormat {
         Ok(row)
     }
 
-    fn encoder(&self, table: &Table) -> Encode {
+    /// Writes the value of a row's entry.
+    #[doc(hidden)]
+    pub fn encoder(&self, table: &Table) -> Encode {
+        let (encode, columns) = (self.unchecked_encoder(table), self.columns.clone());
+        if !managed::is_managed(table) {
+            return encode;
+        }
+        Box::new(move |row, out| {
+            row.iter().zip(&columns).try_for_each(|(value, column)| Self::check_null(value, column))?;
+            encode(row, out)
+        })
+    }
+
+    fn unchecked_encoder(&self, table: &Table) -> Encode {
         let (codec, row_type) = (self.codec, self.row_type.clone());
         let Some((at, column)) = self.sole.filter(|_| self.is_raw).map(|at| (at, self.columns[at].clone())) else {
             return match codec {
@@ -175,6 +226,21 @@ impl MapFormat {
     }
 }
 
+/// A member of an object, at any depth, that its type does not have.
+fn undeclared<'a>(json: &'a Json, ty: &SqlType) -> Option<&'a str> {
+    match (json, ty) {
+        (Json::Object(members), SqlType::Row(fields)) => members.iter().find_map(|(name, member)| {
+            fields
+                .iter()
+                .find(|field| field.name == *name)
+                .map_or(Some(name.as_str()), |field| undeclared(member, &field.ty))
+        }),
+        (Json::Object(members), SqlType::Map(_, element)) => members.values().find_map(|it| undeclared(it, element)),
+        (Json::Array(items), SqlType::Array(element)) => items.iter().find_map(|it| undeclared(it, element)),
+        _ => None,
+    }
+}
+
 fn elements(list: Value) -> Row {
     if let Value::List(values) = list { values } else { Row::new() }
 }
@@ -182,13 +248,23 @@ fn elements(list: Value) -> Row {
 pub(super) struct Keystead;
 
 impl Connector for Keystead {
-    fn options(&self, _: &Table) -> Result<Vec<String>> {
-        Ok(names(&["map", "key.format", "value.format"]))
+    fn options(&self, table: &Table) -> Result<Vec<String>> {
+        let declared = ["map", "key.format", "value.format", managed::CLOCK_LAG];
+        Ok(names(if managed::is_managed(table) { &managed::OPTIONS } else { &declared }))
     }
 
     fn capabilities(&self, table: &Table) -> Result<Capabilities> {
         let lookup = !MapFormat::new(table)?.key.is_empty();
-        Ok(Capabilities { lookup, insert: true, accepts_updates: true, ..Capabilities::default() })
+        managed::retention_ms(table)?;
+        let updating = managed::follow(table, &table.name)?.shards.is_none();
+        Ok(Capabilities {
+            scan: true,
+            lookup,
+            insert: true,
+            updating,
+            accepts_updates: updating,
+            ..Capabilities::default()
+        })
     }
 
     fn target(&self, table: &Table) -> Result<Target> {

@@ -27,7 +27,7 @@ pub(in crate::tables) fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>> {
 
 /// Reads a value of a type without elements. Unlike a cast, it does not drop the fraction of a number.
 #[inline]
-pub(in crate::tables) fn parse(bytes: &[u8], ty: &SqlType) -> Result<Value> {
+pub fn parse(bytes: &[u8], ty: &SqlType) -> Result<Value> {
     let trimmed = bytes.trim_ascii();
     let whole = |most: i64| {
         integer(trimmed)

@@ -62,11 +62,13 @@ pub(in crate::planner) struct Graph {
     pub(super) nodes: Vec<Node>,
     /// The chains of `OVER` frames in the saved plan that this one continues.
     pub(in crate::planner) frames: Vec<Vec<Frame>>,
+    /// Whether comparisons with `NOW()` change as time passes.
+    pub(in crate::planner) follows_clock: bool,
 }
 
 impl Graph {
     pub(in crate::planner) fn new(functions: &Functions) -> Self {
-        Graph { functions: functions.clone(), nodes: Vec::new(), frames: Vec::new() }
+        Graph { functions: functions.clone(), nodes: Vec::new(), frames: Vec::new(), follows_clock: false }
     }
 
     pub(in crate::planner) fn columns(&self, node: usize) -> &[Column] {
@@ -115,7 +117,15 @@ impl Graph {
     }
 
     /// Names matter only to `EXPLAIN`.
-    pub(super) fn named_calc(&mut self, input: &Rel, filter: Option<Expr>, values: Vec<Expr>, names: &[&str]) -> Rel {
+    pub(super) fn named_calc(
+        &mut self,
+        input: &Rel,
+        mut filter: Option<Expr>,
+        mut values: Vec<Expr>,
+        names: &[&str],
+    ) -> Rel {
+        let timed = self.with_deadlines(input, values.iter_mut().chain(&mut filter));
+        let input = timed.as_ref().unwrap_or(input);
         let roles = values.iter().map(|value| Role::of(value, &input.roles)).collect();
         let types = self.types(input.node);
         if filter.is_none() && fuse::is_identity(&values, types.len()) {

@@ -1,6 +1,7 @@
 //! Translates DataFusion's logical plan into streaming operators.
 
 mod aggregate;
+mod clock;
 mod fuse;
 mod graph;
 mod join;

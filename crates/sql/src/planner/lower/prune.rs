@@ -194,6 +194,7 @@ fn map_columns(op: &mut Op, left: (usize, usize), map: &dyn Fn(usize) -> usize) 
             }
         }
         Op::SortByTime(keys) => order(keys),
+        Op::Deadlines(deadlines) => deadlines.iter_mut().for_each(|deadline| one(&mut deadline.column)),
         Op::Join(join) => {
             let ends = if let JoinKind::Window(a, b) = &mut join.kind { Some((a, b)) } else { None };
             for (a, b) in join.keys.iter_mut().map(|(a, b, _)| (a, b)).chain(ends) {

@@ -1,0 +1,67 @@
+//! The options of a *managed* table: one that was created without a connector, and owns its map.
+
+use super::Table;
+use super::options::IDLE_TIMEOUT;
+use keystead_stream::Result;
+use keystead_stream::engine::Follow;
+
+pub const MANAGED: &str = "managed";
+/// `false` for `PRIMARY KEY ... NOT ENFORCED`.
+pub const KEY_ENFORCED: &str = "key.enforced";
+/// Followed by a column's name. Its value is an expression, or [`SERIAL`].
+pub const DEFAULT: &str = "default.";
+pub const SERIAL: &str = "SERIAL";
+const RETENTION: &str = "retention";
+const SHARDS: &str = "shards";
+pub(super) const CLOCK_LAG: &str = "scan.watermark.clock-lag";
+pub(super) const OPTIONS: [&str; 6] = [MANAGED, KEY_ENFORCED, "default.*", RETENTION, SHARDS, CLOCK_LAG];
+const MAX_SHARDS: u64 = 1_024;
+
+/// Whether a table is a map of the grid, managed or not.
+pub fn is_map(table: &Table) -> bool {
+    table.connector() == "keystead"
+}
+
+pub fn is_managed(table: &Table) -> bool {
+    is_map(table) && table.option(MANAGED) == Some("true")
+}
+
+/// Whether an `INSERT` of a key that exists is an error. Otherwise it replaces the row.
+pub fn enforces_key(table: &Table) -> bool {
+    is_managed(table) && table.option(KEY_ENFORCED) != Some("false")
+}
+
+pub fn is_append_only(table: &Table) -> bool {
+    is_managed(table) && table.primary_key.is_empty()
+}
+
+/// The number of shards, if the table is append-only.
+pub fn shards(table: &Table) -> Result<Option<u32>> {
+    match table.number(SHARDS, 1, MAX_SHARDS)? {
+        shards if is_append_only(table) => Ok(Some(shards.unwrap_or(1) as u32)),
+        Some(_) => Err(table.invalid("a table with a primary key has no 'shards'").with_remedy("remove the option")),
+        None => Ok(None),
+    }
+}
+
+/// How long a row is kept after its last write; 0: forever.
+pub fn retention_ms(table: &Table) -> Result<u64> {
+    Ok(millis(table, RETENTION)?.unwrap_or(0))
+}
+
+pub fn default_of<'a>(table: &'a Table, column: &str) -> Option<&'a str> {
+    table.option(&format!("{DEFAULT}{column}"))
+}
+
+fn millis(table: &Table, name: &str) -> Result<Option<u64>> {
+    Ok(table.duration(name)?.map(|duration| duration.as_millis() as u64))
+}
+
+/// How a scan follows a table's map.
+pub(crate) fn follow(table: &Table, map: &str) -> Result<Follow> {
+    let mut follow = Follow::of(map);
+    follow.shards = shards(table)?;
+    follow.idle_after_ms = millis(table, IDLE_TIMEOUT)?.filter(|ms| *ms > 0);
+    follow.clock_lag_ms = millis(table, CLOCK_LAG)?;
+    Ok(follow)
+}

@@ -1,0 +1,61 @@
+//! `COPY ... FROM STDIN`.
+
+use super::writer::Writer;
+use crate::session::{Result, Session};
+use crate::syntax::Copy;
+use keystead_sql_write::Edit;
+use keystead_sql_write::copy::Reader;
+
+/// Rows are checked and kept until they take this much memory, so a smaller `COPY` with a bad row writes nothing.
+const PART_BYTES: usize = 64 << 20;
+/// What is decoded at a time, since short rows take many times their size.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// A `COPY` that takes its data.
+pub(crate) struct CopyIn {
+    reader: Reader,
+    writer: Writer,
+    pub(crate) targets: Vec<usize>,
+}
+
+impl Session {
+    pub(crate) async fn copy_in(&self, copy: &Copy) -> Result<CopyIn> {
+        let objects = self.objects().await?;
+        let entry = self.writable(&copy.table, &objects)?;
+        let planner = self.row_planner(entry, &[]);
+        let targets = planner.targets(&copy.columns)?;
+        let mut writer = Writer::new(self, Edit::new(&entry.table, planner.plain_rule(), Vec::new())?).await?;
+        writer.plan_defaults(&planner, |at| targets.contains(&at))?;
+        let columns = targets.iter().map(|at| entry.table.columns[*at].clone()).collect();
+        Ok(CopyIn { reader: Reader::new(copy.options.clone(), columns), writer, targets })
+    }
+}
+
+impl CopyIn {
+    pub(crate) async fn write(&mut self, data: &[u8]) -> Result<()> {
+        for piece in data.chunks(PIECE_BYTES) {
+            self.take(Some(piece)).await.map_err(|error| self.writer.failed(error))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of rows.
+    pub(crate) async fn finish(mut self) -> Result<u64> {
+        self.take(None).await.map_err(|error| self.writer.failed(error))?;
+        Ok(self.writer.edit.count())
+    }
+
+    /// The error for a client that gives up.
+    pub(crate) fn abandon(self, why: &str) -> crate::session::Error {
+        self.writer.failed(crate::session::Error::invalid(format!("COPY from stdin failed: {why}"), ""))
+    }
+
+    async fn take(&mut self, piece: Option<&[u8]>) -> Result<()> {
+        let rows = self.reader.read(piece)?.into_iter().map(|row| self.writer.spread(&self.targets, row)).collect();
+        self.writer.propose(rows).await?;
+        if piece.is_none() || self.writer.edit.bytes() >= PART_BYTES {
+            self.writer.commit().await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! The map of a table: `CREATE TABLE` without a connector, `ALTER TABLE` and `TRUNCATE`.
+
+use crate::catalog::{Entry, TableEntry};
+use crate::planner;
+use crate::session::jobs::is_name_character;
+use crate::session::objects::Stored;
+use crate::session::{Error, Outcome, Result, Role, Session};
+use crate::syntax::{ColumnKind, Create, Definition, Name, TableSyntax};
+use crate::tables::{MapFormat, Table, managed};
+
+impl Session {
+    pub(in crate::session) async fn create_managed(&self, create: &Create, entry: &TableEntry) -> Result<()> {
+        let (name, table, host) = (&create.name.text, &entry.table, &self.shared.host);
+        let refused = |cause: String, remedy: &str| Err(Error::invalid(cause, remedy).at(create.name.location()));
+        if create.temporary {
+            return refused(
+                "a temporary table needs the option 'connector'".to_owned(),
+                "add it, or leave out TEMPORARY",
+            );
+        } else if !name.chars().all(is_name_character) || name == "redis" {
+            return refused(format!("{name:?} cannot name a table's map"), "use letters, digits, '-', '_', '.' or ':'");
+        }
+        // Dropping the table drops its map, so it must not adopt somebody else's.
+        if host.store(Role::Admin, name)?.has_map(name) {
+            let remedy = "choose another name, or declare its columns WITH ('connector' = 'keystead')";
+            return refused(format!("a map named {name} exists"), remedy);
+        }
+        let planner = self.row_planner(entry, &[]);
+        table.physical().iter().try_for_each(|column| planner.fallback(column).map(drop))?;
+        host.create_table(table, &Stored::new(Entry::Table(entry.clone()), None).encode()?).await
+    }
+
+    /// The first statement that writes or follows a declared map creates it.
+    pub(super) async fn ensure_map(&self, table: &Table) -> Result<()> {
+        let (format, host) = (MapFormat::new(table)?, &self.shared.host);
+        if host.store(Role::Read, format.map())?.has_map(format.map()) {
+            return Ok(());
+        } else if managed::is_managed(table) {
+            return Err(Error::invalid(
+                format!("the map {} was dropped", table.name),
+                "DROP the table and create it again",
+            ));
+        }
+        host.store(Role::Write, format.map())?.create_map(format.map(), format.formats()).await
+    }
+
+    pub(super) async fn add_columns(&self, name: &Name, added: &TableSyntax, skips: bool) -> Result<Outcome> {
+        self.check_administrator()?;
+        let (objects, mut added) = (self.objects().await?, added.clone());
+        let entry = objects.grid_table(name)?;
+        if self.state.temporary.contains_key(&name.text) {
+            return Err(Error::invalid("a temporary table cannot be altered", "create it again").at(name.location()));
+        }
+        if managed::is_managed(&entry.table) {
+            added.widen_as_postgres();
+        }
+        let is_required = |(_, kind): &(Name, ColumnKind)| matches!(kind, ColumnKind::Physical { nullable: false, .. });
+        if added.columns.iter().any(is_required) || !added.options.is_empty() || !added.primary_key.is_empty() {
+            let cause = "an added column is NULL in the rows that exist, so it takes no NOT NULL, DEFAULT or key";
+            return Err(Error::invalid(cause, "add it without, and UPDATE the rows").at(name.location()));
+        }
+        added.columns.retain(|(new, _)| !skips || entry.columns.iter().all(|(old, _)| old.name != new.text));
+        let definition = Definition::Table(TableSyntax { like: Some((name.clone(), Vec::new())), ..added });
+        let create =
+            Create { name: name.clone(), temporary: false, if_not_exists: false, or_replace: true, definition };
+        let stored = Stored::new(planner::define(&create, &objects.catalog, &self.shared.functions)?, None).encode()?;
+        self.shared.host.replace_object(&name.text, objects.definition(&name.text), Some(&stored)).await?;
+        Ok(Outcome::done("ALTER TABLE"))
+    }
+
+    pub(super) async fn truncate(&self, names: &[Name]) -> Result<Outcome> {
+        let (objects, host, mut maps) = (self.objects().await?, &self.shared.host, Vec::new());
+        for name in names {
+            let table = &self.writable(name, &objects)?.table;
+            let map = MapFormat::new(table)?.map().to_owned();
+            if managed::is_append_only(table) && !host.store(Role::Write, &map)?.followers(&map).is_empty() {
+                let cause = format!("{map} is append-only, and the views or jobs that follow it would keep its rows");
+                return Err(Error::invalid(cause, "drop them first; SHOW DEPENDENCIES lists them").at(name.location()));
+            }
+            maps.push(map);
+        }
+        for map in maps {
+            host.store(Role::Write, &map)?.clear(&map).await?;
+        }
+        Ok(Outcome::done("TRUNCATE TABLE"))
+    }
+}

@@ -1,0 +1,137 @@
+//! Which views and jobs read an object, and what that means for `DROP`.
+
+use crate::catalog::Entry;
+use crate::session::objects::Objects;
+use crate::session::views::job_of_view;
+use crate::session::{Error, Outcome, Resource, Result, Role, Session};
+use crate::syntax::{Name, ObjectKind, Query, on_large_stack};
+use crate::tables::{MapFormat, managed};
+
+/// A stored view, and a name in its query.
+struct Edge {
+    view: String,
+    kind: ObjectKind,
+    reads: String,
+}
+
+impl Objects {
+    fn edges(&self) -> Result<Vec<Edge>> {
+        let mut edges = Vec::new();
+        for (view, entry) in self.catalog.entries.iter().filter(|(name, _)| self.definition(name).is_some()) {
+            let (Entry::View(definition) | Entry::MaterializedView(definition)) = entry else { continue };
+            let names =
+                on_large_stack(|| Ok(Query::parse(&definition.query).map(|it| it.tables()).unwrap_or_default()))?;
+            for mut parts in names {
+                let own = if self.catalog.resolve(&parts).is_some() { parts.pop() } else { None };
+                edges.push(Edge {
+                    view: view.clone(),
+                    kind: entry.kind(),
+                    reads: own.unwrap_or_else(|| parts.join(".")),
+                });
+            }
+        }
+        Ok(edges)
+    }
+
+    /// Whether it is a managed table, or a view that follows the grid. Only dependencies that involve one guard a
+    /// `DROP`, because 0.1.1 accepts all others.
+    pub(in crate::session) fn is_guarded(&self, name: &str) -> bool {
+        self.following.contains(name) || self.is_managed(name)
+    }
+
+    pub(in crate::session) fn is_managed(&self, name: &str) -> bool {
+        matches!(self.catalog.entries.get(name), Some(Entry::Table(entry)) if managed::is_managed(&entry.table))
+    }
+}
+
+/// Adds an object behind the views that read it.
+fn add_with_readers(name: &str, kind: ObjectKind, edges: &mut Vec<Edge>, order: &mut Vec<(String, ObjectKind)>) {
+    for edge in Vec::from_iter(edges.extract_if(.., |edge| edge.reads == name)) {
+        add_with_readers(&edge.view, edge.kind, edges, order);
+    }
+    if order.iter().all(|(known, _)| known != name) {
+        order.push((name.to_owned(), kind));
+    }
+}
+
+impl Session {
+    /// The pipelines that follow an object's map, apart from those of views.
+    fn following_jobs(&self, name: &str, objects: &Objects) -> Result<Vec<String>> {
+        let map = match objects.catalog.entries.get(name) {
+            Some(Entry::Table(entry)) if managed::is_map(&entry.table) => {
+                MapFormat::new(&entry.table)?.map().to_owned()
+            }
+            Some(Entry::MaterializedView(_)) => name.to_owned(),
+            _ => return Ok(Vec::new()),
+        };
+        let mut jobs = self.shared.host.followers(&map);
+        jobs.retain(|job| !objects.results.keys().any(|view| job_of_view(view) == *job));
+        Ok(jobs)
+    }
+
+    fn check_no_jobs(&self, name: &str, objects: &Objects) -> Result<()> {
+        let owns_map = objects.is_managed(name) || objects.results.contains_key(name);
+        let Some(job) = self.following_jobs(name, objects)?.pop().filter(|_| owns_map) else { return Ok(()) };
+        Err(Error::invalid(format!("the job {job} follows {name}"), format!("STOP JOB '{job}' first")))
+    }
+
+    /// Refuses to drop an object that is read by anything but `also_dropped`.
+    pub(in crate::session) fn check_unused(&self, name: &Name, objects: &Objects, also_dropped: &[Name]) -> Result<()> {
+        self.check_no_jobs(&name.text, objects)?;
+        if objects.following.is_empty() && !objects.is_managed(&name.text) {
+            return Ok(());
+        }
+        let mut readers = Vec::new();
+        add_with_readers(&name.text, ObjectKind::Table, &mut objects.edges()?, &mut readers);
+        let guards = |view: &String| {
+            (objects.is_guarded(&name.text) || objects.is_guarded(view))
+                && also_dropped.iter().chain([name]).all(|other| other.text != *view)
+        };
+        readers.iter().rfind(|(view, _)| guards(view)).map_or(Ok(()), |(view, kind)| {
+            let cause = format!("the {kind} {view} depends on {}", name.text);
+            Err(Error::invalid(cause, "drop it first, or add CASCADE").at(name.location()))
+        })
+    }
+
+    pub(super) async fn drop_all(
+        &mut self,
+        kind: ObjectKind,
+        names: &[Name],
+        if_exists: bool,
+        cascades: bool,
+    ) -> Result<Outcome> {
+        self.check_administrator()?;
+        let objects = self.objects().await?;
+        let (mut edges, mut order) = (objects.edges()?, Vec::new());
+        for name in names.iter().filter(|name| !if_exists || objects.catalog.entries.contains_key(&name.text)) {
+            self.check_kind(kind, name, false, &objects)?;
+            if !cascades {
+                self.check_unused(name, &objects, names)?;
+            }
+            add_with_readers(&name.text, kind, &mut edges, &mut order);
+        }
+        let is_named = |name: &str| names.iter().any(|named| named.text == name);
+        order.retain(|(name, _)| cascades || is_named(name));
+        order.iter().try_for_each(|(name, _)| self.check_no_jobs(name, &objects))?;
+        let mut outcome = Outcome::done(format!("DROP {}", kind.to_string().to_uppercase()));
+        for (text, kind) in order {
+            outcome.warnings.extend((!is_named(&text)).then(|| format!("the {kind} {text} was dropped too")));
+            self.drop_object(kind, &Name { text, ..names[0].clone() }, true, false).await?;
+        }
+        Ok(outcome)
+    }
+
+    pub(super) async fn show_dependencies(&self) -> Result<Outcome> {
+        let (objects, visible, host) = (self.objects().await?, self.visible().await?, &self.shared.host);
+        let edges = objects.edges()?.into_iter().filter(|edge| visible.contains_key(&edge.view));
+        let mut rows: Vec<[String; 3]> = edges.map(|edge| [edge.view, edge.kind.to_string(), edge.reads]).collect();
+        for name in visible.keys() {
+            let jobs = self.following_jobs(name, &objects)?.into_iter();
+            let jobs = jobs.filter(|job| host.allows(Role::Read, &Resource::Pipeline(job.clone())));
+            rows.extend(jobs.map(|job| [job, "job".to_owned(), name.clone()]));
+        }
+        rows.sort();
+        rows.dedup();
+        Ok(Outcome::text("SHOW", ["name", "kind", "reads"], rows))
+    }
+}

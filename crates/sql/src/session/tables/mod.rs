@@ -1,0 +1,47 @@
+//! Tables of the grid: their maps, the statements that write them, and the views that follow them.
+
+mod copy;
+mod definitions;
+mod dependencies;
+mod store;
+mod streams;
+mod writer;
+mod writes;
+
+pub(crate) use copy::CopyIn;
+pub use store::{Store, UNIQUE_VIOLATION, WRITE_CONFLICT};
+pub(super) use streams::{clock_warnings, followed_tables};
+
+use super::objects::Objects;
+use super::{Error, Outcome, Result, Session};
+use crate::catalog::{Entry, TableEntry};
+use crate::planner::Parameter;
+use crate::syntax::{Grid, Name};
+use crate::tables::managed;
+
+impl Objects {
+    /// The table of the grid that a statement changes.
+    fn grid_table(&self, name: &Name) -> Result<&TableEntry> {
+        let (what, remedy) = match self.catalog.find(name)? {
+            Entry::Table(entry) if managed::is_map(&entry.table) => return Ok(entry),
+            Entry::Table(entry) => (format!("a {} table", entry.table.connector()), "use a plain INSERT INTO"),
+            other => (format!("a {}", other.kind()), "change the tables that it reads"),
+        };
+        let cause = format!("this statement needs a table of the grid, but `{}` is {what}", name.text);
+        Err(Error::invalid(cause, remedy).at(name.location()))
+    }
+}
+
+impl Session {
+    pub(super) async fn execute_on_grid(&mut self, statement: &Grid, parameters: &[Parameter]) -> Result<Outcome> {
+        match statement {
+            Grid::Write(write) => self.write(write, &self.objects().await?, parameters).await,
+            Grid::Copy(_) => Err(Error::invalid("COPY needs the Postgres protocol", "use psql's \\copy, or INSERT")),
+            Grid::Truncate(names) => self.truncate(names).await,
+            Grid::AddColumns(name, added, skips) => self.add_columns(name, added, *skips).await,
+            Grid::Drop { kind, names, if_exists, cascades } => self.drop_all(*kind, names, *if_exists, *cascades).await,
+            Grid::Flush(view) => self.flush(view.as_ref()).await,
+            Grid::ShowDependencies => self.show_dependencies().await,
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! `INSERT`, `UPDATE` and `DELETE` that go straight to a table's partitions.
+
+use super::writer::Writer;
+use crate::catalog::TableEntry;
+use crate::data::{Column, Row, SqlType};
+use crate::planner::writes::{RowPlanner, is_default};
+use crate::planner::{self, Parameter};
+use crate::session::objects::Objects;
+use crate::session::statements::is_streaming;
+use crate::session::{Error, Outcome, Result, Role, Rows, Session};
+use crate::syntax::{Grid, GridStatement, Name, Query, Statement, Verb, Write};
+use crate::tables::{MapFormat, managed};
+use futures::TryStreamExt;
+use keystead_sql_write::{Edit, assign, check_assignment};
+use keystead_stream::Timestamp;
+use std::collections::BTreeMap;
+
+fn check_width(given: usize, targets: &[usize], table: &Name) -> Result<()> {
+    if given == targets.len() {
+        return Ok(());
+    }
+    let cause = format!("the query gives {given} columns, but the INSERT takes {}", targets.len());
+    Err(Error::invalid(cause, "list the columns behind the table's name").at(table.location()))
+}
+
+impl Session {
+    pub(super) fn row_planner<'a>(&self, entry: &'a TableEntry, parameters: &'a [Parameter]) -> RowPlanner<'a> {
+        let functions = self.shared.functions.at(Timestamp(self.shared.host.now_ms().cast_signed()));
+        RowPlanner::new(entry, functions, parameters)
+    }
+
+    /// Runs a plain `INSERT` if it needs no pipeline.
+    pub(in crate::session) async fn insert_directly(
+        &self,
+        statement: &Statement,
+        objects: &Objects,
+        parameters: &[Parameter],
+    ) -> Result<Option<Outcome>> {
+        let (Statement::Insert(inserts), is_batch) = (statement, self.state.planning()?.is_batch()) else {
+            return Ok(None);
+        };
+        let ([insert], true) = (&inserts[..], inserts.iter().all(|insert| insert.options.is_empty())) else {
+            return Ok(None);
+        };
+        let Ok(TableEntry { table, .. }) = objects.grid_table(&insert.table) else { return Ok(None) };
+        let (write, has_values) = (Write::of(insert), insert.query.values().is_some());
+        let read = if insert.query.tables().is_empty() {
+            Vec::new()
+        } else {
+            planner::tables_read(&insert.query, &objects.catalog)?
+        };
+        if read.is_empty() && !managed::is_managed(table) {
+            // A pipeline takes more: it has an error policy, Flink's casts, and larger rows.
+            return match self.prepare(&write, objects, parameters).await {
+                Ok(prepared) => finish(&write, prepared).await.map(Some),
+                Err(error) if error.code.is_some() => Err(error),
+                Err(_) => Ok(None),
+            };
+        }
+        // A job that read its own table would never come to rest.
+        let reads_itself = read.iter().any(|name| name.last() == Some(&table.name));
+        let is_once = is_batch
+            || has_values && managed::is_managed(table)
+            || reads_itself && !insert.query.has_word("SYSTEM_TIME");
+        if read.is_empty() || is_once && !is_streaming(&insert.query, &objects.catalog)? {
+            return self.write(&write, objects, parameters).await.map(Some);
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn write(&self, write: &Write, objects: &Objects, parameters: &[Parameter]) -> Result<Outcome> {
+        finish(write, self.prepare(write, objects, parameters).await?).await
+    }
+
+    /// Finds or computes all rows, and writes none. Also returns the columns of `RETURNING`.
+    async fn prepare(
+        &self,
+        write: &Write,
+        objects: &Objects,
+        parameters: &[Parameter],
+    ) -> Result<(Writer, Vec<Column>)> {
+        let entry = self.writable(&write.table, objects)?;
+        let (table, planner) = (&entry.table, self.row_planner(entry, parameters));
+        let is_insert = matches!(write.verb, Verb::Insert { .. });
+        if managed::is_append_only(table) && !is_insert {
+            let cause = format!("`{}` has no primary key, so it is append-only", table.name);
+            return Err(
+                Error::invalid(cause, "use TRUNCATE, a 'retention', or a table with a key").at(write.table.location())
+            );
+        }
+        // A batch query evaluates what one row does not decide, or reports what is wrong with it.
+        let filter = match planner.filter(write) {
+            filter if is_insert => filter?,
+            filter => filter.ok().flatten().filter(|_| {
+                !["RAND", "RAND_INTEGER", "RANDOM", "UUID"].iter().any(|name| write.query().has_word(name))
+            }),
+        };
+        let (columns, returning) = planner.returning(write)?;
+        let mut writer = Writer::new(self, Edit::new(table, planner.rule(write, filter.as_ref())?, returning)?).await?;
+        match (&write.verb, crate::batch::keys::allowed(table, filter.as_slice())) {
+            (Verb::Insert { columns, query, .. }, _) if query.values().is_some() && query.tables().is_empty() => {
+                propose_values(&mut writer, &planner, write, columns).await?;
+            }
+            (Verb::Insert { columns, query, .. }, _) => {
+                let (targets, mut rows) =
+                    (planner.targets(columns)?, self.rows_once(query, objects, parameters).await?);
+                check_width(rows.columns.len(), &targets, &write.table)?;
+                let pairs: Vec<_> =
+                    rows.columns.iter().zip(&targets).map(|(from, to)| (&from.ty, &table.columns[*to])).collect();
+                pairs.iter().try_for_each(|(from, to)| check_assignment(from, to))?;
+                writer.plan_defaults(&planner, |at| targets.contains(&at))?;
+                while let Some(page) = rows.changes.try_next().await? {
+                    let mut proposed = Vec::new();
+                    for (_, row) in page {
+                        let values = row.into_iter().zip(&pairs).map(|(value, (from, to))| assign(value, from, to));
+                        proposed.push(writer.spread(&targets, values.collect::<Result<_, _>>()?));
+                    }
+                    writer.propose(proposed).await?;
+                }
+            }
+            (_, Some(keys)) => keys.into_iter().try_for_each(|key| writer.edit.select_key(key.into()))?,
+            (_, None) => {
+                let mut rows = self.rows_once(write.query(), objects, parameters).await?;
+                while let Some(page) = rows.changes.try_next().await? {
+                    for (_, row) in page {
+                        let physical =
+                            row.into_iter().zip(&entry.columns).filter(|(_, (_, computed))| computed.is_none());
+                        let row: Row = physical.map(|(value, _)| value).collect();
+                        writer.edit.select(row, write.filter.is_some() && filter.is_none())?;
+                    }
+                }
+            }
+        }
+        Ok((writer, columns))
+    }
+
+    /// Checks the role before anything is said about the table's columns.
+    pub(super) fn writable<'a>(&self, name: &Name, objects: &'a Objects) -> Result<&'a TableEntry> {
+        let entry = objects.grid_table(name)?;
+        self.shared.host.store(Role::Write, MapFormat::new(&entry.table)?.map()).map(|_| entry)
+    }
+
+    async fn rows_once(&self, query: &Query, objects: &Objects, parameters: &[Parameter]) -> Result<Rows> {
+        if is_streaming(query, &objects.catalog)? {
+            let cause = "this statement can read only tables of the grid";
+            return Err(Error::invalid(cause, "load the other table's rows with a plain INSERT INTO first"));
+        }
+        self.batch(query, objects).await?.run(query, parameters).await
+    }
+
+    /// The result of `RETURNING`, without rows.
+    pub(in crate::session) async fn shape_of_write(
+        &self,
+        write: &Write,
+        parameters: &[Parameter],
+    ) -> Result<Option<Rows>> {
+        let objects = self.objects().await?;
+        let (columns, _) = self.row_planner(self.writable(&write.table, &objects)?, parameters).returning(write)?;
+        Ok(write.returning.as_ref().map(|_| Rows::of(columns, Vec::new())))
+    }
+
+    /// The types of the parameters of a statement that writes a table of the grid, by their index.
+    pub(crate) async fn written_types(&self, statement: &Statement) -> Result<BTreeMap<usize, SqlType>> {
+        let write = match statement {
+            Statement::Insert(inserts) if inserts.len() == 1 => Some(Write::of(&inserts[0])),
+            Statement::Grid(GridStatement(grid)) => {
+                if let Grid::Write(write) = &**grid {
+                    Some(write.clone())
+                } else {
+                    None
+                }
+            }
+            _ => None,
+        };
+        let Some(write) = write.filter(|write| write.parameters() > 0) else { return Ok(BTreeMap::new()) };
+        let objects = self.objects().await?;
+        if objects.grid_table(&write.table).is_err() {
+            return Ok(BTreeMap::new());
+        }
+        let mut types = self.row_planner(self.writable(&write.table, &objects)?, &[]).parameter_types(&write)?;
+        if types.len() < write.parameters() && write.query().values().is_none() {
+            types = self.parameter_types(write.query()).await?.into_iter().chain(types).collect();
+        }
+        Ok(types)
+    }
+}
+
+async fn propose_values(writer: &mut Writer, planner: &RowPlanner<'_>, write: &Write, names: &[Name]) -> Result<()> {
+    let (query, table, mut targets) = (write.query(), writer.edit.table(), planner.targets(names)?);
+    let (given, mut rows, mut casts) = (query.values().unwrap_or_default(), Vec::new(), BTreeMap::new());
+    planner.admit(query)?;
+    // As in Postgres, so that statements outlast an added column.
+    if names.is_empty() && managed::is_managed(table) {
+        targets.truncate(given.first().map_or(0, |first| first.len()));
+    }
+    for (number, exprs) in (1..).zip(given) {
+        check_width(exprs.len(), &targets, &write.table)?;
+        let mut row = vec![None; table.physical().len()];
+        for (expr, at) in exprs.iter().zip(&targets).filter(|(expr, _)| !is_default(expr)) {
+            let value = planner.value(expr, &table.columns[*at], query, &mut casts);
+            let value = value.map_err(|error| error.at(format!("row {number}")))?;
+            keystead_sql_exec::budget::charge(keystead_sql_exec::budget::size::of_row(std::slice::from_ref(&value)))?;
+            row[*at] = Some(value);
+        }
+        rows.push(row);
+    }
+    writer.plan_defaults(planner, |at| rows.iter().all(|row| row[at].is_some()))?;
+    writer.propose(rows).await
+}
+
+async fn finish(write: &Write, (mut writer, columns): (Writer, Vec<Column>)) -> Result<Outcome> {
+    let rows = writer.commit().await.map_err(|error| writer.failed(error))?;
+    let tag = match write.verb {
+        Verb::Insert { .. } => "INSERT",
+        Verb::Update(_) => "UPDATE",
+        Verb::Delete(_) => "DELETE",
+    };
+    let rows = write.returning.as_ref().map(|_| Rows::of(columns, rows));
+    Ok(Outcome { rows, count: Some(writer.edit.count()), ..Outcome::done(tag) })
+}

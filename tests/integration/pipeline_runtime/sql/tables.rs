@@ -1,0 +1,128 @@
+//! Tables of the grid: the statements that define and write them.
+
+use super::{one_peer, pipelines, refusal, rows, run, sorted, text};
+use crate::common::until;
+use crate::pipeline_runtime::peers::Peers;
+use keystead::Client;
+use keystead::client::{Json, TypedOptions};
+use serde_json::{Value, json};
+
+const STOCK: &str = "CREATE TABLE stock (item TEXT PRIMARY KEY, pieces INT NOT NULL DEFAULT 1, price NUMERIC(6, 2));";
+
+async fn count(client: &Client, statement: &str) -> Option<u64> {
+    client.sql(statement).await.unwrap_or_else(|error| panic!("{statement}: {error}")).row_count()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_report_their_rows_and_need_no_pipeline() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    run(&client, STOCK).await;
+    let upsert = "ON CONFLICT (item) DO UPDATE SET pieces = stock.pieces + EXCLUDED.pieces";
+    let cases = [
+        ("INSERT INTO stock VALUES ('a', 2, 1.5), ('b', DEFAULT, NULL), ('c', -3, '2')".to_owned(), 3),
+        ("INSERT INTO stock (item) VALUES ('a'), ('d'), ('d') ON CONFLICT DO NOTHING".to_owned(), 1),
+        (format!("INSERT INTO stock VALUES ('a', 5), ('c', 5), ('e', 5) {upsert} WHERE stock.pieces > 0"), 2),
+        ("UPDATE stock s SET price = s.pieces, pieces = 9 WHERE price IS NULL".to_owned(), 3),
+        ("UPDATE stock SET pieces = 0 WHERE item = 'a' AND pieces < 0".to_owned(), 0),
+        ("DELETE FROM stock WHERE pieces = (SELECT MIN(pieces) FROM stock)".to_owned(), 1),
+        ("DELETE FROM stock WHERE item IN ('d', 'z')".to_owned(), 1),
+        ("INSERT INTO stock SELECT item || '2', pieces, price FROM stock WHERE item = 'e'".to_owned(), 1),
+    ];
+    for (statement, expected) in cases {
+        assert_eq!(count(&client, &statement).await, Some(expected), "{statement}");
+    }
+    let all: Vec<(String, i64, String)> = sorted(&client, "DELETE FROM stock RETURNING *").await;
+    assert_eq!(json!(all), json!([["a", 7, "1.50"], ["b", 9, "1.00"], ["e", 9, "5.00"], ["e2", 9, "5.00"]]));
+    assert!(!grid.node().directory.view().extensions.pipelines.were_used(), "{:?}", pipelines(&client).await);
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_with_a_bad_row_names_it_and_writes_nothing() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    run(&client, &format!("{STOCK} INSERT INTO stock VALUES ('a', 1), ('b', 0); CREATE TABLE log (n INT)")).await;
+    let cases = [
+        ("INSERT INTO stock VALUES ('x', 1), ('a', 1)", "duplicate key: item = \"a\""),
+        ("INSERT INTO stock VALUES ('a', 1)", "duplicate key"),
+        ("INSERT INTO stock VALUES ('x', 1), ('x', 2)", "duplicate key"),
+        ("INSERT INTO stock VALUES ('x', 1), ('y', NULL)", "`pieces` is NOT NULL"),
+        ("INSERT INTO stock VALUES ('x', 1), ('y', 1.5)", "`pieces`: '1.5' is not a valid INT"),
+        ("INSERT INTO stock VALUES ('x', 1, 10000)", "`price`"),
+        ("INSERT INTO stock VALUES ('x', 1) ON CONFLICT (pieces) DO NOTHING", "must name the primary key"),
+        ("UPDATE stock SET pieces = 5 / pieces", "zero"),
+        ("UPDATE stock SET item = 'c' WHERE item = 'a'", "cannot change a primary key"),
+        ("UPDATE stock SET pieces = 2 FROM log", "expected one expression"),
+        ("DELETE FROM stock WHERE pieces = 1 LIMIT 0", "expected one expression"),
+        ("DELETE FROM stock WHERE peices = 1", "pieces"),
+        ("DELETE FROM log", "append-only"),
+        ("ALTER TABLE stock ADD COLUMN n INT DEFAULT 1", "takes no NOT NULL, DEFAULT or key"),
+        ("CREATE TABLE other (n INT UNIQUE)", "UNIQUE is not supported"),
+        ("CREATE OR REPLACE TABLE stock (n INT)", "exists"),
+    ];
+    for (statement, cause) in cases {
+        let said = refusal(&client, statement).await;
+        assert!(said.contains(cause), "{statement}: {said}");
+    }
+    let left: Vec<(String, i64)> = sorted(&client, "SELECT item, pieces FROM stock").await;
+    assert_eq!(json!(left), json!([["a", 1], ["b", 0]]));
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_gains_a_column_and_is_dropped_with_its_rows() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let create = "CREATE TABLE t (id SERIAL PRIMARY KEY, r REAL DEFAULT 0.5, twice AS id * 2)";
+    run(&client, &format!("{create}; INSERT INTO t (r) VALUES (1); ALTER TABLE t ADD note TEXT")).await;
+    let insert = "INSERT INTO t (note) VALUES ('n') RETURNING twice, r";
+    assert_eq!(rows::<(i64, f64)>(&client, insert).await, [(4, 0.5)]);
+    assert_eq!(
+        sorted::<(i64, Option<String>)>(&client, "SELECT id, note FROM t").await,
+        [(1, None), (2, Some("n".into()))]
+    );
+
+    let shown = text(&client, "SHOW CREATE TABLE t").await;
+    run(&client, &format!("DROP TABLE t; {shown}")).await;
+    assert_eq!(text(&client, "SHOW CREATE TABLE t").await, shown);
+    assert_eq!(rows::<(i64, f64)>(&client, insert).await, [(2, 0.5)]);
+    assert_eq!(rows::<(i64,)>(&client, "TRUNCATE t; SELECT COUNT(*) FROM t").await, [(0,)]);
+
+    run(&client, "CREATE TABLE brief (n INT) WITH ('retention' = '200 ms'); INSERT INTO brief VALUES (1), (1)").await;
+    until("the rows expire", async || rows::<(i64,)>(&client, "SELECT n FROM brief").await.is_empty()).await;
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_loses_no_field_that_the_table_does_not_declare() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let map = grid.map_with::<str, Value, Json>("people", TypedOptions::default()).await.expect("a map");
+    map.put("ann", &json!({ "age": 30, "city": "Ulm" })).await.expect("written");
+    assert!(
+        refusal(&client, "CREATE TABLE people (name TEXT PRIMARY KEY)").await.contains("a map named people exists")
+    );
+    run(&client, "CREATE TABLE people (name TEXT PRIMARY KEY, age INT) WITH ('connector' = 'keystead')").await;
+    assert!(refusal(&client, "UPDATE people SET age = 31").await.contains("'city', which the update would lose"));
+    run(&client, "ALTER TABLE people ADD city TEXT; UPDATE people SET age = 31; DROP TABLE people").await;
+    assert_eq!(map.get("ann").await.expect("read"), Some(json!({ "name": "ann", "age": 31, "city": "Ulm" })));
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_writes_take_effect_once_through_a_kill() {
+    let mut peers = Peers::start(3, |builder| builder).await;
+    let client = peers.grid(0).client().await.expect("connects");
+    run(&client, &format!("{STOCK} CREATE TABLE log (n SERIAL) WITH ('shards' = '8')")).await;
+    let script = "INSERT INTO stock VALUES ('a'), ('b'), ('c'), ('d') ON CONFLICT (item) DO UPDATE SET pieces = stock.pieces + 1;
+        INSERT INTO log VALUES (DEFAULT)";
+    let writers = futures::future::join_all((0..4).map(async |_| {
+        for _ in 0..10 {
+            run(&client, script).await;
+        }
+    }));
+    let kill = async {
+        until("writes have begun", async || rows::<(i64,)>(&client, "SELECT n FROM log").await.len() > 4).await;
+        peers.kill(2);
+    };
+    tokio::join!(writers, kill);
+    assert_eq!(rows::<(i64,)>(&client, "SELECT pieces FROM stock").await, [(40,); 4]);
+    assert_eq!(sorted::<(i64,)>(&client, "SELECT n FROM log").await, Vec::from_iter((1..=40).map(|n| (n,))));
+}

@@ -1,11 +1,8 @@
 //! Prepares the rows of a result for clients.
 
-use crate::data::arrow::to_batch;
 use crate::data::codec::put_row;
 use crate::data::json::write_json;
 use crate::data::{Column, Row, SqlType, Value};
-use arrow::array::RecordBatch;
-use keystead_stream::Result;
 use keystead_stream::engine::Kind;
 use std::collections::BTreeMap;
 
@@ -46,30 +43,6 @@ pub fn as_json(changes: Vec<(Kind, Row)>, columns: &[Column]) -> Vec<Vec<(Kind, 
 pub fn is_foreign(ty: &SqlType) -> bool {
     let is_nested = |ty: &SqlType| matches!(ty, SqlType::Null | SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_));
     if let SqlType::Array(element) = ty { is_nested(element) } else { is_nested(ty) }
-}
-
-/// Changes with the columns `own` as a batch with the columns `shown`: foreign values become JSON text, and with
-/// `is_updating` each row starts with its kind.
-pub fn for_postgres(
-    changes: Vec<(Kind, Row)>,
-    own: &[Column],
-    is_updating: bool,
-    shown: &[Column],
-) -> Result<RecordBatch> {
-    let convert = |(kind, mut row): (Kind, Row)| {
-        for (value, column) in
-            row.iter_mut().zip(own).filter(|(value, column)| is_foreign(&column.ty) && !value.is_null())
-        {
-            let mut json = Vec::new();
-            write_json(&mut json, value, &column.ty);
-            *value = Value::Text(String::from_utf8_lossy(&json).into_owned());
-        }
-        if is_updating {
-            row.insert(0, Value::Text(["+I", "-U", "+U", "-D"][kind as usize].to_owned()));
-        }
-        row
-    };
-    to_batch(shown, &changes.into_iter().map(convert).collect::<Vec<_>>())
 }
 
 /// The rows that a changelog leaves.

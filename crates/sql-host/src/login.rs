@@ -23,6 +23,7 @@ pub struct PostgresLogin {
     acceptor: Acceptor,
     remote: Remote,
     scram: Option<Scram>,
+    token_user: Option<String>,
 }
 
 fn refusal(Denial { kind, error }: Denial) -> Refusal {
@@ -42,7 +43,7 @@ fn needs_tls(what: &str) -> Refusal {
 
 impl PostgresLogin {
     pub fn new(access: Arc<Access>, acceptor: Acceptor, address: String) -> Self {
-        PostgresLogin { access, acceptor, remote: Remote::plaintext(address), scram: None }
+        PostgresLogin { access, acceptor, remote: Remote::plaintext(address), scram: None, token_user: None }
     }
 
     fn origin(&self) -> Origin {
@@ -87,10 +88,17 @@ impl Login for PostgresLogin {
         let has_token = token.is_some();
         let caller = self.access.authenticate(token.map_or(Credentials::None, Credentials::Token), self.origin()).await;
         match caller.and_then(|caller| self.access.check_login(&caller).map(|()| caller)).map_err(refusal) {
-            Ok(caller) => Ok(sql_caller(self.access.clone(), caller)),
+            Ok(caller) => {
+                self.token_user = caller.name().map(str::to_owned);
+                Ok(sql_caller(self.access.clone(), caller))
+            }
             Err(Refusal::Credentials(error)) if !has_token => Err(Refusal::Connection(error)),
             Err(refusal) => Err(refusal),
         }
+    }
+
+    fn token_user(&self) -> Option<String> {
+        self.token_user.clone()
     }
 
     fn scram_start(&mut self, user: &str, client_first: &[u8]) -> Result<Vec<u8>, Refusal> {

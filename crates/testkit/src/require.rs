@@ -18,6 +18,7 @@ const PREREQUISITES: &[(&str, &str)] = &[
     ("opensearch", "see `.ci/servers start opensearch`"),
     ("playwright", "pip install playwright; KEYSTEAD_PYTHON names the Python"),
     ("postgres", "see `.ci/servers start postgres`"),
+    ("postgres-drivers", "see `.ci/nightly postgres-clients`"),
     ("psql", "install PostgreSQL's client"),
     ("psycopg", "pip install psycopg; KEYSTEAD_PYTHON names the Python"),
     ("python", "install python3"),

@@ -284,7 +284,9 @@ impl Functions {
                 .map(Bound::with_nulls);
         }
         match library::all().find(|function| function.names.contains(&site.name)) {
-            Some(function) => (function.bind)(site),
+            Some(function) => {
+                (function.bind)(site).or_else(|error| postgres::overloads::bind(site).unwrap_or(Err(error)))
+            }
             None => Err(Error::new(ErrorKind::Invalid, format!("there is no function {}", site.name.to_uppercase()))
                 .with_remedy("register it on every peer")),
         }

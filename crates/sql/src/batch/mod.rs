@@ -20,14 +20,16 @@ pub(crate) use names::columns_of;
 use crate::budget::{self, Budget};
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, Row, SqlType, arrow};
+use crate::expr::parameters::Inference;
 use crate::functions::{Functions, install};
 use crate::planner::{self, Parameter, Tables, analyze_and_optimize};
 use crate::results::inserts;
-use crate::session::{Error, Result, Rows, Shared};
+use crate::session::{Error, Result, Rows, Shared, is_streamed};
 use crate::syntax::{Create, Query};
 use crate::tables::Table;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::datasource::empty::EmptyTable;
 use datafusion::error::DataFusionError;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
@@ -36,6 +38,7 @@ use futures::{StreamExt, TryStreamExt};
 use keystead_sql_exec::budget::{fits, fits_one_value, size};
 use keystead_stream::{ErrorKind, Timestamp};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The connector whose tables are maps.
 pub(crate) const MAP_CONNECTOR: &str = "keystead";
@@ -105,11 +108,16 @@ impl Batch {
 
     /// The types that their places give to the parameters, by their index.
     pub(crate) fn parameter_types(&self, query: &Query) -> Option<BTreeMap<usize, SqlType>> {
-        let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, None).ok()?;
-        let typed = logical.get_parameter_types().ok()?.into_iter().filter_map(|(name, ty)| {
-            Some((name.get(1..)?.parse::<usize>().ok()?.checked_sub(1)?, SqlType::from_arrow(&ty?).ok()?))
-        });
-        Some(typed.collect())
+        let mut tables = self.tables.clone();
+        // For this, a stream is a table without rows.
+        for name in planner::tables_read(query, &self.catalog).ok()? {
+            if let Some(stream) = self.catalog.resolve(&name).filter(|entry| is_streamed(entry)) {
+                tables.insert(name, Arc::new(EmptyTable::new(arrow::schema(&stream.columns()))));
+            }
+        }
+        let mut inference = Inference::new(&self.functions);
+        inference.plan(&planner::logical(query, &self.catalog, &self.state, &tables, None).ok()?).ok()?;
+        Some(inference.types)
     }
 
     /// The plan, and how each table is read.
@@ -129,12 +137,17 @@ impl Batch {
 
     pub(crate) async fn run(self, query: &Query, parameters: &[Parameter]) -> Result<Rows> {
         let (columns, plan) = self.plan(query, parameters)?;
-        let (batches, budget) = (budget::execute(plan, self.state).await?, Budget::current());
-        let changes =
-            batches.map_err(at_run_time).map_ok(|batch| futures::stream::iter(pages(batch)).map(Ok)).try_flatten();
-        let changes = changes.map(move |page: Result<RecordBatch>| budget.run(|| Ok(inserts(rows(&page?)?))));
-        Ok(Rows { columns, is_updating: false, is_bounded: true, changes: changes.boxed() })
+        execute(columns, plan, self.state).await
     }
+}
+
+/// Starts an optimised plan.
+pub(crate) async fn execute(columns: Vec<Column>, plan: LogicalPlan, state: SessionState) -> Result<Rows> {
+    let (batches, budget) = (budget::execute(plan, state).await?, Budget::current());
+    let changes =
+        batches.map_err(at_run_time).map_ok(|batch| futures::stream::iter(pages(batch)).map(Ok)).try_flatten();
+    let changes = changes.map(move |page: Result<RecordBatch>| budget.run(|| Ok(inserts(rows(&page?)?))));
+    Ok(Rows { columns, is_updating: false, is_bounded: true, changes: changes.boxed() })
 }
 
 fn bytes_as_rows(batch: &RecordBatch) -> usize {

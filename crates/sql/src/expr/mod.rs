@@ -1,6 +1,7 @@
 //! Scalar expressions: their stored form, their way through DataFusion, and evaluation.
 
 mod convert;
+pub(crate) mod parameters;
 pub(crate) mod rewrite;
 #[cfg(test)]
 mod tests;

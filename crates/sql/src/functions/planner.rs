@@ -7,13 +7,14 @@ use super::udf::{self, cast_to, operator_name, plan_error, stand_ins};
 use crate::data::arrow::to_scalar;
 use crate::data::{SqlType, Value};
 use crate::expr::rewrite::LITERAL;
+use crate::expr::rewrite::postgres::BEFORE_CAST;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr};
-use datafusion::logical_expr::{Expr, ExprSchemable, GetFieldAccess, Operator, binary_expr, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, GetFieldAccess, Operator, binary_expr, cast, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 #[derive(Debug)]
@@ -30,12 +31,29 @@ fn constant(json: &Expr) -> Result<Expr> {
     Ok(lit(to_scalar(&value, &ty).map_err(plan_error)?))
 }
 
+/// The decimal that holds a type's values.
+fn decimal_for(ty: SqlType) -> SqlType {
+    match ty {
+        SqlType::Decimal(..) => ty,
+        SqlType::Array(element) => SqlType::Array(Box::new(decimal_for(*element))),
+        SqlType::BigInt => SqlType::Decimal(19, 0),
+        _ if ty.is_integer() => SqlType::Decimal(10, 0),
+        _ => SqlType::Decimal(38, 18),
+    }
+}
+
 impl ExprPlanner for Typing {
-    fn plan_binary_op(&self, raw: RawBinaryExpr, _: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+    fn plan_binary_op(&self, raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
         // DataFusion infers the type of a parameter from its own operators.
         let has_parameter = [&raw.left, &raw.right].iter().any(|operand| matches!(operand, Expr::Placeholder(_)));
         let name = match &raw.op {
             BinaryOperator::Custom(name) if name == LITERAL => return constant(&raw.right).map(PlannerResult::Planned),
+            BinaryOperator::Custom(name) if name == BEFORE_CAST => {
+                return self.before_cast(raw, schema).map(PlannerResult::Planned);
+            }
+            BinaryOperator::Plus | BinaryOperator::Minus | BinaryOperator::Multiply if has_parameter => {
+                return Ok(self.with_parameter(raw, schema));
+            }
             _ if has_parameter => return Ok(PlannerResult::Original(raw)),
             BinaryOperator::Plus => "+",
             BinaryOperator::Minus => "-",
@@ -65,6 +83,35 @@ impl ExprPlanner for Typing {
 }
 
 impl Typing {
+    /// Postgres rounds to an integer, writes a boolean in lower case, and has decimals of any scale.
+    fn before_cast(&self, RawBinaryExpr { left, right, .. }: RawBinaryExpr, schema: &DFSchema) -> Result<Expr> {
+        let target = right.as_literal().and_then(ScalarValue::try_as_str).flatten().unwrap_or_default();
+        // The columns of a pattern are not in the schema.
+        let from = left.get_type(schema).unwrap_or(DataType::Null);
+        Ok(match (target, SqlType::from_arrow(&from).map_err(plan_error)?) {
+            ("integer", ty) if ty.is_numeric() && !ty.is_integer() => udf::new("round", &self.0).call(vec![left]),
+            ("text", SqlType::Boolean) => {
+                udf::new("lower", &self.0).call(vec![cast_to(left, &from, &SqlType::String, &self.0)])
+            }
+            ("numeric", ty) => cast_to(left, &from, &decimal_for(ty), &self.0),
+            _ => left,
+        })
+    }
+
+    /// Added to a time, a parameter is an interval. Beside an interval, it is a factor or a time.
+    fn with_parameter(&self, raw: RawBinaryExpr, schema: &DFSchema) -> PlannerResult<RawBinaryExpr> {
+        let known = if matches!(raw.left, Expr::Placeholder(_)) { &raw.right } else { &raw.left };
+        let ty = match (known.get_type(schema), &raw.op) {
+            (Ok(DataType::Duration(_) | DataType::Interval(_)), BinaryOperator::Multiply) => SqlType::Double,
+            (Ok(DataType::Duration(_) | DataType::Interval(_)), _) => SqlType::Timestamp(6),
+            (Ok(DataType::Timestamp(..)), BinaryOperator::Plus) => SqlType::IntervalDay,
+            _ => return PlannerResult::Original(raw),
+        };
+        let typed =
+            |operand| if matches!(operand, Expr::Placeholder(_)) { cast(operand, ty.to_arrow()) } else { operand };
+        PlannerResult::Planned(udf::new(&raw.op.to_string(), &self.0).call(vec![typed(raw.left), typed(raw.right)]))
+    }
+
     /// The types that we compare the operands as, and their own. `None` if DataFusion's typing will do.
     fn retype(&self, name: &str, operands: &[&Expr], schema: &DFSchema) -> Option<(Vec<SqlType>, Vec<DataType>)> {
         let types: Vec<DataType> =

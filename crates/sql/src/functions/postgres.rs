@@ -20,6 +20,8 @@ pub(super) fn correct(functions: &mut Vec<Arc<ScalarUDF>>) {
     {
         *function = Arc::new(ScalarUDF::new_from_impl(Corrected(function.clone())));
     }
+    functions
+        .push(Arc::new(Arc::unwrap_or_clone(datafusion::functions::string::uuid()).with_aliases(["gen_random_uuid"])));
     functions.push(Arc::new(Arc::unwrap_or_clone(array_replace_all_udf()).with_aliases(["array_replace"])));
 }
 

@@ -6,11 +6,11 @@ use crate::data::{SqlType, Value};
 use crate::expr::{Expr, RowEvaluator};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::{DataFusionError, Result as DfResult, ScalarValue};
+use datafusion::common::{DFSchema, DataFusionError, Result as DfResult, ScalarValue};
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
-    Case, ColumnarValue, Expr as DfExpr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility, lit,
+    Case, ColumnarValue, Expr as DfExpr, ExprSchemable, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, Volatility, lit,
 };
 use keystead_sql_exec::functions::{Functions, cast, clock, is_clock, is_infix, is_volatile};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
@@ -107,6 +107,19 @@ pub(super) fn stand_ins<'a>(
         None => SqlType::from_arrow(ty).map(|ty| (Expr::Column(at), ty)),
     };
     arguments.enumerate().map(stand_in).collect()
+}
+
+/// The types that a call casts its arguments to.
+pub(crate) fn parameters(
+    name: &str,
+    arguments: &[DfExpr],
+    schema: &DFSchema,
+    functions: &Functions,
+) -> Option<Vec<SqlType>> {
+    let types: Vec<DataType> =
+        arguments.iter().map(|argument| argument.get_type(schema).ok()).collect::<Option<_>>()?;
+    let (stand_ins, input) = stand_ins(types.iter().zip(arguments.iter().map(DfExpr::as_literal))).ok()?;
+    functions.parameters(name, &stand_ins, &input).ok()
 }
 
 pub(super) fn plan_error(error: Error) -> DataFusionError {

@@ -5,6 +5,7 @@ use super::rows::RowComparisons;
 use super::{Parameter, scopes};
 use crate::data::{SqlType, Value};
 use crate::expr::rewrite;
+use crate::expr::rewrite::postgres::Idioms;
 use crate::syntax::{Name, invalid, refuse, visit};
 use datafusion::sql::sqlparser::ast::{
     self, Expr, FunctionArguments, GroupByExpr, Ident, JoinConstraint, JoinOperator, LimitClause, NamedWindowExpr,
@@ -23,7 +24,9 @@ pub(super) fn normalize<T: VisitMut>(
 ) -> Result<bool> {
     scopes::name_subqueries(tree)?;
     let (is_streaming, rows) = (environment.is_streaming, (!environment.has_first_rules).then(RowComparisons::default));
-    let mut normalizer = Normalizer { is_streaming, parameters, relations: BTreeSet::new(), rows, has_using: false };
+    let idioms = (!environment.has_first_rules).then_some(Idioms { parameters });
+    let mut normalizer =
+        Normalizer { is_streaming, parameters, relations: BTreeSet::new(), rows, idioms, has_using: false };
     visit(tree, &mut normalizer)?;
     rewrite::rewrite(tree).map(|()| normalizer.has_using)
 }
@@ -51,6 +54,7 @@ struct Normalizer<'a> {
     /// The names and aliases of the tables so far.
     relations: BTreeSet<String>,
     rows: Option<RowComparisons>,
+    idioms: Option<Idioms<'a>>,
     has_using: bool,
 }
 
@@ -77,6 +81,10 @@ impl VisitorMut for Normalizer<'_> {
         flow(self.factor(factor))
     }
 
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        flow(self.idioms.map_or(Ok(()), |idioms| idioms.rewrite(expr)))
+    }
+
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         flow(self.expr(expr).and_then(|()| self.rows.as_mut().map_or(Ok(()), |rows| rows.expand(expr))))
     }
@@ -98,6 +106,14 @@ impl Normalizer<'_> {
                 }
                 _ => return unsupported("FETCH with LIMIT, PERCENT or WITH TIES", "use LIMIT"),
             }
+        }
+        if let (Some(idioms), Some(LimitClause::LimitOffset { limit, offset, .. })) =
+            (self.idioms, &mut query.limit_clause)
+        {
+            limit
+                .iter_mut()
+                .chain(offset.iter_mut().map(|offset| &mut offset.value))
+                .try_for_each(|count| idioms.count(count))?;
         }
         let mut bodies = vec![&*query.body];
         while let Some(body) = bodies.pop() {

@@ -10,6 +10,7 @@ use super::using;
 use super::{Parameter, Tables, optimize};
 use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
+use crate::expr::rewrite::postgres::may_have_retyped_cast;
 use crate::syntax::{MAX_VIEW_DEPTH, Name, Query, Size, refuse, unknown};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::datasource::provider_as_source;
@@ -235,6 +236,7 @@ impl<'a> Resolver<'a> {
         let Some(first) = self.environment.with_first_rules().map(Arc::new) else { return Ok(None) };
         let stored = Resolver::new(&first, self.catalog, self.tables).logical(&Query::parse(&view.query)?, Some(&[]));
         match stored.and_then(|stored| first.analyze(stored)).ok().filter(|stored| fits(stored).unwrap_or(false)) {
+            Some(stored) if may_have_retyped_cast(&view.query) => Ok(Some(stored)),
             Some(_) if plan.schema().fields().len() == view.columns.len() => first.analyze(plan).map(Some),
             stored => Ok(stored),
         }

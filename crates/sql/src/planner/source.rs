@@ -7,6 +7,7 @@ use super::resolve::suggest_function;
 use crate::catalog::TableEntry;
 use crate::data::{Column, arrow};
 use crate::expr::Expr;
+use crate::expr::rewrite::postgres::may_have_retyped_cast;
 use crate::plan::Scan;
 use crate::syntax::{Query, invalid};
 use crate::tables::{self, Table};
@@ -31,6 +32,9 @@ impl StreamSource {
             index.ok_or_else(|| invalid(format!("the table `{}` has no column `{name}`", entry.table.name)))
         };
         let value = |(column, computed): &(Column, Option<String>)| match computed {
+            // A table of 0.1.1 may have stored another type for `::float` or `::numeric`.
+            Some(sql) if may_have_retyped_cast(sql) => expression(&Query::parse_expression(sql)?, stored, environment)?
+                .cast(&Vec::from_iter(stored.iter().map(|column| column.ty.clone())), &column.ty),
             Some(sql) => expression(&Query::parse_expression(sql)?, stored, environment),
             None => position(stored, &column.name).map(Expr::Column),
         };

@@ -1,17 +1,18 @@
 //! One connection: its session, and the messages of simple and extended queries.
 
 use super::Server;
+use super::command::Command;
 use super::inbox::{self, Canceller};
-use super::login::{self, Login, Started};
-use super::statements::{Command, Context, Running};
-use super::values;
+use super::login::{self, Client, Login, Started};
+use super::results::Running;
+use super::statements::Context;
+use super::values::{self, Arguments};
 use super::wire::{Failure, Result, Socket, Writer};
 use crate::budget;
-use crate::planner::Parameter;
-use crate::session::{Caller, Session};
+use crate::session::Session;
 use futures::FutureExt;
-use pgwire::api::Type;
-use pgwire::api::portal::Format;
+use keystead_pg::Type;
+use keystead_pg::syntax::{Control, Parser};
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{self as extended, Bind, Describe, Execute, Parse, TARGET_TYPE_BYTE_STATEMENT};
 use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionStatus};
@@ -37,14 +38,27 @@ struct Prepared {
     /// `None` for an empty query.
     command: Option<Arc<Command>>,
     types: Vec<Type>,
+    /// The types that parameters are cast to, by their indexes. They tell `timestamptz` from `timestamp`.
+    casts: Vec<(usize, Type)>,
+    is_inferred: bool,
     /// The result's types, once the client has been told them.
     described: Option<Vec<Type>>,
 }
 
+impl Prepared {
+    async fn infer(&mut self, context: &Context) -> Result<()> {
+        if let Some(command) = self.command.as_ref().filter(|_| !self.is_inferred) {
+            values::complete(&mut self.types, &self.casts);
+            budget::within(context.budget(), context.infer(command, &mut self.types)).await?;
+            self.is_inferred = true;
+        }
+        Ok(())
+    }
+}
+
 struct Portal {
     command: Option<Arc<Command>>,
-    parameters: Vec<Parameter>,
-    format: Format,
+    arguments: Arguments,
     described: Option<Vec<Type>>,
     running: Option<Running>,
 }
@@ -63,12 +77,12 @@ pub(super) async fn serve(
     login: Box<dyn Login>,
     starting: OwnedSemaphorePermit,
 ) -> io::Result<()> {
-    let Started { reader, writer, caller } =
+    let Started { reader, writer, client } =
         tokio::time::timeout(STARTUP_TIMEOUT, login::start(&server, socket, login)).await??;
     drop(starting);
-    let Some(caller) = caller.transpose() else { return Ok(()) };
+    let Some(client) = client.transpose() else { return Ok(()) };
     let ((sender, messages), canceller) = (mpsc::channel(1), Arc::<Canceller>::default());
-    let session = Box::pin(session(server.clone(), caller, messages, writer, canceller.clone()));
+    let session = Box::pin(session(server.clone(), client, messages, writer, canceller.clone()));
     let (mut report, ended) = oneshot::channel();
     let spawned = server.engine.spawn(async move {
         tokio::select! {
@@ -84,14 +98,15 @@ pub(super) async fn serve(
 #[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
 async fn session(
     server: Server,
-    caller: Result<Arc<dyn Caller>>,
+    client: Result<Client>,
     messages: Messages,
     writer: Writer,
     canceller: Arc<Canceller>,
 ) -> io::Result<()> {
-    let (served, mut writer) = match caller.and_then(|caller| Ok((server.engine.admit(caller.clone())?, caller))) {
-        Ok((shared, caller)) => {
-            let context = Context::new(Session::open(shared));
+    let (served, mut writer) = match client.and_then(|client| Ok((server.engine.admit(client.caller.clone())?, client)))
+    {
+        Ok((shared, Client { caller, user, settings })) => {
+            let context = Context::new(Session::open(shared), user, settings);
             let mut connection = Connection { writer, context, statements: BTreeMap::new(), portals: BTreeMap::new() };
             // A connection cannot log in again, so it ends with its credentials, and a pool then opens another.
             let served = tokio::select! {
@@ -133,6 +148,7 @@ impl Connection {
         let random: u64 = rand::random();
         let key = ((random >> 33) as i32, random as i32);
         server.cancellers.register(key, canceller);
+        self.context.connection.process = key.0;
         self.greet(key).await?;
         // After an error in an extended query, messages are skipped up to the next Sync.
         let mut is_skipping = false;
@@ -165,7 +181,7 @@ impl Connection {
     }
 
     async fn greet(&mut self, (pid, secret): (i32, i32)) -> Result<()> {
-        for (name, value) in super::settings::reported() {
+        for (name, value) in keystead_pg::settings::reported() {
             self.writer.push(Backend::ParameterStatus(ParameterStatus::new(name.to_owned(), value.to_owned())))?;
         }
         self.writer.push(Backend::BackendKeyData(BackendKeyData::new(pid, SecretKey::I32(secret))))?;
@@ -174,8 +190,9 @@ impl Connection {
 
     async fn ready(&mut self) -> Result<()> {
         let status =
-            if self.context.is_in_transaction() { TransactionStatus::Transaction } else { TransactionStatus::Idle };
+            if self.context.transaction.is_open() { TransactionStatus::Transaction } else { TransactionStatus::Idle };
         if status == TransactionStatus::Idle {
+            self.context.transaction.settings.end_transaction();
             self.portals.clear();
         }
         self.writer.push(Backend::ReadyForQuery(ReadyForQuery::new(status)))?;
@@ -186,7 +203,7 @@ impl Connection {
         match message {
             Frontend::Query(query) => self.simple_query(&query.query).await,
             Frontend::Parse(parse) => self.parse(parse),
-            Frontend::Bind(bind) => self.bind(bind),
+            Frontend::Bind(bind) => self.bind(bind).await,
             Frontend::Describe(describe) => budget::within(self.context.budget(), self.describe(describe)).await,
             Frontend::Execute(execute) => self.execute(execute).await,
             Frontend::Close(close) => {
@@ -199,15 +216,28 @@ impl Connection {
             }
             Frontend::Flush(_) => Ok(self.writer.flush().await?),
             Frontend::Sync(_) => Ok(()),
-            _ => Err(Failure::protocol("COPY is not supported, and the login is over")),
+            _ => Err(Failure::protocol("COPY FROM is not supported, and the login is over")),
         }
     }
 
-    async fn start(&mut self, command: &Command, parameters: &[Parameter], format: &Format) -> Result<Running> {
-        if let Command::Deallocate(name) = command {
-            self.statements.retain(|other, _| name.as_ref().is_some_and(|name| name != other));
+    async fn start(&mut self, command: &Command, arguments: &Arguments) -> Result<Running> {
+        match command {
+            Command::Control(Control::Deallocate(Some(name))) => {
+                // Without quotes the name has lost its case.
+                let found = [name]
+                    .into_iter()
+                    .chain(self.statements.keys())
+                    .find(|other| other.eq_ignore_ascii_case(name) && self.statements.contains_key(*other));
+                found.cloned().and_then(|found| self.statements.remove(&found));
+            }
+            Command::Control(Control::Deallocate(None) | Control::DiscardAll) => self.statements.clear(),
+            Command::Control(Control::Close(Some(name))) => {
+                drop(self.portals.remove(name).ok_or_else(|| unknown("34000", "portal", name))?)
+            }
+            Command::Control(Control::Close(None)) => self.portals.clear(),
+            _ => {}
         }
-        budget::within(self.context.budget(), self.context.start(command, parameters, format, &mut self.writer)).await
+        budget::within(self.context.budget(), self.context.start(command, arguments, &mut self.writer)).await
     }
 
     async fn simple_query(&mut self, text: &str) -> Result<()> {
@@ -216,7 +246,7 @@ impl Connection {
             return self.writer.push(Backend::EmptyQueryResponse(EmptyQueryResponse::new()));
         }
         for command in &commands {
-            let mut running = self.start(command, &[], &Format::UnifiedText).await?;
+            let mut running = self.start(command, &Arguments::default()).await?;
             if let Some(fields) = running.fields() {
                 self.writer.push(values::description(fields))?;
             }
@@ -233,18 +263,23 @@ impl Connection {
         let command = commands.pop().map(Arc::new);
         let count = command.as_ref().map_or(0, |command| command.parameters()).max(parse.type_oids.len());
         let given = |at: usize| parse.type_oids.get(at).copied().and_then(Type::from_oid);
-        let types = (0..count.min(u16::MAX.into())).map(|at| given(at).unwrap_or(Type::UNKNOWN)).collect();
-        let prepared = Prepared { command, types, described: None };
+        let types: Vec<Type> = (0..count.min(u16::MAX.into())).map(|at| given(at).unwrap_or(Type::UNKNOWN)).collect();
+        let casts =
+            if types.contains(&Type::UNKNOWN) { Parser::new(&parse.query).cast_parameters() } else { Vec::new() };
+        let prepared = Prepared { command, types, casts, is_inferred: false, described: None };
         insert(&mut self.statements, parse.name, prepared, "prepared statement", MAX_STATEMENTS)?;
         self.writer.push(Backend::ParseComplete(extended::ParseComplete::new()))
     }
 
-    fn bind(&mut self, bind: Bind) -> Result<()> {
+    async fn bind(&mut self, bind: Bind) -> Result<()> {
         let name = bind.statement_name.as_deref().unwrap_or_default();
-        let prepared = self.statements.get(name).ok_or_else(|| unknown("26000", "prepared statement", name))?;
-        let (parameters, format) = values::parameters(&bind, &prepared.types)?;
+        let prepared = self.statements.get_mut(name).ok_or_else(|| unknown("26000", "prepared statement", name))?;
+        if values::needs_types(&bind, &prepared.types)? {
+            prepared.infer(&self.context).await?;
+        }
+        let arguments = Arguments::read(&bind, prepared.types.clone())?;
         let (command, described) = (prepared.command.clone(), prepared.described.clone());
-        let portal = Portal { command, parameters, format, described, running: None };
+        let portal = Portal { command, arguments, described, running: None };
         insert(&mut self.portals, bind.portal_name, portal, "portal", MAX_PORTALS)?;
         self.writer.push(Backend::BindComplete(extended::BindComplete::new()))
     }
@@ -254,15 +289,13 @@ impl Connection {
         let fields = if describe.target_type == TARGET_TYPE_BYTE_STATEMENT {
             let prepared =
                 self.statements.get_mut(&name).ok_or_else(|| unknown("26000", "prepared statement", &name))?;
+            prepared.infer(&self.context).await?;
             let fields = match &prepared.command {
-                Some(command) => {
-                    self.context.infer(command, &mut prepared.types).await?;
-                    self.context.describe(command, &values::placeholders(&prepared.types), &Format::UnifiedText).await?
-                }
+                Some(command) => self.context.describe(command, &Arguments::placeholders(&prepared.types)).await?,
                 None => None,
             };
             prepared.described = fields.as_deref().map(values::types);
-            let oids = prepared.types.iter().map(|ty| values::or_text(ty).oid()).collect();
+            let oids = prepared.types.iter().map(|ty| ty.or_text().0).collect();
             self.writer.push(Backend::ParameterDescription(ParameterDescription::new(oids)))?;
             fields
         } else {
@@ -272,7 +305,7 @@ impl Connection {
                 Some(command) if command.is_query() => {
                     self.running(&mut portal, &command).await?.fields().map(<[_]>::to_vec)
                 }
-                Some(command) => self.context.describe(&command, &portal.parameters, &portal.format).await?,
+                Some(command) => self.context.describe(&command, &portal.arguments).await?,
                 None => None,
             };
             portal.described = fields.as_deref().map(values::types);
@@ -285,7 +318,7 @@ impl Connection {
     async fn running<'a>(&mut self, portal: &'a mut Portal, command: &Command) -> Result<&'a mut Running> {
         let running = match portal.running.take() {
             Some(running) => running,
-            None => self.start(command, &portal.parameters, &portal.format).await?,
+            None => self.start(command, &portal.arguments).await?,
         };
         Ok(portal.running.insert(running))
     }

@@ -4,6 +4,7 @@ use super::Server;
 use super::wire::{self, Failure, Phase, Reader, Result, Socket, Writer};
 use crate::session::{Caller, Error};
 use bytes::Bytes;
+use keystead_pg::settings::Settings;
 use pgwire::messages::response::{GssEncResponse, SslResponse};
 use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion, PasswordMessageFamily, Startup};
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend, SslNegotiationMetaMessage};
@@ -64,13 +65,25 @@ pub trait Login: Send + 'static {
 
     /// Checks the client's final SCRAM message, and answers it.
     fn scram_finish(&mut self, client_final: &[u8]) -> Result<(Arc<dyn Caller>, Vec<u8>), Refusal>;
+
+    /// The user whose token has logged in.
+    fn token_user(&self) -> Option<String> {
+        None
+    }
 }
 
-/// A connection after its login. Without a caller it only carried a cancellation, or the client has left.
+/// Who has logged in.
+pub(super) struct Client {
+    pub(super) caller: Arc<dyn Caller>,
+    pub(super) user: String,
+    pub(super) settings: Settings,
+}
+
+/// A connection after its login. Without a client it only carried a cancellation, or the client has left.
 pub(super) struct Started {
     pub(super) reader: Reader,
     pub(super) writer: Writer,
-    pub(super) caller: Result<Option<Arc<dyn Caller>>>,
+    pub(super) client: Result<Option<Client>>,
 }
 
 /// What a client sent before its startup message, or that message.
@@ -82,7 +95,7 @@ enum Opening {
 
 pub(super) async fn start(server: &Server, socket: Socket, mut login: Box<dyn Login>) -> io::Result<Started> {
     let ((mut reader, mut writer), mut offers_tls) = (wire::split(socket), login.has_tls());
-    let caller = loop {
+    let client = loop {
         match open(server, &mut reader, &mut writer, offers_tls).await {
             Ok(Opening::Tls) => {
                 (reader, writer) = wire::split(login.handshake(wire::unsplit(reader, writer)).await?);
@@ -93,7 +106,7 @@ pub(super) async fn start(server: &Server, socket: Socket, mut login: Box<dyn Lo
             Err(failure) => break Err(failure),
         }
     };
-    Ok(Started { reader, writer, caller })
+    Ok(Started { reader, writer, client })
 }
 
 async fn open(server: &Server, reader: &mut Reader, writer: &mut Writer, offers_tls: bool) -> Result<Opening> {
@@ -154,7 +167,7 @@ async fn log_in(
     startup: &Startup,
     reader: &mut Reader,
     writer: &mut Writer,
-) -> Result<Option<Arc<dyn Caller>>> {
+) -> Result<Option<Client>> {
     if startup.protocol_number_major != 3 {
         return Err(Failure::new("0A000", "only version 3 of the protocol is supported"));
     }
@@ -182,5 +195,6 @@ async fn log_in(
         }
     };
     writer.push(Backend::Authentication(Authentication::Ok))?;
-    Ok(Some(caller))
+    let settings = Settings::at_startup(startup.parameters.iter());
+    Ok(Some(Client { caller, user: login.token_user().unwrap_or_else(|| user.to_owned()), settings }))
 }

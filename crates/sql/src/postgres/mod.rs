@@ -4,11 +4,14 @@
 //! are flushed as they come, and a cancellation or a closed socket must be noticed in between.
 
 mod catalog;
+mod command;
 mod connection;
 mod inbox;
 mod login;
-mod settings;
+mod planned;
+mod results;
 mod statements;
+mod transaction;
 mod values;
 mod wire;
 

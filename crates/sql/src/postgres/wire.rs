@@ -88,6 +88,15 @@ impl From<keystead_stream::Error> for Failure {
     }
 }
 
+impl From<keystead_pg::Error> for Failure {
+    fn from(error: keystead_pg::Error) -> Self {
+        match error {
+            keystead_pg::Error::State(sqlstate, message) => Failure::new(sqlstate, message),
+            keystead_pg::Error::Engine(error) => error.into(),
+        }
+    }
+}
+
 impl From<DataFusionError> for Failure {
     fn from(error: DataFusionError) -> Self {
         Error::from(error).into()
@@ -200,7 +209,9 @@ impl Writer {
     }
 
     pub(super) fn notice(&mut self, severity: &str, message: String) -> Result<()> {
-        let fields = vec![(b'S', severity.to_owned()), (b'C', "00000".to_owned()), (b'M', message)];
+        let sqlstate = if severity == "WARNING" { "01000" } else { "00000" };
+        let fields = [(b'S', severity), (b'V', severity), (b'C', sqlstate), (b'M', &message)];
+        let fields = fields.map(|(code, text)| (code, text.to_owned())).into();
         self.push(Backend::NoticeResponse(NoticeResponse::new(fields)))
     }
 

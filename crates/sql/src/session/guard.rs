@@ -74,7 +74,7 @@ impl Guard {
         needs.iter().try_for_each(|(role, resource)| self.check(*role, resource))
     }
 
-    pub(super) fn allows(&self, role: Role, resource: &Resource) -> bool {
+    pub(crate) fn allows(&self, role: Role, resource: &Resource) -> bool {
         self.caller.allows(role, resource)
     }
 

@@ -143,10 +143,10 @@ impl Session {
         })
     }
 
-    /// The types of a batch query's parameters, by their index, as far as they can be inferred.
+    /// The types of a query's parameters, by their index, as far as they can be inferred.
     pub(crate) async fn parameter_types(&self, query: &Query) -> Result<BTreeMap<usize, SqlType>> {
         let objects = self.objects().await?;
-        if query.parameters == 0 || is_streaming(query, &objects.catalog)? {
+        if query.parameters == 0 {
             return Ok(BTreeMap::new());
         }
         Ok(self.batch(query, &objects).await?.parameter_types(query).unwrap_or_default())
@@ -220,6 +220,10 @@ impl Session {
         shortcomings
             .map(|what| format!("a peer still runs 0.1.1, so this job {what}, even after the upgrade"))
             .collect()
+    }
+
+    pub(crate) fn drop_temporary(&mut self) {
+        self.state.temporary.clear();
     }
 
     pub(super) async fn batch(&self, query: &Query, objects: &Objects) -> Result<Batch> {

@@ -8,6 +8,7 @@
 //! | `SKIP TO v` | `SKIP TO LAST v` |
 //! | `MAP[k, v]` | `MAP(k, v)` |
 //! | `CAST(x AS ROW<...>)` | `CAST(x AS marker)` |
+//! | `pg_catalog.f(x)`, `x::pg_catalog.t` | `f(x)`, `x::t` |
 //! | `?` | `$1`, `$2`, ... |
 
 use super::cursor::Cursor;
@@ -137,7 +138,10 @@ impl Translated {
     fn word(&mut self, lexeme: &Lexeme, previous: Option<&Lexeme>, cursor: &mut Cursor<'_>) -> Result<()> {
         let (span, keyword) = (lexeme.span, Token::make_keyword);
         let names_table = lexeme.is("TABLE") && matches!(cursor.peek(), Some(Token::Word(_)));
+        let names_builtin = cursor.rest.get(2).is_some_and(|next| next.token == Token::LParen)
+            || previous.is_some_and(|last| last.token == Token::DoubleColon || last.is("AS"));
         match self.inside() {
+            _ if lexeme.is("pg_catalog") && names_builtin && cursor.eat_token(&Token::Period) => {}
             Inside::Window if names_table => {
                 self.extend([Token::LParen, keyword("SELECT"), Token::Mul, keyword("FROM")], span);
                 for part in cursor.take_until(|next| next.token == Token::Comma || next.is("PARTITION")) {

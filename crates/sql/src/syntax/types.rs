@@ -1,8 +1,8 @@
-//! Flink's type names.
+//! Flink's type names, and Postgres' for the same types.
 
 use super::cursor::Cursor;
 use super::limits::MAX_NESTING;
-use super::names::{invalid, position, unknown};
+use super::names::{invalid, position, refuse, unknown};
 use crate::data::{Column, SqlType};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use keystead_stream::Result;
@@ -29,9 +29,13 @@ impl Types<'_, '_> {
             if self.closed {
                 return Ok((ty, true));
             }
-            let nullable = self.cursor.eat("NULL") || !self.cursor.eat("NOT NULL");
-            if !self.cursor.eat("ARRAY") {
-                return Ok((ty, nullable));
+            if self.cursor.eat_token(&Token::LBracket) {
+                self.cursor.expect_token(&Token::RBracket)?;
+            } else {
+                let nullable = self.cursor.eat("NULL") || !self.cursor.eat("NOT NULL");
+                if !self.cursor.eat("ARRAY") {
+                    return Ok((ty, nullable));
+                }
             }
             depth += 1;
             self.check(depth)?;
@@ -54,24 +58,36 @@ impl Types<'_, '_> {
         self.check(depth)?;
         let name = self.cursor.name().map_err(|_| self.cursor.expected("a type"))?;
         Ok(match name.text.to_uppercase().as_str() {
-            "BOOLEAN" => SqlType::Boolean,
+            "BOOLEAN" | "BOOL" => SqlType::Boolean,
             "TINYINT" => SqlType::TinyInt,
-            "SMALLINT" => SqlType::SmallInt,
-            "INT" | "INTEGER" => SqlType::Int,
-            "BIGINT" => SqlType::BigInt,
-            "FLOAT" | "REAL" => SqlType::Float,
+            "SMALLINT" | "INT2" => SqlType::SmallInt,
+            "INT" | "INTEGER" | "INT4" => SqlType::Int,
+            "BIGINT" | "INT8" => SqlType::BigInt,
+            "FLOAT" => match self.size("precision", 1..=53)? {
+                Some(25..) => SqlType::Double,
+                _ => SqlType::Float,
+            },
+            "REAL" | "FLOAT4" => SqlType::Float,
+            "FLOAT8" => SqlType::Double,
             "DOUBLE" => {
                 self.cursor.eat("PRECISION");
                 SqlType::Double
             }
             "DECIMAL" | "DEC" | "NUMERIC" => self.decimal()?,
             "STRING" | "TEXT" => SqlType::String,
-            "VARCHAR" | "CHAR" => self.size("length", 1..=u32::MAX).map(|_| SqlType::String)?,
-            "BYTES" => SqlType::Bytes,
+            "VARCHAR" | "CHAR" | "CHARACTER" | "BPCHAR" => {
+                self.cursor.eat("VARYING");
+                self.size("length", 1..=u32::MAX).map(|_| SqlType::String)?
+            }
+            "BYTES" | "BYTEA" => SqlType::Bytes,
             "VARBINARY" | "BINARY" => self.size("length", 1..=u32::MAX).map(|_| SqlType::Bytes)?,
             "DATE" => SqlType::Date,
             "TIME" => self.fraction().map(|_| SqlType::Time)?,
-            "TIMESTAMP" | "TIMESTAMP_LTZ" => SqlType::Timestamp(self.fraction()?),
+            "TIMESTAMP" | "TIMESTAMP_LTZ" | "TIMESTAMPTZ" => {
+                let digits = self.fraction()?;
+                self.cursor.eat("WITH TIME ZONE");
+                SqlType::Timestamp(digits)
+            }
             "ARRAY" => {
                 self.cursor.expect_token(&Token::Lt)?;
                 let element = self.nullable(depth + 1)?.0;
@@ -89,6 +105,11 @@ impl Types<'_, '_> {
             "ROW" => self.row(depth)?,
             other @ ("MULTISET" | "RAW" | "INTERVAL" | "VARIANT") => {
                 return Err(invalid(format!("columns of type {other} are not supported")).at(name.location()));
+            }
+            other @ ("JSON" | "JSONB" | "UUID") => {
+                return Err(
+                    refuse(format!("columns of type {other} are not supported"), "use TEXT").at(name.location())
+                );
             }
             _ => return Err(unknown("type", &name.text, NAMES.split(' ')).at(name.location())),
         })

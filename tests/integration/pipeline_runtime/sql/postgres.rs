@@ -1,5 +1,7 @@
 //! The Postgres wire protocol, with real psql and psycopg. A test is skipped with a message if its client is missing.
 
+mod drivers;
+
 use super::{TICKS, numbers, one_peer, pipelines, run};
 use crate::common::until;
 use keystead::Grid;

@@ -27,7 +27,7 @@ pub(super) fn text(text: impl Into<String>) -> Expr {
     Expr::value(ast::Value::SingleQuotedString(text.into()))
 }
 
-fn take(expr: &mut Expr) -> Expr {
+pub(super) fn take(expr: &mut Expr) -> Expr {
     std::mem::replace(expr, Expr::value(ast::Value::Null))
 }
 

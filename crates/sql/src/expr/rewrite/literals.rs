@@ -1,10 +1,11 @@
 //! Constants with Flink's types: `1` is an `INT`, `0.5` a `DECIMAL(2, 1)` and `1e3` a `DOUBLE`.
 
-use super::{invalid, sql_type};
+use super::{invalid, postgres, sql_type};
 use crate::data::calendar::{self, DAY, HOUR, MINUTE, SECOND, unit};
 use crate::data::text::{parse_text, quoted};
 use crate::data::{SqlType, Value, decimal};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, Expr, UnaryOperator};
+use keystead_pg::Type;
 use keystead_stream::Result;
 
 /// The operator that stands for a constant.
@@ -96,7 +97,14 @@ pub(crate) fn interval(expr: &Expr) -> Result<Option<(Value, SqlType)>> {
     let size = text.and_then(|text| match (name(&interval.leading_field), name(&interval.last_field)) {
         (Some(first), last) => fields(text.trim(), &first, last.as_ref().unwrap_or(&first)),
         // As in Postgres: INTERVAL '5 minutes'.
-        (None, _) => text.trim().split_once(' ').and_then(|(count, unit)| fields(count, unit.trim(), unit.trim())),
+        (None, _) => {
+            let simple = text.trim().split_once(' ').and_then(|(count, unit)| fields(count, unit.trim(), unit.trim()));
+            simple.or_else(|| {
+                let (size, ty) =
+                    postgres::read(&text, Type::INTERVAL).ok().filter(|_| text.trim().parse::<f64>().is_err())?;
+                Some((size.as_int()?, ty))
+            })
+        }
     });
     let (size, ty) = size.filter(|(size, ty)| ty.holds(*size)).ok_or_else(|| {
         invalid(format!("{} is not a valid interval", quoted(&expr.to_string())))

@@ -6,6 +6,8 @@
 mod calls;
 mod json_syntax;
 mod literals;
+pub(crate) mod postgres;
+mod templates;
 mod types;
 
 pub(crate) use json_syntax::{parse_is_json, parse_json_call};

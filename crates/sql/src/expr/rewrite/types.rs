@@ -60,6 +60,7 @@ pub(crate) fn sql_type(name: &DataType) -> Result<SqlType> {
         Name::Custom(word, arguments) => match (word.to_string().to_lowercase().as_str(), &arguments[..]) {
             ("timestamp_ltz", []) => SqlType::Timestamp(6),
             ("timestamp_ltz", [precision]) => SqlType::Timestamp(precision.parse().unwrap_or(u8::MAX)),
+            ("bpchar" | "name", []) => SqlType::String,
             (word, _) => marked(word).ok_or_else(unsupported)?,
         },
         _ => return Err(unsupported()),

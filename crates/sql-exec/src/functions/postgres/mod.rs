@@ -1,5 +1,7 @@
 //! PostgreSQL's meaning of functions that DataFusion offers to batch queries under its names.
 
+pub(super) mod overloads;
+
 use super::search::Search;
 use super::site::text;
 use super::to_char::Template;
@@ -70,6 +72,29 @@ pub fn regexp_like(arguments: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
         *result = Value::Bool(known[at].1.is_match(all)?);
     }
     to_array(&SqlType::Boolean, results.iter())
+}
+
+/// A regular expression whose searches a cancellation ends.
+pub struct Pattern(Search);
+
+impl Pattern {
+    pub fn new(source: &str, flags: &str) -> Result<Pattern> {
+        with_flags(source, flags).map(Pattern)
+    }
+
+    pub fn is_match(&self, text: &str) -> Result<bool> {
+        self.0.is_match(text)
+    }
+
+    /// Replaces the first match, or all. `\1` in the replacement is a group.
+    pub fn replace(&self, text: &str, replacement: &str, is_global: bool) -> Result<Value> {
+        overloads::replace(&self.0, text, replacement, is_global)
+    }
+
+    /// The first group of the first match, or the match if there is no group.
+    pub fn extract<'a>(&self, text: &'a str) -> Result<Option<&'a str>> {
+        Ok(self.0.find(text, 0, self.0.groups().get(1).copied().unwrap_or(0))?.and_then(|found| found.group))
+    }
 }
 
 fn with_flags(source: &str, flags: &str) -> Result<Search> {

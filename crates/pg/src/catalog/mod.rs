@@ -1,0 +1,205 @@
+//! The grid's objects as Postgres' catalogue describes them.
+
+mod cell;
+mod definitions;
+mod names;
+mod tables;
+
+pub(crate) use cell::Cell;
+pub(crate) use definitions::{Definition, definition, definitions};
+pub(crate) use names::qualified;
+
+use crate::Type;
+use crate::functions::patterns::Patterns;
+use crate::query::rows::Rows;
+use crate::settings::Settings;
+use keystead_sql_exec::data::Column;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The name of the only database.
+pub const DATABASE: &str = "keystead";
+pub(crate) const UTF8: i64 = 6;
+const PG_CATALOG: i64 = 11;
+pub(crate) const PUBLIC: i64 = 2_200;
+pub(crate) const INFORMATION_SCHEMA: i64 = 13_000;
+const SCHEMAS: [(i64, &str); 3] =
+    [(PG_CATALOG, "pg_catalog"), (PUBLIC, "public"), (INFORMATION_SCHEMA, "information_schema")];
+/// Objects have no owners, so the connection's user is the only role and owns them all.
+const OWNER: i64 = 10;
+
+/// The ids of the grid's objects. Some clients read them as signed 32-bit numbers.
+const OIDS: std::ops::Range<i64> = 16_384..1 << 31;
+/// An object has a block of ids: its own, then those of its key's index and constraint.
+const BLOCK: i64 = 4;
+const INDEX: i64 = 1;
+const CONSTRAINT: i64 = 2;
+
+/// What a row of `pg_class` is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Kind {
+    /// A table or map.
+    #[default]
+    Table,
+    /// A view.
+    View,
+    /// A materialized view.
+    MaterializedView,
+    /// The index of a primary key.
+    Index,
+}
+
+/// One of the grid's tables, maps or views.
+#[derive(Clone, Debug, Default)]
+pub struct Object {
+    /// What it is.
+    pub kind: Kind,
+    /// Its columns, with the expressions of the computed ones.
+    pub columns: Vec<(Column, Option<String>)>,
+    /// The expressions of the columns that have a default, by their names.
+    pub defaults: BTreeMap<String, String>,
+    /// The columns that are numbered by default.
+    pub identities: Vec<String>,
+    /// The columns of its primary key.
+    pub key: Vec<String>,
+    /// A view's query.
+    pub query: Option<String>,
+    /// Whether the user may write to it.
+    pub is_writable: bool,
+}
+
+/// Who asks, and when.
+#[derive(Clone, Debug, Default)]
+pub struct Connection {
+    /// The user's name.
+    pub user: String,
+    /// Whether the user may create stored objects.
+    pub is_admin: bool,
+    /// The number that the client has for cancellations.
+    pub process: i32,
+    /// The start of the statement, since 1970.
+    pub now_micros: i64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Attribute {
+    pub(crate) name: String,
+    pub(crate) ty: Type,
+    modifier: i32,
+    is_required: bool,
+    is_computed: bool,
+    is_identity: bool,
+    /// What computes it, or its default.
+    expression: Option<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Class {
+    oid: i64,
+    pub(crate) schema: i64,
+    pub(crate) name: String,
+    pub(crate) kind: Kind,
+    pub(crate) columns: Vec<Attribute>,
+    /// The numbers of the primary key's columns, from 1.
+    key: Vec<usize>,
+    pub(crate) query: Option<String>,
+    pub(crate) is_writable: bool,
+}
+
+/// The objects that a user sees at one moment.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    classes: Arc<BTreeMap<i64, Class>>,
+    connection: Connection,
+    settings: Settings,
+}
+
+/// A snapshot as one query reads it. Its tables are filled when they are first read.
+pub struct Catalog {
+    classes: Arc<BTreeMap<i64, Class>>,
+    pub(crate) connection: Connection,
+    /// The connection's settings, which `set_config` changes.
+    pub settings: RefCell<Settings>,
+    pub(crate) patterns: Patterns,
+    filled: RefCell<BTreeMap<i64, Rc<Rows>>>,
+}
+
+impl Snapshot {
+    /// Gives ids to the objects. An id is a hash of the name, so all peers and connections agree on it.
+    pub fn new(objects: BTreeMap<String, Object>, connection: Connection, settings: Settings) -> Snapshot {
+        let (mut classes, mut names) = (BTreeMap::new(), BTreeSet::from_iter(objects.keys().cloned()));
+        for (name, object) in objects {
+            let hash = (xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 32) as i64;
+            let mut blocks = (hash..).map(|block| OIDS.start + block * BLOCK % (OIDS.end - OIDS.start));
+            let table = Class::new(blocks.find(|oid| !classes.contains_key(oid)).unwrap_or_default(), name, object);
+            if !table.key.is_empty() {
+                classes.insert(table.oid + INDEX, table.index(&mut names));
+            }
+            classes.insert(table.oid, table);
+        }
+        Snapshot { classes: Arc::new(classes), connection, settings }
+    }
+
+    /// Opens it for a query.
+    pub fn open(&self) -> Rc<Catalog> {
+        let (Snapshot { classes, connection, settings }, (patterns, filled)) = (self.clone(), Default::default());
+        Rc::new(Catalog { classes, connection, settings: settings.into(), patterns, filled })
+    }
+}
+
+impl Class {
+    fn new(oid: i64, name: String, object: Object) -> Class {
+        let Object { kind, columns, mut defaults, identities, key, query, is_writable } = object;
+        let attribute = |(column, computed): (Column, Option<String>)| Attribute {
+            ty: Type::of(&column.ty),
+            modifier: Type::modifier(&column.ty),
+            is_required: !column.nullable || key.contains(&column.name),
+            is_computed: computed.is_some(),
+            is_identity: identities.contains(&column.name),
+            expression: computed.or_else(|| defaults.remove(&column.name)),
+            name: column.name,
+        };
+        let columns: Vec<Attribute> = columns.into_iter().map(attribute).collect();
+        let key =
+            key.iter().filter_map(|name| Some(columns.iter().position(|column| column.name == *name)? + 1)).collect();
+        Class { oid, schema: PUBLIC, name, kind, columns, key, query, is_writable }
+    }
+
+    fn index(&self, taken: &mut BTreeSet<String>) -> Class {
+        let mut name = format!("{}_pkey", self.name);
+        while !taken.insert(name.clone()) {
+            name.push('1');
+        }
+        let column = |number: &usize| {
+            let Attribute { name, ty, modifier, .. } = self.columns[number - 1].clone();
+            Attribute { name, ty, modifier, ..Attribute::default() }
+        };
+        let columns = self.key.iter().map(column).collect();
+        Class { oid: self.oid + INDEX, schema: PUBLIC, name, kind: Kind::Index, columns, ..Class::default() }
+    }
+}
+
+impl Catalog {
+    fn classes(&self) -> impl Iterator<Item = &Class> {
+        definitions().map(|table| &table.class).chain(self.classes.values())
+    }
+
+    pub(crate) fn class(&self, oid: i64) -> Option<&Class> {
+        self.classes.get(&oid).or_else(|| definitions().map(|table| &table.class).find(|class| class.oid == oid))
+    }
+
+    /// The table and the index of the primary key that has this index.
+    pub(crate) fn key(&self, index: i64) -> Option<(&Class, &Class)> {
+        self.classes.get(&(index - INDEX)).zip(self.classes.get(&index))
+    }
+
+    pub(crate) fn index_of_constraint(&self, constraint: i64) -> Option<&Class> {
+        self.key(constraint - CONSTRAINT + INDEX).map(|(_, index)| index)
+    }
+
+    pub(crate) fn roles(&self) -> impl Iterator<Item = (i64, &str)> {
+        [(OWNER, self.connection.user.as_str())].into_iter()
+    }
+}

@@ -1,0 +1,141 @@
+//! The settings that Postgres clients set and show. A value that Keystead would not obey is refused.
+
+use crate::codec::text;
+use crate::{Error, Result, Type, Value};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The version of Postgres that clients are told.
+pub const VERSION: &str = "15.0 (Keystead)";
+/// Whether the current transaction may only read.
+pub const READ_ONLY: &str = "transaction_read_only";
+/// Whether transactions may only read, unless they say otherwise.
+pub const DEFAULT_READ_ONLY: &str = "default_transaction_read_only";
+
+/// A longer value is cut, because each savepoint can keep another.
+const MAX_VALUE_BYTES: usize = 1 << 10;
+const ANY: &[&str] = &[""];
+/// Each setting with its default, and the beginnings of the other values that it takes.
+const KNOWN: &[(&str, &str, &[&str])] = &[
+    ("server_version", VERSION, &[]),
+    ("server_encoding", "UTF8", &[]),
+    ("client_encoding", "UTF8", &["utf-8", "unicode"]),
+    ("DateStyle", "ISO, MDY", &["iso"]),
+    ("IntervalStyle", "postgres", &[]),
+    ("TimeZone", "UTC", &["etc/utc"]),
+    ("integer_datetimes", "on", &[]),
+    ("standard_conforming_strings", "on", &[]),
+    ("application_name", "", ANY),
+    ("bytea_output", "hex", &[]),
+    ("client_min_messages", "notice", ANY),
+    ("default_table_access_method", "heap", &[]),
+    ("default_tablespace", "", &[]),
+    ("default_transaction_isolation", "read committed", &[]),
+    (DEFAULT_READ_ONLY, "off", ANY),
+    ("extra_float_digits", "1", ANY),
+    ("idle_in_transaction_session_timeout", "0", &[]),
+    ("in_hot_standby", "off", &[]),
+    ("jit", "off", ANY),
+    ("lc_collate", "C", &[]),
+    ("lc_ctype", "C", &[]),
+    ("lock_timeout", "0", ANY),
+    ("max_identifier_length", "63", &[]),
+    ("max_index_keys", "32", &[]),
+    ("search_path", "public", ANY),
+    ("server_version_num", "150000", &[]),
+    ("statement_timeout", "0", &[]),
+    ("transaction_isolation", "read committed", &[]),
+    (READ_ONLY, "off", ANY),
+];
+/// This many of them are sent at the start of a connection.
+const REPORTED: usize = 8;
+
+/// The names and values that are sent at the start of a connection.
+pub fn reported() -> impl Iterator<Item = (&'static str, &'static str)> {
+    defaults().take(REPORTED)
+}
+
+pub(crate) fn defaults() -> impl Iterator<Item = (&'static str, &'static str)> {
+    KNOWN.iter().map(|(name, value, _)| (*name, *value))
+}
+
+fn find(key: &str) -> Result<&'static (&'static str, &'static str, &'static [&'static str])> {
+    let joined = key.replace(' ', "_").to_ascii_lowercase();
+    let wanted = match joined.as_str() {
+        "transaction_isolation_level" => "transaction_isolation",
+        "time_zone" => "timezone",
+        other => other,
+    };
+    let known = KNOWN.iter().find(|(name, ..)| name.eq_ignore_ascii_case(wanted));
+    known.ok_or_else(|| Error::new("42704", format!("unrecognized configuration parameter \"{key}\"")))
+}
+
+/// A connection's settings.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// What a reset returns to.
+    startup: BTreeMap<&'static str, Arc<str>>,
+    session: BTreeMap<&'static str, Arc<str>>,
+    /// These end with the transaction.
+    local: BTreeMap<&'static str, Arc<str>>,
+}
+
+impl Settings {
+    /// Takes `application_name` and `search_path` from a startup message.
+    pub fn at_startup<'a>(given: impl Iterator<Item = (&'a String, &'a String)>) -> Settings {
+        let mut settings = Settings::default();
+        for (key, value) in given.filter(|(key, _)| matches!(key.as_str(), "application_name" | "search_path")) {
+            settings.startup.extend(find(key).map(|(name, ..)| (*name, value.as_str().into())));
+        }
+        settings.reset();
+        settings
+    }
+
+    /// `RESET ALL`.
+    pub fn reset(&mut self) {
+        self.session = self.startup.clone();
+        self.local.retain(|name, _| *name == READ_ONLY);
+    }
+
+    /// Whether Postgres has this setting, and Keystead answers for it.
+    pub fn knows(key: &str) -> bool {
+        find(key).is_ok()
+    }
+
+    /// A setting's value.
+    pub fn get(&self, key: &str) -> Result<&str> {
+        let (name, default, _) = find(key)?;
+        match self.local.get(name).or(self.session.get(name)) {
+            None if *name == READ_ONLY => self.get(DEFAULT_READ_ONLY),
+            value => Ok(value.map_or(*default, |value| value)),
+        }
+    }
+
+    /// Whether writes are refused.
+    pub fn is_read_only(&self) -> bool {
+        let default = || self.local.get(DEFAULT_READ_ONLY).or(self.session.get(DEFAULT_READ_ONLY));
+        self.local.get(READ_ONLY).or_else(default).is_some_and(|value| &**value == "on")
+    }
+
+    /// Changes a setting; without a value, to its default.
+    pub fn set(&mut self, key: &str, value: Option<&str>, is_local: bool) -> Result<()> {
+        let (name, default, others) = find(key)?;
+        let mut value = value.or(self.startup.get(name).map(|value| &**value)).unwrap_or(default);
+        value = &value[..value.floor_char_boundary(MAX_VALUE_BYTES)];
+        if matches!(*default, "on" | "off") {
+            value = if text::read(value, Type::BOOL)?.0 == Value::Bool(true) { "on" } else { "off" };
+        }
+        if !value.eq_ignore_ascii_case(default) && !others.iter().any(|other| value.to_lowercase().starts_with(other)) {
+            return Err(Error::new("0A000", format!("{name} is always {default}")));
+        }
+        self.local.remove(name);
+        let values = if is_local || *name == READ_ONLY { &mut self.local } else { &mut self.session };
+        values.insert(name, value.into());
+        Ok(())
+    }
+
+    /// Forgets the values that were set for one transaction.
+    pub fn end_transaction(&mut self) {
+        self.local.clear();
+    }
+}

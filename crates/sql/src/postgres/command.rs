@@ -1,0 +1,106 @@
+//! Tells Postgres' own statements from those in Keystead's dialect.
+
+use super::catalog;
+use super::wire::{Failure, Result};
+use crate::syntax::{self, Show, Statement};
+use keystead_pg::codec::copy::Options;
+use keystead_pg::query::Outline;
+use keystead_pg::settings::Settings;
+use keystead_pg::syntax::{Control, CopyTo, Parser};
+
+pub(super) enum Command {
+    Own(Box<Statement>),
+    /// A query of `pg_catalog`, in Postgres' dialect.
+    Catalog(Box<catalog::Query>),
+    Control(Control),
+    /// Sets one of Postgres' settings, or without a value resets it.
+    Set {
+        key: String,
+        value: Option<String>,
+        is_local: bool,
+    },
+    /// Shows one of Postgres' settings.
+    Show(String),
+    CopyTo(Box<Command>, Options),
+}
+
+impl Command {
+    pub(super) fn parse(text: &str) -> Result<Vec<Command>> {
+        // Postgres' statements are blanked out, so that errors in the others keep their positions.
+        let (mut commands, mut own, mut copied) = (Vec::new(), String::new(), 0);
+        for piece in syntax::split(text)? {
+            let parser = Parser::new(piece);
+            let (is_local, command) = (parser.sees("set local"), Command::of_postgres(piece, parser)?);
+            if command.is_some() {
+                let start = piece.as_ptr().addr() - text.as_ptr().addr();
+                own.push_str(&text[copied..start]);
+                own.extend(piece.chars().map(|letter| if letter == '\n' { letter } else { ' ' }));
+                copied = start + piece.len();
+            }
+            commands.push((command, is_local));
+        }
+        let has_own = commands.iter().any(|(command, _)| command.is_none());
+        let mut own = if has_own { syntax::parse(&(own + &text[copied..]))? } else { Vec::new() }.into_iter();
+        let complete =
+            |(command, is_local): (Option<_>, _)| command.or_else(|| Some(Command::of_own(own.next()?, is_local)));
+        Ok(commands.into_iter().filter_map(complete).collect())
+    }
+
+    fn of_postgres(text: &str, mut parser: Parser<'_>) -> Result<Option<Command>> {
+        if let Some(control) = parser.control()? {
+            return Ok(Some(Command::Control(control)));
+        }
+        if let Some(CopyTo { query, options }) = parser.copy_to()? {
+            let starts_query =
+                ["select", "with", "values", "table", "("].iter().any(|word| Parser::new(&query).sees(word));
+            let is_one_query = starts_query && syntax::split(&query)?.len() == 1;
+            return match is_one_query.then(|| Command::parse(&query)).transpose()?.and_then(|mut all| all.pop()) {
+                Some(query) if query.is_query() => Ok(Some(Command::CopyTo(Box::new(query), options))),
+                _ => Err(Failure::new("0A000", "COPY TO takes a table or one query")),
+            };
+        }
+        Outline::of(&parser)
+            .map(|outline| Ok(Command::Catalog(Box::new(catalog::Query::parse(text, parser, outline)?))))
+            .transpose()
+    }
+
+    fn of_own(statement: Statement, is_local: bool) -> Command {
+        match statement {
+            Statement::Set(Some((key, value))) if Settings::knows(&key) => {
+                Command::Set { key, value: Some(value), is_local }
+            }
+            Statement::Reset(Some(key)) if Settings::knows(&key) => Command::Set { key, value: None, is_local },
+            Statement::Show(Show::Setting(key)) if Settings::knows(&key) => Command::Show(key),
+            other => Command::Own(Box::new(other)),
+        }
+    }
+
+    pub(super) fn parameters(&self) -> usize {
+        fn count(statement: &Statement) -> usize {
+            match statement {
+                Statement::Query(query) => query.parameters,
+                Statement::Insert(inserts) => inserts.iter().map(|insert| insert.query.parameters).max().unwrap_or(0),
+                Statement::Explain(explained) => count(explained),
+                _ => 0,
+            }
+        }
+        match self {
+            Command::Own(statement) => count(statement),
+            Command::Catalog(query) => query.outline.parameters,
+            _ => 0,
+        }
+    }
+
+    pub(super) fn is_query(&self) -> bool {
+        match self {
+            Command::Own(statement) => matches!(**statement, Statement::Query(_)),
+            other => matches!(other, Command::Catalog(_)),
+        }
+    }
+}
+
+/// Whether a statement may do what a `ROLLBACK` would have to undo.
+pub(super) fn is_write(statement: &Statement) -> bool {
+    use Statement::{Describe, Explain, Query, Reset, Set, Show, Transaction};
+    !matches!(statement, Query(_) | Explain(_) | Show(_) | Describe(_) | Set(_) | Reset(_) | Transaction(_))
+}

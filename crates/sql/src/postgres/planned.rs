@@ -1,0 +1,264 @@
+//! Runs in DataFusion the queries of the catalogue that `keystead-pg` cannot: those with decimals, window frames or
+//! DataFusion's functions. They read the same tables, and can call the same functions.
+
+use super::catalog::Query;
+use super::results::Running;
+use super::values::Arguments;
+use super::wire::{Failure, Result};
+use crate::data::{Column, Row, SqlType, Value, arrow};
+use crate::session::Shared;
+use crate::syntax::Size;
+use crate::{batch, budget};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::catalog::MemorySchemaProvider;
+use datafusion::common::{DataFusionError, ParamValues, Result as DfResult, TableReference};
+use datafusion::datasource::MemTable;
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDFImpl, Signature, TypeSignature, Volatility,
+};
+use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
+use datafusion::sql::parser::Statement as DfStatement;
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use datafusion::sql::sqlparser::{ast, parser};
+use keystead_pg::Type;
+use keystead_pg::catalog::{Catalog, DATABASE, Snapshot};
+use keystead_pg::query::Plan;
+use keystead_pg::syntax::Parser;
+use std::convert::Infallible;
+use std::hash::{Hash, Hasher};
+use std::ops::ControlFlow;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Bounds the depth of sqlparser's trees.
+const MAX_TOKENS: usize = 2_000;
+
+pub(super) fn parse(text: &str) -> Result<Box<ast::Query>> {
+    let refused = |error: parser::ParserError| Failure::new("42601", error.to_string());
+    let mut tokens = Vec::new();
+    for token in Tokenizer::new(&PostgreSqlDialect {}, text).tokenize().map_err(|error| refused(error.into()))? {
+        match (token, tokens.last()) {
+            (Token::Whitespace(_), _) => {}
+            // It is the default schema, and DataFusion's functions and types have none.
+            (Token::Period, Some(Token::Word(word))) if word.value.eq_ignore_ascii_case("pg_catalog") => {
+                drop(tokens.pop())
+            }
+            (token, _) => tokens.push(token),
+        }
+    }
+    if tokens.len() > MAX_TOKENS {
+        return Err(Failure::new("0A000", format!("such a query of pg_catalog has at most {MAX_TOKENS} tokens")));
+    }
+    crate::syntax::check_backtracking(tokens.clone())?;
+    let mut parser = parser::Parser::new(&PostgreSqlDialect {}).with_tokens(tokens);
+    let tree = parser.parse_query().map_err(refused)?;
+    parser.expect_token(&Token::EOF).map(|_| tree).map_err(refused)
+}
+
+/// If DataFusion cannot plan the query either, the client gets the interpreter's `refusal`, which is in Postgres' terms.
+pub(super) async fn run(
+    query: &Query,
+    refusal: keystead_pg::Error,
+    shared: &Shared,
+    snapshot: &Snapshot,
+    arguments: &Arguments,
+) -> Result<Running> {
+    if !refusal.may_be_valid() {
+        return Err(refusal.into());
+    }
+    let is_limit = |failure: &Failure| failure.0.code.starts_with('5');
+    Box::pin(start(query, shared, snapshot, arguments))
+        .await
+        .map_err(|failure| if is_limit(&failure) { failure } else { refusal.into() })
+}
+
+async fn start(query: &Query, shared: &Shared, snapshot: &Snapshot, arguments: &Arguments) -> Result<Running> {
+    let mut tree = parse(&query.text)?;
+    Size::of(&tree)?.check()?;
+    adapt(&mut tree, &snapshot.open());
+    budget::admit(&query.text, &tree, &arguments.parameters)?;
+    let (state, statement) =
+        (context(query, shared, snapshot)?.state(), DfStatement::Statement(Box::new(ast::Statement::Query(tree))));
+    let plan = budget::planning(state.statement_to_plan(statement)).await?;
+    budget::admit_plan(&plan)?;
+    budget::check_quantifiers(&plan)?;
+    SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false).verify_plan(&plan)?;
+    let values =
+        arguments.parameters.iter().map(|(value, ty)| arrow::to_scalar(value, ty)).collect::<Result<Vec<_>, _>>()?;
+    let plan = budget::planning(async {
+        let plan = batch::shadowing::separate(plan.with_param_values(ParamValues::from(values))?)?;
+        crate::planner::analyze_and_optimize(&state, plan)
+    });
+    let plan = plan.await?;
+    let rows = batch::execute(arrow::columns(plan.schema().as_arrow())?, plan, state).await?;
+    Running::of_rows("SELECT".to_owned(), rows, &arguments.formats)
+}
+
+/// Replaces the idioms of the catalogue that have a plain form.
+fn adapt(tree: &mut ast::Query, catalog: &Rc<Catalog>) {
+    use ast::{BinaryOperator, DataType as Name, Expr};
+    let oid_of = |reference: &Expr| {
+        let plan = interpret(&format!("SELECT ({reference})::oid"), catalog, Vec::new()).ok()?;
+        Some(Expr::value(ast::Value::Number(rows(&plan).ok()?.concat().first()?.as_int()?.to_string(), false)))
+    };
+    let names = |ty: &Name, names: &[&str]| names.contains(&ty.to_string().to_lowercase().as_str());
+    let ControlFlow::Continue(()) = ast::visit_expressions_mut(tree, |expr| {
+        match expr {
+            Expr::BinaryOp { left, op: BinaryOperator::Eq | BinaryOperator::NotEq, right } => {
+                for side in [left, right] {
+                    if matches!(&**side, Expr::Cast { data_type, .. } if names(data_type, &["regclass", "regtype", "regnamespace"]))
+                        && let Some(oid) = oid_of(side)
+                    {
+                        **side = oid;
+                    }
+                }
+            }
+            Expr::BinaryOp { op, .. } if op.to_string() == "OPERATOR(~)" => *op = BinaryOperator::PGRegexMatch,
+            Expr::Cast { data_type, .. } if names(data_type, &["oid"]) => *data_type = Name::BigInt(None),
+            Expr::Cast { data_type, .. } if names(data_type, &["name"]) => *data_type = Name::Text,
+            Expr::Collate { expr: inner, collation }
+                if ["default", "C"].contains(&collation.to_string().trim_matches('"')) =>
+            {
+                *expr = (**inner).clone()
+            }
+            _ => {}
+        }
+        ControlFlow::<Infallible>::Continue(())
+    });
+}
+
+fn context(query: &Query, shared: &Shared, snapshot: &Snapshot) -> Result<SessionContext> {
+    let mut state =
+        batch::state_builder(shared, SessionConfig::new().with_default_catalog_and_schema(DATABASE, "pg_catalog"))?
+            .build();
+    // These tables are small.
+    state.config_mut().options_mut().execution.target_partitions = 1;
+    let mut functions: Vec<_> = state
+        .scalar_functions()
+        .iter()
+        .filter(|(name, function)| *name == function.name())
+        .map(|(_, function)| function.clone())
+        .collect();
+    // A copy of the settings could not keep what `set_config` does.
+    let is_lacking =
+        |name: &&&str| **name == "version" || **name != "set_config" && !state.scalar_functions().contains_key(**name);
+    for name in query.outline.functions.iter().filter(is_lacking) {
+        let signature = Signature::one_of(vec![TypeSignature::Nullary, TypeSignature::VariadicAny], Volatility::Stable);
+        functions.push(Arc::new(Interpreted { name, signature, snapshot: snapshot.clone() }.into()));
+    }
+    let (context, catalog) = (SessionContext::new_with_state(state), snapshot.open());
+    functions.iter().for_each(|function| context.register_udf(Arc::unwrap_or_clone(budget::metered(function))));
+    context
+        .catalog(DATABASE)
+        .map(|all| all.register_schema("information_schema", Arc::new(MemorySchemaProvider::new())))
+        .transpose()?;
+    for (schema, name) in &query.outline.tables {
+        let plan = interpret(&format!("SELECT * FROM {schema}.{name}"), &catalog, Vec::new())?;
+        let batch = arrow::to_batch(&columns(&plan), &rows(&plan)?)?;
+        context.register_table(
+            TableReference::partial(*schema, *name),
+            Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?),
+        )?;
+    }
+    Ok(context)
+}
+
+fn interpret(text: &str, catalog: &Rc<Catalog>, parameters: Vec<(Value, Type)>) -> Result<Plan> {
+    Ok(keystead_pg::query::Query::parse(Parser::new(text))?.plan(catalog, parameters)?)
+}
+
+/// DataFusion has no `regclass` and its like, and its arrays start at 1, so such values are text.
+fn columns(plan: &Plan) -> Vec<Column> {
+    let own = |ty: Type| if ty.is_reference() || ty.is_vector() { SqlType::String } else { ty.own() };
+    plan.fields().into_iter().map(|field| Column::new(field.name, own(field.ty))).collect()
+}
+
+fn rows(plan: &Plan) -> Result<Vec<Row>> {
+    let fields = plan.fields();
+    let mut rows = plan.run(&fields)?.0;
+    for (value, field) in
+        rows.iter_mut().flat_map(|row| row.iter_mut().zip(&fields)).filter(|(_, field)| field.ty.is_vector())
+    {
+        *value = Value::Text(keystead_pg::codec::text::to_text(value, field.ty));
+    }
+    Ok(rows)
+}
+
+/// One of the interpreter's functions.
+#[derive(Debug)]
+struct Interpreted {
+    name: &'static str,
+    signature: Signature,
+    snapshot: Snapshot,
+}
+
+impl Interpreted {
+    fn plan(&self, catalog: &Rc<Catalog>, types: &[DataType], value: impl Fn(usize) -> Value) -> Result<Plan> {
+        let parameter = |(at, ty): (usize, &DataType)| {
+            Ok((value(at), if ty.is_null() { Type::UNKNOWN } else { Type::of(&SqlType::from_arrow(ty)?) }))
+        };
+        let marks = Vec::from_iter((1..=types.len()).map(|number| format!("${number}"))).join(", ");
+        interpret(
+            &format!("SELECT {}({marks})", self.name),
+            catalog,
+            types.iter().enumerate().map(parameter).collect::<Result<_>>()?,
+        )
+    }
+
+    fn evaluate(&self, call: &ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let (catalog, types) = (self.snapshot.open(), Vec::from_iter(call.args.iter().map(ColumnarValue::data_type)));
+        let arguments = call.args.iter().map(|argument| Ok(arrow::to_values(&argument.to_array(call.number_rows)?)?));
+        let (arguments, mut results) = (arguments.collect::<Result<Vec<_>>>()?, Vec::new());
+        for row in 0..call.number_rows {
+            let values = Vec::from_iter(arguments.iter().map(|column| &column[row]));
+            results.extend(rows(&self.plan(&catalog, &types, |at| values[at].clone())?)?.concat());
+        }
+        Ok(ColumnarValue::Array(arrow::to_array(&SqlType::from_arrow(call.return_type())?, results.iter())?))
+    }
+}
+
+impl PartialEq for Interpreted {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for Interpreted {}
+
+impl Hash for Interpreted {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Interpreted {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
+        let plan = self
+            .plan(&self.snapshot.open(), types, |_| Value::Null)
+            .map_err(|failure| DataFusionError::Plan(failure.0.message))?;
+        Ok(columns(&plan)[0].ty.to_arrow())
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        self.evaluate(&call).map_err(|failure| DataFusionError::Execution(failure.0.message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_mistake_that_the_parser_would_retry_without_end_is_refused() {
+        let text = format!("SELECT version(), {}1{}", "CAST(".repeat(40), ")".repeat(40));
+        let parsed = crate::syntax::on_large_stack(|| Ok(super::parse(&text).map(drop))).unwrap();
+        assert!(parsed.unwrap_err().0.message.contains("nested too deeply"));
+    }
+}

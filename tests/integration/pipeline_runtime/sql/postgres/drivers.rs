@@ -1,0 +1,44 @@
+//! Real drivers read the tables of `schema.sql` and their metadata. The programs in this folder check the answers.
+
+use super::super::{one_peer, run};
+use tokio::process::Command;
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/pipeline_runtime/sql/postgres");
+
+/// Runs a program with a peer's port and then `rest` as its last arguments. Returns its output.
+async fn against_peer(program: &mut Command, rest: &[&str]) -> String {
+    let (grid, client) = one_peer(|builder| builder.postgres("127.0.0.1:0")).await;
+    run(&client, include_str!("schema.sql")).await;
+    let address = grid.postgres_address().expect("enabled").to_string();
+    let port = address.rsplit(':').next().expect("a port");
+    let output = program.arg(port).args(rest).current_dir(FOLDER).output().await.expect("runs");
+    assert!(output.status.success(), "{program:?}: {}", String::from_utf8_lossy(&output.stderr));
+    grid.shutdown().await;
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn psql_prints_what_it_prints_for_postgresql() {
+    if !keystead_testkit::require("psql", Command::new("psql").arg("--version").output().await.is_ok()) {
+        return;
+    }
+    let options = ["-XAq", "-f", "psql.sql", "-h", "127.0.0.1", "-U", "me", "-d", "keystead", "-p"];
+    let (printed, expected) = (against_peer(Command::new("psql").args(options), &[]).await, include_str!("psql.out"));
+    assert_eq!(printed.lines().zip(expected.lines()).find(|(printed, expected)| printed != expected), None);
+    assert_eq!(printed, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the drivers of four languages: .ci/nightly postgres-clients"]
+async fn drivers_reflect_bind_and_read() {
+    let installed = std::env::var("KEYSTEAD_POSTGRES_DRIVERS").unwrap_or_default();
+    if !keystead_testkit::require("postgres-drivers", !installed.is_empty()) {
+        return;
+    }
+    let path = |rest: &str| format!("{installed}/{rest}");
+    let checks = ["sqlalchemy", "asyncpg", "duckdb", "copy", "limits", "rollback"];
+    against_peer(Command::new(path("bin/python")).arg("python_clients.py"), &checks).await;
+    against_peer(Command::new("java").args(["-cp", &path("jars/*"), "Jdbc.java"]), &[]).await;
+    against_peer(Command::new("node").arg("node_postgres.js").env("NODE_PATH", path("node_modules")), &[]).await;
+    against_peer(&mut Command::new(path("bin/pgx")), &[]).await;
+}

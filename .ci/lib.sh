@@ -143,7 +143,7 @@ install_package() {
 install_python_packages() {
   local venv=target/ci-python
   python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --timeout 20 --retries 1 \
-    duckdb==2.0.1 grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]' playwright &&
+    duckdb==2.0.1 grpcio grpcio-tools grpcio-reflection grpcio-status 'psycopg[binary]' redis playwright &&
     set_variable KEYSTEAD_PYTHON "$PWD/$venv/bin/python"
 }
 

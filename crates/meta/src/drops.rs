@@ -1,4 +1,4 @@
-//! Computes the row changes that drop a map. Pure.
+//! Computes the row changes that drop or replace a map. Pure.
 //!
 //! A drop deletes the map's row and leaves a tombstone with its id. The tombstone is removed once no partition has
 //! entries of the map and clients have had time to retry. Ids are never reused, so leftover entries cannot appear in a
@@ -34,6 +34,22 @@ pub fn drop_map(view: &MetaView, name: &str) -> Result<DroppedMap> {
         RowChange::of(&MetaKey::Dropped(descriptor.id), None, &note)?,
     ];
     Ok(DroppedMap { descriptor, changes })
+}
+
+/// Exchanges the names of two maps.
+///
+/// # Errors
+/// `NoSuchMap`.
+pub fn swap_maps(view: &MetaView, one: &str, other: &str) -> Result<[RowChange; 2]> {
+    let find = |name: &str| {
+        view.maps.get(name).ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))
+    };
+    let rename = |from: &str, to: &str| {
+        let mut row = find(from)?.row.clone();
+        row.descriptor.name = to.to_owned();
+        RowChange::of(&MetaKey::Map(to.to_owned()), Some(find(to)?.revision), &row)
+    };
+    Ok([rename(one, other)?, rename(other, one)?])
 }
 
 /// Finds the map that a drop refers to: the existing map of that name, or else the latest tombstone, so that a retry

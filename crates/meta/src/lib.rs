@@ -38,7 +38,7 @@ mod voters;
 
 pub use bootstrap::{BootstrapPeer, BootstrapRecord, MAX_BOOTSTRAP_PEERS, founder_list};
 pub use codec::Row;
-pub use drops::{DroppedMap, drop_map, forgotten, to_drop};
+pub use drops::{DroppedMap, drop_map, forgotten, swap_maps, to_drop};
 pub use extensions::Extensions;
 pub use keys::MetaKey;
 pub use members::{find_member, intend, removed};

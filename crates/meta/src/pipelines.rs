@@ -282,5 +282,11 @@ pub fn replace(present: &Versioned<PipelineRow>, row: Option<&PipelineRow>) -> R
     Ok(vec![change(format!("{PREFIX}{}", present.row.name), Some(present.revision), row)?])
 }
 
+/// Stores a pipeline under the name of `row`. That cancels the pipeline which has the name.
+pub fn rename(view: &MetaView, present: &Versioned<PipelineRow>, row: &PipelineRow) -> Result<Vec<RowChange>> {
+    let revision = view.extensions.pipelines.get(&row.name).map(|old| old.revision);
+    Ok([replace(present, None)?, vec![change(format!("{PREFIX}{}", row.name), revision, Some(row))?]].concat())
+}
+
 #[cfg(test)]
 mod tests;

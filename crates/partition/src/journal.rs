@@ -44,6 +44,8 @@ pub enum Following {
     Join(MapId, String),
     /// It has reached this position.
     Advance(u64),
+    /// Its pipeline has this name now.
+    Rename(String),
     Leave,
 }
 

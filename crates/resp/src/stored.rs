@@ -3,6 +3,7 @@
 //! A collection is a counted B-tree. Its root is in the key's entry, in a MessagePack header that any client can
 //! display; a small collection has no other page. The schema number of the entry is the version of the format.
 
+use crate::commands::members::key_of;
 use bytes::{Buf, BufMut, Bytes};
 
 /// The schema number that marks an entry as a collection.
@@ -91,6 +92,16 @@ impl Header {
         let is_whole = rest.try_get_u32().ok()? as usize == rest.len();
         is_whole.then(|| Header { kind, length, bytes, id, pages, root: data.slice_ref(rest) })
     }
+}
+
+/// The entry of a hash that has all its fields in the root.
+#[doc(hidden)]
+pub fn hash(fields: &std::collections::BTreeMap<String, String>) -> Bytes {
+    let item = |(field, value): (&String, &String)| (key_of(field.as_bytes()).into(), value.clone().into());
+    let mut items: Vec<Item> = fields.iter().map(item).collect();
+    items.sort();
+    let (length, bytes) = (items.len() as u64, items.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum());
+    Header { kind: Kind::Hash, length, bytes, id: 0, pages: 0, root: Node::Leaf(items).encode() }.encode()
 }
 
 /// A key and a value in a leaf.

@@ -191,7 +191,7 @@ impl Runtime {
     }
 
     /// Creates the maps that a pipeline writes, or checks that they take what it writes. Those that it follows must exist.
-    async fn create_maps(&self, row: &PipelineRow) -> Result<()> {
+    pub(super) async fn create_maps(&self, row: &PipelineRow) -> Result<()> {
         let layout = Layout::new(row, 1);
         row.followed_maps().try_for_each(|map| followed_map(&self.env.cluster.view(), map).map(drop))?;
         for (node, sink) in row.graph.nodes.iter().enumerate() {

@@ -17,6 +17,8 @@ pub(super) struct Layout {
     pub launch: u64,
     pub graph: Graph,
     pub partitions: u32,
+    /// Whether its map sink stores Redis hashes.
+    pub writes_hashes: bool,
     /// The first id of each node, and the end of the last.
     ids: Vec<u32>,
 }
@@ -27,6 +29,7 @@ impl Layout {
         Layout {
             name,
             launch: row.launch,
+            writes_hashes: row.kind == crate::builtin::hashes::KIND,
             partitions: partitions.max(1),
             ids: boundaries(&graph, row.ids.start),
             graph,
@@ -114,7 +117,8 @@ impl Layout {
 
     /// Whether steps begin as soon as there is input. It then comes from clients, which wait to see their writes.
     pub fn is_eager(&self) -> bool {
-        self.follows_maps() && !self.graph.nodes.iter().any(|node| matches!(node.role, Role::Source { .. }))
+        self.follows_maps()
+            && !self.graph.nodes.iter().any(|node| matches!(node.role, Role::Source { .. }) && !is_constant(node))
     }
 
     /// The map that a map sink writes.
@@ -155,6 +159,11 @@ impl Layout {
     pub fn commit_interval(&self) -> Duration {
         Duration::from_millis(self.graph.commit_interval_ms)
     }
+}
+
+/// Whether a node is a source of SQL's constant rows, which ends at once.
+pub(super) fn is_constant(node: &keystead_stream::engine::Node) -> bool {
+    matches!(node.role, Role::Source { splits: 1, .. }) && node.uid.starts_with("values") && node.label == "values"
 }
 
 fn boundaries(graph: &Graph, first: u32) -> Vec<u32> {

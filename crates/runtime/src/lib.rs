@@ -22,6 +22,7 @@ mod pool;
 mod query;
 #[warn(missing_docs)]
 mod redis_stream;
+mod replace;
 mod runtime;
 mod savepoint;
 mod service;

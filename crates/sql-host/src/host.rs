@@ -91,6 +91,17 @@ impl PeerHost {
         self.node.get().and_then(Weak::upgrade).ok_or_else(stopped)
     }
 
+    pub(super) async fn current_view(&self) -> session::Result<Arc<keystead_meta::MetaView>> {
+        self.call(|node| async move {
+            node.meta_store.catch_up().await.map_err(|error| node.router.for_clients(error))?;
+            let view = node.directory.view();
+            // The statement is checked next, so it sees a grant that was just given on another peer.
+            node.access.follow(&view);
+            Ok(view)
+        })
+        .await
+    }
+
     /// Runs a call on the caller's thread, but so that its tasks, timers and sockets belong to the peer's runtime.
     pub(super) async fn once<T, F: Future<Output = Result<T>>>(
         &self,
@@ -142,14 +153,14 @@ impl Host for PeerHost {
     }
 
     async fn objects(&self) -> session::Result<BTreeMap<String, String>> {
-        self.call(|node| async move {
-            node.meta_store.catch_up().await.map_err(|error| node.router.for_clients(error))?;
-            let view = node.directory.view();
-            // The statement is checked next, so it sees a grant that was just given on another peer.
-            node.access.follow(&view);
-            Ok(view.extensions.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect())
-        })
-        .await
+        Ok(self
+            .current_view()
+            .await?
+            .extensions
+            .catalog
+            .all()
+            .map(|(name, text)| (name.clone(), text.clone()))
+            .collect())
     }
 
     async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> session::Result<()> {

@@ -14,10 +14,13 @@ use keystead_base::types::{
 use keystead_meta::pipelines::{TABLES_VERSION, activate};
 use keystead_meta::{MetaView, catalog, new_map};
 use keystead_node::{GridService, Node};
+use keystead_runtime::PipelineService;
+use keystead_runtime::builtin::hashes;
 use keystead_runtime::{key_codec, new_sink_map, value_codec};
 use keystead_sql::session::{self, Store};
 use keystead_sql_write::{Change, Expected, Version};
 use keystead_stream::{KeyFormat, MapCodec};
+use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
 /// The limits of one request, which must fit into a log entry.
@@ -129,6 +132,14 @@ async fn read_some(node: &Node, map: &str, all: &[Bytes], request: Vec<usize>) -
 #[async_trait::async_trait]
 #[keystead_macros::outline]
 impl Store for PeerHost {
+    async fn metadata_version(&self) -> session::Result<u64> {
+        Ok(self.current_view().await?.version)
+    }
+
+    fn state_of(&self, job: &str) -> Option<&'static str> {
+        Some(self.node().ok()?.directory.view().extensions.pipelines.get(job)?.row.state.name())
+    }
+
     fn has_map(&self, map: &str) -> bool {
         self.node().is_ok_and(|node| node.directory.view().map(map).is_some())
     }
@@ -137,6 +148,29 @@ impl Store for PeerHost {
         let Ok(view) = self.node().map(|node| node.directory.view()) else { return Vec::new() };
         let rows = view.extensions.pipelines.all().map(|each| &each.row);
         rows.filter(|row| row.followed_maps().any(|followed| followed == map)).map(|row| row.name.clone()).collect()
+    }
+
+    fn derived_maps(&self, map: &str) -> Vec<String> {
+        let Ok(view) = self.node().map(|node| node.directory.view()) else { return Vec::new() };
+        let followers = self.followers(map).into_iter().filter_map(|name| view.extensions.pipelines.get(&name));
+        followers.flat_map(|each| each.row.written_maps().map(str::to_owned)).collect()
+    }
+
+    async fn launch_hashes(&self, job: &str, view: &str, prefix: &str) -> session::Result<()> {
+        let arguments = &json!({ "map": view, "prefix": prefix });
+        self.call(|node| async move { node.pipelines.launch(job, hashes::KIND, arguments.clone()).await.map(drop) })
+            .await
+    }
+
+    async fn replace_view(
+        &self,
+        name: &str,
+        job: (&str, Json),
+        standby: (&str, Json),
+        (old, new): (&str, &str),
+    ) -> session::Result<()> {
+        let define = &|view: &MetaView| catalog::replace(view, name, Some(old), Some(new));
+        self.once(|node| async move { node.pipelines.replace(session::job::KIND, job, standby, define).await }).await
     }
 
     async fn create_map(&self, map: &str, formats: (KeyFormat, MapCodec)) -> session::Result<()> {

@@ -46,6 +46,10 @@ pub(crate) fn convert(value: &Value, from: &SqlType, to: &SqlType) -> Result<Val
         (Value::List(items), SqlType::Array(from), SqlType::Array(to)) => {
             items.iter().map(|item| convert(item, from, to)).collect::<Result<_>>().map(Value::List)
         }
+        (Value::List(fields), SqlType::Row(from), SqlType::Row(to)) => {
+            let typed = fields.iter().zip(from.iter().zip(to));
+            typed.map(|(field, (from, to))| convert(field, &from.ty, &to.ty)).collect::<Result<_>>().map(Value::List)
+        }
         (Value::Decimal(_) | Value::Float(_), ..) if to.is_integer() => {
             let whole = cast_value(value, from, to)?;
             let is_exact = cast_value(&whole, to, from)? == *value;

@@ -10,6 +10,7 @@ use keystead_sql_exec::budget::{Held, size};
 use keystead_sql_exec::data::text::{quoted, to_text};
 use keystead_sql_exec::data::{Row, SqlType, Value};
 use keystead_sql_exec::expr::RowEvaluator;
+use keystead_sql_exec::tables::managed;
 use keystead_sql_exec::tables::{MapFormat, RowEncoder, Table};
 use keystead_stream::engine::{Cancellation, MAX_KEY_BYTES};
 use keystead_stream::{Error, ErrorKind, MapCodec};
@@ -121,6 +122,8 @@ pub struct Edit {
     replaced: u64,
     count: u64,
     is_first_round: bool,
+    /// Set if a scanned row may be missing because another program has written its key in another form.
+    expects_entries: bool,
     held: Held,
     bytes: usize,
 }
@@ -145,6 +148,7 @@ impl Edit {
             replaced,
             count,
             is_first_round: true,
+            expects_entries: false,
             held,
             bytes,
         })
@@ -216,6 +220,7 @@ impl Edit {
 
     /// Adds a row to insert, with a value for each physical column.
     pub fn propose(&mut self, row: Row) -> Result<()> {
+        row.iter().zip(&self.table.columns).try_for_each(|(value, column)| MapFormat::check_null(value, column))?;
         let (proposed, key) = (Some(self.value_of(&row)?), self.key_of(&row)?);
         within("a key", key.len(), MAX_KEY_BYTES)?;
         let earlier = self.by_key.get(&key).copied();
@@ -244,6 +249,7 @@ impl Edit {
     /// Adds a row to update or delete. It `must_stay` as it is if the rule cannot test a newer version.
     pub fn select(&mut self, row: Row, must_stay: bool) -> Result<()> {
         let key = self.key_of(&row)?;
+        self.expects_entries = self.format.has_loose_keys() && !managed::is_managed(&self.table);
         if self.by_key.contains_key(&key) {
             return Ok(());
         }
@@ -286,6 +292,13 @@ impl Edit {
     fn change(&self, item: &Item, entry: Option<Version>) -> Result<Option<(Change, Row)>> {
         let change = |expected, value| Change { key: item.key.clone(), expected, value };
         let Some(entry) = entry else {
+            if self.expects_entries && self.is_first_round {
+                let cause =
+                    format!("a selected row is not under the key {}", quoted(&String::from_utf8_lossy(&item.key)));
+                return Err(bad(cause)
+                    .with_remedy("repeat the statement; if the map spells the key otherwise, use its commands")
+                    .into());
+            }
             let expected = if matches!(self.rule, Rule::Replace) { Expected::Any } else { Expected::Absent };
             let insert = |value| (change(expected, Some(value)), item.row.clone().unwrap_or_default());
             return Ok(item.proposed.clone().map(insert));
@@ -311,7 +324,12 @@ impl Edit {
                     let error = Error::new(ErrorKind::Invalid, "UPDATE cannot change a primary key");
                     return Err(error.with_remedy("INSERT the new row and DELETE the old one").into());
                 }
-                Ok(Some((change(expected, Some(self.value_of(&new)?)), new)))
+                let mut value = self.value_of(&new)?;
+                if !managed::is_managed(&self.table) {
+                    let assigned = Vec::from_iter(assignments.iter().map(|assignment| assignment.column));
+                    value = self.format.keep_unassigned(&item.key, &entry.value, &value, &assigned)?.into();
+                }
+                Ok(Some((change(expected, Some(value)), new)))
             }
             Rule::Replace | Rule::Refuse | Rule::Keep => Err(Failure::Duplicate(self.shown_key(&old))),
         }

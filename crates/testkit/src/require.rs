@@ -20,7 +20,7 @@ const PREREQUISITES: &[(&str, &str)] = &[
     ("postgres", "see `.ci/servers start postgres`"),
     ("postgres-drivers", "see `.ci/nightly postgres-clients`"),
     ("psql", "install PostgreSQL's client"),
-    ("psycopg", "pip install psycopg; KEYSTEAD_PYTHON names the Python"),
+    ("psycopg", "pip install psycopg redis; KEYSTEAD_PYTHON names the Python"),
     ("python", "install python3"),
     ("redis", "install redis-server and redis-cli"),
     ("s3", "see `.ci/servers start s3`"),

@@ -188,14 +188,31 @@ async fn get_local(client: &Client, args: &KeyArgs, key: Bytes, out: &mut (dyn W
     Object::new(fields).entry(&entry).print(out)
 }
 
+async fn is_view(client: &Client, map: &str) -> bool {
+    let Ok(shown) = client.sql(&format!("SHOW CREATE VIEW `{}`", map.replace('`', "``"))).await else { return false };
+    shown
+        .collect::<(String,)>()
+        .await
+        .is_ok_and(|rows| rows.iter().any(|(text,)| text.starts_with("CREATE MATERIALIZED VIEW")))
+}
+
 pub(crate) async fn get(args: &KeyArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let client = &security.connect_reader(&args.connection, args.read.into()).await?;
     let map = descriptor(client, &args.map).await?;
     if args.local {
         return get_local(client, args, key_bytes(&args.key, map.as_ref())?, out).await;
     }
-    let op = Op::Get { map: args.map.clone(), key: key_bytes(&args.key, map.as_ref())? };
-    let reply = client.execute(op, args.affinity.options()).await?;
+    let get = |key| client.execute(Op::Get { map: args.map.clone(), key }, args.affinity.options());
+    let mut reply = get(key_bytes(&args.key, map.as_ref())?).await?;
+    // The keys of a materialized view are JSON, so text has quotes.
+    if matches!(reply.body, ReplyBody::Entry(None))
+        && map.is_some_and(|map| (map.key_codec, map.value_codec) == (KeyCodec::Utf8, ValueCodec::Json))
+        && let Ok(quoted) = get(json!(args.key).to_string().into()).await
+        && matches!(quoted.body, ReplyBody::Entry(Some(_)))
+        && is_view(client, &args.map).await
+    {
+        reply = quoted;
+    }
     let ReplyBody::Entry(entry) = reply.body else { return Err(Error::internal("unexpected reply type")) };
     let found = entry.ok_or_else(|| no_such_key(&args.map, &args.key))?;
     if args.connection.json {

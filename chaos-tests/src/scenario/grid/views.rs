@@ -30,7 +30,7 @@ const KIND: &str = "sums";
 /// Each map is a view of the one before it.
 const MAPS: [&str; 3] = ["rows", "first", "second"];
 const GROUPS: i64 = 7;
-const KEYS: u64 = 600;
+const KEYS: u64 = 3_000;
 const WRITERS: usize = 6;
 const SETTLES_WITHIN: Duration = Duration::from_secs(30);
 const AT_MOST: Duration = Duration::from_secs(90);
@@ -47,6 +47,11 @@ fn define(pipeline: &Pipeline, (from, to): (String, String)) {
         deltas.key_by(|(group, _)| group.clone()).reduce("sums", |(group, sum), (_, delta)| (group, sum + delta));
     let entries = sums.map(|(group, sum)| (group, Some(sum).filter(|sum| *sum != 0)));
     entries.sink("view", ToMap::new(to).codec(MapCodec::I64).deleting());
+}
+
+/// Most keys are in one partition, whose scan then takes several steps.
+fn key(number: u64) -> String {
+    format!("k{number}{}", if number.is_multiple_of(5) { "" } else { "{most}" })
 }
 
 struct Run {
@@ -90,7 +95,7 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
 async fn work(life: Life, seed: u64, endpoints: Vec<String>, records: Records) {
     let run = Run { seed, client: connect(&life, &endpoints).await, records, followed: Cell::new(None) };
     run.insist(async || run.client.create_map(MAPS[0], KeyCodec::Utf8, ValueCodec::I64, 0).await).await;
-    let entries = || (0..KEYS).map(|key| (format!("k{key}"), Value::i64(key.cast_signed() + 1)));
+    let entries = || (0..KEYS).map(|number| (key(number), Value::i64(number.cast_signed() + 1)));
     run.insist(async || run.client.put_many(MAPS[0], entries()).await).await;
     futures::join!(run.operate(), futures::future::join_all((0..WRITERS).map(|writer| run.write(writer))));
     tally::operations("followed writes", run.followed.get().unwrap_or(0));
@@ -144,7 +149,7 @@ impl Run {
     async fn write(&self, writer: usize) {
         let mut dice = Dice::new(self.seed, &format!("writer {writer}"));
         while trace::now() < QUIET_FROM || self.followed.get() < Some(100) {
-            let (map, key) = (MAPS[0].to_owned(), format!("k{}", dice.below(2 * KEYS)).into());
+            let (map, key) = (MAPS[0].to_owned(), key(dice.below(2 * KEYS)).into());
             let (condition, previous, value) =
                 (Condition::Always, false, Value::i64(dice.between(1, 999).cast_signed()));
             let op = match dice.below(10) {

@@ -112,6 +112,7 @@ impl Run {
                 Some(Follower { map, since: self.revision, position, pipeline })
             }
             Following::Advance(position) => before.map(|follower| Follower { position, ..follower }),
+            Following::Rename(pipeline) => before.map(|follower| Follower { pipeline, ..follower }),
             Following::Leave => None,
         };
         let Some(follower) = after else { return self.put(turn, RowWrite::drop(Follower::row(id))) };

@@ -16,7 +16,7 @@ const PREFIX: usize = 5;
 /// Up to this size, a collection is listed in order and scanned in one step.
 const SMALL: u64 = 128;
 
-pub(super) fn key_of(member: &[u8]) -> Vec<u8> {
+pub(crate) fn key_of(member: &[u8]) -> Vec<u8> {
     [&[0][..], &(xxh3_64(member) as u32).to_be_bytes(), member].concat()
 }
 

@@ -1,7 +1,8 @@
-//! The kinds of pipeline that every peer has. They use only the public API.
+//! The kinds of pipeline that every peer has. Apart from the sink of [`hashes`], they use only the public API.
 
 pub mod bench;
 pub mod demo;
+pub mod hashes;
 mod rolling_total;
 pub mod sample;
 mod tally;
@@ -17,6 +18,7 @@ pub fn kinds() -> Vec<(&'static str, Factory)> {
     vec![
         ("bench", factory(bench::define)),
         (demo::KIND, factory(demo::define)),
+        (hashes::KIND, factory(hashes::define)),
         ("rolling-total", factory(rolling_total::define)),
         (sample::KIND, factory(sample::define)),
         ("tally", factory(tally::define)),

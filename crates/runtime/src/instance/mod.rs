@@ -164,7 +164,12 @@ impl Instance {
             Error::new(Code::NoSuchMap, format!("map {name:?} has been dropped"))
                 .remedy("run `keystead pipeline resume`, which creates it again")
         };
-        self.pipeline.env.cluster.view().map(&name).cloned().ok_or_else(dropped).map(Some)
+        let (view, layout) = (self.pipeline.env.cluster.view(), self.layout());
+        // After a replacement the name is that of another pipeline's map.
+        if view.extensions.pipelines.get(&layout.name).is_none_or(|each| each.row.launch != layout.launch) {
+            return Err(Error::new(Code::NotReady, "the pipeline has been cancelled or replaced"));
+        }
+        view.map(&name).cloned().ok_or_else(dropped).map(Some)
     }
 
     /// An empty output for one of a node's senders.

@@ -217,6 +217,11 @@ impl RunningStage {
                 _ => map.value_codec,
             };
             let mut entries = map_writes(map, codec, host, std::mem::take(&mut sections))?;
+            if self.layout.writes_hashes {
+                for value in entries.iter_mut().filter_map(|entry| entry.value.as_mut()) {
+                    *value = crate::builtin::hashes::value(&value.data)?;
+                }
+            }
             if let Some(oversized) = &self.oversized {
                 let letters = oversized.set_aside(&mut entries, self.progress.dead_letters, commit);
                 let letters = letters.map_err(|error| Error::new(ErrorKind::Fatal, error.to_string()))?;

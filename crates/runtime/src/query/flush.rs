@@ -5,6 +5,8 @@
 
 use super::{Answer, Leader, Request, unexpected};
 use crate::control::find;
+use crate::layout::is_constant;
+use crate::replace;
 use crate::runtime::Runtime;
 use futures::future::BoxFuture;
 use keystead_base::clock::{self, Instant};
@@ -57,6 +59,7 @@ fn add_with_inputs<'a>(
             }
         }
         order.push(row);
+        replace::successor(view, row).into_iter().for_each(|next| add_with_inputs(view, next, seen, order));
     }
 }
 
@@ -66,21 +69,34 @@ impl Runtime {
     pub fn flush<'a>(&'a self, name: Option<&'a str>) -> BoxFuture<'a, Result<Vec<(String, Error)>>> {
         Box::pin(async move {
             self.env.cluster.refresh().await?;
-            let (view, mut seen, mut order) = (self.env.cluster.view(), BTreeSet::new(), Vec::new());
-            name.map(|name| find(&view, name)).transpose()?;
-            for row in view.extensions.pipelines.all().map(|each| &each.row) {
-                if name.map_or(row.written_maps().next().is_some(), |name| name == row.name) {
-                    add_with_inputs(&view, row, &mut seen, &mut order);
+            loop {
+                let (view, mut seen, mut order) = (self.env.cluster.view(), BTreeSet::new(), Vec::new());
+                name.map(|name| find(&view, name)).transpose()?;
+                for row in view.extensions.pipelines.all().map(|each| &each.row).filter(|row| !replace::is_standby(row))
+                {
+                    if name.map_or(row.written_maps().next().is_some(), |name| name == row.name) {
+                        add_with_inputs(&view, row, &mut seen, &mut order);
+                    }
+                }
+                let flushed = self.flush_all(&order).await;
+                // The pipeline that has replaced one of them may be behind.
+                let now = self.env.cluster.view();
+                if order.iter().all(|row| find(&now, &row.name).is_ok_and(|each| each.row.launch == row.launch)) {
+                    return flushed;
                 }
             }
-            let mut stopped = Vec::new();
-            for row in order {
-                if let Err(error) = self.flush_one(row).await {
-                    stopped.push((row.name.clone(), self.check_running(row).err().ok_or(error)?));
-                }
-            }
-            Ok(stopped)
         })
+    }
+
+    async fn flush_all(&self, order: &[&PipelineRow]) -> Result<Vec<(String, Error)>> {
+        let mut stopped = Vec::new();
+        for row in order {
+            if let Err(error) = self.flush_one(row).await {
+                self.env.cluster.refresh().await?;
+                stopped.push((row.name.clone(), self.check_running(row).err().ok_or(error)?));
+            }
+        }
+        Ok(stopped)
     }
 
     /// Waits until every partition keeps a journal for a new pipeline.
@@ -104,7 +120,7 @@ impl Runtime {
         }
     }
 
-    async fn flush_one(&self, row: &PipelineRow) -> Result<()> {
+    pub(crate) async fn flush_one(&self, row: &PipelineRow) -> Result<()> {
         // The output watermarks of the nodes that depend on a map.
         let (graph, mut reached) = (&row.graph, BTreeMap::<usize, Timestamp>::new());
         for (node, each) in graph.nodes.iter().enumerate() {
@@ -114,6 +130,7 @@ impl Runtime {
                     (least, most) if least < most => self.drain_node(row, node, Goal::at(most)).await?.0,
                     (least, _) => least,
                 },
+                _ if is_constant(each) => self.drain_node(row, node, Goal::at(Timestamp::MAX)).await?.0,
                 Role::Operator if inputs.iter().any(Option::is_some) => {
                     let input = inputs.into_iter().min().flatten().unwrap_or(Timestamp::MIN);
                     self.drain_node(row, node, Goal::at(input)).await?.0
@@ -157,27 +174,43 @@ impl Runtime {
 impl Leader<'_> {
     pub(super) async fn drain(&self, node: usize, mut goal: Goal) -> Result<Answer> {
         self.port.confirm().await?;
-        let (until, rows) = (Instant::now() + LONG_POLL, &self.port.rows);
+        let until = Instant::now() + LONG_POLL;
         let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(10));
         while Instant::now() < until {
-            if let Some(endpoint) = self.endpoint().filter(|endpoint| endpoint.port.run == self.port.run) {
-                if goal.input.is_none() {
-                    let follower = Follower::load(rows, self.layout.id(node))?;
-                    goal.input = Some(follower.map_or(Ok(0), |follower| journal::head(rows, follower.map))?);
-                }
-                let shared = endpoint.shared();
-                let sender = shared.senders.get(&(node, self.partition));
-                let (settled, (outgoing, _)) = shared.settled.get(&node).zip(sender).ok_or_else(unexpected)?;
-                goal.steps = settled.steps;
-                if settled.watermark >= Some(goal.watermark) && Some(settled.input) >= goal.input {
-                    goal.output.get_or_insert(settled.output);
-                }
-                if goal.output.is_some_and(|position| outgoing.has_delivered(position)) {
-                    return Ok(Answer::Drained(outgoing.watermark));
-                }
+            if let Some(watermark) = self.reached(node, &mut goal)? {
+                return Ok(Answer::Drained(watermark));
             }
             clock::sleep(backoff.next_delay()).await;
         }
         Ok(Answer::Draining(goal))
+    }
+
+    /// The node's output watermark, if it has reached its goal.
+    fn reached(&self, node: usize, goal: &mut Goal) -> Result<Option<Timestamp>> {
+        let Some(endpoint) = self.endpoint().filter(|endpoint| endpoint.port.run == self.port.run) else {
+            return Ok(None);
+        };
+        let (stage, rows, mut head) = (&self.layout.graph.nodes[node], &self.port.rows, 0);
+        if is_constant(stage) {
+            let promise = endpoint.shared().senders.get(&(node, 0)).map(|(outgoing, _)| outgoing.promise());
+            return Ok(promise.is_none_or(|promise| promise == Timestamp::MAX).then_some(Timestamp::MAX));
+        } else if let (Role::Follow(spec), Some(follower)) = (&stage.role, Follower::load(rows, self.layout.id(node))?)
+        {
+            // It has yet to join the map that has replaced this one.
+            if self.runtime.env.cluster.view().map(&spec.map).is_some_and(|map| map.id != follower.map) {
+                return Ok(None);
+            }
+            head = journal::head(rows, follower.map)?;
+        }
+        // The journal of such a map starts at 0.
+        goal.input = Some(goal.input.unwrap_or(head).min(head));
+        let shared = endpoint.shared();
+        let sender = shared.senders.get(&(node, self.partition));
+        let (settled, (outgoing, _)) = shared.settled.get(&node).zip(sender).ok_or_else(unexpected)?;
+        goal.steps = settled.steps;
+        if settled.watermark >= Some(goal.watermark) && Some(settled.input) >= goal.input {
+            goal.output.get_or_insert(settled.output);
+        }
+        Ok(goal.output.filter(|position| outgoing.has_delivered(*position)).map(|_| outgoing.watermark))
     }
 }

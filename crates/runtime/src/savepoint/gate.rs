@@ -175,8 +175,11 @@ impl Gate {
         }
         self.store(CutRow { epoch, ..before }).await?;
         let view = env.cluster.view();
-        let has_checkpoints =
-            view.extensions.pipelines.get(&self.layout.name).is_some_and(|it| it.row.checkpoints.is_some());
+        let has_checkpoints = view
+            .extensions
+            .pipelines
+            .all()
+            .any(|it| it.row.launch == self.layout.launch && it.row.checkpoints.is_some());
         let capture = Capture {
             epochs: (before.epoch, epoch),
             images: Mutex::default(),

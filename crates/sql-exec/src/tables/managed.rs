@@ -11,10 +11,14 @@ pub const KEY_ENFORCED: &str = "key.enforced";
 /// Followed by a column's name. Its value is an expression, or [`SERIAL`].
 pub const DEFAULT: &str = "default.";
 pub const SERIAL: &str = "SERIAL";
+/// Followed by a column's name. Its value is the most characters that the column takes.
+pub const LENGTH: &str = "length.";
+/// Set for a view with at most one row. It then has a fixed key, so that readers never find two versions or none.
+pub const SINGLE_ROW: &str = "sink.single-row";
 const RETENTION: &str = "retention";
 const SHARDS: &str = "shards";
 pub(super) const CLOCK_LAG: &str = "scan.watermark.clock-lag";
-pub(super) const OPTIONS: [&str; 6] = [MANAGED, KEY_ENFORCED, "default.*", RETENTION, SHARDS, CLOCK_LAG];
+pub(super) const OPTIONS: [&str; 7] = [MANAGED, KEY_ENFORCED, "default.*", "length.*", RETENTION, SHARDS, CLOCK_LAG];
 const MAX_SHARDS: u64 = 1_024;
 
 /// Whether a table is a map of the grid, managed or not.
@@ -51,6 +55,12 @@ pub fn retention_ms(table: &Table) -> Result<u64> {
 
 pub fn default_of<'a>(table: &'a Table, column: &str) -> Option<&'a str> {
     table.option(&format!("{DEFAULT}{column}"))
+}
+
+/// The columns that limit their characters, with the limits.
+pub(crate) fn lengths(table: &Table) -> Result<Vec<(usize, u64)>> {
+    let limits = table.physical().iter().map(|column| table.number(&format!("{LENGTH}{}", column.name), 0, u64::MAX));
+    limits.enumerate().filter_map(|(at, limit)| limit.map(|limit| Some((at, limit?))).transpose()).collect()
 }
 
 fn millis(table: &Table, name: &str) -> Result<Option<u64>> {

@@ -90,6 +90,11 @@ impl Settings {
         self.written.get(MODE).is_some_and(|mode| mode == "batch")
     }
 
+    /// Whether the session has asked for a job.
+    pub(crate) fn wants_job(&self) -> bool {
+        self.name.is_some() || self.written.get(MODE).is_some_and(|mode| mode == "streaming")
+    }
+
     /// Changes a setting.
     pub fn set(&mut self, key: &str, value: &str) -> Result<()> {
         let bad = |remedy: &str| refuse(format!("'{value}' is not a valid value of '{key}'"), remedy);

@@ -9,12 +9,12 @@ use super::resolve::suggest_function;
 use super::source::StreamSource;
 use crate::catalog::TableEntry;
 use crate::data::{Column, SqlType, Value};
+use crate::expr::parameters::Inference;
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
 use crate::syntax::{Name, Query, Verb, Write, invalid, on_large_stack, refuse};
 use crate::tables::managed;
 use datafusion::arrow::datatypes::Field;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr as df;
 use datafusion::sql::planner::PlannerContext;
@@ -297,28 +297,14 @@ impl<'a> RowPlanner<'a> {
             places.push((expression_of(query)?, Some(find_column("writable column", columns, name)?)));
         }
         places.extend(write.filter.iter().filter_map(|filter| Some((filter.expression()?, None))));
-        let mut types = BTreeMap::new();
+        let mut inference = Inference::new(&self.functions);
         for (expr, column) in places {
             if let Some((parameter, column)) = parameter_of(expr).zip(column) {
-                types.insert(parameter, columns[column].ty.clone());
-            } else if let Ok((expr, _)) = on_large_stack(|| self.logical(expr, &rows_of(write), None)) {
-                expr.apply(|node| Ok(note_parameter(node, &mut types))).map_err(explain_error)?;
+                inference.types.insert(parameter, columns[column].ty.clone());
+            } else if let Ok((expr, schema)) = on_large_stack(|| self.logical(expr, &rows_of(write), None)) {
+                inference.expr(&expr, &schema).map_err(explain_error)?;
             }
         }
-        Ok(types)
+        Ok(inference.types)
     }
-}
-
-fn note_parameter(node: &df::Expr, types: &mut BTreeMap<usize, SqlType>) -> TreeNodeRecursion {
-    let (operand, field) = match node {
-        df::Expr::Cast(cast) => (&*cast.expr, Some(&cast.field)),
-        df::Expr::Placeholder(placeholder) => (node, placeholder.field.as_ref()),
-        _ => (node, None),
-    };
-    if let (df::Expr::Placeholder(placeholder), Some(field)) = (operand, field)
-        && let Some((index, ty)) = index_of(&placeholder.id).zip(SqlType::from_arrow(field.data_type()).ok())
-    {
-        types.entry(index).or_insert(ty);
-    }
-    TreeNodeRecursion::Continue
 }

@@ -9,7 +9,7 @@ use crate::budget::Budget;
 use crate::catalog::Entry;
 use crate::data::{Column, SqlType};
 use crate::session::{Resource, Role, Session, Shared, is_streamed};
-use crate::tables::MapFormat;
+use crate::tables::{MapFormat, managed};
 use futures::StreamExt;
 use keystead_pg::Type;
 use keystead_pg::catalog::{Catalog, Kind, Object, Snapshot};
@@ -119,7 +119,13 @@ fn object(shared: &Shared, entry: Entry) -> Result<Object> {
                 if is_map { Resource::Map(MapFormat::new(&entry.table)?.map().to_owned()) } else { Resource::Grid };
             let key = entry.primary_key().into_iter().map(str::to_owned).collect();
             let is_writable = shared.host.allows(Role::Write, &resource);
-            return Ok(Object { columns: entry.columns, key, is_writable, ..Object::default() });
+            let default = |column: &Column| {
+                Some((column.name.clone(), managed::default_of(&entry.table, &column.name)?.to_owned()))
+            };
+            let (serials, defaults): (BTreeMap<_, _>, _) =
+                entry.table.columns.iter().filter_map(default).partition(|(_, value)| value == managed::SERIAL);
+            let identities = serials.into_keys().collect();
+            return Ok(Object { columns: entry.columns, key, defaults, identities, is_writable, ..Object::default() });
         }
     };
     Ok(Object { kind, columns: stored(view.columns), query: Some(view.query), ..Object::default() })

@@ -2,7 +2,7 @@
 
 use super::catalog;
 use super::wire::{Failure, Result};
-use crate::syntax::{self, Show, Statement};
+use crate::syntax::{self, Grid, GridStatement, Show, Statement};
 use keystead_pg::codec::copy::Options;
 use keystead_pg::query::Outline;
 use keystead_pg::settings::Settings;
@@ -81,6 +81,13 @@ impl Command {
                 Statement::Query(query) => query.parameters,
                 Statement::Insert(inserts) => inserts.iter().map(|insert| insert.query.parameters).max().unwrap_or(0),
                 Statement::Explain(explained) => count(explained),
+                Statement::Grid(GridStatement(grid)) => {
+                    if let Grid::Write(write) = &**grid {
+                        write.parameters()
+                    } else {
+                        0
+                    }
+                }
                 _ => 0,
             }
         }
@@ -102,5 +109,8 @@ impl Command {
 /// Whether a statement may do what a `ROLLBACK` would have to undo.
 pub(super) fn is_write(statement: &Statement) -> bool {
     use Statement::{Describe, Explain, Query, Reset, Set, Show, Transaction};
+    if let Statement::Grid(GridStatement(grid)) = statement {
+        return !matches!(**grid, Grid::Flush(_) | Grid::ShowDependencies);
+    }
     !matches!(statement, Query(_) | Explain(_) | Show(_) | Describe(_) | Set(_) | Reset(_) | Transaction(_))
 }

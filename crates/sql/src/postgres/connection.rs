@@ -2,6 +2,7 @@
 
 use super::Server;
 use super::command::Command;
+use super::copy::Messages;
 use super::inbox::{self, Canceller};
 use super::login::{self, Client, Login, Started};
 use super::results::Running;
@@ -31,8 +32,6 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_STATEMENTS: usize = 1_024;
 const MAX_PORTALS: usize = 16;
-
-type Messages = mpsc::Receiver<Result<Frontend>>;
 
 struct Prepared {
     /// `None` for an empty query.
@@ -64,6 +63,7 @@ struct Portal {
 }
 
 struct Connection {
+    messages: Messages,
     writer: Writer,
     context: Context,
     statements: BTreeMap<String, Prepared>,
@@ -107,12 +107,13 @@ async fn session(
     {
         Ok((shared, Client { caller, user, settings })) => {
             let context = Context::new(Session::open(shared), user, settings);
-            let mut connection = Connection { writer, context, statements: BTreeMap::new(), portals: BTreeMap::new() };
+            let mut connection =
+                Connection { messages, writer, context, statements: BTreeMap::new(), portals: BTreeMap::new() };
             // A connection cannot log in again, so it ends with its credentials, and a pool then opens another.
             let served = tokio::select! {
                 biased;
                 error = caller.revoked() => Err(Failure::with_state("28000", error)),
-                served = connection.run(&server, messages, &canceller) => served,
+                served = connection.run(&server, &canceller) => served,
             };
             let Connection { writer, context, portals, .. } = connection;
             drop((context, portals));
@@ -143,7 +144,7 @@ fn insert<T>(all: &mut BTreeMap<String, T>, name: Option<String>, new: T, what: 
 }
 
 impl Connection {
-    async fn run(&mut self, server: &Server, mut messages: Messages, canceller: &Arc<Canceller>) -> Result<()> {
+    async fn run(&mut self, server: &Server, canceller: &Arc<Canceller>) -> Result<()> {
         // The key is all that a cancellation needs, so it comes from a cryptographic generator.
         let random: u64 = rand::random();
         let key = ((random >> 33) as i32, random as i32);
@@ -152,7 +153,7 @@ impl Connection {
         self.greet(key).await?;
         // After an error in an extended query, messages are skipped up to the next Sync.
         let mut is_skipping = false;
-        while let Some(message) = messages.recv().await.transpose()? {
+        while let Some(message) = self.messages.recv().await.transpose()? {
             match message {
                 Frontend::Terminate(_) => break,
                 Frontend::Sync(_) => is_skipping = false,
@@ -167,6 +168,9 @@ impl Connection {
                 break;
             }
             if let Err(failure) = handled {
+                if failure.is_fatal() {
+                    return Err(failure);
+                }
                 is_skipping = !is_simple && !is_sync;
                 self.portals.clear();
                 self.writer.error(failure)?;
@@ -216,7 +220,9 @@ impl Connection {
             }
             Frontend::Flush(_) => Ok(self.writer.flush().await?),
             Frontend::Sync(_) => Ok(()),
-            _ => Err(Failure::protocol("COPY FROM is not supported, and the login is over")),
+            // The rest of a COPY that has failed.
+            Frontend::CopyData(_) | Frontend::CopyDone(_) | Frontend::CopyFail(_) => Ok(()),
+            _ => Err(Failure::protocol("the login is over")),
         }
     }
 
@@ -237,7 +243,11 @@ impl Connection {
             Command::Control(Control::Close(None)) => self.portals.clear(),
             _ => {}
         }
-        budget::within(self.context.budget(), self.context.start(command, arguments, &mut self.writer)).await
+        budget::within(
+            self.context.budget(),
+            self.context.start(command, arguments, &mut self.messages, &mut self.writer),
+        )
+        .await
     }
 
     async fn simple_query(&mut self, text: &str) -> Result<()> {

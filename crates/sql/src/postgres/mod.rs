@@ -6,6 +6,7 @@
 mod catalog;
 mod command;
 mod connection;
+mod copy;
 mod inbox;
 mod login;
 mod planned;

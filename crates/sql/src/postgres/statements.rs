@@ -2,13 +2,14 @@
 
 use super::catalog;
 use super::command::{Command, is_write};
+use super::copy::{self, Messages};
 use super::results::Running;
 use super::transaction::Transaction;
 use super::values::Arguments;
 use super::wire::{Result, Writer};
 use crate::budget::Budget;
 use crate::session::{Outcome, Resource, Role, Rows, Session};
-use crate::syntax::Statement;
+use crate::syntax::{Grid, GridStatement, Statement};
 use keystead_pg::Type;
 use keystead_pg::catalog::{Connection, Snapshot};
 use keystead_pg::codec::Field;
@@ -40,8 +41,11 @@ impl Context {
         let inferred: Vec<(usize, Type)> = match command {
             _ if !types.contains(&Type::UNKNOWN) => return Ok(()),
             Command::Own(statement) => {
-                let Statement::Query(query) = &**statement else { return Ok(()) };
-                self.session.parameter_types(query).await?.iter().map(|(at, ty)| (*at, Type::of(ty))).collect()
+                let types = match &**statement {
+                    Statement::Query(query) => self.session.parameter_types(query).await?,
+                    other => self.session.written_types(other).await?,
+                };
+                types.iter().map(|(at, ty)| (*at, Type::of(ty))).collect()
             }
             Command::Catalog(query) => {
                 query.parameter_types(&self.snapshot(query, false).await?, types).into_iter().enumerate().collect()
@@ -72,6 +76,7 @@ impl Context {
         &mut self,
         command: &Command,
         arguments: &Arguments,
+        messages: &mut Messages,
         writer: &mut Writer,
     ) -> Result<Running> {
         let outcome = match command {
@@ -80,6 +85,14 @@ impl Context {
                     self.transaction.write(writer)?;
                 } else if matches!(**statement, Statement::Reset(None)) {
                     self.transaction.settings.reset();
+                }
+                if let Statement::Grid(GridStatement(grid)) = &**statement
+                    && let Grid::Copy(copy) = &**grid
+                {
+                    return Ok(Running::done(format!(
+                        "COPY {}",
+                        copy::receive(&self.session, copy, messages, writer).await?
+                    )));
                 }
                 self.session.execute(statement, &arguments.parameters).await?
             }
@@ -90,7 +103,7 @@ impl Context {
             Command::CopyTo(query, options) => {
                 let arguments =
                     Arguments { formats: vec![(options.format == Format::Binary).into()], ..Arguments::default() };
-                return Ok(Box::pin(self.start(query, &arguments, writer)).await?.copied(options.clone()));
+                return Ok(Box::pin(self.start(query, &arguments, messages, writer)).await?.copied(options.clone()));
             }
             Command::Control(control) => Outcome::done(self.control(control, writer)?),
             Command::Set { key, value, is_local } => {
@@ -105,7 +118,11 @@ impl Context {
             writer.notice("NOTICE", format!("the job {job} is running"))?;
         }
         // Clients parse a row count out of this tag. A job's is not known.
-        let tag = if outcome.tag == "INSERT" { "INSERT 0 0".to_owned() } else { outcome.tag };
+        let tag = match outcome.count {
+            count if outcome.tag == "INSERT" => format!("INSERT 0 {}", count.unwrap_or(0)),
+            Some(count) => format!("{} {count}", outcome.tag),
+            None => outcome.tag,
+        };
         self.result(tag, outcome.rows, &arguments.formats)
     }
 

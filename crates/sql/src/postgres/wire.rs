@@ -1,6 +1,6 @@
 //! Reads and writes the protocol's messages, and gives errors their SQLSTATE.
 
-use crate::session::{ACCESS_DENIED, Error};
+use crate::session::{ACCESS_DENIED, Error, UNIQUE_VIOLATION, WRITE_CONFLICT};
 use bytes::BytesMut;
 use datafusion::error::DataFusionError;
 use keystead_stream::ErrorKind;
@@ -61,6 +61,10 @@ impl Failure {
         failure
     }
 
+    pub(super) fn is_fatal(&self) -> bool {
+        self.0.severity == "FATAL"
+    }
+
     /// The error that ends a connection.
     pub(super) fn fatal(mut self) -> Self {
         self.0.severity = "FATAL".to_owned();
@@ -72,6 +76,8 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let sqlstate = match error.kind {
             _ if error.code == Some(ACCESS_DENIED) => "42501",
+            ErrorKind::Failed if error.code == Some(UNIQUE_VIOLATION) => "23505",
+            ErrorKind::Failed | ErrorKind::Unavailable if error.code == Some(WRITE_CONFLICT) => "40001",
             ErrorKind::Invalid => "42000",
             ErrorKind::BadInput | ErrorKind::Failed => "22000",
             ErrorKind::TooLarge => "54000",

@@ -29,6 +29,9 @@ pub(super) const STACK_BYTES: usize = 64 << 20;
 #[derive(Clone)]
 pub struct Engine(Arc<Pool>);
 
+/// The catalogue at a version of the metadata.
+type Decoded = parking_lot::Mutex<Option<(u64, Arc<super::objects::Objects>)>>;
+
 /// What the sessions of a peer share.
 struct Pool {
     host: Arc<dyn Host>,
@@ -39,6 +42,7 @@ struct Pool {
     /// Reads from Postgres clients, also while statements occupy all threads of `runtime`.
     reception: OnceLock<Result<Runtime>>,
     sessions: Arc<Semaphore>,
+    decoded: Decoded,
 }
 
 /// The engine as one session has it.
@@ -101,6 +105,7 @@ impl Engine {
             resources,
             runtime,
             reception: OnceLock::new(),
+            decoded: Decoded::default(),
             sessions,
         }))
     }
@@ -173,6 +178,10 @@ impl Shared {
     /// The budget of a new statement. A lower limit only makes queries spill earlier.
     pub(crate) fn budget(&self) -> Budget {
         Budget::new(self.memory_bytes().max(budget::MEMORY_BYTES))
+    }
+
+    pub(super) fn decoded(&self) -> &Decoded {
+        &self.pool.decoded
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

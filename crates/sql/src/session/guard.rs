@@ -25,6 +25,8 @@ pub(crate) struct Guard {
 pub(super) struct Permitted {
     plan: Plan,
     needs: Vec<Need>,
+    /// The [`job::RUN`] of its job.
+    pub(super) run: Option<u32>,
 }
 
 /// The pipeline of one statement. It needs no role on its name, and is cancelled when this is dropped.
@@ -94,7 +96,7 @@ impl Guard {
     /// `is_stored` says whether an external table is one of the catalogue's, unchanged.
     pub(super) fn permit(&self, plan: Plan, is_stored: impl Fn(&Table) -> bool) -> Result<Permitted> {
         let needs = access::of_plan(&plan, is_stored)?;
-        self.check_all(&needs).map(|()| Permitted { plan, needs })
+        self.check_all(&needs).map(|()| Permitted { plan, needs, run: None })
     }
 
     /// Runs an administrative action and records it, also if its statement is cancelled.
@@ -135,6 +137,12 @@ impl Guard {
         self.host.objects().await
     }
 
+    pub(super) async fn metadata_version(&self) -> Result<Option<u64>> {
+        self.check_session()?;
+        let Some(store) = self.host.store() else { return Ok(None) };
+        store.metadata_version().await.map(Some)
+    }
+
     pub(super) async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> Result<()> {
         self.check(Role::Admin, &Resource::Grid)?;
         let action = if new.is_some() { "sql.create" } else { "sql.drop" };
@@ -173,6 +181,9 @@ impl Guard {
         if let Some(text) = text {
             arguments[job::STATEMENT] = text;
         }
+        if let Some(run) = plan.run {
+            arguments[job::RUN] = run.into();
+        }
         let (action, launch) = match savepoint {
             Some(Savepoint { path, may_drop, options, job, .. }) => {
                 // The path may hold the state of any pipeline.
@@ -206,6 +217,9 @@ impl Guard {
     /// The [`Job::state`] of a view's job, which every reader of the view may know.
     pub(super) async fn state_of_view(&self, view: &str, job: &str) -> Result<Option<&'static str>> {
         self.check(Role::Read, &Resource::Map(view.to_owned()))?;
+        if let Some(store) = self.host.store() {
+            return Ok(store.state_of(job));
+        }
         Ok(self.host.jobs().await?.into_iter().find(|each| each.name == job).map(|job| job.state))
     }
 
@@ -246,6 +260,47 @@ impl Guard {
     /// What a statement shows of them is checked there.
     pub(super) fn followers(&self, map: &str) -> Vec<String> {
         self.host.store().map(|store| store.followers(map)).unwrap_or_default()
+    }
+
+    /// What a statement shows of it is checked there.
+    pub(super) fn has_job(&self, name: &str) -> bool {
+        self.host.store().is_some_and(|store| store.state_of(name).is_some())
+    }
+
+    /// Whether jobs carry the changes of one map to another.
+    pub(super) fn feeds(&self, from: &str, to: &str) -> bool {
+        let (mut open, mut seen) = (vec![from.to_owned()], std::collections::BTreeSet::new());
+        while let Some(map) = open.pop() {
+            if let Some(store) = self.host.store().filter(|_| !seen.contains(&map)) {
+                open.extend(store.derived_maps(&map));
+            }
+            seen.insert(map);
+        }
+        seen.contains(to)
+    }
+
+    pub(super) async fn launch_hashes(&self, job: &str, view: &str, prefix: &str) -> Result<()> {
+        self.check(Role::Admin, &Resource::Grid)?;
+        self.audited("pipeline.launch", &format!("pipeline:{job}"), self.any_store()?.launch_hashes(job, view, prefix))
+            .await
+    }
+
+    /// See [`Store::replace_view`]. The standby is cancelled with the statement.
+    pub(super) async fn replace_view(
+        &self,
+        view: &str,
+        (job, statement, plan): (&str, &Statement, &Permitted),
+        (standby, beside): (&str, &Plan),
+        definitions: (&str, &str),
+    ) -> Result<()> {
+        self.check(Role::Admin, &Resource::Grid)?;
+        let (lease, mut arguments) = (self.host.lease(standby)?, job::arguments(plan, None)?);
+        arguments[job::CORRECTED] = true.into();
+        arguments[job::STATEMENT] = job::text_of(statement).into();
+        arguments[job::RUN] = plan.run.into();
+        let standby = (standby, job::arguments(beside, Some(&lease.owner))?);
+        let replace = self.any_store()?.replace_view(view, (job, arguments), standby, definitions);
+        self.audited("sql.create", &format!("table:{view}"), replace).await
     }
 
     pub(super) async fn flush(&self, job: Option<&str>) -> Result<Vec<(String, Error)>> {

@@ -32,6 +32,8 @@ const RESTORE: &str = "restore";
 pub(super) const CORRECTED: &str = "corrected";
 /// The statement, for people to read.
 pub(super) const STATEMENT: &str = "statement";
+/// Tells the jobs that have written a view apart.
+pub(super) const RUN: &str = "run";
 const MAX_STATEMENT_CHARACTERS: usize = 8_000;
 const MAX_PLAN_BYTES: usize = 16 << 20;
 

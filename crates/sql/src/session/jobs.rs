@@ -121,6 +121,7 @@ impl Session {
             self.plan_inserts(statement, &self.with_streams(statement, objects).await?, parameters).await?;
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
         warnings.extend(self.upgrade_warnings(&plan.nodes));
+        warnings.extend(super::tables::job_warnings(&plan, savepoint.as_ref()));
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
         if is_constant(&plan) {

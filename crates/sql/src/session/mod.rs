@@ -27,6 +27,6 @@ pub(crate) use guard::Guard;
 pub use host::{Entries, Entry, Host, Job, Lease, MapInfo, Outputs, SYSTEM_TABLES, Source};
 pub(crate) use outcome::{Outcome, Rows};
 pub(crate) use statements::{Session, is_streamed};
-pub(crate) use tables::CopyIn;
+
 #[doc(hidden)]
 pub use tables::{Store, UNIQUE_VIOLATION, WRITE_CONFLICT};

@@ -12,6 +12,7 @@ use keystead_stream::ErrorKind;
 use keystead_stream::engine::Cancellation;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 const FORMAT: u32 = 1;
 
@@ -28,11 +29,29 @@ pub(super) struct Stored {
     /// The tables and views of the grid that a materialized view follows.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) follows: BTreeSet<String>,
+    /// Starts the Redis keys under which a materialized view's rows are written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) redis_prefix: Option<String>,
+    /// When a managed table was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) created_ms: Option<u64>,
 }
 
 impl Stored {
     pub(super) fn new(entry: Entry, result: Option<Table>) -> Self {
-        Stored { format: FORMAT, entry, result, contents: None, follows: BTreeSet::new() }
+        Stored {
+            format: FORMAT,
+            entry,
+            result,
+            contents: None,
+            follows: BTreeSet::new(),
+            redis_prefix: None,
+            created_ms: None,
+        }
+    }
+
+    pub(super) fn created_at(self, created_ms: Option<u64>) -> Self {
+        Stored { created_ms, ..self }
     }
 
     fn is_managed(&self) -> bool {
@@ -53,13 +72,14 @@ impl Stored {
 }
 
 /// The objects that a statement sees.
+#[derive(Clone)]
 pub(crate) struct Objects {
     /// The stored objects, and in front of them the temporary ones.
     pub(crate) catalog: Catalog,
     /// The maps of the materialized views.
     pub(crate) results: BTreeMap<String, Table>,
-    /// The materialized views that follow the grid.
-    pub(super) following: BTreeSet<String>,
+    /// The materialized views that follow the grid, with what they follow.
+    pub(super) following: BTreeMap<String, BTreeSet<String>>,
     definitions: BTreeMap<String, String>,
 }
 
@@ -84,12 +104,24 @@ fn keyword(kind: ObjectKind) -> String {
 }
 
 impl Session {
-    pub(crate) async fn objects(&self) -> Result<Objects> {
+    /// The peer's sessions share the decoded catalogue until the metadata changes.
+    pub(crate) async fn objects(&self) -> Result<Arc<Objects>> {
+        let version = if self.state.temporary.is_empty() { self.shared.host.metadata_version().await? } else { None };
+        let Some(version) = version else { return self.decode_objects().await.map(Arc::new) };
+        if let Some((_, objects)) = self.shared.decoded().lock().as_ref().filter(|(known, _)| *known == version) {
+            return Ok(objects.clone());
+        }
+        let objects = Arc::new(self.decode_objects().await?);
+        *self.shared.decoded().lock() = Some((version, objects.clone()));
+        Ok(objects)
+    }
+
+    async fn decode_objects(&self) -> Result<Objects> {
         let definitions = self.shared.host.objects().await?;
-        let (mut catalog, mut results, mut following) = (Catalog::default(), BTreeMap::new(), BTreeSet::new());
+        let (mut catalog, mut results, mut following) = (Catalog::default(), BTreeMap::new(), BTreeMap::new());
         for (name, text) in definitions.iter().filter(|(name, _)| !self.state.temporary.contains_key(*name)) {
             let Stored { entry, result, follows, .. } = Stored::decode(name, text)?;
-            following.extend((!follows.is_empty()).then(|| name.clone()));
+            following.extend((!follows.is_empty()).then(|| (name.clone(), follows)));
             catalog.entries.insert(name.clone(), entry);
             results.extend(result.map(|table| (name.clone(), table)));
         }
@@ -99,7 +131,7 @@ impl Session {
 
     /// The objects that listings show: the temporary ones, and those that the caller could query.
     pub(crate) async fn visible(&self) -> Result<BTreeMap<String, Entry>> {
-        let (catalog, host) = (self.objects().await?.catalog, &self.shared.host);
+        let (catalog, host) = (self.objects().await?.catalog.clone(), &self.shared.host);
         if host.allows(Role::Read, &Resource::Grid) {
             return Ok(catalog.entries);
         }
@@ -136,7 +168,12 @@ impl Session {
         self.shared.host.check(Role::Admin, &Resource::Grid)
     }
 
-    pub(super) async fn create(&mut self, statement: &Statement, create: &Create) -> Result<Outcome> {
+    pub(super) async fn create(
+        &mut self,
+        statement: &Statement,
+        create: &Create,
+        prefix: Option<&str>,
+    ) -> Result<Outcome> {
         if !create.temporary {
             self.check_administrator()?;
         }
@@ -159,7 +196,7 @@ impl Session {
             _ => {}
         }
         if kind == ObjectKind::MaterializedView {
-            return self.materialize(statement, create, &self.with_streams(statement, objects).await?).await;
+            return self.materialize(statement, create, prefix, &self.with_streams(statement, objects).await?).await;
         }
         // `LIKE` copies options, passwords included, into a session that the client carries.
         if let Definition::Table(syntax) = &create.definition

@@ -27,10 +27,17 @@ impl Session {
             }
             Show::Jobs => self.show_jobs().await?,
             Show::Create(name) => {
-                let catalog = self.objects().await?.catalog;
-                let entry = catalog.find(name)?;
-                self.check_definition(&name.text, entry, &catalog)?;
-                Outcome::text(TAG, ["result"], [[entry.to_sql(&name.text)]])
+                let objects = self.objects().await?;
+                let entry = objects.catalog.find(name)?;
+                self.check_definition(&name.text, entry, &objects.catalog)?;
+                let mut text = entry.to_sql(&name.text);
+                if let (crate::catalog::Entry::MaterializedView(view), Some(prefix)) =
+                    (entry, objects.prefix_of(&name.text)?)
+                    && let Some(at) = text.rfind(&view.query).and_then(|end| text[..end].rfind("AS"))
+                {
+                    text.insert_str(at, &format!("WITH ('redis.prefix' = '{}') ", prefix.replace('\'', "''")));
+                }
+                Outcome::text(TAG, ["result"], [[text]])
             }
             Show::Setting(key) => {
                 let value = self.state.list()?.remove(key).ok_or_else(|| {
@@ -59,7 +66,7 @@ impl Session {
     }
 
     pub(super) async fn describe(&self, name: &Name) -> Result<Outcome> {
-        let catalog = self.objects().await?.catalog;
+        let catalog = self.objects().await?.catalog.clone();
         let rows = match catalog.find(name) {
             Ok(entry) => self.check_visible(&name.text, entry, &catalog).map(|()| entry.describe())?,
             Err(unknown) => {

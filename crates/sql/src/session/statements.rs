@@ -50,7 +50,9 @@ impl Session {
         match statement {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
-                if is_streaming(query, &objects.catalog)? {
+                if let Some(outcome) = self.read_by_key(query, &objects, parameters).await? {
+                    return Ok(outcome);
+                } else if is_streaming(query, &objects.catalog)? {
                     let plan = self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?;
                     let warnings = self.upgrade_warnings(&plan.nodes);
                     return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
@@ -66,7 +68,7 @@ impl Session {
                 let lines = self.explain(explained, parameters).await?;
                 Ok(Outcome::text("EXPLAIN", ["plan"], lines.into_iter().map(|line| [line])))
             }
-            Statement::Create(create) => self.create(statement, create).await,
+            Statement::Create(create) => self.create(statement, create, None).await,
             Statement::Drop { kind, name, if_exists, temporary } => {
                 self.drop_object(*kind, name, *if_exists, *temporary).await
             }

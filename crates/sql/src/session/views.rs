@@ -3,7 +3,7 @@
 use super::guard::Permitted;
 use super::objects::{Objects, Stored};
 use super::restore::Savepoint;
-use super::tables::{clock_warnings, followed_tables};
+use super::tables::{clock_warnings, followed_tables, job_of_hashes};
 use super::{Error, Outcome, Result, Session, job};
 use crate::batch::MAP_CONNECTOR;
 use crate::catalog::Entry;
@@ -31,16 +31,21 @@ pub(super) struct Contents {
     plan: u32,
     /// The columns of earlier definitions that entries may still have.
     removed: BTreeSet<String>,
+    /// The [`job::RUN`] of its job, if it follows the grid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    run: Option<u32>,
 }
 
 /// Whether a savepoint is that of the view's present definition, whose rows the map has.
 fn is_savepoint_of(savepoint: &Savepoint, view: &Stored) -> bool {
     let Some((saved, plan)) = &savepoint.job else { return false };
-    let checksum = serde_json::from_str(&saved.arguments).ok().map(|arguments| job::checksum(&arguments));
+    let arguments: serde_json::Value = serde_json::from_str(&saved.arguments).unwrap_or_default();
     // A view that follows the grid could not undo what it wrote after an earlier savepoint.
     (view.follows.is_empty() || saved.purpose == Purpose::Stop)
         && plan.nodes.last().map(|end| end.op.clone()) == view.result.clone().map(Op::Insert)
-        && view.contents.as_ref().is_none_or(|contents| Some(contents.plan) == checksum)
+        && view.contents.as_ref().is_none_or(|contents| {
+            contents.plan == job::checksum(&arguments) && contents.run.is_none_or(|run| arguments[job::RUN] == run)
+        })
 }
 
 /// A materialized view that has been planned.
@@ -52,14 +57,17 @@ pub(super) struct View {
 
 /// Makes a plan write a view's map, and returns that as a table.
 pub(super) fn write_to_map(plan: &mut Plan, name: &str, entry: &Entry) -> Result<Table> {
+    let follows_grid = !followed_tables(plan).is_empty();
     let last = plan.nodes.last_mut().ok_or_else(|| Error::invalid("the view has no plan", ""))?;
     let options = [("connector", MAP_CONNECTOR), ("map", name), ("key.format", "json")];
+    let is_single = follows_grid && last.unique_key.as_ref().is_some_and(Vec::is_empty);
+    let options = options.into_iter().chain(is_single.then_some((tables::managed::SINGLE_ROW, "true")));
     let table = Table {
         name: name.to_owned(),
         columns: entry.columns(),
         metadata: Vec::new(),
         primary_key: last.unique_key.clone().unwrap_or_default(),
-        options: options.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        options: options.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
     };
     tables::check(&table)?;
     last.op = Op::Insert(table.clone());
@@ -79,13 +87,18 @@ impl Session {
         }
         let replaced = objects.stored(name)?.filter(|stored| create.or_replace && stored.result.is_some());
         let savepoint = self.recovery(if replaced.is_some() { Output::ReplacedView } else { Output::NewView }).await?;
-        if replaced.as_ref().is_some_and(|view| !savepoint.as_ref().is_some_and(|it| is_savepoint_of(it, view))) {
-            let cause = format!("the materialized view {name} exists, and is replaced only from its savepoint");
+        let needs_savepoint = |why: &str| {
+            let cause = format!("the materialized view {name} exists, and is replaced only from its savepoint{why}");
             let job = job_of_view(name);
             let remedy = format!(
                 "STOP JOB '{job}' WITH SAVEPOINT and SET '{RECOVERY_PATH}' to that; to start again without its rows, DROP MATERIALIZED VIEW first"
             );
-            return refused(cause, &remedy);
+            refused(cause, &remedy)
+        };
+        let can_replace =
+            |view: &Stored| savepoint.as_ref().map_or(!view.follows.is_empty(), |it| is_savepoint_of(it, view));
+        if !replaced.as_ref().is_none_or(can_replace) {
+            return needs_savepoint("");
         }
         // The map's columns must have the types of the plan that writes them.
         let define =
@@ -94,6 +107,14 @@ impl Session {
         let mut plan = Plan::clone(&*self.plan_beside(None, savepoint.as_ref(), statement, objects, &[], &complete)?);
         let entry = define(savepoint.as_ref().is_some_and(Savepoint::keeps_plan))?;
         let table = write_to_map(&mut plan, name, &entry)?;
+        if let Some(old) = replaced.as_ref().and_then(|view| view.result.as_ref()) {
+            self.check_followers(old, &table, objects)?;
+            if savepoint.is_none()
+                && let Some(why) = self.obstacle_to_backfill(&plan, objects)?
+            {
+                return needs_savepoint(&format!(", because {why}"));
+            }
+        }
         let mut removed = BTreeSet::new();
         if let Some((view, savepoint)) = replaced.zip(savepoint.as_ref())
             && !self.compare(savepoint, &plan)?.rewrites_view
@@ -108,8 +129,10 @@ impl Session {
         }
         let mut stored = Stored::new(entry, Some(table));
         stored.follows = followed_tables(&plan).into_iter().map(|table| table.name.clone()).collect();
-        stored.contents = Some(Contents { plan: job::checksum(&job::arguments(&plan, None)?), removed });
-        Ok(View { plan: self.shared.host.permit(plan, |_| false)?, savepoint, stored })
+        let mut plan = self.shared.host.permit(plan, |_| false)?;
+        plan.run = (!stored.follows.is_empty()).then(|| self.shared.host.random() as u32);
+        stored.contents = Some(Contents { plan: job::checksum(&job::arguments(&plan, None)?), removed, run: plan.run });
+        Ok(View { plan, savepoint, stored })
     }
 
     /// Stores a materialized view and launches the pipeline that writes its map.
@@ -117,9 +140,12 @@ impl Session {
         &self,
         statement: &Statement,
         create: &Create,
+        prefix: Option<&str>,
         objects: &Objects,
     ) -> Result<Outcome> {
-        let View { plan, savepoint, stored } = self.plan_view(statement, create, objects).await?;
+        let View { plan, savepoint, mut stored } = self.plan_view(statement, create, objects).await?;
+        stored.result.iter().try_for_each(|table| objects.check_prefix(table, prefix))?;
+        stored.redis_prefix = prefix.map(str::to_owned);
         let (host, name) = (&self.shared.host, &create.name.text);
         let (job, before, definition) = (job_of_view(name), objects.definition(name), stored.encode()?);
         let has_map = host.maps().await?.iter().any(|map| map.name == *name);
@@ -129,6 +155,7 @@ impl Session {
             None if has_map || has_job => {
                 Some((format!("a map named {name} or a job named {job} exists"), "choose another name"))
             }
+            Some(_) if savepoint.is_none() => None,
             Some(_) if has_job => {
                 Some((format!("the job {job} exists"), "STOP it WITH SAVEPOINT, and start from that"))
             }
@@ -143,21 +170,35 @@ impl Session {
         // No other insert writes the view's map.
         warnings.extend(self.upgrade_warnings(&plan.nodes[..plan.nodes.len() - 1]));
         let plan = self.probed(plan).await?;
-        // The definition comes first, so that DROP can clean up after a failure at any later point.
-        host.replace_object(name, before, Some(&definition)).await?;
-        let start = async {
-            host.launch(&job, statement, &plan, savepoint.as_ref()).await?;
-            // A replaced view has written its map by now, so it cannot be reverted.
-            if before.is_none() && !stored.follows.is_empty() {
-                warnings.extend(self.catch_up(Some(&job)).await?);
+        if let Some(before) = before.filter(|_| savepoint.is_none()) {
+            self.replace_view(name, statement, &plan, (before, &definition)).await?;
+        } else {
+            // The definition comes first, so that DROP can clean up after a failure at any later point.
+            host.replace_object(name, before, Some(&definition)).await?;
+            if let Err(error) = host.launch(&job, statement, &plan, savepoint.as_ref()).await {
+                drop(self.revert_view(name, &definition, before).await);
+                return Err(error);
             }
-            Result::<_>::Ok(())
-        };
-        if let Err(error) = start.await {
-            drop(self.revert_view(name, &definition, before).await);
-            return Err(error);
+        }
+        match self.fill_view(name, &stored).await {
+            Ok(more) => warnings.extend(more),
+            // A replaced view has written its map by now, so it cannot be reverted.
+            Err(error) if before.is_some() => warnings.push(format!("the view is out of date: {error}")),
+            Err(error) => {
+                drop(self.revert_view(name, &definition, None).await);
+                return Err(error);
+            }
         }
         Ok(Outcome { job: self.settle(job, &plan).await?, warnings, ..Outcome::done("CREATE MATERIALIZED VIEW") })
+    }
+
+    /// Waits until a view and its hashes have the rows of its tables. Returns warnings.
+    async fn fill_view(&self, name: &str, stored: &Stored) -> Result<Vec<String>> {
+        let warnings =
+            if stored.follows.is_empty() { Vec::new() } else { self.catch_up(Some(&job_of_view(name))).await? };
+        let Some(prefix) = &stored.redis_prefix else { return Ok(warnings) };
+        self.shared.host.launch_hashes(&job_of_hashes(name), name, prefix).await?;
+        self.catch_up(Some(&job_of_hashes(name))).await
     }
 
     /// Cancels a view's job and puts its earlier definition back. Without one, the view is removed with its map.
@@ -165,6 +206,8 @@ impl Session {
         let host = &self.shared.host;
         host.cancel(&job_of_view(name)).await?;
         if before.is_none() {
+            self.drop_hashes(name).await?;
+            self.drop_standby_maps(name).await?;
             host.drop_map(name).await?;
         }
         host.replace_object(name, Some(definition), before).await
@@ -172,19 +215,21 @@ impl Session {
 
     /// A warning for each materialized view of a batch query that no longer follows its input.
     pub(super) async fn frozen_views(&self, query: &Query, objects: &Objects) -> Result<Vec<String>> {
-        let mut warnings = Vec::new();
         if objects.results.is_empty() {
-            return Ok(warnings);
+            return Ok(Vec::new());
         }
-        let (mut open, mut seen) =
-            (std::collections::VecDeque::from(planner::tables_read(query, &objects.catalog)?), BTreeSet::new());
+        self.frozen_among(planner::tables_read(query, &objects.catalog)?, objects).await
+    }
+
+    pub(super) async fn frozen_among(&self, names: Vec<Vec<String>>, objects: &Objects) -> Result<Vec<String>> {
+        let (mut open, mut seen, mut warnings) = (std::collections::VecDeque::from(names), BTreeSet::new(), Vec::new());
         while let Some(name) = open.pop_front() {
             let parts: Vec<&str> = name.iter().map(String::as_str).collect();
             let ([view] | ["public" | "maps", view]) = parts[..] else { continue };
             if !objects.results.contains_key(view) || !seen.insert(view.to_owned()) {
                 continue;
             }
-            let inputs = objects.stored(view)?.into_iter().flat_map(|stored| stored.follows);
+            let inputs = objects.following.get(view).into_iter().flatten().cloned();
             let is_readable =
                 |input: &String| self.shared.host.allows(super::Role::Read, &super::Resource::Map(input.clone()));
             open.extend(inputs.filter(is_readable).map(|input| vec![input]));

@@ -4,6 +4,7 @@ mod cursor;
 mod dialect;
 mod lexer;
 mod limits;
+mod lookup;
 mod names;
 mod query;
 mod script;
@@ -18,6 +19,7 @@ mod writes;
 
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
 pub(crate) use limits::{MAX_VIEW_DEPTH, check_backtracking, on_large_stack};
+pub(crate) use lookup::{Constant, Lookup};
 pub use names::Name;
 pub(crate) use names::{invalid, quoted, refuse, unknown};
 pub use query::Query;

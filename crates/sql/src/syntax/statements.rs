@@ -47,7 +47,7 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
             let job = cursor.string()?;
             Ok(Statement::CreateSavepoint { job, path: cursor.eat("TO").then(|| cursor.string()).transpose()? })
         }
-        "CREATE" => create(cursor).map(Statement::Create),
+        "CREATE" => create(cursor),
         "DROP" => {
             let temporary = cursor.eat("TEMPORARY");
             let kind = kind(cursor)?;
@@ -159,17 +159,26 @@ fn kind(cursor: &mut Cursor<'_>) -> Result<ObjectKind> {
     })
 }
 
-fn create(cursor: &mut Cursor<'_>) -> Result<Create> {
+fn create(cursor: &mut Cursor<'_>) -> Result<Statement> {
     let or_replace = cursor.eat("OR REPLACE");
     let temporary = cursor.eat("TEMPORARY");
     let kind = kind(cursor)?;
     let if_not_exists = cursor.eat("IF NOT EXISTS");
     let name = cursor.object_name()?;
+    let mut prefix = None;
     let definition = if kind == ObjectKind::Table {
         Definition::Table(table::parse(cursor)?)
     } else {
         let columns = column_names(cursor)?;
         table::comment(cursor)?;
+        if kind == ObjectKind::MaterializedView && cursor.eat("WITH") {
+            for (key, value) in cursor.options()? {
+                if key.text != "redis.prefix" {
+                    return Err(invalid("the only option of a materialized view is 'redis.prefix'").at(key.location()));
+                }
+                prefix = Some(value);
+            }
+        }
         cursor.expect("AS")?;
         let query = query(cursor)?;
         if query.parameters > 0 {
@@ -180,7 +189,11 @@ fn create(cursor: &mut Cursor<'_>) -> Result<Create> {
             _ => Definition::MaterializedView { columns, query },
         }
     };
-    Ok(Create { name, temporary, if_not_exists, or_replace, definition })
+    let create = Create { name, temporary, if_not_exists, or_replace, definition };
+    Ok(match prefix {
+        Some(prefix) => super::Grid::CreateWithHashes(create, prefix).into(),
+        None => Statement::Create(create),
+    })
 }
 
 fn show(cursor: &mut Cursor<'_>) -> Result<Statement> {

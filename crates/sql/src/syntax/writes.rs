@@ -18,6 +18,8 @@ pub(crate) enum Grid {
     Write(Write),
     Copy(Copy),
     Truncate(Vec<Name>),
+    /// A materialized view, and the prefix of its Redis keys.
+    CreateWithHashes(super::Create, String),
     /// With whether existing ones are skipped.
     AddColumns(Name, TableSyntax, bool),
     /// `DROP` of several objects, or with `CASCADE`.

@@ -33,7 +33,7 @@ async fn psql_lists_describes_and_queries() {
     };
     let cases: [(&str, &[&str]); 9] = [
         ("SELECT version()", &["PostgreSQL 15"]),
-        ("INSERT INTO stock VALUES ('mug', 3, 9.50, TIMESTAMP '2025-03-03 08:00:00.250')", &["INSERT 0 0\n"]),
+        ("INSERT INTO stock VALUES ('mug', 3, 9.50, TIMESTAMP '2025-03-03 08:00:00.250')", &["INSERT 0 1\n"]),
         ("SELECT * FROM stock; SELECT \"__value\" FROM counts", &["mug|3|9.50|2025-03-03 08:00:00.25", "\n1\n"]),
         ("SELECT SUM(id), ARRAY[1, 2] FROM numbers", &["10|{1,2}\n"]),
         ("CREATE VIEW cheap AS SELECT item FROM stock", &["CREATE VIEW\n"]),

@@ -126,3 +126,51 @@ async fn concurrent_writes_take_effect_once_through_a_kill() {
     assert_eq!(rows::<(i64,)>(&client, "SELECT pieces FROM stock").await, [(40,); 4]);
     assert_eq!(sorted::<(i64,)>(&client, "SELECT n FROM log").await, Vec::from_iter((1..=40).map(|n| (n,))));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_give_their_results_or_errors() {
+    let ((grid, client), mut wrong) = (one_peer(|builder| builder).await, Vec::new());
+    for case in include_str!("table_cases.sql").trim().split("\n\n") {
+        let (script, expected) = case.split_once("\n-- => ").expect("a result");
+        let rows = async { client.sql(script).await?.collect::<Vec<Value>>().await };
+        let found = rows.await.map_or_else(|error| error.to_string(), |rows| json!(rows).to_string());
+        wrong.extend((!found.contains(expected)).then(|| format!("{case}\n{found}")));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_by_key_gives_what_the_planner_gives() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let script =
+        "CREATE TABLE t (a INT, b TEXT, r REAL, d NUMERIC(5, 2), ts TIMESTAMP(3), l ARRAY<INT>, PRIMARY KEY (b, a));
+        INSERT INTO t VALUES (1, '1', 0.1, 1.5, '2025-01-01 00:00:00.25', ARRAY[1]), (2, 'x', NULL, NULL, NULL, NULL);
+        CREATE MATERIALIZED VIEW v AS SELECT * FROM t";
+    run(&client, script).await;
+    let answer = async |query: String| {
+        let result =
+            client.sql_session().execute(&query, &[json!("1"), json!(2), json!(null), json!(1.5)]).await.ok()?;
+        Some((format!("{:?}", result.columns()), result.collect::<Vec<Value>>().await.ok()?))
+    };
+    let selects = ["* FROM t", "x.ts, d AS a FROM v AS x", "a, a FROM t", "t.a FROM t x", "COUNT(*) FROM t"];
+    let filters = [
+        "a = 1 AND b = '1'",
+        "b = $1 AND a = $1",
+        "b = 'x' AND a = $2",
+        "a = $3 AND b = 'x'",
+        "a = $4 AND b = '1'",
+        "a = 1 AND a = 1",
+        "a = 4294967297 AND b = '1'",
+        "a = 1 AND b = '1' AND d = 2",
+        "a = 1 AND b = '1' LIMIT 0",
+    ];
+    let mut found = 0;
+    for (select, filter) in selects.iter().flat_map(|select| filters.map(|filter| (select, filter))) {
+        let planned = answer(format!("SELECT {select} WHERE TRUE AND {filter}")).await;
+        assert_eq!(answer(format!("SELECT {select} WHERE {filter}")).await, planned, "{select}, {filter}");
+        found += planned.map_or(0, |(_, rows)| rows.len());
+    }
+    assert!(found >= 16, "{found}");
+    grid.shutdown().await;
+}

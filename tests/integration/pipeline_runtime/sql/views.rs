@@ -41,7 +41,7 @@ impl Model {
         self.rows.values().for_each(|(g, n)| *sums.entry(*g).or_default() += n);
         let most = *sums.values().max().expect("rows");
         assert_eq!(rows::<(i64,)>(client, "FLUSH; SELECT * FROM top").await, [(most,)]);
-        assert_eq!(sorted::<(i64, i64)>(client, "SELECT * FROM sums").await, Vec::from_iter(sums));
+        assert_eq!(sorted::<(i64, i64)>(client, "SELECT g, total FROM sums").await, Vec::from_iter(sums));
         assert_eq!(rows::<(i64, i64)>(client, "SELECT * FROM logged").await, [(2 * self.round, 2 * self.round)]);
     }
 }
@@ -62,6 +62,7 @@ async fn views_of_views_follow_their_tables_through_a_pause_a_kill_and_a_join() 
     model.check(&client).await;
     sums.pause().await.expect("pauses");
     model.write(&client).await;
+    assert!(client.doctor().await.expect("runs").findings.iter().any(|finding| finding.kind == "journal_grows"));
     assert!(refusal(&client, "FLUSH top").await.contains("is paused"));
     for statement in ["FLUSH", "SELECT * FROM top"] {
         assert!(client.sql(statement).await.expect("runs").warnings()[0].contains("view-sums"), "{statement}");
@@ -89,6 +90,9 @@ async fn a_savepoint_and_a_backup_continue_after_the_tables_have_changed() {
         |saved: &str| format!("SET 'execution.state-recovery.path' = '{}'; CREATE OR REPLACE {SUMS}", saved.trim());
     assert!(refusal(&client, &replace(&early)).await.contains("only from its savepoint"));
     run(&client, &replace(&last)).await;
+    let later = text(&client, &stop).await;
+    assert!(refusal(&client, &replace(&last)).await.contains("only from its savepoint"));
+    run(&client, &replace(&later)).await;
     model.check(&client).await;
 
     // Each of these rows makes a group that lasts for a moment.
@@ -231,4 +235,35 @@ async fn rows_enter_and_leave_a_view_as_time_passes() {
     let by_date = "CREATE TABLE log (d DATE); CREATE MATERIALIZED VIEW w AS SELECT * FROM log WHERE d = CURRENT_DATE";
     assert!(refusal(&client, by_date).await.contains("would not change with NOW()"));
     grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_is_replaced_without_a_gap_through_a_kill() {
+    let mut peers = Peers::start(3, |builder| builder).await;
+    let client = peers.grid(0).client().await.expect("connects");
+    let (mut model, is_done) = (with_views(&client).await, std::cell::Cell::new(false));
+    let reads = async {
+        while !is_done.get() {
+            model.write(&client).await;
+            model.check(&client).await;
+        }
+    };
+    let replace = |added: &str| format!("CREATE OR REPLACE {}", SUMS.replace(" FROM", &format!(", {added} FROM")));
+    let changes = async {
+        run(&client, &replace("COUNT(*) AS entries")).await;
+        let second = replace("COUNT(*) AS entries, MIN(n) AS least");
+        let kill = async {
+            until("a standby runs", async || pipelines(&client).await.len() == 4).await;
+            peers.kill(2);
+        };
+        tokio::join!(run(&client, &second), kill);
+        is_done.set(true);
+    };
+    tokio::join!(reads, changes);
+    assert_eq!(
+        rows::<(usize,)>(&client, "SELECT SUM(entries) FROM sums WHERE least >= 0").await,
+        [(model.rows.len(),)]
+    );
+    assert_eq!(pipelines(&client).await, ["view-logged", "view-sums", "view-top"]);
+    assert_eq!(client.maps().await.expect("listed").len(), 5);
 }

@@ -174,6 +174,7 @@ impl Doctor {
             replace_after_ms: self.movement.config.replace_after.as_millis() as u64,
             paused_by: view.pause.as_ref().map(|pause| pause.row.by.clone()),
             failed_pipelines: failed_pipelines(&view),
+            halted_followers: halted_followers(&view),
             coarse_maps: coarse_maps(&view),
         };
         checkup(&observations)
@@ -201,6 +202,12 @@ fn failed_pipelines(view: &MetaView) -> Vec<(String, String)> {
     let rows = view.extensions.pipelines.all().map(|pipeline| &pipeline.row);
     let failed = rows.filter(|row| row.state == PipelineState::Failed);
     failed.map(|row| (row.name.clone(), row.error.as_ref().map(Error::brief).unwrap_or_default())).collect()
+}
+
+fn halted_followers(view: &MetaView) -> Vec<(String, String)> {
+    let rows = view.extensions.pipelines.all().map(|pipeline| &pipeline.row);
+    let halted = rows.filter(|row| row.state != PipelineState::Running);
+    halted.flat_map(|row| row.followed_maps().map(|map| (row.name.clone(), map.to_owned()))).collect()
 }
 
 fn coarse_maps(view: &MetaView) -> Vec<(String, String)> {

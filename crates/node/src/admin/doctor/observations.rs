@@ -147,6 +147,8 @@ pub struct GridObservations {
     pub paused_by: Option<String>,
     /// The pipelines that have failed, each with its error.
     pub failed_pipelines: Vec<(String, String)>,
+    /// The pipelines that are not running, each with a map that it follows.
+    pub halted_followers: Vec<(String, String)>,
     /// The maps whose limits are too small to be divided evenly, each with its real bounds.
     pub coarse_maps: Vec<(String, String)>,
 }

@@ -52,6 +52,10 @@ impl MapReader {
         }
         let cancelled = || Error::new(Code::NotReady, "the pipeline no longer follows its map");
         let follower = Follower::load(rows, layout.id(node))?.ok_or_else(cancelled)?;
+        if follower.pipeline != layout.name {
+            let followers = vec![(layout.id(node), Following::Rename(layout.name.clone()))];
+            instance.commit(Commit { followers, ..Commit::default() }).await?;
+        }
         let scan = Scan::decode(instance.progress(node, partition)?.checkpoint, spec)?;
         Ok(Some(MapReader { spec: spec.clone(), follower, scan, adoptable: Timestamp::MIN, heard: None }))
     }

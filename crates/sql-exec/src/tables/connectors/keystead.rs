@@ -10,6 +10,8 @@ use crate::tables::sink::{Encode, End, Mode, Target};
 use crate::tables::{Capabilities, Table, managed};
 use keystead_stream::{Error, Key, KeyFormat, MapCodec, Result};
 use serde_json::Value as Json;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How the entries of a map are the rows of a table: the key is the primary key, and the value an object with a
@@ -96,6 +98,41 @@ impl MapFormat {
             None => ("the update would change the entry's format".to_owned(), "set the table's option 'value.format'"),
         };
         Err(bad(cause).at(self.place(key)).with_remedy(remedy))
+    }
+
+    /// An updated entry in which the other fields are as they were, although their columns may have rounded them.
+    #[doc(hidden)]
+    pub fn keep_unassigned(&self, key: &[u8], old: &[u8], new: &[u8], assigned: &[usize]) -> Result<Vec<u8>> {
+        if self.is_raw {
+            return Ok(new.to_vec());
+        }
+        let members = |value: &[u8]| -> Result<BTreeMap<String, Box<RawValue>>> {
+            let converted = (self.codec == MapCodec::Msgpack).then(|| msgpack::to_json(value)).transpose()?;
+            Ok(serde_json::from_slice(converted.as_deref().unwrap_or(value))?)
+        };
+        let (mut kept, mut all) = (members(old)?, members(new)?);
+        kept.retain(|name, member| {
+            assigned.iter().all(|at| self.columns[*at].name != *name)
+                && all.get(name).map(|it| it.get()) != Some(member.get())
+        });
+        match kept.keys().next() {
+            None => Ok(new.to_vec()),
+            Some(name) if self.codec == MapCodec::Msgpack => {
+                let cause = format!("the update would also change the field '{}'", printable(name));
+                Err(bad(cause).at(self.place(key)).with_remedy("declare the type that it has, or SET it too"))
+            }
+            Some(_) => {
+                all.extend(kept);
+                Ok(serde_json::to_vec(&all)?)
+            }
+        }
+    }
+
+    /// Whether several keys may be read as the same values.
+    #[doc(hidden)]
+    pub fn has_loose_keys(&self) -> bool {
+        self.key_format == KeyFormat::Json
+            || self.key_format == KeyFormat::Utf8 && self.key.iter().any(|at| self.columns[*at].ty != SqlType::String)
     }
 
     /// Enforces `NOT NULL`.
@@ -199,8 +236,16 @@ impl MapFormat {
         if !managed::is_managed(table) {
             return encode;
         }
+        let lengths = managed::lengths(table).unwrap_or_default();
         Box::new(move |row, out| {
             row.iter().zip(&columns).try_for_each(|(value, column)| Self::check_null(value, column))?;
+            for (at, limit) in &lengths {
+                if matches!(&row[*at], Value::Text(text) if text.len() as u64 > *limit && text.chars().count() as u64 > *limit)
+                {
+                    let cause = format!("the column `{}` takes at most {limit} characters", columns[*at].name);
+                    return Err(bad(cause).with_remedy("shorten the value"));
+                }
+            }
             encode(row, out)
         })
     }
@@ -249,13 +294,14 @@ pub(super) struct Keystead;
 
 impl Connector for Keystead {
     fn options(&self, table: &Table) -> Result<Vec<String>> {
-        let declared = ["map", "key.format", "value.format", managed::CLOCK_LAG];
+        let declared = ["map", "key.format", "value.format", managed::CLOCK_LAG, managed::SINGLE_ROW];
         Ok(names(if managed::is_managed(table) { &managed::OPTIONS } else { &declared }))
     }
 
     fn capabilities(&self, table: &Table) -> Result<Capabilities> {
         let lookup = !MapFormat::new(table)?.key.is_empty();
         managed::retention_ms(table)?;
+        managed::lengths(table)?;
         let updating = managed::follow(table, &table.name)?.shards.is_none();
         Ok(Capabilities {
             scan: true,
@@ -272,7 +318,11 @@ impl Connector for Keystead {
         let (label, encode) = (format!("map {:?}", format.map), format.encoder(table));
         let end = End::Map { map: format.map.clone(), key: format.key_format, codec: format.codec };
         let key: Encode = Box::new(move |row, out| format.write_key_of(format.key.iter().map(|at| &row[*at]), out));
-        let mode = if table.primary_key.is_empty() { Mode::Multiset } else { Mode::Upserts(key) };
+        let mode = match table.option(managed::SINGLE_ROW) {
+            _ if !table.primary_key.is_empty() => Mode::Upserts(key),
+            Some("true") => Mode::Upserts(Box::new(|_, out| Ok(std::io::Write::write_all(out, b"row")?))),
+            _ => Mode::Multiset,
+        };
         Ok(Target { label, mode, encode, end })
     }
 

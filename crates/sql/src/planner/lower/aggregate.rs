@@ -7,6 +7,7 @@ use crate::data::{Column, SqlType, Value};
 use crate::expr::Expr;
 use crate::plan::{Aggregate, Group, Op, Window, WindowGroup, Windowing};
 use crate::syntax::{invalid, refuse};
+use crate::tables::managed;
 use datafusion::logical_expr::expr::NullTreatment;
 use datafusion::logical_expr::{self as df, GroupingSet};
 use keystead_stream::Result;
@@ -85,7 +86,10 @@ impl Graph {
     }
 
     /// The result has the keys, then the aggregates.
-    pub(super) fn group(&mut self, input: &Rel, keys: &[usize], aggregates: Vec<Aggregate>) -> Rel {
+    pub(super) fn group(&mut self, input: &Rel, keys: &[usize], mut aggregates: Vec<Aggregate>) -> Rel {
+        let seeded = (keys.is_empty() && !aggregates.is_empty() && self.follows_grid(input.node))
+            .then(|| self.seeded(input, &mut aggregates));
+        let input = seeded.as_ref().unwrap_or(input);
         let window = input.window(keys);
         let mut seen = BTreeSet::new();
         let is_own = |key: &usize| !(window.is_some() && input.is_of_window(*key)) && seen.insert(*key);
@@ -111,6 +115,28 @@ impl Graph {
             own.iter().position(|own| own == key).or_else(of_window)
         };
         self.select(&grouped, keys.iter().filter_map(position).chain(own.len()..width))
+    }
+
+    fn follows_grid(&self, node: usize) -> bool {
+        let mut follows = Vec::new();
+        for node in &self.nodes[..=node] {
+            let is_map = matches!(&node.op, Op::Scan(scan) if managed::is_map(&scan.table));
+            follows.push(is_map || node.inputs.iter().any(|input| follows[*input]));
+        }
+        follows[node]
+    }
+
+    /// Adds a row that every aggregate leaves out, so that an empty table has a result, as in a batch query.
+    fn seeded(&mut self, input: &Rel, aggregates: &mut [Aggregate]) -> Rel {
+        let mut operands = Operands::of(input);
+        let is_real = operands.column(Expr::Literal(Value::Bool(true), SqlType::Boolean));
+        aggregates.iter_mut().for_each(|call| call.filter = call.filter.or(Some(is_real)));
+        let rows = self.extend(input, operands).node;
+        let columns =
+            Vec::from_iter(self.columns(rows).iter().map(|column| Column::new(&column.name, column.ty.clone())));
+        let nulls = columns.iter().map(|column| Expr::Literal(Value::Null, column.ty.clone())).collect();
+        let seed = self.values(vec![nulls], columns.clone()).node;
+        self.plain(Op::Union, vec![rows, seed], columns)
     }
 
     /// The input for an aggregation that assigns the windows itself, if it can.

@@ -27,7 +27,11 @@ impl Session {
         }
         let planner = self.row_planner(entry, &[]);
         table.physical().iter().try_for_each(|column| planner.fallback(column).map(drop))?;
-        host.create_table(table, &Stored::new(Entry::Table(entry.clone()), None).encode()?).await
+        host.create_table(
+            table,
+            &Stored::new(Entry::Table(entry.clone()), None).created_at(Some(host.now_ms())).encode()?,
+        )
+        .await
     }
 
     /// The first statement that writes or follows a declared map creates it.
@@ -51,19 +55,26 @@ impl Session {
         if self.state.temporary.contains_key(&name.text) {
             return Err(Error::invalid("a temporary table cannot be altered", "create it again").at(name.location()));
         }
-        if managed::is_managed(&entry.table) {
-            added.widen_as_postgres();
-        }
+
         let is_required = |(_, kind): &(Name, ColumnKind)| matches!(kind, ColumnKind::Physical { nullable: false, .. });
         if added.columns.iter().any(is_required) || !added.options.is_empty() || !added.primary_key.is_empty() {
             let cause = "an added column is NULL in the rows that exist, so it takes no NOT NULL, DEFAULT or key";
             return Err(Error::invalid(cause, "add it without, and UPDATE the rows").at(name.location()));
         }
-        added.columns.retain(|(new, _)| !skips || entry.columns.iter().all(|(old, _)| old.name != new.text));
+        if managed::is_managed(&entry.table) {
+            added.type_as_postgres();
+        }
+        let is_added = |new: &str| !skips || entry.columns.iter().all(|(old, _)| old.name != new);
+        added.columns.retain(|(new, _)| is_added(&new.text));
+        added.options.retain(|(key, _)| key.text.strip_prefix(managed::LENGTH).is_none_or(is_added));
         let definition = Definition::Table(TableSyntax { like: Some((name.clone(), Vec::new())), ..added });
         let create =
             Create { name: name.clone(), temporary: false, if_not_exists: false, or_replace: true, definition };
-        let stored = Stored::new(planner::define(&create, &objects.catalog, &self.shared.functions)?, None).encode()?;
+        let altered = planner::define(&create, &objects.catalog, &self.shared.functions)?;
+        self.check_views_fit(&name.text, &altered, &objects).await?;
+        let stored = Stored::new(altered, None)
+            .created_at(objects.stored(&name.text)?.and_then(|old| old.created_ms))
+            .encode()?;
         self.shared.host.replace_object(&name.text, objects.definition(&name.text), Some(&stored)).await?;
         Ok(Outcome::done("ALTER TABLE"))
     }
@@ -73,7 +84,9 @@ impl Session {
         for name in names {
             let table = &self.writable(name, &objects)?.table;
             let map = MapFormat::new(table)?.map().to_owned();
-            if managed::is_append_only(table) && !host.store(Role::Write, &map)?.followers(&map).is_empty() {
+            // A declared table may name the map of a managed one.
+            let is_append_only = matches!(objects.catalog.entries.get(&map), Some(Entry::Table(it)) if managed::is_append_only(&it.table));
+            if is_append_only && !self.followers_of(&map, &objects)?.is_empty() {
                 let cause = format!("{map} is append-only, and the views or jobs that follow it would keep its rows");
                 return Err(Error::invalid(cause, "drop them first; SHOW DEPENDENCIES lists them").at(name.location()));
             }

@@ -36,7 +36,7 @@ impl Objects {
     /// Whether it is a managed table, or a view that follows the grid. Only dependencies that involve one guard a
     /// `DROP`, because 0.1.1 accepts all others.
     pub(in crate::session) fn is_guarded(&self, name: &str) -> bool {
-        self.following.contains(name) || self.is_managed(name)
+        self.following.contains_key(name) || self.is_managed(name)
     }
 
     pub(in crate::session) fn is_managed(&self, name: &str) -> bool {
@@ -65,8 +65,39 @@ impl Session {
             _ => return Ok(Vec::new()),
         };
         let mut jobs = self.shared.host.followers(&map);
-        jobs.retain(|job| !objects.results.keys().any(|view| job_of_view(view) == *job));
+        jobs.retain(|job| {
+            !objects.results.keys().any(|view| [job_of_view(view), super::job_of_hashes(view)].contains(job))
+        });
         Ok(jobs)
+    }
+
+    /// The materialized views, running or not, and the jobs that follow an object.
+    pub(super) fn followers_of(&self, name: &str, objects: &Objects) -> Result<Vec<String>> {
+        let mut followers = self.following_jobs(name, objects)?;
+        followers.extend(
+            objects.following.iter().filter(|(_, follows)| follows.contains(name)).map(|(view, _)| view.clone()),
+        );
+        Ok(followers)
+    }
+
+    /// Refuses a table's new definition if a view with `*` could then no longer be read.
+    pub(super) async fn check_views_fit(&self, name: &str, entry: &Entry, objects: &Objects) -> Result<()> {
+        let mut changed = objects.clone();
+        changed.catalog.entries.insert(name.to_owned(), entry.clone());
+        for Edge { view, .. } in
+            objects.edges()?.into_iter().filter(|edge| edge.reads == name && edge.kind == ObjectKind::View)
+        {
+            let query = Query::parse(&format!("SELECT * FROM `{}`", view.replace('`', "``")))?;
+            if self.can_plan(&query, objects).await && !self.can_plan(&query, &changed).await {
+                let cause = format!("the view {view} would change with the columns of {name}");
+                return Err(Error::invalid(cause, "name its columns with CREATE OR REPLACE VIEW first"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn can_plan(&self, query: &Query, objects: &Objects) -> bool {
+        self.batch(query, objects).await.is_ok_and(|batch| batch.columns(query, &[]).is_ok())
     }
 
     fn check_no_jobs(&self, name: &str, objects: &Objects) -> Result<()> {

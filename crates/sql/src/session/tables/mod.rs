@@ -3,19 +3,23 @@
 mod copy;
 mod definitions;
 mod dependencies;
+mod hashes;
+mod lookup;
+mod replace;
 mod store;
 mod streams;
 mod writer;
 mod writes;
 
-pub(crate) use copy::CopyIn;
+pub(super) use hashes::job_of_hashes;
 pub use store::{Store, UNIQUE_VIOLATION, WRITE_CONFLICT};
-pub(super) use streams::{clock_warnings, followed_tables};
+pub(super) use streams::{clock_warnings, followed_tables, job_warnings};
 
 use super::objects::Objects;
 use super::{Error, Outcome, Result, Session};
 use crate::catalog::{Entry, TableEntry};
 use crate::planner::Parameter;
+use crate::syntax::Statement;
 use crate::syntax::{Grid, Name};
 use crate::tables::managed;
 
@@ -35,8 +39,11 @@ impl Objects {
 impl Session {
     pub(super) async fn execute_on_grid(&mut self, statement: &Grid, parameters: &[Parameter]) -> Result<Outcome> {
         match statement {
-            Grid::Write(write) => self.write(write, &self.objects().await?, parameters).await,
+            Grid::Write(write) => self.write(write, &*self.objects().await?, parameters).await,
             Grid::Copy(_) => Err(Error::invalid("COPY needs the Postgres protocol", "use psql's \\copy, or INSERT")),
+            Grid::CreateWithHashes(create, prefix) => {
+                self.create(&Statement::Create(create.clone()), create, Some(prefix)).await
+            }
             Grid::Truncate(names) => self.truncate(names).await,
             Grid::AddColumns(name, added, skips) => self.add_columns(name, added, *skips).await,
             Grid::Drop { kind, names, if_exists, cascades } => self.drop_all(*kind, names, *if_exists, *cascades).await,

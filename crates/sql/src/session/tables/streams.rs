@@ -1,16 +1,21 @@
 //! Tables, maps and materialized views as the inputs of streaming statements, and `FLUSH`.
 
+use super::job_of_hashes;
 use crate::catalog::{Entry, TableEntry};
 use crate::expr::Expr;
 use crate::plan::{Op, Plan};
 use crate::planner;
 use crate::session::jobs::is_bounded;
 use crate::session::objects::Objects;
+use crate::session::restore::Savepoint;
 use crate::session::state::FOLLOW_VIEWS;
 use crate::session::views::job_of_view;
 use crate::session::{Error, Outcome, Resource, Result, Role, Session, Source};
 use crate::syntax::{Create, Definition, Name, Query, Statement};
 use crate::tables::{MapFormat, Table, managed};
+use keystead_stream::engine::savepoint::Purpose;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The tables of the grid that a plan follows.
 pub(in crate::session) fn followed_tables(plan: &Plan) -> Vec<&Table> {
@@ -19,18 +24,47 @@ pub(in crate::session) fn followed_tables(plan: &Plan) -> Vec<&Table> {
     scanned.filter(|table| managed::is_map(table)).collect()
 }
 
+pub(super) fn expressions(op: &Op) -> Vec<&Expr> {
+    match op {
+        Op::Scan(scan) => scan.projection.iter().collect(),
+        Op::Values(rows) => rows.iter().flatten().collect(),
+        Op::Calc { filter, projection } => projection.iter().chain(filter).collect(),
+        Op::Join(join) => join.condition.iter().collect(),
+        Op::LookupJoin(join) => join.condition.iter().collect(),
+        _ => Vec::new(),
+    }
+}
+
+pub(super) fn calls(expr: &Expr, function: &str) -> bool {
+    matches!(expr, Expr::Call(name, arguments, _) if name == function || arguments.iter().any(|it| calls(it, function)))
+}
+
+/// Where a job does less for a table of the grid than a statement would.
+pub(in crate::session) fn job_warnings(plan: &Plan, savepoint: Option<&Savepoint>) -> Vec<String> {
+    let targets =
+        plan.nodes.iter().filter_map(|node| if let Op::Insert(table) = &node.op { Some(table) } else { None });
+    let keyed = targets.filter(|table| managed::enforces_key(table) && !table.primary_key.is_empty());
+    let mut warnings: Vec<String> = keyed
+        .map(|table| {
+            format!("a job replaces the rows of {} that have the same key, as if it were NOT ENFORCED", table.name)
+        })
+        .collect();
+    let went_on = savepoint.and_then(|it| it.job.as_ref()).is_some_and(|(saved, _)| saved.purpose != Purpose::Stop);
+    if went_on && !followed_tables(plan).is_empty() {
+        warnings.push(
+            "results that were written after this savepoint stay, even if their rows have been deleted".to_owned(),
+        );
+    }
+    warnings
+}
+
 /// What a materialized view does not update as time passes. A view that follows the grid is refused instead.
 pub(in crate::session) fn clock_warnings(plan: &Plan) -> Result<Vec<String>> {
-    fn computes_with_now(expr: &Expr) -> bool {
-        let uses_now = |part: &Expr| matches!(part, Expr::Call(name, ..) if name == "now") || computes_with_now(part);
-        matches!(expr, Expr::Call(_, arguments, _) if arguments.iter().any(uses_now))
-    }
-    let is_frozen = plan.nodes.iter().any(|node| match &node.op {
-        Op::Calc { filter, projection } => projection.iter().chain(filter).any(computes_with_now),
-        Op::Join(join) => join.condition.iter().any(computes_with_now),
-        Op::LookupJoin(join) => join.condition.iter().any(computes_with_now),
-        Op::Deadlines(_) => is_bounded(plan),
-        _ => false,
+    let is_frozen = plan.nodes.iter().enumerate().any(|(at, node)| {
+        // By itself, NOW() may stamp a result or be a table's event time.
+        let may_stamp = at + 2 == plan.nodes.len() || matches!(&node.op, Op::Scan(scan) if scan.watermark.is_some());
+        matches!(node.op, Op::Deadlines(_)) && is_bounded(plan)
+            || expressions(&node.op).into_iter().any(|expr| calls(expr, "now") && !(may_stamp && expr.is_clock()))
     });
     let cause = "the view's result would not change with NOW() as time passes";
     if is_frozen && !followed_tables(plan).is_empty() {
@@ -46,8 +80,9 @@ impl Session {
     pub(in crate::session) async fn with_streams(
         &self,
         statement: &Statement,
-        mut objects: Objects,
+        objects: Arc<Objects>,
     ) -> Result<Objects> {
+        let mut objects = Arc::unwrap_or_clone(objects);
         let (queries, targets): (Vec<&Query>, Vec<&Name>) = match statement {
             Statement::Query(query) => (vec![query], Vec::new()),
             Statement::Insert(inserts) => inserts.iter().map(|insert| (&insert.query, &insert.table)).unzip(),
@@ -63,7 +98,7 @@ impl Session {
                     continue;
                 };
                 let table = match objects.results.get(name) {
-                    Some(result) if follows_all || objects.following.contains(name) => result.clone(),
+                    Some(result) if follows_all || objects.following.contains_key(name) => result.clone(),
                     _ if objects.catalog.entries.contains_key(name) => continue,
                     _ => {
                         let Some(map) = host.maps().await?.into_iter().find(|map| map.name == *name) else { continue };
@@ -85,8 +120,11 @@ impl Session {
         let map_of =
             |table: &Table| MapFormat::new(table).ok().filter(|_| managed::is_map(table)).map(|it| it.map().to_owned());
         for table in followed_tables(plan) {
-            if plan.nodes.iter().any(|node| matches!(&node.op, Op::Insert(target) if map_of(target) == map_of(table))) {
-                let cause = format!("a job cannot both follow and write {}", table.name);
+            let feeds =
+                |target| map_of(target).zip(map_of(table)).is_some_and(|(from, to)| self.shared.host.feeds(&from, &to));
+            if plan.nodes.iter().any(|node| matches!(&node.op, Op::Insert(target) if feeds(target))) {
+                let cause =
+                    format!("a job cannot both follow and write {}, not even through other jobs or views", table.name);
                 return Err(Error::invalid(cause, "write another table, or start each INSERT by itself"));
             }
             self.ensure_map(table).await?;
@@ -113,17 +151,42 @@ impl Session {
         Ok(warnings)
     }
 
-    pub(super) async fn flush(&self, view: Option<&Name>) -> Result<Outcome> {
-        let Some(view) = view else {
-            return Ok(Outcome { warnings: self.catch_up(None).await?, ..Outcome::done("FLUSH") });
-        };
-        self.shared.host.check_source(&Source::Map(view.text.clone()))?;
-        if !self.objects().await?.results.contains_key(&view.text) {
-            let cause = format!("there is no materialized view {}", view.text);
-            return Err(Error::invalid(cause, "FLUSH alone waits for all").at(view.location()));
+    /// A warning for each of these views, and of those that they follow, that has no job any more.
+    fn stopped_views(&self, mut open: Vec<String>, objects: &Objects) -> Result<Vec<String>> {
+        let (host, mut seen, mut warnings) = (&self.shared.host, BTreeSet::new(), Vec::new());
+        while let Some(view) = open.pop() {
+            if objects.results.contains_key(&view)
+                && seen.insert(view.clone())
+                && let Some(stored) = objects.stored(&view)?
+            {
+                open.extend(stored.follows);
+                if !host.has_job(&job_of_view(&view))
+                    || stored.redis_prefix.is_some() && !host.has_job(&job_of_hashes(&view))
+                {
+                    let name = if host.allows(Role::Read, &Resource::Map(view.clone())) { &view } else { "a view" };
+                    warnings.push(format!("some results are out of date, because the job of {name} was stopped"));
+                }
+            }
         }
-        match self.catch_up(Some(&job_of_view(&view.text))).await?.pop() {
-            Some(warning) => Err(Error::invalid(warning, "resume that job")),
+        Ok(warnings)
+    }
+
+    pub(super) async fn flush(&self, view: Option<&Name>) -> Result<Outcome> {
+        let objects = self.objects().await?;
+        let Some(view @ Name { text: name, .. }) = view else {
+            let stopped = self.stopped_views(objects.following.keys().cloned().collect(), &objects)?;
+            return Ok(Outcome { warnings: [self.catch_up(None).await?, stopped].concat(), ..Outcome::done("FLUSH") });
+        };
+        self.shared.host.check_source(&Source::Map(name.clone()))?;
+        if !objects.results.contains_key(name) {
+            let cause = format!("there is no materialized view {name}");
+            return Err(Error::invalid(cause, "FLUSH alone waits for all").at(view.location()));
+        } else if let Some(warning) = self.stopped_views(vec![name.clone()], &objects)?.pop() {
+            return Err(Error::invalid(warning, "CREATE OR REPLACE that view"));
+        }
+        let last = if objects.prefix_of(name)?.is_some() { job_of_hashes(name) } else { job_of_view(name) };
+        match self.catch_up(Some(&last)).await?.pop() {
+            Some(warning) => Err(Error::invalid(warning, "resume that job, or CREATE OR REPLACE its view")),
             None => Ok(Outcome::done("FLUSH")),
         }
     }

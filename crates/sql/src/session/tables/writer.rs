@@ -5,12 +5,15 @@ use crate::data::{Row, SqlType, Value};
 use crate::planner::writes::{Fallback, RowPlanner};
 use crate::session::{Error, Guard, Result, Role, Session};
 use crate::tables::managed;
+use keystead_sql_exec::budget::Held;
 use keystead_sql_write::{Edit, Failure, assign};
 use keystead_stream::ErrorKind;
 use std::collections::BTreeMap;
 
 /// In each round of a contended row, some session wins.
 const MAX_ROUNDS: usize = 2_000;
+/// The entries that are read before they are charged to the statement.
+const READ_KEYS: usize = 256;
 
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
@@ -99,7 +102,12 @@ impl Writer {
                 return Ok(self.edit.take_results());
             }
             let (store, keys) = (self.host.store(Role::Write, &map)?, self.edit.reads());
-            let entries = if keys.is_empty() { Vec::new() } else { store.read(&map, keys).await? };
+            let (mut entries, mut held) = (Vec::new(), Held::default());
+            for keys in keys.chunks(READ_KEYS) {
+                let read = store.read(&map, keys.to_vec()).await?;
+                held.add_rows(read.iter().flatten().map(|entry| entry.value.len()).sum())?;
+                entries.extend(read);
+            }
             let changes = self.edit.decide(entries)?;
             let count = changes.len();
             let written = match self.shard {

@@ -1,7 +1,7 @@
 //! `INSERT`, `UPDATE` and `DELETE` that go straight to a table's partitions.
 
 use super::writer::Writer;
-use crate::catalog::TableEntry;
+use crate::catalog::{Entry, TableEntry};
 use crate::data::{Column, Row, SqlType};
 use crate::planner::writes::{RowPlanner, is_default};
 use crate::planner::{self, Parameter};
@@ -14,6 +14,9 @@ use futures::TryStreamExt;
 use keystead_sql_write::{Edit, assign, check_assignment};
 use keystead_stream::Timestamp;
 use std::collections::BTreeMap;
+
+/// Only a streaming query has these.
+const STREAMING_WORDS: [&str; 5] = ["DESCRIPTOR", "TUMBLE", "HOP", "MATCH_RECOGNIZE", "SYSTEM_TIME"];
 
 fn check_width(given: usize, targets: &[usize], table: &Name) -> Result<()> {
     if given == targets.len() {
@@ -36,7 +39,7 @@ impl Session {
         objects: &Objects,
         parameters: &[Parameter],
     ) -> Result<Option<Outcome>> {
-        let (Statement::Insert(inserts), is_batch) = (statement, self.state.planning()?.is_batch()) else {
+        let (Statement::Insert(inserts), settings) = (statement, self.state.planning()?) else {
             return Ok(None);
         };
         let ([insert], true) = (&inserts[..], inserts.iter().all(|insert| insert.options.is_empty())) else {
@@ -59,7 +62,12 @@ impl Session {
         }
         // A job that read its own table would never come to rest.
         let reads_itself = read.iter().any(|name| name.last() == Some(&table.name));
-        let is_once = is_batch
+        // A job can neither enforce a key, nor carry updates into an append-only table.
+        let is_appended = |name: &Vec<String>| matches!(objects.catalog.resolve(name), Some(Entry::Table(entry)) if managed::is_append_only(&entry.table));
+        let suits_job = !managed::enforces_key(table) || managed::is_append_only(table) && read.iter().all(is_appended);
+        let wants_job = settings.wants_job() || STREAMING_WORDS.iter().any(|word| insert.query.has_word(word));
+        let is_once = settings.is_batch()
+            || !suits_job && !wants_job
             || has_values && managed::is_managed(table)
             || reads_itself && !insert.query.has_word("SYSTEM_TIME");
         if read.is_empty() || is_once && !is_streaming(&insert.query, &objects.catalog)? {
@@ -87,6 +95,17 @@ impl Session {
             return Err(
                 Error::invalid(cause, "use TRUNCATE, a 'retention', or a table with a key").at(write.table.location())
             );
+        }
+        let key = if is_insert {
+            None
+        } else {
+            super::lookup::key_of(write.query(), table, &MapFormat::new(table)?, parameters)
+        };
+        if let Some(key) = key {
+            let (columns, returning) = planner.returning(write)?;
+            let mut writer = Writer::new(self, Edit::new(table, planner.rule(write, None)?, returning)?).await?;
+            writer.edit.select_key(key)?;
+            return Ok((writer, columns));
         }
         // A batch query evaluates what one row does not decide, or reports what is wrong with it.
         let filter = match planner.filter(write) {

@@ -41,6 +41,7 @@ const RULES: &[Rule] = &[
     movement::uneven_leaders,
     movement::leaving,
     pipelines::failed,
+    pipelines::journal_grows,
     load::hot,
     sizing::outgrown,
     sizing::coarse_map_limits,

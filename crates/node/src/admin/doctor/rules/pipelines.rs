@@ -13,3 +13,18 @@ pub fn failed(observations: &GridObservations) -> Vec<Finding> {
     };
     observations.failed_pipelines.iter().map(finding).collect()
 }
+
+/// A map keeps its changes for a pipeline that does not take them.
+pub fn journal_grows(observations: &GridObservations) -> Vec<Finding> {
+    let finding = |(name, map): &(String, String)| {
+        let what = format!("the journal of the map {map} grows, because the pipeline {name} is not running");
+        Finding::new(
+            Severity::Warning,
+            "journal_grows",
+            what,
+            "resume or cancel it before writes to the map have to wait",
+        )
+        .run(format!("keystead pipeline resume {name}"))
+    };
+    observations.halted_followers.iter().map(finding).collect()
+}

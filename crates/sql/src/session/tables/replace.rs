@@ -1,0 +1,118 @@
+//! `CREATE OR REPLACE MATERIALIZED VIEW` over tables of the grid: computes the new view beside the old one.
+
+use super::streams::{calls, expressions};
+use crate::data::Column;
+use crate::expr::Expr;
+use crate::plan::{Op, Plan};
+use crate::session::guard::Permitted;
+use crate::session::objects::Objects;
+use crate::session::views::job_of_view;
+use crate::session::{Error, Result, Session};
+use crate::syntax::Statement;
+use crate::tables::{Table, managed};
+use std::time::Duration;
+
+/// Reads that have found the old map get this long to finish.
+const READ_GRACE: Duration = Duration::from_secs(1);
+
+/// Starts the names of a view's standby jobs and of their maps. A view's own name may be too long for that.
+fn standby_prefix(view: &str) -> String {
+    let mut checksum = flate2::Crc::new();
+    checksum.update(view.as_bytes());
+    format!("replacing-{view:.60}-{:08x}-", checksum.sum())
+}
+
+/// Whether the rows of a node are used only until they are `micros` old.
+fn ages_out(plan: &Plan, node: usize, micros: i64) -> bool {
+    plan.nodes.iter().enumerate().filter(|(_, next)| next.inputs.contains(&node)).all(|(at, next)| {
+        let is_bound = |condition: &Expr| {
+            let (Op::Deadlines(deadlines), Expr::Call(name, operands, _)) = (&plan.nodes[node].op, condition) else {
+                return false;
+            };
+            let columns = (plan.nodes[node].columns.len() - deadlines.len()..).map(Expr::Column);
+            name == "not"
+                && columns.zip(deadlines).any(|(column, it)| *operands == [column] && it.offset_micros - 1 <= micros)
+        };
+        match &next.op {
+            Op::Calc { filter: Some(filter), .. } if filter.clone().conjuncts().iter().any(is_bound) => true,
+            Op::Calc { .. } | Op::Deadlines(_) => ages_out(plan, at, micros),
+            _ => false,
+        }
+    })
+}
+
+impl Session {
+    /// Why a view that starts from its tables' present rows would lack something that the old one has.
+    pub(in crate::session) fn obstacle_to_backfill(&self, plan: &Plan, objects: &Objects) -> Result<Option<String>> {
+        for (at, node) in plan.nodes.iter().enumerate() {
+            if matches!(node.op, Op::LookupJoin(_))
+                || expressions(&node.op).into_iter().any(|expr| calls(expr, "proctime"))
+            {
+                return Ok(Some("its result depends on when rows arrived".to_owned()));
+            }
+            let Op::Scan(scan) = &node.op else { continue };
+            let (table, name) = (&scan.table, &scan.table.name);
+            if !managed::is_map(table) {
+                return Ok(Some(format!("{name} is not a table of the grid")));
+            }
+            if let (true, retention_ms @ 1..) = (managed::is_append_only(table), managed::retention_ms(table)?) {
+                let created_ms = objects.stored(name)?.and_then(|stored| stored.created_ms).unwrap_or(0);
+                // The other half is for the backfill.
+                let is_young = self.shared.host.now_ms() < created_ms + retention_ms / 2;
+                if !is_young && !ages_out(plan, at, retention_ms.cast_signed().saturating_mul(1_000)) {
+                    return Ok(Some(format!("it needs rows of {name} beyond the table's retention")));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Views and jobs that follow a view keep their plans, so they need its key and columns as they were.
+    pub(in crate::session) fn check_followers(&self, old: &Table, new: &Table, objects: &Objects) -> Result<()> {
+        let Some(follower) = self.followers_of(&old.name, objects)?.pop() else { return Ok(()) };
+        let key = |table: &Table| Vec::from_iter(table.primary_key.iter().map(|at| table.columns[*at].name.clone()));
+        let is_kept =
+            |column: &Column| new.columns.iter().any(|other| (&other.name, &other.ty) == (&column.name, &column.ty));
+        let what = match old.columns.iter().find(|column| !is_kept(column)) {
+            Some(column) => format!("column `{}`", column.name),
+            None if key(old) != key(new) => "key".to_owned(),
+            None => return Ok(()),
+        };
+        let cause = format!("{follower} follows {}, whose {what} would change", old.name);
+        Err(Error::invalid(cause, "only add columns, or drop what follows it first"))
+    }
+
+    /// `definitions` are the old and the new one.
+    pub(in crate::session) async fn replace_view(
+        &self,
+        view: &str,
+        statement: &Statement,
+        plan: &Permitted,
+        definitions: (&str, &str),
+    ) -> Result<()> {
+        let host = &self.shared.host;
+        let (standby, mut beside) =
+            (format!("{}{:08x}", standby_prefix(view), host.random() as u32), Plan::clone(plan));
+        if let Some(Op::Insert(table)) = beside.nodes.last_mut().map(|node| &mut node.op) {
+            table.options.insert("map".to_owned(), standby.clone());
+        }
+        self.drop_standby_maps(view).await?;
+        let replaced =
+            host.replace_view(view, (&job_of_view(view), statement, plan), (&standby, &beside), definitions).await;
+        #[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
+        tokio::time::sleep(if replaced.is_ok() { READ_GRACE } else { Duration::ZERO }).await;
+        replaced.and(self.drop_maps(&standby).await)
+    }
+
+    /// Drops what an interrupted replacement has left. One that is under way then fails.
+    pub(in crate::session) async fn drop_standby_maps(&self, view: &str) -> Result<()> {
+        self.drop_maps(&standby_prefix(view)).await
+    }
+
+    async fn drop_maps(&self, prefix: &str) -> Result<()> {
+        for map in self.shared.host.maps().await?.iter().filter(|map| map.name.starts_with(prefix)) {
+            self.shared.host.drop_map(&map.name).await?;
+        }
+        Ok(())
+    }
+}

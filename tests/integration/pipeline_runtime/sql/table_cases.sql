@@ -1,0 +1,84 @@
+-- Each paragraph is a script. After `=>` comes its last result as JSON, or a part of its error.
+CREATE TABLE a1 (id INT PRIMARY KEY); CREATE TABLE a2 (id INT PRIMARY KEY); INSERT INTO a1 VALUES (1), (3);
+INSERT INTO a2 SELECT * FROM a1 WHERE id = 3; DELETE FROM a1 WHERE id = 3; FLUSH; SELECT * FROM a2
+-- => [[3]]
+
+INSERT INTO a2 SELECT id + 2 FROM a1
+-- => duplicate key
+
+CREATE TABLE empty (id INT PRIMARY KEY);
+CREATE MATERIALIZED VIEW counted AS SELECT COUNT(*) AS n, MAX(id) AS most, COUNT(DISTINCT id) AS d FROM empty;
+SELECT * FROM counted
+-- => [[0,null,0]]
+
+INSERT INTO empty VALUES (1); FLUSH; SELECT __key, n FROM maps.counted
+-- => [["row",1]]
+
+CREATE MATERIALIZED VIEW above AS SELECT id FROM a1 WHERE id > (SELECT COUNT(*) FROM empty);
+DELETE FROM empty; FLUSH; SELECT * FROM above
+-- => [[1]]
+
+CREATE TABLE log (ts TIMESTAMP, fresh AS ts > NOW() - INTERVAL '4' SECOND);
+CREATE MATERIALIZED VIEW n1 AS SELECT ts FROM log WHERE fresh
+-- => would not change with NOW()
+
+CREATE MATERIALIZED VIEW n2 AS SELECT ts FROM log WHERE ts > (SELECT NOW()) - INTERVAL '4' SECOND
+-- => would not change with NOW()
+
+CREATE TABLE exact (k TEXT PRIMARY KEY, x DOUBLE, y INT) WITH ('connector' = 'keystead');
+CREATE TABLE rounded (k TEXT PRIMARY KEY, x DECIMAL(5, 1), y INT) WITH ('connector' = 'keystead', 'map' = 'exact');
+INSERT INTO exact VALUES ('[1, 2]', 1.2345, 1); UPDATE rounded SET y = 2; SELECT x, y FROM exact
+-- => [[1.2345,2]]
+
+CREATE TABLE pairs (a INT, b INT, y INT, PRIMARY KEY (a, b)) WITH ('connector' = 'keystead', 'map' = 'exact');
+DELETE FROM pairs
+-- => is not under the key
+
+CREATE TABLE events (n INT); CREATE TABLE alias (n INT) WITH ('connector' = 'keystead', 'map' = 'events');
+CREATE MATERIALIZED VIEW e1 AS SELECT n FROM events; CREATE MATERIALIZED VIEW e2 AS SELECT n FROM e1; TRUNCATE alias
+-- => would keep its rows
+
+STOP JOB 'view-e1'; TRUNCATE events
+-- => would keep its rows
+
+FLUSH e2
+-- => the job of e1 was stopped
+
+INSERT INTO events VALUES (7); CREATE OR REPLACE MATERIALIZED VIEW e1 AS SELECT n FROM events; FLUSH e2; SELECT * FROM e2
+-- => [[7]]
+
+CREATE OR REPLACE MATERIALIZED VIEW e1 AS SELECT n AS m FROM events
+-- => e2 follows e1, whose column `n` would change
+
+CREATE TABLE typed (r ROW<a INT, b INT>, t VARCHAR(2)); INSERT INTO typed (r) VALUES (ROW(1.5, 2))
+-- => not a whole number
+
+INSERT INTO typed (t) VALUES ('äö'); ALTER TABLE typed ADD u VARCHAR(3); INSERT INTO typed (u) VALUES ('abcd')
+-- => `u` takes at most 3 characters
+
+CREATE TABLE declared (id INT PRIMARY KEY, n INT NOT NULL) WITH ('connector' = 'keystead'); INSERT INTO declared (id) VALUES (1)
+-- => NOT NULL
+
+CREATE TABLE c1 (id INT PRIMARY KEY NOT ENFORCED); CREATE MATERIALIZED VIEW c2 AS SELECT id FROM c1;
+INSERT INTO c1 SELECT id + 1 FROM c2
+-- => both follow and write
+
+CREATE VIEW star AS SELECT * FROM c1; ALTER TABLE c1 ADD n INT
+-- => the view star would change
+
+CREATE TABLE brief (ts TIMESTAMP) WITH ('retention' = '2 ms'); CREATE MATERIALIZED VIEW kept AS SELECT ts FROM brief;
+CREATE OR REPLACE MATERIALIZED VIEW kept AS SELECT ts FROM brief WHERE ts > NOW() - INTERVAL '1' SECOND
+-- => beyond the table's retention
+
+CREATE OR REPLACE MATERIALIZED VIEW kept AS SELECT COUNT(*) AS n FROM brief WHERE ts > NOW(); SELECT * FROM kept
+-- => [[0]]
+
+-- A view that has failed is repaired, and a replacement that fails leaves the view and no map.
+CREATE TABLE d (id INT PRIMARY KEY, n INT); CREATE MATERIALIZED VIEW q AS SELECT id, 10 / n AS x FROM d;
+INSERT INTO d VALUES (1, 0); FLUSH; UPDATE d SET n = 2 WHERE id = 1;
+CREATE OR REPLACE MATERIALIZED VIEW q AS SELECT id, 10 / n AS x FROM d;
+CREATE OR REPLACE MATERIALIZED VIEW q AS SELECT id, 10 / (n - 2) AS x FROM d
+-- => zero
+
+SELECT x, (SELECT COUNT(*) FROM system.maps WHERE name LIKE 'replacing-%') FROM q
+-- => [[5,0]]

@@ -4,12 +4,14 @@
 //! pipelines all run it.
 
 mod interruptible;
+mod membership;
 mod planner;
 mod postgres;
 pub(crate) mod udf;
 
 pub(crate) use interruptible::Interruptible;
 pub use keystead_sql_exec::functions::{AggregateFunction, Functions};
+pub(crate) use membership::Membership;
 
 use crate::aggregates;
 use datafusion::execution::{SessionStateBuilder, SessionStateDefaults};

@@ -51,6 +51,7 @@ impl ExprPlanner for Typing {
             BinaryOperator::Custom(name) if name == BEFORE_CAST => {
                 return self.before_cast(raw, schema).map(PlannerResult::Planned);
             }
+            BinaryOperator::Custom(_) => return super::Membership.plan_binary_op(raw, schema),
             BinaryOperator::Plus | BinaryOperator::Minus | BinaryOperator::Multiply if has_parameter => {
                 return Ok(self.with_parameter(raw, schema));
             }

@@ -3,7 +3,7 @@
 //! Special syntax becomes calls of plain functions. A constant becomes an operator of our own, whose right operand is
 //! the typed value as JSON, and which `functions::planner` turns into a literal.
 
-mod calls;
+pub(crate) mod calls;
 mod json_syntax;
 mod literals;
 pub(crate) mod postgres;

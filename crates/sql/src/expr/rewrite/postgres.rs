@@ -8,12 +8,16 @@ use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, DataType, 
 use keystead_pg::{Type, codec};
 use keystead_sql_exec::budget;
 use keystead_stream::Result;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 /// Behind the name of a parameter without a value, this stands for one of its elements.
 pub(crate) const ELEMENT: &str = "[]";
 /// The operator that prepares a value for `::`, according to its type. The right operand is the kind of target.
 pub(crate) const BEFORE_CAST: &str = "keystead_before_cast";
+/// The operator for `= ANY` of a computed array.
+pub(crate) const EQUALS_ANY: &str = "keystead_equals_any";
 /// The most elements of an array that `ANY` and `ALL` turn into a list.
 const MAX_ELEMENTS: usize = 65_535;
 const TIME_PER_ELEMENT: Duration = Duration::from_millis(2);
@@ -34,12 +38,16 @@ pub(super) fn read(text: &str, ty: Type) -> Result<Parameter> {
 
 /// About what a constant takes in a syntax tree.
 fn literal_bytes(value: &Value) -> usize {
-    let owned = match value {
+    3 * size_of::<Expr>() + owned_bytes(value)
+}
+
+fn owned_bytes(value: &Value) -> usize {
+    match value {
         Value::Text(text) => text.len(),
         Value::Bytes(bytes) => 4 * bytes.len(),
+        Value::List(parts) => parts.iter().map(|part| size_of::<u64>() + owned_bytes(part)).sum(),
         _ => 0,
-    };
-    3 * size_of::<Expr>() + owned
+    }
 }
 
 fn parameter_name(expr: &Expr) -> Option<&str> {
@@ -47,6 +55,29 @@ fn parameter_name(expr: &Expr) -> Option<&str> {
         Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => Some(name),
         _ => None,
     }
+}
+
+/// `ANY` of an array in a form that is `NULL`, not false, if only a `NULL` element could match.
+pub(crate) fn three_valued(left: &mut Expr, operator: &BinaryOperator, array: &mut Expr) -> Option<Expr> {
+    use BinaryOperator::{Custom, Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let opposite = match operator {
+        _ if matches!(array, Expr::Subquery(_)) => return None,
+        Eq => NotEq,
+        NotEq => Eq,
+        Lt => GtEq,
+        LtEq => Gt,
+        Gt => LtEq,
+        GtEq => Lt,
+        _ => return None,
+    };
+    let (left, right) = (Box::new(take(left)), Box::new(take(array)));
+    // DataFusion's `ALL` is right but repeats its operands, so the usual case has a function.
+    Some(match opposite {
+        NotEq => Expr::BinaryOp { left, op: Custom(EQUALS_ANY.to_owned()), right },
+        compare_op => {
+            Expr::UnaryOp { op: ast::UnaryOperator::Not, expr: Box::new(Expr::AllOp { left, compare_op, right }) }
+        }
+    })
 }
 
 /// Rewrites expressions before their parameters are replaced.
@@ -93,7 +124,9 @@ impl Idioms<'_> {
 
     pub(crate) fn rewrite(self, expr: &mut Expr) -> Result<()> {
         let replacement = match expr {
-            Expr::AnyOp { left, compare_op, right, .. } => self.quantified(left, compare_op, right, false)?,
+            Expr::AnyOp { left, compare_op, right, .. } => {
+                self.quantified(left, compare_op, right, false)?.or_else(|| three_valued(left, compare_op, right))
+            }
             Expr::AllOp { left, compare_op, right } => self.quantified(left, compare_op, right, true)?,
             Expr::Cast { kind: kind @ (CastKind::Cast | CastKind::DoubleColon), expr, data_type, .. } => {
                 self.cast(expr, data_type, *kind == CastKind::DoubleColon)?
@@ -113,7 +146,13 @@ impl Idioms<'_> {
         if let Some(replacement) = replacement {
             *expr = replacement;
         }
-        Ok(())
+        if matches!(expr, Expr::AllOp { .. }) { self.charge_copies(expr) } else { Ok(()) }
+    }
+
+    /// DataFusion copies the operands of `ALL` before the budget sees its plan, and nesting multiplies the copies.
+    pub(crate) fn charge_copies(self, tree: &impl ast::Visit) -> Result<()> {
+        let mut copies = Copies { idioms: self, factors: BTreeMap::new(), counts: Vec::new() };
+        tree.visit(&mut copies).break_value().map_or(Ok(()), Err)
     }
 
     fn translate_template(self, function: &mut ast::Function) {
@@ -225,4 +264,38 @@ impl Idioms<'_> {
 /// Whether it is `numeric[]`, whose elements keep their digits.
 fn has_open_elements(ty: &DataType) -> bool {
     matches!(ty, DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, None)) if **element == DataType::Numeric(ExactNumberInfo::None))
+}
+
+struct Copies<'a> {
+    idioms: Idioms<'a>,
+    /// How often a quantifier repeats each of its operands.
+    factors: BTreeMap<*const Expr, usize>,
+    /// How often the plan has each of the enclosing expressions.
+    counts: Vec<usize>,
+}
+
+impl ast::Visitor for Copies<'_> {
+    type Break = keystead_stream::Error;
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Self::Break> {
+        let factor = self.factors.remove(&std::ptr::from_ref(expr)).unwrap_or(1);
+        let count = factor.saturating_mul(*self.counts.last().unwrap_or(&1));
+        self.counts.push(count);
+        match expr {
+            Expr::AnyOp { compare_op: BinaryOperator::Eq, .. } => {}
+            Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. }
+                if !matches!(**right, Expr::Subquery(_)) =>
+            {
+                self.factors.extend([(&raw const **left, 3), (&raw const **right, 5)]);
+            }
+            _ => {}
+        }
+        let bytes = size_of::<Expr>() + self.idioms.constant(expr).map_or(0, |(value, _)| owned_bytes(&value));
+        budget::charge(bytes.saturating_mul(count - 1)).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    }
+
+    fn post_visit_expr(&mut self, _: &Expr) -> ControlFlow<Self::Break> {
+        self.counts.pop();
+        ControlFlow::Continue(())
+    }
 }

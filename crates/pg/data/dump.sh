@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes the files of this folder: the names and numbers that clients expect of PostgreSQL 15, as a new database of it
+# Writes the generated files here: the names and numbers that clients expect of PostgreSQL 15, as a new database of it
 # reports them. The arguments are passed to psql.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -20,9 +20,11 @@ dump relations "SELECT c.oid, relnamespace::regnamespace AS schema, relname, rel
 types="SELECT * FROM pg_type t WHERE oid < 10000
   AND NOT EXISTS (SELECT FROM pg_type e WHERE e.oid IN (t.oid, t.typelem) AND e.typtype NOT IN ('b', 'p'))"
 dump pg_type "SELECT oid, typname, typlen, typcategory, typelem, typarray, typalign, typstorage, typcollation, typbyval,
-    typtype, typispreferred, typdelim, typinput::oid, typreceive::oid, typnamespace, typowner, typisdefined, typtypmod
+    typtype, typispreferred, typdelim, typinput::oid, typreceive::oid, typnamespace, typowner, typisdefined,
+    typtypmod, typoutput::oid, typsend::oid, typmodin::oid, typmodout::oid, typanalyze::oid, typsubscript::oid
   FROM ($types) t ORDER BY 1"
 dump pg_proc "SELECT oid, proname, pronamespace, proowner, prokind, pronargs, proargtypes, prorettype FROM pg_proc
-  WHERE oid IN (SELECT unnest(ARRAY[typinput, typreceive]) FROM ($types) t) ORDER BY 1"
-dump keywords "SELECT catcode, catdesc, string_agg(word, ' ' ORDER BY word) AS words FROM pg_get_keywords()
-  GROUP BY 1, 2 ORDER BY 1"
+  WHERE oid IN (SELECT unnest(ARRAY[typinput, typreceive, typoutput, typsend, typmodin, typmodout, typanalyze,
+    typsubscript]) FROM ($types) t) ORDER BY 1"
+dump keywords "SELECT catcode, barelabel, catdesc, baredesc, string_agg(word, ' ' ORDER BY word) AS words
+  FROM pg_get_keywords() GROUP BY 1, 2, 3, 4 ORDER BY 1, 2"

@@ -10,8 +10,29 @@ pub(crate) struct Definition {
     pub(crate) class: Class,
 }
 
-static DEFINITIONS: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| include_str!("../../data/relations.txt").lines().skip(1).filter_map(read).collect());
+/// A view of 0.1.1 that only DataFusion can fill.
+pub const DF_SETTINGS: &str = "df_settings";
+const DF_SETTINGS_LINE: &str = "12999|information_schema|df_settings|v|name:text value:text description:text";
+
+/// The tables of `pg_catalog` that 0.1.1 lacks. Without a schema, such a name means the grid's object if there is one.
+pub(crate) const YIELDING: [&str; 12] = [
+    "pg_available_extensions",
+    "pg_indexes",
+    "pg_parameter_acl",
+    "pg_policies",
+    "pg_prepared_xacts",
+    "pg_publication_tables",
+    "pg_rules",
+    "pg_sequences",
+    "pg_stats",
+    "pg_transform",
+    "pg_ts_config_map",
+    "pg_user",
+];
+
+static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
+    include_str!("../../data/relations.txt").lines().skip(1).chain([DF_SETTINGS_LINE]).filter_map(read).collect()
+});
 
 fn read(line: &'static str) -> Option<Definition> {
     let [oid, schema, name, kind, columns] = Vec::from_iter(line.split('|')).try_into().ok()?;
@@ -25,13 +46,19 @@ fn read(line: &'static str) -> Option<Definition> {
             ..Attribute::default()
         })
     };
+    let retained =
+        include_str!("../../data/retained.txt").lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('|'));
     let view = include_str!("views.sql").split_once(&format!("CREATE VIEW {name} AS\n"));
     let class = Class {
         oid: oid.parse().ok()?,
         schema: SCHEMAS.iter().find(|(_, name)| *name == schema)?.0,
         name: name.to_owned(),
         kind: if kind == "v" { Kind::View } else { Kind::Table },
-        columns: columns.split(' ').map(attribute).collect::<Option<_>>()?,
+        columns: columns
+            .split(' ')
+            .chain(retained.unwrap_or_default().split_whitespace())
+            .map(attribute)
+            .collect::<Option<_>>()?,
         query: view.and_then(|(_, rest)| rest.split(';').next()).map(str::to_owned),
         ..Class::default()
     };

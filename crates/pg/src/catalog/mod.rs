@@ -6,7 +6,8 @@ mod names;
 mod tables;
 
 pub(crate) use cell::Cell;
-pub(crate) use definitions::{Definition, definition, definitions};
+pub use definitions::DF_SETTINGS;
+pub(crate) use definitions::{Definition, YIELDING, definition, definitions};
 pub(crate) use names::qualified;
 
 use crate::Type;
@@ -77,6 +78,8 @@ pub struct Connection {
     pub user: String,
     /// Whether the user may create stored objects.
     pub is_admin: bool,
+    /// Whether any name would have been let in without credentials.
+    pub is_trusted: bool,
     /// The number that the client has for cancellations.
     pub process: i32,
     /// The start of the statement, since 1970.

@@ -1,6 +1,6 @@
 //! Converts between the names and ids of objects, for `regclass` and its like.
 
-use super::{Catalog, Cell, Class, DATABASE, INFORMATION_SCHEMA, SCHEMAS};
+use super::{Catalog, Cell, Class, DATABASE, INFORMATION_SCHEMA, PG_CATALOG, SCHEMAS, YIELDING};
 use crate::functions::text;
 use crate::syntax::Parser;
 use crate::syntax::keywords::quote_ident;
@@ -29,7 +29,15 @@ impl Catalog {
     pub(crate) fn class_named(&self, path: &[String]) -> Option<&Class> {
         let (schema, name) = qualified(path);
         let is_in = |oid| schema.map_or(oid != INFORMATION_SCHEMA, |schema| SCHEMAS.contains(&(oid, schema)));
-        self.classes().find(|class| class.name == name && is_in(class.schema))
+        self.classes()
+            .find(|class| class.name == name && is_in(class.schema) && (schema.is_some() || !self.is_shadowed(class)))
+    }
+
+    /// Whether one of the grid's objects has taken the name of this table of the catalogue.
+    pub(crate) fn is_shadowed(&self, class: &Class) -> bool {
+        class.schema == PG_CATALOG
+            && YIELDING.contains(&class.name.as_str())
+            && self.classes.values().any(|own| own.name == class.name)
     }
 
     pub(crate) fn oid_of(&self, ty: Type, name: &str) -> Result<i64> {
@@ -54,7 +62,11 @@ impl Catalog {
             _ if oid == 0 => Some("-".to_owned()),
             Type::REGTYPE => Type::from_oid(oid as u32).map(|ty| ty.to_string()),
             Type::REGCLASS => self.class(oid).map(|class| {
-                let schema = if class.schema == INFORMATION_SCHEMA { "information_schema." } else { "" };
+                let schema = match class.schema {
+                    INFORMATION_SCHEMA => "information_schema.",
+                    _ if self.is_shadowed(class) => "pg_catalog.",
+                    _ => "",
+                };
                 format!("{schema}{}", quote_ident(&class.name))
             }),
             _ => {

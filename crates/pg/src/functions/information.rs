@@ -1,7 +1,7 @@
 //! Functions that describe the connection and the catalogue's objects.
 
 use super::{Call, Function, function, ok};
-use crate::catalog::{Class, DATABASE, INFORMATION_SCHEMA, Kind, PUBLIC, UTF8};
+use crate::catalog::{Class, DATABASE, INFORMATION_SCHEMA, UTF8};
 use crate::settings::VERSION;
 use crate::syntax::keywords::quote_ident;
 use crate::{Error, Result, Type, Value};
@@ -47,7 +47,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         ok(role.map_or_else(|| format!("unknown (OID={})", call.number(0)), |(_, name)| name.to_owned()))
     }),
     function("pg_table_is_visible", &[OID], BOOL, |call| {
-        ok(class(call).map(|class| class.schema != INFORMATION_SCHEMA))
+        ok(class(call).map(|class| class.schema != INFORMATION_SCHEMA && !call.catalog.is_shadowed(class)))
     }),
     function("pg_type_is_visible", &[OID], BOOL, |call| is_listed(call, "pg_type")),
     function("pg_function_is_visible", &[OID], BOOL, |call| is_listed(call, "pg_proc")),
@@ -67,17 +67,6 @@ pub(super) const FUNCTIONS: &[Function] = &[
         types_of_function(call, "proargtypes")
     }),
     function("pg_size_pretty", &[Type::INT8], TEXT, |call| ok(pretty_size(call.number(0)))),
-    function("has_table_privilege has_any_column_privilege", &[Type::REGCLASS, TEXT], BOOL, |call| on_table(call, 0)),
-    function("has_table_privilege has_any_column_privilege", &[Type::REGROLE, Type::REGCLASS, TEXT], BOOL, |call| {
-        on_table(call, 1)
-    }),
-    function("has_column_privilege", &[Type::REGCLASS, TEXT, TEXT], BOOL, |call| on_table(call, 0)),
-    function("has_column_privilege", &[Type::REGCLASS, INT, TEXT], BOOL, |call| on_table(call, 0)),
-    function("has_schema_privilege", &[Type::REGNAMESPACE, TEXT], BOOL, |call| on_schema(call, 0)),
-    function("has_schema_privilege", &[Type::REGROLE, Type::REGNAMESPACE, TEXT], BOOL, |call| on_schema(call, 1)),
-    function("has_database_privilege", &[TEXT, TEXT], BOOL, on_database),
-    function("has_database_privilege", &[OID, TEXT], BOOL, on_database),
-    function("has_database_privilege", &[Type::REGROLE, TEXT, TEXT], BOOL, on_database),
     function("pg_has_role", &[Type::REGROLE, TEXT], BOOL, |call| {
         ok(call.catalog.roles().any(|(oid, _)| oid == call.number(0)))
     }),
@@ -90,7 +79,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function("col_description", &[OID, INT], TEXT, none),
     function("pg_get_serial_sequence", &[TEXT, TEXT], TEXT, none),
     function("pg_get_ruledef pg_get_triggerdef", &[OID, BOOL], TEXT, none).requiring(1),
-    function("pg_get_partkeydef pg_get_statisticsobjdef_columns pg_tablespace_location", &[OID], TEXT, none),
+    function("pg_get_partkeydef", &[Type::REGCLASS], TEXT, none),
+    function("pg_get_statisticsobjdef_columns pg_tablespace_location", &[OID], TEXT, none),
     // These are not known.
     function(
         "pg_relation_size pg_table_size pg_indexes_size pg_total_relation_size pg_stat_get_numscans",
@@ -148,28 +138,4 @@ fn pretty_size(bytes: i64) -> String {
     let sizes = ["bytes", "kB", "MB", "GB", "TB", "PB"].into_iter().zip(0..);
     let mut sizes = sizes.map(|(unit, power)| ((bytes as f64 / 1024_f64.powi(power)).round(), unit));
     sizes.find(|(count, _)| count.abs() < 10_240.0).map(|(count, unit)| format!("{count} {unit}")).unwrap_or_default()
-}
-
-/// Whether the last argument lists one of these privileges.
-fn lists(call: &Call<'_>, held: &[&str]) -> bool {
-    call.text(call.values.len() - 1).split(',').any(|wanted| held.contains(&wanted.trim().to_lowercase().as_str()))
-}
-
-/// The privileges are those of the connection's user, who sees only what it can read.
-fn on_table(call: &Call<'_>, at: usize) -> Result<Value> {
-    let may_write = |class: &Class| class.kind == Kind::Table && class.is_writable;
-    let writes = ["insert", "update", "delete", "truncate"];
-    ok(call
-        .catalog
-        .class(call.number(at))
-        .map(|class| lists(call, &["select"]) || may_write(class) && lists(call, &writes)))
-}
-
-fn on_schema(call: &Call<'_>, at: usize) -> Result<Value> {
-    ok(lists(call, &["usage"])
-        || call.catalog.connection.is_admin && call.number(at) == PUBLIC && lists(call, &["create"]))
-}
-
-fn on_database(call: &Call<'_>) -> Result<Value> {
-    ok(lists(call, &["connect", "temp", "temporary"]))
 }

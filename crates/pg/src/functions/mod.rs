@@ -3,6 +3,7 @@
 mod information;
 pub(crate) mod json;
 pub(crate) mod patterns;
+mod privileges;
 pub(crate) mod strings;
 
 use crate::catalog::Catalog;
@@ -65,17 +66,18 @@ impl Call<'_> {
 }
 
 fn all() -> impl Iterator<Item = &'static Function> {
-    information::FUNCTIONS.iter().chain(strings::FUNCTIONS)
+    information::FUNCTIONS.iter().chain(privileges::FUNCTIONS).chain(strings::FUNCTIONS)
 }
 
 pub(crate) fn names() -> impl Iterator<Item = &'static str> {
-    all().flat_map(|function| function.names.split_whitespace())
+    all().flat_map(|function| function.names.split_whitespace()).chain(["array_lower", "array_upper"])
 }
 
 /// Whether a call of it makes a statement a query of the catalogue.
 pub(crate) fn is_about_catalog(name: &str) -> bool {
     static NAMES: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
-        let listed = information::FUNCTIONS.iter().filter(|function| !function.is_named("now"));
+        let listed =
+            information::FUNCTIONS.iter().chain(privileges::FUNCTIONS).filter(|function| !function.is_named("now"));
         listed.flat_map(|function| function.names.split(' ')).chain(["pg_get_keywords", "pg_typeof"]).collect()
     });
     NAMES.contains(name)

@@ -32,9 +32,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function("right", &[TEXT, INT], TEXT, |call| between(call, 1 + length(call) - kept(call), i64::MAX)),
     function("replace", &[TEXT, TEXT, TEXT], TEXT, |call| join(&split(call)?, call.text(2))),
     function("regexp_replace", &[TEXT, TEXT, TEXT, TEXT], TEXT, |call| {
-        if let Some(flag) = call.text(3).chars().find(|flag| !"gi".contains(*flag)) {
-            return Err(Error::unsupported(format!("the flag {flag}")));
-        }
+        check_flags(call.text(3))?;
         let pattern = call.catalog.patterns.get(call.text(1), call.text(3).contains('i'))?;
         Ok(pattern.replace(call.text(0), call.text(2), call.text(3).contains('g'))?)
     })
@@ -47,9 +45,19 @@ pub(super) const FUNCTIONS: &[Function] = &[
     }),
     function("string_to_array", &[TEXT, TEXT], Type::TEXT_ARRAY, |call| split(call).map(Value::List)).strict_in(1),
     function("quote_ident", &[TEXT], TEXT, |call| ok(quote_ident(call.text(0)))),
+    function("quote_ident", &[Type::INT8], TEXT, |call| ok(quote_ident(&call.number(0).to_string()))),
     function("quote_literal", &[TEXT], TEXT, |call| ok(quote_literal(call.text(0)))),
-    function("parse_ident", &[TEXT], Type::TEXT_ARRAY, |call| ok(Parser::of_name(call.text(0))?.whole(Parser::path)?)),
+    function("parse_ident", &[TEXT, Type::BOOL], Type::TEXT_ARRAY, |call| {
+        let (mut parser, is_strict) = (Parser::of_name(call.text(0))?, call.values.len() == 1 || call.is_true(1));
+        ok(if is_strict { parser.whole(Parser::path)? } else { parser.path()? })
+    })
+    .requiring(1),
 ];
+
+pub(crate) fn check_flags(flags: &str) -> Result<()> {
+    let unknown = flags.chars().find(|flag| !"gi".contains(*flag));
+    unknown.map_or(Ok(()), |flag| Err(Error::unsupported(format!("the flag {flag}"))))
+}
 
 fn trimmed(call: &Call<'_>) -> impl Fn(char) -> bool {
     let letters: std::collections::BTreeSet<char> = call.values.get(1).map_or(" ", text).chars().collect();

@@ -2,7 +2,7 @@
 
 use super::binder::Binder;
 use super::operators::{self, compare, fold};
-use super::rows::Bound;
+use super::rows::{Bound, Origin};
 use super::{aggregates, casts};
 use crate::codec::text::to_text;
 use crate::functions::{self, Call, Function, json, strings};
@@ -15,6 +15,17 @@ const OF_ONE_TYPE: [&str; 7] = ["is", "in", "between", "coalesce", "nullif", "gr
 pub(super) fn unknown(name: &str, arguments: &[Bound]) -> Error {
     let types = Vec::from_iter(arguments.iter().map(|argument| argument.ty.to_string())).join(", ");
     Error::new("42883", format!("a query of pg_catalog has no function {name}({types})"))
+}
+
+/// Postgres refuses arithmetic of oids, and constants that outgrow `integer`. As in 0.1.1, both give a `bigint`.
+fn calculation(operator: &str, ty: Type, operands: Vec<Bound>) -> Option<Bound> {
+    let typed = |ty| Some(Bound::apply(ty, operands.clone(), operators::arithmetic(operator, ty)?));
+    let own = typed(if ty.is_oid() { Type::INT8 } else { ty })?;
+    if operands.iter().any(|operand| operand.origin != Origin::Constant) {
+        return Some(own);
+    }
+    let folded = |bound: &Bound| Some(Bound::constant(bound.value().ok()?, bound.ty));
+    folded(&own).or_else(|| folded(&typed(Type::INT8)?)).or(Some(own))
 }
 
 impl Binder {
@@ -38,6 +49,10 @@ impl Binder {
     pub(super) fn scalar(&mut self, name: &str, arguments: Vec<Bound>) -> Result<Bound> {
         if let Some(bound) = self.array_function(name, &arguments)? {
             return Ok(bound);
+        }
+        // Only a query that is refused before it runs can go to DataFusion.
+        if let ("regexp_replace", [_, _, _, flags @ Bound { origin: Origin::Constant, .. }]) = (name, &arguments[..]) {
+            strings::check_flags(functions::text(&flags.value()?))?;
         }
         let types: Vec<Type> = arguments.iter().map(|argument| argument.ty).collect();
         if let Some(function) = functions::find(name, &types) {
@@ -117,7 +132,7 @@ impl Binder {
             ("least", 1..) => Bound::apply(ty, all, |values| Ok(aggregates::extreme(values.iter(), Ord::min))),
             (_, 2 | 3) => match operators::predicate(&self.catalog, name, ty) {
                 Some(test) => Bound::apply(Type::BOOL, all, test),
-                None if all.len() == 2 => Bound::apply(ty, all, operators::arithmetic(name, ty).ok_or(refusal)?),
+                None if all.len() == 2 => calculation(name, ty, all).ok_or(refusal)?,
                 None => return Err(refusal),
             },
             _ => return Err(refusal),

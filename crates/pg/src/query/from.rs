@@ -87,6 +87,9 @@ impl Binder {
                 None => Error::missing("42P01", "relation", &path.join(".")),
             });
         };
+        if name == catalog::DF_SETTINGS {
+            return Err(Error::unsupported(format!("such a query of {name}")));
+        }
         let columns = table.class.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         let catalog = self.catalog.clone();
         Ok(Relation { columns, run: Rc::new(move || catalog.rows(table)) })

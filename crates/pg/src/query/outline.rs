@@ -17,6 +17,10 @@ pub struct Outline {
     pub reads_objects: bool,
     /// Whether it may ask for their columns.
     pub reads_columns: bool,
+    /// Whether 0.1.1 reads it in Keystead's dialect, where the words of the catalogue may be a user's names.
+    pub may_be_own: bool,
+    /// The tables of `pg_catalog` that it names in a way that can also mean one of the grid's objects.
+    pub contested: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -49,6 +53,25 @@ fn table_starts(parser: &Parser<'_>) -> BTreeSet<usize> {
     starts
 }
 
+/// Whether a word has made a query one of the catalogue in every release.
+fn is_reserved(parser: &Parser<'_>, at: usize, word: &str) -> bool {
+    const FUNCTIONS: [&str; 5] = ["current_database", "current_schema", "current_schemas", "pg_backend_pid", "version"];
+    match parser.unquoted(at + 1) {
+        _ if parser.has_backticks(at) => false,
+        Some(".") => matches!(word, "pg_catalog" | "information_schema"),
+        Some("(") => FUNCTIONS.contains(&word),
+        _ => {
+            matches!(parser.unquoted(at.saturating_sub(1)), Some("from" | "join"))
+                && is_table(word)
+                && !catalog::YIELDING.contains(&word)
+        }
+    }
+}
+
+fn is_table(word: &str) -> bool {
+    word.starts_with("pg_") && catalog::definition("pg_catalog", word).is_some()
+}
+
 impl Outline {
     /// `None` unless the statement is a query about the catalogue or the connection.
     pub fn of(parser: &Parser<'_>) -> Option<Outline> {
@@ -59,7 +82,7 @@ impl Outline {
             "information_schema" => parser.is_at(at + 1, "."),
             "pg_catalog" => starts.is_empty() || starts.contains(&at) || follows(at, "."),
             _ if parser.is_at(at + 1, "(") => functions::is_about_catalog(word),
-            _ if starts.contains(&at) => word.starts_with("pg_") && catalog::definition("pg_catalog", word).is_some(),
+            _ if starts.contains(&at) => is_table(word),
             // Beside a table, `user` may be a column.
             _ if !starts.is_empty() => false,
             _ if follows(at, "::") || follows(at, "as") => Type::named(word).is_some_and(Type::is_reference),
@@ -71,7 +94,15 @@ impl Outline {
         let tables = catalog::definitions().map(|table| (table.schema, table.name));
         let names_object = words.iter().any(|word| word.ends_with("regclass"))
             || functions.iter().copied().any(functions::takes_object);
+        let may_be_own = parser.sees("(") || !parser.words().any(|(at, word)| is_reserved(parser, at, word));
+        let is_contested = |(at, word): &(usize, &str)| {
+            starts.contains(at) && is_table(word) && (may_be_own || catalog::YIELDING.contains(word))
+        };
+        let contested = BTreeSet::from_iter(parser.words().filter(is_contested).map(|(_, word)| word));
         Some(Outline {
+            // A pool sends this after each use, and it is not worth planning twice.
+            may_be_own: may_be_own && !parser.sees("select pg_advisory_unlock_all ( )"),
+            contested: contested.into_iter().map(str::to_owned).collect(),
             parameters,
             tables: tables.filter(|(_, name)| words.contains(name)).collect(),
             functions,

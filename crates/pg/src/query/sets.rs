@@ -54,6 +54,13 @@ fn options(values: &[Value]) -> Result<Rc<Rows>> {
     }))
 }
 
+fn keywords(_: &[Value]) -> Result<Rc<Rows>> {
+    let cell = |text: &str| Value::Text(text.to_owned());
+    Rows::of(KEYWORDS.iter().map(|(word, [code, is_bare, category, label])| {
+        Ok([cell(word), cell(code), Value::Bool(*is_bare == "t"), cell(category), cell(label)])
+    }))
+}
+
 impl Binder {
     pub(super) fn set_function(&mut self, name: &str, arguments: &[Bound]) -> Result<Option<Relation>> {
         let (all, element) = (arguments.to_vec(), arguments.first().and_then(|array| array.ty.element()));
@@ -87,13 +94,14 @@ impl Binder {
             // No table is a partition of another.
             ("pg_partition_ancestors", [_], _) => set(&[("relid", Type::REGCLASS)], all, |_| Ok(Rc::default())),
             ("pg_get_keywords", [], _) => {
-                set(&[("word", Type::TEXT), ("catcode", Type::CHAR), ("catdesc", Type::TEXT)], all, |_| {
-                    Rows::of(
-                        KEYWORDS.iter().map(|(word, (code, about))| {
-                            Ok([word, code, about].map(|text| Value::Text(text.to_string())))
-                        }),
-                    )
-                })
+                let columns = [
+                    ("word", Type::TEXT),
+                    ("catcode", Type::CHAR),
+                    ("barelabel", Type::BOOL),
+                    ("catdesc", Type::TEXT),
+                    ("baredesc", Type::TEXT),
+                ];
+                set(&columns, all, keywords)
             }
             _ => return Ok(None),
         }))

@@ -1,6 +1,7 @@
 //! The statements that manage a connection.
 
 use super::Parser;
+use crate::settings::Settings;
 use crate::{Error, Result};
 
 /// What a client asks of a transaction.
@@ -34,6 +35,13 @@ pub enum Control {
     SetTransaction(Modes),
     /// `SET SESSION CHARACTERISTICS`.
     SetCharacteristics(Modes),
+    /// `SET name TO DEFAULT`. Keystead's dialect does not tell this from the string `'default'`.
+    SetToDefault {
+        /// One of Postgres' settings.
+        key: String,
+        /// Whether it is a `SET LOCAL`.
+        is_local: bool,
+    },
     /// Forgets one prepared statement, or all.
     Deallocate(Option<String>),
     /// Closes one portal, or all.
@@ -73,13 +81,30 @@ const STARTS: [&str; 15] = [
 impl Parser<'_> {
     /// Reads the statement if it manages the connection.
     pub fn control(&mut self) -> Result<Option<Control>> {
-        if self.sees("begin statement") {
+        if self.sees("begin statement set") {
             return Ok(None);
         }
-        if let Some((_, tag)) = RESETS.into_iter().find(|(words, _)| self.eat(words)) {
-            return self.whole(|_| Ok(Some(Control::NothingToReset(tag))));
-        }
-        self.choose(&STARTS).map(|start| self.whole(|parser| parser.control_after(start))).transpose()
+        // 0.1.1 accepts anything after these words.
+        let is_lenient =
+            ["begin", "start", "commit", "end", "rollback", "discard", "deallocate"].iter().any(|word| self.sees(word));
+        let control = if let Some((_, tag)) = RESETS.into_iter().find(|(words, _)| self.eat(words)) {
+            Control::NothingToReset(tag)
+        } else if let Some(start) = self.choose(&STARTS) {
+            self.control_after(start)?
+        } else {
+            let control = self.set_to_default();
+            self.at = 0;
+            return Ok(control);
+        };
+        if is_lenient { Ok(Some(control)) } else { self.whole(|_| Ok(Some(control))) }
+    }
+
+    fn set_to_default(&mut self) -> Option<Control> {
+        let is_local = self.choose(&["set local", "set session", "set"])? == "set local";
+        let key = if self.eat("time zone") { "timezone".to_owned() } else { self.name().ok()? };
+        self.choose(&["to", "="]);
+        let is_default = self.eat("default") && self.peek().is_none() && Settings::knows(&key);
+        is_default.then_some(Control::SetToDefault { key, is_local })
     }
 
     fn control_after(&mut self, start: &str) -> Result<Control> {
@@ -90,21 +115,20 @@ impl Parser<'_> {
             "set transaction" => Control::SetTransaction(self.modes()),
             "set session characteristics as transaction" => Control::SetCharacteristics(self.modes()),
             "deallocate" => {
-                self.eat("prepare");
-                Control::Deallocate(self.name_unless("all")?)
+                self.at = self.count() - 1;
+                let last = &self.text[self.tokens[self.at].1.clone()];
+                Control::Deallocate(self.name_unless("all").unwrap_or_else(|_| Some(last.to_owned())))
             }
             "close" => Control::Close(self.name_unless("all")?),
             "discard all" => Control::DiscardAll,
-            "discard" => self
-                .choose(&["temp", "temporary"])
-                .map(|_| Control::DiscardTemporary)
-                .ok_or_else(|| self.unexpected())?,
+            "discard" if self.choose(&["temp", "temporary"]).is_some() => Control::DiscardTemporary,
+            "discard" => Control::Deallocate(None),
             "unlisten" => self.name_unless("*").map(|_| Control::NothingToReset("UNLISTEN"))?,
             _ => {
                 self.choose(&["transaction", "work"]);
                 match start {
                     "begin" | "start" => Control::Begin(self.modes()),
-                    "rollback" if self.eat("to") => Control::RollbackTo(self.savepoint()?),
+                    "rollback" if self.eat("to") => Control::RollbackTo(self.savepoint().unwrap_or_default()),
                     _ => Control::End {
                         is_rollback: matches!(start, "rollback" | "abort"),
                         is_chained: !self.eat("and no chain") && self.eat("and chain"),

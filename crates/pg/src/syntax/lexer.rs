@@ -49,13 +49,19 @@ fn token(rest: &str, first: char) -> Option<(Token<'_>, usize)> {
         'e' | 'E' if rest[1..].starts_with('\'') => {
             quoted(&rest[1..], true).map(|(text, length)| (Token::Text(text), length + 1))?
         }
+        '$' if !rest[1..].starts_with(|letter: char| letter.is_ascii_digit()) => {
+            let end = 1 + span(&rest[1..], |letter| letter.is_alphanumeric() || letter == '_');
+            let Some(body) = rest[end..].strip_prefix('$') else { return Some((Token::Symbol("$"), 1)) };
+            let (text, _) = body.split_once(&rest[..=end])?;
+            (Token::Text(text.to_owned()), text.len() + 2 * (end + 1))
+        }
         '$' => {
             let length = 1 + span(&rest[1..], |letter| letter.is_ascii_digit());
             let number = rest[1..length].parse().ok().filter(|number| *number > 0);
             (number.map_or(Token::Symbol(&rest[..length]), Token::Parameter), length)
         }
         '0'..='9' => {
-            let length = span(rest, |letter| letter.is_alphanumeric() || letter == '.');
+            let length = span(rest, |letter| letter.is_alphanumeric() || letter == '.' || letter == '_');
             (Token::Number(&rest[..length]), length)
         }
         _ if first.is_alphabetic() || first == '_' => {

@@ -70,6 +70,10 @@ impl<'a> Parser<'a> {
         self.unquoted(at) == Some(expected)
     }
 
+    pub(crate) fn has_backticks(&self, at: usize) -> bool {
+        self.text[self.tokens[at].1.clone()].starts_with('`')
+    }
+
     /// The word or symbol at a position.
     pub(crate) fn unquoted(&self, at: usize) -> Option<&str> {
         match &self.tokens.get(at)?.0 {

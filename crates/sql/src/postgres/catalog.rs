@@ -23,15 +23,20 @@ use std::rc::Rc;
 pub(super) struct Query {
     pub(super) text: String,
     pub(super) outline: Outline,
+    /// The same text in Keystead's dialect, if it may be meant so.
+    pub(super) own: Option<super::command::Command>,
     /// After an error, only DataFusion can read it.
     parsed: keystead_pg::Result<query::Query>,
 }
 
 impl Query {
     pub(super) fn parse(text: &str, parser: Parser<'_>, outline: Outline) -> Result<Query> {
+        let own = super::dialect::as_own(text, &outline);
         match query::Query::parse(parser) {
-            Err(error) if !error.may_be_valid() || planned::parse(text).is_err() => Err(error.into()),
-            parsed => Ok(Query { text: text.to_owned(), outline, parsed }),
+            Err(error) if own.is_none() && (!error.may_be_valid() || planned::parse(text).is_err()) => {
+                Err(error.into())
+            }
+            parsed => Ok(Query { text: text.to_owned(), outline, own, parsed }),
         }
     }
 

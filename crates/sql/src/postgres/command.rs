@@ -93,7 +93,7 @@ impl Command {
         }
         match self {
             Command::Own(statement) => count(statement),
-            Command::Catalog(query) => query.outline.parameters,
+            Command::Catalog(query) => query.own.as_ref().map_or(query.outline.parameters, Command::parameters),
             _ => 0,
         }
     }

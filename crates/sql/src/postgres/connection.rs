@@ -45,7 +45,7 @@ struct Prepared {
 }
 
 impl Prepared {
-    async fn infer(&mut self, context: &Context) -> Result<()> {
+    async fn infer(&mut self, context: &mut Context) -> Result<()> {
         if let Some(command) = self.command.as_ref().filter(|_| !self.is_inferred) {
             values::complete(&mut self.types, &self.casts);
             budget::within(context.budget(), context.infer(command, &mut self.types)).await?;
@@ -105,8 +105,9 @@ async fn session(
 ) -> io::Result<()> {
     let (served, mut writer) = match client.and_then(|client| Ok((server.engine.admit(client.caller.clone())?, client)))
     {
-        Ok((shared, Client { caller, user, settings })) => {
-            let context = Context::new(Session::open(shared), user, settings);
+        Ok((shared, Client { caller, user, is_trusted, settings })) => {
+            let mut context = Context::new(Session::open(shared), user, settings);
+            context.connection.is_trusted = is_trusted;
             let mut connection =
                 Connection { messages, writer, context, statements: BTreeMap::new(), portals: BTreeMap::new() };
             // A connection cannot log in again, so it ends with its credentials, and a pool then opens another.
@@ -285,7 +286,7 @@ impl Connection {
         let name = bind.statement_name.as_deref().unwrap_or_default();
         let prepared = self.statements.get_mut(name).ok_or_else(|| unknown("26000", "prepared statement", name))?;
         if values::needs_types(&bind, &prepared.types)? {
-            prepared.infer(&self.context).await?;
+            prepared.infer(&mut self.context).await?;
         }
         let arguments = Arguments::read(&bind, prepared.types.clone())?;
         let (command, described) = (prepared.command.clone(), prepared.described.clone());
@@ -299,7 +300,7 @@ impl Connection {
         let fields = if describe.target_type == TARGET_TYPE_BYTE_STATEMENT {
             let prepared =
                 self.statements.get_mut(&name).ok_or_else(|| unknown("26000", "prepared statement", &name))?;
-            prepared.infer(&self.context).await?;
+            prepared.infer(&mut self.context).await?;
             let fields = match &prepared.command {
                 Some(command) => self.context.describe(command, &Arguments::placeholders(&prepared.types)).await?,
                 None => None,

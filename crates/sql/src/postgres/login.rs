@@ -76,6 +76,7 @@ pub trait Login: Send + 'static {
 pub(super) struct Client {
     pub(super) caller: Arc<dyn Caller>,
     pub(super) user: String,
+    pub(super) is_trusted: bool,
     pub(super) settings: Settings,
 }
 
@@ -196,5 +197,10 @@ async fn log_in(
     };
     writer.push(Backend::Authentication(Authentication::Ok))?;
     let settings = Settings::at_startup(startup.parameters.iter());
-    Ok(Some(Client { caller, user: login.token_user().unwrap_or_else(|| user.to_owned()), settings }))
+    Ok(Some(Client {
+        caller,
+        user: login.token_user().unwrap_or_else(|| user.to_owned()),
+        is_trusted: method == Method::Trust,
+        settings,
+    }))
 }

@@ -7,6 +7,7 @@ mod catalog;
 mod command;
 mod connection;
 mod copy;
+mod dialect;
 mod inbox;
 mod login;
 mod planned;

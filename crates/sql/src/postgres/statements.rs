@@ -3,6 +3,7 @@
 use super::catalog;
 use super::command::{Command, is_write};
 use super::copy::{self, Messages};
+use super::dialect;
 use super::results::Running;
 use super::transaction::Transaction;
 use super::values::Arguments;
@@ -37,7 +38,8 @@ impl Context {
     }
 
     /// Gives types to the parameters that have none, where the command implies one.
-    pub(super) async fn infer(&self, command: &Command, types: &mut [Type]) -> Result<()> {
+    pub(super) async fn infer(&mut self, command: &Command, types: &mut [Type]) -> Result<()> {
+        let command = dialect::choose(&mut self.session, command, &Arguments::placeholders(types).parameters).await?;
         let inferred: Vec<(usize, Type)> = match command {
             _ if !types.contains(&Type::UNKNOWN) => return Ok(()),
             Command::Own(statement) => {
@@ -58,6 +60,7 @@ impl Context {
 
     /// The fields of a command's result, without running it.
     pub(super) async fn describe(&mut self, command: &Command, arguments: &Arguments) -> Result<Option<Vec<Field>>> {
+        let command = dialect::choose(&mut self.session, command, &arguments.parameters).await?;
         let rows = match command {
             Command::Own(statement) => self.session.shape(statement, &arguments.parameters).await?,
             Command::Catalog(query) => {
@@ -79,6 +82,7 @@ impl Context {
         messages: &mut Messages,
         writer: &mut Writer,
     ) -> Result<Running> {
+        let command = dialect::choose(&mut self.session, command, &arguments.parameters).await?;
         let outcome = match command {
             Command::Own(statement) => {
                 if is_write(statement) {
@@ -107,8 +111,7 @@ impl Context {
             }
             Command::Control(control) => Outcome::done(self.control(control, writer)?),
             Command::Set { key, value, is_local } => {
-                let given = value.as_deref().filter(|value| !value.eq_ignore_ascii_case("default"));
-                self.transaction.settings.set(key, given, *is_local)?;
+                self.transaction.settings.set(key, value.as_deref(), *is_local)?;
                 Outcome::done(if value.is_some() { "SET" } else { "RESET" })
             }
             Command::Show(key) => self.show(key)?,
@@ -139,6 +142,9 @@ impl Context {
             Control::RollbackTo(name) => transaction.roll_back_to(name, writer).map(|()| "ROLLBACK"),
             Control::SetTransaction(modes) => transaction.set(*modes, false, writer).map(|()| "SET"),
             Control::SetCharacteristics(modes) => transaction.set(*modes, true, writer).map(|()| "SET"),
+            Control::SetToDefault { key, is_local } => {
+                Ok(transaction.settings.set(key, None, *is_local).map(|()| "SET")?)
+            }
             Control::Deallocate(name) => Ok(if name.is_some() { "DEALLOCATE" } else { "DEALLOCATE ALL" }),
             Control::Close(name) => Ok(if name.is_some() { "CLOSE CURSOR" } else { "CLOSE CURSOR ALL" }),
             Control::DiscardAll => {

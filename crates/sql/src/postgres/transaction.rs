@@ -100,7 +100,14 @@ impl Transaction {
     }
 
     pub(super) fn roll_back_to(&mut self, name: &str, writer: &mut Writer) -> Result<()> {
-        self.return_to(self.find(name)?, writer)
+        match self.find(name) {
+            Ok(at) => self.return_to(at, writer),
+            // 0.1.1 takes this for a plain `ROLLBACK`.
+            Err(missing) => {
+                writer.notice("WARNING", missing.0.message)?;
+                self.end(true, false, writer)
+            }
+        }
     }
 
     fn mark(&mut self, name: Option<String>) {

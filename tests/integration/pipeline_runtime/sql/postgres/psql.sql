@@ -102,3 +102,17 @@ SELECT to_timestamp('2024-03-05 10:11', 'YYYY-MM-DD HH24:MI')::timestamp, to_dat
 SELECT floor(extract(epoch FROM seen) / 60) * 60 AS "time", avg(score) FROM people
   WHERE seen BETWEEN '2025-01-01T00:00:00Z' AND '2026-01-01T00:00:00.123Z' GROUP BY 1 ORDER BY 1;
 COPY (SELECT * FROM people ORDER BY id) TO STDOUT (FORMAT csv, HEADER);
+\echo ANY of computed arrays
+SELECT x = ANY (a), x <> ANY (a), x < ANY (a), x <= ANY (a), x > ANY (a), x >= ANY (a), x <> ALL (a)
+  FROM (VALUES (1, '{1,NULL}'::int[]), (2, '{1,2}'::int[]), (3, '{}'::int[]), (4, NULL::int[])) arrays (n, a),
+    (VALUES (1), (3), (NULL::int)) sought (x) ORDER BY n, x NULLS LAST;
+SELECT count(*) FROM people WHERE NOT (name = ANY (array_append(tags, NULL)));
+\echo idioms in the queries that DataFusion runs
+SELECT 1.5, '{a,b}'::text[], 1 = ANY (array_append(ARRAY[typlen], NULL)) FROM pg_type WHERE oid = 23;
+SELECT 1.5, oid::regtype, 'int8'::regtype::oid, current_schema, array_upper(ARRAY[7], 1) FROM keystead.pg_catalog.pg_type
+  WHERE oid IN ('int4'::regtype) AND typtype = ANY ('{b,c}') AND typname OPERATOR(pg_catalog.!~) 'x';
+SELECT 1.5, k.word, k.* FROM pg_catalog.pg_get_keywords() k WHERE word = 'all';
+SELECT typoutput, typsend, regexp_replace('a', '^a', 'b', 'm'), parse_ident('a.b()', false) FROM pg_type WHERE oid = 23;
+\echo strings that look like syntax
+SELECT $$version()$$ FROM people WHERE id = 1;
+SET application_name = 'default' \; SHOW application_name \; SET application_name TO DEFAULT \; SHOW application_name;

@@ -133,6 +133,7 @@ def check_limits() -> None:
     """Only Keystead has these."""
     with psycopg.connect(URL, autocommit=True) as db:
         doubled = "WITH RECURSIVE r(x) AS (SELECT {} UNION ALL SELECT x || x FROM r) SELECT count(*) FROM r"
+        quantified = f"{'(' * 22}TRUE{' <> ANY(ARRAY[TRUE]))' * 22}"
         chained = ", ".join(f"t{n + 1} AS (SELECT * FROM t{n})" for n in range(1900))
         for query, expected in [
             (doubled.format("version()"), "54000"),
@@ -145,6 +146,8 @@ def check_limits() -> None:
             (f"SELECT 1 FROM pg_am{', pg_am' * 3000}", "54001"),
             (f"SELECT version(){', 1' * 20000}", "54001"),
             (f"WITH t0 AS (SELECT version()), {chained} SELECT * FROM t1900", None),
+            (f"SELECT {quantified}", "54000"),
+            (f"SELECT version(), 1.5, {quantified}", "54000"),
             ("SELECT * FROM pg_class, people", "0A000"),
         ]:
             same(refusal(db, query), expected, query[:80])
@@ -168,6 +171,47 @@ def check_rollback() -> None:
             notices.clear()
             db.execute(script)
             same(notices, ["WARNING"] * warnings, script)
+
+
+def answers(db: psycopg.Connection, cases: list[tuple[str, list]]) -> None:
+    """Reports all that differ."""
+    found = [(query, refusal(db, query) or db.execute(query, prepare=True).fetchall(), rows) for query, rows in cases]
+    same([case for case in found if case[1] != case[2]], [])
+
+
+def check_retained() -> None:
+    """Keystead 0.1.1 accepts these, and PostgreSQL does not."""
+    with psycopg.connect(URL, autocommit=True) as db:
+        malformed = ["BEGIN IMMEDIATE", "BEGIN STATEMENT", "ROLLBACK TO a", "COMMIT a", "DISCARD", "DEALLOCATE a 1"]
+        same([statement for statement in malformed if refusal(db, statement)], [])
+        cases = [
+            ("SELECT value FROM information_schema.df_settings WHERE name LIKE '%.default_schema'", [("public",)]),
+            ("SELECT has_table_privilege('bob', 'people', 'insert') FROM pg_am LIMIT 1", [(True,)]),
+            ("SELECT has_schema_privilege('bob', 'public', 'usage') FROM pg_am LIMIT 1", [(True,)]),
+            ("SELECT has_database_privilege('bob', oid, 'create') FROM pg_database LIMIT 1", [(True,)]),
+            ("SELECT hasindex FROM pg_tables WHERE tablename = 'numbers'", [(False,)]),
+            ("SELECT daticurules FROM pg_database LIMIT 1", [(None,)]),
+            ("SELECT 1024 * 1024 * 4096, oid - 3 FROM pg_am WHERE oid = 2", [(2**32, -1)]),
+            ("SELECT 1_000 FROM pg_am LIMIT 1", [(1000,)]),
+        ]
+        answers(db, cases)
+
+
+def check_shadowing() -> None:
+    """In PostgreSQL the catalogue comes first."""
+    with psycopg.connect(URL, autocommit=True) as db:
+        db.execute("CREATE TEMPORARY VIEW pg_stats AS SELECT 7 AS x")
+        cases = [
+            ("SELECT * FROM pg_stats", [(7,)]),
+            ("SELECT x FROM people, pg_stats WHERE id = 1", [(7,)]),
+            ("SELECT * FROM pg_catalog.pg_stats", []),
+            ("SELECT attname FROM pg_attribute WHERE attrelid = 'pg_stats'::regclass", [("x",)]),
+            ("WITH pg_user AS (SELECT MAX(id) FROM people) SELECT * FROM pg_user", [(2,)]),
+            ("SELECT a FROM (SELECT MAX(id) FROM people) format_type(a)", [(2,)]),
+        ]
+        answers(db, cases)
+        same(db.execute("SELECT x FROM pg_stats WHERE x = ANY(%s)", ["{7}"]).fetchall(), [(7,)])
+        same(refusal(db, "SELECT version() FROM pg_stats"), "0A000")
 
 
 signal.alarm(600)

@@ -1,11 +1,15 @@
 //! Runs in DataFusion the queries of the catalogue that `keystead-pg` cannot: those with decimals, window frames or
 //! DataFusion's functions. They read the same tables, and can call the same functions.
 
+mod idioms;
+
 use super::catalog::Query;
 use super::results::Running;
 use super::values::Arguments;
 use super::wire::{Failure, Result};
 use crate::data::{Column, Row, SqlType, Value, arrow};
+use crate::expr::rewrite::postgres::Idioms;
+use crate::functions::Membership;
 use crate::session::Shared;
 use crate::syntax::Size;
 use crate::{batch, budget};
@@ -13,6 +17,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::catalog::MemorySchemaProvider;
 use datafusion::common::{DataFusionError, ParamValues, Result as DfResult, TableReference};
 use datafusion::datasource::MemTable;
+use datafusion::execution::FunctionRegistry;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
@@ -21,13 +26,12 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use datafusion::sql::sqlparser::{ast, parser};
+use idioms::{END_OF_NAME, KEYWORDS, Needs};
 use keystead_pg::Type;
-use keystead_pg::catalog::{Catalog, DATABASE, Snapshot};
+use keystead_pg::catalog::{Catalog, DATABASE, DF_SETTINGS, Snapshot};
 use keystead_pg::query::Plan;
 use keystead_pg::syntax::Parser;
-use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
-use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -38,10 +42,11 @@ pub(super) fn parse(text: &str) -> Result<Box<ast::Query>> {
     let refused = |error: parser::ParserError| Failure::new("42601", error.to_string());
     let mut tokens = Vec::new();
     for token in Tokenizer::new(&PostgreSqlDialect {}, text).tokenize().map_err(|error| refused(error.into()))? {
-        match (token, tokens.last()) {
+        match (token, &tokens[..]) {
             (Token::Whitespace(_), _) => {}
+            (Token::Period, [.., Token::Period, _]) => tokens.push(Token::Period),
             // It is the default schema, and DataFusion's functions and types have none.
-            (Token::Period, Some(Token::Word(word))) if word.value.eq_ignore_ascii_case("pg_catalog") => {
+            (Token::Period, [.., Token::Word(word)]) if word.value.eq_ignore_ascii_case("pg_catalog") => {
                 drop(tokens.pop())
             }
             (token, _) => tokens.push(token),
@@ -76,10 +81,13 @@ pub(super) async fn run(
 async fn start(query: &Query, shared: &Shared, snapshot: &Snapshot, arguments: &Arguments) -> Result<Running> {
     let mut tree = parse(&query.text)?;
     Size::of(&tree)?.check()?;
-    adapt(&mut tree, &snapshot.open());
+    let needs = idioms::adapt(&mut tree);
+    Idioms { parameters: Some(&arguments.parameters) }.charge_copies(&tree)?;
     budget::admit(&query.text, &tree, &arguments.parameters)?;
-    let (state, statement) =
-        (context(query, shared, snapshot)?.state(), DfStatement::Statement(Box::new(ast::Statement::Query(tree))));
+    let (state, statement) = (
+        context(query, &needs, shared, snapshot)?.state(),
+        DfStatement::Statement(Box::new(ast::Statement::Query(tree))),
+    );
     let plan = budget::planning(state.statement_to_plan(statement)).await?;
     budget::admit_plan(&plan)?;
     budget::check_quantifiers(&plan)?;
@@ -91,49 +99,20 @@ async fn start(query: &Query, shared: &Shared, snapshot: &Snapshot, arguments: &
         crate::planner::analyze_and_optimize(&state, plan)
     });
     let plan = plan.await?;
-    let rows = batch::execute(arrow::columns(plan.schema().as_arrow())?, plan, state).await?;
+    let mut rows = batch::execute(arrow::columns(plan.schema().as_arrow())?, plan, state).await?;
+    for Column { name, .. } in &mut rows.columns {
+        name.truncate(name.find(END_OF_NAME).unwrap_or(name.len()));
+    }
     Running::of_rows("SELECT".to_owned(), rows, &arguments.formats)
 }
 
-/// Replaces the idioms of the catalogue that have a plain form.
-fn adapt(tree: &mut ast::Query, catalog: &Rc<Catalog>) {
-    use ast::{BinaryOperator, DataType as Name, Expr};
-    let oid_of = |reference: &Expr| {
-        let plan = interpret(&format!("SELECT ({reference})::oid"), catalog, Vec::new()).ok()?;
-        Some(Expr::value(ast::Value::Number(rows(&plan).ok()?.concat().first()?.as_int()?.to_string(), false)))
-    };
-    let names = |ty: &Name, names: &[&str]| names.contains(&ty.to_string().to_lowercase().as_str());
-    let ControlFlow::Continue(()) = ast::visit_expressions_mut(tree, |expr| {
-        match expr {
-            Expr::BinaryOp { left, op: BinaryOperator::Eq | BinaryOperator::NotEq, right } => {
-                for side in [left, right] {
-                    if matches!(&**side, Expr::Cast { data_type, .. } if names(data_type, &["regclass", "regtype", "regnamespace"]))
-                        && let Some(oid) = oid_of(side)
-                    {
-                        **side = oid;
-                    }
-                }
-            }
-            Expr::BinaryOp { op, .. } if op.to_string() == "OPERATOR(~)" => *op = BinaryOperator::PGRegexMatch,
-            Expr::Cast { data_type, .. } if names(data_type, &["oid"]) => *data_type = Name::BigInt(None),
-            Expr::Cast { data_type, .. } if names(data_type, &["name"]) => *data_type = Name::Text,
-            Expr::Collate { expr: inner, collation }
-                if ["default", "C"].contains(&collation.to_string().trim_matches('"')) =>
-            {
-                *expr = (**inner).clone()
-            }
-            _ => {}
-        }
-        ControlFlow::<Infallible>::Continue(())
-    });
-}
-
-fn context(query: &Query, shared: &Shared, snapshot: &Snapshot) -> Result<SessionContext> {
+fn context(query: &Query, needs: &Needs, shared: &Shared, snapshot: &Snapshot) -> Result<SessionContext> {
     let mut state =
         batch::state_builder(shared, SessionConfig::new().with_default_catalog_and_schema(DATABASE, "pg_catalog"))?
             .build();
     // These tables are small.
     state.config_mut().options_mut().execution.target_partitions = 1;
+    state.register_expr_planner(Arc::new(Membership))?;
     let mut functions: Vec<_> = state
         .scalar_functions()
         .iter()
@@ -143,7 +122,9 @@ fn context(query: &Query, shared: &Shared, snapshot: &Snapshot) -> Result<Sessio
     // A copy of the settings could not keep what `set_config` does.
     let is_lacking =
         |name: &&&str| **name == "version" || **name != "set_config" && !state.scalar_functions().contains_key(**name);
-    for name in query.outline.functions.iter().filter(is_lacking) {
+    for name in
+        query.outline.functions.iter().filter(is_lacking).map(|name| (*name).to_owned()).chain(needs.casts.clone())
+    {
         let signature = Signature::one_of(vec![TypeSignature::Nullary, TypeSignature::VariadicAny], Volatility::Stable);
         functions.push(Arc::new(Interpreted { name, signature, snapshot: snapshot.clone() }.into()));
     }
@@ -153,15 +134,35 @@ fn context(query: &Query, shared: &Shared, snapshot: &Snapshot) -> Result<Sessio
         .catalog(DATABASE)
         .map(|all| all.register_schema("information_schema", Arc::new(MemorySchemaProvider::new())))
         .transpose()?;
-    for (schema, name) in &query.outline.tables {
-        let plan = interpret(&format!("SELECT * FROM {schema}.{name}"), &catalog, Vec::new())?;
-        let batch = arrow::to_batch(&columns(&plan), &rows(&plan)?)?;
+    for (schema, name) in query.outline.tables.iter().chain(needs.keywords.then_some(&("pg_catalog", KEYWORDS))) {
+        let (columns, rows) = match *name {
+            DF_SETTINGS => settings(&context),
+            KEYWORDS => table(&format!("{name}()"), &catalog)?,
+            _ => table(&format!("{schema}.{name}"), &catalog)?,
+        };
+        let batch = arrow::to_batch(&columns, &rows)?;
         context.register_table(
             TableReference::partial(*schema, *name),
             Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?),
         )?;
     }
     Ok(context)
+}
+
+fn table(name: &str, catalog: &Rc<Catalog>) -> Result<(Vec<Column>, Vec<Row>)> {
+    let plan = interpret(&format!("SELECT * FROM {name}"), catalog, Vec::new())?;
+    Ok((columns(&plan), rows(&plan)?))
+}
+
+/// DataFusion's settings, with the schemas as a client finds them.
+fn settings(context: &SessionContext) -> (Vec<Column>, Vec<Row>) {
+    let config =
+        context.copied_config().with_default_catalog_and_schema(DATABASE, "public").with_information_schema(true);
+    let rows = config.options().entries().into_iter().chain(context.runtime_env().config_entries()).map(|entry| {
+        let value = entry.value.map_or(Value::Null, Value::Text);
+        vec![Value::Text(entry.key), value, Value::Text(entry.description.to_owned())]
+    });
+    (["name", "value", "description"].map(|name| Column::new(name, SqlType::String)).into(), rows.collect())
 }
 
 fn interpret(text: &str, catalog: &Rc<Catalog>, parameters: Vec<(Value, Type)>) -> Result<Plan> {
@@ -185,10 +186,10 @@ fn rows(plan: &Plan) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// One of the interpreter's functions.
+/// One of the interpreter's functions or casts.
 #[derive(Debug)]
 struct Interpreted {
-    name: &'static str,
+    name: String,
     signature: Signature,
     snapshot: Snapshot,
 }
@@ -199,11 +200,13 @@ impl Interpreted {
             Ok((value(at), if ty.is_null() { Type::UNKNOWN } else { Type::of(&SqlType::from_arrow(ty)?) }))
         };
         let marks = Vec::from_iter((1..=types.len()).map(|number| format!("${number}"))).join(", ");
-        interpret(
-            &format!("SELECT {}({marks})", self.name),
-            catalog,
-            types.iter().enumerate().map(parameter).collect::<Result<_>>()?,
-        )
+        let text = match self.name.as_str() {
+            cast if cast.starts_with("::") => format!("SELECT $1{cast}"),
+            // DataFusion's `generate_series` takes no smaller type.
+            name @ ("array_lower" | "array_upper") => format!("SELECT {name}({marks})::int8"),
+            name => format!("SELECT {name}({marks})"),
+        };
+        interpret(&text, catalog, types.iter().enumerate().map(parameter).collect::<Result<_>>()?)
     }
 
     fn evaluate(&self, call: &ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -234,7 +237,7 @@ impl Hash for Interpreted {
 
 impl ScalarUDFImpl for Interpreted {
     fn name(&self) -> &str {
-        self.name
+        &self.name
     }
 
     fn signature(&self) -> &Signature {

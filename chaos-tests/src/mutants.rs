@@ -93,7 +93,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::UngatedWatermark, scenario: "pipelines", checks: &["watermarks are never early"], quick: true },
     Mutant { bug: Bug::PublishEarly, scenario: "pipelines", checks: &["a batch never changes"], quick: true },
     Mutant { bug: Bug::ReplayAll, scenario: "pipelines", checks: &["savepoints are consistent cuts"], quick: true },
-    Mutant { bug: Bug::SkipJournal, scenario: "views", checks: &["views equal a recomputation"], quick: true },
+    Mutant { bug: Bug::SkipJournal, scenario: "views", checks: &["views equal a recomputation"], quick: false },
 ];
 
 /// Plants a bug in this process.

@@ -4,6 +4,7 @@ use crate::bad;
 use keystead_sql_exec::data::text::{parse_text, quoted, to_text};
 use keystead_sql_exec::data::{Column, SqlType, Value};
 use keystead_sql_exec::functions::cast::cast_value;
+use keystead_sql_exec::tables::{Table, managed};
 use keystead_sql_exec::tables::{parse_scalar, read_json};
 use keystead_stream::{Error, ErrorKind, Result};
 
@@ -34,6 +35,26 @@ pub fn assign(value: Value, from: &SqlType, column: &Column) -> Result<Value> {
     }
     check_assignment(from, column)?;
     convert(&value, from, &column.ty).map_err(|error| in_column(&error, column))
+}
+
+/// Whether the text of a timestamp ends in an offset from UTC other than 0.
+pub fn has_offset(text: &[u8]) -> bool {
+    let offset = text.iter().skip_while(|byte| **byte != b':').skip_while(|byte| !b"+-".contains(byte));
+    offset.copied().any(|byte| matches!(byte, b'1'..=b'9'))
+}
+
+/// Refuses an offset for a column without a time zone. Applying it would shift what the client reads back, and
+/// ignoring it, as Postgres does, would shift comparisons with `NOW()`.
+pub fn check_offset(text: &[u8], column: &Column, table: &Table) -> Result<()> {
+    if matches!(column.ty, SqlType::Timestamp(_))
+        && has_offset(text)
+        && managed::is_managed(table)
+        && !managed::is_zoned(table, &column.name)
+    {
+        let cause = format!("the column `{}` has no time zone, but its value has an offset", column.name);
+        return Err(bad(cause).with_remedy("declare it as TIMESTAMPTZ, leave the offset out, or run the client in UTC"));
+    }
+    Ok(())
 }
 
 pub(crate) fn in_column(error: &Error, column: &Column) -> Error {
@@ -68,11 +89,27 @@ pub(crate) fn of_text(text: &str, ty: &SqlType) -> Result<Value> {
             let values = items.map(|item| item.map_or(Ok(Value::Null), |item| of_text(&item, element)));
             values.collect::<Result<_>>().map(Value::List)
         }
+        // Postgres would read escapes.
+        (SqlType::Bytes, None) if text.contains('\\') => Err(invalid()),
+        (SqlType::Date, _) if !is_whole_date(text.trim()) => Err(invalid()),
+        (SqlType::Boolean, _) if text.eq_ignore_ascii_case("on") => Ok(Value::Bool(true)),
+        (SqlType::Boolean, _) if text.eq_ignore_ascii_case("off") => Ok(Value::Bool(false)),
+        (SqlType::Float | SqlType::Double, _) => match parse_text(text, ty)? {
+            Value::Float(number) if number.is_infinite() && text.contains(char::is_numeric) => Err(invalid()),
+            number => Ok(number),
+        },
         _ if ty.is_nested() => read_json(text.as_bytes(), ty),
         _ if ty.is_integer() => parse_scalar(text.as_bytes(), ty),
         (SqlType::Timestamp(_), _) => parse_scalar(text.as_bytes(), ty).or_else(|_| parse_text(text, ty)),
         _ => parse_text(text, ty),
     }
+}
+
+/// A cast would also take `24-01-02` and `2024`, and ignore `BC`.
+fn is_whole_date(text: &str) -> bool {
+    text.find('-') == Some(4)
+        && text.matches('-').count() >= 2
+        && !text.contains(|letter: char| letter.is_alphabetic() && !"TZ".contains(letter))
 }
 
 /// The elements of `{a,"b c",NULL}`. It has one dimension.

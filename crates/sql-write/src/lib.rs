@@ -9,7 +9,7 @@ mod assign;
 pub mod copy;
 mod edit;
 
-pub use assign::{assign, check_assignment};
+pub use assign::{assign, check_assignment, check_offset, has_offset};
 pub use edit::{Assignment, Change, Edit, Expected, Failure, Rule, Version};
 
 use keystead_stream::{Error, ErrorKind};

@@ -105,7 +105,7 @@ async fn work(life: Life, seed: u64, endpoints: Vec<String>, records: Records) {
             run.records.violations.borrow_mut().push(Violation { check: CHECK, what });
             break;
         }
-        sleep(Duration::from_millis(500)).await;
+        sleep(Duration::from_secs(2)).await;
     }
     *run.records.settled.borrow_mut() = true;
 }

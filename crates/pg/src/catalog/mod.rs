@@ -63,6 +63,8 @@ pub struct Object {
     pub defaults: BTreeMap<String, String>,
     /// The columns that are numbered by default.
     pub identities: Vec<String>,
+    /// The timestamps that have a time zone.
+    pub zoned: Vec<String>,
     /// The columns of its primary key.
     pub key: Vec<String>,
     /// A view's query.
@@ -154,9 +156,9 @@ impl Snapshot {
 
 impl Class {
     fn new(oid: i64, name: String, object: Object) -> Class {
-        let Object { kind, columns, mut defaults, identities, key, query, is_writable } = object;
+        let Object { kind, columns, mut defaults, identities, zoned, key, query, is_writable } = object;
         let attribute = |(column, computed): (Column, Option<String>)| Attribute {
-            ty: Type::of(&column.ty),
+            ty: if zoned.contains(&column.name) { Type::TIMESTAMPTZ } else { Type::of(&column.ty) },
             modifier: Type::modifier(&column.ty),
             is_required: !column.nullable || key.contains(&column.name),
             is_computed: computed.is_some(),

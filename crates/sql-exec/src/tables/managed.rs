@@ -13,12 +13,15 @@ pub const DEFAULT: &str = "default.";
 pub const SERIAL: &str = "SERIAL";
 /// Followed by a column's name. Its value is the most characters that the column takes.
 pub const LENGTH: &str = "length.";
+/// Followed by a column's name. `true` for a `TIMESTAMPTZ`.
+pub const ZONED: &str = "zoned.";
 /// Set for a view with at most one row. It then has a fixed key, so that readers never find two versions or none.
 pub const SINGLE_ROW: &str = "sink.single-row";
 const RETENTION: &str = "retention";
 const SHARDS: &str = "shards";
 pub(super) const CLOCK_LAG: &str = "scan.watermark.clock-lag";
-pub(super) const OPTIONS: [&str; 7] = [MANAGED, KEY_ENFORCED, "default.*", "length.*", RETENTION, SHARDS, CLOCK_LAG];
+pub(super) const OPTIONS: [&str; 8] =
+    [MANAGED, KEY_ENFORCED, "default.*", "length.*", "zoned.*", RETENTION, SHARDS, CLOCK_LAG];
 const MAX_SHARDS: u64 = 1_024;
 
 /// Whether a table is a map of the grid, managed or not.
@@ -55,6 +58,10 @@ pub fn retention_ms(table: &Table) -> Result<u64> {
 
 pub fn default_of<'a>(table: &'a Table, column: &str) -> Option<&'a str> {
     table.option(&format!("{DEFAULT}{column}"))
+}
+
+pub fn is_zoned(table: &Table, column: &str) -> bool {
+    table.option(&format!("{ZONED}{column}")) == Some("true")
 }
 
 /// The columns that limit their characters, with the limits.

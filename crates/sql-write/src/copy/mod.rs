@@ -8,6 +8,7 @@ mod text;
 use crate::bad;
 use keystead_connectors::text::csv::{Dialect, Splitter};
 use keystead_sql_exec::data::{Column, Row};
+use keystead_sql_exec::tables::Table;
 use keystead_stream::{Error, ErrorKind, Result};
 
 /// A row's text is at most twice its stored size, apart from octal escapes.
@@ -51,6 +52,7 @@ enum Record {
 pub struct Reader {
     options: Options,
     columns: Vec<Column>,
+    table: Option<Table>,
     splitter: Splitter,
     rest: Vec<u8>,
     /// The records so far, with the header.
@@ -63,7 +65,12 @@ impl Reader {
     pub fn new(options: Options, columns: Vec<Column>) -> Self {
         let delimiter = options.delimiter.unwrap_or(if options.format == Format::Csv { b',' } else { b'\t' });
         let splitter = Splitter::new(Dialect { delimiter, quote: options.quote.or(Some(b'"')), ..Dialect::STANDARD });
-        Reader { options, columns, splitter, rest: Vec::new(), records: 0, has_ended: false }
+        Reader { options, columns, table: None, splitter, rest: Vec::new(), records: 0, has_ended: false }
+    }
+
+    /// Also checks the text against what the table says of its columns.
+    pub fn for_table(self, table: &Table) -> Self {
+        Reader { table: Some(table.clone()), ..self }
     }
 
     /// Returns the rows that a piece completes; `None` ends the data.

@@ -1,7 +1,7 @@
 //! The formats `text` and `csv`.
 
 use super::{Format, Reader, Record, check_width};
-use crate::assign::{in_column, of_text};
+use crate::assign::{check_offset, in_column, of_text};
 use crate::bad;
 use keystead_sql_exec::data::{Column, Value};
 use keystead_stream::Result;
@@ -28,7 +28,12 @@ impl Reader {
             Record::Skipped
         } else {
             check_width(fields.len(), &self.columns)?;
-            let values = fields.iter().zip(&self.columns).map(|(field, column)| value(field.as_deref(), column));
+            let values = fields.iter().zip(&self.columns).map(|(field, column)| {
+                if let Some((text, table)) = field.as_deref().zip(self.table.as_ref()) {
+                    check_offset(text, column, table)?;
+                }
+                value(field.as_deref(), column)
+            });
             Record::Row(values.collect::<Result<_>>()?)
         };
         Ok(Some((data.len() - line.len() + length, record)))

@@ -48,7 +48,7 @@ fn index_of(placeholder: &str) -> Option<usize> {
     placeholder.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)
 }
 
-fn parameter_of(expr: &ast::Expr) -> Option<usize> {
+pub(crate) fn parameter_of(expr: &ast::Expr) -> Option<usize> {
     let ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) = expr else { return None };
     index_of(name)
 }
@@ -164,6 +164,13 @@ impl<'a> RowPlanner<'a> {
         }
     }
 
+    fn assign_constant(&self, value: Value, ty: &SqlType, column: &Column) -> Result<Value> {
+        if let Value::Text(text) = &value {
+            keystead_sql_write::check_offset(text.as_bytes(), column, &self.entry.table)?;
+        }
+        assign(value, ty, column)
+    }
+
     /// The value of an item of `VALUES`. `casts` keeps the types of casts, which ORMs put around every parameter.
     pub(crate) fn value(
         &self,
@@ -173,7 +180,7 @@ impl<'a> RowPlanner<'a> {
         casts: &mut BTreeMap<String, SqlType>,
     ) -> Result<Value> {
         if let Some((value, ty)) = self.constant(expr, column) {
-            return assign(value, &ty, column);
+            return self.assign_constant(value, &ty, column);
         }
         let cast = match expr {
             ast::Expr::Cast { expr, data_type, .. } => Some((parameter_of(expr), data_type.to_string())),
@@ -204,7 +211,7 @@ impl<'a> RowPlanner<'a> {
 
     fn assigned(&self, query: &Query, column: &Column, rows: &[&str]) -> Result<(RowEvaluator, SqlType)> {
         let (value, ty) = self.evaluator(&match self.constant(expression_of(query)?, column) {
-            Some((value, ty)) => Expr::Literal(assign(value, &ty, column)?, column.ty.clone()),
+            Some((value, ty)) => Expr::Literal(self.assign_constant(value, &ty, column)?, column.ty.clone()),
             None => self.plan_query(query, rows)?,
         })?;
         check_assignment(&ty, column).map(|()| (value, ty)).map_err(|error| query.locate(error))

@@ -129,8 +129,18 @@ fn object(shared: &Shared, entry: Entry) -> Result<Object> {
             };
             let (serials, defaults): (BTreeMap<_, _>, _) =
                 entry.table.columns.iter().filter_map(default).partition(|(_, value)| value == managed::SERIAL);
+            let names = entry.table.columns.iter().map(|column| column.name.clone());
+            let zoned = names.filter(|name| managed::is_zoned(&entry.table, name)).collect();
             let identities = serials.into_keys().collect();
-            return Ok(Object { columns: entry.columns, key, defaults, identities, is_writable, ..Object::default() });
+            return Ok(Object {
+                columns: entry.columns,
+                key,
+                defaults,
+                identities,
+                zoned,
+                is_writable,
+                ..Object::default()
+            });
         }
     };
     Ok(Object { kind, columns: stored(view.columns), query: Some(view.query), ..Object::default() })

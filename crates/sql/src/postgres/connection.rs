@@ -13,6 +13,7 @@ use crate::budget;
 use crate::session::Session;
 use futures::FutureExt;
 use keystead_pg::Type;
+use keystead_pg::codec::Field;
 use keystead_pg::syntax::{Control, Parser};
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{self as extended, Bind, Describe, Execute, Parse, TARGET_TYPE_BYTE_STATEMENT};
@@ -40,8 +41,8 @@ struct Prepared {
     /// The types that parameters are cast to, by their indexes. They tell `timestamptz` from `timestamp`.
     casts: Vec<(usize, Type)>,
     is_inferred: bool,
-    /// The result's types, once the client has been told them.
-    described: Option<Vec<Type>>,
+    /// The result's fields, once the client has been told them.
+    described: Option<Arc<[Field]>>,
 }
 
 impl Prepared {
@@ -58,7 +59,7 @@ impl Prepared {
 struct Portal {
     command: Option<Arc<Command>>,
     arguments: Arguments,
-    described: Option<Vec<Type>>,
+    described: Option<Arc<[Field]>>,
     running: Option<Running>,
 }
 
@@ -288,7 +289,8 @@ impl Connection {
         if values::needs_types(&bind, &prepared.types)? {
             prepared.infer(&mut self.context).await?;
         }
-        let arguments = Arguments::read(&bind, prepared.types.clone())?;
+        let arguments =
+            Arguments::read(&bind, prepared.types.clone(), prepared.command.as_deref().is_none_or(Command::is_query))?;
         let (command, described) = (prepared.command.clone(), prepared.described.clone());
         let portal = Portal { command, arguments, described, running: None };
         insert(&mut self.portals, bind.portal_name, portal, "portal", MAX_PORTALS)?;
@@ -305,7 +307,7 @@ impl Connection {
                 Some(command) => self.context.describe(command, &Arguments::placeholders(&prepared.types)).await?,
                 None => None,
             };
-            prepared.described = fields.as_deref().map(values::types);
+            prepared.described = fields.as_deref().map(Arc::from);
             let oids = prepared.types.iter().map(|ty| ty.or_text().0).collect();
             self.writer.push(Backend::ParameterDescription(ParameterDescription::new(oids)))?;
             fields
@@ -319,7 +321,7 @@ impl Connection {
                 Some(command) => self.context.describe(&command, &portal.arguments).await?,
                 None => None,
             };
-            portal.described = fields.as_deref().map(values::types);
+            portal.described = fields.as_deref().map(Arc::from);
             self.portals.insert(name, portal);
             fields
         };
@@ -342,7 +344,7 @@ impl Connection {
         };
         let described = portal.described.clone();
         let running = self.running(&mut portal, &command).await?;
-        if described.is_some() && described != running.fields().map(values::types) {
+        if described.is_some_and(|told| !values::is_as_described(&told, running.fields().unwrap_or_default())) {
             return Err(Failure::new("0A000", "cached plan must not change result type"));
         }
         let most = usize::try_from(execute.max_rows).ok().filter(|most| *most > 0).unwrap_or(usize::MAX);

@@ -67,6 +67,10 @@ impl Running {
         Running { copy: Some(options), ..self }
     }
 
+    pub(super) fn timestamps(&mut self) -> impl Iterator<Item = &mut Field> {
+        self.fields.iter_mut().flatten().filter(|field| field.ty == keystead_pg::Type::TIMESTAMP)
+    }
+
     /// The fields that a client is told.
     pub(super) fn fields(&self) -> Option<&[Field]> {
         self.fields.as_deref().filter(|_| self.copy.is_none())

@@ -47,7 +47,10 @@ impl Context {
                     Statement::Query(query) => self.session.parameter_types(query).await?,
                     other => self.session.written_types(other).await?,
                 };
-                types.iter().map(|(at, ty)| (*at, Type::of(ty))).collect()
+                let zones = self.session.zones(statement).await?;
+                let zoned =
+                    |at, ty| if ty == Type::TIMESTAMP && zones.has_parameter(at) { Type::TIMESTAMPTZ } else { ty };
+                types.iter().map(|(at, ty)| (*at, zoned(*at, Type::of(ty)))).collect()
             }
             Command::Catalog(query) => {
                 query.parameter_types(&self.snapshot(query, false).await?, types).into_iter().enumerate().collect()
@@ -72,7 +75,7 @@ impl Context {
             Command::Show(key) => self.show(key)?.rows,
             _ => None,
         };
-        Ok(self.result(String::new(), rows, &arguments.formats)?.fields().map(<[_]>::to_vec))
+        Ok(self.result(command, String::new(), rows, &arguments.formats).await?.fields().map(<[_]>::to_vec))
     }
 
     pub(super) async fn start(
@@ -126,7 +129,7 @@ impl Context {
             Some(count) => format!("{} {count}", outcome.tag),
             None => outcome.tag,
         };
-        self.result(tag, outcome.rows, &arguments.formats)
+        self.result(command, tag, outcome.rows, &arguments.formats).await
     }
 
     /// Returns the tag. The connection has already dropped the prepared statements and portals that it names.
@@ -165,12 +168,21 @@ impl Context {
     }
 
     /// The protocol has no retractions. A result that ends is sent in its final form, any other as a changelog.
-    fn result(&self, tag: String, rows: Option<Rows>, formats: &[i16]) -> Result<Running> {
+    async fn result(&self, command: &Command, tag: String, rows: Option<Rows>, formats: &[i16]) -> Result<Running> {
         let Some(mut rows) = rows else { return Ok(Running::done(tag)) };
         if rows.is_updating && rows.is_bounded {
             rows = rows.applied(&self.session.shared)?;
         }
-        Running::of_rows(tag, rows, formats)
+        let mut running = Running::of_rows(tag, rows, formats)?;
+        let has_timestamps = running.timestamps().next().is_some();
+        if let (Command::Own(statement), true) = (command, has_timestamps) {
+            let zones = self.session.zones(statement).await?;
+            running
+                .timestamps()
+                .filter(|field| zones.has_column(&field.name))
+                .for_each(|field| field.ty = Type::TIMESTAMPTZ);
+        }
+        Ok(running)
     }
 
     async fn snapshot(&self, query: &catalog::Query, will_run: bool) -> Result<Snapshot> {

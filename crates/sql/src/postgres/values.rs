@@ -28,13 +28,20 @@ fn are_binary(codes: &[i16], count: usize) -> Result<impl Iterator<Item = bool>>
 }
 
 impl Arguments {
-    pub(super) fn read(bind: &Bind, types: Vec<Type>) -> Result<Self> {
+    pub(super) fn read(bind: &Bind, types: Vec<Type>, is_query: bool) -> Result<Self> {
         let (given, needed) = (bind.parameters.len(), types.len());
         if given != needed {
             return Err(Failure::protocol(format!("{given} parameters are given; {needed} are needed")));
         }
         let all = bind.parameters.iter().zip(&types).zip(are_binary(&bind.parameter_format_codes, given)?);
-        let parameters = all.map(|((bytes, ty), is_binary)| codec::decode(bytes.as_deref(), *ty, is_binary));
+        let parameters = all.map(|((bytes, ty), is_binary)| {
+            // The column that it is written to decides about an offset.
+            let stays_text = !is_query
+                && !is_binary
+                && *ty == Type::TIMESTAMP
+                && bytes.as_deref().is_some_and(keystead_sql_write::has_offset);
+            codec::decode(bytes.as_deref(), if stays_text { Type::UNKNOWN } else { *ty }, is_binary)
+        });
         Ok(Arguments {
             parameters: parameters.collect::<Result<_, _>>()?,
             types,
@@ -67,8 +74,11 @@ pub(super) fn formatted(mut fields: Vec<Field>, formats: &[i16]) -> Result<Vec<F
     Ok(fields)
 }
 
-pub(super) fn types(fields: &[Field]) -> Vec<Type> {
-    fields.iter().map(|field| field.ty).collect()
+/// Whether a client that was told of these fields can read those. It finds columns by their old positions.
+pub(super) fn is_as_described(told: &[Field], fields: &[Field]) -> bool {
+    let has_moved =
+        |old: &Field, new: &Field| old.name != new.name && fields.iter().any(|other| other.name == old.name);
+    told.len() == fields.len() && told.iter().zip(fields).all(|(old, new)| old.ty == new.ty && !has_moved(old, new))
 }
 
 pub(super) fn description(fields: &[Field]) -> Backend {
@@ -84,5 +94,18 @@ pub(super) fn complete(types: &mut [Type], found: &[(usize, Type)]) {
         if let Some(ty @ &mut Type::UNKNOWN) = types.get_mut(*at) {
             *ty = *new;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::{Column, SqlType};
+
+    #[test]
+    fn columns_that_change_places_are_another_result() {
+        let fields = |names: [&str; 2]| names.map(|name| Field::of(&Column::new(name, SqlType::Int)));
+        assert!(is_as_described(&fields(["a", "b"]), &fields(["a", "c"])));
+        assert!(!is_as_described(&fields(["a", "b"]), &fields(["b", "a"])));
     }
 }

@@ -80,6 +80,8 @@ pub(crate) struct Objects {
     pub(crate) results: BTreeMap<String, Table>,
     /// The materialized views that follow the grid, with what they follow.
     pub(super) following: BTreeMap<String, BTreeSet<String>>,
+    /// Whether some table has a `TIMESTAMPTZ`.
+    pub(super) has_zones: bool,
     definitions: BTreeMap<String, String>,
 }
 
@@ -126,7 +128,9 @@ impl Session {
             results.extend(result.map(|table| (name.clone(), table)));
         }
         catalog.entries.extend(self.state.temporary.clone());
-        Ok(Objects { catalog, results, following, definitions })
+        let is_zoned = |table: &Table| table.options.keys().any(|key| key.starts_with(managed::ZONED));
+        let has_zones = catalog.entries.values().any(|entry| matches!(entry, Entry::Table(it) if is_zoned(&it.table)));
+        Ok(Objects { catalog, results, following, has_zones, definitions })
     }
 
     /// The objects that listings show: the temporary ones, and those that the caller could query.
@@ -196,7 +200,8 @@ impl Session {
             _ => {}
         }
         if kind == ObjectKind::MaterializedView {
-            return self.materialize(statement, create, prefix, &self.with_streams(statement, objects).await?).await;
+            let objects = self.with_streams(statement, objects).await?;
+            return Box::pin(self.materialize(statement, create, prefix, &objects)).await;
         }
         // `LIKE` copies options, passwords included, into a session that the client carries.
         if let Definition::Table(syntax) = &create.definition
@@ -267,7 +272,7 @@ impl Session {
         }
         match objects.definition(key).filter(|_| !temporary) {
             None => drop(self.state.temporary.remove(key)),
-            Some(definition) if kind == ObjectKind::MaterializedView => self.revert_view(key, definition, None).await?,
+            Some(definition) if kind == ObjectKind::MaterializedView => self.drop_view(key, definition).await?,
             Some(definition) => self.shared.host.replace_object(key, Some(definition), None).await?,
         }
         done

@@ -72,7 +72,7 @@ impl Session {
             Statement::Drop { kind, name, if_exists, temporary } => {
                 self.drop_object(*kind, name, *if_exists, *temporary).await
             }
-            Statement::Grid(GridStatement(grid)) => self.execute_on_grid(grid, parameters).await,
+            Statement::Grid(GridStatement(grid)) => Box::pin(self.execute_on_grid(grid, parameters)).await,
             Statement::Show(show) => self.show(show).await,
             Statement::Describe(name) => self.describe(name).await,
             Statement::Set(None) => Ok(Outcome::text(

@@ -109,6 +109,7 @@ impl Session {
         let table = write_to_map(&mut plan, name, &entry)?;
         if let Some(old) = replaced.as_ref().and_then(|view| view.result.as_ref()) {
             self.check_followers(old, &table, objects)?;
+            self.check_views_fit(name, &entry, Some(&table), objects).await?;
             if savepoint.is_none()
                 && let Some(why) = self.obstacle_to_backfill(&plan, objects)?
             {
@@ -171,6 +172,7 @@ impl Session {
         warnings.extend(self.upgrade_warnings(&plan.nodes[..plan.nodes.len() - 1]));
         let plan = self.probed(plan).await?;
         if let Some(before) = before.filter(|_| savepoint.is_none()) {
+            warnings.extend(self.expiry_warnings(&plan, objects)?);
             self.replace_view(name, statement, &plan, (before, &definition)).await?;
         } else {
             // The definition comes first, so that DROP can clean up after a failure at any later point.
@@ -179,6 +181,10 @@ impl Session {
                 drop(self.revert_view(name, &definition, before).await);
                 return Err(error);
             }
+        }
+        if objects.prefix_of(name)?.is_some() && !host.has_job(&job_of_hashes(name)) {
+            warnings
+                .push(format!("{} was cancelled, so the hashes of rows deleted since then stay", job_of_hashes(name)));
         }
         match self.fill_view(name, &stored).await {
             Ok(more) => warnings.extend(more),
@@ -201,13 +207,24 @@ impl Session {
         self.catch_up(Some(&job_of_hashes(name))).await
     }
 
+    /// A replacement that is under way fails without its map. One that has switched meanwhile is dropped in turn.
+    pub(super) async fn drop_view(&self, name: &str, definition: &str) -> Result<()> {
+        self.drop_standby_maps(name).await?;
+        let Err(error) = self.revert_view(name, definition, None).await else { return Ok(()) };
+        let objects = self.objects().await?;
+        match objects.definition(name).filter(|new| *new != definition && objects.following.contains_key(name)) {
+            Some(new) => self.revert_view(name, new, None).await,
+            None => Err(error),
+        }
+    }
+
     /// Cancels a view's job and puts its earlier definition back. Without one, the view is removed with its map.
     pub(super) async fn revert_view(&self, name: &str, definition: &str, before: Option<&str>) -> Result<()> {
         let host = &self.shared.host;
         host.cancel(&job_of_view(name)).await?;
         if before.is_none() {
             self.drop_hashes(name).await?;
-            self.drop_standby_maps(name).await?;
+
             host.drop_map(name).await?;
         }
         host.replace_object(name, Some(definition), before).await

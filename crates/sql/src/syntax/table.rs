@@ -24,17 +24,23 @@ pub struct TableSyntax {
     pub(crate) partition_keys: Vec<Name>,
     pub(crate) options: Vec<(Name, String)>,
     pub(crate) like: Option<(Name, Vec<(Inherit, Feature)>)>,
-    pub(crate) is_key_unenforced: bool,
+    pub(crate) postgres: Box<PostgresMeaning>,
+}
+
+/// What only a table without a connector takes from its definition.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PostgresMeaning {
+    is_key_unenforced: bool,
     /// The columns whose type's name means a wider type in Postgres.
-    pub(crate) wider: Vec<(usize, SqlType)>,
-    /// The options for the lengths of text columns, which Flink ignores.
-    pub(crate) lengths: Vec<(Name, String)>,
+    wider: Vec<(usize, SqlType)>,
+    /// The options for what a type leaves out: the length of text, and the time zone of a timestamp.
+    details: Vec<(Name, String)>,
 }
 
 impl TableSyntax {
     pub(crate) fn type_as_postgres(&mut self) {
-        self.options.append(&mut self.lengths);
-        for (at, wider) in self.wider.drain(..) {
+        self.options.append(&mut self.postgres.details);
+        for (at, wider) in self.postgres.wider.drain(..) {
             if let ColumnKind::Physical { ty, .. } = &mut self.columns[at].1 {
                 *ty = wider;
             }
@@ -90,7 +96,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
         return Err(cursor.unsupported("CREATE TABLE AS", "use CREATE TABLE and INSERT INTO, or a materialized view"));
     }
     if table.like.is_none() && table.options.iter().all(|(key, _)| key.text != "connector") {
-        let unenforced = table.is_key_unenforced.then_some((managed::KEY_ENFORCED, "false"));
+        let unenforced = table.postgres.is_key_unenforced.then_some((managed::KEY_ENFORCED, "false"));
         let implied = [("connector", "keystead"), (managed::MANAGED, "true")].into_iter().chain(unenforced);
         table.options.extend(implied.map(|(key, value)| (Name::new(key, cursor.here()), value.to_owned())));
         table.type_as_postgres();
@@ -134,16 +140,24 @@ pub(super) fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Resul
         let is_real = cursor.sees("REAL") || cursor.sees("FLOAT4");
         let before = cursor.rest;
         let (ty, nullable) = types::parse(cursor)?;
+        let words = &before[..before.len() - cursor.rest.len()];
         match ty {
+            SqlType::Timestamp(_)
+                if words.iter().any(|word| word.is_any(&["TIMESTAMPTZ", "TIMESTAMP_LTZ", "WITH"])) =>
+            {
+                table.postgres.details.push((option_of(managed::ZONED, &name), "true".to_owned()));
+            }
             SqlType::String => {
-                for word in &before[..before.len() - cursor.rest.len()] {
+                for word in words {
                     if let Token::Number(digits, _) = &word.token {
-                        table.lengths.push((option_of(managed::LENGTH, &name), digits.clone()));
+                        table.postgres.details.push((option_of(managed::LENGTH, &name), digits.clone()));
                     }
                 }
             }
-            SqlType::Float if is_bare && !is_real => table.wider.push((table.columns.len(), SqlType::Double)),
-            SqlType::Decimal(..) if is_bare => table.wider.push((table.columns.len(), SqlType::Decimal(28, 9))),
+            SqlType::Float if is_bare && !is_real => table.postgres.wider.push((table.columns.len(), SqlType::Double)),
+            SqlType::Decimal(..) if is_bare => {
+                table.postgres.wider.push((table.columns.len(), SqlType::Decimal(28, 9)))
+            }
             _ => {}
         }
         if cursor.eat("METADATA") {
@@ -211,7 +225,7 @@ fn primary_key(cursor: &mut Cursor<'_>, table: &mut TableSyntax, column: Option<
         Some(column) => vec![column.clone()],
         None => cursor.list(Cursor::name)?,
     };
-    table.is_key_unenforced = cursor.eat("NOT ENFORCED");
+    table.postgres.is_key_unenforced = cursor.eat("NOT ENFORCED");
     Ok(())
 }
 

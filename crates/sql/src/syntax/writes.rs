@@ -82,6 +82,20 @@ impl Write {
         Write::new(table, None, Verb::Insert { columns, query, conflict: None })
     }
 
+    pub(crate) fn in_statement(statement: &Statement) -> Option<Self> {
+        match statement {
+            Statement::Insert(inserts) if inserts.len() == 1 => Some(Write::of(&inserts[0])),
+            Statement::Grid(GridStatement(grid)) => {
+                if let Grid::Write(write) = &**grid {
+                    Some(write.clone())
+                } else {
+                    None
+                }
+            }
+            _ => None,
+        }
+    }
+
     pub(crate) fn query(&self) -> &Query {
         let (Verb::Insert { query, .. } | Verb::Update(query) | Verb::Delete(query)) = &self.verb;
         query

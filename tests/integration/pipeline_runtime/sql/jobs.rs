@@ -97,7 +97,11 @@ async fn an_insert_is_a_named_job_until_it_is_stopped() {
     let jobs: Vec<serde_json::Value> = rows(&client, "SHOW JOBS").await;
     assert_eq!((jobs.len(), &jobs[0]["job name"], &jobs[0]["status"]), (1, &json!("copy-ticks"), &json!("RUNNING")));
     let shown = client.pipelines().get("copy-ticks").show().await.expect("shown").info.arguments;
-    assert_eq!(shown, json!({ "reads": ["ticks"], "writes": ["latest"], "secret_plan": "******", "corrected": true }));
+    let expected = json!({
+        "reads": ["ticks"], "writes": ["latest"], "secret_plan": "******", "corrected": true,
+        "statement": "INSERT INTO `latest` SELECT n FROM ticks",
+    });
+    assert_eq!(shown, expected);
     assert!(refusal(&client, "STOP JOB 'copy-tick'").await.contains("did you mean 'copy-ticks'"));
     run(&client, "STOP JOB 'copy-ticks'").await;
     assert_eq!(rows::<(i32,)>(&client, "SELECT n FROM ticks LIMIT 3").await.len(), 3);

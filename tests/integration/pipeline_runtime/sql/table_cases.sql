@@ -70,7 +70,8 @@ CREATE TABLE brief (ts TIMESTAMP) WITH ('retention' = '2 ms'); CREATE MATERIALIZ
 CREATE OR REPLACE MATERIALIZED VIEW kept AS SELECT ts FROM brief WHERE ts > NOW() - INTERVAL '1' SECOND
 -- => beyond the table's retention
 
-CREATE OR REPLACE MATERIALIZED VIEW kept AS SELECT COUNT(*) AS n FROM brief WHERE ts > NOW(); SELECT * FROM kept
+CREATE OR REPLACE MATERIALIZED VIEW kept AS SELECT COUNT(*) AS n FROM brief WHERE ts > NOW() - INTERVAL '0.001' SECOND;
+SELECT * FROM kept
 -- => [[0]]
 
 -- A view that has failed is repaired, and a replacement that fails leaves the view and no map.
@@ -82,3 +83,36 @@ CREATE OR REPLACE MATERIALIZED VIEW q AS SELECT id, 10 / (n - 2) AS x FROM d
 
 SELECT x, (SELECT COUNT(*) FROM system.maps WHERE name LIKE 'replacing-%') FROM q
 -- => [[5,0]]
+
+CREATE OR REPLACE MATERIALIZED VIEW kept AS SELECT ts FROM brief WHERE ts > NOW()
+-- => beyond the table's retention
+
+CREATE MATERIALIZED VIEW ratio AS SELECT 100 * COUNT(id) / COUNT(*) AS r, 1.5 / COUNT(*) > 1 AS s FROM empty;
+CREATE MATERIALIZED VIEW share AS SELECT id, 10 / (SELECT COUNT(*) FROM empty) AS t FROM a1;
+INSERT INTO empty VALUES (1); FLUSH; SELECT r, s, t FROM ratio, share
+-- => [[100,true,10]]
+
+CREATE VIEW whole AS SELECT * FROM q; CREATE OR REPLACE MATERIALIZED VIEW q AS SELECT 10 / n AS x, id FROM d
+-- => the view whole would change
+
+CREATE MATERIALIZED VIEW h WITH ('redis.prefix' = 'h:') AS SELECT id FROM d;
+CREATE OR REPLACE MATERIALIZED VIEW h WITH ('redis.prefix' = 'h:') AS SELECT DISTINCT CAST(id AS TEXT) AS id FROM d
+-- => must keep its types
+
+CREATE TABLE texts (d DATE, r REAL, b BYTEA, ts TIMESTAMP, flag BOOL); INSERT INTO texts (d) VALUES ('24-01-02')
+-- => not a valid DATE
+
+INSERT INTO texts (d) VALUES ('2024-01-02 BC')
+-- => not a valid DATE
+
+INSERT INTO texts (r) VALUES ('1e39')
+-- => not a valid FLOAT
+
+INSERT INTO texts (b) VALUES ('a\000b')
+-- => not a valid BYTES
+
+INSERT INTO texts (ts) VALUES ('2024-01-02 12:00:00+01')
+-- => has no time zone
+
+INSERT INTO texts VALUES ('2024-01-02 +01', '-Infinity', '\x00ff', '2024-01-02 12:00:00+00', 'off') RETURNING flag, b = X'00ff'
+-- => [[false,true]]

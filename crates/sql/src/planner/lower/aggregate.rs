@@ -7,7 +7,6 @@ use crate::data::{Column, SqlType, Value};
 use crate::expr::Expr;
 use crate::plan::{Aggregate, Group, Op, Window, WindowGroup, Windowing};
 use crate::syntax::{invalid, refuse};
-use crate::tables::managed;
 use datafusion::logical_expr::expr::NullTreatment;
 use datafusion::logical_expr::{self as df, GroupingSet};
 use keystead_stream::Result;
@@ -115,28 +114,6 @@ impl Graph {
             own.iter().position(|own| own == key).or_else(of_window)
         };
         self.select(&grouped, keys.iter().filter_map(position).chain(own.len()..width))
-    }
-
-    fn follows_grid(&self, node: usize) -> bool {
-        let mut follows = Vec::new();
-        for node in &self.nodes[..=node] {
-            let is_map = matches!(&node.op, Op::Scan(scan) if managed::is_map(&scan.table));
-            follows.push(is_map || node.inputs.iter().any(|input| follows[*input]));
-        }
-        follows[node]
-    }
-
-    /// Adds a row that every aggregate leaves out, so that an empty table has a result, as in a batch query.
-    fn seeded(&mut self, input: &Rel, aggregates: &mut [Aggregate]) -> Rel {
-        let mut operands = Operands::of(input);
-        let is_real = operands.column(Expr::Literal(Value::Bool(true), SqlType::Boolean));
-        aggregates.iter_mut().for_each(|call| call.filter = call.filter.or(Some(is_real)));
-        let rows = self.extend(input, operands).node;
-        let columns =
-            Vec::from_iter(self.columns(rows).iter().map(|column| Column::new(&column.name, column.ty.clone())));
-        let nulls = columns.iter().map(|column| Expr::Literal(Value::Null, column.ty.clone())).collect();
-        let seed = self.values(vec![nulls], columns.clone()).node;
-        self.plain(Op::Union, vec![rows, seed], columns)
     }
 
     /// The input for an aggregation that assigns the windows itself, if it can.

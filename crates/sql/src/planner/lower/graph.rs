@@ -88,7 +88,8 @@ impl Graph {
     }
 
     /// The nodes that the sinks need, with only the columns that they need.
-    pub(in crate::planner) fn finish(self) -> Result<Vec<Node>> {
+    pub(in crate::planner) fn finish(mut self) -> Result<Vec<Node>> {
+        self.guard_divisions();
         let nodes = fuse::fuse(prune::prune(self.nodes));
         properties::check(&nodes)?;
         Ok(nodes)

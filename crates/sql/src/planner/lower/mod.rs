@@ -10,6 +10,7 @@ mod over;
 mod properties;
 mod prune;
 mod rank;
+mod seeds;
 mod time;
 
 pub(super) use aggregate::aggregate_call;

@@ -38,7 +38,6 @@ SELECT k FROM e EXCEPT ALL SELECT k FROM r => EXCEPT ALL is not supported
 SELECT k FROM e FULL JOIN r USING (k) => COALESCE
 SELECT * FROM e TABLESAMPLE (10) => TABLESAMPLE is not supported
 SELECT COUNT(*), RAND() FROM e => could not be retracted
-SELECT * FROM m => FOR SYSTEM_TIME AS OF a processing time
 SELECT * FROM e JOIN r FOR SYSTEM_TIME AS OF e.ts ON e.k = r.k => needs a primary key and an event time
 CREATE VIEW l AS SELECT k, ts, w FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts DESC) AS n FROM r) WHERE n = 1 AND w > 8; SELECT * FROM e JOIN l FOR SYSTEM_TIME AS OF e.ts ON e.k = l.k => filter it in ON
 SELECT * FROM e JOIN r FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = r.k => supports lookups

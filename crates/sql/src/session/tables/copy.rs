@@ -27,7 +27,7 @@ impl Session {
         let mut writer = Writer::new(self, Edit::new(&entry.table, planner.plain_rule(), Vec::new())?).await?;
         writer.plan_defaults(&planner, |at| targets.contains(&at))?;
         let columns = targets.iter().map(|at| entry.table.columns[*at].clone()).collect();
-        Ok(CopyIn { reader: Reader::new(copy.options.clone(), columns), writer, targets })
+        Ok(CopyIn { reader: Reader::new(copy.options.clone(), columns).for_table(&entry.table), writer, targets })
     }
 }
 

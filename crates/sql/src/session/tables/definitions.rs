@@ -66,12 +66,12 @@ impl Session {
         }
         let is_added = |new: &str| !skips || entry.columns.iter().all(|(old, _)| old.name != new);
         added.columns.retain(|(new, _)| is_added(&new.text));
-        added.options.retain(|(key, _)| key.text.strip_prefix(managed::LENGTH).is_none_or(is_added));
+        added.options.retain(|(key, _)| key.text.split_once('.').is_none_or(|(_, column)| is_added(column)));
         let definition = Definition::Table(TableSyntax { like: Some((name.clone(), Vec::new())), ..added });
         let create =
             Create { name: name.clone(), temporary: false, if_not_exists: false, or_replace: true, definition };
         let altered = planner::define(&create, &objects.catalog, &self.shared.functions)?;
-        self.check_views_fit(&name.text, &altered, &objects).await?;
+        self.check_views_fit(&name.text, &altered, None, &objects).await?;
         let stored = Stored::new(altered, None)
             .created_at(objects.stored(&name.text)?.and_then(|old| old.created_ms))
             .encode()?;

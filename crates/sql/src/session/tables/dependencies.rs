@@ -1,11 +1,12 @@
 //! Which views and jobs read an object, and what that means for `DROP`.
 
 use crate::catalog::Entry;
+use crate::data::SqlType;
 use crate::session::objects::Objects;
 use crate::session::views::job_of_view;
 use crate::session::{Error, Outcome, Resource, Result, Role, Session};
 use crate::syntax::{Name, ObjectKind, Query, on_large_stack};
-use crate::tables::{MapFormat, managed};
+use crate::tables::{MapFormat, Table, managed};
 
 /// A stored view, and a name in its query.
 struct Edge {
@@ -80,24 +81,33 @@ impl Session {
         Ok(followers)
     }
 
-    /// Refuses a table's new definition if a view with `*` could then no longer be read.
-    pub(super) async fn check_views_fit(&self, name: &str, entry: &Entry, objects: &Objects) -> Result<()> {
+    /// Refuses an object's new definition if that would change the columns of a plain view. `result` is the map of a
+    /// materialized view.
+    pub(in crate::session) async fn check_views_fit(
+        &self,
+        name: &str,
+        entry: &Entry,
+        result: Option<&Table>,
+        objects: &Objects,
+    ) -> Result<()> {
         let mut changed = objects.clone();
         changed.catalog.entries.insert(name.to_owned(), entry.clone());
-        for Edge { view, .. } in
-            objects.edges()?.into_iter().filter(|edge| edge.reads == name && edge.kind == ObjectKind::View)
-        {
-            let query = Query::parse(&format!("SELECT * FROM `{}`", view.replace('`', "``")))?;
-            if self.can_plan(&query, objects).await && !self.can_plan(&query, &changed).await {
+        changed.results.extend(result.map(|table| (name.to_owned(), table.clone())));
+        for Edge { view, .. } in objects.edges()?.into_iter().filter(|edge| edge.reads == name) {
+            let Some(Entry::View(definition)) = objects.catalog.entries.get(&view) else { continue };
+            let query = Query::parse(&definition.query)?;
+            let before = self.columns_over(&query, objects).await;
+            if before.is_some() && before != self.columns_over(&query, &changed).await {
                 let cause = format!("the view {view} would change with the columns of {name}");
-                return Err(Error::invalid(cause, "name its columns with CREATE OR REPLACE VIEW first"));
+                return Err(Error::invalid(cause, "drop it, or name its columns with CREATE OR REPLACE VIEW first"));
             }
         }
         Ok(())
     }
 
-    async fn can_plan(&self, query: &Query, objects: &Objects) -> bool {
-        self.batch(query, objects).await.is_ok_and(|batch| batch.columns(query, &[]).is_ok())
+    async fn columns_over(&self, query: &Query, objects: &Objects) -> Option<Vec<(String, SqlType)>> {
+        let columns = self.batch(query, objects).await.ok()?.columns(query, &[]).ok()?;
+        Some(columns.into_iter().map(|column| (column.name, column.ty)).collect())
     }
 
     fn check_no_jobs(&self, name: &str, objects: &Objects) -> Result<()> {

@@ -31,6 +31,16 @@ impl Objects {
             let remedy = "select the columns of GROUP BY, or the primary key of its table";
             return Err(Error::invalid("a view with 'redis.prefix' needs a key of scalar columns", remedy));
         }
+        // The hash of an old key could be deleted after that of a new one with the same text was written.
+        let key = |table: &Table| Vec::from_iter(table.primary_key.iter().map(|at| table.columns[*at].ty.clone()));
+        if self.prefix_of(&view.name)?.is_some()
+            && self.results.get(&view.name).is_some_and(|old| key(old) != key(view))
+        {
+            return Err(Error::invalid(
+                "the key of a view with 'redis.prefix' must keep its types",
+                "drop the view first",
+            ));
+        }
         for other in self.results.keys().filter(|other| **other != view.name) {
             if let Some(taken) = self.prefix_of(other)?.filter(|it| it.starts_with(prefix) || prefix.starts_with(it)) {
                 return Err(Error::invalid(

@@ -10,6 +10,7 @@ mod store;
 mod streams;
 mod writer;
 mod writes;
+mod zones;
 
 pub(super) use hashes::job_of_hashes;
 pub use store::{Store, UNIQUE_VIOLATION, WRITE_CONFLICT};

@@ -1,6 +1,7 @@
 //! `CREATE OR REPLACE MATERIALIZED VIEW` over tables of the grid: computes the new view beside the old one.
 
-use super::streams::{calls, expressions};
+use super::store::NO_SUCH_MAP;
+use super::streams::{calls, expressions, followed_tables};
 use crate::data::Column;
 use crate::expr::Expr;
 use crate::plan::{Op, Plan};
@@ -31,7 +32,9 @@ fn ages_out(plan: &Plan, node: usize, micros: i64) -> bool {
             };
             let columns = (plan.nodes[node].columns.len() - deadlines.len()..).map(Expr::Column);
             name == "not"
-                && columns.zip(deadlines).any(|(column, it)| *operands == [column] && it.offset_micros - 1 <= micros)
+                && columns
+                    .zip(deadlines)
+                    .any(|(column, it)| *operands == [column] && (1..=micros).contains(&(it.offset_micros - 1)))
         };
         match &next.op {
             Op::Calc { filter: Some(filter), .. } if filter.clone().conjuncts().iter().any(is_bound) => true,
@@ -55,16 +58,34 @@ impl Session {
             if !managed::is_map(table) {
                 return Ok(Some(format!("{name} is not a table of the grid")));
             }
-            if let (true, retention_ms @ 1..) = (managed::is_append_only(table), managed::retention_ms(table)?) {
-                let created_ms = objects.stored(name)?.and_then(|stored| stored.created_ms).unwrap_or(0);
-                // The other half is for the backfill.
-                let is_young = self.shared.host.now_ms() < created_ms + retention_ms / 2;
-                if !is_young && !ages_out(plan, at, retention_ms.cast_signed().saturating_mul(1_000)) {
-                    return Ok(Some(format!("it needs rows of {name} beyond the table's retention")));
-                }
+            if self.may_have_expired(table, objects)?
+                && !ages_out(plan, at, managed::retention_ms(table)?.cast_signed().saturating_mul(1_000))
+            {
+                return Ok(Some(format!("it needs rows of {name} beyond the table's retention")));
             }
         }
         Ok(None)
+    }
+
+    /// Whether an append-only table may have lost rows, or may lose some during a backfill.
+    fn may_have_expired(&self, table: &Table, objects: &Objects) -> Result<bool> {
+        let (true, retention_ms @ 1..) = (managed::is_append_only(table), managed::retention_ms(table)?) else {
+            return Ok(false);
+        };
+        let created_ms = objects.stored(&table.name)?.and_then(|stored| stored.created_ms).unwrap_or(0);
+        Ok(self.shared.host.now_ms() >= created_ms + retention_ms / 2)
+    }
+
+    /// A retention counts from a row's write, and [`ages_out`] from a time in the row.
+    pub(in crate::session) fn expiry_warnings(&self, plan: &Plan, objects: &Objects) -> Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        for table in followed_tables(plan) {
+            if self.may_have_expired(table, objects)? {
+                warnings
+                    .push(format!("expired rows of {} have left the view, even if they were dated ahead", table.name));
+            }
+        }
+        Ok(warnings)
     }
 
     /// Views and jobs that follow a view keep their plans, so they need its key and columns as they were.
@@ -99,6 +120,11 @@ impl Session {
         self.drop_standby_maps(view).await?;
         let replaced =
             host.replace_view(view, (&job_of_view(view), statement, plan), (&standby, &beside), definitions).await;
+        let is_superseded = |error: &Error| error.code == Some(NO_SUCH_MAP);
+        let superseded = || {
+            Error::invalid(format!("another session has replaced or dropped {view}"), "look at it, and decide again")
+        };
+        let replaced = replaced.map_err(|error| if is_superseded(&error) { superseded() } else { error });
         #[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
         tokio::time::sleep(if replaced.is_ok() { READ_GRACE } else { Duration::ZERO }).await;
         replaced.and(self.drop_maps(&standby).await)

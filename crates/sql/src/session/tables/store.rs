@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 pub const UNIQUE_VIOLATION: u16 = 2010;
 /// The [`Error::code`] of a statement that lost a race for a row, and may be repeated.
 pub const WRITE_CONFLICT: u16 = 2005;
+pub(super) const NO_SUCH_MAP: u16 = 2001;
 
 /// A write takes effect once, also through a failover. After an error, a part of it may have taken effect.
 #[async_trait::async_trait]

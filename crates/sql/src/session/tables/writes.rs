@@ -8,7 +8,7 @@ use crate::planner::{self, Parameter};
 use crate::session::objects::Objects;
 use crate::session::statements::is_streaming;
 use crate::session::{Error, Outcome, Result, Role, Rows, Session};
-use crate::syntax::{Grid, GridStatement, Name, Query, Statement, Verb, Write};
+use crate::syntax::{Name, Query, Statement, Verb, Write};
 use crate::tables::{MapFormat, managed};
 use futures::TryStreamExt;
 use keystead_sql_write::{Edit, assign, check_assignment};
@@ -180,17 +180,7 @@ impl Session {
 
     /// The types of the parameters of a statement that writes a table of the grid, by their index.
     pub(crate) async fn written_types(&self, statement: &Statement) -> Result<BTreeMap<usize, SqlType>> {
-        let write = match statement {
-            Statement::Insert(inserts) if inserts.len() == 1 => Some(Write::of(&inserts[0])),
-            Statement::Grid(GridStatement(grid)) => {
-                if let Grid::Write(write) = &**grid {
-                    Some(write.clone())
-                } else {
-                    None
-                }
-            }
-            _ => None,
-        };
+        let write = Write::in_statement(statement);
         let Some(write) = write.filter(|write| write.parameters() > 0) else { return Ok(BTreeMap::new()) };
         let objects = self.objects().await?;
         if objects.grid_table(&write.table).is_err() {

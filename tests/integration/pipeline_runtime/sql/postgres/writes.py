@@ -1,7 +1,7 @@
 """Writes tables of the grid through psycopg, and reads a view's hashes through redis-py. The arguments are their URLs."""
 
 import sys
-from datetime import date, datetime
+from datetime import date, datetime, timezone
 from decimal import Decimal
 
 import psycopg
@@ -51,4 +51,16 @@ db.execute("FLUSH v")
 assert [cache.hgetall("t:1"), cache.exists("t:2")] == [{"id": "1", "d": "-1.50"}, 0]
 assert [cache.hset("t:3", "more", "x"), cache.hget("t:3", "s"), cache.hlen("t:3")] == [1, VALUES[0], 4]
 db.execute("DROP MATERIALIZED VIEW v")
-assert cache.keys() == ["t:other"]
+assert cache.keys("t:*") == ["t:other"]
+
+db.execute("CREATE TABLE times (plain TIMESTAMP, zoned TIMESTAMP WITH TIME ZONE)")
+db.execute("INSERT INTO times VALUES ('2025-01-01 10:00:00', '2025-01-01 12:00:00+02')")
+db.execute("CREATE MATERIALIZED VIEW seen AS SELECT * FROM times")
+ten = datetime(2025, 1, 1, 10)
+for query in ["SELECT * FROM times", "SELECT MIN(plain), MAX(s.zoned) AS latest FROM seen s"]:
+    assert db.execute(query).fetchall() == [(ten, ten.replace(tzinfo=timezone.utc))], query
+for statement in [b"INSERT INTO times VALUES ($1, $2)", b"SELECT 1 FROM times WHERE plain = $1 AND zoned > $2"]:
+    db.pgconn.prepare(b"", statement)
+    described = db.pgconn.describe_prepared(b"")
+    assert [described.param_type(at) for at in (0, 1)] == [1114, 1184], statement
+assert "no time zone" in str(failure(copy, [(9, None, None, "2025-01-01 12:00:00+02", None, None, None)]))

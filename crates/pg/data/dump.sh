@@ -24,7 +24,6 @@ dump pg_type "SELECT oid, typname, typlen, typcategory, typelem, typarray, typal
     typtypmod, typoutput::oid, typsend::oid, typmodin::oid, typmodout::oid, typanalyze::oid, typsubscript::oid
   FROM ($types) t ORDER BY 1"
 dump pg_proc "SELECT oid, proname, pronamespace, proowner, prokind, pronargs, proargtypes, prorettype FROM pg_proc
-  WHERE oid IN (SELECT unnest(ARRAY[typinput, typreceive, typoutput, typsend, typmodin, typmodout, typanalyze,
-    typsubscript]) FROM ($types) t) ORDER BY 1"
+  WHERE oid < 10000 ORDER BY 1"
 dump keywords "SELECT catcode, barelabel, catdesc, baredesc, string_agg(word, ' ' ORDER BY word) AS words
   FROM pg_get_keywords() GROUP BY 1, 2, 3, 4 ORDER BY 1, 2"

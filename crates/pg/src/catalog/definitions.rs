@@ -40,7 +40,8 @@ fn read(line: &'static str) -> Option<Definition> {
         let (name, ty) = column.trim_end_matches('!').split_once(':')?;
         Some(Attribute {
             name: name.to_owned(),
-            ty: Type::named(ty)?,
+            // As in 0.1.1. It can still be compared with Postgres' 'YES' and 'NO'.
+            ty: if name == "is_deterministic" { Type::BOOL } else { Type::named(ty)? },
             modifier: -1,
             is_required: column.ends_with('!'),
             ..Attribute::default()

@@ -14,7 +14,7 @@ use crate::Type;
 use crate::functions::patterns::Patterns;
 use crate::query::rows::Rows;
 use crate::settings::Settings;
-use keystead_sql_exec::data::Column;
+use keystead_sql_exec::data::{Column, Row};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -113,12 +113,16 @@ pub(crate) struct Class {
     pub(crate) is_writable: bool,
 }
 
+/// Some columns of a table, and their rows, by the table's name.
+type Supplied = BTreeMap<&'static str, Arc<(Vec<Column>, Vec<Row>)>>;
+
 /// The objects that a user sees at one moment.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     classes: Arc<BTreeMap<i64, Class>>,
     connection: Connection,
     settings: Settings,
+    supplied: Supplied,
 }
 
 /// A snapshot as one query reads it. Its tables are filled when they are first read.
@@ -128,6 +132,7 @@ pub struct Catalog {
     /// The connection's settings, which `set_config` changes.
     pub settings: RefCell<Settings>,
     pub(crate) patterns: Patterns,
+    supplied: Supplied,
     filled: RefCell<BTreeMap<i64, Rc<Rows>>>,
 }
 
@@ -144,13 +149,19 @@ impl Snapshot {
             }
             classes.insert(table.oid, table);
         }
-        Snapshot { classes: Arc::new(classes), connection, settings }
+        Snapshot { classes: Arc::new(classes), connection, settings, supplied: Supplied::new() }
+    }
+
+    /// Gives rows to a table that would be empty. Its other columns are `NULL`.
+    pub fn supply(&mut self, table: &'static str, columns: Vec<Column>, rows: Vec<Row>) {
+        self.supplied.insert(table, Arc::new((columns, rows)));
     }
 
     /// Opens it for a query.
     pub fn open(&self) -> Rc<Catalog> {
-        let (Snapshot { classes, connection, settings }, (patterns, filled)) = (self.clone(), Default::default());
-        Rc::new(Catalog { classes, connection, settings: settings.into(), patterns, filled })
+        let (Snapshot { classes, connection, settings, supplied }, (patterns, filled)) =
+            (self.clone(), Default::default());
+        Rc::new(Catalog { classes, connection, settings: settings.into(), patterns, supplied, filled })
     }
 }
 

@@ -130,7 +130,13 @@ impl Catalog {
             "pg_settings" => table.filled(settings::defaults().map(|(name, default)| {
                 row! { name: name, setting: self.settings.borrow().get(name).ok(), boot_val: default }
             })),
-            _ => Ok(Rc::default()),
+            name => {
+                let Some((columns, rows)) = self.supplied.get(name).map(|given| &**given) else {
+                    return Ok(Rc::default());
+                };
+                let names = || columns.iter().map(|column| column.name.as_str());
+                table.filled(rows.iter().map(|row| names().zip(row.iter().cloned()).collect()))
+            }
         }
     }
 }

@@ -82,9 +82,12 @@ impl Binder {
         }
         let (schema, name) = catalog::qualified(path);
         let Some(table) = catalog::definition(schema.unwrap_or("pg_catalog"), name) else {
-            return Err(match self.catalog.class_named(path) {
-                Some(_) => Error::unsupported("a query of both pg_catalog and the grid's tables"),
-                None => Error::missing("42P01", "relation", &path.join(".")),
+            let class =
+                self.catalog.class_named(path).ok_or_else(|| Error::missing("42P01", "relation", &path.join(".")))?;
+            // A query with `LIMIT 0` needs only the columns.
+            return Ok(Relation {
+                columns: class.columns.iter().map(|column| (column.name.clone(), column.ty)).collect(),
+                run: Rc::new(|| Err(Error::unsupported("a query of both pg_catalog and the grid's tables"))),
             });
         };
         if name == catalog::DF_SETTINGS {

@@ -127,8 +127,11 @@ impl Join {
     /// Calls `visit` with each combination of rows in the slots, until it returns false. Returns whether it never did.
     pub(super) fn each(&self, visit: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
         for rows in &self.fixed {
-            if rows()?.is_empty() {
-                return Ok(true);
+            match rows() {
+                Ok(rows) if rows.is_empty() => return Ok(true),
+                // `WHERE false` needs only the columns of a table that cannot be read.
+                Err(Error::State("0A000", _)) if !self.tests.is_empty() => break,
+                rows => drop(rows?),
             }
         }
         descend(&self.tests, &self.steps, visit)

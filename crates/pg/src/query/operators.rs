@@ -48,8 +48,7 @@ fn matching(catalog: Rc<Catalog>, operator: &str) -> Kernel {
         if values.iter().any(Value::is_null) {
             return Ok(Value::Null);
         }
-        let like =
-            is_like.then(|| patterns::of_like(text(&values[1]), values.get(2).map_or("\\", text))).transpose()?;
+        let like = is_like.then(|| patterns::of_like(text(&values[1]), values.get(2).map_or("\\", text)));
         let pattern = catalog.patterns.get(like.as_deref().unwrap_or(text(&values[1])), ignores_case)?;
         Ok(Value::Bool(pattern.is_match(text(&values[0]))? != is_negated))
     })

@@ -76,9 +76,27 @@ impl Binder {
             Body::Values(rows) => binder.scoped(|binder| binder.values(rows)),
             Body::Set { operator, is_all, left, right } => {
                 let sides = [binder.body(left)?, binder.body(right)?];
-                binder.set_operation(*operator, *is_all, sides)
+                let relation = binder.set_operation(*operator, *is_all, sides)?;
+                [left, right].into_iter().try_for_each(|side| binder.check_constants(side, &relation.columns))?;
+                Ok(relation)
             }
         })
+    }
+
+    /// Refuses `1 UNION 'a'` before it runs, so that DataFusion can take it.
+    fn check_constants(&self, side: &Body, columns: &[(String, Type)]) -> Result<()> {
+        match side {
+            Body::Nested(query) => self.check_constants(&query.body, columns),
+            Body::Select(select) if select.items.len() == columns.len() => {
+                select.items.iter().zip(columns).try_for_each(|((item, _), (_, ty))| match item {
+                    Expr::Constant(value, Type::UNKNOWN) => {
+                        convert(&self.catalog, value.clone(), Type::UNKNOWN, *ty).map(drop)
+                    }
+                    _ => Ok(()),
+                })
+            }
+            _ => Ok(()),
+        }
     }
 
     fn values(&mut self, written: &[Vec<Expr>]) -> Result<Relation> {

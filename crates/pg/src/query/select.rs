@@ -104,6 +104,9 @@ impl Binder {
         let selection = Selection { join: inputs.order()?, group: is_grouped.then_some(group), having, calls, values };
         let run = move || {
             let ((skip, take), mut seen) = (page.counts()?, std::collections::BTreeSet::new());
+            if take == 0 {
+                return Ok(Rc::default());
+            }
             let needs_all = !directions.is_empty() || distinct.is_some();
             let mut rows = selection.rows(if needs_all { usize::MAX } else { skip.saturating_add(take) })?;
             rows.sort(width, &directions);

@@ -146,10 +146,8 @@ impl Parser<'_> {
                 operands.extend(self.after(":", Self::expr)?);
                 self.expect("]").map(|()| Expr::call("[]", operands))
             }
-            _ => match self.path()?.pop().unwrap_or_default().as_str() {
-                "C" | "POSIX" | "default" => Ok(expr),
-                other => Err(Error::missing("42704", "collation", other)),
-            },
+            // Every collation compares bytes.
+            _ => self.path().map(|_| expr),
         }
     }
 

@@ -74,6 +74,7 @@ impl Query {
         arguments: &Arguments,
         settings: &mut Settings,
     ) -> Result<Running> {
+        let snapshot = &Box::pin(planned::with_routines(self, shared, snapshot.clone())).await?;
         // The interpreter does not yield, so the thread's other statements move to another.
         let interpreted = tokio::task::block_in_place(|| {
             let catalog = snapshot.open();

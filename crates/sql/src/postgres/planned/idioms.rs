@@ -20,7 +20,7 @@ const REFERENCES: [&str; 5] = ["regclass", "regtype", "regnamespace", "regrole",
 /// What an adapted query needs of the interpreter.
 #[derive(Default)]
 pub(super) struct Needs {
-    /// The functions that stand for casts, with names such as `::regclass::oid`.
+    /// The functions that stand for casts, with names such as `::regclass::oid`. After a `?`, the object may be missing.
     pub(super) casts: BTreeSet<String>,
     pub(super) keywords: bool,
 }
@@ -128,11 +128,7 @@ impl Needs {
     }
 
     fn equated(&mut self, operand: &mut Expr) {
-        // A collation changes only the order.
-        if let Expr::Collate { expr, .. } = operand {
-            *operand = take(expr);
-        }
-        self.reference(operand, "oid");
+        self.reference(operand, "oid?");
     }
 
     fn function(&mut self, function: &mut ast::Function) {
@@ -199,11 +195,7 @@ impl VisitorMut for Needs {
             Expr::Identifier(name) if name.to_string().eq_ignore_ascii_case("current_schema") => {
                 *expr = call("current_schema", [])
             }
-            Expr::Collate { expr: inner, collation }
-                if ["default", "C", "POSIX"].contains(&collation.to_string().trim_matches('"')) =>
-            {
-                *expr = take(inner)
-            }
+            Expr::Collate { expr: inner, .. } => *expr = take(inner),
             _ => {}
         }
         if let Expr::AnyOp { left, compare_op, right, .. } = expr

@@ -154,6 +154,26 @@ fn table(name: &str, catalog: &Rc<Catalog>) -> Result<(Vec<Column>, Vec<Row>)> {
     Ok((columns(&plan), rows(&plan)?))
 }
 
+/// Lists DataFusion's functions in `information_schema`, if the query may read them.
+pub(super) async fn with_routines(query: &Query, shared: &Shared, mut snapshot: Snapshot) -> Result<Snapshot> {
+    for name in ["routines", "parameters"] {
+        if !query.outline.tables.contains(&("information_schema", name)) {
+            continue;
+        }
+        let config =
+            SessionConfig::new().with_default_catalog_and_schema(DATABASE, "public").with_information_schema(true);
+        let context = SessionContext::new_with_state(batch::state_builder(shared, config)?.build());
+        let table = context.table_provider(TableReference::partial("information_schema", name)).await?;
+        let scan = table.scan(&context.state(), None, &[], None).await?;
+        let mut rows = Vec::new();
+        for batch in datafusion::physical_plan::collect(scan, context.task_ctx()).await? {
+            rows.extend(arrow::to_rows(&batch)?);
+        }
+        snapshot.supply(name, arrow::columns(&table.schema())?, rows);
+    }
+    Ok(snapshot)
+}
+
 /// DataFusion's settings, with the schemas as a client finds them.
 fn settings(context: &SessionContext) -> (Vec<Column>, Vec<Row>) {
     let config =
@@ -201,6 +221,8 @@ impl Interpreted {
         };
         let marks = Vec::from_iter((1..=types.len()).map(|number| format!("${number}"))).join(", ");
         let text = match self.name.as_str() {
+            // Outside of a select list, a missing object is `NULL`.
+            cast if cast.ends_with('?') => format!("SELECT * FROM (VALUES ($1{})) t", cast.trim_end_matches('?')),
             cast if cast.starts_with("::") => format!("SELECT $1{cast}"),
             // DataFusion's `generate_series` takes no smaller type.
             name @ ("array_lower" | "array_upper") => format!("SELECT {name}({marks})::int8"),

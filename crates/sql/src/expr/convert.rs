@@ -6,7 +6,7 @@ use crate::data::{SqlType, Value};
 use crate::functions::{Functions, udf};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr as DfExpr, Like, Operator};
+use datafusion::logical_expr::{Expr as DfExpr, Like, Operator, lit};
 use keystead_stream::{Error, ErrorKind, Result};
 
 /// Converts an expression over the columns of `schema`. What a pipeline cannot evaluate is refused.
@@ -44,6 +44,15 @@ fn differs_in_batch(expr: &DfExpr) -> bool {
     }
 }
 
+/// The array in the test for a `NULL` element that DataFusion plans for `ALL`.
+fn searched_for_null(expr: &DfExpr) -> Option<&DfExpr> {
+    let (DfExpr::IsNull(position) | DfExpr::IsNotNull(position)) = expr else { return None };
+    let DfExpr::ScalarFunction(call) = &**position else { return None };
+    let [array, wanted, start] = &call.args[..] else { return None };
+    let wanted = if let DfExpr::Cast(cast) = wanted { &*cast.expr } else { wanted };
+    (call.name() == "array_position" && wanted.as_literal()?.is_null() && *start == lit(1_i64)).then_some(array)
+}
+
 fn has_other_zone(ty: &DataType) -> bool {
     matches!(ty, DataType::Timestamp(_, Some(zone)) if !matches!(&**zone, "UTC" | "Etc/UTC" | "GMT" | "+00:00" | "+00"))
 }
@@ -70,6 +79,11 @@ impl Converter<'_> {
     }
 
     fn convert(&self, expr: &DfExpr) -> Result<Expr> {
+        if let Some(array) = searched_for_null(expr).filter(|_| !self.functions.has_fixed_clock()) {
+            let null = Expr::Literal(Value::Null, SqlType::Null);
+            let has_null = self.call("array_contains", vec![self.convert(array)?, null])?;
+            return self.negate(matches!(expr, DfExpr::IsNull(_)), has_null);
+        }
         match expr {
             _ if self.functions.has_fixed_clock() && differs_in_batch(expr) => {
                 Err(unsupported(&format!("the expression {expr}")))

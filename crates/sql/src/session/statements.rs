@@ -63,7 +63,7 @@ impl Session {
                     ..Outcome::with_rows("SELECT", rows)
                 })
             }
-            Statement::Insert(_) => self.insert(statement, parameters).await,
+            Statement::Insert(_) => Box::pin(self.insert(statement, parameters)).await,
             Statement::Explain(explained) => {
                 let lines = self.explain(explained, parameters).await?;
                 Ok(Outcome::text("EXPLAIN", ["plan"], lines.into_iter().map(|line| [line])))

@@ -116,3 +116,12 @@ INSERT INTO texts (ts) VALUES ('2024-01-02 12:00:00+01')
 
 INSERT INTO texts VALUES ('2024-01-02 +01', '-Infinity', '\x00ff', '2024-01-02 12:00:00+00', 'off') RETURNING flag, b = X'00ff'
 -- => [[false,true]]
+
+CREATE TABLE lists (x INT PRIMARY KEY, l INT[]);
+INSERT INTO lists VALUES (1, '{0,NULL}'), (2, '{2,NULL}'), (3, '{3}'), (4, '{}'), (5, NULL);
+CREATE MATERIALIZED VIEW compared AS SELECT x, x > ANY(l) AS above, x <> ANY(l) AS other FROM lists;
+SELECT above, other FROM compared ORDER BY x
+-- => [[true,true],[null,null],[false,false],[false,false],[null,null]]
+
+CREATE MATERIALIZED VIEW placed AS SELECT x, list_position(l, 0, 1) AS place FROM lists
+-- => ARRAY_POSITION cannot be applied

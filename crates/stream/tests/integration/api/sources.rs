@@ -149,3 +149,16 @@ fn checkpoints_have_golden_bytes_and_settings_reach_the_graph() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_change_of_a_map_has_its_key_and_both_values() -> Result<()> {
+    let mut h = Harness::new(|p| {
+        p.changes("in", "stock")
+            .map(|change: MapChange<u64, i64>| (change.key, change.old, change.new))
+            .sink("out", Capture);
+    })?;
+    let changes = [(7, None, Some(1)), (7, Some(1), Some(2)), (7, Some(2), None)];
+    changes.into_iter().try_for_each(|(key, old, new)| h.change("in", key, old, new))?;
+    assert_eq!(h.take::<(u64, Option<i64>, Option<i64>)>("out")?, changes);
+    Ok(())
+}

@@ -1,6 +1,7 @@
-"""Writes tables of the grid through psycopg, and reads a view's hashes through redis-py. The arguments are their URLs."""
+"""Writes tables through psycopg, and reads a view's hashes through redis-py. The arguments are their URLs."""
 
 import sys
+from collections.abc import Callable, Iterable
 from datetime import date, datetime, timezone
 from decimal import Decimal
 
@@ -10,10 +11,11 @@ import redis
 db = psycopg.connect(sys.argv[1], autocommit=True)
 cache = redis.Redis.from_url(sys.argv[2], decode_responses=True)
 TYPES = ["int4", "text", "numeric", "timestamp", "date", "bytea", "int4[]"]
-VALUES = ("tab\t\\ 'ü'\n" * 300, Decimal("-1.50"), datetime(2025, 3, 3, 8, 0, 0, 250), date(1990, 1, 2), b"\0\xff", [1, None])
+SEEN = datetime(2025, 3, 3, 8, 0, 0, 250)
+VALUES = ("tab\t\\ 'ü'\n" * 300, Decimal("-1.50"), SEEN, date(1990, 1, 2), b"\0\xff", [1, None])
 
 
-def copy(rows, options=""):
+def copy(rows: Iterable, options: str = "") -> int:
     cursor = db.cursor()
     with cursor.copy(f"COPY t FROM STDIN {options}") as data:
         if options:
@@ -23,7 +25,7 @@ def copy(rows, options=""):
     return cursor.rowcount
 
 
-def failure(work, *arguments):
+def failure(work: Callable, *arguments: object) -> Exception:
     try:
         work(*arguments)
     except (psycopg.Error, ZeroDivisionError) as error:

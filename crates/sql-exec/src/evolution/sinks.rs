@@ -176,10 +176,15 @@ impl Comparison<'_> {
             Writing::Multiset if refill.gap.is_none() => None,
             _ => Some("would write them a second time".to_owned()),
         };
-        let rewrites = !(only_appends && has_state) && (has_state || is_view || change.is_some());
+        let outdated = self.outdated_column(old, new);
+        let corrects = outdated.is_some() && !only_appends && refill.gap.is_none();
+        let rewrites = !(only_appends && has_state) && (has_state || is_view || corrects || change.is_some());
         self.report.rewrites_view = is_view && rewrites && refill.gap.is_none();
         if is_view && !self.report.rewrites_view {
-            change = change.or_else(|| self.misread_column(old, new));
+            change = change.or(outdated.map(|name| format!("gives them another value of {name}")));
+        } else if let Some(name) = outdated.filter(|_| refill.gap.is_some() && change.is_none()) {
+            self.report
+                .add(Fate::Changed, format!("the earlier rows of {} keep their old value of {name}", new.table.name));
         }
         self.replays.extend(refill.edges.into_iter().filter(|_| rewrites));
         let Some(change) = change else {
@@ -222,13 +227,13 @@ impl Comparison<'_> {
         is_ordered && !had_hidden_rows
     }
 
-    /// A view's entries that are not written again are read by the names of their fields. An added one is `NULL`.
-    fn misread_column(&self, old: &Insert<'_>, new: &Insert<'_>) -> Option<String> {
+    /// A column that is wrong in the rows which are not written again. An added one is `NULL` there.
+    fn outdated_column(&self, old: &Insert<'_>, new: &Insert<'_>) -> Option<String> {
         let before = old.by_name();
         let is_misread = |(name, now): &(&str, Id)| match before.get(name) {
             Some(was) => was != now,
             None => !self.added_calls.contains(now) && self.terms.derive(*now, &old.columns).is_some(),
         };
-        new.by_name().into_iter().find(is_misread).map(|(name, _)| format!("gives them another value of {name}"))
+        new.by_name().into_iter().find(is_misread).map(|(name, _)| name.to_owned())
     }
 }

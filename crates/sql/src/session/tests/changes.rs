@@ -2,7 +2,7 @@
 
 use super::{Job, plan};
 use crate::functions::Functions;
-use keystead_sql_exec::evolution::{self, Options, Output};
+use keystead_sql_exec::evolution::{self, Fate, Options, Output};
 use keystead_stream::engine::savepoint::Channel;
 
 /// The savepoint is taken after the rows whose `id` is below this.
@@ -75,6 +75,10 @@ fn assert_result(job: &mut Job, reference: &str) {
 fn a_changed_insert_ends_as_its_reference_does() {
     for template in [
         "o k {kab|kba}: SELECT k, {SUM(a), SUM(b)|SUM(b), SUM(a)} FROM e GROUP BY k",
+        // Most of these keys get no further row, so the table must be written again.
+        "o k kab: SELECT id / 4, {SUM(a), SUM(b)|SUM(b), SUM(a)} FROM e GROUP BY id / 4",
+        "o k {ka|kb}: SELECT id / 4, SUM(a) FROM e GROUP BY id / 4",
+        "o k ka: SELECT id / 4, {SUM(a)|2 * SUM(a)} FROM e GROUP BY id / 4",
         "o k ka: SELECT k, SUM(a) FROM e {WHERE a > 3 AND b < 6|AS x WHERE x.b < 6 AND x.a > 3} GROUP BY k",
         "o k {k|ka}: SELECT k {|, SUM(a)|, SUM(a) FILTER (WHERE id >= 30)} FROM e GROUP BY k",
         // Retractions find the sets that have moved.
@@ -148,6 +152,17 @@ fn inserts_are_added_removed_and_separated() {
     let mut job = changed(&[kept], &[added, kept]).unwrap();
     assert_result(&mut job, kept);
     assert_result(&mut job, added);
+}
+
+#[test]
+fn rows_that_keep_a_columns_old_meaning_are_reported() {
+    let template = "o i iab: SELECT e.id, {u.a, u.b|u.b, u.a} FROM e LEFT JOIN u ON e.k = u.k";
+    let mut job = Job::start(&inserts(&[&variant(template, 0)]));
+    let (saved, _) = job.read(CUT).harness.savepoint().unwrap();
+    let new = plan(&inserts(&[&variant(template, 1)]), None);
+    let (report, _) = evolution::compare((&saved, &job.plan), &new, Options::default(), &Functions::default()).unwrap();
+    assert_eq!(report.check(false), Ok(()));
+    assert!(report.states.contains(&(Fate::Changed, "the earlier rows of o keep their old value of a".to_owned())));
 }
 
 #[test]

@@ -73,7 +73,7 @@ pub(super) fn report(report: &PipelineReport, json: bool, out: Out<'_>) -> Resul
     }
     let info = &report.info;
     let mut lines = vec![format!("{} ({}): {}, launched {} ago", info.name, info.kind, info.state.name(), age(info))];
-    lines.push(format!("Arguments: {}", info.arguments));
+    lines.extend(argument_lines(&info.kind, &info.arguments));
     lines.extend(info.restored_from.iter().map(|url| format!("Restored from: {url}")));
     lines.extend(info.checkpoints.iter().map(|it| format!("Checkpoints: {}", super::savepoint::schedule_text(it))));
     lines.extend(info.error.iter().map(|error| format!("Error: {error}")));
@@ -94,6 +94,18 @@ pub(super) fn report(report: &PipelineReport, json: bool, out: Out<'_>) -> Resul
     lines.push("Plan:".to_owned());
     lines.extend(info.plan.lines().map(|line| format!("  {line}")));
     lines.iter().try_for_each(|line| print_line(out, line))
+}
+
+/// The arguments as JSON, except a SQL job's statement, which follows with its own line breaks.
+fn argument_lines(kind: &str, arguments: &Value) -> Vec<String> {
+    let Some(statement) = arguments["statement"].as_str().filter(|_| kind == "sql") else {
+        return vec![format!("Arguments: {arguments}")];
+    };
+    let mut others = arguments.as_object().cloned().unwrap_or_default();
+    others.remove("statement");
+    let mut lines = vec![format!("Arguments: {}", Value::Object(others)), "SQL:".to_owned()];
+    lines.extend(statement.lines().map(|line| format!("  {}", line.replace('\t', "    "))));
+    lines
 }
 
 fn stage_row(stage: &StageReport) -> Vec<String> {
@@ -144,5 +156,19 @@ pub(super) fn duration(millis: u64) -> String {
         120_000..7_200_000 => format!("{} min", millis / 60_000),
         7_200_000..172_800_000 => format!("{} h", millis / 3_600_000),
         _ => format!("{} d", millis / 86_400_000),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_statement_of_a_sql_job_gets_its_own_lines() {
+        let arguments = json!({ "reads": ["a"], "statement": "INSERT INTO b\r\n\tSELECT \"n\" FROM a" });
+        let expected = [r#"Arguments: {"reads":["a"]}"#, "SQL:", "  INSERT INTO b", "      SELECT \"n\" FROM a"];
+        assert_eq!(argument_lines("sql", &arguments), expected);
+        assert_eq!(argument_lines("tally", &arguments), [format!("Arguments: {arguments}")]);
+        assert_eq!(argument_lines("sql", &Value::Null), ["Arguments: null"]);
     }
 }

@@ -22,7 +22,7 @@ interface Finding { severity: string; kind: string; what: string; evidence: stri
 interface Doctor { findings: Finding[] }
 interface Figures {
   incarnation: string; uptime_ms: number; commands: number; pipeline_events: number; commit_latency: number[];
-  memory_used: number; memory_limit: number;
+  memory_used: number; memory_limit: number; memory_resident?: number;
 }
 interface PeerStats {
   name: string; id: string; up: boolean; error: string | null; http: string | null; figures: Figures | null;

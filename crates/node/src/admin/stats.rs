@@ -33,6 +33,16 @@ pub(crate) struct Figures {
     replicas: u32,
     memory_used: u64,
     memory_limit: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_resident: Option<u64>,
+}
+
+/// The bytes of RAM that this process occupies, if the OS reports them.
+fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
+    Some(kib * 1024)
 }
 
 /// The answer to [`kind::STATS`].
@@ -95,6 +105,7 @@ impl Stats {
             replicas: groups.len() as u32,
             memory_used: memory.used(),
             memory_limit: memory.limit().unwrap_or(0),
+            memory_resident: resident_bytes(),
         };
         Report { http: self.urls().get(&self.directory.me()).cloned(), figures }
     }
@@ -153,5 +164,11 @@ mod tests {
         assert_eq!(&wire::encode(&report).expect("encodes")[..], golden);
         assert_eq!(wire::decode::<Report>(golden).expect("decodes"), report);
         assert_eq!(wire::decode::<Report>(b"\x01\x81\xa6colour\x05").expect("decodes"), Report::default());
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn resident_memory_is_in_bytes() {
+        assert!(resident_bytes().is_some_and(|bytes| bytes > 1 << 20));
     }
 }

@@ -199,7 +199,8 @@ function memberTable(members, peers, down) {
     const perSecond = history.at(-1)?.commandsByPeer.get(id);
     return perSecond === undefined ? "–" : rate(perSecond);
   });
-  const memory = figure(({ memory_used: used, memory_limit: limit }) => {
+  const memory = figure(({ memory_resident: resident }) => (resident === undefined ? "–" : bytes(resident)));
+  const data = figure(({ memory_used: used, memory_limit: limit }) => {
     return limit ? `${bytes(used)} of ${bytes(limit)}` : bytes(used);
   });
   return table("Members", members, ({ id }) => id, [
@@ -210,6 +211,7 @@ function memberTable(members, peers, down) {
     { title: "Replicas", class: "number", cell: ({ replicas }) => count(replicas) },
     { title: "Commands", class: "number", cell: commands },
     { title: "Memory", class: "number", cell: memory },
+    { title: "Data in memory", class: "number", cell: data },
     { title: "Uptime", class: "number", cell: figure(({ uptime_ms }) => duration(uptime_ms - (uptime_ms % 1000))) },
   ]);
 }

@@ -3,8 +3,9 @@
 import { send, server } from "./lib/api.js";
 import { h, mount, redraw } from "./lib/dom.js";
 import { clock, printable, sentence } from "./lib/format.js";
+import { sampleInBackground } from "./lib/history.js";
 import { stalest } from "./lib/poll.js";
-import { otherConsoles } from "./lib/rates.js";
+import { otherConsoles, record } from "./lib/rates.js";
 import { may, session } from "./lib/session.js";
 import { map, maps } from "./pages/maps.js";
 import { overview } from "./pages/overview.js";
@@ -158,3 +159,6 @@ addEventListener("hashchange", () => {
 });
 document.addEventListener("selectionchange", redraw);
 prefersDark.addEventListener("change", redraw);
+// The overview asks for these figures itself.
+const needsStats = () => address()[0] !== "" && Boolean(session.value?.grants.length);
+void sampleInBackground(new AbortController().signal, "/stats", record, needsStats);

@@ -48,10 +48,12 @@ pub const ASSETS: &[Asset] = &[
     asset!("lib/api.js", SCRIPT),
     asset!("lib/dom.js", SCRIPT),
     asset!("lib/format.js", SCRIPT),
+    asset!("lib/history.js", SCRIPT),
     asset!("lib/poll.js", SCRIPT),
     asset!("lib/rates.js", SCRIPT),
     asset!("lib/result.js", SCRIPT),
     asset!("lib/session.js", SCRIPT),
+    asset!("lib/trends.js", SCRIPT),
     asset!("pages/examples.js", SCRIPT),
     asset!("pages/maps.js", SCRIPT),
     asset!("pages/overview.js", SCRIPT),
@@ -66,6 +68,7 @@ pub const ASSETS: &[Asset] = &[
     asset!("views/graph.js", SCRIPT),
     asset!("views/parts.js", SCRIPT),
     asset!("views/ring.js", SCRIPT),
+    asset!("views/trends.js", SCRIPT),
 ];
 
 #[cfg(test)]

@@ -17,6 +17,11 @@ export class ApiError extends Error {
     this.failure = failure;
   }
 
+  /** Whether its reason may pass. */
+  get isUnavailable() {
+    return this.status === 0 || this.status === 429 || this.status > 500;
+  }
+
   /**
    * @param {unknown} error Anything that a request has thrown.
    * @param {string} remedy

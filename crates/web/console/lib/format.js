@@ -52,11 +52,26 @@ export function bytes(size) {
 }
 
 /** @param {number} ms */
-export function duration(ms) {
+export function timeUnit(ms) {
   /** @type {[number, string][]} */
   const units = [[86_400_000, "d"], [3_600_000, "h"], [60_000, "min"], [1000, "s"]];
-  const [size, unit] = units.find(([size]) => ms >= size) ?? [1, "ms"];
-  return `${SHORT.format(size > 1000 ? Math.floor(ms / size) : ms / size)} ${unit}`;
+  const [size, name] = units.find(([size]) => ms >= size) ?? [1, "ms"];
+  return { size, name };
+}
+
+/** @param {number} ms */
+export function fineDuration(ms) {
+  const { size, name } = timeUnit(ms);
+  return `${SHORT.format(ms / size)} ${name}`;
+}
+
+/**
+ * From a minute on, in whole units.
+ * @param {number} ms
+ */
+export function duration(ms) {
+  const { size } = timeUnit(ms);
+  return fineDuration(size > 1000 ? ms - (ms % size) : ms);
 }
 
 /** @param {number} ms Since the Unix epoch. */

@@ -78,8 +78,7 @@ export class Poll {
 
   /** Whether the last request failed for a reason that may pass. */
   get isUnavailable() {
-    const status = this.error?.status;
-    return status !== undefined && (status === 0 || status === 429 || status > 500);
+    return this.error?.isUnavailable ?? false;
   }
 
   get isStale() {

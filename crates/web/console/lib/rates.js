@@ -1,6 +1,6 @@
 // Turns the peers' counters into the rates and latency quantiles of the charts.
 
-import { WINDOW_MS } from "../views/chart.js";
+import { MAX_GAP_MS, keep } from "./history.js";
 
 /**
  * @typedef {object} Sample
@@ -11,9 +11,6 @@ import { WINDOW_MS } from "../views/chart.js";
  * @property {number | null} p99
  * @property {Map<string, number>} commandsByPeer By the peer's id.
  */
-
-/** Two readings that lie further apart, as after a visit to another page, give no sample. */
-const MAX_GAP_MS = 15_000;
 
 /** @type {Sample[]} */
 export const history = [];
@@ -62,8 +59,7 @@ export function record(stats) {
   previous = stats;
   if (commandsByPeer.size === 0) return;
   const [median, p99] = [0.5, 0.99].map((share) => quantile(commits, stats.latency_bounds_us, share));
-  history.push({ time, commands, events, median, p99, commandsByPeer });
-  while (history[0].time < time - WINDOW_MS) history.shift();
+  keep(history, { time, commands, events, median, p99, commandsByPeer });
 }
 
 /**

@@ -6,7 +6,7 @@ import { bytes, clock, count, counted, duration, rate } from "../lib/format.js";
 import { PERIOD_MS, Poll } from "../lib/poll.js";
 import { history, record } from "../lib/rates.js";
 import { may, session } from "../lib/session.js";
-import { chart } from "../views/chart.js";
+import { RATE, TIME, chart } from "../views/chart.js";
 import { badge, card, empty, heading, loaded, notice, prose, route, table, tiles } from "../views/parts.js";
 import { colorOf, describeReplicas, ring } from "../views/ring.js";
 
@@ -87,8 +87,8 @@ export function overview(signal) {
         null,
         card("Ring", null, placement, rebalance.value && !rebalance.isStale && moves(rebalance.value)),
         h("div.stack", null, [
-          chart("Throughput", history, THROUGHPUT, rate),
-          chart("Write latency", history, LATENCY, duration, server.isDev ? `${IDLE} Try “Start load”.` : IDLE),
+          chart("Throughput", history, THROUGHPUT, RATE),
+          chart("Write latency", history, LATENCY, TIME, server.isDev ? `${IDLE} Try “Start load”.` : IDLE),
         ]),
       ),
       card("Members", null, loaded(members, ({ members }) => memberTable(members, peers, down))),

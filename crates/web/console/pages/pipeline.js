@@ -1,14 +1,16 @@
-// One pipeline: its graph and figures, its state, its savepoints, its plan, and the buttons that control it.
+// One pipeline: its graph and charts, its state, its savepoints, its plan, and the buttons that control it.
 
-import { segment, send } from "../lib/api.js";
+import { get, segment, send } from "../lib/api.js";
 import { control, h } from "../lib/dom.js";
 import { bytes, count, counted, duration, percent, rate, timestamp } from "../lib/format.js";
 import { Poll } from "../lib/poll.js";
 import { may, session } from "../lib/session.js";
+import { forgetTrend, openTrend, totals } from "../lib/trends.js";
 import { ask, perform } from "../views/dialogs.js";
 import { Entries } from "../views/entries.js";
 import { graph, pressureTone, watermarkLag } from "../views/graph.js";
 import { badge, button, card, empty, heading, loaded, notice, problem, route, table, tiles } from "../views/parts.js";
+import { trendCharts } from "../views/trends.js";
 import { stateBadge } from "./pipelines.js";
 
 const TABS = { "": "Graph", state: "State", savepoints: "Savepoints", plan: "Plan" };
@@ -26,12 +28,17 @@ const saved = new Map();
  * @returns {Page}
  */
 export function pipeline(signal, name, tab = "", state = "") {
-  /** @type {Poll<PipelineReport>} */
-  const poll = new Poll(signal, pathOf(name));
+  const trend = openTrend(signal, name);
+  const poll = new Poll(signal, async () => {
+    /** @type {PipelineReport} */
+    const report = await get(pathOf(name), signal);
+    trend.record(report);
+    return report;
+  });
   const content = tab === "state" ? stateTab(signal, name, state)
     : tab === "savepoints" ? savepointTab(signal, name)
     : tab === "plan" ? planTab
-    : graphTab;
+    : (/** @type {PipelineReport} */ report) => graphTab(report, trend.samples);
   const tabs = Object.entries(TABS).map(([id, label]) => {
     const href = id ? route("pipelines", name, id) : route("pipelines", name);
     return h("a", { href, "aria-current": id === tab && "page" }, label);
@@ -73,23 +80,18 @@ function alerts({ name, error, stages, missing_partitions: missing }) {
 }
 
 /** @param {PipelineReport} report */
-function headlines({ stages, edges }) {
-  const sources = stages.filter(({ uid }) => !edges.some(({ to }) => to === uid));
-  /**
-   * @param {Stage[]} some
-   * @param {"rate" | "events_in" | "state_bytes" | "late" | "dead_letters"} field
-   */
-  const sum = (some, field) => some.reduce((sum, stage) => sum + stage[field], 0);
-  const lags = stages.flatMap((stage) => stage.watermark_lag_ms ?? []);
+function headlines(report) {
+  const { stages } = report;
+  const { input, read, lag, dead } = totals(report);
+  const sum = (/** @type {"state_bytes" | "late"} */ field) => stages.reduce((sum, stage) => sum + stage[field], 0);
   const [fullest] = [...stages].sort((a, b) => b.backpressure - a.backpressure);
   const pressure = fullest?.backpressure ?? 0;
-  const dead = sum(stages, "dead_letters");
   return tiles([
-    { label: "Input", value: rate(sum(sources, "rate")), note: `${counted(sum(sources, "events_in"), "event")} read` },
+    { label: "Input", value: rate(input), note: `${counted(read, "event")} read` },
     {
       label: "Watermark lag",
-      value: lags.length ? duration(Math.max(...lags)) : "–",
-      note: lags.length ? counted(sum(stages, "late"), "late event") : "no watermark",
+      value: lag === null ? "–" : duration(lag),
+      note: lag === null ? "no watermark" : counted(sum("late"), "late event"),
     },
     {
       label: "Backpressure",
@@ -99,15 +101,18 @@ function headlines({ stages, edges }) {
     },
     {
       label: "State",
-      value: bytes(sum(stages, "state_bytes")),
+      value: bytes(sum("state_bytes")),
       note: dead > 0 ? counted(dead, "dead letter") : "in one replica",
       tone: dead > 0 && "warn",
     },
   ]);
 }
 
-/** @param {PipelineReport} report */
-function graphTab(report) {
+/**
+ * @param {PipelineReport} report
+ * @param {import("../lib/trends.js").Sample[]} samples
+ */
+function graphTab(report, samples) {
   const stage = (/** @type {Stage} */ { uid, label, progress }) => [
     h("strong", null, uid),
     progress && progress.total > 0 && [" ", badge("info", `${percent(progress.done / progress.total)} read`)],
@@ -125,6 +130,7 @@ function graphTab(report) {
   });
   return [
     h("section.card.canvas", { "aria-label": "Graph" }, graph(report)),
+    trendCharts(samples),
     card("Stages", null, table("Stages", report.stages, ({ uid }) => uid, [
       { title: "Stage", cell: stage },
       { title: "Rate", class: "number", cell: (one) => rate(one.rate) },
@@ -227,6 +233,7 @@ function actions({ name, state }) {
   };
   const leave = () => {
     saved.delete(name);
+    forgetTrend(name);
     if (location.hash.startsWith(route("pipelines", name))) location.hash = route("pipelines");
   };
   const verb = state === "running" || state === "finished" ? "pause" : "resume";

@@ -12,6 +12,8 @@ import { overview } from "./pages/overview.js";
 import { pipeline } from "./pages/pipeline.js";
 import { pipelines } from "./pages/pipelines.js";
 import { sql } from "./pages/sql.js";
+import { tablePage } from "./pages/table.js";
+import { tables, withoutSql } from "./pages/tables.js";
 import { devPanel } from "./views/dev.js";
 import { perform } from "./views/dialogs.js";
 import { button, empty, heading, loaded, notice, route } from "./views/parts.js";
@@ -20,7 +22,8 @@ import { button, empty, heading, loaded, notice, route } from "./views/parts.js"
 const SECTIONS = [
   ["", "Overview", "M8 2a6 6 0 1 0 6 6H8zM10.5 1.5v4h4a5 5 0 0 0-4-4"],
   ["pipelines", "Pipelines", "M1.5 6h4v4h-4zM10.5 2h4v4h-4zM10.5 10h4v4h-4zM5.5 8H8M10.5 4H8v8h2.5"],
-  ["maps", "Maps", "M2 3h12v10H2zM2 6.5h12M2 9.8h12M6 3v10"],
+  ["tables", "Tables", "M2 3h12v10H2zM2 6.5h12M2 9.8h12M6 3v10"],
+  ["maps", "Maps", "M2 2.5h3.5V6H2zM2 10h3.5v3.5H2zM8 4.2h6M8 11.8h6"],
   ["sql", "SQL", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
 
@@ -49,6 +52,8 @@ function open(signal) {
   }
   if (section === "") return overview(signal);
   if (section === "pipelines") return name ? pipeline(signal, name, tab, state) : pipelines(signal);
+  if (section === "tables" && !session.value?.sql) return withoutSql();
+  if (section === "tables") return name ? tablePage(signal, name) : tables(signal);
   if (section === "maps") return name ? map(signal, name) : maps(signal);
   return section === "sql" ? sql(signal) : message("Not found", "The console has no such page.");
 }

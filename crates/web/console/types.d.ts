@@ -1,6 +1,6 @@
 // The parts of ../openapi.json that the console reads. This file is for tsc and is not served.
 
-interface Failure { code: string; what: string; place: string | null; remedy: string | null }
+interface Failure { code: string; what: string; place: string | null; remedy: string | null; retry?: boolean }
 interface Session { user: string | null; grants: string[]; peer: string; version: string; sql: boolean; savepoint_dir: boolean }
 interface Dev { peers: { name: string; running: boolean }[]; max_peers: number; load: number }
 

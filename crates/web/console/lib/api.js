@@ -60,6 +60,14 @@ async function request(method, path, body, signal) {
 }
 
 /**
+ * Adds the time limit of a read.
+ * @param {AbortSignal} signal
+ */
+export function limited(signal) {
+  return AbortSignal.any([signal, AbortSignal.timeout(READ_TIMEOUT_MS)]);
+}
+
+/**
  * @template T
  * @param {string} path
  * @param {AbortSignal} signal
@@ -68,8 +76,7 @@ async function request(method, path, body, signal) {
  */
 export async function get(path, signal, query = {}) {
   const given = new URLSearchParams(Object.entries(query).filter(([name, value]) => value || name === "key"));
-  const limited = AbortSignal.any([signal, AbortSignal.timeout(READ_TIMEOUT_MS)]);
-  return (await request("GET", given.size ? `${path}?${given}` : path, undefined, limited)).json();
+  return (await request("GET", given.size ? `${path}?${given}` : path, undefined, limited(signal))).json();
 }
 
 /**

@@ -1,6 +1,7 @@
-// One pipeline: its graph and charts, its state, its savepoints, its plan, and the buttons that control it.
+// One pipeline: its SQL, graph and charts, its state, its savepoints, its plan, and the buttons that control it.
 
 import { get, segment, send } from "../lib/api.js";
+import { jobOf } from "../lib/catalog.js";
 import { control, h } from "../lib/dom.js";
 import { bytes, count, counted, duration, percent, rate, timestamp } from "../lib/format.js";
 import { Poll } from "../lib/poll.js";
@@ -9,6 +10,7 @@ import { forgetTrend, openTrend, totals } from "../lib/trends.js";
 import { ask, perform } from "../views/dialogs.js";
 import { Entries } from "../views/entries.js";
 import { graph, pressureTone, watermarkLag } from "../views/graph.js";
+import { statement } from "../views/highlight.js";
 import { badge, button, card, empty, heading, loaded, notice, problem, route, table, tiles } from "../views/parts.js";
 import { trendCharts } from "../views/trends.js";
 import { stateBadge } from "./pipelines.js";
@@ -108,6 +110,17 @@ function headlines(report) {
   ]);
 }
 
+/** @param {Pipeline} pipeline */
+function sqlCard(pipeline) {
+  const { statement: text, reads, writes } = jobOf(pipeline);
+  const tables = (/** @type {string} */ verb, /** @type {string[]} */ names) => {
+    const links = names.map((name, at) => [at > 0 && ", ", h("a", { href: route("tables", name) }, name)]);
+    return names.length > 0 && h("span", null, `${verb} `, links);
+  };
+  const why = "No text is kept for a streaming SELECT, if a hint has a secret, or if a peer ran 0.1.1.";
+  return card("SQL", [tables("Reads", reads), tables("Writes", writes)], text ? statement(text) : empty(why));
+}
+
 /**
  * @param {PipelineReport} report
  * @param {import("../lib/trends.js").Sample[]} samples
@@ -129,6 +142,7 @@ function graphTab(report, samples) {
     return [...Object.entries(counters), ...Object.entries(gauges)].map(([name, value]) => ({ uid, name, value }));
   });
   return [
+    report.kind === "sql" && sqlCard(report),
     h("section.card.canvas", { "aria-label": "Graph" }, graph(report)),
     trendCharts(samples),
     card("Stages", null, table("Stages", report.stages, ({ uid }) => uid, [

@@ -4,14 +4,11 @@ import { h } from "../lib/dom.js";
 import { timestamp } from "../lib/format.js";
 import { Poll } from "../lib/poll.js";
 import { may, session } from "../lib/session.js";
-import { badge, empty, heading, loaded, route, shortened, table } from "../views/parts.js";
+import { badge, empty, heading, loaded, route, shortened, table, toneOf } from "../views/parts.js";
 
-/** @type {Record<string, import("../views/parts.js").Tone>} */
-const TONES = { running: "good", paused: "warn", failed: "bad" };
-
-/** @param {Pipeline} pipeline */
-export function stateBadge({ state }) {
-  return badge(TONES[state] ?? "plain", state);
+/** @param {{state: string}} pipeline */
+export function stateBadge(pipeline) {
+  return badge(toneOf(pipeline), pipeline.state);
 }
 
 /**

@@ -6,14 +6,13 @@ import { count, counted, duration } from "../lib/format.js";
 import { MAX_ROWS, Result } from "../lib/result.js";
 import { session } from "../lib/session.js";
 import { editor, goTo } from "../views/editor.js";
-import {
-  badge, button, card, empty, heading, notice, problem, route, shortened, stored, table,
-} from "../views/parts.js";
+import { badge, button, card, empty, heading, notice, problem, route } from "../views/parts.js";
+import { rowTable } from "../views/rows.js";
+import { Schema } from "../views/schema.js";
 import { EXAMPLES } from "./examples.js";
 
 /** The most results with rows that are kept of one script. */
 const MAX_RESULTS = 8;
-const MAX_CELL = 2000;
 const REDRAW_MS = 200;
 /** An idle stream has a heartbeat every two seconds. */
 const SILENCE_MS = 6000;
@@ -32,6 +31,8 @@ let sqlSession;
 /** @type {Run | undefined} */
 let run;
 let isShown = false;
+/** @type {Schema | undefined} */
+let schema;
 
 /** One execution of a script. */
 class Run {
@@ -64,6 +65,7 @@ class Run {
       this.#fail(error instanceof ApiError ? error.failure : CUT);
     }
     clearInterval(timer);
+    schema?.refresh();
     redraw();
   }
 
@@ -77,6 +79,8 @@ class Run {
       this.#current = new Result(line);
       if (line.columns.length > 0 && !line.job) this.results = [...this.results, this.#current].slice(-MAX_RESULTS);
       if (!isShown) this.stopIfEndless();
+      // The script may not end, but what it has defined is there.
+      if (!line.bounded) schema?.refresh();
     } else if (line.type === "rows" && this.#current) {
       for (const change of line.rows) this.#current.apply(change);
       const { start, omitted } = this.#current;
@@ -114,6 +118,11 @@ class Run {
   }
 }
 
+function forgetSession() {
+  sqlSession = undefined;
+  schema?.refresh();
+}
+
 function start() {
   if (!script.trim()) return;
   run?.stop();
@@ -128,6 +137,7 @@ function start() {
  */
 export function sql(signal) {
   isShown = true;
+  schema = session.value?.sql ? new Schema(signal, () => sqlSession) : undefined;
   signal.addEventListener("abort", () => {
     isShown = false;
     run?.stopIfEndless();
@@ -150,14 +160,17 @@ function view() {
     button("button", "Stop", run?.state === "running" && (() => run?.stop())),
     h("span.hint", null, h("kbd", null, "Ctrl"), " + ", h("kbd", null, "Enter"), " runs the script"),
     h("span.spacer"),
-    button("button.quiet", "New session", sqlSession !== undefined && (() => (sqlSession = undefined)), {
+    button("button.quiet", "New session", sqlSession !== undefined && forgetSession, {
       title: "Forgets temporary tables and settings",
     }),
   );
   return [
     title,
     h("div.examples", { role: "group", "aria-label": "Examples" }, examples),
-    h("section.card", null, editor(script, run?.position()?.line, (text) => (script = text), start), toolbar),
+    h("div.workbench", null, [
+      h("section.card", null, editor(script, run?.position()?.line, (text) => (script = text), start), toolbar),
+      h("div.schema", null, schema?.view()),
+    ]),
     h("div.stack", { id: "output" }, run && output(run)),
   ];
 }
@@ -198,13 +211,6 @@ function output(run) {
  */
 function resultCard({ start, rows, omitted, changes, isComplete, keepsNewest }, title, run) {
   const isLive = !isComplete && run.state === "running";
-  /** @type {import("../views/parts.js").Column<import("../lib/result.js").Row>[]} */
-  const columns = start.columns.map(({ name, type }, at) => ({
-    title: [h("span.column", null, stored(name)), h("span.type", null, type)],
-    cell: ({ values: { [at]: value } }) => {
-      return value === null ? h("span.mark", null, "NULL") : stored(shortened(value, MAX_CELL), true);
-    },
-  }));
   const total = `${isComplete || !start.bounded ? "" : "at least "}${count(rows.length + omitted)}`;
   const summary = [
     omitted > 0 ? `${keepsNewest ? "Newest " : ""}${count(rows.length)} of ${total} rows` : counted(rows.length, "row"),
@@ -214,7 +220,7 @@ function resultCard({ start, rows, omitted, changes, isComplete, keepsNewest }, 
   return card(
     title,
     summary,
-    h("div.results", null, table(title, rows, ({ id }) => id, columns)),
+    rowTable(title, start, rows),
     rows.length === 0 && empty(isLive ? "Waiting for rows…" : "No rows."),
     omitted > 0 && h("p.hint", null, `The console keeps ${MAX_ROWS} rows. The command keystead sql prints all.`),
   );

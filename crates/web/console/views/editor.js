@@ -2,42 +2,7 @@
 
 import { control, h } from "../lib/dom.js";
 import { HIDDEN } from "../lib/format.js";
-
-/** Longer scripts are not highlighted. */
-const MAX_HIGHLIGHTED = 20_000;
-const KEYWORDS = new Set(
-  `ALL AND AS ASC BEGIN BETWEEN BY CASE CAST CREATE CROSS DESC DESCRIBE DESCRIPTOR DISTINCT DROP ELSE END ENFORCED
-  EXCEPT EXECUTE EXISTS EXPLAIN FALSE FOR FROM FULL GROUP HAVING IF IN INNER INSERT INTERSECT INTERVAL INTO IS JOB JOBS
-  JOIN KEY LEFT LIKE LIMIT MATERIALIZED NOT NULL OF ON OR ORDER OVER PARTITION PRIMARY RESET RIGHT SAVEPOINT SELECT SET
-  SHOW STATEMENT STOP TABLE TABLES TEMPORARY THEN TRUE UNION VALUES VIEW WATERMARK WHEN WHERE WINDOW WITH`.split(/\s+/),
-);
-const TOKEN = /(--.*|\/\*[^]*?(?:\*\/|$)|'[^']*'?|`[^`]*`?|"[^"]*"?|\w+)/;
-
-/** @param {string} token */
-function kindOf(token) {
-  if (/^(--|\/\*)/.test(token)) return "comment";
-  if (/^['\d]/.test(token)) return "literal";
-  return KEYWORDS.has(token.toUpperCase()) ? "keyword" : null;
-}
-
-/**
- * @param {string} script
- * @returns {Child[][]} The parts of each line.
- */
-function highlight(script) {
-  // The copy must have the width of the original, so a hidden character gets a single sign.
-  const text = script.replace(HIDDEN, (found) => (found === "\n" || found === "\t" ? found : "\uFFFD"));
-  /** @type {Child[][]} */
-  const lines = [[]];
-  for (const token of text.length > MAX_HIGHLIGHTED ? [text] : text.split(TOKEN)) {
-    const kind = text.length > MAX_HIGHLIGHTED ? null : kindOf(token);
-    token.split("\n").forEach((part, at) => {
-      if (at > 0) lines.push([]);
-      if (part) lines.at(-1)?.push(kind ? h("span", { class: kind }, part) : part);
-    });
-  }
-  return lines;
-}
+import { highlight } from "./highlight.js";
 
 /** @type {{script: string, lines: Child[][]}} */
 let cached = { script: "", lines: [[]] };
@@ -49,7 +14,11 @@ let cached = { script: "", lines: [[]] };
  * @param {() => void} onRun
  */
 export function editor(script, wrongLine, onChange, onRun) {
-  if (cached.script !== script) cached = { script, lines: highlight(script) };
+  if (cached.script !== script) {
+    // The copy must have the width of the original, so a hidden character gets a single sign.
+    const text = script.replace(HIDDEN, (found) => (found === "\n" || found === "\t" ? found : "\uFFFD"));
+    cached = { script, lines: highlight(text) };
+  }
   const copy = cached.lines.map((parts, at) => h("div.line", { class: at + 1 === wrongLine && "wrong" }, parts));
   const input = h("textarea", {
     id: "script",
@@ -79,4 +48,21 @@ export function goTo(line, column) {
   const at = before.join("\n").length;
   input.focus();
   input.setSelectionRange(at, at + (/^\w+/.exec(input.value.slice(at))?.[0].length ?? 0));
+}
+
+/**
+ * Types a name at the cursor.
+ * @param {string} name As SQL.
+ */
+export function insert(name) {
+  const input = /** @type {HTMLTextAreaElement} */ (document.getElementById("script"));
+  const { value, selectionStart: start, selectionEnd: end } = input;
+  // Two quoted names that touch would be read as one.
+  const space = (/** @type {string} */ neighbour) => (/[\w`"']/.test(neighbour) ? " " : "");
+  const text = space(value.charAt(start - 1)) + name + space(value.charAt(end));
+  input.focus({ preventScroll: true });
+  // Only this command lets the user undo it.
+  if (document.execCommand("insertText", false, text)) return;
+  input.setRangeText(text, start, end, "end");
+  input.dispatchEvent(new Event("input"));
 }

@@ -5,6 +5,14 @@ import { HIDDEN, codePoint, sentence } from "../lib/format.js";
 
 /** @typedef {"good" | "warn" | "bad" | "info" | "plain"} Tone */
 
+/** @type {Record<string, Tone>} */
+const STATE_TONES = { running: "good", paused: "warn", stopped: "warn", failed: "bad" };
+
+/** @param {{state: string}} pipeline */
+export function toneOf({ state }) {
+  return STATE_TONES[state] ?? "plain";
+}
+
 /**
  * The address of a page.
  * @param {string[]} parts

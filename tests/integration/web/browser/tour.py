@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from playwright.sync_api import ConsoleMessage, Locator, Page, Request, expect, sync_playwright
+from playwright.sync_api import ConsoleMessage, Locator, Page, Request, Route, expect, sync_playwright
 
 TIMEOUT_S = 90
 FLAGS = [
@@ -27,6 +27,36 @@ FLAGS = [
 ]
 MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 PASSWORD = "correct horse battery"
+# A headless tab is never hidden, so the test says that it is.
+HIDE = """hidden => {
+    Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
+    document.dispatchEvent(new Event("visibilitychange"));
+}"""
+PASS_TIME = "ms => { const before = Date.now; Date.now = () => before() + ms; }"
+SHOP = """
+    CREATE TABLE cards (card TEXT PRIMARY KEY, `order` INT);
+    CREATE TABLE payments (card TEXT NOT NULL, cents INT);
+    INSERT INTO cards VALUES ('c1', 1), ('c2', 2);
+    INSERT INTO payments VALUES ('c1', 5), ('c1', 7), ('c2', 1);
+    CREATE MATERIALIZED VIEW spent AS SELECT card, SUM(100 / cents) AS score
+FROM payments GROUP BY card;
+    CREATE VIEW risky AS SELECT cards.card FROM spent JOIN cards ON spent.card = cards.card WHERE score < 50;
+    CREATE TABLE ticks (n INT, ts TIMESTAMP(3), WATERMARK FOR ts AS ts - INTERVAL '1' SECOND)
+      WITH ('connector' = 'datagen', 'rows-per-second' = '20', 'fields.n.min' = '0', 'fields.n.max' = '1');
+    CREATE VIEW tocks AS SELECT n FROM ticks;
+    CREATE TABLE shares (n INT PRIMARY KEY NOT ENFORCED, c BIGINT) WITH ('connector' = 'keystead', 'map' = 'parts');
+    SET 'pipeline.name' = 'divide';
+    SET 'pipeline.on-error' = 'dead-letter';
+    INSERT INTO shares SELECT 1, SUM(CAST(10 / n AS BIGINT))
+      FROM TABLE(TUMBLE(TABLE ticks, DESCRIPTOR(ts), INTERVAL '1' SECOND)) GROUP BY window_start, window_end"""
+
+
+def script_of(request: Request) -> str:
+    return str(json.loads(request.post_data or "")["script"])
+
+
+def quoted(name: str) -> str:
+    return "`" + name.replace("`", "``") + "`"
 
 
 class Tour:
@@ -36,6 +66,7 @@ class Tour:
         self.page, self.program, self.url, self.endpoints = page, keystead, url, endpoints
         self.faults: list[str] = []
         self.requests: list[str] = []
+        self.scripts: list[str] = []
         self.statuses: tuple[int, ...] = ()
         page.set_default_timeout(TIMEOUT_S * 1000)
         page.on("console", self.on_console)
@@ -51,6 +82,8 @@ class Tour:
 
     def on_request(self, request: Request) -> None:
         self.requests.append(request.url)
+        if request.url.endswith("/api/v1/sql"):
+            self.scripts.append(script_of(request))
         if not request.url.startswith(self.url + "/"):
             self.faults.append(f"a request to another origin: {request.url}")
 
@@ -74,6 +107,27 @@ class Tour:
 
     def rows(self, table: str) -> Locator:
         return self.page.locator(f'table[aria-label="{table}"] tbody tr')
+
+    def region(self, name: str) -> Locator:
+        return self.page.get_by_role("region", name=name, exact=True)
+
+    def cells(self, table: str, name: str) -> Locator:
+        return self.rows(table).filter(has=self.page.get_by_role("link", name=name, exact=True)).locator("td")
+
+    def fact(self, label: str) -> Locator:
+        return self.page.get_by_label("Summary").locator(f'dt:text-is("{label}") + dd')
+
+    def line(self, chart: str) -> list[int]:
+        """The number of points in each unbroken part of a chart's first line."""
+        path = self.region(chart).locator("path.line").first.get_attribute("d") or ""
+        return [part.count("L") + 1 for part in path.split("M")[1:]]
+
+    def open(self, section: str, name: str) -> None:
+        self.link(section).click()
+        self.page.locator(f'table[aria-label="{section}"]').get_by_role("link", name=name, exact=True).click()
+
+    def sql(self, script: str) -> None:
+        self.keystead("sql", "-e", script, login=False)
 
     def sees(self, text: str | re.Pattern[str]) -> None:
         expect(self.page.locator("body")).to_contain_text(text)
@@ -117,6 +171,12 @@ def the_overview_shows_the_grid(t: Tour) -> None:
     expect(t.page.get_by_role("region", name="Write latency")).to_contain_text(re.compile(r"Median[\d.]+ m?s"))
     t.button("Stop load").click()
     t.sees("Checked at")
+
+    figures = t.api("GET", "/stats")["peers"][0]["figures"]
+    assert figures["memory_resident"] > figures["memory_used"] + 2**23, figures
+    column = t.page.locator('table[aria-label="Members"] th').all_inner_texts().index("Memory")
+    shown = t.rows("Members").filter(has_text="n1").locator("td").nth(column).inner_text()
+    assert 0.5 < float(shown.removesuffix(" MiB")) * 2**20 / figures["memory_resident"] < 2, (shown, figures)
 
 
 def a_sql_pipeline_survives_a_kill_and_a_join(t: Tour) -> None:
@@ -257,18 +317,219 @@ def stale_data_is_marked_and_a_hidden_tab_is_silent(t: Tour) -> None:
     t.page.unroute("**/api/**")
     expect(t.page.locator("body")).not_to_contain_text("Showing data from")
 
-    # A headless tab is never hidden, so the test says that it is.
-    hide = """hidden => {
-        Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
-        document.dispatchEvent(new Event("visibilitychange"));
-    }"""
-    t.page.evaluate(hide, True)
+    t.page.evaluate(HIDE, True)
     t.page.wait_for_timeout(300)
     t.requests.clear()
-    t.page.wait_for_timeout(2500)
+    t.page.wait_for_timeout(4500)
     assert not t.requests, t.requests
-    t.page.evaluate(hide, False)
+    t.page.evaluate(HIDE, False)
     t.until("polling to resume", lambda: t.requests)
+
+
+def tables_show_their_rows_and_lineage(t: Tour) -> None:
+    def edges() -> set[str]:
+        return set(t.region("Lineage").get_by_role("img").evaluate_all("all => all.map(edge => edge.ariaLabel)"))
+
+    t.sql(SHOP)
+    t.link("Tables").click()
+    expect(t.cells("Tables", "cards")).to_have_text(["cards", "table", "card, order", "card", "\N{EN DASH}"])
+    expect(t.cells("Tables", "risky").nth(1)).to_have_text("view")
+    expect(t.cells("Tables", "sales_by_product").nth(1)).to_have_text("map")
+    expect(t.cells("Tables", "spent")).to_contain_text(["materialized view", "card, score", "view-spent running"])
+    of_spent = {"payments to spent", "spent to risky"}
+    assert edges() == of_spent | {"cards to risky", "ticks to tocks", "ticks to divide", "divide to shares"}, edges()
+
+    t.region("Lineage").get_by_role("link", name="spent: materialized view, running").click()
+    expect(t.fact("Rows")).to_have_text("2")
+    expect(t.fact("Job")).to_have_text("view-spent running")
+    expect(t.rows("Columns")).to_have_text([re.compile("^cardSTRING"), re.compile("^score(BIG)?INT")])
+    expect(t.region("Definition")).to_contain_text("CREATE MATERIALIZED VIEW `spent`")
+    expect(t.rows("Preview")).to_have_count(2)
+    assert sorted(row.split() for row in t.rows("Preview").all_inner_texts()) == [["c1", "34"], ["c2", "100"]]
+    assert edges() == of_spent, edges()
+
+    t.open("Tables", "risky")
+    t.button("Run its query").click()
+    expect(t.rows("Preview")).to_have_text(["c1"])
+    t.open("Tables", "shares")
+    expect(t.fact("Key")).to_have_text("n")
+    expect(t.fact("Map")).to_have_text("parts")
+
+    # No preview may read a connector, which would launch a pipeline.
+    t.scripts.clear()
+    t.open("Tables", "ticks")
+    expect(t.region("Preview")).to_contain_text("not stored in the grid")
+    assert not any("SELECT" in script for script in t.scripts), t.scripts
+    t.open("Tables", "tocks")
+    t.button("Run its query").click()
+    expect(t.region("Preview")).to_contain_text("not stored in the grid")
+
+
+def indexes_are_shown_if_the_peer_lists_them(t: Tour) -> None:
+    rows = [[MARKUP, "cards", "order", "building"], ["other", "payments", "card", "ready"]]
+    lines: list[dict[str, object]] = [
+        {"type": "start", "columns": [{"name": name} for name in ("name", "table", "columns", "state")]},
+        {"type": "rows", "rows": [{"change": "insert", "values": values} for values in rows]},
+        {"type": "end"},
+        {"type": "done"},
+    ]
+
+    def answer(route: Route) -> None:
+        if script_of(route.request) == "SHOW INDEXES":
+            route.fulfill(body="".join(json.dumps(line) + "\n" for line in lines))
+        else:
+            route.fallback()
+
+    t.page.route("**/api/v1/sql", answer)
+    t.open("Tables", "cards")
+    expect(t.rows("Indexes").locator("td")).to_have_text([MARKUP, "order", "building"])
+    lines[:] = [{"type": "error", "error": {"what": "SHOW INDEXES is not supported"}}]
+    t.button("Refresh").click()
+    expect(t.region("Indexes")).to_have_count(0)
+    expect(t.rows("Preview")).to_have_count(2)
+    expect(t.page.get_by_role("alert")).to_have_count(0)
+    t.page.unroute("**/api/v1/sql")
+
+
+def a_pipeline_shows_its_sql_and_its_charts(t: Tour) -> None:
+    t.open("Pipelines", "divide")
+    expect(t.region("Rate")).to_contain_text(re.compile(r"In[1-9]"))
+    expect(t.region("Watermark lag")).to_contain_text(re.compile(r"Largest[\d.]+ m?s"))
+    expect(t.region("Dead letters")).to_contain_text(re.compile(r"New[1-9]"))
+    expect(t.region("Errors")).to_contain_text("Unresolved0")
+    expect(t.region("Backlog")).to_have_count(0)
+
+    t.open("Pipelines", "view-spent")
+    lines = [
+        "CREATE MATERIALIZED VIEW `spent` AS SELECT card, SUM(100 / cents) AS score",
+        "FROM payments GROUP BY card",
+    ]
+    assert t.region("SQL").locator("pre").inner_text().splitlines() == lines
+    assert t.api("GET", "/pipelines/view-spent")["arguments"]["statement"].splitlines() == lines
+    assert "\n  ".join(["SQL:", *lines]) in t.keystead("pipeline", "show", "view-spent", login=False)
+
+    expect(t.region("Backlog")).to_contain_text("Unread changes0 B")
+    t.sql("INSERT INTO payments VALUES ('c3', 0)")
+    expect(t.region("Errors")).to_contain_text("Unresolved1")
+    t.sql("INSERT INTO payments VALUES ('c3', 1)")
+    expect(t.region("Backlog")).to_contain_text(re.compile(r"Unread changes[1-9]"))
+    t.region("SQL").get_by_role("link", name="spent").click()
+    expect(t.fact("Job")).to_have_text("view-spent failed")
+
+
+def charts_keep_their_history_and_invent_none(t: Tour) -> None:
+    def requests(path: str) -> int:
+        return sum(url.endswith(path) for url in t.requests)
+
+    def hide_for(ms: int) -> None:
+        t.page.evaluate(HIDE, True)
+        t.page.wait_for_timeout(500)
+        t.page.evaluate(PASS_TIME, ms)
+        t.page.evaluate(HIDE, False)
+
+    t.page.reload()
+    t.link("Overview").click()
+    t.until("a line of the grid", lambda: t.line("Throughput"))
+    of_grid = sum(t.line("Throughput"))
+    t.open("Pipelines", "divide")
+    t.until("a line of the pipeline", lambda: sum(t.line("Rate")) > 1)
+    of_pipeline = sum(t.line("Rate"))
+    t.link("Maps").click()
+    t.requests.clear()
+    t.until("samples on another page", lambda: min(requests("/stats"), requests("~divide")) >= 3)
+    t.link("Overview").click()
+    assert sum(t.line("Throughput")) >= of_grid + 2
+    t.open("Pipelines", "divide")
+    assert sum(t.line("Rate")) >= of_pipeline + 2
+
+    parts = len(t.line("Rate"))
+    hide_for(60_000)
+    t.until("a gap in the line", lambda: len(t.line("Rate")) > parts)
+    hide_for(600_000)
+    t.until("the old samples to be dropped", lambda: 0 < sum(t.line("Rate")) < 5)
+    t.page.reload()
+
+
+def the_schema_types_quoted_names(t: Tour) -> None:
+    t.link("SQL").click()
+    script = t.page.get_by_label("SQL script")
+    t.run("CREATE TEMPORARY VIEW mine AS SELECT 1 AS one")
+    expect(t.button("Insert mine")).to_be_visible()
+    t.button("Columns of cards").click()
+    expect(t.region("Schema").locator("li li")).to_have_text(["cardSTRING", "orderINT"])
+    script.fill("SELECT FROM")
+    t.button("Insert cards").click()
+    script.evaluate("input => input.setSelectionRange(7, 7)")
+    t.button("Insert order").click()
+    expect(script).to_have_value("SELECT `order` FROM `cards`")
+    t.page.keyboard.press("Control+Enter")
+    expect(t.rows("Result")).to_have_count(2)
+    t.button("Columns of cards").click()
+
+
+def names_and_sql_stay_text(t: Tour) -> None:
+    def has_no_markup() -> None:
+        expect(t.page.locator("main img, main script, main b")).to_have_count(0)
+
+    table, column = f"{MARKUP}/`; --", '<b>a`"\'b</b>'
+    t.sql(f"""
+        CREATE TABLE {quoted(table)} ({quoted(column)} STRING PRIMARY KEY NOT ENFORCED)
+          WITH ('connector' = 'keystead', 'map' = 'odd');
+        SET 'pipeline.name' = 'odd';
+        INSERT INTO {quoted(table)} SELECT '{MARKUP}' FROM ticks""")
+    t.open("Pipelines", "odd")
+    expect(t.region("SQL").locator("pre")).to_have_text(f"INSERT INTO {quoted(table)} SELECT '{MARKUP}' FROM ticks")
+    expect(t.region("Rate")).to_contain_text(re.compile(r"Out[1-9]"))
+    has_no_markup()
+    t.link("Tables").click()
+    expect(t.cells("Tables", table)).to_have_text([table, "table", column, column, "\N{EN DASH}"])
+    has_no_markup()
+    t.region("Lineage").get_by_role("link", name=f"{table}: table").click()
+    expect(t.page.get_by_role("heading", level=1)).to_contain_text(table)
+    expect(t.rows("Columns")).to_contain_text([column])
+    expect(t.region("Definition")).to_contain_text(f"CREATE TABLE {quoted(table)}")
+    expect(t.rows("Preview")).to_have_text([MARKUP])
+    has_no_markup()
+
+    t.link("SQL").click()
+    t.button(f"Columns of {table}").click()
+    t.page.get_by_label("SQL script").fill("SELECT")
+    t.button(f"Insert {column}").click()
+    t.page.keyboard.type(" FROM")
+    t.button(f"Insert {table}").click()
+    t.page.keyboard.press("Control+Enter")
+    expect(t.rows("Result")).to_have_text([MARKUP])
+    has_no_markup()
+
+
+def many_tables_take_few_requests(t: Tour) -> None:
+    t.sql(";".join(f"CREATE VIEW a{number:02} AS SELECT card FROM cards" for number in range(60)))
+    t.scripts.clear()
+    t.link("Tables").click()
+    expect(t.cells("Tables", "a20").nth(2)).to_have_text("card")
+    expect(t.rows("Tables")).to_have_count(25)
+    described = [script.count("DESCRIBE") for script in t.scripts if "DESCRIBE" in script]
+    assert len(described) <= 2 and sum(described) <= 30, t.scripts
+    t.button("Next").click()
+    expect(t.cells("Tables", "a30").nth(2)).to_have_text("card")
+    t.page.get_by_label("Filter by name").fill("CARDS")
+    expect(t.rows("Tables")).to_have_count(1)
+    expect(t.region("Lineage").get_by_role("link")).to_have_count(40)
+    t.sees("leaves out 22 more distant nodes")
+
+
+def a_peer_without_sql_points_to_its_maps(t: Tour) -> None:
+    session = {**t.api("GET", "/session"), "sql": False}
+    t.page.route("**/api/v1/session", lambda route: route.fulfill(json=session))
+    t.page.reload()
+    t.sees("built without the feature sql, so it shows no tables")
+    t.scripts.clear()
+    t.link("SQL").click()
+    t.sees("built without the feature sql.")
+    t.link("Pipelines").click()
+    assert not t.scripts, t.scripts
+    t.page.unroute("**/api/v1/session")
+    t.page.reload()
 
 
 def users_log_in_and_see_what_they_may(t: Tour) -> None:
@@ -305,6 +566,12 @@ def users_log_in_and_see_what_they_may(t: Tour) -> None:
     assert status_of_kill() == 403
     t.link("Maps").click()
     expect(t.rows("Maps")).to_have_text([re.compile("sales_by_product")])
+    t.link("Tables").click()
+    expect(t.rows("Tables").locator("td:first-child")).to_have_text(["sales_by_product", "ticks", "tocks"])
+    t.link("sales_by_product").click()
+    expect(t.rows("Preview").first).to_be_visible()
+    t.page.goto(f"{t.url}/#/tables/cards")
+    t.sees("No table that you may read has this name")
     t.link("Pipelines").click()
     t.link("sample").click()
     expect(t.rows("Stages")).to_have_count(5)
@@ -318,6 +585,14 @@ STEPS = [
     live_results_apply_retractions,
     stored_text_stays_text,
     stale_data_is_marked_and_a_hidden_tab_is_silent,
+    tables_show_their_rows_and_lineage,
+    indexes_are_shown_if_the_peer_lists_them,
+    a_pipeline_shows_its_sql_and_its_charts,
+    charts_keep_their_history_and_invent_none,
+    the_schema_types_quoted_names,
+    names_and_sql_stay_text,
+    many_tables_take_few_requests,
+    a_peer_without_sql_points_to_its_maps,
     users_log_in_and_see_what_they_may,
 ]
 

@@ -94,6 +94,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::PublishEarly, scenario: "pipelines", checks: &["a batch never changes"], quick: true },
     Mutant { bug: Bug::ReplayAll, scenario: "pipelines", checks: &["savepoints are consistent cuts"], quick: true },
     Mutant { bug: Bug::SkipJournal, scenario: "views", checks: &["views equal a recomputation"], quick: false },
+    Mutant { bug: Bug::StaleIndexRow, scenario: "views", checks: &["an index equals a scan"], quick: false },
 ];
 
 /// Plants a bug in this process.

@@ -13,6 +13,7 @@ mod clients;
 mod copies;
 mod elastic;
 mod expiring;
+mod indexes;
 mod jobs;
 mod local;
 mod movement;

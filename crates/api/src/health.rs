@@ -36,7 +36,8 @@ impl ReadyHealth {
     fn knows(&self, name: &str) -> bool {
         KNOWN.contains(&name)
             || self.has_pipelines
-                && (name == "keystead.v1.Pipelines" || cfg!(feature = "sql") && name == "keystead.v1.Sql")
+                && (name == "keystead.v1.Pipelines"
+                    || cfg!(feature = "sql") && matches!(name, "keystead.v1.Sql" | "keystead.v1.Tables"))
     }
 }
 

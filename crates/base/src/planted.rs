@@ -50,11 +50,13 @@ pub enum Bug {
     ReplayAll,
     /// A source follows a map from the end of its scan, and misses the changes during it.
     SkipJournal,
+    /// An update leaves the entry's old row in an index.
+    StaleIndexRow,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 21] = [
+    pub const ALL: [Bug; 22] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -76,6 +78,7 @@ impl Bug {
         Bug::PublishEarly,
         Bug::ReplayAll,
         Bug::SkipJournal,
+        Bug::StaleIndexRow,
     ];
 
     /// Its name on the command line.
@@ -102,6 +105,7 @@ impl Bug {
             Bug::PublishEarly => "publish-early",
             Bug::ReplayAll => "replay-all",
             Bug::SkipJournal => "skip-journal",
+            Bug::StaleIndexRow => "stale-index-row",
         }
     }
 

@@ -51,7 +51,7 @@ pub use results::{
 };
 pub use security::{ConnectOptions, Identity, NewToken, TokenInfo, UserInfo, Users};
 pub use sql::FinalRows;
-pub use sql::{SqlColumn, SqlResult, SqlRow, SqlSession};
+pub use sql::{SqlColumn, SqlResult, SqlRow, SqlSession, Table, TableChanges};
 pub use transaction::Transaction;
 pub use typed::{Entry, TypedMap, TypedOptions};
 pub use watch::{FromKey, TypedChange, TypedEvent, TypedWatch, Watch, WatchBuilder};

@@ -187,6 +187,10 @@ impl Peers {
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
 
+    pub(super) async fn tables(&self, peer: &Peer) -> Result<v1::tables_client::TablesClient<GridChannel>> {
+        Ok(v1::tables_client::TablesClient::new(self.line(peer).await?).max_encoding_message_size(usize::MAX))
+    }
+
     pub(super) async fn access(&self, peer: &Peer) -> Result<v1::access_client::AccessClient<GridChannel>> {
         let client = v1::access_client::AccessClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes))

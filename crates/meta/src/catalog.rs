@@ -1,10 +1,12 @@
-//! The meta rows of SQL's catalogue: one for each table or view. Their definitions are opaque here.
+//! The meta rows of SQL's catalogue: one for each table or view. Their definitions are opaque here, apart from
+//! the member `indexes`, which every peer must know.
 //!
 //! They belong to format version 2, so the first one passes the same version gate as the first pipeline.
 
 use super::codec::{Extra, Row};
 use super::view::{Versioned, put, read};
 use keystead_base::error::Result;
+use keystead_index::Definition as Index;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -24,6 +26,15 @@ impl Row for ObjectRow {}
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog(BTreeMap<String, Versioned<ObjectRow>>);
 
+fn indexes_in(definition: &str) -> Vec<Index> {
+    #[derive(Deserialize)]
+    struct Indexed {
+        indexes: Vec<Index>,
+    }
+    let parsed = definition.contains(r#""indexes":["#).then(|| serde_json::from_str::<Indexed>(definition));
+    parsed.and_then(|parsed| parsed.ok()).map_or(Vec::new(), |parsed| parsed.indexes)
+}
+
 impl Catalog {
     /// Applies a meta row if it belongs to the catalogue.
     pub(super) fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
@@ -32,11 +43,16 @@ impl Catalog {
         }
         Ok(())
     }
+
+    /// The indexes of all objects.
+    pub fn indexes(&self) -> impl Iterator<Item = Index> {
+        self.0.values().flat_map(|each| indexes_in(&each.row.definition))
+    }
 }
 
 mod changes {
     use super::*;
-    use crate::pipelines::{PIPELINES_VERSION, activate};
+    use crate::pipelines::{PIPELINES_VERSION, TABLES_VERSION, activate};
     use crate::{MetaView, RowChange};
     use keystead_base::error::{Code, Error};
     use keystead_base::types::Condition;
@@ -88,7 +104,8 @@ mod changes {
         let condition = present.map_or(Condition::Absent, |present| Condition::Revision(present.revision));
         let value =
             new.map(|new| ObjectRow { definition: new.to_owned(), extra: Extra::new() }.encode()).transpose()?;
-        let mut changes = activate(view, PIPELINES_VERSION)?;
+        let has_indexes = new.is_some_and(|new| !indexes_in(new).is_empty());
+        let mut changes = activate(view, if has_indexes { TABLES_VERSION } else { PIPELINES_VERSION })?;
         changes.push(RowChange { key: format!("{PREFIX}{name}"), condition, value });
         Ok(changes)
     }

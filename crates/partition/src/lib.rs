@@ -16,6 +16,7 @@ pub mod executor;
 mod fence;
 #[cfg(test)]
 mod fuzz;
+pub mod index;
 pub mod journal;
 pub mod operations;
 mod pacer;

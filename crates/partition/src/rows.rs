@@ -12,7 +12,8 @@ use keystead_base::types::{JobId, MapId, SLOTS, SessionId, Slot};
 pub use self::{packed_reply_row as lot_row, parse_packed_reply_row as parse_lot_row};
 
 /// The kind of a row. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
-/// 11 and 13 are those of Redis collections, 14 of sequences, and 15 to 17 of journals.
+/// 11 and 13 are those of Redis collections, 14 of sequences, 15 to 17 of journals, 18 and 19 of indexes, and 20
+/// of producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum TableId {
@@ -90,10 +91,22 @@ pub fn map_prefix(slot: Slot, map: MapId, prefix: &[u8]) -> Bytes {
 }
 
 pub(crate) const SEQUENCE_TABLE: u8 = 14;
+const PRODUCER_TABLE: u8 = 20;
 
 /// The row with the next number of one of a table's sequences. Without a name it is the prefix of those in the slot.
 pub(crate) fn sequence_row(slot: Slot, map: MapId, name: &[u8]) -> Bytes {
     [&slot.0.to_be_bytes()[..], &[SEQUENCE_TABLE], &map.0.to_be_bytes(), name].concat().into()
+}
+
+/// The map of a [`sequence_row`].
+pub(crate) fn map_of_sequence(row: &[u8]) -> Option<MapId> {
+    Some(MapId(u32::from_be_bytes(row.get(3..PREFIX)?.try_into().ok()?)))
+}
+
+/// As [`sequence_row`], for a producer whose rows go to several partitions. A backup saves each partition at another
+/// moment, so it leaves these out.
+pub(crate) fn producer_row(slot: Slot, map: MapId, name: &[u8]) -> Bytes {
+    [&slot.0.to_be_bytes()[..], &[PRODUCER_TABLE], &map.0.to_be_bytes(), name].concat().into()
 }
 
 /// Whether a row is a map's entry.

@@ -1,4 +1,4 @@
-//! What Postgres clients expect of a server: Postgres' types and their encodings, its settings, the statements that
+//! What Postgres clients expect of a server: the protocol, Postgres' types and their encodings, its settings, the statements that
 //! manage a connection, and `pg_catalog` and `information_schema`.
 //!
 //! Drivers query the catalogue with features that Keystead's dialect lacks: `regclass`, functions that return sets,
@@ -11,6 +11,7 @@ pub mod codec;
 mod error;
 mod functions;
 pub mod query;
+pub mod server;
 pub mod settings;
 pub mod syntax;
 mod types;

@@ -80,6 +80,8 @@ pub(crate) struct Context<'a> {
     pub resp3: Cell<bool>,
     pub writes: RefCell<Writes>,
     pub effects: RefCell<Vec<Effect>>,
+    /// What `XADD` has added, even if it has been trimmed since.
+    pub appended: RefCell<Vec<crate::Appended>>,
     /// The ids issued by this unit.
     created: RefCell<Vec<u64>>,
     spent: Cell<usize>,
@@ -96,6 +98,7 @@ impl<'a> Context<'a> {
             resp3: resp3.into(),
             writes: RefCell::default(),
             effects: RefCell::default(),
+            appended: RefCell::default(),
             created: RefCell::default(),
             spent: 0.into(),
             random: environment.seed.into(),

@@ -1,5 +1,6 @@
 //! Runs a unit against rows, and returns its answer and its writes.
 
+use crate::Appended;
 use crate::args::{CROSS_SLOT, Fail, REPLY_TOO_LARGE, Result, ensure, fail};
 use crate::context::{Context, Environment, Rows, Writes};
 use crate::limits::MAX_UNIT_BYTES;
@@ -22,6 +23,11 @@ pub struct Outcome {
 /// Runs a unit. `None` if it exceeds the budget, is interrupted, or is a script and cannot be interrupted; it then has
 /// no effect and may be run again.
 pub fn execute(rows: &dyn Rows, environment: &Environment, unit: &Unit) -> Option<Outcome> {
+    execute_noting(rows, environment, unit).map(|(outcome, _)| outcome)
+}
+
+/// As [`execute`], and also returns the entries that its writes add to streams.
+pub fn execute_noting(rows: &dyn Rows, environment: &Environment, unit: &Unit) -> Option<(Outcome, Vec<Appended>)> {
     let context = Context::new(rows, environment, unit.slot, unit.resp3);
     let reply = match run_unit(&context, unit) {
         Ok(reply) => reply,
@@ -31,18 +37,19 @@ pub fn execute(rows: &dyn Rows, environment: &Environment, unit: &Unit) -> Optio
     let (spent, mut effects) = (context.spent(), context.effects.take());
     if let Some(redirect) = effects.iter().find(|effect| matches!(effect, Effect::Redirect(_))) {
         let answer = Answer { effects: vec![redirect.clone()], ..Answer::error(CROSS_SLOT.into_text()) };
-        return Some(Outcome { answer, spent, ..Outcome::default() });
+        return Some((Outcome { answer, spent, ..Outcome::default() }, Vec::new()));
     }
     // Commands in transactions and scripts do not block.
     let may_block = matches!(&unit.work, Work::Command(args) if table::find(args).is_ok_and(table::Spec::blocks));
     effects.retain(|effect| may_block || !matches!(effect, Effect::Block { .. }));
+    let appended = context.appended.take();
     let (answer, writes) = (Answer { reply: reply.to_bytes(unit.resp3), effects }, context.into_writes());
     let refusal = match answer.reply.len() + effect_bytes(&answer.effects) + write_bytes(&writes) {
-        0..=MAX_UNIT_BYTES => return Some(Outcome { answer, writes, spent }),
+        0..=MAX_UNIT_BYTES => return Some((Outcome { answer, writes, spent }, appended)),
         _ if writes.entries.is_empty() => REPLY_TOO_LARGE,
         _ => fail("ERR the writes and the reply exceed the limit of 12 MiB; nothing was written"),
     };
-    Some(Outcome { answer: Answer::error(refusal.into_text()), spent, ..Outcome::default() })
+    Some((Outcome { answer: Answer::error(refusal.into_text()), spent, ..Outcome::default() }, Vec::new()))
 }
 
 fn effect_bytes(effects: &[Effect]) -> usize {

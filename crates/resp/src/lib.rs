@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
+mod appended;
 mod args;
 pub mod client;
 mod commands;
@@ -29,7 +30,11 @@ mod tests;
 mod tree;
 pub mod unit;
 
+#[doc(hidden)]
+pub use appended::Appended;
 pub use context::{Entry, Environment, Rows, Writes};
+#[doc(hidden)]
+pub use execute::execute_noting;
 pub use execute::{Outcome, execute};
 
 use crc::{CRC_16_XMODEM, Crc};

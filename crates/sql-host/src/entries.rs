@@ -1,18 +1,16 @@
 //! Reads maps and pipeline state for batch queries.
 
 use super::host::ATTEMPT;
-use crate::step::{Input, Part, map_codec};
+use crate::step::{Input, Part};
 use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    Cursor, KeyCodec, Op, PartitionId, ReplyBody, Request, SLOTS, Slot, StoredValue, TaskPayload, Value, ValueCodec,
-    msgpack,
+    Cursor, KeyCodec, Op, PartitionId, ReplyBody, Request, SLOTS, Slot, StoredValue, TaskPayload, ValueCodec, msgpack,
 };
 use keystead_node::tasks::scatter;
 use keystead_node::{GridService, Node, Scatter};
 use keystead_partition::compute::SQL_STEP;
-use keystead_partition::redis_value;
 use keystead_runtime::{KeyFormat, PipelineService, StateKey, StatePage};
 use keystead_sql::session::{Entries, Entry, Source};
 use keystead_stream::engine::MapCodec;
@@ -30,9 +28,8 @@ fn unexpected() -> Error {
 }
 
 fn of_map(key: Bytes, stored: StoredValue) -> Entry {
-    let value =
-        redis_value::collection_summary(&stored.value).map_or(stored.value, |summary| Value::utf8(summary.to_string()));
-    Entry { key, codec: map_codec(value.codec), value: value.data }
+    let entry = crate::rows::entry_of(key, stored.value);
+    Entry { key: entry.key, codec: entry.codec, value: entry.value }
 }
 
 fn of_state(page: StatePage) -> Entries {

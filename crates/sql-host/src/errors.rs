@@ -2,7 +2,16 @@
 
 use keystead_base::error::{Code, Error, Retry};
 use keystead_sql::session;
+use keystead_sql_direct::store;
 use keystead_stream::ErrorKind;
+
+const _: () = assert!(
+    Code::ConditionFailed as u16 == store::UNIQUE_VIOLATION
+        && Code::NoSuchMap as u16 == store::NO_SUCH_MAP
+        && Code::ResendFrom as u16 == store::RESEND_FROM
+        && Code::Compacted as u16 == store::COMPACTED
+        && Code::InvalidToken as u16 == store::INVALID_TOKEN
+);
 
 /// An error may quote a statement or a row, and must fit into a gRPC header.
 const MAX_TEXT: usize = 1_000;

@@ -29,7 +29,7 @@ const POLL_WAIT: Duration = Duration::from_millis(250);
 
 pub struct PeerHost {
     node: OnceLock<Weak<Node>>,
-    ports: Ports,
+    pub(super) ports: Ports,
     runtime: Handle,
     leases: Arc<Leases>,
 }
@@ -115,6 +115,14 @@ impl PeerHost {
             work.as_mut().poll(context)
         });
         done.await.unwrap_or_else(|| Err(stopped())).map_err(of_statement)
+    }
+
+    /// As [`PeerHost::once`], for the crates below SQL's sessions.
+    pub(super) async fn lowered<T, F: Future<Output = Result<T>>>(
+        &self,
+        call: impl FnOnce(Arc<Node>) -> F,
+    ) -> keystead_stream::Result<T> {
+        self.once(call).await.map_err(session::Error::lowered)
     }
 
     /// As [`PeerHost::once`] for an idempotent call, which is repeated through a failover.

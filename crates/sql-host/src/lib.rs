@@ -10,10 +10,13 @@ mod errors;
 mod host;
 mod leases;
 mod login;
+mod push;
+mod rows;
 pub mod service;
 pub mod step;
 mod store;
 mod system;
+mod watches;
 
 pub(crate) use caller::sql_caller;
 pub(crate) use errors::coded;

@@ -1,4 +1,4 @@
-//! The `Sql` service: passes scripts to the SQL engine and its replies back.
+//! The services `Sql` and `Tables`: they pass scripts and rows to the SQL engine, and its replies back.
 
 use crate::{coded, sql_caller};
 use futures::StreamExt;
@@ -9,11 +9,13 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_node::GridService;
 use keystead_node::access::{Access, Caller, Resource, Role};
 use keystead_sql::session::{self, Engine, Reply};
+use keystead_sql_direct::push::Push;
 use keystead_wire as wire;
 use std::sync::Arc;
 use tonic::service::Routes;
-use tonic::{Request, Response, Status};
+use tonic::{Extensions, Request, Response, Status};
 
+#[derive(Clone)]
 struct SqlEdge {
     service: Arc<dyn GridService>,
     access: Arc<Access>,
@@ -21,23 +23,39 @@ struct SqlEdge {
 }
 
 pub fn routes(service: Arc<dyn GridService>, access: Arc<Access>, engine: Engine, limits: &Limits) -> Routes {
-    let server = v1::sql_server::SqlServer::new(SqlEdge { service, access, engine });
-    Routes::new(server.max_decoding_message_size(limits.max_message_bytes).max_encoding_message_size(usize::MAX))
+    let edge = SqlEdge { service, access, engine };
+    let sql = v1::sql_server::SqlServer::new(edge.clone()).max_decoding_message_size(limits.max_message_bytes);
+    let tables = v1::tables_server::TablesServer::new(edge).max_decoding_message_size(limits.max_message_bytes);
+    Routes::new(sql.max_encoding_message_size(usize::MAX)).add_service(tables)
 }
 
 impl SqlEdge {
     /// An error from here means that nothing has run, so the client may try another peer.
-    async fn start(&self, request: Request<v1::SqlRequest>) -> Result<BoxStream<'static, session::Result<Reply>>> {
-        let (_, mut extensions, request) = request.into_parts();
+    async fn admit(&self, mut extensions: Extensions) -> Result<Arc<dyn session::Caller>> {
         let caller = extensions.remove::<Caller>().ok_or_else(|| Error::internal("a call has not passed the guard"))?;
         // The engine checks each statement.
         self.access.permit(&caller, Role::Read, Resource::Any).await?;
         if self.service.stopping().is_cancelled() {
             return Err(Error::new(Code::ShuttingDown, "the peer is shutting down"));
         }
-        let v1::SqlRequest { script, parameters_json: parameters, session } = request;
-        let caller = sql_caller(self.access.clone(), caller);
-        self.engine.run(session::Request { script, parameters, session }, caller).map_err(coded)
+        Ok(sql_caller(self.access.clone(), caller))
+    }
+
+    async fn start(&self, request: Request<v1::SqlRequest>) -> Result<BoxStream<'static, session::Result<Reply>>> {
+        let (_, extensions, v1::SqlRequest { script, parameters_json: parameters, session }) = request.into_parts();
+        self.engine.run(session::Request { script, parameters, session }, self.admit(extensions).await?).map_err(coded)
+    }
+}
+
+#[tonic::async_trait]
+impl v1::tables_server::Tables for SqlEdge {
+    async fn push(&self, request: Request<v1::PushRowsRequest>) -> Result<Response<v1::PushRowsReply>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        let v1::PushRowsRequest { table, producer, first, rows_json: rows, ignore_unknown, remember_seconds } = request;
+        let push = Push { table, producer, first, rows, ignores_unknown: ignore_unknown, remember_seconds };
+        let caller = self.admit(extensions).await.map_err(|error| wire::status(&error))?;
+        let [next, written] = self.engine.push(push, caller).await.map_err(|error| wire::status(&coded(error)))?;
+        Ok(Response::new(v1::PushRowsReply { next, written }))
     }
 }
 

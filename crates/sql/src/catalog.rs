@@ -117,6 +117,15 @@ impl Entry {
 }
 
 impl TableEntry {
+    /// A table whose columns are all stored.
+    pub(crate) fn of_stored(table: Table) -> Self {
+        TableEntry {
+            columns: table.columns.iter().map(|column| (column.clone(), None)).collect(),
+            table,
+            watermark: None,
+        }
+    }
+
     pub(crate) fn primary_key(&self) -> Vec<&str> {
         let columns = self.table.primary_key.iter().filter_map(|index| self.table.columns.get(*index));
         columns.map(|column| column.name.as_str()).collect()

@@ -35,6 +35,7 @@ struct Parts {
     cause: String,
     location: String,
     remedy: String,
+    code: Option<u16>,
 }
 
 /// A result with this crate's [`Error`].
@@ -43,7 +44,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 impl Error {
     /// An error of the given kind.
     pub fn new(kind: ErrorKind, cause: impl Into<String>) -> Self {
-        Error(Box::new(Parts { kind, cause: cause.into(), location: String::new(), remedy: String::new() }))
+        Error(Box::new(Parts { kind, cause: cause.into(), location: String::new(), remedy: String::new(), code: None }))
     }
 
     /// User code rejects the current event or timer.
@@ -63,6 +64,19 @@ impl Error {
     pub fn with_remedy(mut self, remedy: impl Into<String>) -> Self {
         self.0.remedy = remedy.into();
         self
+    }
+
+    /// Adds the number of the grid's error code.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_code(mut self, code: Option<u16>) -> Self {
+        self.0.code = code;
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn code(&self) -> Option<u16> {
+        self.0.code
     }
 
     /// Its kind.

@@ -68,7 +68,7 @@ pub use scans::clear_reply;
 pub use scans::scan_reply;
 pub use scans::size_reply;
 pub use scans::transact_reply;
-pub use sql::{sql_row_count, sql_warnings};
+pub use sql::{sql_row_count, sql_warnings, subscribe_statement};
 pub use stamper::{Stamped, Stamper};
 pub use values::{
     ack_level_name, check_key, check_name, key_codec_from_wire, key_codec_to_wire, value_codec_from_wire,

@@ -1,4 +1,4 @@
-//! A view of a map and a view of that view, under faults and moves: both equal a recomputation.
+//! A view of a map and a view of that view, under faults and moves: both equal a recomputation, as an index does.
 //!
 //! They are launched during the faults, while clients put, delete and increment entries, some of which expire.
 
@@ -6,14 +6,14 @@ use super::clients::{check_error, connect, count_answer, is_unknown};
 use super::pipelines::{CALM_UNTIL, QUIET_FROM, draw_plan};
 use super::shape::{self, COPIES};
 use super::variants::Kind;
-use super::{FAR_MS, GridInsight, Records, movement, peer};
+use super::{FAR_MS, GridInsight, Records, indexes, movement, peer};
 use crate::checks::{Violation, Witnessed};
 use crate::dice::Dice;
 use crate::machine::Life;
 use crate::nemesis::{Fault, Planned};
 use crate::simulation::Simulation;
 use crate::{tally, trace};
-use futures::TryStreamExt;
+use futures::{FutureExt, TryStreamExt, future};
 use keystead::GridBuilder;
 use keystead::client::{CallOptions, Client};
 use keystead::clock::sleep;
@@ -31,6 +31,8 @@ const KIND: &str = "sums";
 const MAPS: [&str; 3] = ["rows", "first", "second"];
 const GROUPS: i64 = 7;
 const KEYS: u64 = 3_000;
+/// The build of their index takes two steps in one partition.
+const DOCUMENTS: u64 = 1_500;
 const WRITERS: usize = 6;
 const SETTLES_WITHIN: Duration = Duration::from_secs(30);
 const AT_MOST: Duration = Duration::from_secs(90);
@@ -58,6 +60,7 @@ struct Run {
     seed: u64,
     client: Client,
     records: Records,
+    searched: indexes::Searched,
     /// The writes that were acknowledged after the launch.
     followed: Cell<Option<usize>>,
 }
@@ -71,11 +74,15 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
     let records = Records { kind: Kind::Pipelines, far_jump, witnessed, ..Records::default() };
     let mut simulation = Simulation::new(seed, AT_MOST);
     let endpoints: Vec<String> = shape.names().iter().map(|name| shape::address(&simulation, name)).collect();
+    let searched = indexes::Searched::default();
     let given = || (shape.clone(), endpoints.clone(), records.clone());
     for name in shape.names() {
         let ((shape, endpoints, records), register) = (given(), |builder: GridBuilder| builder.pipeline(KIND, define));
+        let searched = searched.clone();
         simulation.machine(&name, move |life| {
-            peer::run_with(life, shape.clone(), endpoints.clone(), records.clone(), register)
+            let searches = indexes::run(life.name.clone(), seed, records.clone(), searched.clone());
+            let peer = peer::run_with(life, shape.clone(), endpoints.clone(), records.clone(), register);
+            future::select(Box::pin(peer), Box::pin(searches.then(|()| future::pending::<()>()))).map(drop)
         });
     }
     if !shape.removals.is_empty() {
@@ -85,24 +92,28 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
     let (_, seeds, own) = given();
     simulation.client("caretaker", move |life| movement::remove_lost(life, seeds, own));
     let (_, seeds, own) = given();
-    simulation.client("user", move |life| work(life, seed, seeds, own));
+    simulation.client("user", move |life| work(life, seed, seeds, own, searched));
     let ended = simulation.run_with(plan, Rc::new(GridInsight { records: records.clone(), spared: shape.leaving() }));
     let unfinished = ended.err().map(|what| Violation { check: "all finish", what });
     let found = [records.violations.take(), records.leaders.violations(), records.witnessed.violations()];
     found.into_iter().flatten().chain(unfinished).collect()
 }
 
-async fn work(life: Life, seed: u64, endpoints: Vec<String>, records: Records) {
-    let run = Run { seed, client: connect(&life, &endpoints).await, records, followed: Cell::new(None) };
+async fn work(life: Life, seed: u64, endpoints: Vec<String>, records: Records, searched: indexes::Searched) {
+    let run = Run { seed, client: connect(&life, &endpoints).await, records, searched, followed: Cell::new(None) };
     run.insist(async || run.client.create_map(MAPS[0], KeyCodec::Utf8, ValueCodec::I64, 0).await).await;
     let entries = || (0..KEYS).map(|number| (key(number), Value::i64(number.cast_signed() + 1)));
     run.insist(async || run.client.put_many(MAPS[0], entries()).await).await;
+    run.insist(async || run.client.create_map(indexes::MAP, KeyCodec::Utf8, ValueCodec::Json, 0).await).await;
+    let mut dice = Dice::new(seed, "documents");
+    let documents = Vec::from_iter((0..DOCUMENTS).map(|number| (key(number), indexes::document(&mut dice))));
+    run.insist(async || run.client.put_many(indexes::MAP, documents.clone()).await).await;
     futures::join!(run.operate(), futures::future::join_all((0..WRITERS).map(|writer| run.write(writer))));
     tally::operations("followed writes", run.followed.get().unwrap_or(0));
     let until = trace::now() + SETTLES_WITHIN;
-    while let Some(what) = run.insist(async || run.difference().await).await {
+    while let Some(violation) = run.insist(async || run.difference().await).await {
         if trace::now() >= until {
-            run.records.violations.borrow_mut().push(Violation { check: CHECK, what });
+            run.records.violations.borrow_mut().push(violation);
             break;
         }
         sleep(Duration::from_secs(2)).await;
@@ -149,10 +160,13 @@ impl Run {
     async fn write(&self, writer: usize) {
         let mut dice = Dice::new(self.seed, &format!("writer {writer}"));
         while trace::now() < QUIET_FROM || self.followed.get() < Some(100) {
-            let (map, key) = (MAPS[0].to_owned(), key(dice.below(2 * KEYS)).into());
-            let (condition, previous, value) =
-                (Condition::Always, false, Value::i64(dice.between(1, 999).cast_signed()));
-            let op = match dice.below(10) {
+            let (kind, condition, previous) = (dice.below(10), Condition::Always, false);
+            let (map, key, value) = match kind < 7 && dice.below(3) == 0 {
+                true => (indexes::MAP, key(dice.below(DOCUMENTS + 100)), indexes::document(&mut dice)),
+                false => (MAPS[0], key(dice.below(2 * KEYS)), Value::i64(dice.between(1, 999).cast_signed())),
+            };
+            let (map, key) = (map.to_owned(), key.into());
+            let op = match kind {
                 0..4 => Op::Put { map, key, value, condition, previous, ttl_ms: None },
                 4 => Op::Put { map, key, value, condition, previous, ttl_ms: Some(dice.between(1, 500)) },
                 5..7 => Op::Delete { map, key, condition, previous },
@@ -173,7 +187,7 @@ impl Run {
         entries.try_collect().await
     }
 
-    async fn difference(&self) -> Result<Option<String>> {
+    async fn difference(&self) -> Result<Option<Violation>> {
         for maps in MAPS.windows(2) {
             let mut expected = BTreeMap::new();
             for value in self.entries(maps[0]).await?.into_values() {
@@ -181,9 +195,16 @@ impl Run {
             }
             let found = self.entries(maps[1]).await?;
             if found != expected {
-                return Ok(Some(format!("the view {} has {found:?} instead of {expected:?}", maps[1])));
+                let what = format!("the view {} has {found:?} instead of {expected:?}", maps[1]);
+                return Ok(Some(Violation { check: CHECK, what }));
             }
         }
-        Ok(None)
+        let scanned = self.client.scan(indexes::MAP, "").map_ok(|(key, entry)| (key, entry.value.data));
+        let mut expected: BTreeMap<_, _> = scanned.try_collect().await?;
+        expected.retain(|_, document| indexes::is_searched(document));
+        let found = self.searched.take();
+        let what =
+            format!("a search finds {:?} entries, and a scan {}", found.as_ref().map(BTreeMap::len), expected.len());
+        Ok((found != Some(expected)).then_some(Violation { check: indexes::CHECK, what }))
     }
 }

@@ -1,4 +1,4 @@
-"""A client for the Keystead data grid: maps, tasks, watches, pipelines and SQL. Start with `connect`."""
+"""A client for the Keystead data grid: maps, tasks, watches, pipelines, tables and SQL. Start with `connect`."""
 
 import pkgutil
 
@@ -24,6 +24,7 @@ from keystead.pusher import Pusher
 from keystead.security import Tls
 from keystead.sql import Column, Row, SqlResult, SqlSession
 from keystead.subscriptions import Output, Subscription
+from keystead.tables import Table, TableChange, TableChanges
 from keystead.watches import Change, Watch
 
 # Without this, the package would hide the modules `keystead.v1.*` that protoc generates elsewhere on the path.
@@ -66,6 +67,9 @@ __all__ = [
     "Stage",
     "State",
     "Subscription",
+    "Table",
+    "TableChange",
+    "TableChanges",
     "TaskError",
     "Tls",
     "UnavailableError",

@@ -19,6 +19,7 @@ from keystead.maps import Map, ttl_ms
 from keystead.pipelines import Pipeline, PipelineInfo, pipeline_info
 from keystead.security import Tls, authorization, channel_credentials, tls_from_environment
 from keystead.sql import SqlResult, SqlSession
+from keystead.tables import Table
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -211,6 +212,10 @@ class Client:
     def sql_session(self) -> SqlSession:
         """A new SQL session. Nothing is sent."""
         return SqlSession(self._transport)
+
+    def table(self, name: str) -> Table:
+        """A handle to the table or materialized view with this name. Nothing is sent."""
+        return Table(self._transport, name)
 
     def _find_map(self, name: str) -> pb.MapDescriptor | None:
         reply = self._transport.call("Cluster/Maps", pb.MapsRequest(fresh=True), pb.MapsReply)

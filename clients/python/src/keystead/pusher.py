@@ -1,4 +1,4 @@
-"""Sending events to a pipeline exactly once."""
+"""Sending events to a pipeline, or rows to a table, exactly once."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Pusher:
 
     def send(self, event: object) -> None:
         """Buffers an event as JSON, after sending the buffer if that is full. After an error it is not buffered."""
-        data = JSON.encode(event)
+        data = self._encode(event)
         if len(data) > MAX_EVENT_BYTES:
             cause = f"the event has {len(data)} bytes; the limit is {MAX_EVENT_BYTES}"
             raise InvalidRequestError("KS1003", cause, "send a smaller event")
@@ -74,6 +74,9 @@ class Pusher:
         self._transport.channels.check_usable()
         with self._lock:
             self._commit(finish=True)
+
+    def _encode(self, event: object) -> bytes:
+        return JSON.encode(event)
 
     def _commit(self, *, finish: bool) -> None:
         end = self._first + len(self._buffer)

@@ -245,7 +245,11 @@ def _script_lost(address: str) -> OutcomeUnknownError:
 
 
 def _parameter(value: object) -> str:
-    """A parameter as JSON. The grid casts a string to the type that its place needs."""
+    return JSON.encode(json_scalar(value)).decode()
+
+
+def json_scalar(value: object) -> object:
+    """A value as JSON has it. The grid casts a string to the type that its place needs."""
     if isinstance(value, Decimal):
         value = format(value, "f")
     elif isinstance(value, datetime):
@@ -255,4 +259,4 @@ def _parameter(value: object) -> str:
     elif not isinstance(value, bool | int | float | str | None):
         remedy = "pass None, a bool, number, string, Decimal, date, time or datetime"
         raise InvalidRequestError("KS1001", f"a {type(value).__name__} cannot be a parameter", remedy)
-    return JSON.encode(value).decode()
+    return value

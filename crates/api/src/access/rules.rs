@@ -82,6 +82,7 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
         "Pipelines/Backup" => (Grid(Admin), "backup"),
 
         "Sql/Execute" => (Named, "sql"),
+        "Tables/Push" => (Named, "table.push"),
 
         "Access/WhoAmI" => (Login, "user.whoami"),
         "Access/CreateUser" => (Grid(Admin), "user.create"),

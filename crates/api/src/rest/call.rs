@@ -8,6 +8,7 @@ use grid_proto::keystead::v1::cluster_client::ClusterClient;
 use grid_proto::keystead::v1::kv_client::KvClient;
 use grid_proto::keystead::v1::pipelines_client::PipelinesClient;
 use grid_proto::keystead::v1::sql_client::SqlClient;
+use grid_proto::keystead::v1::tables_client::TablesClient;
 use grid_proto::keystead::v1::tasks_client::TasksClient;
 use keystead_base::error::{Error, Result};
 use keystead_net::Remote;
@@ -49,7 +50,7 @@ macro_rules! services {
 }
 
 impl Call {
-    services!(cluster: ClusterClient, kv: KvClient, tasks: TasksClient, pipelines: PipelinesClient, sql: SqlClient);
+    services!(cluster: ClusterClient, kv: KvClient, tasks: TasksClient, pipelines: PipelinesClient, sql: SqlClient, tables: TablesClient);
 
     /// A gRPC request on behalf of the caller.
     pub(super) fn request<T>(&self, message: T) -> tonic::Request<T> {

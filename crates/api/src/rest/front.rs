@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::reply::{self, Failure, Reply};
 use super::server::Connection;
-use super::{Site, session};
+use super::{Action, Site, session};
 use crate::http::OPENMETRICS;
 use axum::body::Body;
 use axum::extract::Request;
@@ -18,7 +18,7 @@ use keystead_node::GridService;
 use keystead_web::assets::{ASSETS, Asset};
 use keystead_web::guard;
 use keystead_web::input::Query;
-use keystead_web::routes::{self, Operation, Route};
+use keystead_web::routes::{self, Operation};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ enum Target {
     Readiness,
     Metrics,
     Asset(&'static Asset),
-    /// With the name in its path.
-    Operation(&'static Route, String),
+    /// With its query parameters, and the name in its path.
+    Operation(Action, &'static [&'static str], String),
 }
 
 pub(super) async fn respond(site: Arc<Site>, connection: Arc<Connection>, request: Request) -> Response {
@@ -58,10 +58,19 @@ fn target(head: &Parts) -> Result<Target, Vec<&'static str>> {
         "/metrics" => Target::Metrics,
         path => match ASSETS.iter().find(|asset| asset.path == path) {
             Some(asset) => Target::Asset(asset),
-            None => return routes::find(method, path).map(|(route, name)| Target::Operation(route, name)),
+            None => return operation(method, path),
         },
     };
     if method == "GET" { Ok(page) } else { Err(vec!["GET"]) }
+}
+
+fn operation(method: &str, path: &str) -> Result<Target, Vec<&'static str>> {
+    match routes::find(method, path) {
+        Ok((route, name)) => Ok(Target::Operation(Action::First(route.operation), route.query, name)),
+        Err(others) if others.is_empty() => routes::find_among(routes::FURTHER_ROUTES, method, path)
+            .map(|(route, name)| Target::Operation(Action::Further(route.operation), route.query, name)),
+        Err(others) => Err(others),
+    }
 }
 
 fn no_route(head: &Parts, others: &[&str]) -> Response {
@@ -109,19 +118,19 @@ async fn answer(site: Arc<Site>, connection: &Connection, target: Target, head: 
             }
             Ok(reply::content(asset.content_type, asset.body))
         }
-        Target::Operation(route, name) => {
+        Target::Operation(action, parameters, name) => {
             guard::check(&site.hosts, &head)?;
-            let (caller, most) = match route.operation {
-                Operation::LogIn => (None, MAX_LOGIN_BYTES),
+            let (caller, most) = match action {
+                Action::First(Operation::LogIn) => (None, MAX_LOGIN_BYTES),
                 _ => (Some(session::logged_in(&site, remote, &head.headers).await?), MAX_BODY_BYTES),
             };
             if caller.is_some() {
                 connection.admit();
             }
-            let query = Query::parse(head.uri.query().unwrap_or_default(), route.query)?;
+            let query = Query::parse(head.uri.query().unwrap_or_default(), parameters)?;
             let body = read_body(body, most).await?;
             let call = Call { site, remote: remote.clone(), caller, headers: head.headers, name, query, body };
-            super::run(route.operation, &call).await
+            super::run(action, &call).await
         }
     }
 }

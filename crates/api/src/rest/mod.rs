@@ -16,6 +16,7 @@ mod savepoints;
 mod server;
 mod session;
 mod sql;
+mod tables;
 mod tasks;
 mod values;
 
@@ -25,7 +26,7 @@ use keystead_net::Acceptor;
 use keystead_node::Node;
 use keystead_node::access::Caller;
 use keystead_web::guard::Hosts;
-use keystead_web::routes::Operation;
+use keystead_web::routes::{FurtherOperation, Operation};
 use keystead_web::sessions::Sessions;
 use reply::Reply;
 pub use server::serve;
@@ -51,7 +52,19 @@ impl Site {
     }
 }
 
-async fn run(operation: Operation, call: &Call) -> Reply {
+#[derive(Clone, Copy)]
+enum Action {
+    First(Operation),
+    Further(FurtherOperation),
+}
+
+async fn run(action: Action, call: &Call) -> Reply {
+    let operation = match action {
+        Action::First(operation) => operation,
+        Action::Further(FurtherOperation::PushRows) => return Box::pin(tables::push(call)).await,
+        Action::Further(FurtherOperation::GetChanges) => return Box::pin(tables::changes(call)).await,
+        Action::Further(other) => return Err(reply::invalid(format!("{other:?} is not served")).into()),
+    };
     // Boxed, so that a request's future is as large as its own operation and not as the largest.
     let work: futures::future::BoxFuture<'_, Reply> = match operation {
         Operation::GetDescription => return Ok(reply::content("application/json", keystead_web::OPENAPI)),

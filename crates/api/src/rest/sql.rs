@@ -111,12 +111,14 @@ impl Line {
     }
 }
 
+pub(super) fn require_sql() -> Result<(), Error> {
+    let error = || Error::new(Code::InvalidRequest, "this build of Keystead has no SQL");
+    if cfg!(feature = "sql") { Ok(()) } else { Err(error().remedy("build it with the feature `sql`")) }
+}
+
 pub(super) async fn run(call: &Call) -> Reply {
     let Script { script, parameters, session, as_text } = call.json()?;
-    if !cfg!(feature = "sql") {
-        let error = Error::new(Code::InvalidRequest, "this build of Keystead has no SQL");
-        return Err(error.remedy("build it with the feature `sql`").into());
-    }
+    require_sql()?;
     let parameters_json = parameters.iter().map(|json| json.get().to_owned()).collect();
     let request = v1::SqlRequest { script, parameters_json, session: session.unwrap_or_default() };
     let mut replies = call.sql().execute(call.request(request)).await?.into_inner();

@@ -27,7 +27,7 @@ pub enum Operation {
     /// A batch of Redis commands.
     #[serde(skip)]
     Redis(RedisBatch),
-    /// A write of SQL.
+    /// An operation of SQL.
     Table(TableOp),
 }
 

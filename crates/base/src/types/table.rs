@@ -1,15 +1,16 @@
-//! The operations behind SQL's writes to tables. They belong to format version 3, and travel only between peers.
+//! The operations behind SQL's tables. They belong to format version 3, and travel only between peers.
 
 use super::footprint::{Access, Argument, Footprint, Keys};
-use super::{Condition, Slot, Value, slot_of};
+use super::{Condition, MapId, Slot, Value, affinity_of, slot_of};
 use bytes::Bytes;
+use keystead_index::Search;
 use serde::{Deserialize, Serialize};
 
 /// The length of a shard's name, and of the hexadecimal number behind it in the key of an appended row.
 const SHARD_BYTES: usize = 6;
 const NUMBER_BYTES: usize = 16;
 
-/// An operation on a table's map. Its reply is a list of numbers, as MessagePack in `ReplyBody::Task`.
+/// An operation on a table's map. Its reply is MessagePack in `ReplyBody::Task`: a list of numbers, or [`Found`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableOp {
     /// The map.
@@ -27,6 +28,52 @@ pub enum Action {
     Append(Bytes, Vec<Value>),
     /// Takes this many numbers of a named sequence, which starts at 1. Replies with the first.
     Reserve(Bytes, u64),
+    /// Searches an index in this slot's partition, at one moment.
+    Find(Slot, Search),
+    /// Writes those of a producer's rows that are new. Replies with its next number before and after.
+    Push(Producer, Pushed),
+    /// Copies entries to a [`shard_beside`] the Redis stream with this map and key. Replies with 0 once the table has all
+    /// and gets every further one.
+    Mirror(Bytes, MapId, Bytes),
+}
+
+/// A sender of numbered rows. A partition remembers how far it has come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Producer {
+    /// The hash of its name.
+    pub id: Bytes,
+    /// It is remembered for at least this long after its last row.
+    pub keep_ms: u64,
+}
+
+/// A producer's rows. Those that would leave a gap behind its next number are not taken.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pushed {
+    /// Appends values, from this number on, to a [`shard`].
+    Append(Bytes, u64, Vec<Value>),
+    /// Puts entries, each with its number, in the partition with this first and last slot. The other numbers are those of
+    /// other partitions, so they are no gap.
+    Put((Slot, Slot), Vec<(u64, Bytes, Value)>),
+    /// Notes in this slot that all partitions have the rows from one number up to another.
+    Confirm(Slot, u64, u64),
+}
+
+/// The reply to [`Action::Find`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Found {
+    /// The entries that may be in the ranges.
+    Entries {
+        /// In the order of the search.
+        sorted: Vec<(Bytes, Value)>,
+        /// Those whose place in the index is unknown.
+        irregular: Vec<(Bytes, Value)>,
+        /// Whether the ranges have entries behind the search's top.
+        has_more: bool,
+    },
+    /// There are more than one reply takes.
+    TooMany,
+    /// The index is not complete. The number changes while it is being built.
+    Building(u64),
 }
 
 /// A conditional put or delete.
@@ -58,14 +105,41 @@ impl TableOp {
                 ("append_rows", Keys::SlotOf(shard), values.iter().map(|value| value.data.len()).sum())
             }
             Action::Reserve(name, _) => ("reserve_numbers", Keys::Slot(slot_of(name)), name.len()),
+            Action::Find(slot, search) => {
+                let bytes = search.ranges.iter().map(|range| range.from.len() + range.to.len()).sum();
+                ("find_rows", Keys::Slot(*slot), bytes)
+            }
+            Action::Push(_, Pushed::Append(shard, _, values)) => {
+                ("push_rows", Keys::SlotOf(shard), values.iter().map(|value| value.data.len()).sum())
+            }
+            Action::Push(_, Pushed::Put((slot, _), rows)) => {
+                let bytes = rows.iter().map(|(_, key, value)| key.len() + value.data.len()).sum();
+                ("push_rows", Keys::Partition(*slot), bytes)
+            }
+            Action::Mirror(shard, _, key) => ("mirror_stream", Keys::SlotOf(shard), key.len()),
+            Action::Push(_, Pushed::Confirm(slot, ..)) => ("push_rows", Keys::Slot(*slot), 0),
         };
-        Footprint { name, map: Some(&self.map), keys, access: Access::Write, argument: Argument::Opaque(bytes) }
+        let access = if matches!(self.action, Action::Find(..)) { Access::Read } else { Access::Write };
+        Footprint { name, map: Some(&self.map), keys, access, argument: Argument::Opaque(bytes) }
     }
 }
 
 /// The name of one shard of an append-only table. It is a hash tag, so the shard's rows share a slot.
 pub fn shard(map: &str, index: u32) -> Bytes {
     format!("{{{:04x}}}", slot_of(format!("{map}/{index}").as_bytes()).0).into()
+}
+
+/// The name of a shard in the slot of a key.
+pub fn shard_beside(key: &[u8]) -> Bytes {
+    let slot = slot_of(affinity_of(key));
+    let tag = tags().find(|tag| slot_of(tag) == slot).unwrap_or_default();
+    [&b"{"[..], &tag, b"}"].concat().into()
+}
+
+/// Every slot has some of these.
+fn tags() -> impl Iterator<Item = [u8; 4]> {
+    let letters = b"0123456789abcdefghijklmnopqrstuvwxyz";
+    (0..36_usize.pow(4)).map(|number| [3, 2, 1, 0].map(|place| letters[number / 36_usize.pow(place) % 36]))
 }
 
 /// The key of an appended row. Keys sort by their numbers.
@@ -86,6 +160,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn every_key_has_a_shard_beside_it() {
+        let mut open = std::collections::BTreeSet::from_iter(0..super::super::SLOTS);
+        assert!(tags().any(|tag| open.remove(&slot_of(&tag).0) && open.is_empty()));
+        assert_eq!(shard_beside(b"a{0001}b"), "{0001}");
+    }
+
+    #[test]
     fn keys_and_operations_keep_their_bytes() {
         assert_eq!(shard("t", 0), "{2443}");
         assert_eq!(appended_key(b"{00ab}", 258), b"{00ab}0000000000000102");
@@ -93,7 +174,19 @@ mod tests {
         assert_eq!(split_appended_key(b"{00ab}102"), None);
 
         let change = Change { key: "k".into(), condition: Condition::Absent, value: None };
-        let actions: [(Action, &[u8]); 3] = [
+        let search =
+            Search { index: 9, ranges: vec![keystead_index::Range::equal(&[])], is_descending: true, top: None };
+        let actions: [(Action, &[u8]); 6] = [
+            (Action::Mirror("s".into(), MapId(4), "k".into()), b"\xa6Mirror\x93\xc4\x01s\x04\xc4\x01k"),
+            (
+                Action::Find(Slot(3), search),
+                b"\xa4Find\x92\x03\x84\xa5index\x09\xa6ranges\x91\x82\xa4from\xc4\0\xa2to\xc4\x01\x02\
+                  \xadis_descending\xc3\xa3top\xc0",
+            ),
+            (
+                Action::Push(Producer { id: "p".into(), keep_ms: 5 }, Pushed::Confirm(Slot(3), 1, 2)),
+                b"\xa4Push\x92\x82\xa2id\xc4\x01p\xa7keep_ms\x05\x81\xa7Confirm\x93\x03\x01\x02",
+            ),
             (Action::Reserve("s".into(), 2), b"\xa7Reserve\x92\xc4\x01s\x02"),
             (Action::Append("s".into(), Vec::new()), b"\xa6Append\x92\xc4\x01s\x90"),
             (

@@ -7,6 +7,7 @@ use crate::retry::{Delivery, Failure, Order, Policy, Stage, Timeout, Turn};
 use crate::security::is_refusal;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
+use grid_proto::keystead::v1::PushRowsRequest;
 use grid_proto::keystead::v1::pipelines_client::PipelinesClient;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result, Retry};
@@ -55,9 +56,23 @@ impl Pipelines {
             let request = request.clone();
             async move {
                 let stub = peers.pipelines(&peer).await.map_err(Failure::unsent)?;
-                send(stub, request, deadline_ms).await.map(Response::into_inner).map_err(|it| failure(&peer, &it))
+                send(stub, request, deadline_ms)
+                    .await
+                    .map(Response::into_inner)
+                    .map_err(|it| failure(&peer, &it, "pipelines"))
             }
         })
+    }
+
+    /// As [`Pipelines::write`], for the rows of a table. Returns the producer's next number.
+    pub(super) async fn push_rows(&self, request: PushRowsRequest) -> Result<u64> {
+        let (peers, request) = (&*self.client.shared.peers, &request);
+        let delivery = Delivery::Stamped { remedy: "repeat the call with valid credentials" };
+        let attempt = move |Turn { peer, .. }| async move {
+            let pushed = peers.tables(&peer).await.map_err(Failure::unsent)?.push(request.clone()).await;
+            pushed.map(|reply| reply.into_inner().next).map_err(|status| failure(&peer, &status, "tables"))
+        };
+        Ok(peers.call(self.policy(delivery), attempt).await?.1)
     }
 
     fn policy(&self, delivery: Delivery) -> Policy<'_> {
@@ -84,11 +99,11 @@ impl Pipelines {
     }
 }
 
-fn failure(peer: &Peer, status: &Status) -> Failure {
+fn failure(peer: &Peer, status: &Status, service: &str) -> Failure {
     if status.code() != tonic::Code::Unimplemented {
         return Failure::sent(error_of(status));
     }
-    let error = Error::new(Code::ProtocolMismatch, "the peer runs a version of Keystead without pipelines");
+    let error = Error::new(Code::ProtocolMismatch, format!("the peer runs a version of Keystead without {service}"));
     Failure::unsupported(error.at(&**peer).remedy("upgrade every peer of the grid"))
 }
 

@@ -1,6 +1,6 @@
-//! Sends events to a push source: numbers them, batches them, and resends a batch until it is committed.
+//! Sends events to a push source or a table: numbers them, batches them, and resends a batch until it is committed.
 
-use super::RunningPipeline;
+use super::{Pipelines, RunningPipeline};
 use grid_proto::keystead::v1;
 use keystead_base::error::{Code, Error, Result};
 use serde::Serialize;
@@ -10,7 +10,7 @@ const BATCH_BYTES: usize = 256 << 10;
 /// The most that a peer takes in one push.
 const MAX_EVENT_BYTES: usize = 1 << 20;
 
-/// Sends events to a push source, each exactly once.
+/// Sends events to a push source, or rows to a table, each exactly once.
 ///
 /// Events are buffered up to 4,096 or 256 KiB. They are durable once [`Pusher::flush`] or [`Pusher::finish`] has
 /// returned; dropping the pusher discards the buffer. After an error the buffer is kept, and the call can be repeated.
@@ -22,8 +22,7 @@ const MAX_EVENT_BYTES: usize = 1 << 20;
 /// uses [`Pusher::starting_at`], so that the grid skips the events that it already has.
 #[derive(Debug)]
 pub struct Pusher {
-    pipeline: RunningPipeline,
-    source: String,
+    target: Target,
     producer: String,
     /// The number of the first buffered event; unknown until the grid has been asked.
     first: Option<u64>,
@@ -37,12 +36,32 @@ pub struct Pusher {
     has_conflict: bool,
 }
 
+enum Target {
+    Source(RunningPipeline, String),
+    Table(Pipelines, String),
+}
+
+impl std::fmt::Debug for Target {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Target::Source(pipeline, source) => f.debug_tuple("Source").field(pipeline).field(source).finish(),
+            Target::Table(_, table) => f.debug_tuple("Table").field(table).finish(),
+        }
+    }
+}
+
 impl Pusher {
     pub(super) fn new(pipeline: RunningPipeline, source: &str, producer: &str) -> Self {
-        let (source, producer) = (source.to_owned(), producer.to_owned());
+        Pusher::to(Target::Source(pipeline, source.to_owned()), producer.to_owned())
+    }
+
+    pub(crate) fn of_table(pipelines: Pipelines, table: &str, producer: &str) -> Self {
+        Pusher::to(Target::Table(pipelines, table.to_owned()), producer.to_owned())
+    }
+
+    fn to(target: Target, producer: String) -> Self {
         Pusher {
-            pipeline,
-            source,
+            target,
             producer,
             first: None,
             is_replay: false,
@@ -113,7 +132,7 @@ impl Pusher {
         if self.buffer.is_empty() && !self.has_conflict { Ok(()) } else { self.commit(false).await }
     }
 
-    /// Flushes, and ends the source's input for all producers.
+    /// Flushes, and ends the source's input for all producers. A table's input has no end.
     ///
     /// # Errors
     /// As [`Pusher::flush`].
@@ -142,9 +161,20 @@ impl Pusher {
     }
 
     async fn push(&self, first: u64, events_json: Vec<String>, finish: bool) -> Result<u64> {
-        let (pipeline, source, producer) = (self.pipeline.name.clone(), self.source.clone(), self.producer.clone());
+        let (running, source, producer) = match (&self.target, self.producer.clone()) {
+            (Target::Source(pipeline, source), producer) => (pipeline, source.clone(), producer),
+            (Target::Table(..), producer) if producer.is_empty() => {
+                return Err(Error::new(Code::InvalidName, "the producer's name is empty").remedy("name the producer"));
+            }
+            (Target::Table(pipelines, table), producer) => {
+                let (table, rows_json) = (table.clone(), events_json);
+                let request = v1::PushRowsRequest { table, producer, first, rows_json, ..Default::default() };
+                return Box::pin(pipelines.push_rows(request)).await;
+            }
+        };
+        let pipeline = running.name.clone();
         let request = v1::PushRequest { pipeline, source, producer, first, events_json, finish, deadline_ms: 0 };
-        let reply = self.pipeline.pipelines.write(request, |mut stub, request, deadline_ms| {
+        let reply = running.pipelines.write(request, |mut stub, request, deadline_ms| {
             Box::pin(async move { stub.push(v1::PushRequest { deadline_ms, ..request }).await })
         });
         Ok(reply.await?.next)

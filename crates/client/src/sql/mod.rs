@@ -2,10 +2,12 @@
 
 mod result;
 mod row;
+mod table;
 
 pub use result::{SqlColumn, SqlResult};
 pub use row::FinalRows;
 pub use row::SqlRow;
+pub use table::{Table, TableChanges};
 
 use super::Client;
 use super::peers::error_of;

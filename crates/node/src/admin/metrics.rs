@@ -3,6 +3,7 @@
 use crate::lifecycle::node::Node;
 use crate::service::GridService;
 use keystead_base::types::GroupId;
+use keystead_partition::index::{Index, Phase};
 use keystead_raft::network::TransferStatus;
 use keystead_storage::log::LogHealth;
 use prometheus_client::collector::Collector;
@@ -10,10 +11,18 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// One sample: name without prefix, help text, value, and whether it is a counter.
 pub(crate) type Reading = (&'static str, &'static str, u64, bool);
+
+/// What SQL counts on this peer.
+#[derive(Debug, Default)]
+pub struct TableStats {
+    pub cached_statements: AtomicU64,
+    pub pushed_rows: AtomicU64,
+}
 
 #[derive(Debug)]
 struct Readings {
@@ -86,6 +95,8 @@ fn readings(node: &Node) -> Vec<Reading> {
     let sent = transfers.all();
     let commit_p99 = |at: usize| node.throttle.p99[at].load(Relaxed);
     let moving = view.placement.values().filter(|placed| placed.row.is_moving()).count() as u64;
+    let indexes = partitions().flat_map(|(_, hosted)| Index::all(&hosted.state).unwrap_or_default());
+    let unbuilt = indexes.filter(|index| matches!(index.phase, Phase::Building { .. })).count() as u64;
     vec![
         ("ready", "1 when the peer is ready to serve", u64::from(node.ready().is_ok()), false),
         ("members", "Members listed in the cluster metadata", view.members.len() as u64, false),
@@ -225,6 +236,19 @@ fn readings(node: &Node) -> Vec<Reading> {
         ("task_threads_stuck", "Threads stuck in user code", tasks.stuck_threads() as u64, false),
         ("task_state_reads_local", "Entries that tasks read from local state", tasks.state_reads(), true),
         ("task_state_reads_remote", "Entries that tasks read over the network", node.remote_state_reads(), true),
+        (
+            "sql_cached_statements",
+            "Statements that a cached plan has answered",
+            node.tables.cached_statements.load(Relaxed),
+            true,
+        ),
+        (
+            "table_rows_pushed",
+            "New rows that producers have pushed through this peer",
+            node.tables.pushed_rows.load(Relaxed),
+            true,
+        ),
+        ("indexes_building", "Indexes of this peer's replicas that are not complete", unbuilt, false),
         ("watches", "Watches served", node.watching.active() as u64, false),
         ("copy_bytes", "Bytes used by the local copies of replicated maps", node.replicated_maps.bytes() as u64, false),
         ("feed_bytes", "Bytes used by the change feeds", node.hosting.parts.feeds.bytes() as u64, false),

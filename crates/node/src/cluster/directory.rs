@@ -231,6 +231,11 @@ impl Directory {
         self.reflected.subscribe()
     }
 
+    /// Whether the local metadata reflects the meta group's log up to an index.
+    pub(crate) fn reflects(&self, index: u64) -> bool {
+        *self.reflected.borrow() >= index
+    }
+
     /// Records that the local metadata reflects the meta group's log up to an index.
     pub fn set_reflected(&self, index: u64) {
         self.reflected.send_if_modified(|at| std::mem::replace(at, index.max(*at)) < index);
@@ -312,6 +317,16 @@ impl MapDirectory for Directory {
 
     fn active_version(&self) -> u32 {
         self.view.borrow().active_version()
+    }
+
+    fn metadata_version(&self) -> u64 {
+        self.view.borrow().version
+    }
+
+    fn indexes(&self) -> (u64, Vec<(MapId, Vec<keystead_index::Column>)>) {
+        let view = self.view();
+        let resolved = view.extensions.catalog.indexes().filter_map(|it| Some((view.map(&it.map)?.id, it.columns)));
+        (view.version, resolved.collect())
     }
 
     fn request_newest_version(&self) {

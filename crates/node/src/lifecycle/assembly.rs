@@ -174,6 +174,7 @@ impl Core {
             pipelines,
             recovery,
             stop,
+            tables: Default::default(),
             myself: myself.clone(),
             ended: watch::Sender::new(None),
             tasks: Mutex::default(),

@@ -79,6 +79,8 @@ pub struct Node {
     pub(crate) movement: Arc<Movement>,
     pub(crate) doctor: Arc<Doctor>,
     pub stats: Arc<Stats>,
+    #[doc(hidden)]
+    pub tables: crate::admin::metrics::TableStats,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) recover: Arc<Recover>,
     pub(crate) canceller: Arc<Canceller>,

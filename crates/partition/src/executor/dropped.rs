@@ -48,32 +48,31 @@ impl Run {
         if let Err(error) = walked {
             return (Err(error), Vec::new());
         }
-        let next = if more { Cursor::at_slot(map, 0) } else { None };
+        let counters = match self.counters_of(map, if more { 0 } else { limit + 1 }) {
+            Ok(counters) => counters,
+            Err(error) => return (Err(error), Vec::new()),
+        };
+        let next = if more || counters.len() > limit { Cursor::at_slot(map, 0) } else { None };
         let body = ReplyBody::Cleared { deleted: entries.len() as u64, next };
         self.revision += u64::from(!entries.is_empty());
         let remove = |row| RowWrite::remove(row, self.revision, RemovalCause::Deleted);
         let mut writes: Vec<RowWrite> = entries.into_iter().map(remove).collect();
-        if !self.dropped.contains(&map) {
-            match self.sequences_of(map) {
-                Ok(sequences) => writes.extend(sequences.into_iter().map(RowWrite::drop)),
-                Err(error) => return (Err(error), Vec::new()),
-            }
-            self.dropped.insert(map);
+        writes.extend(counters.into_iter().map(RowWrite::drop));
+        if self.dropped.insert(map) {
             writes.push(RowWrite::put(rows::dropped_row(map), rows::encode_number(self.time.0)));
         }
         (Ok(body), writes)
     }
 
-    fn sequences_of(&self, map: MapId) -> Result<Vec<bytes::Bytes>> {
+    /// Up to `limit` rows of a map's sequences and producers.
+    fn counters_of(&self, map: MapId, limit: usize) -> Result<Vec<bytes::Bytes>> {
         let (mut found, mut from) = (Vec::new(), 0);
-        while let Some(slot) = self.replica.first_from(&rows::slot_start(from)).and_then(|row| rows::slot_of_row(&row))
+        while found.len() < limit
+            && let Some(slot) = self.replica.first_from(&rows::slot_start(from)).and_then(|row| rows::slot_of_row(&row))
         {
-            found.extend(
-                self.view
-                    .scan_rows(&rows::sequence_row(slot, map, &[]), None, usize::MAX)?
-                    .into_iter()
-                    .map(|(row, _)| row),
-            );
+            for prefix in [rows::sequence_row(slot, map, &[]), rows::producer_row(slot, map, &[])] {
+                found.extend(self.view.scan_rows(&prefix, None, limit - found.len())?.into_iter().map(|(row, _)| row));
+            }
             from = slot.0 + 1;
         }
         Ok(found)

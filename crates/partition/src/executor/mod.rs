@@ -8,13 +8,13 @@
 mod answers;
 pub mod backup;
 pub(crate) mod cancelled;
+mod derived;
 mod direct;
 mod dropped;
 mod expiry;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod heat;
-mod journals;
 mod limits;
 mod port;
 mod prefetch;

@@ -2,10 +2,11 @@
 
 use super::super::rows::{self, PartitionRow};
 use super::super::sessions::Sessions;
+use super::derived::indexes::Indexes;
+use super::derived::journals::Journals;
 use super::direct::DirectReader;
 use super::expiry::sleep_until_due;
 use super::heat::Heat;
-use super::journals::Journals;
 use super::limits::Limits;
 use super::port::{Commit, Waiter};
 use super::reads::Reads;
@@ -99,6 +100,7 @@ pub(super) struct Run {
     pub(super) expiry_after: u64,
     pub(super) limits: Limits,
     pub(super) journals: Journals,
+    pub(super) indexes: Indexes,
     pub(super) collections: super::redis::Collections,
     pub(super) random: Arc<dyn Random>,
     pub(super) view: View,
@@ -160,6 +162,7 @@ impl Run {
             expiry_after: 0,
             limits: Limits::default(),
             journals: Journals::rebuild(&replica)?,
+            indexes: Indexes::rebuild(&replica)?,
             collections: super::redis::Collections::rebuild(&replica)?,
             random: parts.random.clone(),
             view: View::new(replica.clone(), parts.maps.clone()),
@@ -205,7 +208,7 @@ impl Run {
                 }
             }
             let most = self.config.max_turn;
-            let wake = self.next_wake();
+            let wake = self.next_wake().into_iter().chain(self.next_index_step()).min();
             tokio::select! {
                 biased;
                 changed = leadership.changed() => {

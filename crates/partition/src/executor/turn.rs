@@ -79,6 +79,7 @@ impl Run {
         self.time = self.time.tick(self.clock.unix_ms());
         self.view.set_now(self.time.ms());
         let mut turn = Turn::sized_for(&jobs);
+        self.step_indexes(&mut turn);
         self.expire_due(&mut turn);
         self.sweep_pages(&mut turn);
         for write in self.sessions.expire(self.time, EXPIRE_PER_TURN) {
@@ -140,6 +141,7 @@ impl Run {
     pub(super) fn put(&mut self, turn: &mut Turn, write: RowWrite) {
         turn.bytes += entry::encoded_len(&write);
         self.account(&write);
+        self.index(turn, &write);
         self.view.write(self.next, write.row.clone(), write.value().cloned());
         match rows::is_map_row(&write.row) {
             true => {

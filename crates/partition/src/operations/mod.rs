@@ -6,9 +6,12 @@ mod checks;
 mod conditions;
 mod entries;
 pub(crate) mod eviction;
+mod find;
 pub mod jobs;
+pub(crate) mod mirror;
 mod numbers;
 pub(crate) mod overlay;
+mod push;
 pub(crate) mod scan;
 mod table;
 mod transact;
@@ -151,6 +154,7 @@ pub fn rows_read(view: &View, map: &MapDescriptor, request: &Command) -> Vec<Byt
         Operation::Table(TableOp { action: Action::Change(_, changes), .. }) => {
             changes.iter().map(|change| scope.row(&change.key)).collect()
         }
+        Operation::Table(TableOp { action: Action::Find(_, search), .. }) => find::rows_read(&scope, search),
         // These at most check for existence, and keys are always in RAM.
         Operation::Basic(Op::PutMany { .. }) => Vec::new(),
         op => match op.footprint().keys {

@@ -34,6 +34,16 @@ pub trait MapDirectory: Send + Sync + 'static {
 
     /// See [`SlotView::request_newest_version`].
     fn request_newest_version(&self) {}
+
+    /// Changes with the metadata.
+    fn metadata_version(&self) -> u64 {
+        0
+    }
+
+    /// The indexes that should exist, and the version of the metadata that says so.
+    fn indexes(&self) -> (u64, Vec<(MapId, Vec<keystead_index::Column>)>) {
+        (0, Vec::new())
+    }
 }
 
 /// Rows read per step when filling a page, which bounds the overshoot.
@@ -121,11 +131,11 @@ impl View {
     /// # Errors
     /// When the value is not in RAM and cannot be read from the backend.
     pub fn get(&self, row: &[u8]) -> Result<Option<Bytes>> {
-        let value = match self.pending.get(row) {
-            Some((_, value)) => value.clone(),
-            None => self.replica.get(row)?,
-        };
-        Ok(value.filter(|value| !self.hides(row, Indexes::expiry_of(row, value))))
+        Ok(self.get_even_expired(row)?.filter(|value| !self.hides(row, Indexes::expiry_of(row, value))))
+    }
+
+    pub(crate) fn get_even_expired(&self, row: &[u8]) -> Result<Option<Bytes>> {
+        self.pending.get(row).map_or_else(|| self.replica.get(row), |(_, value)| Ok(value.clone()))
     }
 
     /// Whether a row exists; never reads the backend.

@@ -96,6 +96,22 @@ impl View {
         merged.into_iter().filter_map(|(row, len)| Some((row, len?))).take(limit).collect()
     }
 
+    /// The first or the last `limit` rows from one key up to, but without, another; the last ones in descending order.
+    pub(crate) fn rows_between(&self, from: &[u8], to: &[u8], is_descending: bool, limit: usize) -> Vec<Bytes> {
+        if from >= to {
+            return Vec::new();
+        }
+        let overlaid = self.pending.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+        let mut found = Vec::from_iter(overlaid.filter(|(_, (_, value))| value.is_some()).map(|(row, _)| row.clone()));
+        let state = self.replica.read();
+        let mut applied = state.rows.between(from, to).filter(|row| !self.pending.contains_key(row.as_slice()));
+        let ordered = std::iter::from_fn(|| if is_descending { applied.next_back() } else { applied.next() });
+        found.extend(ordered.take(limit).map(|row| row.to_bytes()));
+        found.sort_by(|a, b| if is_descending { b.cmp(a) } else { a.cmp(b) });
+        found.truncate(limit);
+        found
+    }
+
     /// The next slot that has rows of any kind.
     fn next_slot(&self, slot: Slot) -> Option<Slot> {
         let from = slot.0.checked_add(1)?.to_be_bytes();

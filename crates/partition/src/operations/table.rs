@@ -1,12 +1,14 @@
-//! SQL's writes: conditional changes of many entries, appends, and sequences.
+//! SQL's operations: conditional changes of many entries, appends and sequences, and the dispatch of the others.
 
 use super::conditions::holds;
 use super::{Done, Scope, check_entry, check_key};
 use crate::entry::RowWrite;
-use crate::rows;
+use crate::{View, rows};
+use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::table::{Action, Change, appended_key};
-use keystead_base::types::{Condition, ReplyBody, Slot, TaskPayload, ValueCodec, slot_of};
+use keystead_base::types::{Condition, MapId, ReplyBody, Slot, TaskPayload, Value, ValueCodec, slot_of};
+use serde::Serialize;
 
 /// A shard's first number is the time shifted by this, so that a table that is created again repeats no number.
 const NUMBER_BITS_PER_MS: u32 = 20;
@@ -16,20 +18,31 @@ pub(super) fn execute(scope: &mut Scope<'_>, action: &Action) -> Result<Done> {
     scope.next_revision();
     let numbers = match action {
         Action::Change(_, changes) => change(scope, changes, &mut writes)?,
-        Action::Append(shard, values) => {
-            let start = scope.view.now_ms() << NUMBER_BITS_PER_MS;
-            let first = reserve(scope, (scope.slot(shard), shard), start, values.len() as u64, &mut writes)?;
-            for (number, value) in (first..).zip(values) {
-                let key = appended_key(shard, number);
-                check_entry(scope.map, &key, value)?;
-                writes.push(scope.put(&key, value));
-            }
-            vec![first]
+        Action::Append(shard, values) => vec![append(scope, shard, values, &mut writes)?],
+        Action::Reserve(name, count) => {
+            vec![reserve(scope.view, rows::sequence_row(slot_of(name), scope.map.id, name), 1, *count, &mut writes)?]
         }
-        Action::Reserve(name, count) => vec![reserve(scope, (slot_of(name), name), 1, *count, &mut writes)?],
+        Action::Mirror(shard, redis, key) => vec![super::mirror::copy(scope, shard, (*redis, key), &mut writes)?],
+        Action::Push(producer, rows) => super::push::execute(scope, producer, rows, &mut writes)?.to_vec(),
+        Action::Find(_, search) => return Done::read(reply(&super::find::execute(scope, search)?)?),
     };
-    let data = rmp_serde::to_vec(&numbers).map_err(|error| Error::internal(error.to_string()))?.into();
-    Ok(Done { body: ReplyBody::Task(TaskPayload { codec: ValueCodec::Msgpack, data }), writes })
+    Ok(Done { body: reply(&numbers)?, writes })
+}
+
+fn reply(content: &impl Serialize) -> Result<ReplyBody> {
+    let data = rmp_serde::to_vec(content).map_err(|error| Error::internal(error.to_string()))?.into();
+    Ok(ReplyBody::Task(TaskPayload { codec: ValueCodec::Msgpack, data }))
+}
+
+/// Returns the number of the first row.
+pub(super) fn append(scope: &Scope<'_>, shard: &[u8], values: &[Value], writes: &mut Vec<RowWrite>) -> Result<u64> {
+    let first = reserve_rows(scope.view, (scope.slot(shard), scope.map.id), shard, values.len(), writes)?;
+    for (number, value) in (first..).zip(values) {
+        let key = appended_key(shard, number);
+        check_entry(scope.map, &key, value)?;
+        writes.push(scope.put(&key, value));
+    }
+    Ok(first)
 }
 
 fn change(scope: &Scope<'_>, changes: &[Change], writes: &mut Vec<RowWrite>) -> Result<Vec<u64>> {
@@ -50,16 +63,20 @@ fn change(scope: &Scope<'_>, changes: &[Change], writes: &mut Vec<RowWrite>) -> 
     Ok(failed)
 }
 
-/// Returns the first of `count` numbers.
-fn reserve(
-    scope: &Scope<'_>,
-    (slot, name): (Slot, &[u8]),
-    start: u64,
-    count: u64,
+/// Returns the number of the first of a shard's next rows.
+pub(super) fn reserve_rows(
+    view: &View,
+    (slot, map): (Slot, MapId),
+    shard: &[u8],
+    count: usize,
     writes: &mut Vec<RowWrite>,
 ) -> Result<u64> {
-    let row = rows::sequence_row(slot, scope.map.id, name);
-    let first = scope.view.get(&row)?.map_or(Some(start), |stored| rows::decode_number(&stored));
+    reserve(view, rows::sequence_row(slot, map, shard), view.now_ms() << NUMBER_BITS_PER_MS, count as u64, writes)
+}
+
+/// Returns the first of `count` numbers.
+fn reserve(view: &View, row: Bytes, start: u64, count: u64, writes: &mut Vec<RowWrite>) -> Result<u64> {
+    let first = view.get(&row)?.map_or(Some(start), |stored| rows::decode_number(&stored));
     let first = first.ok_or_else(|| Error::new(Code::CorruptRow, "a sequence's row cannot be decoded"))?;
     let next = first.checked_add(count).ok_or_else(|| Error::new(Code::NumberOverflow, "a sequence has ended"))?;
     writes.push(RowWrite::put(row, rows::encode_number(next)));

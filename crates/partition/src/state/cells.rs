@@ -350,6 +350,11 @@ impl Table {
         merged(self.rows.range::<RowKey, _>(range.clone()), self.answers.range::<RowKey, _>(range))
     }
 
+    /// The rows from one key up to, but without, another. Deduplication records are not among them.
+    pub(crate) fn between(&self, from: &[u8], to: &[u8]) -> impl DoubleEndedIterator<Item = &RowKey> {
+        self.rows.range(RowKey::new(from)..RowKey::new(to)).map(|(row, _)| row)
+    }
+
     fn count(&mut self, row_len: usize, cell: &Footprint) {
         self.bytes += row_len + cell.before.len;
         self.held += cell.held;

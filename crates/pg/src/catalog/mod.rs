@@ -48,7 +48,7 @@ pub enum Kind {
     View,
     /// A materialized view.
     MaterializedView,
-    /// The index of a primary key.
+    /// The index of a primary key, or a secondary one.
     Index,
 }
 
@@ -67,6 +67,8 @@ pub struct Object {
     pub zoned: Vec<String>,
     /// The columns of its primary key.
     pub key: Vec<String>,
+    /// Its secondary indexes, each with its name and columns.
+    pub indexes: Vec<(String, Vec<String>)>,
     /// A view's query.
     pub query: Option<String>,
     /// Whether the user may write to it.
@@ -107,8 +109,9 @@ pub(crate) struct Class {
     pub(crate) name: String,
     pub(crate) kind: Kind,
     pub(crate) columns: Vec<Attribute>,
-    /// The numbers of the primary key's columns, from 1.
-    key: Vec<usize>,
+    /// For an index: its table, and the numbers of its columns there, from 1.
+    indexed: Option<(i64, Vec<usize>)>,
+    has_index: bool,
     pub(crate) query: Option<String>,
     pub(crate) is_writable: bool,
 }
@@ -140,14 +143,27 @@ impl Snapshot {
     /// Gives ids to the objects. An id is a hash of the name, so all peers and connections agree on it.
     pub fn new(objects: BTreeMap<String, Object>, connection: Connection, settings: Settings) -> Snapshot {
         let (mut classes, mut names) = (BTreeMap::new(), BTreeSet::from_iter(objects.keys().cloned()));
-        for (name, object) in objects {
+        names.extend(objects.values().flat_map(|object| object.indexes.iter().map(|(name, _)| name.clone())));
+        let free_block = |name: &str, classes: &BTreeMap<i64, Class>| {
             let hash = (xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 32) as i64;
             let mut blocks = (hash..).map(|block| OIDS.start + block * BLOCK % (OIDS.end - OIDS.start));
-            let table = Class::new(blocks.find(|oid| !classes.contains_key(oid)).unwrap_or_default(), name, object);
-            if !table.key.is_empty() {
-                classes.insert(table.oid + INDEX, table.index(&mut names));
+            blocks.find(|oid| !classes.contains_key(oid)).unwrap_or_default()
+        };
+        for (name, object) in objects {
+            let (key, indexes) = (object.key.clone(), object.indexes.clone());
+            let table = Class::new(free_block(&name, &classes), name, object);
+            classes.insert(table.oid, table.clone());
+            if !key.is_empty() {
+                let mut name = format!("{}_pkey", table.name);
+                while !names.insert(name.clone()) {
+                    name.push('1');
+                }
+                classes.insert(table.oid + INDEX, table.index(table.oid + INDEX, name, &key));
             }
-            classes.insert(table.oid, table);
+            for (name, columns) in indexes {
+                let oid = free_block(&name, &classes);
+                classes.insert(oid, table.index(oid, name, &columns));
+            }
         }
         Snapshot { classes: Arc::new(classes), connection, settings, supplied: Supplied::new() }
     }
@@ -167,7 +183,7 @@ impl Snapshot {
 
 impl Class {
     fn new(oid: i64, name: String, object: Object) -> Class {
-        let Object { kind, columns, mut defaults, identities, zoned, key, query, is_writable } = object;
+        let Object { kind, columns, mut defaults, identities, zoned, key, indexes, query, is_writable } = object;
         let attribute = |(column, computed): (Column, Option<String>)| Attribute {
             ty: if zoned.contains(&column.name) { Type::TIMESTAMPTZ } else { Type::of(&column.ty) },
             modifier: Type::modifier(&column.ty),
@@ -178,22 +194,35 @@ impl Class {
             name: column.name,
         };
         let columns: Vec<Attribute> = columns.into_iter().map(attribute).collect();
-        let key =
-            key.iter().filter_map(|name| Some(columns.iter().position(|column| column.name == *name)? + 1)).collect();
-        Class { oid, schema: PUBLIC, name, kind, columns, key, query, is_writable }
+        let has_index = !key.is_empty() || !indexes.is_empty();
+        Class { oid, schema: PUBLIC, name, kind, columns, indexed: None, has_index, query, is_writable }
     }
 
-    fn index(&self, taken: &mut BTreeSet<String>) -> Class {
-        let mut name = format!("{}_pkey", self.name);
-        while !taken.insert(name.clone()) {
-            name.push('1');
-        }
-        let column = |number: &usize| {
-            let Attribute { name, ty, modifier, .. } = self.columns[number - 1].clone();
-            Attribute { name, ty, modifier, ..Attribute::default() }
+    fn index(&self, oid: i64, name: String, columns: &[String]) -> Class {
+        let column = |name: &String| {
+            let at = self.columns.iter().position(|column| column.name == *name)?;
+            let Attribute { name, ty, modifier, .. } = self.columns[at].clone();
+            Some((at + 1, Attribute { name, ty, modifier, ..Attribute::default() }))
         };
-        let columns = self.key.iter().map(column).collect();
-        Class { oid: self.oid + INDEX, schema: PUBLIC, name, kind: Kind::Index, columns, ..Class::default() }
+        let (numbers, columns) = columns.iter().filter_map(column).collect();
+        Class {
+            oid,
+            schema: PUBLIC,
+            name,
+            kind: Kind::Index,
+            columns,
+            indexed: Some((self.oid, numbers)),
+            ..Class::default()
+        }
+    }
+
+    /// Whether it is the index of a primary key.
+    pub(crate) fn is_primary(&self) -> bool {
+        self.indexed.as_ref().is_some_and(|(table, _)| table + INDEX == self.oid)
+    }
+
+    fn numbers(&self) -> Vec<usize> {
+        self.indexed.as_ref().map(|(_, numbers)| numbers.clone()).unwrap_or_default()
     }
 }
 
@@ -206,13 +235,14 @@ impl Catalog {
         self.classes.get(&oid).or_else(|| definitions().map(|table| &table.class).find(|class| class.oid == oid))
     }
 
-    /// The table and the index of the primary key that has this index.
-    pub(crate) fn key(&self, index: i64) -> Option<(&Class, &Class)> {
-        self.classes.get(&(index - INDEX)).zip(self.classes.get(&index))
+    /// An index, behind its table.
+    pub(crate) fn index(&self, oid: i64) -> Option<(&Class, &Class)> {
+        let index = self.classes.get(&oid)?;
+        Some((self.classes.get(&index.indexed.as_ref()?.0)?, index))
     }
 
     pub(crate) fn index_of_constraint(&self, constraint: i64) -> Option<&Class> {
-        self.key(constraint - CONSTRAINT + INDEX).map(|(_, index)| index)
+        self.classes.get(&(constraint - CONSTRAINT + INDEX)).filter(|index| index.is_primary())
     }
 
     pub(crate) fn roles(&self) -> impl Iterator<Item = (i64, &str)> {

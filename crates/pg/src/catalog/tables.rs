@@ -95,7 +95,7 @@ impl Catalog {
     }
 
     fn fill(&self, table: &Definition) -> Result<Rc<Rows>> {
-        let keys = self.classes.keys().filter_map(|oid| self.key(*oid));
+        let indexes = self.classes.keys().filter_map(|oid| self.index(*oid));
         let columns =
             self.classes().flat_map(|class| class.columns.iter().zip(1..).map(move |(column, at)| (class, column, at)));
         match table.name {
@@ -106,8 +106,8 @@ impl Catalog {
             "pg_attrdef" => table.filled(columns.filter_map(|(class, column, at)| {
                 Some(row! { adrelid: class.oid, adnum: at, adbin: column.expression.as_ref()? })
             })),
-            "pg_index" => table.filled(keys.map(pg_index)),
-            "pg_constraint" => table.filled(keys.map(pg_constraint)),
+            "pg_index" => table.filled(indexes.map(pg_index)),
+            "pg_constraint" => table.filled(indexes.filter(|(_, index)| index.is_primary()).map(pg_constraint)),
             "pg_namespace" => {
                 table.filled(SCHEMAS.map(|(oid, name)| row! { oid: oid, nspname: name, nspowner: OWNER }))
             }
@@ -150,7 +150,7 @@ fn pg_class(class: &Class) -> Cells<'_> {
     };
     row! {
         oid: class.oid, relname: &class.name, relnamespace: class.schema, relowner: OWNER, relam: method,
-        reltuples: -1.0, relhasindex: !class.key.is_empty(), relpersistence: "p", relkind: kind,
+        reltuples: -1.0, relhasindex: class.has_index, relpersistence: "p", relkind: kind,
         relnatts: class.columns.len(), relispopulated: true,
         relreplident: if method == HEAP && class.schema == PUBLIC { "d" } else { "n" },
     }
@@ -169,11 +169,11 @@ fn pg_attribute((class, column, at): (&Class, &Attribute, i32)) -> Option<Cells<
 
 fn pg_index((table, index): (&Class, &Class)) -> Cells<'static> {
     let collations = index.columns.iter().map(|column| column.ty.properties().map(|ty| ty.collation));
-    let count = table.key.len();
+    let (count, is_primary) = (index.columns.len(), index.is_primary());
     row! {
-        indexrelid: index.oid, indrelid: table.oid, indnatts: count, indnkeyatts: count, indisunique: true,
-        indisprimary: true, indimmediate: true, indisvalid: true, indisready: true, indislive: true,
-        indkey: table.key.clone(), indcollation: Vec::from_iter(collations), indclass: vec![0; count],
+        indexrelid: index.oid, indrelid: table.oid, indnatts: count, indnkeyatts: count, indisunique: is_primary,
+        indisprimary: is_primary, indimmediate: true, indisvalid: true, indisready: true, indislive: true,
+        indkey: index.numbers(), indcollation: Vec::from_iter(collations), indclass: vec![0; count],
         indoption: vec![0; count],
     }
 }
@@ -182,7 +182,7 @@ fn pg_constraint((table, index): (&Class, &Class)) -> Cells<'static> {
     row! {
         oid: table.oid + CONSTRAINT, conname: &index.name, connamespace: PUBLIC, contype: "p", convalidated: true,
         conrelid: table.oid, conindid: index.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ",
-        conislocal: true, connoinherit: true, conkey: table.key.clone(),
+        conislocal: true, connoinherit: true, conkey: index.numbers(),
     }
 }
 

@@ -124,14 +124,15 @@ fn columns(index: &Class) -> String {
 }
 
 fn index_definition(call: &Call<'_>) -> Result<Value> {
-    let Some((table, index)) = call.catalog.key(call.number(0)) else { return Ok(Value::Null) };
+    let Some((table, index)) = call.catalog.index(call.number(0)) else { return Ok(Value::Null) };
     if call.number(1) != 0 {
         let column = usize::try_from(call.number(1) - 1).ok().and_then(|at| index.columns.get(at));
         return ok(column.map(|column| quote_ident(&column.name)).unwrap_or_default());
     }
     let (name, schema, table) =
         (quote_ident(&index.name), if call.is_true(2) { "" } else { "public." }, quote_ident(&table.name));
-    ok(format!("CREATE UNIQUE INDEX {name} ON {schema}{table} USING btree ({})", columns(index)))
+    let unique = if index.is_primary() { "UNIQUE " } else { "" };
+    ok(format!("CREATE {unique}INDEX {name} ON {schema}{table} USING btree ({})", columns(index)))
 }
 
 fn pretty_size(bytes: i64) -> String {

@@ -61,12 +61,12 @@ pub(super) fn keyed(prefix: &[u8], id: Id) -> Vec<u8> {
 }
 
 /// The id at the end of a key.
-pub(super) fn id_in(key: &[u8]) -> Id {
+pub(crate) fn id_in(key: &[u8]) -> Id {
     key.last_chunk().map_or(0, |id| Id::from_be_bytes(*id))
 }
 
 /// The ranks of up to `count` keys with this prefix and an id from `start` to `end`.
-pub(super) fn ranks(stream: &Tree, prefix: &[u8], start: Id, end: Id, count: u64) -> Result<Range<u64>> {
+pub(crate) fn ranks(stream: &Tree, prefix: &[u8], start: Id, end: Id, count: u64) -> Result<Range<u64>> {
     let first = stream.rank(&keyed(prefix, start))?;
     Ok(first..stream.rank_after(&keyed(prefix, end))?.clamp(first, first.saturating_add(count)))
 }
@@ -214,10 +214,13 @@ pub(crate) fn xadd(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     ensure(id >= next, fail("ERR The ID specified in XADD is equal or smaller than the target stream top item"))?;
     let mut fields = Vec::new();
     put_list(&mut fields, options.0);
-    stream.put(keyed(ENTRIES, id), fields)?;
+    let fields = Bytes::from(fields);
+    stream.put(keyed(ENTRIES, id), fields.clone())?;
     Counters { last: id, added: counters.added + 1, ..counters }.write(&mut stream)?;
     trim.apply(&mut stream)?;
-    stream.save(&args[1]).map(|()| id_reply(id))
+    stream.save(&args[1])?;
+    cx.appended.borrow_mut().push(crate::Appended { key: args[1].clone(), id, fields });
+    Ok(id_reply(id))
 }
 
 pub(crate) fn xtrim(cx: &Context, args: &[Bytes]) -> Result<Reply> {

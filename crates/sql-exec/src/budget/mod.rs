@@ -108,6 +108,12 @@ impl Budget {
     }
 }
 
+/// Runs every poll of some work under a budget.
+pub fn within<T>(budget: Budget, work: impl Future<Output = T>) -> impl Future<Output = T> {
+    let mut work = Box::pin(work);
+    std::future::poll_fn(move |context| budget.run(|| work.as_mut().poll(context)))
+}
+
 impl Account {
     /// Counts bytes of values and of rows.
     fn take(&mut self, bytes: usize, rows: usize) -> Result<()> {

@@ -17,11 +17,15 @@ pub const LENGTH: &str = "length.";
 pub const ZONED: &str = "zoned.";
 /// Set for a view with at most one row. It then has a fixed key, so that readers never find two versions or none.
 pub const SINGLE_ROW: &str = "sink.single-row";
+/// The key of that row.
+pub const SINGLE_KEY: &str = "row";
+/// Names the Redis stream whose entries an append-only table has.
+pub const REDIS_STREAM: &str = "redis.stream";
 const RETENTION: &str = "retention";
 const SHARDS: &str = "shards";
 pub(super) const CLOCK_LAG: &str = "scan.watermark.clock-lag";
-pub(super) const OPTIONS: [&str; 8] =
-    [MANAGED, KEY_ENFORCED, "default.*", "length.*", "zoned.*", RETENTION, SHARDS, CLOCK_LAG];
+pub(super) const OPTIONS: [&str; 9] =
+    [MANAGED, KEY_ENFORCED, REDIS_STREAM, "default.*", "length.*", "zoned.*", RETENTION, SHARDS, CLOCK_LAG];
 const MAX_SHARDS: u64 = 1_024;
 
 /// Whether a table is a map of the grid, managed or not.
@@ -54,6 +58,10 @@ pub fn shards(table: &Table) -> Result<Option<u32>> {
 /// How long a row is kept after its last write; 0: forever.
 pub fn retention_ms(table: &Table) -> Result<u64> {
     Ok(millis(table, RETENTION)?.unwrap_or(0))
+}
+
+pub fn redis_stream(table: &Table) -> Option<&str> {
+    table.option(REDIS_STREAM)
 }
 
 pub fn default_of<'a>(table: &'a Table, column: &str) -> Option<&'a str> {

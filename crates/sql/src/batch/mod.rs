@@ -4,13 +4,13 @@
 //! and computes partial aggregates, in [`Step`]s.
 
 pub(crate) mod infer;
-pub(crate) mod keys;
 mod memory;
 mod names;
 mod ordering;
 mod partial;
 pub(crate) mod shadowing;
 mod table;
+mod top;
 
 pub(crate) use infer::KEY_COLUMN;
 pub use keystead_sql_exec::batch::Step;
@@ -24,9 +24,8 @@ use crate::expr::parameters::Inference;
 use crate::functions::{Functions, install};
 use crate::planner::{self, Parameter, Tables, analyze_and_optimize};
 use crate::results::inserts;
-use crate::session::{Error, Result, Rows, Shared, is_streamed};
+use crate::session::{Error, Objects, Result, Rows, Shared, is_streamed};
 use crate::syntax::{Create, Query};
-use crate::tables::Table;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::empty::EmptyTable;
@@ -60,16 +59,11 @@ pub(crate) fn state_builder(shared: &Shared, config: SessionConfig) -> Result<Se
 }
 
 impl Batch {
-    /// Finds the tables that a query reads. `results` are the maps of the materialized views.
-    pub(crate) async fn prepare(
-        shared: &Shared,
-        query: &Query,
-        catalog: &Catalog,
-        results: &BTreeMap<String, Table>,
-    ) -> Result<Batch> {
+    /// Finds the tables that a query reads.
+    pub(crate) async fn prepare(shared: &Shared, query: &Query, objects: &Objects) -> Result<Batch> {
         let functions = shared.functions.at(Timestamp(shared.host.now_ms().cast_signed()));
-        let mut catalog = catalog.clone();
-        let tables = names::resolve(shared, &functions, query, &mut catalog, results).await?;
+        let mut catalog = objects.catalog.clone();
+        let tables = names::resolve(shared, &functions, query, &mut catalog, objects).await?;
         let mut state =
             planner::rules::install(install(&functions, state_builder(shared, SessionConfig::new())?)).build();
         state.mark_start_execution();
@@ -97,8 +91,9 @@ impl Batch {
     /// The result's columns and the optimised plan.
     fn plan(&self, query: &Query, parameters: &[Parameter]) -> Result<(Vec<Column>, LogicalPlan)> {
         let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, Some(parameters))?;
-        let plan = Budget::current()
-            .plan(|| partial::push_down(analyze_and_optimize(&self.state, shadowing::separate(logical)?)?))??;
+        let plan = Budget::current().plan(|| {
+            top::push_down(partial::push_down(analyze_and_optimize(&self.state, shadowing::separate(logical)?)?)?)
+        })??;
         Ok((arrow::columns(plan.schema().as_arrow())?, plan))
     }
 
@@ -128,7 +123,7 @@ impl Batch {
             if let LogicalPlan::TableScan(scan) = node
                 && let Some(table) = table::GridTable::of(scan)
             {
-                lines.push(format!("{}: {}", scan.table_name, table.access(&scan.filters)?));
+                lines.push(format!("{}: {}", scan.table_name, table.access(&scan.filters, scan.fetch)?));
             }
             Ok(TreeNodeRecursion::Continue)
         })?;

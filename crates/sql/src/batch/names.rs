@@ -7,15 +7,14 @@ use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
 use crate::functions::Functions;
 use crate::planner::{self, Tables};
-use crate::session::{MapInfo, Result, SYSTEM_TABLES, Shared, Source, is_streamed};
+use crate::session::{MapInfo, Objects, Result, SYSTEM_TABLES, Shared, Source};
 use crate::syntax::Query;
-use crate::tables::{MapFormat, Table};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::MemTable;
 use datafusion::datasource::empty::EmptyTable;
+use keystead_sql_direct::Target;
 use keystead_stream::engine::MapCodec;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The schema under which a view of computed columns finds a table's physical columns.
@@ -31,19 +30,20 @@ pub(super) async fn resolve(
     functions: &Functions,
     query: &Query,
     catalog: &mut Catalog,
-    results: &BTreeMap<String, Table>,
+    objects: &Objects,
 ) -> Result<Tables> {
     let names = planner::tables_read(query, catalog)?;
     let maps = if names.is_empty() { Vec::new() } else { shared.host.maps().await? };
     let (mut tables, mut is_complete) = (Tables::new(), true);
-    let declared = |table: &Table| -> Result<Arc<dyn TableProvider>> {
-        let map = MapFormat::new(table)?.map().to_owned();
+    let declared = |name: &str| -> Result<Option<Arc<dyn TableProvider>>> {
+        let Some(target) = objects.target(name)? else { return Ok(None) };
+        let map = target.map().to_owned();
         shared.host.check_source(&Source::Map(map.clone()))?;
         // The first INSERT creates a table's map.
         if !maps.iter().any(|present| present.name == map) {
-            return Ok(Arc::new(EmptyTable::new(arrow::schema(table.physical()))));
+            return Ok(Some(Arc::new(EmptyTable::new(arrow::schema(target.table.physical())))));
         }
-        Ok(Arc::new(GridTable::new(shared, functions, Source::Map(map), table.clone())))
+        Ok(Some(Arc::new(GridTable::new(shared, functions, Source::Map(map), target))))
     };
     for name in names {
         let parts: Vec<&str> = name.iter().map(String::as_str).collect();
@@ -62,12 +62,11 @@ pub(super) async fn resolve(
                 let list: Vec<String> = entry.columns.iter().map(select).collect();
                 let query = format!("SELECT {} FROM {PHYSICAL}.{}", list.join(", "), quoted(own));
                 let columns = entry.columns.iter().map(|(column, _)| column.clone()).collect();
-                tables.insert(vec![PHYSICAL.to_owned(), own.to_owned()], declared(&entry.table)?);
+                tables.extend(declared(own)?.map(|table| (vec![PHYSICAL.to_owned(), own.to_owned()], table)));
                 catalog.entries.insert(own.to_owned(), Entry::View(ViewEntry { query, columns }));
                 continue;
             }
-            Some((_, any @ Entry::Table(entry))) if !is_streamed(any) => Some(declared(&entry.table)?),
-            Some((own, _)) => results.get(own).map(declared).transpose()?,
+            Some((own, _)) => declared(own)?,
             None => undeclared(shared, functions, &parts, &maps).await?,
         };
         is_complete &= provider.is_some();
@@ -105,7 +104,7 @@ async fn undeclared(
         _ => return Ok(None),
     };
     let table = infer::table(&shared.host, &source, codec).await?;
-    Ok(Some(Arc::new(GridTable::new(shared, functions, source, table))))
+    Ok(Some(Arc::new(GridTable::new(shared, functions, source, Target::new(&table, false, &[])?))))
 }
 
 /// The columns of a map, or of a table whose name has a schema.

@@ -29,20 +29,21 @@ pub(super) fn push_down(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// A plan that only filters and projects one grid table.
-struct Input {
+pub(super) struct Input {
     name: TableReference,
-    table: GridTable,
+    pub(super) table: GridTable,
     filters: Vec<Expr>,
     /// The plan's output, over the table's columns.
     columns: Vec<Expr>,
 }
 
 impl Input {
-    fn of(plan: &LogicalPlan) -> Option<Input> {
+    pub(super) fn of(plan: &LogicalPlan) -> Option<Input> {
         match plan {
             LogicalPlan::TableScan(scan) if scan.fetch.is_none() => {
                 let table = GridTable::of(scan).filter(|table| table.partial.is_none())?;
-                let read = scan.projection.clone().unwrap_or_else(|| (0..table.table.physical().len()).collect());
+                let read =
+                    scan.projection.clone().unwrap_or_else(|| (0..table.target.table.physical().len()).collect());
                 let (filters, columns) =
                     (table.filters(&scan.filters).ok()?, read.into_iter().map(Expr::Column).collect());
                 Some(Input { name: scan.table_name.clone(), table, filters, columns })
@@ -58,7 +59,7 @@ impl Input {
     }
 
     /// An expression over the plan's output, as one over the table's columns.
-    fn convert(&self, expr: &df::Expr, schema: &DFSchema) -> Option<Expr> {
+    pub(super) fn convert(&self, expr: &df::Expr, schema: &DFSchema) -> Option<Expr> {
         let expr = from_datafusion(expr, schema, &self.table.functions).ok().filter(can_send);
         let expr = expr.filter(|expr| can_inline([expr], &self.columns))?;
         // A copy of a volatile expression would have another value.
@@ -120,7 +121,7 @@ impl Split {
 
 fn split(aggregate: &Aggregate) -> Option<Result<LogicalPlan>> {
     let (input, schema) = (Input::of(&aggregate.input)?, aggregate.input.schema());
-    let types: Vec<SqlType> = input.table.table.physical().iter().map(|column| column.ty.clone()).collect();
+    let types: Vec<SqlType> = input.table.target.table.physical().iter().map(|column| column.ty.clone()).collect();
     let groups: Vec<Expr> =
         aggregate.group_expr.iter().map(|expr| input.convert(expr, schema)).collect::<Option<_>>()?;
     let columns: Vec<Column> =

@@ -1,11 +1,9 @@
 //! A map or a state as a DataFusion table.
 
-use super::keys;
-use crate::data::{Column, arrow};
-use crate::expr::{Expr, from_datafusion};
+use crate::data::{Column, Value, arrow};
+use crate::expr::{Expr, RowEvaluator, from_datafusion};
 use crate::functions::Functions;
 use crate::session::{Entry, Error, Guard, Result, Shared, Source};
-use crate::tables::Table;
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -21,6 +19,9 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use keystead_index::Search;
+use keystead_sql_direct::access::{self, Condition, Order, Use};
+use keystead_sql_direct::{Gate, Need, Target};
 use keystead_sql_exec::batch::step::{self, FORMAT, Fold, Fragment, Step};
 use keystead_sql_exec::budget::{self, size};
 use std::any::Any;
@@ -32,6 +33,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 const PARALLEL_PARTITIONS: u32 = 4;
 /// Keys that one scan reads at a time.
 const PARALLEL_KEYS: usize = 16;
+/// With more entries in its index's ranges, a partition is scanned.
+const MAX_INDEXED: usize = 4_000;
 const STATE_PAGE_ENTRIES: usize = 4_096;
 /// Larger expressions stay on the coordinating peer, whose threads have the stack for them.
 const MAX_DEPTH: usize = 24;
@@ -42,7 +45,9 @@ pub(super) struct GridTable {
     host: Guard,
     pub(super) functions: Functions,
     source: Source,
-    pub(super) table: Table,
+    pub(super) target: Arc<Target>,
+    /// Set if only the first rows in an order are wanted.
+    pub(super) order: Option<Order>,
     /// Set if the table's rows are partial aggregates of the entries.
     pub(super) partial: Option<Arc<Partial>>,
 }
@@ -67,8 +72,15 @@ pub(super) fn can_send(expr: &Expr) -> bool {
 }
 
 impl GridTable {
-    pub(super) fn new(shared: &Shared, functions: &Functions, source: Source, table: Table) -> Self {
-        GridTable { host: shared.host.clone(), functions: functions.clone(), source, table, partial: None }
+    pub(super) fn new(shared: &Shared, functions: &Functions, source: Source, target: Arc<Target>) -> Self {
+        GridTable {
+            host: shared.host.clone(),
+            functions: functions.clone(),
+            source,
+            target,
+            order: None,
+            partial: None,
+        }
     }
 
     pub(super) fn of(scan: &TableScan) -> Option<GridTable> {
@@ -77,7 +89,7 @@ impl GridTable {
     }
 
     fn columns(&self) -> &[Column] {
-        self.partial.as_ref().map_or(self.table.physical(), |partial| &partial.columns)
+        self.partial.as_ref().map_or(self.target.table.physical(), |partial| &partial.columns)
     }
 
     /// A filter in the form that steps evaluate.
@@ -95,13 +107,29 @@ impl GridTable {
         filters.iter().map(|filter| self.filter(filter).ok_or_else(|| refused(filter))).collect()
     }
 
-    /// How a scan reads the table, for `EXPLAIN`.
-    pub(super) fn access(&self, filters: &[df::Expr]) -> Result<String> {
-        let filters = self.filters(filters)?;
-        Ok(match (keys::allowed(&self.table, &filters), &self.source) {
-            (Some(keys), _) => format!("reads {} key{}", keys.len(), if keys.len() == 1 { "" } else { "s" }),
-            (None, Source::State(..)) => "scans every partition".to_owned(),
+    fn path(&self, filters: &[Expr], limit: Option<usize>) -> Path {
+        let conditions = Condition::implied_by(filters, &self.target.types);
+        let any_rows = limit.filter(|_| self.partial.is_none()).map(|rows| Order { keys: Vec::new(), rows });
+        match (self.target.keys(&conditions), &self.source) {
+            (Some(keys), _) => Path::Keys(keys),
+            (None, Source::State(..)) => Path::Pages,
             (None, Source::Map(_)) => {
+                Path::Partitions(self.target.choose(&conditions, self.order.as_ref().or(any_rows.as_ref())))
+            }
+        }
+    }
+
+    /// How a scan reads the table, for `EXPLAIN`.
+    pub(super) fn access(&self, filters: &[df::Expr], limit: Option<usize>) -> Result<String> {
+        let filters = self.filters(filters)?;
+        Ok(match self.path(&filters, limit) {
+            Path::Keys(keys) => format!("reads {} key{}", keys.len(), if keys.len() == 1 { "" } else { "s" }),
+            Path::Pages => "scans every partition".to_owned(),
+            Path::Partitions(Some(Use { name, search })) => {
+                let top = search.top.map(|top| format!(", for its first {} rows", top.entries));
+                format!("searches the index {name} in every partition{}", top.unwrap_or_default())
+            }
+            Path::Partitions(None) => {
                 let work = [(!filters.is_empty(), ", filters there"), (self.partial.is_some(), ", aggregates there")];
                 work.iter()
                     .filter(|(does, _)| *does)
@@ -109,6 +137,13 @@ impl GridTable {
             }
         })
     }
+}
+
+/// How a scan finds its rows.
+enum Path {
+    Keys(Vec<Bytes>),
+    Partitions(Option<Use>),
+    Pages,
 }
 
 impl fmt::Debug for GridTable {
@@ -150,7 +185,7 @@ impl TableProvider for GridTable {
         let columns: Vec<Column> = read.iter().map(|at| self.columns()[*at].clone()).collect();
         let fragment = Fragment {
             format: FORMAT,
-            table: self.table.clone(),
+            table: self.target.table.clone(),
             filters: self.filters(filters)?,
             columns: self
                 .partial
@@ -159,12 +194,14 @@ impl TableProvider for GridTable {
             aggregates: self.partial.as_ref().map(|partial| partial.aggregates.clone()),
             limit,
         };
-        let shares = match (keys::allowed(&self.table, &fragment.filters), &self.source) {
-            (Some(keys), _) => vec![Share::Keys(keys.into_iter().map(Bytes::from).collect())],
-            (None, Source::State(..)) => vec![Share::Pages],
-            (None, Source::Map(_)) => {
-                let count = self.host.partitions()?;
-                let share = |first| Share::Partitions((first..count).step_by(PARALLEL_PARTITIONS as usize).collect());
+        let shares = match self.path(&fragment.filters, limit) {
+            Path::Keys(keys) => vec![Share::Keys(keys)],
+            Path::Pages => vec![Share::Pages],
+            Path::Partitions(index) => {
+                let (count, search) = (self.host.partitions()?, index.map(|index| index.search));
+                let share = |first| {
+                    Share::Partitions((first..count).step_by(PARALLEL_PARTITIONS as usize).collect(), search.clone())
+                };
                 (0..PARALLEL_PARTITIONS.min(count)).map(share).collect()
             }
         };
@@ -189,8 +226,8 @@ struct Scan {
 #[derive(Clone, Debug)]
 enum Share {
     Keys(Vec<Bytes>),
-    /// These partitions of a map, in steps on their leaders.
-    Partitions(Vec<u32>),
+    /// These partitions of a map: through an index if that serves, or else in steps on their leaders.
+    Partitions(Vec<u32>, Option<Search>),
     /// All of a state. Only the coordinating peer decodes state, so the steps run there.
     Pages,
 }
@@ -216,6 +253,22 @@ impl Scan {
 
     async fn key(self: Arc<Self>, key: Bytes) -> Result<Bytes> {
         self.step_here(self.table.host.get(&self.table.source, key).await?)
+    }
+
+    /// The outputs of one partition.
+    async fn indexed(self: Arc<Self>, partition: u32, search: Search) -> Result<BoxStream<'static, Result<Bytes>>> {
+        let GridTable { host, target, functions, .. } = &self.table;
+        let filters = self.fragment.filters.iter().map(|filter| RowEvaluator::new(filter, &target.types, functions));
+        let filters = filters.collect::<Result<Vec<_>, _>>()?;
+        let keep = |row: &[Value]| filters.iter().map(|it| it.test(row)).find(|it| *it != Ok(true)).unwrap_or(Ok(true));
+        let source = (host.open(Need::Read(target.map()))?, &**target);
+        Ok(match access::search(source, vec![partition], search, &keep, MAX_INDEXED).await? {
+            Some(found) => {
+                let entries = found.into_iter().map(|(it, _)| Entry { key: it.key, codec: it.codec, value: it.value });
+                stream::iter([self.step_here(entries)]).boxed()
+            }
+            None => self.steps(Some(partition)),
+        })
     }
 
     /// The outputs of all steps of one partition, or of a state.
@@ -250,7 +303,11 @@ impl PartitionStream for Reader {
             Share::Keys(keys) => {
                 stream::iter(keys).map(move |key| scan.clone().key(key)).buffered(PARALLEL_KEYS).boxed()
             }
-            Share::Partitions(all) => {
+            Share::Partitions(all, Some(search)) => {
+                let searches = stream::iter(all).map(move |partition| scan.clone().indexed(partition, search.clone()));
+                searches.buffered(PARALLEL_PARTITIONS as usize).try_flatten().boxed()
+            }
+            Share::Partitions(all, None) => {
                 stream::iter(all).flat_map(move |partition| scan.clone().steps(Some(partition))).boxed()
             }
             Share::Pages => scan.steps(None),

@@ -17,7 +17,7 @@ mod weight;
 
 pub(crate) use admission::{admit, admit_plan, allow_inputs};
 pub(crate) use functions::{metered, metered_own, unwrapped};
-pub(crate) use keystead_sql_exec::budget::{Budget, MEMORY_BYTES};
+pub(crate) use keystead_sql_exec::budget::{Budget, MEMORY_BYTES, within};
 pub(crate) use rules::metered_rules;
 pub(crate) use weight::check_quantifiers;
 
@@ -36,12 +36,6 @@ use std::task::Poll;
 pub(crate) fn install(builder: &mut SessionStateBuilder) {
     builder.scalar_functions().iter_mut().flatten().for_each(|function| *function = metered(function));
     builder.analyzer().get_or_insert_default().add_function_rewrite(Arc::new(rules::Checkpoint));
-}
-
-/// Runs a statement under its budget.
-pub(crate) fn within<T>(budget: Budget, work: impl Future<Output = T>) -> impl Future<Output = T> {
-    let mut work = Box::pin(work);
-    poll_fn(move |context| budget.run(|| work.as_mut().poll(context)))
 }
 
 /// Runs work that counts as the current statement's planning.

@@ -10,6 +10,7 @@
 mod changelogs;
 mod common_types;
 mod define;
+pub(crate) mod direct;
 mod environment;
 mod errors;
 mod explain;

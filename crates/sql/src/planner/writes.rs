@@ -19,25 +19,19 @@ use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr as df;
 use datafusion::sql::planner::PlannerContext;
 use datafusion::sql::sqlparser::ast::{self, SelectItem};
-use keystead_sql_write::{Assignment, Rule, assign, check_assignment};
+use keystead_sql_direct::{Assignment, Fallback, Rule, assign, check_assignment};
 use keystead_stream::Result;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// What a column gets if a statement gives it no value.
-#[derive(Clone)]
-pub(crate) enum Fallback {
-    Null,
-    Serial,
-    Computed(RowEvaluator, SqlType),
-}
-
 /// The planner of one statement. It starts DataFusion only for what is more than a constant or a column.
 pub(crate) struct RowPlanner<'a> {
     entry: &'a TableEntry,
-    functions: Functions,
+    pub(super) functions: Functions,
     parameters: &'a [Parameter],
     environment: OnceLock<Arc<Environment>>,
+    /// Set once an evaluator has been made that may take long.
+    slow: OnceLock<()>,
 }
 
 pub(crate) fn is_default(expr: &ast::Expr) -> bool {
@@ -58,7 +52,7 @@ fn expression_of(query: &Query) -> Result<&ast::Expr> {
 }
 
 /// The names of the rows that a statement's `SET` and `WHERE` see.
-fn rows_of(write: &Write) -> Vec<&str> {
+pub(super) fn rows_of(write: &Write) -> Vec<&str> {
     let proposed = matches!(write.verb, Verb::Insert { .. }).then_some(["excluded", "EXCLUDED"]);
     [write.alias.as_ref().unwrap_or(&write.table).text.as_str()]
         .into_iter()
@@ -69,7 +63,16 @@ fn rows_of(write: &Write) -> Vec<&str> {
 impl<'a> RowPlanner<'a> {
     /// `functions` has the statement's time.
     pub(crate) fn new(entry: &'a TableEntry, functions: Functions, parameters: &'a [Parameter]) -> Self {
-        RowPlanner { entry, functions, parameters, environment: OnceLock::new() }
+        RowPlanner { entry, functions, parameters, environment: OnceLock::new(), slow: OnceLock::new() }
+    }
+
+    /// Whether all evaluators so far are quick.
+    pub(crate) fn is_quick(&self) -> bool {
+        self.slow.get().is_none()
+    }
+
+    pub(super) fn is_all_stored(&self) -> bool {
+        self.entry.columns.len() == self.entry.table.physical().len()
     }
 
     fn environment(&self) -> &Environment {
@@ -110,7 +113,7 @@ impl<'a> RowPlanner<'a> {
     }
 
     /// An expression of `query`, over the present row followed by the proposed one.
-    fn plan(&self, expr: &ast::Expr, rows: &[&str], query: &Query) -> Result<Expr> {
+    pub(super) fn plan(&self, expr: &ast::Expr, rows: &[&str], query: &Query) -> Result<Expr> {
         let physical = self.entry.table.physical();
         if let (ast::Expr::Identifier(name), [_]) = (expr, rows)
             && let Some(at) = physical.iter().position(|column| column.name == name.value)
@@ -143,7 +146,10 @@ impl<'a> RowPlanner<'a> {
         self.plan(expression_of(query)?, rows, query)
     }
 
-    fn evaluator(&self, expr: &Expr) -> Result<(RowEvaluator, SqlType)> {
+    pub(super) fn evaluator(&self, expr: &Expr) -> Result<(RowEvaluator, SqlType)> {
+        if !super::direct::is_quick(expr) {
+            self.slow.get_or_init(|| ());
+        }
         let types = self.types();
         Ok((RowEvaluator::new(expr, &types, &self.functions)?, expr.ty(&types)))
     }
@@ -166,7 +172,7 @@ impl<'a> RowPlanner<'a> {
 
     fn assign_constant(&self, value: Value, ty: &SqlType, column: &Column) -> Result<Value> {
         if let Value::Text(text) = &value {
-            keystead_sql_write::check_offset(text.as_bytes(), column, &self.entry.table)?;
+            keystead_sql_direct::check_offset(text.as_bytes(), column, &self.entry.table)?;
         }
         assign(value, ty, column)
     }
@@ -197,7 +203,13 @@ impl<'a> RowPlanner<'a> {
         assign(value.eval(&[])?, &ty, column)
     }
 
-    pub(crate) fn fallback(&self, column: &Column) -> Result<Fallback> {
+    /// The fallbacks of the columns for which some rows have no value.
+    pub(crate) fn fallbacks(&self, is_given: impl Fn(usize) -> bool) -> Result<Arc<[(usize, Fallback)]>> {
+        let missing = self.entry.table.physical().iter().enumerate().filter(|(at, _)| !is_given(*at));
+        missing.map(|(at, column)| Ok((at, self.fallback(column)?))).collect()
+    }
+
+    fn fallback(&self, column: &Column) -> Result<Fallback> {
         Ok(match managed::default_of(&self.entry.table, &column.name) {
             None => Fallback::Null,
             Some(managed::SERIAL) => Fallback::Serial,
@@ -228,6 +240,16 @@ impl<'a> RowPlanner<'a> {
 
     /// What a statement does to a row that exists.
     pub(crate) fn rule(&self, write: &Write, filter: Option<&Expr>) -> Result<Rule> {
+        self.rule_without(write, filter, &|_| false)
+    }
+
+    /// The same without some items of `SET`.
+    pub(super) fn rule_without(
+        &self,
+        write: &Write,
+        filter: Option<&Expr>,
+        skips: &dyn Fn(&Query) -> bool,
+    ) -> Result<Rule> {
         let (table, filter) = (&self.entry.table, filter.map(|it| self.evaluator(it)).transpose()?.map(|(it, _)| it));
         match &write.verb {
             Verb::Delete(_) => return Ok(Rule::Delete(filter)),
@@ -245,7 +267,9 @@ impl<'a> RowPlanner<'a> {
         }
         let names: Vec<Name> = write.assignments.iter().map(|(name, _)| name.clone()).collect();
         let mut assignments = Vec::new();
-        for (column, (_, query)) in self.targets(&names)?.into_iter().zip(&write.assignments) {
+        for (column, (_, query)) in
+            self.targets(&names)?.into_iter().zip(&write.assignments).filter(|(_, (_, it))| !skips(it))
+        {
             let target = &table.columns[column];
             let (value, ty) = match is_default(expression_of(query)?).then(|| self.fallback(target)).transpose()? {
                 None => self.assigned(query, target, &rows_of(write))?,

@@ -1,9 +1,6 @@
 //! Answers queries of `pg_catalog` and `information_schema` from the objects that the session's user can read.
 
 use super::planned;
-use super::results::Running;
-use super::values::{self, Arguments};
-use super::wire::Result;
 use crate::batch::{self, KEY_COLUMN};
 use crate::budget::Budget;
 use crate::catalog::Entry;
@@ -15,6 +12,9 @@ use keystead_pg::Type;
 use keystead_pg::catalog::{Catalog, Kind, Object, Snapshot};
 use keystead_pg::codec::Field;
 use keystead_pg::query::{self, Outline, Plan};
+use keystead_pg::server::Running;
+use keystead_pg::server::values::{self, Arguments};
+use keystead_pg::server::wire::Result;
 use keystead_pg::settings::Settings;
 use keystead_pg::syntax::Parser;
 use std::collections::BTreeMap;
@@ -98,8 +98,13 @@ impl Query {
 /// The session's objects and the maps. A map's columns take a sample, so they are found only if needed.
 pub(super) async fn objects(session: &Session, with_columns: bool) -> Result<BTreeMap<String, Object>> {
     let (shared, mut objects) = (&session.shared, BTreeMap::new());
+    let stored_objects = session.objects().await?;
     for (name, entry) in session.visible().await? {
-        objects.insert(name, object(shared, entry)?);
+        let indexes = stored_objects.indexes.get(&name).into_iter().flatten();
+        let indexes =
+            indexes.map(|index| (index.name.clone(), index.columns.iter().map(|it| it.name.clone()).collect()));
+        let object = Object { indexes: indexes.collect(), ..object(shared, entry)? };
+        objects.insert(name, object);
     }
     for map in shared.host.maps().await? {
         if let std::collections::btree_map::Entry::Vacant(vacant) = objects.entry(map.name) {

@@ -1,12 +1,14 @@
 //! Tells Postgres' own statements from those in Keystead's dialect.
 
 use super::catalog;
-use super::wire::{Failure, Result};
 use crate::syntax::{self, Grid, GridStatement, Show, Statement};
 use keystead_pg::codec::copy::Options;
 use keystead_pg::query::Outline;
+use keystead_pg::server::wire::{Failure, Result};
+use keystead_pg::server::{self, Parsed};
 use keystead_pg::settings::Settings;
 use keystead_pg::syntax::{Control, CopyTo, Parser};
+use keystead_sql_direct::plan::Template;
 
 pub(super) enum Command {
     Own(Box<Statement>),
@@ -25,7 +27,18 @@ pub(super) enum Command {
 }
 
 impl Command {
-    pub(super) fn parse(text: &str) -> Result<Vec<Command>> {
+    /// A script's statements as a connection takes them.
+    pub(super) fn for_connection(text: &str) -> Result<Vec<(Option<Template>, server::Command)>> {
+        let convert = |(command, piece)| match command {
+            Command::Control(control) => (None, server::Command::Control(control)),
+            own @ Command::Own(_) => (Template::of(piece), server::Command::Other(Box::new(own))),
+            other => (None, server::Command::Other(Box::new(other))),
+        };
+        Ok(Command::parse(text)?.into_iter().map(convert).collect())
+    }
+
+    /// Each comes with its text.
+    fn parse(text: &str) -> Result<Vec<(Command, &str)>> {
         // Postgres' statements are blanked out, so that errors in the others keep their positions.
         let (mut commands, mut own, mut copied) = (Vec::new(), String::new(), 0);
         for piece in syntax::split(text)? {
@@ -37,12 +50,13 @@ impl Command {
                 own.extend(piece.chars().map(|letter| if letter == '\n' { letter } else { ' ' }));
                 copied = start + piece.len();
             }
-            commands.push((command, is_local));
+            commands.push((command, is_local, piece));
         }
-        let has_own = commands.iter().any(|(command, _)| command.is_none());
+        let has_own = commands.iter().any(|(command, ..)| command.is_none());
         let mut own = if has_own { syntax::parse(&(own + &text[copied..]))? } else { Vec::new() }.into_iter();
-        let complete =
-            |(command, is_local): (Option<_>, _)| command.or_else(|| Some(Command::of_own(own.next()?, is_local)));
+        let complete = |(command, is_local, piece): (Option<_>, _, _)| {
+            command.or_else(|| Some(Command::of_own(own.next()?, is_local))).map(|command| (command, piece))
+        };
         Ok(commands.into_iter().filter_map(complete).collect())
     }
 
@@ -51,11 +65,12 @@ impl Command {
             return Ok(Some(Command::Control(control)));
         }
         if let Some(CopyTo { query, options }) = parser.copy_to()? {
-            let starts_query =
-                ["select", "with", "values", "table", "("].iter().any(|word| Parser::new(&query).sees(word));
+            let starts_query = ["select", "with", "values", "table", "(", "subscribe"]
+                .iter()
+                .any(|word| Parser::new(&query).sees(word));
             let is_one_query = starts_query && syntax::split(&query)?.len() == 1;
             return match is_one_query.then(|| Command::parse(&query)).transpose()?.and_then(|mut all| all.pop()) {
-                Some(query) if query.is_query() => Ok(Some(Command::CopyTo(Box::new(query), options))),
+                Some((query, _)) if query.is_query() => Ok(Some(Command::CopyTo(Box::new(query), options))),
                 _ => Err(Failure::new("0A000", "COPY TO takes a table or one query")),
             };
         }
@@ -74,8 +89,10 @@ impl Command {
             other => Command::Own(Box::new(other)),
         }
     }
+}
 
-    pub(super) fn parameters(&self) -> usize {
+impl Parsed for Command {
+    fn parameters(&self) -> usize {
         fn count(statement: &Statement) -> usize {
             match statement {
                 Statement::Query(query) => query.parameters,
@@ -98,9 +115,12 @@ impl Command {
         }
     }
 
-    pub(super) fn is_query(&self) -> bool {
+    fn is_query(&self) -> bool {
         match self {
-            Command::Own(statement) => matches!(**statement, Statement::Query(_)),
+            Command::Own(statement) => match &**statement {
+                Statement::Grid(grid) => grid.subscription().is_some(),
+                other => matches!(other, Statement::Query(_)),
+            },
             other => matches!(other, Command::Catalog(_)),
         }
     }
@@ -110,7 +130,7 @@ impl Command {
 pub(super) fn is_write(statement: &Statement) -> bool {
     use Statement::{Describe, Explain, Query, Reset, Set, Show, Transaction};
     if let Statement::Grid(GridStatement(grid)) = statement {
-        return !matches!(**grid, Grid::Flush(_) | Grid::ShowDependencies);
+        return !grid.only_reads();
     }
     !matches!(statement, Query(_) | Explain(_) | Show(_) | Describe(_) | Set(_) | Reset(_) | Transaction(_))
 }

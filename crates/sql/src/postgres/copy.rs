@@ -1,14 +1,12 @@
 //! Receives the data of `COPY ... FROM STDIN`.
 
-use super::wire::{Failure, Result, Writer};
 use crate::session::Session;
 use crate::syntax::Copy;
-use keystead_sql_write::copy::Format;
+use keystead_pg::server::Messages;
+use keystead_pg::server::wire::{Failure, Result, Writer};
+use keystead_sql_direct::copy::Format;
 use pgwire::messages::copy::CopyInResponse;
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
-use tokio::sync::mpsc;
-
-pub(super) type Messages = mpsc::Receiver<Result<Frontend>>;
 
 /// Returns the number of rows.
 pub(super) async fn receive(
@@ -26,11 +24,11 @@ pub(super) async fn receive(
             Some(Frontend::CopyData(message)) => rows.write(&message.data).await?,
             Some(Frontend::CopyDone(_)) => return Ok(rows.finish().await?),
             Some(Frontend::CopyFail(failure)) => {
-                return Err(Failure::with_state("57014", rows.abandon(&failure.message)));
+                return Err(Failure::with_state("57014", &rows.abandon(&failure.message)));
             }
             // Clients send these behind every Execute.
             Some(Frontend::Flush(_) | Frontend::Sync(_)) => {}
-            _ => return Err(Failure::with_state("08P01", rows.abandon("its data does not end"))),
+            _ => return Err(Failure::with_state("08P01", &rows.abandon("its data does not end"))),
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use super::catalog;
 use super::command::Command;
-use super::wire::{Failure, Result};
 use crate::planner::Parameter;
 use crate::session::Session;
 use keystead_pg::query::Outline;
+use keystead_pg::server::wire::{Failure, Result};
 
 pub(super) fn as_own(text: &str, outline: &Outline) -> Option<Command> {
     let statement = outline.may_be_own.then(|| crate::syntax::parse(text))?.ok()?.pop()?;

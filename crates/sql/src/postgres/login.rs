@@ -1,9 +1,9 @@
 //! The start of a connection: TLS, the startup message and the login.
 
 use super::Server;
-use super::wire::{self, Failure, Phase, Reader, Result, Socket, Writer};
 use crate::session::{Caller, Error};
 use bytes::Bytes;
+use keystead_pg::server::wire::{self, Failure, Phase, Reader, Result, Socket, Writer};
 use keystead_pg::settings::Settings;
 use pgwire::messages::response::{GssEncResponse, SslResponse};
 use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion, PasswordMessageFamily, Startup};
@@ -38,9 +38,9 @@ pub enum Refusal {
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            Refusal::Credentials(error) => Failure::with_state("28P01", error),
-            Refusal::Connection(error) => Failure::with_state("28000", error),
-            Refusal::Unavailable(error) => Failure::with_state("57P03", error),
+            Refusal::Credentials(error) => Failure::with_state("28P01", &error.lowered()),
+            Refusal::Connection(error) => Failure::with_state("28000", &error.lowered()),
+            Refusal::Unavailable(error) => Failure::with_state("57P03", &error.lowered()),
         }
     }
 }

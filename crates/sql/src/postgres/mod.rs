@@ -1,33 +1,37 @@
 //! The Postgres wire protocol, version 3.0: TLS, login, simple and extended queries, cancellation, and `pg_catalog`.
 //!
-//! pgwire encodes and decodes the messages. The connection loop is our own, because a result may never end: its rows
-//! are flushed as they come, and a cancellation or a closed socket must be noticed in between.
+//! `keystead-pg` has the connection after its login. This is the session behind it.
 
 mod catalog;
 mod command;
-mod connection;
 mod copy;
 mod dialect;
-mod inbox;
 mod login;
 mod planned;
 mod results;
 mod statements;
-mod transaction;
-mod values;
-mod wire;
 
+pub use keystead_pg::server::wire::{Io, Socket};
 pub use login::{Login, Method, Refusal};
-pub use wire::{Io, Socket};
 
-use crate::session::{Engine, Result};
+use crate::session::{Engine, Error, Result, Session};
 use futures::future::BoxFuture;
-use inbox::Cancellers;
+use keystead_pg::server::wire::Failure;
+use keystead_pg::server::{Cancellers, Connection};
+use login::{Client, Started};
+use statements::Context;
+use std::io;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Connections that have not logged in yet. Further ones are closed.
 const MAX_STARTING: usize = 256;
+/// For the TLS handshake and the login together. A JVM that has just started on a busy machine needs over 10 s.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// For the last error of a connection, whose client may have stopped reading.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves Postgres clients with an engine's sessions.
 #[derive(Clone)]
@@ -37,13 +41,20 @@ pub struct Server {
     starting: Arc<Semaphore>,
 }
 
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        error.lowered().into()
+    }
+}
+
 impl Server {
     /// A server without connections.
     pub fn new(engine: Engine) -> Self {
         Server { engine, cancellers: Arc::default(), starting: Arc::new(Semaphore::new(MAX_STARTING)) }
     }
 
-    /// Serves a connection on the engine's threads, until it closes or `stop` completes.
+    /// Serves a connection until it closes or `stop` completes. The caller's runtime reads it and runs cached plans; other
+    /// statements run on the engine's threads.
     pub fn accept(
         &self,
         socket: Socket,
@@ -56,14 +67,44 @@ impl Server {
     /// Not generic, so that the caller's crate does not compile the whole front end again.
     fn accept_boxed(&self, socket: Socket, login: Box<dyn Login>, stop: BoxFuture<'static, ()>) -> Result<()> {
         let Ok(starting) = self.starting.clone().try_acquire_owned() else { return Ok(()) };
-        let serving = Box::pin(connection::serve(self.clone(), socket, login, starting));
-        self.engine.spawn_reception(async move {
+        let serving = Box::pin(self.clone().serve(socket, login, starting));
+        let serving = async move {
             tokio::select! {
                 () = stop => {}
                 served = serving => if let Err(error) = served {
                     tracing::debug!(%error, "a Postgres connection has ended");
                 },
             }
-        })
+        };
+        let Ok(runtime) = Handle::try_current() else { return self.engine.spawn(serving) };
+        runtime.spawn(serving);
+        Ok(())
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "SQL is not simulated")]
+    async fn serve(self, socket: Socket, login: Box<dyn Login>, starting: OwnedSemaphorePermit) -> io::Result<()> {
+        let Started { reader, writer, client } =
+            tokio::time::timeout(STARTUP_TIMEOUT, login::start(&self, socket, login)).await??;
+        drop(starting);
+        let Some(client) = client.transpose() else { return Ok(()) };
+        let (mut writer, served) = match client.and_then(|it| Ok((self.engine.admit(it.caller.clone())?, it))) {
+            Ok((shared, Client { caller, user, is_trusted, settings })) => {
+                // The key is all that a cancellation needs, so it comes from a cryptographic generator.
+                let random: u64 = rand::random();
+                let key = ((random >> 33) as i32, random as i32);
+                let who = keystead_pg::catalog::Connection { user, is_trusted, process: key.0, ..Default::default() };
+                let (context, engine) = (Box::new(Context::new(Session::open(shared), who)), self.engine.clone());
+                let spawn = Box::new(move |work| engine.spawn(work).map_err(io::Error::other));
+                // A connection cannot log in again, so it ends with its credentials, and a pool then opens another.
+                let revoked = Box::pin(async move { Failure::with_state("28000", &caller.revoked().await.lowered()) });
+                Connection::serve((reader, writer), (context, settings, spawn), (&self.cancellers, key), revoked)
+                    .await?
+            }
+            Err(failure) => (writer, Err(failure)),
+        };
+        if served.is_err_and(|failure| writer.error(failure.fatal()).is_ok()) {
+            tokio::time::timeout(CLOSE_TIMEOUT, writer.close()).await??;
+        }
+        Ok(())
     }
 }

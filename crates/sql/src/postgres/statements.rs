@@ -1,13 +1,7 @@
 //! Runs a Postgres client's statements.
 
-use super::catalog;
 use super::command::{Command, is_write};
-use super::copy::{self, Messages};
-use super::dialect;
-use super::results::Running;
-use super::transaction::Transaction;
-use super::values::Arguments;
-use super::wire::{Result, Writer};
+use super::{catalog, copy, dialect, results};
 use crate::budget::Budget;
 use crate::session::{Outcome, Resource, Role, Rows, Session};
 use crate::syntax::{Grid, GridStatement, Statement};
@@ -15,30 +9,59 @@ use keystead_pg::Type;
 use keystead_pg::catalog::{Connection, Snapshot};
 use keystead_pg::codec::Field;
 use keystead_pg::codec::copy::Format;
+use keystead_pg::server::values::{self, Arguments};
+use keystead_pg::server::wire::{Failure, Result};
+use keystead_pg::server::{self, Client, Parsed, Running};
 use keystead_pg::settings::Settings;
-use keystead_pg::syntax::Control;
+use keystead_sql_direct::plan::{Direct, Plan, Template};
+use std::any::Any;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// What a connection's statements share.
 pub(super) struct Context {
     session: Session,
-    pub(super) connection: Connection,
-    pub(super) transaction: Transaction,
+    connection: Connection,
 }
 
-impl Context {
-    pub(super) fn new(session: Session, user: String, settings: Settings) -> Self {
-        let mut transaction = Transaction::default();
-        transaction.settings = settings;
-        Context { session, connection: Connection { user, ..Connection::default() }, transaction }
+fn own(command: &dyn Parsed) -> Result<&Command> {
+    (command as &dyn Any)
+        .downcast_ref()
+        .ok_or_else(|| Failure::new("XX000", "another session has parsed the statement"))
+}
+
+fn show(key: &str, settings: &Settings) -> Result<Outcome> {
+    Ok(Outcome::text("SHOW", [key], [[settings.get(key)?.to_owned()]]))
+}
+
+#[async_trait::async_trait]
+impl server::Session for Context {
+    fn direct(&self) -> Option<&Direct> {
+        self.session.direct()
     }
 
-    pub(super) fn budget(&self) -> Budget {
+    fn discard(&mut self, is_all: bool) {
+        if is_all {
+            self.session = Session::open(self.session.shared.clone());
+        }
+        self.session.drop_temporary();
+    }
+
+    fn budget(&self) -> Budget {
         self.session.shared.budget()
     }
 
-    /// Gives types to the parameters that have none, where the command implies one.
-    pub(super) async fn infer(&mut self, command: &Command, types: &mut [Type]) -> Result<()> {
+    fn parse(&self, text: &str) -> Result<Vec<(Option<Template>, server::Command)>> {
+        Command::for_connection(text)
+    }
+
+    async fn plan(&mut self, template: &Template) -> Result<Option<Arc<Plan>>> {
+        Ok(self.session.cache(template).await?)
+    }
+
+    async fn infer(&mut self, command: &dyn Parsed, types: &mut [Type], settings: &Settings) -> Result<()> {
+        let command = own(command)?;
         let command = dialect::choose(&mut self.session, command, &Arguments::placeholders(types).parameters).await?;
         let inferred: Vec<(usize, Type)> = match command {
             _ if !types.contains(&Type::UNKNOWN) => return Ok(()),
@@ -52,140 +75,106 @@ impl Context {
                     |at, ty| if ty == Type::TIMESTAMP && zones.has_parameter(at) { Type::TIMESTAMPTZ } else { ty };
                 types.iter().map(|(at, ty)| (*at, zoned(*at, Type::of(ty)))).collect()
             }
-            Command::Catalog(query) => {
-                query.parameter_types(&self.snapshot(query, false).await?, types).into_iter().enumerate().collect()
-            }
+            Command::Catalog(query) => query
+                .parameter_types(&self.snapshot(query, false, settings).await?, types)
+                .into_iter()
+                .enumerate()
+                .collect(),
             _ => return Ok(()),
         };
-        super::values::complete(types, &inferred);
+        values::complete(types, &inferred);
         Ok(())
     }
 
-    /// The fields of a command's result, without running it.
-    pub(super) async fn describe(&mut self, command: &Command, arguments: &Arguments) -> Result<Option<Vec<Field>>> {
-        let command = dialect::choose(&mut self.session, command, &arguments.parameters).await?;
+    async fn describe(
+        &mut self,
+        command: &dyn Parsed,
+        arguments: &Arguments,
+        settings: &Settings,
+    ) -> Result<Option<Vec<Field>>> {
+        let command = dialect::choose(&mut self.session, own(command)?, &arguments.parameters).await?;
         let rows = match command {
             Command::Own(statement) => self.session.shape(statement, &arguments.parameters).await?,
             Command::Catalog(query) => {
-                return query
-                    .fields(&self.session.shared, &self.snapshot(query, false).await?, arguments)
-                    .await
-                    .map(Some);
+                let snapshot = self.snapshot(query, false, settings).await?;
+                return query.fields(&self.session.shared, &snapshot, arguments).await.map(Some);
             }
-            Command::Show(key) => self.show(key)?.rows,
+            Command::Show(key) => show(key, settings)?.rows,
             _ => None,
         };
-        Ok(self.result(command, String::new(), rows, &arguments.formats).await?.fields().map(<[_]>::to_vec))
+        Ok(self.result(command, "".into(), rows, &arguments.formats).await?.fields().map(<[_]>::to_vec))
     }
 
-    pub(super) async fn start(
-        &mut self,
-        command: &Command,
-        arguments: &Arguments,
-        messages: &mut Messages,
-        writer: &mut Writer,
-    ) -> Result<Running> {
-        let command = dialect::choose(&mut self.session, command, &arguments.parameters).await?;
+    async fn start(&mut self, command: &dyn Parsed, arguments: &Arguments, client: Client<'_>) -> Result<Running> {
+        let command = dialect::choose(&mut self.session, own(command)?, &arguments.parameters).await?;
+        let Client { messages, writer, transaction } = client;
         let outcome = match command {
             Command::Own(statement) => {
                 if is_write(statement) {
-                    self.transaction.write(writer)?;
+                    transaction.write(writer)?;
                 } else if matches!(**statement, Statement::Reset(None)) {
-                    self.transaction.settings.reset();
+                    transaction.settings.reset();
                 }
                 if let Statement::Grid(GridStatement(grid)) = &**statement
                     && let Grid::Copy(copy) = &**grid
                 {
-                    return Ok(Running::done(format!(
-                        "COPY {}",
-                        copy::receive(&self.session, copy, messages, writer).await?
-                    )));
+                    let count = copy::receive(&self.session, copy, messages, writer).await?;
+                    return Ok(Running::done(format!("COPY {count}")));
                 }
                 self.session.execute(statement, &arguments.parameters).await?
             }
             Command::Catalog(query) => {
-                let snapshot = self.snapshot(query, true).await?;
-                return query.run(&self.session.shared, &snapshot, arguments, &mut self.transaction.settings).await;
+                let snapshot = self.snapshot(query, true, &transaction.settings).await?;
+                return query.run(&self.session.shared, &snapshot, arguments, &mut transaction.settings).await;
             }
             Command::CopyTo(query, options) => {
                 let arguments =
                     Arguments { formats: vec![(options.format == Format::Binary).into()], ..Arguments::default() };
-                return Ok(Box::pin(self.start(query, &arguments, messages, writer)).await?.copied(options.clone()));
+                let running = self.start(&**query, &arguments, Client { messages, writer, transaction }).await?;
+                return Ok(running.copied(options.clone()));
             }
-            Command::Control(control) => Outcome::done(self.control(control, writer)?),
+            Command::Control(_) => return Err(Failure::new("XX000", "the connection runs this statement itself")),
             Command::Set { key, value, is_local } => {
-                self.transaction.settings.set(key, value.as_deref(), *is_local)?;
+                transaction.settings.set(key, value.as_deref(), *is_local)?;
                 Outcome::done(if value.is_some() { "SET" } else { "RESET" })
             }
-            Command::Show(key) => self.show(key)?,
+            Command::Show(key) => show(key, &transaction.settings)?,
         };
         outcome.warnings.into_iter().try_for_each(|warning| writer.notice("WARNING", warning))?;
         if let Some(job) = outcome.job {
             writer.notice("NOTICE", format!("the job {job} is running"))?;
         }
-        // Clients parse a row count out of this tag. A job's is not known.
-        let tag = match outcome.count {
-            count if outcome.tag == "INSERT" => format!("INSERT 0 {}", count.unwrap_or(0)),
-            Some(count) => format!("{} {count}", outcome.tag),
-            None => outcome.tag,
-        };
-        self.result(command, tag, outcome.rows, &arguments.formats).await
+        self.result(command, Running::tag(outcome.tag, outcome.count), outcome.rows, &arguments.formats).await
     }
+}
 
-    /// Returns the tag. The connection has already dropped the prepared statements and portals that it names.
-    fn control(&mut self, control: &Control, writer: &mut Writer) -> Result<&'static str> {
-        let transaction = &mut self.transaction;
-        match control {
-            Control::Begin(modes) => transaction.begin(*modes, writer).map(|()| "BEGIN"),
-            Control::End { is_rollback, is_chained } => transaction
-                .end(*is_rollback, *is_chained, writer)
-                .map(|()| if *is_rollback { "ROLLBACK" } else { "COMMIT" }),
-            Control::Savepoint(name) => transaction.savepoint(name).map(|()| "SAVEPOINT"),
-            Control::Release(name) => transaction.release(name).map(|()| "RELEASE"),
-            Control::RollbackTo(name) => transaction.roll_back_to(name, writer).map(|()| "ROLLBACK"),
-            Control::SetTransaction(modes) => transaction.set(*modes, false, writer).map(|()| "SET"),
-            Control::SetCharacteristics(modes) => transaction.set(*modes, true, writer).map(|()| "SET"),
-            Control::SetToDefault { key, is_local } => {
-                Ok(transaction.settings.set(key, None, *is_local).map(|()| "SET")?)
-            }
-            Control::Deallocate(name) => Ok(if name.is_some() { "DEALLOCATE" } else { "DEALLOCATE ALL" }),
-            Control::Close(name) => Ok(if name.is_some() { "CLOSE CURSOR" } else { "CLOSE CURSOR ALL" }),
-            Control::DiscardAll => {
-                transaction.settings.reset();
-                self.session = Session::open(self.session.shared.clone());
-                Ok("DISCARD ALL")
-            }
-            Control::DiscardTemporary => {
-                self.session.drop_temporary();
-                Ok("DISCARD TEMP")
-            }
-            Control::NothingToReset(tag) => Ok(tag),
-        }
-    }
-
-    fn show(&self, key: &str) -> Result<Outcome> {
-        Ok(Outcome::text("SHOW", [key], [[self.transaction.settings.get(key)?.to_owned()]]))
+impl Context {
+    pub(super) fn new(session: Session, connection: Connection) -> Self {
+        Context { session, connection }
     }
 
     /// The protocol has no retractions. A result that ends is sent in its final form, any other as a changelog.
-    async fn result(&self, command: &Command, tag: String, rows: Option<Rows>, formats: &[i16]) -> Result<Running> {
+    async fn result(
+        &self,
+        command: &Command,
+        tag: Cow<'static, str>,
+        rows: Option<Rows>,
+        formats: &[i16],
+    ) -> Result<Running> {
         let Some(mut rows) = rows else { return Ok(Running::done(tag)) };
         if rows.is_updating && rows.is_bounded {
             rows = rows.applied(&self.session.shared)?;
         }
-        let mut running = Running::of_rows(tag, rows, formats)?;
-        let has_timestamps = running.timestamps().next().is_some();
-        if let (Command::Own(statement), true) = (command, has_timestamps) {
+        let mut fields = results::fields_of(&rows, formats)?;
+        let timestamps = Vec::from_iter(fields.iter_mut().filter(|field| field.ty == Type::TIMESTAMP));
+        if let (Command::Own(statement), false) = (command, timestamps.is_empty()) {
             let zones = self.session.zones(statement).await?;
-            running
-                .timestamps()
-                .filter(|field| zones.has_column(&field.name))
-                .for_each(|field| field.ty = Type::TIMESTAMPTZ);
+            timestamps.into_iter().filter(|it| zones.has_column(&it.name)).for_each(|it| it.ty = Type::TIMESTAMPTZ);
         }
-        Ok(running)
+        Ok(results::running(tag, fields, rows))
     }
 
-    async fn snapshot(&self, query: &catalog::Query, will_run: bool) -> Result<Snapshot> {
+    async fn snapshot(&self, query: &catalog::Query, will_run: bool, settings: &Settings) -> Result<Snapshot> {
         let (host, outline) = (&self.session.shared.host, &query.outline);
         host.check_session()?;
         let objects = match outline.reads_objects {
@@ -193,10 +182,6 @@ impl Context {
             false => BTreeMap::new(),
         };
         let (is_admin, now_micros) = (host.allows(Role::Admin, &Resource::Grid), host.now_ms().cast_signed() * 1_000);
-        Ok(Snapshot::new(
-            objects,
-            Connection { is_admin, now_micros, ..self.connection.clone() },
-            self.transaction.settings.clone(),
-        ))
+        Ok(Snapshot::new(objects, Connection { is_admin, now_micros, ..self.connection.clone() }, settings.clone()))
     }
 }

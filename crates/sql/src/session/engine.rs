@@ -9,14 +9,17 @@ use crate::planner::Parameter;
 use crate::results::as_json;
 use crate::syntax;
 use datafusion::execution::runtime_env::RuntimeEnv;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use keystead_sql_direct::plan::{Direct, Plans, Template};
+use keystead_sql_direct::push::Push;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::{Cancellation, Kind};
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 /// The memory for the sorts, joins and aggregates of all queries on a peer, unless it is configured.
 pub const DEFAULT_MEMORY_BYTES: usize = budget::MEMORY_BYTES;
@@ -30,7 +33,7 @@ pub(super) const STACK_BYTES: usize = 64 << 20;
 pub struct Engine(Arc<Pool>);
 
 /// The catalogue at a version of the metadata.
-type Decoded = parking_lot::Mutex<Option<(u64, Arc<super::objects::Objects>)>>;
+type Decoded = parking_lot::Mutex<Option<Arc<super::Objects>>>;
 
 /// What the sessions of a peer share.
 struct Pool {
@@ -39,10 +42,9 @@ struct Pool {
     memory_bytes: usize,
     resources: OnceLock<Result<Arc<RuntimeEnv>>>,
     runtime: OnceLock<Result<Runtime>>,
-    /// Reads from Postgres clients, also while statements occupy all threads of `runtime`.
-    reception: OnceLock<Result<Runtime>>,
     sessions: Arc<Semaphore>,
     decoded: Decoded,
+    plans: Arc<Plans>,
 }
 
 /// The engine as one session has it.
@@ -104,7 +106,7 @@ impl Engine {
             memory_bytes,
             resources,
             runtime,
-            reception: OnceLock::new(),
+            plans: Arc::default(),
             decoded: Decoded::default(),
             sessions,
         }))
@@ -137,6 +139,19 @@ impl Engine {
         Ok(next.boxed())
     }
 
+    /// Writes pushed rows. Returns the producer's next number, and how many rows were new.
+    #[doc(hidden)]
+    pub fn push(&self, push: Push, caller: Arc<dyn Caller>) -> BoxFuture<'static, Result<[u64; 2]>> {
+        let (reply, replied) = oneshot::channel();
+        let spawned = self.admit(caller).map(Session::open).and_then(|session| {
+            self.spawn(
+                async move { drop(reply.send(budget::within(session.shared.budget(), session.push(&push)).await)) },
+            )
+        });
+        let lost = |_| Error::new(ErrorKind::Unavailable, "the push was interrupted", "send it again");
+        Box::pin(async move { spawned.map(|()| replied)?.await.map_err(lost)? })
+    }
+
     /// Opens a session for a caller that has some role. It counts towards the limit until it is dropped.
     pub(crate) fn admit(&self, caller: Arc<dyn Caller>) -> Result<Arc<Shared>> {
         let (pool, host) = (self.0.clone(), Guard::new(self.0.host.clone(), caller));
@@ -152,12 +167,6 @@ impl Engine {
         // Planning blocks its thread, so one is not enough.
         let threads = || std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
         self.0.runtime.get_or_init(|| start(threads())).as_ref().map_err(Error::clone)?.spawn(work);
-        Ok(())
-    }
-
-    /// Spawns work that must not wait for statements, and runs none itself.
-    pub(crate) fn spawn_reception(&self, work: impl Future<Output = ()> + Send + 'static) -> Result<()> {
-        self.0.reception.get_or_init(|| start(1)).as_ref().map_err(Error::clone)?.spawn(work);
         Ok(())
     }
 }
@@ -180,6 +189,13 @@ impl Shared {
         Budget::new(self.memory_bytes().max(budget::MEMORY_BYTES))
     }
 
+    /// The way to the cached plans for a session with this number.
+    pub(super) fn direct(&self, number: u32) -> Option<Direct> {
+        let (gate, plans) = (Arc::new(self.host.clone()), self.pool.plans.clone());
+        let memory_bytes = self.memory_bytes().max(budget::MEMORY_BYTES);
+        self.pool.host.store().map(|_| Direct { gate, plans, number, memory_bytes })
+    }
+
     pub(super) fn decoded(&self) -> &Decoded {
         &self.pool.decoded
     }
@@ -192,21 +208,31 @@ impl Shared {
 impl Drop for Pool {
     fn drop(&mut self) {
         // A plain drop would block, which panics in an asynchronous context.
-        for runtime in [self.runtime.take(), self.reception.take()].into_iter().flatten().flatten() {
+        if let Some(Ok(runtime)) = self.runtime.take() {
             runtime.shutdown_background();
         }
     }
 }
 
 async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sender<Result<Reply>>) -> Result<()> {
-    let statements = syntax::parse(&request.script)?;
+    let templates = Vec::from_iter(syntax::split(&request.script)?.into_iter().map(Template::of));
+    let is_valid = templates.iter().all(|it| it.as_ref().is_some_and(|it| shared.pool.plans.last(it).is_some()));
+    let mut statements = if is_valid { Vec::new() } else { syntax::parse(&request.script)? };
     let parameters: Vec<Parameter> = request.parameters.iter().map(|json| parameter(json)).collect::<Result<_>>()?;
     let mut session = Session::new(shared, State::decode(&request.session)?);
     let mut known = session.state.clone();
     // If the receiver has gone, the caller drops this future.
     let send = |reply| replies.send(Ok(reply)).map(drop);
-    for (at, statement) in statements.iter().enumerate() {
-        let outcome = budget::within(session.shared.budget(), session.execute(statement, &parameters)).await?;
+    for (at, template) in templates.iter().enumerate() {
+        let outcome = budget::within(session.shared.budget(), async {
+            if let Some(outcome) = session.execute_cached(template.as_ref(), &parameters).await? {
+                return Ok(outcome);
+            } else if statements.is_empty() {
+                statements = syntax::parse(&request.script)?;
+            }
+            session.execute(&statements[at], &parameters).await
+        });
+        let outcome = outcome.await?;
         let start = Start {
             tag: outcome.tag,
             columns: outcome.rows.as_ref().map(|rows| rows.columns.clone()).unwrap_or_default(),
@@ -216,7 +242,7 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
             session: (session.state != known || !outcome.warnings.is_empty() || outcome.count.is_some())
                 .then(|| session.state.encode_with(&outcome.warnings, outcome.count))
                 .transpose()?,
-            is_last: at + 1 == statements.len(),
+            is_last: at + 1 == templates.len(),
         };
         if start.session.is_some() {
             known = session.state.clone();

@@ -6,7 +6,7 @@ use keystead_stream::ErrorKind;
 use std::fmt;
 
 /// The [`Error::code`] of a refusal by a [`Caller`](super::Caller).
-pub const ACCESS_DENIED: u16 = 6004;
+pub const ACCESS_DENIED: u16 = keystead_sql_direct::store::ACCESS_DENIED;
 
 /// Why a statement failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,18 @@ impl Error {
 
 impl From<keystead_stream::Error> for Error {
     fn from(error: keystead_stream::Error) -> Self {
-        Error::new(error.kind(), error.cause(), error.remedy()).at(error.location())
+        Error { code: error.code(), ..Error::new(error.kind(), error.cause(), error.remedy()).at(error.location()) }
+    }
+}
+
+impl Error {
+    /// The same error for the crates below this one.
+    #[doc(hidden)]
+    pub fn lowered(self) -> keystead_stream::Error {
+        keystead_stream::Error::new(self.kind, self.cause)
+            .at(self.location)
+            .with_remedy(self.remedy)
+            .with_code(self.code)
     }
 }
 

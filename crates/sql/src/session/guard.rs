@@ -10,6 +10,7 @@ use crate::syntax::Statement;
 use crate::syntax::on_large_stack;
 use crate::tables::{MapFormat, Table, managed};
 use bytes::Bytes;
+use keystead_sql_direct::{self as direct, Gate};
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::savepoint::Metadata;
 use std::collections::BTreeMap;
@@ -140,7 +141,7 @@ impl Guard {
     pub(super) async fn metadata_version(&self) -> Result<Option<u64>> {
         self.check_session()?;
         let Some(store) = self.host.store() else { return Ok(None) };
-        store.metadata_version().await.map(Some)
+        Ok(Some(store.metadata_version().await?))
     }
 
     pub(super) async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> Result<()> {
@@ -247,7 +248,8 @@ impl Guard {
         Ok(maps)
     }
 
-    fn any_store(&self) -> Result<&dyn Store> {
+    /// What a statement shows of its answers is checked there.
+    pub(super) fn any_store(&self) -> Result<&dyn Store> {
         self.host.store().ok_or_else(|| Error::invalid("this host has no tables of the grid", "name a connector"))
     }
 
@@ -311,7 +313,18 @@ impl Guard {
     pub(super) async fn create_table(&self, table: &Table, definition: &str) -> Result<()> {
         self.check(Role::Admin, &Resource::Grid)?;
         let (name, formats) = (&table.name, MapFormat::new(table)?.formats());
-        let create = self.any_store()?.create_table(name, definition, formats, managed::retention_ms(table)?);
+        let (store, ttl_ms) = (self.any_store()?, managed::retention_ms(table)?);
+        let create = async {
+            let Some(stream) = managed::redis_stream(table) else {
+                return store.create_table(name, Some(definition), formats, ttl_ms).await;
+            };
+            // The definition comes last, so that no table lacks entries of its stream.
+            store.create_table(name, None, formats, ttl_ms).await?;
+            if let Err(error) = store.mirror(name, stream).await {
+                return self.host.drop_map(name).await.and(Err(error));
+            }
+            self.host.replace_object(name, None, Some(definition)).await
+        };
         self.audited("sql.create", &format!("table:{name}"), create).await
     }
 
@@ -357,6 +370,17 @@ impl Guard {
             _ => self.allows(Role::Read, &Resource::Grid),
         });
         Ok((columns, rows))
+    }
+}
+
+impl Gate for Guard {
+    fn open(&self, need: direct::Need<'_>) -> keystead_stream::Result<&dyn direct::Store> {
+        let store = match need {
+            direct::Need::Session => self.check_session().and_then(|()| self.any_store()),
+            direct::Need::Read(map) => self.store(Role::Read, map),
+            direct::Need::Write(map) => self.store(Role::Write, map),
+        };
+        Ok(store.map_err(Error::lowered)?)
     }
 }
 

@@ -25,8 +25,9 @@ pub use engine::{DEFAULT_MEMORY_BYTES, Engine, Reply, Request, Start};
 pub use error::{ACCESS_DENIED, Error, Result};
 pub(crate) use guard::Guard;
 pub use host::{Entries, Entry, Host, Job, Lease, MapInfo, Outputs, SYSTEM_TABLES, Source};
+pub(crate) use objects::Objects;
 pub(crate) use outcome::{Outcome, Rows};
 pub(crate) use statements::{Session, is_streamed};
 
 #[doc(hidden)]
-pub use tables::{Store, UNIQUE_VIOLATION, WRITE_CONFLICT};
+pub use tables::Store;

@@ -8,6 +8,7 @@ use crate::catalog::{Catalog, Entry};
 use crate::planner;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Statement};
 use crate::tables::{Table, managed};
+use keystead_index::Definition as Index;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::Cancellation;
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,9 @@ pub(super) struct Stored {
     /// When a managed table was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) created_ms: Option<u64>,
+    /// Every peer reads this member, also one without SQL.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) indexes: Vec<Index>,
 }
 
 impl Stored {
@@ -47,11 +51,20 @@ impl Stored {
             follows: BTreeSet::new(),
             redis_prefix: None,
             created_ms: None,
+            indexes: Vec::new(),
         }
     }
 
     pub(super) fn created_at(self, created_ms: Option<u64>) -> Self {
         Stored { created_ms, ..self }
+    }
+
+    /// The table whose rows are in a map.
+    pub(super) fn map_table(&self) -> Option<&Table> {
+        match &self.entry {
+            Entry::Table(entry) => Some(&entry.table).filter(|table| managed::is_map(table)),
+            _ => self.result.as_ref(),
+        }
     }
 
     fn is_managed(&self) -> bool {
@@ -82,6 +95,10 @@ pub(crate) struct Objects {
     pub(super) following: BTreeMap<String, BTreeSet<String>>,
     /// Whether some table has a `TIMESTAMPTZ`.
     pub(super) has_zones: bool,
+    /// Of the tables and materialized views that have some.
+    pub(crate) indexes: BTreeMap<String, Vec<Index>>,
+    /// Set if all sessions see these objects at this version of the metadata.
+    pub(super) version: Option<u64>,
     definitions: BTreeMap<String, String>,
 }
 
@@ -110,19 +127,21 @@ impl Session {
     pub(crate) async fn objects(&self) -> Result<Arc<Objects>> {
         let version = if self.state.temporary.is_empty() { self.shared.host.metadata_version().await? } else { None };
         let Some(version) = version else { return self.decode_objects().await.map(Arc::new) };
-        if let Some((_, objects)) = self.shared.decoded().lock().as_ref().filter(|(known, _)| *known == version) {
+        if let Some(objects) = self.shared.decoded().lock().as_ref().filter(|known| known.version == Some(version)) {
             return Ok(objects.clone());
         }
-        let objects = Arc::new(self.decode_objects().await?);
-        *self.shared.decoded().lock() = Some((version, objects.clone()));
+        let objects = Arc::new(Objects { version: Some(version), ..self.decode_objects().await? });
+        *self.shared.decoded().lock() = Some(objects.clone());
         Ok(objects)
     }
 
     async fn decode_objects(&self) -> Result<Objects> {
         let definitions = self.shared.host.objects().await?;
         let (mut catalog, mut results, mut following) = (Catalog::default(), BTreeMap::new(), BTreeMap::new());
+        let mut indexes = BTreeMap::new();
         for (name, text) in definitions.iter().filter(|(name, _)| !self.state.temporary.contains_key(*name)) {
-            let Stored { entry, result, follows, .. } = Stored::decode(name, text)?;
+            let Stored { entry, result, follows, indexes: own, .. } = Stored::decode(name, text)?;
+            indexes.extend((!own.is_empty()).then(|| (name.clone(), own)));
             following.extend((!follows.is_empty()).then(|| (name.clone(), follows)));
             catalog.entries.insert(name.clone(), entry);
             results.extend(result.map(|table| (name.clone(), table)));
@@ -130,7 +149,7 @@ impl Session {
         catalog.entries.extend(self.state.temporary.clone());
         let is_zoned = |table: &Table| table.options.keys().any(|key| key.starts_with(managed::ZONED));
         let has_zones = catalog.entries.values().any(|entry| matches!(entry, Entry::Table(it) if is_zoned(&it.table)));
-        Ok(Objects { catalog, results, following, has_zones, definitions })
+        Ok(Objects { catalog, results, following, has_zones, indexes, version: None, definitions })
     }
 
     /// The objects that listings show: the temporary ones, and those that the caller could query.
@@ -182,7 +201,7 @@ impl Session {
             self.check_administrator()?;
         }
         let (objects, name, kind) = (self.objects().await?, &create.name.text, create.kind());
-        let done = Outcome::done(format!("CREATE {}", keyword(kind)));
+        let mut done = Outcome::done(format!("CREATE {}", keyword(kind)));
         let present = match create.temporary {
             true => self.state.temporary.get(name).map(Entry::kind),
             false => objects.stored(name)?.map(|stored| stored.entry.kind()),
@@ -225,8 +244,9 @@ impl Session {
         } else if create.temporary {
             self.state.change(|state| drop(state.temporary.insert(name.clone(), entry)))?;
         } else {
-            let definition = Stored::new(entry, None).encode()?;
-            self.shared.host.replace_object(name, objects.definition(name), Some(&definition)).await?;
+            let mut stored = Stored::new(entry, None);
+            done.warnings = objects.keep_indexes(name, &mut stored)?;
+            self.shared.host.replace_object(name, objects.definition(name), Some(&stored.encode()?)).await?;
         }
         Ok(done)
     }

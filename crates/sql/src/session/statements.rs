@@ -13,6 +13,7 @@ use crate::plan::{Node, Op, Plan};
 use crate::planner::{self, Parameter, Settings};
 use crate::syntax::{Grid, GridStatement, Query, Statement};
 use crate::tables::upgrades;
+use keystead_sql_direct::plan::Direct;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,6 +22,8 @@ pub(crate) struct Session {
     pub(super) state: State,
     /// Random.
     pub(super) number: u32,
+    /// If the host has tables of the grid.
+    pub(super) direct: Option<Direct>,
 }
 
 /// Whether reading an object takes a pipeline.
@@ -37,7 +40,8 @@ pub(super) fn is_streaming(query: &Query, catalog: &Catalog) -> Result<bool> {
 
 impl Session {
     pub(super) fn new(shared: Arc<Shared>, state: State) -> Self {
-        Session { number: shared.host.random() as u32, shared, state }
+        let number = shared.host.random() as u32;
+        Session { number, direct: shared.direct(number), shared, state }
     }
 
     /// A session with the default settings.
@@ -50,9 +54,7 @@ impl Session {
         match statement {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
-                if let Some(outcome) = self.read_by_key(query, &objects, parameters).await? {
-                    return Ok(outcome);
-                } else if is_streaming(query, &objects.catalog)? {
+                if is_streaming(query, &objects.catalog)? {
                     let plan = self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?;
                     let warnings = self.upgrade_warnings(&plan.nodes);
                     return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
@@ -132,7 +134,8 @@ impl Session {
             }
             Statement::Grid(GridStatement(grid)) => match &**grid {
                 Grid::Write(write) if write.returning.is_some() => self.shape_of_write(write, parameters).await?,
-                Grid::ShowDependencies => self.execute(statement, parameters).await?.rows,
+                Grid::Subscribe(subscribe) => Some(self.shape_of_subscription(subscribe).await?),
+                shown if shown.only_shows() => self.execute(statement, parameters).await?.rows,
                 _ => None,
             },
             Statement::Explain(_) | Statement::Show(_) | Statement::Describe(_) | Statement::Set(None) => {
@@ -229,6 +232,6 @@ impl Session {
     }
 
     pub(super) async fn batch(&self, query: &Query, objects: &Objects) -> Result<Batch> {
-        Batch::prepare(&self.shared, query, &objects.catalog, &objects.results).await
+        Batch::prepare(&self.shared, query, objects).await
     }
 }

@@ -148,6 +148,7 @@ impl Session {
         stored.result.iter().try_for_each(|table| objects.check_prefix(table, prefix))?;
         stored.redis_prefix = prefix.map(str::to_owned);
         let (host, name) = (&self.shared.host, &create.name.text);
+        let lost_indexes = objects.keep_indexes(name, &mut stored)?;
         let (job, before, definition) = (job_of_view(name), objects.definition(name), stored.encode()?);
         let has_map = host.maps().await?.iter().any(|map| map.name == *name);
         let has_job = host.jobs().await?.iter().any(|other| other.name == job);
@@ -167,7 +168,7 @@ impl Session {
             return Err(Error::invalid(cause, remedy).at(create.name.location()));
         }
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
-        warnings.extend(clock_warnings(&plan)?);
+        warnings.extend(clock_warnings(&plan)?.into_iter().chain(lost_indexes));
         // No other insert writes the view's map.
         warnings.extend(self.upgrade_warnings(&plan.nodes[..plan.nodes.len() - 1]));
         let plan = self.probed(plan).await?;
@@ -235,10 +236,7 @@ impl Session {
         if objects.results.is_empty() {
             return Ok(Vec::new());
         }
-        self.frozen_among(planner::tables_read(query, &objects.catalog)?, objects).await
-    }
-
-    pub(super) async fn frozen_among(&self, names: Vec<Vec<String>>, objects: &Objects) -> Result<Vec<String>> {
+        let names = planner::tables_read(query, &objects.catalog)?;
         let (mut open, mut seen, mut warnings) = (std::collections::VecDeque::from(names), BTreeSet::new(), Vec::new());
         while let Some(name) = open.pop_front() {
             let parts: Vec<&str> = name.iter().map(String::as_str).collect();

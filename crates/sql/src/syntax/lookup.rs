@@ -1,83 +1,65 @@
-//! Recognises `SELECT columns FROM table WHERE column = constant AND ...`, which needs no planner.
+//! Recognises `SELECT columns FROM table [WHERE ...] [ORDER BY columns] [LIMIT ...]`, which may need no batch query.
 
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, SelectItem, SetExpr, TableFactor};
+use datafusion::sql::sqlparser::ast::{self, Expr, LimitClause, OrderByKind, SelectItem, SetExpr, TableFactor};
 
-/// Longer conditions are left to the planner, which has the stack for them.
-const MAX_CONDITIONS: usize = 16;
-
-#[derive(Debug)]
-pub(crate) enum Constant {
-    Integer(i64),
-    Text(String),
-    /// With its index.
-    Parameter(usize),
-}
-
-#[derive(Debug)]
-pub(crate) struct Lookup {
-    pub(crate) table: String,
+pub(crate) struct Lookup<'a> {
+    pub(crate) table: &'a str,
+    /// What qualifies its columns.
+    pub(crate) alias: &'a str,
     /// Each column with its name in the result; `None` for `*`.
-    pub(crate) columns: Option<Vec<(String, String)>>,
-    pub(crate) conditions: Vec<(String, Constant)>,
+    pub(crate) columns: Option<Vec<(&'a str, &'a str)>>,
+    pub(crate) filter: Option<&'a Expr>,
+    pub(crate) order: &'a [ast::OrderByExpr],
+    pub(crate) limit: Option<&'a Expr>,
+    pub(crate) offset: Option<&'a Expr>,
 }
 
-fn column(expr: &Expr, table: &str) -> Option<String> {
+/// The name of a column of the table with this alias.
+pub(crate) fn column_name<'a>(expr: &'a Expr, alias: &str) -> Option<&'a str> {
     match expr {
-        Expr::Identifier(name) => Some(name.value.clone()),
-        Expr::CompoundIdentifier(parts) if parts.len() == 2 && parts[0].value == table => Some(parts[1].value.clone()),
+        Expr::Identifier(name) => Some(&name.value),
+        Expr::CompoundIdentifier(parts) if parts.len() == 2 && parts[0].value == alias => Some(&parts[1].value),
         _ => None,
     }
 }
 
-fn constant(expr: &Expr) -> Option<Constant> {
-    let Expr::Value(literal) = expr else { return None };
-    match &literal.value {
-        ast::Value::Number(digits, false) => digits.parse().ok().map(Constant::Integer),
-        ast::Value::SingleQuotedString(text) => Some(Constant::Text(text.clone())),
-        ast::Value::Placeholder(name) => {
-            name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1).map(Constant::Parameter)
-        }
-        _ => None,
-    }
+fn shown(prefix: &str, clause: Option<impl ToString>) -> String {
+    clause.map_or(String::new(), |clause| format!("{prefix}{}", clause.to_string()))
 }
 
-fn conditions(filter: &Expr, table: &str) -> Option<Vec<(String, Constant)>> {
-    let (mut open, mut found) = (vec![filter], Vec::new());
-    while let Some(next) = open.pop() {
-        match next {
-            Expr::BinaryOp { left, op: BinaryOperator::And, right } => open.extend([&**left, right]),
-            Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => {
-                found.push((column(left, table)?, constant(right)?))
-            }
-            _ => return None,
-        }
-    }
-    Some(found).filter(|found| found.len() <= MAX_CONDITIONS)
-}
-
-impl Lookup {
-    pub(super) fn of(tree: &ast::Query) -> Option<Lookup> {
+impl Lookup<'_> {
+    pub(crate) fn of<'a>(tree: &'a ast::Query) -> Option<Lookup<'a>> {
         let SetExpr::Select(select) = &*tree.body else { return None };
-        let TableFactor::Table { name, alias, .. } = &select.from.first()?.relation else { return None };
-        let ([part], Some(filter)) = (&name.0[..], &select.selection) else { return None };
-        let table = part.as_ident()?;
-        let qualifier = &alias.as_ref().map_or(table, |alias| &alias.name).value;
-        let conditions = conditions(filter, qualifier)?;
-        let named = |item: &SelectItem| match item {
-            SelectItem::UnnamedExpr(expr) => column(expr, qualifier).map(|name| (name.clone(), name)),
-            SelectItem::ExprWithAlias { expr, alias } => Some((column(expr, qualifier)?, alias.value.clone())),
+        let TableFactor::Table { name, alias: renamed, .. } = &select.from.first()?.relation else { return None };
+        let parts = name.0.iter().map(|part| Some(part.as_ident()?.value.as_str())).collect::<Option<Vec<_>>>()?;
+        let ([table] | ["public", table]) = parts[..] else { return None };
+        let alias = renamed.as_ref().map_or(table, |alias| &alias.name.value);
+        let named = |item: &'a SelectItem| match item {
+            SelectItem::UnnamedExpr(expr) => column_name(expr, alias).map(|name| (name, name)),
+            SelectItem::ExprWithAlias { expr, alias: name } => Some((column_name(expr, alias)?, &*name.value)),
             _ => None,
         };
         let columns: Option<Vec<_>> = select.projection.iter().map(named).collect();
-        let items = if columns.is_some() {
-            Vec::from_iter(select.projection.iter().map(SelectItem::to_string)).join(", ")
-        } else {
-            "*".to_owned()
+        let order = match &tree.order_by {
+            Some(ast::OrderBy { kind: OrderByKind::Expressions(keys), interpolate: None }) => &keys[..],
+            other => other.is_none().then_some(&[][..])?,
         };
-        let alias =
-            alias.as_ref().filter(|alias| alias.columns.is_empty()).map_or(String::new(), |alias| format!(" {alias}"));
+        let (limit, offset) = match &tree.limit_clause {
+            Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => {
+                (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
+            }
+            other => other.is_none().then_some((None, None))?,
+        };
+        let items = Vec::from_iter(select.projection.iter().map(SelectItem::to_string)).join(", ");
         // Whatever other clause the parser knows, now or later, shows in the text.
-        let is_all = tree.to_string() == format!("SELECT {items} FROM {table}{alias} WHERE {filter}");
-        is_all.then(|| Lookup { table: table.value.clone(), columns, conditions })
+        let text = [
+            format!("SELECT {} FROM {name}", if columns.is_some() { &items } else { "*" }),
+            shown(" ", renamed.as_ref().filter(|alias| alias.columns.is_empty())),
+            shown(" WHERE ", select.selection.as_ref()),
+            shown(" ", tree.order_by.as_ref()),
+            shown("", tree.limit_clause.as_ref()),
+        ];
+        let is_all = tree.to_string() == text.concat() && order.iter().all(|key| key.with_fill.is_none());
+        is_all.then_some(Lookup { table, alias, columns, filter: select.selection.as_ref(), order, limit, offset })
     }
 }

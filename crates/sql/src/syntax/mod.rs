@@ -2,6 +2,7 @@
 
 mod cursor;
 mod dialect;
+mod indexes;
 mod lexer;
 mod limits;
 mod lookup;
@@ -17,9 +18,10 @@ mod types;
 mod visit;
 mod writes;
 
+pub(crate) use indexes::IndexStatement;
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
 pub(crate) use limits::{MAX_VIEW_DEPTH, check_backtracking, on_large_stack};
-pub(crate) use lookup::{Constant, Lookup};
+pub(crate) use lookup::{Lookup, column_name};
 pub use names::Name;
 pub(crate) use names::{invalid, quoted, refuse, unknown};
 pub use query::Query;
@@ -30,7 +32,7 @@ pub(crate) use table::{ColumnKind, Feature, Inherit};
 pub(crate) use translate::{INPUT, KEYS, WITHIN};
 pub(crate) use visit::{visit, visit_expressions};
 pub use writes::GridStatement;
-pub(crate) use writes::{Copy, Grid, Verb, Write};
+pub(crate) use writes::{Copy, Grid, Subscribe, Verb, Write};
 
 use keystead_stream::Result;
 use std::fmt;

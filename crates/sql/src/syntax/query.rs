@@ -4,7 +4,6 @@ use super::cursor::hinted_options;
 use super::dialect::Flink;
 use super::lexer::{Lexeme, lex, lower_first};
 use super::limits::{MAX_EXPRESSIONS, MAX_NESTING, MAX_RELATIONS, check_depth};
-use super::lookup::Lookup;
 use super::names::{Name, invalid, position, refuse};
 use super::translate::{starts_query, translate};
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, SetExpr, TableFactor, Visit, Visitor};
@@ -16,7 +15,7 @@ use keystead_util::nearest;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::ControlFlow;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 const CLAUSES: [&str; 10] = ["SELECT", "FROM", "WHERE", "GROUP", "HAVING", "ORDER", "LIMIT", "JOIN", "UNION", "WINDOW"];
 
@@ -32,7 +31,6 @@ pub struct Query {
 
 struct Parsed {
     tree: ast::Query,
-    lookup: OnceLock<Option<Lookup>>,
     start: Location,
     /// Where each word is first written, by its upper case.
     words: BTreeMap<String, Location>,
@@ -86,16 +84,12 @@ impl Query {
         Ok(Query {
             text: text[first.bytes.start..last.bytes.end].to_owned(),
             parameters: translated.parameters,
-            parsed: Arc::new(Parsed { tree, lookup: OnceLock::new(), start: first.span.start, words, options }),
+            parsed: Arc::new(Parsed { tree, start: first.span.start, words, options }),
         })
     }
 
     pub(crate) fn tree(&self) -> &ast::Query {
         &self.parsed.tree
-    }
-
-    pub(crate) fn lookup(&self) -> Option<&Lookup> {
-        self.parsed.lookup.get_or_init(|| Lookup::of(self.tree()).filter(|_| self.parsed.options.is_empty())).as_ref()
     }
 
     /// The expression of a computed column or watermark.

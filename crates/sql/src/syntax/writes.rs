@@ -4,9 +4,9 @@ use super::cursor::Cursor;
 use super::lexer::Lexeme;
 use super::names::{Name, invalid, position};
 use super::statements::{column_names, insert};
-use super::{Insert, ObjectKind, Query, Statement, TableSyntax, table};
+use super::{IndexStatement, Insert, ObjectKind, Query, Statement, TableSyntax, indexes, table};
 use datafusion::sql::sqlparser::tokenizer::Token;
-use keystead_sql_write::copy::{Format, Options};
+use keystead_sql_direct::copy::{Format, Options};
 use keystead_stream::Result;
 
 /// A statement about tables of the grid.
@@ -32,6 +32,35 @@ pub(crate) enum Grid {
     /// Of one view, or of all.
     Flush(Option<Name>),
     ShowDependencies,
+    Index(IndexStatement),
+    Subscribe(Subscribe),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Subscribe {
+    pub(crate) table: Name,
+    /// Selects its rows.
+    pub(crate) query: Query,
+    pub(crate) token: Option<String>,
+    pub(crate) has_snapshot: bool,
+    pub(crate) shows_progress: bool,
+}
+
+impl GridStatement {
+    pub(crate) fn subscription(&self) -> Option<&Subscribe> {
+        if let Grid::Subscribe(subscribe) = &*self.0 { Some(subscribe) } else { None }
+    }
+}
+
+impl Grid {
+    /// Whether it changes nothing, and so may be run to learn its columns.
+    pub(crate) fn only_shows(&self) -> bool {
+        matches!(self, Grid::ShowDependencies | Grid::Index(IndexStatement::Show(_)))
+    }
+
+    pub(crate) fn only_reads(&self) -> bool {
+        self.only_shows() || matches!(self, Grid::Flush(_) | Grid::Subscribe(_))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -96,6 +125,14 @@ impl Write {
         }
     }
 
+    pub(crate) fn tag(&self) -> &'static str {
+        match self.verb {
+            Verb::Insert { .. } => "INSERT",
+            Verb::Update(_) => "UPDATE",
+            Verb::Delete(_) => "DELETE",
+        }
+    }
+
     pub(crate) fn query(&self) -> &Query {
         let (Verb::Insert { query, .. } | Verb::Update(query) | Verb::Delete(query)) = &self.verb;
         query
@@ -128,10 +165,12 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Option<Grid>> {
         add_columns(cursor)?
     } else if cursor.eat("FLUSH") {
         Grid::Flush(cursor.peek().map(|_| cursor.object_name()).transpose()?)
+    } else if cursor.eat("SUBSCRIBE") {
+        Grid::Subscribe(subscribe(cursor)?)
     } else if cursor.eat("SHOW DEPENDENCIES") {
         Grid::ShowDependencies
     } else {
-        return Ok(None);
+        return Ok(indexes::parse(cursor)?.map(Grid::Index));
     }))
 }
 
@@ -236,6 +275,19 @@ fn returning(cursor: &mut Cursor<'_>) -> Result<Option<Query>> {
         .eat("RETURNING")
         .then(|| select(cursor.text, &[], cursor.take(usize::MAX), &mut cursor.anonymous))
         .transpose()
+}
+
+fn subscribe(cursor: &mut Cursor<'_>) -> Result<Subscribe> {
+    cursor.eat("TO");
+    if cursor.peek() == Some(&Token::LParen) {
+        return Err(cursor.unsupported("SUBSCRIBE to a query", "create a materialized view, and subscribe to that"));
+    }
+    let (before, table) = (cursor.rest, cursor.object_name()?);
+    let named = &before[..before.len() - cursor.rest.len()];
+    let query = select(cursor.text, &[Token::Mul, Token::make_keyword("FROM")], named, &mut 0)?;
+    let token = cursor.eat("FROM").then(|| cursor.string()).transpose()?;
+    let has_snapshot = token.is_some() || !cursor.eat("WITHOUT SNAPSHOT");
+    Ok(Subscribe { table, query, token, has_snapshot, shows_progress: cursor.eat("WITH PROGRESS") })
 }
 
 fn add_columns(cursor: &mut Cursor<'_>) -> Result<Grid> {

@@ -3,6 +3,8 @@
 mod catalog;
 mod changes;
 mod command;
+mod feeds;
+mod indexes;
 mod jobs;
 mod postgres;
 mod queries;

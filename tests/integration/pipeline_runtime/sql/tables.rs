@@ -164,6 +164,10 @@ async fn a_read_by_key_gives_what_the_planner_gives() {
         "a = 4294967297 AND b = '1'",
         "a = 1 AND b = '1' AND d = 2",
         "a = 1 AND b = '1' LIMIT 0",
+        "a = '1' AND b = 1",
+        "a IN (1.0, 2, NULL) AND b IN ('1', 'x') AND r = 0.1",
+        "a = 1 AND b = '1' AND ts = '2025-01-01 00:00:00.2504' AND d >= 1.499",
+        "a = 1 AND b = '1' AND ts < TIMESTAMP '2025-01-01 00:00:00.2504' AND d = $4",
     ];
     let mut found = 0;
     for (select, filter) in selects.iter().flat_map(|select| filters.map(|filter| (select, filter))) {

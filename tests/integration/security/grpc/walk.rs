@@ -144,7 +144,8 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
         "Sql/Execute" if cfg!(feature = "sql") => {
             one(Serves::UsersWithAGrant, message!(SqlRequest { script: "SHOW TABLES" }))
         }
-        "Sql/Execute" => one(Serves::AllUsers, Vec::new()),
+        "Tables/Push" if cfg!(feature = "sql") => one(MAP_WRITE, message!(PushRowsRequest { table: "m" })),
+        "Sql/Execute" | "Tables/Push" => one(Serves::AllUsers, Vec::new()),
 
         "Access/CreateUser" | "Access/ListUsers" | "Access/DeleteUser" | "Access/ChangeGrants" => {
             one(ADMIN, Vec::new())

@@ -48,7 +48,14 @@ fn covers(grant: &str, needed: &str) -> bool {
 
 /// A well-formed request for an operation, so that nothing but the role can be the reason for a refusal.
 fn request(path: &str, operation: &Value, folder: &str) -> (String, String) {
-    let names = [("{map}", "m"), ("{pipeline}", "p"), ("{member}", "none"), ("{task}", "none"), ("{job}", "1")];
+    let names = [
+        ("{map}", "m"),
+        ("{table}", "m"),
+        ("{pipeline}", "p"),
+        ("{member}", "none"),
+        ("{task}", "none"),
+        ("{job}", "1"),
+    ];
     let path = names.iter().fold(path.to_owned(), |path, (pattern, name)| path.replace(pattern, name));
     let (query, body) = match operation["operationId"].as_str().expect("an id") {
         "getEntry" | "deleteEntry" | "incrementEntry" => ("?key=k".to_owned(), json!({})),
@@ -77,10 +84,13 @@ fn every_route_needs_its_role() {
         anonymous.with("cookie", &format!("keystead-session-{}=x", anonymous.address.rsplit(':').next().unwrap()));
 
     let operations = schema::operations();
-    assert_eq!(operations.len(), ROUTES.len());
+    assert_eq!(operations.len(), ROUTES.len() + keystead_web::routes::FURTHER_ROUTES.len());
     let mut wrong = Vec::new();
     for (method, path, operation) in operations {
         let needed = operation["x-role"].as_str().expect("a role");
+        if !cfg!(feature = "sql") && path.contains("/tables/") {
+            continue;
+        }
         let (target, body) = request(path, operation, &dir.path().join("none").display().to_string());
         if needed == "none" {
             assert_eq!((method.as_str(), path), ("POST", "/api/v1/session"), "only the login is open");

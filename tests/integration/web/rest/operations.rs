@@ -38,13 +38,15 @@ fn every_operation_works() {
     pipelines_and_savepoints(&http);
     #[cfg(feature = "sql")]
     sql(&http);
+    #[cfg(feature = "sql")]
+    tables(&http);
     let second = runtime.block_on(start("n2", Some(first.address()), dir.path()));
     cluster(&http, second.http_address().expect("an address"));
 
     let mut all: BTreeSet<String> =
         schema::operations().iter().filter_map(|(_, _, it)| it["operationId"].as_str()).map(str::to_owned).collect();
     // A login needs a user: see `access`.
-    all.retain(|id| id != "logIn" && (cfg!(feature = "sql") || id != "runSql"));
+    all.retain(|id| id != "logIn" && (cfg!(feature = "sql") || !["runSql", "pushRows", "getChanges"].contains(&&**id)));
     assert_eq!(*http.succeeded.lock().expect("a lock"), all);
     runtime.block_on(async { tokio::join!(second.shutdown(), first.shutdown()) });
 }
@@ -210,6 +212,41 @@ fn sql(http: &Http) {
     assert_eq!(running(), Some(1));
     drop(live);
     until("the query ends with its connection", || (running() == Some(0)).then_some(()));
+}
+
+#[cfg(feature = "sql")]
+fn tables(http: &Http) {
+    http.post("sql", json!({ "script": "CREATE TABLE hooks (id SERIAL, body STRING)" })).lines();
+    let (path, row) = ("tables/hooks/rows", json!({ "body": "a\n\ndata: b" }));
+    for written in [1, 0] {
+        assert_eq!(
+            http.with("idempotency-key", "k").post(path, row.clone()).ok(),
+            json!({ "next": 1, "written": written })
+        );
+    }
+    http.post(path, json!([row, { "other": 1 }])).fails(409, "row 2");
+    http.post(&format!("{path}?producer=p"), row).fails(400, "give both producer and first");
+
+    let events_until = |http: &Http, last: &str| {
+        let (mut stream, mut events) = (http.open("GET", "tables/hooks/changes", ""), String::new());
+        assert_eq!(stream.head.header("content-type"), Some("text/event-stream"));
+        while !events.contains(last) {
+            events += &stream.chunk().expect("no end");
+        }
+        events
+    };
+    let events = events_until(http, "event: live");
+    assert!(
+        events.contains(r#""row":{"id":1,"body":"a\n\ndata: b"}}"#) && events.contains("event: insert"),
+        "{events}"
+    );
+    let rows = json!([{ "body": { "nested": 1 }, "other": 1 }]);
+    assert_eq!(http.post(&format!("{path}?producer=p&first=0&ignore_unknown=true"), rows).ok()["written"], 1);
+    let id = events.lines().filter_map(|line| line.strip_prefix("id: ")).next_back().expect("an id");
+    assert_eq!(events_until(&http.with("last-event-id", id), "nested").matches("event: insert").count(), 1);
+    http.get("tables/hooks/changes?token='").fails(400, "KS7002");
+    http.succeeded.lock().expect("a lock").insert("getChanges".to_owned());
+    http.post("sql", json!({ "script": "DROP TABLE hooks" })).lines();
 }
 
 fn cluster(http: &Http, second: &str) {

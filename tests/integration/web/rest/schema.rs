@@ -1,6 +1,7 @@
 //! Checks answers against `openapi.json`. Stricter than JSON Schema: a field that is not described is an error.
 
 use super::http::Answer;
+use keystead_web::routes;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
@@ -17,8 +18,10 @@ pub fn operations() -> Vec<(String, &'static str, &'static Value)> {
 
 /// Checks an answer, and returns the id of its operation if the request is for one.
 pub fn check(method: &str, target: &str, answer: &Answer) -> Option<String> {
-    let (route, _) = keystead_web::routes::find(method, target.split('?').next()?).ok()?;
-    let operation = &DESCRIPTION["paths"][format!("/api/v1{}", route.path)][method.to_lowercase()];
+    let path = target.split('?').next()?;
+    let further = |_| routes::find_among(routes::FURTHER_ROUTES, method, path).map(|(route, _)| route.path);
+    let path = routes::find(method, path).map(|(route, _)| route.path).or_else(further).ok()?;
+    let operation = &DESCRIPTION["paths"][format!("/api/v1{path}")][method.to_lowercase()];
     let responses = &operation["responses"];
     let response = resolved(responses.get(answer.status.to_string()).unwrap_or(&responses["default"]));
     if let Some(content) = response.get("content") {

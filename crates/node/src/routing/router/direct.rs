@@ -1,11 +1,20 @@
 //! Linearizable gets that the local leader answers on the caller's thread.
 
 use super::attempt::Route;
-use super::{META_MAP, Router};
-use keystead_base::types::{Command, Op, Operation, ReadLevel, Reply};
+use super::{META_MAP, Router, catch_up_request, meta_map};
+use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, ReadLevel, Reply};
 use keystead_partition::check_key;
+use std::sync::LazyLock;
 
 impl Router {
+    /// Whether [`Router::catch_up`] is known to have nothing to wait for, because this peer leads the metadata.
+    pub fn is_caught_up(&self) -> bool {
+        static MAP: LazyLock<MapDescriptor> = LazyLock::new(meta_map);
+        static REQUEST: LazyLock<Command> = LazyLock::new(catch_up_request);
+        let Route::Here(hosted) = self.route(GroupId::META, 0) else { return false };
+        hosted.executor.get_now(&MAP, &REQUEST).is_some_and(|reply| self.directory.reflects(reply.served.applied))
+    }
+
     /// Answers a get of a key that this peer leads, or returns `None` if the request has to be routed or queued.
     pub(crate) fn get_now(&self, request: &Command) -> Option<Reply> {
         let Operation::Basic(Op::Get { map, key }) = &request.op else { return None };

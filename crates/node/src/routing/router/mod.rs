@@ -58,6 +58,18 @@ impl Drop for InFlightGuard<'_> {
     }
 }
 
+/// A read whose reply says how far the metadata has come.
+fn catch_up_request() -> Command {
+    Command {
+        affinity: Some(Bytes::new()),
+        op: Op::Get { map: META_MAP.to_owned(), key: Bytes::from_static(b"grid") }.into(),
+        read: ReadLevel::Linearizable,
+        ack: AckLevel::MajorityFsync,
+        stamp: None,
+        deadline_ms: CATCH_UP.as_millis() as u32,
+    }
+}
+
 impl Router {
     /// Creates a router for the replicas in `hosting` and those on other peers.
     pub fn new(hosting: Arc<Hosting>, directory: Arc<Directory>) -> Self {
@@ -236,14 +248,7 @@ impl Router {
     /// Errors from the meta group; `NotReady` if the local copy is lagging.
     pub async fn catch_up(&self) -> Result<()> {
         let expires = Instant::now() + CATCH_UP;
-        let request = Command {
-            affinity: Some(Bytes::new()),
-            op: Op::Get { map: META_MAP.to_owned(), key: Bytes::from_static(b"grid") }.into(),
-            read: ReadLevel::Linearizable,
-            ack: AckLevel::MajorityFsync,
-            stamp: None,
-            deadline_ms: CATCH_UP.as_millis() as u32,
-        };
+        let request = catch_up_request();
         // Boxed because the call is recursive: executing a request may call this, which executes a request.
         let reply = Box::pin(self.execute_in(GroupId::META, request, Some(meta_map()), 0, expires)).await?;
         let mut reflected = self.directory.reflected();

@@ -13,15 +13,16 @@ use super::BoxedJob;
 use super::run::{Ended, Run};
 use super::turn::{Turn, slot_of};
 use crate::entry::{RemovalCause, RowWrite};
+use crate::operations::mirror;
 use crate::{View, rows};
 use bytes::Bytes;
 use futures::StreamExt;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Eviction, MapDescriptor, MapId, Operation, ReplyBody, Slot, redis};
-use keystead_resp::limits::MAX_READ_BYTES;
+use keystead_resp::limits::{MAX_READ_BYTES, MAX_UNIT_BYTES};
 use keystead_resp::unit::{Answer, Unit, VERSION};
-use keystead_resp::{Entry, Environment, Outcome, Rows, Writes};
+use keystead_resp::{Appended, Entry, Environment, Outcome, Rows, Writes};
 use pages::{Paged, page_row};
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -50,6 +51,10 @@ struct SlotRows<'a> {
     slot: Slot,
     /// On the executor's thread: set instead of loading a value from the disk.
     needs_disk: Option<&'a Cell<bool>>,
+}
+
+pub(crate) fn rows_of_slot(view: &View, map: MapId, slot: Slot) -> impl Rows {
+    SlotRows { view, map, slot, needs_disk: None }
 }
 
 impl SlotRows<'_> {
@@ -111,8 +116,11 @@ impl Drop for Running {
     }
 }
 
-fn refusal(text: impl Into<String>) -> Outcome {
-    Outcome { answer: Answer::error(text), ..Outcome::default() }
+/// A unit's outcome, and what it adds to streams.
+type Executed = (Outcome, Vec<Appended>);
+
+fn refusal(text: impl Into<String>) -> Executed {
+    (Outcome { answer: Answer::error(text), ..Outcome::default() }, Vec::new())
 }
 
 impl Run {
@@ -180,7 +188,7 @@ impl Run {
             let slot = unit.slot.map_or(first_slot, Slot);
             let (now_ms, revision, seed) = (self.view.now_ms(), self.revision, self.random.next_u64());
             let environment = Environment { now_ms, revision, seed, budget: INLINE_BUDGET, interrupt: None };
-            let mut outcome = match self.execute_here(map.id, slot, &environment, unit) {
+            let (mut outcome, appended) = match self.execute_here(map.id, slot, &environment, unit) {
                 Some(outcome) => outcome,
                 None => {
                     let began = Instant::now();
@@ -192,7 +200,7 @@ impl Run {
             if map.options.eviction != Eviction::None {
                 unit.keys().iter().for_each(|key| self.note_read(map, &rows::map_row(slot, map.id, key)));
             }
-            if let Err(error) = self.put_redis_writes(turn, map, slot, outcome.writes) {
+            if let Err(error) = self.put_redis_writes(turn, map, slot, outcome.writes, &appended) {
                 outcome.answer = Answer::error(error_text(&error));
             }
             outcome.answer.encode(&mut replies);
@@ -206,10 +214,10 @@ impl Run {
     }
 
     /// Runs a unit on the executor's thread; `None` if it is not fit for that.
-    fn execute_here(&self, map: MapId, slot: Slot, environment: &Environment, unit: &Unit) -> Option<Outcome> {
+    fn execute_here(&self, map: MapId, slot: Slot, environment: &Environment, unit: &Unit) -> Option<Executed> {
         let needs_disk = Cell::new(false);
         let rows = SlotRows { view: &self.view, map, slot, needs_disk: Some(&needs_disk) };
-        keystead_resp::execute(&rows, environment, unit).filter(|_| !needs_disk.get())
+        keystead_resp::execute_noting(&rows, environment, unit).filter(|_| !needs_disk.get())
     }
 
     /// Runs a unit on its own thread, and handles the outcomes of earlier batches meanwhile.
@@ -219,7 +227,7 @@ impl Run {
         slot: Slot,
         environment: Environment,
         unit: Unit,
-    ) -> std::result::Result<Outcome, Ended> {
+    ) -> std::result::Result<Executed, Ended> {
         if OVERDUE_THREADS.load(Ordering::Relaxed) >= MAX_OVERDUE_THREADS {
             return Ok(refusal("BUSY too many scripts are still running after their time limit"));
         }
@@ -230,7 +238,7 @@ impl Run {
         let (view, running) = (self.view.clone(), Running(interrupt.0.clone()));
         let job = move || {
             let _running = running;
-            keystead_resp::execute(&SlotRows { view: &view, map, slot, needs_disk: None }, &environment, &unit)
+            keystead_resp::execute_noting(&rows_of_slot(&view, map, slot), &environment, &unit)
         };
         let (threads, limit) = (self.replica.threads.clone(), self.config.task_deadline);
         let mut outcome = pin!(clock::timeout(limit, run_on(&threads, ThreadKind::Task, job)));
@@ -265,7 +273,14 @@ impl Run {
     ///
     /// # Errors
     /// `MemoryFull`, `MapFull`: nothing is written.
-    fn put_redis_writes(&mut self, turn: &mut Turn, map: &MapDescriptor, slot: Slot, writes: Writes) -> Result<()> {
+    fn put_redis_writes(
+        &mut self,
+        turn: &mut Turn,
+        map: &MapDescriptor,
+        slot: Slot,
+        writes: Writes,
+        appended: &[Appended],
+    ) -> Result<()> {
         if writes.entries.is_empty() {
             return Ok(());
         }
@@ -286,6 +301,17 @@ impl Run {
         if self.journals.is_followed(map.id) && entries.iter().map(crate::entry::encoded_len).sum::<usize>() > limit {
             let what = format!("while a pipeline follows the keys, a command writes at most {limit} bytes of strings");
             return Err(Error::new(Code::TooLarge, what));
+        }
+        let mirrored = mirror::writes_for(&self.view, slot, revision, appended)?;
+        if !mirrored.is_empty() {
+            self.check_backlog(mirrored.iter().filter_map(|write| rows::map_of_row(&write.row)))?;
+            let bytes = |writes: &[RowWrite]| writes.iter().map(crate::entry::encoded_len).sum::<usize>();
+            let pages: usize = writes.pages.values().flatten().map(Bytes::len).sum();
+            // A table's journal repeats its rows.
+            if bytes(&entries) + pages + 2 * bytes(&mirrored) > MAX_UNIT_BYTES {
+                return Err(Error::new(Code::TooLarge, "with the rows for its tables, the command writes over 12 MiB"));
+            }
+            entries.extend(mirrored);
         }
         // Removing elements rewrites an entry, and must work when memory is exhausted.
         let is_bounded = map.options.is_limited() || self.replica.memory().is_exhausted();

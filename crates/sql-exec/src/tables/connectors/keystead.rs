@@ -182,6 +182,29 @@ impl MapFormat {
         Ok(())
     }
 
+    /// The row of an entry that is gone: its key's columns, and `NULL` in the others.
+    #[doc(hidden)]
+    pub fn row_of_key(&self, key: &[u8]) -> Result<Row> {
+        let (mut row, parts) = (vec![Value::Null; self.columns.len()], self.read_key(key));
+        self.key
+            .iter()
+            .zip(parts.map_err(|error| located(error, &self.place(key)))?)
+            .for_each(|(at, part)| row[*at] = part);
+        Ok(row)
+    }
+
+    /// A key as text that no other key of the map has.
+    #[doc(hidden)]
+    pub fn show_key(&self, key: &[u8]) -> String {
+        match (self.key_format, str::from_utf8(key)) {
+            (KeyFormat::I64 | KeyFormat::U64, _) => self.key_format.show(key),
+            (KeyFormat::Utf8 | KeyFormat::Json, Ok(text)) if !text.contains('\0') && !text.starts_with("\\x") => {
+                text.to_owned()
+            }
+            _ => key.iter().fold("\\x".to_owned(), |text, byte| text + &format!("{byte:02x}")),
+        }
+    }
+
     fn read_key(&self, key: &[u8]) -> Result<Row> {
         let number = |number: Option<i64>, ty| {
             let wrong = || bad("the key is not a 64-bit integer").with_remedy("check the option 'key.format'");
@@ -306,7 +329,7 @@ impl Connector for Keystead {
         Ok(Capabilities {
             scan: true,
             lookup,
-            insert: true,
+            insert: managed::redis_stream(table).is_none(),
             updating,
             accepts_updates: updating,
             ..Capabilities::default()
@@ -320,7 +343,9 @@ impl Connector for Keystead {
         let key: Encode = Box::new(move |row, out| format.write_key_of(format.key.iter().map(|at| &row[*at]), out));
         let mode = match table.option(managed::SINGLE_ROW) {
             _ if !table.primary_key.is_empty() => Mode::Upserts(key),
-            Some("true") => Mode::Upserts(Box::new(|_, out| Ok(std::io::Write::write_all(out, b"row")?))),
+            Some("true") => {
+                Mode::Upserts(Box::new(|_, out| Ok(std::io::Write::write_all(out, managed::SINGLE_KEY.as_bytes())?)))
+            }
             _ => Mode::Multiset,
         };
         Ok(Target { label, mode, encode, end })

@@ -4,9 +4,7 @@
 mod idioms;
 
 use super::catalog::Query;
-use super::results::Running;
-use super::values::Arguments;
-use super::wire::{Failure, Result};
+use super::results;
 use crate::data::{Column, Row, SqlType, Value, arrow};
 use crate::expr::rewrite::postgres::Idioms;
 use crate::functions::Membership;
@@ -30,6 +28,9 @@ use idioms::{END_OF_NAME, KEYWORDS, Needs};
 use keystead_pg::Type;
 use keystead_pg::catalog::{Catalog, DATABASE, DF_SETTINGS, Snapshot};
 use keystead_pg::query::Plan;
+use keystead_pg::server::Running;
+use keystead_pg::server::values::Arguments;
+use keystead_pg::server::wire::{Failure, Result};
 use keystead_pg::syntax::Parser;
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
@@ -61,6 +62,10 @@ pub(super) fn parse(text: &str) -> Result<Box<ast::Query>> {
     parser.expect_token(&Token::EOF).map(|_| tree).map_err(refused)
 }
 
+fn failure(error: DataFusionError) -> Failure {
+    crate::session::Error::from(error).into()
+}
+
 /// If DataFusion cannot plan the query either, the client gets the interpreter's `refusal`, which is in Postgres' terms.
 pub(super) async fn run(
     query: &Query,
@@ -88,22 +93,27 @@ async fn start(query: &Query, shared: &Shared, snapshot: &Snapshot, arguments: &
         context(query, &needs, shared, snapshot)?.state(),
         DfStatement::Statement(Box::new(ast::Statement::Query(tree))),
     );
-    let plan = budget::planning(state.statement_to_plan(statement)).await?;
-    budget::admit_plan(&plan)?;
-    budget::check_quantifiers(&plan)?;
-    SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false).verify_plan(&plan)?;
+    let plan = budget::planning(state.statement_to_plan(statement)).await.map_err(failure)?;
+    budget::admit_plan(&plan).map_err(failure)?;
+    budget::check_quantifiers(&plan).map_err(failure)?;
+    SQLOptions::new()
+        .with_allow_ddl(false)
+        .with_allow_dml(false)
+        .with_allow_statements(false)
+        .verify_plan(&plan)
+        .map_err(failure)?;
     let values =
         arguments.parameters.iter().map(|(value, ty)| arrow::to_scalar(value, ty)).collect::<Result<Vec<_>, _>>()?;
     let plan = budget::planning(async {
         let plan = batch::shadowing::separate(plan.with_param_values(ParamValues::from(values))?)?;
         crate::planner::analyze_and_optimize(&state, plan)
     });
-    let plan = plan.await?;
+    let plan = plan.await.map_err(failure)?;
     let mut rows = batch::execute(arrow::columns(plan.schema().as_arrow())?, plan, state).await?;
     for Column { name, .. } in &mut rows.columns {
         name.truncate(name.find(END_OF_NAME).unwrap_or(name.len()));
     }
-    Running::of_rows("SELECT".to_owned(), rows, &arguments.formats)
+    Ok(results::running("SELECT".into(), results::fields_of(&rows, &arguments.formats)?, rows))
 }
 
 fn context(query: &Query, needs: &Needs, shared: &Shared, snapshot: &Snapshot) -> Result<SessionContext> {
@@ -112,7 +122,7 @@ fn context(query: &Query, needs: &Needs, shared: &Shared, snapshot: &Snapshot) -
             .build();
     // These tables are small.
     state.config_mut().options_mut().execution.target_partitions = 1;
-    state.register_expr_planner(Arc::new(Membership))?;
+    state.register_expr_planner(Arc::new(Membership)).map_err(failure)?;
     let mut functions: Vec<_> = state
         .scalar_functions()
         .iter()
@@ -133,7 +143,8 @@ fn context(query: &Query, needs: &Needs, shared: &Shared, snapshot: &Snapshot) -
     context
         .catalog(DATABASE)
         .map(|all| all.register_schema("information_schema", Arc::new(MemorySchemaProvider::new())))
-        .transpose()?;
+        .transpose()
+        .map_err(failure)?;
     for (schema, name) in query.outline.tables.iter().chain(needs.keywords.then_some(&("pg_catalog", KEYWORDS))) {
         let (columns, rows) = match *name {
             DF_SETTINGS => settings(&context),
@@ -141,10 +152,12 @@ fn context(query: &Query, needs: &Needs, shared: &Shared, snapshot: &Snapshot) -
             _ => table(&format!("{schema}.{name}"), &catalog)?,
         };
         let batch = arrow::to_batch(&columns, &rows)?;
-        context.register_table(
-            TableReference::partial(*schema, *name),
-            Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?),
-        )?;
+        context
+            .register_table(
+                TableReference::partial(*schema, *name),
+                Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]]).map_err(failure)?),
+            )
+            .map_err(failure)?;
     }
     Ok(context)
 }
@@ -163,10 +176,11 @@ pub(super) async fn with_routines(query: &Query, shared: &Shared, mut snapshot: 
         let config =
             SessionConfig::new().with_default_catalog_and_schema(DATABASE, "public").with_information_schema(true);
         let context = SessionContext::new_with_state(batch::state_builder(shared, config)?.build());
-        let table = context.table_provider(TableReference::partial("information_schema", name)).await?;
-        let scan = table.scan(&context.state(), None, &[], None).await?;
+        let table =
+            context.table_provider(TableReference::partial("information_schema", name)).await.map_err(failure)?;
+        let scan = table.scan(&context.state(), None, &[], None).await.map_err(failure)?;
         let mut rows = Vec::new();
-        for batch in datafusion::physical_plan::collect(scan, context.task_ctx()).await? {
+        for batch in datafusion::physical_plan::collect(scan, context.task_ctx()).await.map_err(failure)? {
             rows.extend(arrow::to_rows(&batch)?);
         }
         snapshot.supply(name, arrow::columns(&table.schema())?, rows);
@@ -233,7 +247,10 @@ impl Interpreted {
 
     fn evaluate(&self, call: &ScalarFunctionArgs) -> Result<ColumnarValue> {
         let (catalog, types) = (self.snapshot.open(), Vec::from_iter(call.args.iter().map(ColumnarValue::data_type)));
-        let arguments = call.args.iter().map(|argument| Ok(arrow::to_values(&argument.to_array(call.number_rows)?)?));
+        let arguments = call
+            .args
+            .iter()
+            .map(|argument| Ok(arrow::to_values(&argument.to_array(call.number_rows).map_err(failure)?)?));
         let (arguments, mut results) = (arguments.collect::<Result<Vec<_>>>()?, Vec::new());
         for row in 0..call.number_rows {
             let values = Vec::from_iter(arguments.iter().map(|column| &column[row]));

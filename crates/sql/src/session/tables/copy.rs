@@ -1,10 +1,10 @@
 //! `COPY ... FROM STDIN`.
 
-use super::writer::Writer;
 use crate::session::{Result, Session};
 use crate::syntax::Copy;
-use keystead_sql_write::Edit;
-use keystead_sql_write::copy::Reader;
+use keystead_sql_direct::Writer;
+use keystead_sql_direct::copy::Reader;
+use keystead_stream::{Error, ErrorKind};
 
 /// Rows are checked and kept until they take this much memory, so a smaller `COPY` with a bad row writes nothing.
 const PART_BYTES: usize = 64 << 20;
@@ -24,8 +24,8 @@ impl Session {
         let entry = self.writable(&copy.table, &objects)?;
         let planner = self.row_planner(entry, &[]);
         let targets = planner.targets(&copy.columns)?;
-        let mut writer = Writer::new(self, Edit::new(&entry.table, planner.plain_rule(), Vec::new())?).await?;
-        writer.plan_defaults(&planner, |at| targets.contains(&at))?;
+        let mut writer = self.writer(&copy.table, &objects, planner.plain_rule(), Vec::new()).await?;
+        writer.fallbacks = planner.fallbacks(|at| targets.contains(&at))?;
         let columns = targets.iter().map(|at| entry.table.columns[*at].clone()).collect();
         Ok(CopyIn { reader: Reader::new(copy.options.clone(), columns).for_table(&entry.table), writer, targets })
     }
@@ -46,12 +46,12 @@ impl CopyIn {
     }
 
     /// The error for a client that gives up.
-    pub(crate) fn abandon(self, why: &str) -> crate::session::Error {
-        self.writer.failed(crate::session::Error::invalid(format!("COPY from stdin failed: {why}"), ""))
+    pub(crate) fn abandon(self, why: &str) -> Error {
+        self.writer.failed(Error::new(ErrorKind::Invalid, format!("COPY from stdin failed: {why}")))
     }
 
-    async fn take(&mut self, piece: Option<&[u8]>) -> Result<()> {
-        let rows = self.reader.read(piece)?.into_iter().map(|row| self.writer.spread(&self.targets, row)).collect();
+    async fn take(&mut self, piece: Option<&[u8]>) -> Result<(), Error> {
+        let rows = self.writer.spread(&self.targets, self.reader.read(piece)?);
         self.writer.propose(rows).await?;
         if piece.is_none() || self.writer.edit.bytes() >= PART_BYTES {
             self.writer.commit().await?;

@@ -1,12 +1,31 @@
 //! The map of a table: `CREATE TABLE` without a connector, `ALTER TABLE` and `TRUNCATE`.
 
 use crate::catalog::{Entry, TableEntry};
+use crate::data::{Column, SqlType};
 use crate::planner;
 use crate::session::jobs::is_name_character;
 use crate::session::objects::Stored;
 use crate::session::{Error, Outcome, Result, Role, Session};
 use crate::syntax::{ColumnKind, Create, Definition, Name, TableSyntax};
 use crate::tables::{MapFormat, Table, managed};
+
+/// Refuses what the entries of a Redis stream could not give a table.
+fn check_mirror(table: &Table) -> Result<()> {
+    let is_unfit = |column: &&Column| {
+        !column.nullable
+            || column.ty.is_nested()
+            || column.ty == SqlType::Bytes
+            || managed::default_of(table, &column.name).is_some()
+    };
+    let what = match table.physical().iter().find(is_unfit) {
+        _ if managed::redis_stream(table).is_none() => return Ok(()),
+        _ if managed::shards(table)? != Some(1) => "a primary key or shards".to_owned(),
+        Some(column) => format!("the column `{}`", column.name),
+        None => return Ok(()),
+    };
+    let remedy = "declare the fields as text, numbers, booleans or times, without NOT NULL or DEFAULT";
+    Err(Error::invalid(format!("a table with the option 'redis.stream' cannot have {what}"), remedy))
+}
 
 impl Session {
     pub(in crate::session) async fn create_managed(&self, create: &Create, entry: &TableEntry) -> Result<()> {
@@ -22,11 +41,11 @@ impl Session {
         }
         // Dropping the table drops its map, so it must not adopt somebody else's.
         if host.store(Role::Admin, name)?.has_map(name) {
-            let remedy = "choose another name, or declare its columns WITH ('connector' = 'keystead')";
+            let remedy = "choose another name, drop that map, or declare its columns WITH ('connector' = 'keystead')";
             return refused(format!("a map named {name} exists"), remedy);
         }
-        let planner = self.row_planner(entry, &[]);
-        table.physical().iter().try_for_each(|column| planner.fallback(column).map(drop))?;
+        check_mirror(table)?;
+        self.row_planner(entry, &[]).fallbacks(|_| false)?;
         host.create_table(
             table,
             &Stored::new(Entry::Table(entry.clone()), None).created_at(Some(host.now_ms())).encode()?,
@@ -71,12 +90,15 @@ impl Session {
         let create =
             Create { name: name.clone(), temporary: false, if_not_exists: false, or_replace: true, definition };
         let altered = planner::define(&create, &objects.catalog, &self.shared.functions)?;
+        if let Entry::Table(altered) = &altered {
+            check_mirror(&altered.table)?;
+        }
         self.check_views_fit(&name.text, &altered, None, &objects).await?;
-        let stored = Stored::new(altered, None)
-            .created_at(objects.stored(&name.text)?.and_then(|old| old.created_ms))
-            .encode()?;
-        self.shared.host.replace_object(&name.text, objects.definition(&name.text), Some(&stored)).await?;
-        Ok(Outcome::done("ALTER TABLE"))
+        let mut stored =
+            Stored::new(altered, None).created_at(objects.stored(&name.text)?.and_then(|old| old.created_ms));
+        let warnings = objects.keep_indexes(&name.text, &mut stored)?;
+        self.shared.host.replace_object(&name.text, objects.definition(&name.text), Some(&stored.encode()?)).await?;
+        Ok(Outcome { warnings, ..Outcome::done("ALTER TABLE") })
     }
 
     pub(super) async fn truncate(&self, names: &[Name]) -> Result<Outcome> {

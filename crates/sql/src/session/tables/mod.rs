@@ -1,19 +1,20 @@
 //! Tables of the grid: their maps, the statements that write them, and the views that follow them.
 
+mod cached;
 mod copy;
 mod definitions;
 mod dependencies;
 mod hashes;
-mod lookup;
+mod indexes;
 mod replace;
 mod store;
 mod streams;
-mod writer;
+mod subscribe;
 mod writes;
 mod zones;
 
 pub(super) use hashes::job_of_hashes;
-pub use store::{Store, UNIQUE_VIOLATION, WRITE_CONFLICT};
+pub use store::Store;
 pub(super) use streams::{clock_warnings, followed_tables, job_warnings};
 
 use super::objects::Objects;
@@ -50,6 +51,8 @@ impl Session {
             Grid::Drop { kind, names, if_exists, cascades } => self.drop_all(*kind, names, *if_exists, *cascades).await,
             Grid::Flush(view) => self.flush(view.as_ref()).await,
             Grid::ShowDependencies => self.show_dependencies().await,
+            Grid::Subscribe(subscribe) => self.subscribe(subscribe).await,
+            Grid::Index(statement) => self.execute_on_indexes(statement).await,
         }
     }
 }

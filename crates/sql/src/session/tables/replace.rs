@@ -1,6 +1,5 @@
 //! `CREATE OR REPLACE MATERIALIZED VIEW` over tables of the grid: computes the new view beside the old one.
 
-use super::store::NO_SUCH_MAP;
 use super::streams::{calls, expressions, followed_tables};
 use crate::data::Column;
 use crate::expr::Expr;
@@ -11,6 +10,7 @@ use crate::session::views::job_of_view;
 use crate::session::{Error, Result, Session};
 use crate::syntax::Statement;
 use crate::tables::{Table, managed};
+use keystead_sql_direct::store::NO_SUCH_MAP;
 use std::time::Duration;
 
 /// Reads that have found the old map get this long to finish.

@@ -105,11 +105,7 @@ impl Session {
                         crate::batch::infer::table(host, &Source::Map(map.name), map.codec).await?
                     }
                 };
-                let columns = table.columns.iter().map(|column| (column.clone(), None)).collect();
-                objects
-                    .catalog
-                    .entries
-                    .insert(name.clone(), Entry::Table(TableEntry { table, columns, watermark: None }));
+                objects.catalog.entries.insert(name.clone(), Entry::Table(TableEntry::of_stored(table)));
             }
         }
         Ok(objects)

@@ -1,8 +1,8 @@
 //! `INSERT`, `UPDATE` and `DELETE` that go straight to a table's partitions.
 
-use super::writer::Writer;
 use crate::catalog::{Entry, TableEntry};
 use crate::data::{Column, Row, SqlType};
+use crate::expr::RowEvaluator;
 use crate::planner::writes::{RowPlanner, is_default};
 use crate::planner::{self, Parameter};
 use crate::session::objects::Objects;
@@ -11,9 +11,11 @@ use crate::session::{Error, Outcome, Result, Role, Rows, Session};
 use crate::syntax::{Name, Query, Statement, Verb, Write};
 use crate::tables::{MapFormat, managed};
 use futures::TryStreamExt;
-use keystead_sql_write::{Edit, assign, check_assignment};
+use keystead_sql_direct::access::Condition;
+use keystead_sql_direct::{Edit, Rule, Writer, assign, check_assignment};
 use keystead_stream::Timestamp;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Only a streaming query has these.
 const STREAMING_WORDS: [&str; 5] = ["DESCRIPTOR", "TUMBLE", "HOP", "MATCH_RECOGNIZE", "SYSTEM_TIME"];
@@ -30,6 +32,22 @@ impl Session {
     pub(super) fn row_planner<'a>(&self, entry: &'a TableEntry, parameters: &'a [Parameter]) -> RowPlanner<'a> {
         let functions = self.shared.functions.at(Timestamp(self.shared.host.now_ms().cast_signed()));
         RowPlanner::new(entry, functions, parameters)
+    }
+
+    /// A writer without rows.
+    pub(super) async fn writer(
+        &self,
+        name: &Name,
+        objects: &Objects,
+        rule: Rule,
+        returning: Vec<RowEvaluator>,
+    ) -> Result<Writer> {
+        let (table, host) = (&self.writable(name, objects)?.table, &self.shared.host);
+        let target = keystead_sql_direct::Target::new(table, false, &[])?;
+        target.check_writable()?;
+        self.ensure_map(table).await?;
+        let now = Timestamp(host.now_ms().cast_signed());
+        Ok(Writer::new(Arc::new(host.clone()), Edit::new(target, rule, returning), self.number, now))
     }
 
     /// Runs a plain `INSERT` if it needs no pipeline.
@@ -96,17 +114,6 @@ impl Session {
                 Error::invalid(cause, "use TRUNCATE, a 'retention', or a table with a key").at(write.table.location())
             );
         }
-        let key = if is_insert {
-            None
-        } else {
-            super::lookup::key_of(write.query(), table, &MapFormat::new(table)?, parameters)
-        };
-        if let Some(key) = key {
-            let (columns, returning) = planner.returning(write)?;
-            let mut writer = Writer::new(self, Edit::new(table, planner.rule(write, None)?, returning)?).await?;
-            writer.edit.select_key(key)?;
-            return Ok((writer, columns));
-        }
         // A batch query evaluates what one row does not decide, or reports what is wrong with it.
         let filter = match planner.filter(write) {
             filter if is_insert => filter?,
@@ -115,8 +122,9 @@ impl Session {
             }),
         };
         let (columns, returning) = planner.returning(write)?;
-        let mut writer = Writer::new(self, Edit::new(table, planner.rule(write, filter.as_ref())?, returning)?).await?;
-        match (&write.verb, crate::batch::keys::allowed(table, filter.as_slice())) {
+        let mut writer = self.writer(&write.table, objects, planner.rule(write, filter.as_ref())?, returning).await?;
+        let target = writer.edit.target().clone();
+        match (&write.verb, target.keys(&Condition::implied_by(filter.as_slice(), &target.types))) {
             (Verb::Insert { columns, query, .. }, _) if query.values().is_some() && query.tables().is_empty() => {
                 propose_values(&mut writer, &planner, write, columns).await?;
             }
@@ -127,17 +135,17 @@ impl Session {
                 let pairs: Vec<_> =
                     rows.columns.iter().zip(&targets).map(|(from, to)| (&from.ty, &table.columns[*to])).collect();
                 pairs.iter().try_for_each(|(from, to)| check_assignment(from, to))?;
-                writer.plan_defaults(&planner, |at| targets.contains(&at))?;
+                writer.fallbacks = planner.fallbacks(|at| targets.contains(&at))?;
                 while let Some(page) = rows.changes.try_next().await? {
                     let mut proposed = Vec::new();
                     for (_, row) in page {
                         let values = row.into_iter().zip(&pairs).map(|(value, (from, to))| assign(value, from, to));
-                        proposed.push(writer.spread(&targets, values.collect::<Result<_, _>>()?));
+                        proposed.push(values.collect::<Result<_, _>>()?);
                     }
-                    writer.propose(proposed).await?;
+                    writer.propose(writer.spread(&targets, proposed)).await?;
                 }
             }
-            (_, Some(keys)) => keys.into_iter().try_for_each(|key| writer.edit.select_key(key.into()))?,
+            (_, Some(keys)) => keys.into_iter().try_for_each(|key| writer.edit.select_key(key))?,
             (_, None) => {
                 let mut rows = self.rows_once(write.query(), objects, parameters).await?;
                 while let Some(page) = rows.changes.try_next().await? {
@@ -195,7 +203,7 @@ impl Session {
 }
 
 async fn propose_values(writer: &mut Writer, planner: &RowPlanner<'_>, write: &Write, names: &[Name]) -> Result<()> {
-    let (query, table, mut targets) = (write.query(), writer.edit.table(), planner.targets(names)?);
+    let (query, table, mut targets) = (write.query(), &writer.edit.target().table, planner.targets(names)?);
     let (given, mut rows, mut casts) = (query.values().unwrap_or_default(), Vec::new(), BTreeMap::new());
     planner.admit(query)?;
     // As in Postgres, so that statements outlast an added column.
@@ -213,17 +221,12 @@ async fn propose_values(writer: &mut Writer, planner: &RowPlanner<'_>, write: &W
         }
         rows.push(row);
     }
-    writer.plan_defaults(planner, |at| rows.iter().all(|row| row[at].is_some()))?;
-    writer.propose(rows).await
+    writer.fallbacks = planner.fallbacks(|at| rows.iter().all(|row| row[at].is_some()))?;
+    Ok(writer.propose(rows).await?)
 }
 
 async fn finish(write: &Write, (mut writer, columns): (Writer, Vec<Column>)) -> Result<Outcome> {
     let rows = writer.commit().await.map_err(|error| writer.failed(error))?;
-    let tag = match write.verb {
-        Verb::Insert { .. } => "INSERT",
-        Verb::Update(_) => "UPDATE",
-        Verb::Delete(_) => "DELETE",
-    };
     let rows = write.returning.as_ref().map(|_| Rows::of(columns, rows));
-    Ok(Outcome { rows, count: Some(writer.edit.count()), ..Outcome::done(tag) })
+    Ok(Outcome { rows, count: Some(writer.edit.count()), ..Outcome::done(write.tag()) })
 }

@@ -67,6 +67,10 @@ impl Session {
         let (query, result) = match (statement, &write) {
             _ if !objects.has_zones => return Ok(zones),
             (Statement::Query(query), _) => (query, Some(query)),
+            (Statement::Grid(grid), None) => match grid.subscription() {
+                Some(subscribe) => (&subscribe.query, None),
+                None => return Ok(zones),
+            },
             (_, Some(write)) => (write.query(), write.returning.as_ref()),
             _ => return Ok(zones),
         };

@@ -64,6 +64,12 @@ async fn psycopg_copies_and_counts_rows_that_redis_clients_read_as_hashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn psycopg_reads_and_follows_the_table_of_a_redis_stream() {
+    let Some(grid) = with_both_protocols(|_, _| include_str!("feeds.py").to_owned()).await else { return };
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_tutorial_gives_the_results_on_its_page() {
     let blocks = include_str!("../../../../../docs/TUTORIAL.md").split("```");
     let program: String = blocks.filter_map(|block| block.strip_prefix("python")).collect();

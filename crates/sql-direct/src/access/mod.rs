@@ -1,0 +1,13 @@
+//! Finds the rows that can pass some conditions, by their keys or through an index.
+
+mod conditions;
+mod indexes;
+mod keys;
+mod search;
+#[cfg(test)]
+mod tests;
+
+pub use conditions::{Condition, Test};
+pub(crate) use conditions::{exact, number};
+pub use indexes::{Order, SortKey, Use};
+pub use search::{Keep, search};

@@ -1,0 +1,294 @@
+//! Reads and writes the rows of SQL's tables. The router stamps and retries each write, so none is repeated here.
+
+use super::host::{PeerHost, RETRY_FOR, change_metadata};
+use crate::step::map_codec;
+use crate::{entries, push, watches};
+use bytes::Bytes;
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::table::{self, Action, TableOp};
+use keystead_base::types::{
+    Command, Condition, MapDescriptor, Op, Operation, PartitionId, ReplyBody, Slot, Value, affinity_of, msgpack,
+    slot_of,
+};
+use keystead_index::Search;
+use keystead_meta::pipelines::{TABLES_VERSION, activate};
+use keystead_meta::{MetaView, ring};
+use keystead_node::{GridService, Node};
+use keystead_runtime::value_codec;
+use keystead_sql::session::Source;
+use keystead_sql_direct::store::{Batch, Change, Entry, Expected, Found, Start, Store, Version, Watch};
+use keystead_stream::MapCodec;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The limits of one request, which must fit into a log entry.
+pub(super) const REQUEST_ROWS: usize = 2_048;
+const REQUEST_BYTES: usize = 384 << 10;
+/// The keys of one read. The sizes of their values are not known.
+const READ_KEYS: usize = 16;
+pub(super) const PARALLEL_REQUESTS: usize = 32;
+
+fn command(op: Operation) -> Command {
+    let (read, ack, deadline_ms) = (Default::default(), Default::default(), RETRY_FOR.as_millis() as u32);
+    Command { affinity: None, op, read, ack, stamp: None, deadline_ms }
+}
+
+pub(super) async fn execute(node: &Node, op: Operation) -> Result<ReplyBody> {
+    Ok(node.execute_command(command(op), 0).await?.body)
+}
+
+fn unexpected() -> Error {
+    Error::internal("an operation on a table has a reply of another kind")
+}
+
+pub(super) async fn act<T: DeserializeOwned>(node: &Node, map: &str, action: Action) -> Result<T> {
+    require_version(node).await?;
+    match execute(node, Operation::Table(TableOp { map: map.to_owned(), action })).await? {
+        ReplyBody::Task(reply) => msgpack::from_slice(&reply.data).map_err(|_| unexpected()),
+        _ => Err(unexpected()),
+    }
+}
+
+pub(super) async fn require_version(node: &Node) -> Result<()> {
+    if node.directory.view().active_version() >= TABLES_VERSION {
+        return Ok(());
+    }
+    Box::pin(change_metadata(node, &|view| activate(view, TABLES_VERSION))).await
+}
+
+pub(super) fn descriptor<'a>(view: &'a MetaView, map: &str) -> Result<&'a MapDescriptor> {
+    view.map(map).ok_or_else(|| Error::new(Code::NoSuchMap, format!("map {map:?} has been dropped")))
+}
+
+pub(super) fn slot_in(map: &MapDescriptor, key: &[u8]) -> Slot {
+    map.affinity().map_or_else(|| slot_of(affinity_of(key)), |affinity| slot_of(&affinity))
+}
+
+/// Divides keys, each with the size of its item, into requests for one partition. Returns their indexes, in order.
+fn requests<'a>(
+    view: &MetaView,
+    map: &MapDescriptor,
+    items: impl Iterator<Item = (&'a Bytes, usize)>,
+    most: usize,
+) -> Vec<Vec<usize>> {
+    let (mut full, mut open) = (Vec::new(), BTreeMap::<_, (Vec<usize>, usize)>::new());
+    for (at, (key, bytes)) in items.enumerate() {
+        let request = open.entry(view.partition_of(slot_in(map, key))).or_default();
+        if request.0.len() == most || !request.0.is_empty() && request.1 + bytes > REQUEST_BYTES {
+            full.push(std::mem::take(request).0);
+        }
+        request.0.push(at);
+        request.1 += bytes;
+    }
+    full.extend(open.into_values().map(|(request, _)| request));
+    full
+}
+
+/// The changes in the grid's form, and the requests that they make.
+pub(super) fn divide(
+    node: &Node,
+    map: &str,
+    codec: MapCodec,
+    changes: Vec<Change>,
+) -> Result<(Vec<table::Change>, Vec<Vec<usize>>)> {
+    let view = node.directory.view();
+    let (map, codec) = (descriptor(&view, map)?, value_codec(codec));
+    let convert = |Change { key, expected, value }| {
+        let condition = match expected {
+            Expected::Any => Condition::Always,
+            Expected::Absent => Condition::Absent,
+            Expected::Revision(revision) => Condition::Revision(revision),
+        };
+        table::Change { key, condition, value: value.map(|data| Value { codec, schema: map.schema, data }) }
+    };
+    let changes: Vec<table::Change> = changes.into_iter().map(convert).collect();
+    let requests = requests(&view, map, changes.iter().map(|change| (&change.key, change.bytes())), REQUEST_ROWS);
+    Ok((changes, requests))
+}
+
+async fn change_some(node: &Node, map: &str, all: &[table::Change], request: Vec<usize>) -> Result<Vec<usize>> {
+    let changes: Vec<table::Change> = request.iter().map(|at| all[*at].clone()).collect();
+    // Peers of 0.1.1 take these too.
+    if changes.iter().all(|change| change.condition == Condition::Always && change.value.is_some()) {
+        let entries = changes.into_iter().filter_map(|change| Some((change.key, change.value?))).collect();
+        return execute(node, Op::PutMany { map: map.to_owned(), entries }.into()).await.map(|_| Vec::new());
+    }
+    let slot = slot_in(descriptor(&node.directory.view(), map)?, &changes[0].key);
+    let failed: Vec<u64> = act(node, map, Action::Change(slot, changes)).await?;
+    failed.into_iter().map(|at| request.get(at as usize).copied().ok_or_else(unexpected)).collect()
+}
+
+async fn read_some(node: &Node, map: &str, all: &[Bytes], request: Vec<usize>) -> Result<Vec<(usize, Version)>> {
+    let op = Op::GetMany { map: map.to_owned(), keys: request.iter().map(|at| all[*at].clone()).collect() };
+    let ReplyBody::Entries(entries) = execute(node, op.into()).await? else { return Err(unexpected()) };
+    let found = request.into_iter().zip(entries).filter_map(|(at, entry)| Some((at, entry?)));
+    let version = |revision, value: Value| match keystead_partition::redis_value::collection_summary(&value) {
+        Some(_) => {
+            Err(Error::new(Code::WrongCodec, "a key holds a Redis collection").remedy("change it with Redis commands"))
+        }
+        None => Ok(Version { revision, codec: map_codec(value.codec), value: value.data }),
+    };
+    found.map(|(at, entry)| Ok((at, version(entry.revision, entry.value)?))).collect()
+}
+
+pub(super) fn entry_of(key: Bytes, value: Value) -> Entry {
+    let value =
+        keystead_partition::redis_value::collection_summary(&value).map_or(value, |it| Value::utf8(it.to_string()));
+    Entry { key, codec: map_codec(value.codec), value: value.data }
+}
+
+async fn find_in(node: &Node, map: &str, partition: u32, search: &Search) -> Result<Found> {
+    let slot = Slot(*ring::slot_range(PartitionId(partition), node.directory.view().partitions()).start());
+    let entries = |all: Vec<(Bytes, Value)>| all.into_iter().map(|(key, value)| entry_of(key, value)).collect();
+    Ok(match act(node, map, Action::Find(slot, search.clone())).await? {
+        table::Found::Entries { sorted, irregular, has_more } => {
+            Found::Entries { sorted: entries(sorted), irregular: entries(irregular), has_more }
+        }
+        table::Found::TooMany => Found::TooMany,
+        table::Found::Building(entries) => Found::Building(entries),
+    })
+}
+
+#[async_trait::async_trait]
+#[keystead_macros::outline]
+impl Store for PeerHost {
+    fn clock_ms(&self) -> u64 {
+        self.ports.clock.unix_ms()
+    }
+
+    fn partition_count(&self) -> u32 {
+        self.node().map_or(0, |node| node.directory.view().partitions())
+    }
+
+    fn count_cached(&self) {
+        if let Ok(node) = self.node() {
+            node.tables.cached_statements.fetch_add(1, Relaxed);
+        }
+    }
+
+    fn known_version(&self) -> u64 {
+        self.node().map_or(u64::MAX, |node| node.directory.view().version)
+    }
+
+    async fn metadata_version(&self) -> keystead_stream::Result<u64> {
+        if let Ok(node) = self.node()
+            && node.router.is_caught_up()
+        {
+            let view = node.directory.view();
+            node.access.follow(&view);
+            return Ok(view.version);
+        }
+        Ok(Box::pin(self.current_view()).await.map_err(|error| error.lowered())?.version)
+    }
+
+    async fn entries(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Entry>> {
+        let (node, mut found, mut open) = (self.node(), Vec::new(), Vec::new());
+        for key in keys {
+            let get = command(Op::Get { map: map.to_owned(), key: key.clone() }.into());
+            match node.as_ref().ok().and_then(|node| node.get_now(&get)).map(|reply| reply.body) {
+                Some(ReplyBody::Entry(stored)) => found.extend(stored.map(|stored| entry_of(key, stored.value))),
+                _ => open.push(key),
+            }
+        }
+        if !open.is_empty() {
+            let source = &Source::Map(map.to_owned());
+            let get = |key: Bytes| Box::pin(self.call(move |node| entries::get(node, source, key.clone())));
+            let routed: Vec<_> = stream::iter(open)
+                .map(get)
+                .buffered(PARALLEL_REQUESTS)
+                .try_collect()
+                .await
+                .map_err(|it| it.lowered())?;
+            found.extend(routed.into_iter().flatten().map(|it| Entry {
+                key: it.key,
+                codec: it.codec,
+                value: it.value,
+            }));
+        }
+        Ok(found)
+    }
+
+    async fn find(&self, map: &str, partitions: &[u32], search: &Search) -> keystead_stream::Result<Vec<Found>> {
+        self.lowered(|node| async move {
+            let searches =
+                stream::iter(partitions.iter().copied()).map(|partition| find_in(&node, map, partition, search));
+            searches.buffered(PARALLEL_REQUESTS).try_collect().await
+        })
+        .await
+    }
+
+    async fn next_numbers(
+        &self,
+        map: &str,
+        shards: u32,
+        stream: Option<&str>,
+    ) -> keystead_stream::Result<BTreeMap<Bytes, u64>> {
+        self.lowered(|node| async move {
+            let next = |shard: Bytes| {
+                act(&node, map, Action::Append(shard.clone(), Vec::new())).map_ok(|[next]: [u64; 1]| (shard, next))
+            };
+            stream::iter(0..shards)
+                .map(|index| {
+                    next(stream.map_or_else(|| table::shard(map, index), |key| table::shard_beside(key.as_bytes())))
+                })
+                .buffered(PARALLEL_REQUESTS)
+                .try_collect()
+                .await
+        })
+        .await
+    }
+
+    async fn watch(&self, map: &str, start: Start) -> keystead_stream::Result<Watch> {
+        self.lowered(|node| watches::watch(node, map, start)).await
+    }
+
+    async fn push(&self, map: &str, codec: MapCodec, batch: Batch) -> keystead_stream::Result<[u64; 2]> {
+        self.lowered(|node| async move { push::push(&node, map, codec, batch).await }).await
+    }
+
+    async fn read(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Option<Version>>> {
+        self.lowered(|node| async move {
+            let (view, mut entries) = (node.directory.view(), vec![None; keys.len()]);
+            let requests = requests(&view, descriptor(&view, map)?, keys.iter().map(|key| (key, key.len())), READ_KEYS);
+            let reads = stream::iter(requests).map(|request| read_some(&node, map, &keys, request));
+            let found = reads.buffer_unordered(PARALLEL_REQUESTS).try_concat().await?;
+            found.into_iter().for_each(|(at, version)| entries[at] = Some(version));
+            Ok(entries)
+        })
+        .await
+    }
+
+    async fn change(&self, map: &str, codec: MapCodec, changes: Vec<Change>) -> keystead_stream::Result<Vec<usize>> {
+        self.lowered(|node| async move {
+            let (changes, requests) = divide(&node, map, codec, changes)?;
+            let writes = stream::iter(requests).map(|request| change_some(&node, map, &changes, request));
+            writes.buffer_unordered(PARALLEL_REQUESTS).try_concat().await
+        })
+        .await
+    }
+
+    async fn append(
+        &self,
+        map: &str,
+        codec: MapCodec,
+        shard: u32,
+        changes: Vec<Change>,
+    ) -> keystead_stream::Result<()> {
+        self.lowered(|node| async move {
+            let (mut changes, requests) = divide(&node, map, codec, changes)?;
+            for request in requests {
+                let values = request.into_iter().filter_map(|at| changes[at].value.take()).collect();
+                act::<Vec<u64>>(&node, map, Action::Append(table::shard(map, shard), values)).await?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn reserve(&self, map: &str, column: &str, count: u64) -> keystead_stream::Result<u64> {
+        let action = Action::Reserve(format!("{map}.{column}").into(), count);
+        self.lowered(|node| async move { act(&node, map, action).await.map(|[first]: [u64; 1]| first) }).await
+    }
+}

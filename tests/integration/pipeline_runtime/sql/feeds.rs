@@ -1,0 +1,179 @@
+//! Rows that are pushed to tables or come from Redis streams, and subscriptions to tables.
+
+use super::{one_peer, refusal, rows, run, sorted};
+use crate::common::TIMEOUT;
+use crate::pipeline_runtime::peers::Peers;
+use keystead::client::TableChanges;
+use keystead::config::{Limits, NodeConfig};
+use keystead::error::Code;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const TABLES: &str = "CREATE TABLE log (n BIGINT NOT NULL, note TEXT DEFAULT 'none') WITH ('shards' = '2');
+    CREATE TABLE latest (k BIGINT PRIMARY KEY, n BIGINT)";
+
+/// What a subscriber has made of its changes.
+#[derive(Default)]
+struct Copy {
+    rows: BTreeMap<String, Value>,
+    ops: Vec<String>,
+}
+
+impl Copy {
+    async fn follow(&mut self, changes: &mut TableChanges, is_done: impl Fn(&Copy) -> bool) {
+        while !is_done(self) {
+            let page = keystead::clock::timeout(TIMEOUT, changes.next_rows()).await;
+            for row in page.unwrap_or_else(|_| panic!("only {:?}", self.rows)).expect("changes") {
+                let row: serde_json::Map<_, _> = row.read().expect("an object");
+                let (op, key) =
+                    (row["__op"].as_str().expect("text"), row["__key"].as_str().unwrap_or_default().to_owned());
+                match op {
+                    "insert" => assert_eq!(self.rows.insert(key, row["n"].clone()), None, "a row is repeated"),
+                    "upsert" => drop(self.rows.insert(key, row["n"].clone())),
+                    "delete" => drop(self.rows.remove(&key)),
+                    "reset" => self.rows.clear(),
+                    _ => {}
+                }
+                self.ops.push(op.to_owned());
+            }
+        }
+    }
+
+    fn has(&self, op: &str) -> bool {
+        self.ops.iter().any(|seen| seen == op)
+    }
+
+    fn sum(&self) -> i64 {
+        self.rows.values().filter_map(Value::as_i64).sum()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pushed_rows_arrive_once_and_are_followed_through_a_kill_and_a_join() {
+    let mut peers = Peers::start(3, |builder| builder).await;
+    let client = peers.client().await;
+    run(&client, &format!("{TABLES}; CREATE MATERIALIZED VIEW total AS SELECT SUM(n) AS n FROM log")).await;
+    let mut subscriptions = Vec::new();
+    // Calls take turns, so one of these loses its peer.
+    for name in ["log", "log", "log", "latest", "total"] {
+        subscriptions.push((name, client.table(name).subscribe().await.expect("subscribed")));
+    }
+    // Each round sends all rows so far again, as a program does after a crash.
+    for end in [300, 600, 900] {
+        let (mut log, mut latest) =
+            (client.table("log").pusher("p").starting_at(0), client.table("latest").pusher("p").starting_at(0));
+        for n in 0..end {
+            log.send(&json!({ "n": n })).await.expect("buffered");
+            latest.send(&json!({ "k": n % 50, "n": n })).await.expect("buffered");
+        }
+        match end {
+            600 => peers.kill(1),
+            900 => peers.add(|builder| builder).await,
+            _ => {}
+        }
+        futures::try_join!(log.flush(), latest.flush()).expect("committed");
+    }
+    run(&client, "DELETE FROM latest WHERE k > 0").await;
+    let mut replay = client.table("latest").pusher("p").starting_at(899);
+    replay.send(&json!({ "k": 49, "n": 899 })).await.expect("buffered");
+    replay.flush().await.expect("skipped");
+    assert_eq!(rows::<(i64, i64)>(&client, "SELECT * FROM latest").await, [(0, 850)]);
+    assert_eq!(
+        sorted::<(i64,)>(&client, "SELECT n FROM log WHERE note = 'none'").await,
+        Vec::from_iter((0..900).map(|n| (n,)))
+    );
+    for (name, mut changes) in subscriptions {
+        let (count, sum) = match name {
+            "log" => (900, 899 * 450),
+            "latest" => (1, 850),
+            _ => (1, 899 * 450),
+        };
+        Copy::default().follow(&mut changes, |copy| (copy.rows.len(), copy.sum()) == (count, sum)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_push_with_a_bad_row_or_a_gap_writes_nothing() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    run(&client, TABLES).await;
+    for (table, first, row, code, words) in [
+        ("log", 0, json!({ "n": "x" }), Code::ValueMismatch, "the column `n`"),
+        ("log", 0, json!({ "note": "x" }), Code::ValueMismatch, "`n` is NOT NULL"),
+        ("log", 0, json!({ "n": 1, "m": 1 }), Code::ValueMismatch, "no column"),
+        ("log", 0, json!([1]), Code::ValueMismatch, "not a JSON object"),
+        ("latest", 0, json!({ "n": 1 }), Code::ValueMismatch, "the key column `k` is missing"),
+        ("log", 1, json!({ "n": 1 }), Code::ResendFrom, "next row is number 0"),
+        ("latest", 5, json!({ "k": 1 }), Code::ResendFrom, "next row is number 0"),
+        ("lgo", 0, json!({}), Code::InvalidRequest, "lgo"),
+    ] {
+        let mut pusher = client.table(table).pusher("p").starting_at(first);
+        pusher.send(&if table == "log" { json!({ "n": 0 }) } else { json!({ "k": 0 }) }).await.expect("buffered");
+        pusher.send(&row).await.expect("buffered");
+        let error = pusher.flush().await.expect_err("refused");
+        assert!(error.code == code && error.what.contains(words), "{row}: {error}");
+        assert_eq!(error.place == "row 2", code == Code::ValueMismatch, "{error}");
+    }
+    assert_eq!(rows::<(i64,)>(&client, "SELECT n FROM log UNION ALL SELECT k FROM latest").await, []);
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_that_has_lost_its_place_is_reset_or_skips_what_it_has() {
+    let limits = Limits { feed_bytes_per_partition: 2_000, ..Limits::default() };
+    let config = NodeConfig { limits, ..NodeConfig::default() };
+    let (grid, client) = one_peer(|builder| builder.config(config).listen("127.0.0.1:0").partitions(4).memory()).await;
+    run(&client, &format!("{TABLES}; INSERT INTO log (n) VALUES (1000); INSERT INTO latest VALUES (-1, 1000)")).await;
+    let (log, latest) = (client.table("log"), client.table("latest"));
+    let (mut appended, mut keyed, mut tokens) = (Copy::default(), Copy::default(), Vec::new());
+    for (copy, changes) in
+        [(&mut appended, log.subscribe_without_snapshot().await), (&mut keyed, latest.subscribe().await)]
+    {
+        let mut changes = changes.expect("subscribed");
+        copy.follow(&mut changes, |copy| copy.has("live")).await;
+        tokens.push(changes.token().expect("a token").to_owned());
+    }
+    assert_eq!((appended.sum(), keyed.sum()), (0, 1_000));
+    run(&client, "DELETE FROM latest").await;
+    for round in 0..20 {
+        let values = Vec::from_iter((0..30).map(|at| format!("({}, 1)", round * 30 + at))).join(", ");
+        run(
+            &client,
+            &format!("INSERT INTO latest VALUES {values}; INSERT INTO log (n) SELECT n FROM latest WHERE k < 30"),
+        )
+        .await;
+    }
+    let mut changes = log.resume(&tokens[0]).await.expect("resumed");
+    appended.follow(&mut changes, |copy| copy.rows.len() == 600).await;
+    keyed.follow(&mut latest.resume(&tokens[1]).await.expect("resumed"), |copy| copy.rows.len() == 600).await;
+    assert_eq!((appended.sum(), appended.has("reset"), appended.has("gap")), (600, false, false));
+    assert_eq!((keyed.sum(), keyed.has("reset")), (600, true));
+
+    run(&client, "TRUNCATE log; INSERT INTO log (n) VALUES (1)").await;
+    let mut late = Copy::default();
+    late.follow(&mut log.resume(&tokens[0]).await.expect("resumed"), |copy| copy.rows.len() == 1).await;
+    assert_eq!(latest.resume(&tokens[0]).await.err().map(|error| error.code), Some(Code::InvalidToken));
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_follows_a_replaced_view_and_ends_with_a_dropped_one() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let view = |columns| format!("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT {columns} FROM latest");
+    run(&client, &format!("{TABLES}; INSERT INTO latest VALUES (1, 1), (2, 2); {}", view("k, n"))).await;
+    let (mut copy, mut changes) = (Copy::default(), client.table("v").subscribe().await.expect("subscribed"));
+    copy.follow(&mut changes, |copy| copy.sum() == 3).await;
+    run(&client, &format!("{}; DELETE FROM latest WHERE k = 1", view("k, 0 AS more, n * 10 AS n"))).await;
+    copy.follow(&mut changes, |copy| copy.sum() == 20).await;
+    assert!(copy.has("reset"));
+    run(&client, "DROP MATERIALIZED VIEW v; CREATE VIEW plain AS SELECT k FROM latest").await;
+    let ended = async {
+        loop {
+            if let Err(error) = changes.next_rows().await {
+                return error.code;
+            }
+        }
+    };
+    assert_eq!(ended.await, Code::NoSuchMap);
+    assert!(refusal(&client, "SUBSCRIBE plain").await.contains("has no rows in the grid"));
+    grid.shutdown().await;
+}

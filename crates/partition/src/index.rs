@@ -66,6 +66,12 @@ impl Index {
         rows.scan(STATES, None, usize::MAX)?.iter().map(|(_, value)| Self::decode(value)).collect()
     }
 
+    /// The map of each index that a partition is building.
+    pub fn building(rows: &ReplicaState) -> Vec<MapId> {
+        let all = Self::all(rows).unwrap_or_default().into_iter();
+        all.filter(|index| matches!(index.phase, Phase::Building { .. })).map(|index| index.map).collect()
+    }
+
     pub(crate) fn state_row(&self) -> Bytes {
         state_row(self.map, keystead_index::fingerprint(&self.columns))
     }

@@ -3,7 +3,7 @@
 use crate::lifecycle::node::Node;
 use crate::service::GridService;
 use keystead_base::types::GroupId;
-use keystead_partition::index::{Index, Phase};
+use keystead_partition::index::Index;
 use keystead_raft::network::TransferStatus;
 use keystead_storage::log::LogHealth;
 use prometheus_client::collector::Collector;
@@ -95,8 +95,7 @@ fn readings(node: &Node) -> Vec<Reading> {
     let sent = transfers.all();
     let commit_p99 = |at: usize| node.throttle.p99[at].load(Relaxed);
     let moving = view.placement.values().filter(|placed| placed.row.is_moving()).count() as u64;
-    let indexes = partitions().flat_map(|(_, hosted)| Index::all(&hosted.state).unwrap_or_default());
-    let unbuilt = indexes.filter(|index| matches!(index.phase, Phase::Building { .. })).count() as u64;
+    let unbuilt: usize = partitions().map(|(_, hosted)| Index::building(&hosted.state).len()).sum();
     vec![
         ("ready", "1 when the peer is ready to serve", u64::from(node.ready().is_ok()), false),
         ("members", "Members listed in the cluster metadata", view.members.len() as u64, false),
@@ -248,7 +247,7 @@ fn readings(node: &Node) -> Vec<Reading> {
             node.tables.pushed_rows.load(Relaxed),
             true,
         ),
-        ("indexes_building", "Indexes of this peer's replicas that are not complete", unbuilt, false),
+        ("indexes_building", "Indexes of this peer's replicas that are not complete", unbuilt as u64, false),
         ("watches", "Watches served", node.watching.active() as u64, false),
         ("copy_bytes", "Bytes used by the local copies of replicated maps", node.replicated_maps.bytes() as u64, false),
         ("feed_bytes", "Bytes used by the change feeds", node.hosting.parts.feeds.bytes() as u64, false),

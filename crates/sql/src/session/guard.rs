@@ -199,6 +199,14 @@ impl Guard {
         self.audited(action, &format!("pipeline:{name}"), launch).await
     }
 
+    /// Starts a stopped job again, as its savepoint has it.
+    pub(super) async fn restore_unchanged(&self, name: &str, path: &str) -> Result<()> {
+        let saved = self.saved(path).await?.and_then(|saved| serde_json::from_str(&saved.arguments).ok());
+        let arguments = saved.ok_or_else(|| Error::invalid("the savepoint has no job", ""))?;
+        self.audited("savepoint.restore", &format!("pipeline:{name}"), self.host.restore(name, arguments, path, false))
+            .await
+    }
+
     pub(super) async fn launch_temporary(&self, plan: &Permitted) -> Result<Temporary> {
         self.check_all(&plan.needs)?;
         let name = format!("query-{:016x}", self.host.random());

@@ -112,7 +112,7 @@ impl Session {
         let (plan, savepoint) = match statement {
             Statement::Insert(_) => self.plan_inserts(statement, &objects, parameters).await?,
             Statement::Create(create) => {
-                self.plan_view(statement, create, &objects).await.map(|view| (view.plan, view.savepoint))?
+                self.plan_view(statement, create, &objects).await?.map(|view| (view.plan, view.savepoint))?
             }
             _ => (self.plan(statement, &objects, parameters)?, None),
         };

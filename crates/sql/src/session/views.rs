@@ -3,6 +3,7 @@
 use super::guard::Permitted;
 use super::objects::{Objects, Stored};
 use super::restore::Savepoint;
+use super::state::SAVEPOINT_DIRECTORY;
 use super::tables::{clock_warnings, followed_tables, job_of_hashes};
 use super::{Error, Outcome, Result, Session, job};
 use crate::batch::MAP_CONNECTOR;
@@ -75,7 +76,13 @@ pub(super) fn write_to_map(plan: &mut Plan, name: &str, entry: &Entry) -> Result
 }
 
 impl Session {
-    pub(super) async fn plan_view(&self, statement: &Statement, create: &Create, objects: &Objects) -> Result<View> {
+    /// The inner error is that of a replacement which a savepoint of the view's job might make possible.
+    pub(super) async fn plan_view(
+        &self,
+        statement: &Statement,
+        create: &Create,
+        objects: &Objects,
+    ) -> Result<Result<View>> {
         let name = &create.name.text;
         let refused = |cause: String, remedy: &str| Err(Error::invalid(cause, remedy).at(create.name.location()));
         if create.temporary {
@@ -91,14 +98,14 @@ impl Session {
             let cause = format!("the materialized view {name} exists, and is replaced only from its savepoint{why}");
             let job = job_of_view(name);
             let remedy = format!(
-                "STOP JOB '{job}' WITH SAVEPOINT and SET '{RECOVERY_PATH}' to that; to start again without its rows, DROP MATERIALIZED VIEW first"
+                "SET '{SAVEPOINT_DIRECTORY}' while it runs, or STOP JOB '{job}' WITH SAVEPOINT and SET '{RECOVERY_PATH}' to \
+                 that; to start again without its rows, DROP MATERIALIZED VIEW first"
             );
-            refused(cause, &remedy)
+            Error::invalid(cause, remedy).at(create.name.location())
         };
-        let can_replace =
-            |view: &Stored| savepoint.as_ref().map_or(!view.follows.is_empty(), |it| is_savepoint_of(it, view));
-        if !replaced.as_ref().is_none_or(can_replace) {
-            return needs_savepoint("");
+        if savepoint.as_ref().zip(replaced.as_ref()).is_some_and(|(savepoint, view)| !is_savepoint_of(savepoint, view))
+        {
+            return Err(needs_savepoint(""));
         }
         // The map's columns must have the types of the plan that writes them.
         let define =
@@ -110,10 +117,12 @@ impl Session {
         if let Some(old) = replaced.as_ref().and_then(|view| view.result.as_ref()) {
             self.check_followers(old, &table, objects)?;
             self.check_views_fit(name, &entry, Some(&table), objects).await?;
-            if savepoint.is_none()
+            if savepoint.is_none() && !objects.following.contains_key(name) {
+                return Ok(Err(needs_savepoint("")));
+            } else if savepoint.is_none()
                 && let Some(why) = self.obstacle_to_backfill(&plan, objects)?
             {
-                return needs_savepoint(&format!(", because {why}"));
+                return Ok(Err(needs_savepoint(&format!(", because {why}"))));
             }
         }
         let mut removed = BTreeSet::new();
@@ -133,7 +142,7 @@ impl Session {
         let mut plan = self.shared.host.permit(plan, |_| false)?;
         plan.run = (!stored.follows.is_empty()).then(|| self.shared.host.random() as u32);
         stored.contents = Some(Contents { plan: job::checksum(&job::arguments(&plan, None)?), removed, run: plan.run });
-        Ok(View { plan, savepoint, stored })
+        Ok(Ok(View { plan, savepoint, stored }))
     }
 
     /// Stores a materialized view and launches the pipeline that writes its map.
@@ -144,7 +153,12 @@ impl Session {
         prefix: Option<&str>,
         objects: &Objects,
     ) -> Result<Outcome> {
-        let View { plan, savepoint, mut stored } = self.plan_view(statement, create, objects).await?;
+        let View { plan, savepoint, mut stored } = match self.plan_view(statement, create, objects).await? {
+            Ok(view) => view,
+            Err(refusal) => {
+                return Box::pin(self.replace_by_savepoint(statement, create, prefix, objects, refusal)).await;
+            }
+        };
         stored.result.iter().try_for_each(|table| objects.check_prefix(table, prefix))?;
         stored.redis_prefix = prefix.map(str::to_owned);
         let (host, name) = (&self.shared.host, &create.name.text);

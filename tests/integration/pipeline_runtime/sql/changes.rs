@@ -114,3 +114,24 @@ async fn a_replaced_view_never_shows_the_values_of_another_definition() {
     assert!(refusal(&client, &reuse).await.contains("column x that was removed"));
     grid.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_that_cannot_be_computed_again_is_replaced_through_a_savepoint() {
+    let ((grid, client), dir) = (one_peer(|builder| builder).await, tempfile::tempdir().unwrap());
+    let view = |rest: &str| format!("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k, {rest} GROUP BY k");
+    let table = "CREATE TABLE log (k INT, n INT) WITH ('retention' = '500 ms')";
+    run(&client, &format!("{table}; {}; INSERT INTO log VALUES (1, 5); FLUSH", view("SUM(n) AS total FROM log"))).await;
+    until("the row expires", async || rows::<(i64,)>(&client, "SELECT n FROM log").await.is_empty()).await;
+    let changed = view("MAX(n) AS most, SUM(n) AS total FROM log");
+    assert!(refusal(&client, &changed).await.contains("only from its savepoint"));
+
+    let set = format!("SET 'execution.checkpointing.savepoint-dir' = '{}';", dir.path().display());
+    assert!(
+        refusal(&client, &format!("{set} {}", view("SUM(n) AS total FROM log WHERE n > 5"))).await.contains("WHERE")
+    );
+    assert_eq!(rows::<(i64,)>(&client, "INSERT INTO log VALUES (1, 1); FLUSH v; SELECT total FROM v").await, [(6,)]);
+    assert!(warnings(&client, &format!("{set} {changed}")).await.contains("continues from the savepoint"));
+    let query = "INSERT INTO log VALUES (1, 2); FLUSH v; SELECT most, total FROM v";
+    assert_eq!(rows::<(i64, i64)>(&client, query).await, [(2, 8)]);
+    grid.shutdown().await;
+}

@@ -1,13 +1,15 @@
 //! Rows that are pushed to tables or come from Redis streams, and subscriptions to tables.
 
 use super::{one_peer, refusal, rows, run, sorted};
-use crate::common::TIMEOUT;
+use crate::common::{TIMEOUT, until};
 use crate::pipeline_runtime::peers::Peers;
 use keystead::client::TableChanges;
 use keystead::config::{Limits, NodeConfig};
 use keystead::error::Code;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 const TABLES: &str = "CREATE TABLE log (n BIGINT NOT NULL, note TEXT DEFAULT 'none') WITH ('shards' = '2');
     CREATE TABLE latest (k BIGINT PRIMARY KEY, n BIGINT)";
@@ -176,4 +178,40 @@ async fn a_subscription_follows_a_replaced_view_and_ends_with_a_dropped_one() {
     assert_eq!(ended.await, Code::NoSuchMap);
     assert!(refusal(&client, "SUBSCRIBE plain").await.contains("has no rows in the grid"));
     grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_grid_has_the_indexes_producers_and_streams_of_its_tables() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (backup, mut token) = (dir.path().join("backup").display().to_string(), None::<String>);
+    for (partitions, count) in [(4, 1), (3, 2)] {
+        let (grid, client) = one_peer(|builder| builder.partitions(partitions).redis("127.0.0.1:0")).await;
+        if count == 1 {
+            let stream = "CREATE TABLE added (n BIGINT) WITH ('redis.stream' = 's')";
+            run(&client, &format!("{TABLES}; CREATE INDEX ON log (n); {stream}")).await;
+        } else {
+            client.backups().restore(&backup).await.expect("restored");
+        }
+        let mut redis = TcpStream::connect(grid.redis_address().expect("enabled")).await.expect("connects");
+        redis.write_all(b"XADD s * n 1\r\n").await.expect("sent");
+        assert_eq!(redis.read_u8().await.expect("a reply"), b'$');
+        let mut pusher = client.table("log").pusher("p").starting_at(0);
+        for n in 0..count {
+            pusher.send(&json!({ "n": n })).await.expect("buffered");
+        }
+        pusher.flush().await.expect("committed");
+        until("the index is built", async || rows::<[String; 4]>(&client, "SHOW INDEXES").await[0][3] == "ready").await;
+        for query in ["SELECT n FROM log WHERE n >= 0", "SELECT n FROM added"] {
+            assert_eq!(rows::<(i64,)>(&client, query).await.len(), count, "{query}");
+        }
+        let (log, mut copy) = (client.table("log"), Copy::default());
+        let changes = if let Some(token) = &token { log.resume(token).await } else { log.subscribe().await };
+        let mut changes = changes.expect("subscribed");
+        copy.follow(&mut changes, |copy| copy.rows.len() == count).await;
+        assert_eq!(copy.has("reset"), token.replace(changes.token().expect("a token").to_owned()).is_some());
+        if count == 1 {
+            client.backups().create(&backup).await.expect("saved");
+        }
+        grid.shutdown().await;
+    }
 }

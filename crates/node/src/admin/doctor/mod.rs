@@ -23,6 +23,7 @@ use keystead_meta::pipelines::PipelineState;
 use keystead_meta::{MetaView, PlacementRow};
 use keystead_net::peer::{AddressBook, Lane, PeerTransport};
 use keystead_partition::HeatReading;
+use keystead_partition::index::Index;
 use keystead_storage::disk::DiskSpace;
 pub use keystead_wire::report::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
 pub use observations::PeerReport;
@@ -89,7 +90,11 @@ impl Doctor {
         let parts = &self.hosting.parts;
         let led: Vec<_> = self.hosting.all().into_iter().filter(|(_, hosted)| hosted.leadership().is_me).collect();
         let (commands_per_second, busiest) = busiest(&led);
+        let (view, building) =
+            (self.directory.view(), led.iter().flat_map(|(_, hosted)| Index::building(&hosted.state)));
+        let building = std::collections::BTreeSet::from_iter(building);
         PeerReport {
+            indexing: view.maps().filter(|map| building.contains(&map.id)).map(|map| map.name.clone()).collect(),
             trouble: self.directory.trouble(),
             clock_offset_ms: self.clock.offset_ms(),
             syncs: parts.log.took(),

@@ -52,6 +52,9 @@ pub struct PeerReport {
     /// Its data directory is an older copy, and some replicas have not been replaced yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rebuilding: bool,
+    /// The maps with an index that a partition which it leads is still building.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub indexing: BTreeSet<String>,
 }
 
 /// Maximum number of lagging replicas in a report.
@@ -221,6 +224,7 @@ mod tests {
             memory_limit: 12,
             memory_exhausted: false,
             largest_partition: None,
+            indexing: BTreeSet::new(),
             stuck_threads: 13,
             led: vec![GroupId(14)],
             commands_per_second: 15,

@@ -1,4 +1,5 @@
-//! `CREATE OR REPLACE MATERIALIZED VIEW` over tables of the grid: computes the new view beside the old one.
+//! `CREATE OR REPLACE MATERIALIZED VIEW` of a running view: computes the new one beside the old one, or else
+//! continues from a savepoint.
 
 use super::streams::{calls, expressions, followed_tables};
 use crate::data::Column;
@@ -6,11 +7,13 @@ use crate::expr::Expr;
 use crate::plan::{Op, Plan};
 use crate::session::guard::Permitted;
 use crate::session::objects::Objects;
+use crate::session::state::SAVEPOINT_DIRECTORY;
 use crate::session::views::job_of_view;
-use crate::session::{Error, Result, Session};
-use crate::syntax::Statement;
+use crate::session::{Error, Outcome, Result, Session};
+use crate::syntax::{Create, Statement};
 use crate::tables::{Table, managed};
 use keystead_sql_direct::store::NO_SUCH_MAP;
+use keystead_sql_exec::evolution::RECOVERY_PATH;
 use std::time::Duration;
 
 /// Reads that have found the old map get this long to finish.
@@ -128,6 +131,42 @@ impl Session {
         #[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
         tokio::time::sleep(if replaced.is_ok() { READ_GRACE } else { Duration::ZERO }).await;
         replaced.and(self.drop_maps(&standby).await)
+    }
+
+    /// Stops the view's job with a savepoint, and starts the new definition from that, or after a refusal the old one.
+    /// Readers have the view's rows throughout.
+    pub(in crate::session) async fn replace_by_savepoint(
+        &self,
+        statement: &Statement,
+        create: &Create,
+        prefix: Option<&str>,
+        objects: &Objects,
+        refusal: Error,
+    ) -> Result<Outcome> {
+        let (host, job) = (&self.shared.host, job_of_view(&create.name.text));
+        if !host.has_job(&job) {
+            return Err(refusal);
+        }
+        let unsaved =
+            |error: Error| Error { cause: format!("{}; none was taken: {}", refusal.cause, error.cause), ..refusal };
+        let path = host.savepoint(&job, self.state.get(SAVEPOINT_DIRECTORY), true).await.map_err(unsaved)?;
+        let mut session = Session::new(self.shared.clone(), self.state.clone());
+        let replaced = async {
+            session.state.set(RECOVERY_PATH, &path)?;
+            session.materialize(statement, create, prefix, objects).await
+        };
+        match replaced.await {
+            Ok(mut outcome) => {
+                outcome
+                    .warnings
+                    .push(format!("the view continues from the savepoint {path}, which can be disposed of"));
+                Ok(outcome)
+            }
+            Err(error) => Err(match host.restore_unchanged(&job, &path).await {
+                Ok(()) => error,
+                Err(_) => Error { cause: format!("{}; the job {job} stays stopped at {path}", error.cause), ..error },
+            }),
+        }
     }
 
     /// Drops what an interrupted replacement has left. One that is under way then fails.

@@ -42,6 +42,7 @@ const RULES: &[Rule] = &[
     movement::leaving,
     pipelines::failed,
     pipelines::journal_grows,
+    sizing::indexing,
     load::hot,
     sizing::outgrown,
     sizing::coarse_map_limits,

@@ -5,6 +5,7 @@ use crate::admin::doctor::observations::GridObservations;
 use keystead_base::config::MAX_PARTITIONS;
 use keystead_meta::MemberIntent;
 use keystead_wire::report::{Finding, Severity};
+use std::collections::BTreeSet;
 
 /// Beyond this size a partition is slow to move and to rebuild.
 const LARGE: u64 = 2 << 30;
@@ -55,4 +56,15 @@ pub fn coarse_map_limits(observations: &GridObservations) -> Vec<Finding> {
     let remedy = "use a larger limit, or a replicated map, whose limits are exact";
     let finding = Finding::new(Severity::Note, "coarse_map_limits", what, remedy);
     vec![maps.iter().take(LISTED).fold(finding, |finding, (map, bounds)| finding.shown_by(format!("{map}: {bounds}")))]
+}
+
+/// Queries scan a table although it has an index.
+pub fn indexing(observations: &GridObservations) -> Vec<Finding> {
+    let maps = BTreeSet::from_iter(observations.reports().flat_map(|(_, report)| &report.indexing));
+    let finding = |map| {
+        let what = format!("an index of {map} is not complete, so queries scan some partitions");
+        let remedy = "wait for it; a build pauses while its peer's memory is exhausted";
+        Finding::new(Severity::Note, "index_building", what, remedy).run("keystead sql 'SHOW INDEXES'")
+    };
+    maps.into_iter().take(LISTED).map(finding).collect()
 }

@@ -400,3 +400,9 @@ fn replicas_that_do_not_catch_up() {
     };
     check("the cause is known", restore, &[(Warning, "restored", &["n3", "older copy", "keystead recover"])]);
 }
+
+#[test]
+fn an_index_that_is_being_built_is_a_note() {
+    let building = |observations: &mut GridObservations| report(observations, 2).indexing = ["t".to_owned()].into();
+    check("building", building, &[(Note, "index_building", &["an index of t"])]);
+}

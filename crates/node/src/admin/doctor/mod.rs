@@ -94,7 +94,13 @@ impl Doctor {
             (self.directory.view(), led.iter().flat_map(|(_, hosted)| Index::building(&hosted.state)));
         let building = std::collections::BTreeSet::from_iter(building);
         PeerReport {
-            indexing: view.maps().filter(|map| building.contains(&map.id)).map(|map| map.name.clone()).collect(),
+            indexing: view
+                .maps
+                .keys()
+                .filter_map(|name| view.map(name))
+                .filter(|map| building.contains(&map.id))
+                .map(|map| map.name.clone())
+                .collect(),
             trouble: self.directory.trouble(),
             clock_offset_ms: self.clock.offset_ms(),
             syncs: parts.log.took(),

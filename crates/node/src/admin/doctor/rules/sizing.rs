@@ -64,7 +64,7 @@ pub fn indexing(observations: &GridObservations) -> Vec<Finding> {
     let finding = |map| {
         let what = format!("an index of {map} is not complete, so queries scan some partitions");
         let remedy = "wait for it; a build pauses while its peer's memory is exhausted";
-        Finding::new(Severity::Note, "index_building", what, remedy).run("keystead sql 'SHOW INDEXES'")
+        Finding::new(Severity::Note, "index_building", what, remedy).run("keystead sql -e 'SHOW INDEXES'")
     };
     maps.into_iter().take(LISTED).map(finding).collect()
 }

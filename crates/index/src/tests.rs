@@ -21,7 +21,7 @@ fn keys_and_definitions_keep_their_bytes() {
     assert_eq!(key(Kind::Timestamp(3), r#""1970-01-01 00:00:00.001""#), b"\x01\x80\0\0\0\0\0\x03\xe8");
     let json = r#"[{"name":"x","kind":"double"},{"name":"id","kind":"integer","in_key":"integer"}]"#;
     assert_eq!(serde_json::to_string(&columns[2..]).unwrap(), json);
-    assert_eq!(fingerprint(&columns[2..]), 0);
+    assert_eq!(fingerprint(&columns[2..]), 2_345_670_697_086_417_673);
 }
 
 #[test]

@@ -70,6 +70,14 @@ fn find(key: &str) -> Result<&'static (&'static str, &'static str, &'static [&'s
     known.ok_or_else(|| Error::new("42704", format!("unrecognized configuration parameter \"{key}\"")))
 }
 
+/// `0`, `+00:00`, `GMT` or `INTERVAL '+00:00' HOUR TO MINUTE`.
+fn is_zero_offset(zone: &str) -> bool {
+    let zone = zone.to_ascii_lowercase();
+    let interval = zone.strip_prefix("interval").and_then(|rest| rest.split('\'').nth(1));
+    let offset = interval.unwrap_or(&zone).trim_start_matches(['+', '-', ' ']);
+    offset == "gmt" || offset.starts_with('0') && offset.bytes().all(|byte| matches!(byte, b'0' | b':'))
+}
+
 /// A connection's settings.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
@@ -122,7 +130,9 @@ impl Settings {
         let (name, default, others) = find(key)?;
         let mut value = value.or(self.startup.get(name).map(|value| &**value)).unwrap_or(default);
         value = &value[..value.floor_char_boundary(MAX_VALUE_BYTES)];
-        if matches!(*default, "on" | "off") {
+        if *name == "TimeZone" && is_zero_offset(value) {
+            value = default;
+        } else if matches!(*default, "on" | "off") {
             value = if text::read(value, Type::BOOL)?.0 == Value::Bool(true) { "on" } else { "off" };
         }
         if !value.eq_ignore_ascii_case(default) && !others.iter().any(|other| value.to_lowercase().starts_with(other)) {

@@ -8,7 +8,7 @@ use crate::access::Condition;
 use crate::store::{Change, Expected, UNIQUE_VIOLATION, Version, WRITE_CONFLICT};
 use crate::{Target, assign, bad};
 use bytes::Bytes;
-use keystead_sql_exec::budget::{Held, size};
+use keystead_sql_exec::budget::{self, Held, size};
 use keystead_sql_exec::data::text::quoted;
 use keystead_sql_exec::data::{Row, SqlType, Value};
 use keystead_sql_exec::expr::RowEvaluator;
@@ -189,7 +189,12 @@ impl Edit {
         let (mut entries, mut changes) = (entries.into_iter(), Vec::new());
         for at in std::mem::take(&mut self.open) {
             let Some((change, row)) = self.change(&self.items[at], entries.next().flatten())? else { continue };
-            let result = self.returning.iter().map(|item| item.eval(&row)).collect::<Result<Row>>()?;
+            let (mut result, mut bytes) = (Row::with_capacity(self.returning.len()), 0);
+            for item in &self.returning {
+                result.push(item.eval(&row)?);
+                bytes += size::of_row(&result[result.len() - 1..]);
+                budget::fits(bytes)?;
+            }
             if self.is_first_round {
                 let value = change.value.as_ref().filter(|_| matches!(change.expected, Expected::Revision(_)));
                 self.hold(value.map_or(0, Bytes::len) + size::of_row(&result))?;

@@ -10,6 +10,7 @@ use keystead_sql_exec::tables::read_json;
 use keystead_stream::{Error, ErrorKind, Result};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
 const MAX_ROWS: usize = 10_000;
 const MAX_PRODUCER_BYTES: usize = 256;
@@ -30,6 +31,8 @@ pub struct Push {
     pub ignores_unknown: bool,
     /// 0 is the most.
     pub remember_seconds: u32,
+    /// Whether the producer's name stands for these rows alone.
+    pub is_only_request: bool,
 }
 
 /// The members of an object, in order and with repeats.
@@ -114,11 +117,16 @@ impl Push {
                 let (key, value) = target.entry_of(&row).map_err(located(at))?;
                 Ok(Change { key, expected: Expected::Any, value: Some(value) })
             };
-            let producer = xxhash_rust::xxh3::xxh3_128(self.producer.as_bytes());
+            let producer = xxh3_128(self.producer.as_bytes());
             let seconds = if self.remember_seconds == 0 { MAX_REMEMBER_SECONDS } else { self.remember_seconds };
             let batch = Batch {
                 producer,
                 keep_ms: u64::from(seconds) * 1_000,
+                request: match self.is_only_request {
+                    true => self.rows.iter().fold(0, |hash, row| xxh3_64_with_seed(row.as_bytes(), hash)) | 1,
+                    false => 0,
+                },
+                hashes: self.rows.iter().map(|row| xxh3_64(row.as_bytes()) as u32).collect(),
                 shard: target.shards.map(|shards| producer as u32 % shards),
                 first: self.first,
                 rows: writer.complete(rows).await?.enumerate().map(change).collect::<Result<_>>()?,

@@ -91,12 +91,16 @@ pub struct Batch {
     pub producer: u128,
     /// The producer is remembered for at least this long.
     pub keep_ms: u64,
+    /// If the producer sends only this batch, its hash, and else 0.
+    pub request: u64,
     /// Set for an append-only table.
     pub shard: Option<u32>,
     /// The number of the first row.
     pub first: u64,
     /// The puts.
     pub rows: Vec<Change>,
+    /// The hash of each row as it was sent, without its defaults.
+    pub hashes: Vec<u32>,
 }
 
 /// Where a watch begins.

@@ -49,6 +49,8 @@ pub struct Subscription {
     /// Where the next watch starts.
     start: Start,
     watch: Option<Watch>,
+    /// The shards' next numbers before the snapshot.
+    ends: BTreeMap<Bytes, u64>,
     is_live: bool,
     /// Whether the subscriber must forget its rows before it gets others.
     must_reset: bool,
@@ -85,11 +87,24 @@ impl Subscription {
             };
         let columns = target.table.physical().to_vec();
         let (positions, watch, is_live, must_reset) = ((0..columns.len()).collect(), None, false, false);
-        Ok(Subscription { gate, target, columns, positions, token, start, watch, is_live, must_reset, shows_progress })
+        Ok(Subscription {
+            gate,
+            target,
+            columns,
+            positions,
+            token,
+            start,
+            watch,
+            ends: BTreeMap::new(),
+            is_live,
+            must_reset,
+            shows_progress,
+        })
     }
 
-    /// Continues with the table that has taken the place of the first. Fails if that lacks one of the columns.
-    pub fn replace(&mut self, target: Arc<Target>) -> Result<()> {
+    /// Continues with the table's present definition, from a new snapshot if its rows are others. Returns whether it
+    /// does that. Fails if the table lacks one of the columns.
+    pub fn replace(&mut self, target: Arc<Target>, has_new_map: bool) -> Result<bool> {
         let position = |column: &Column| {
             target.position(&column.name).filter(|at| target.types[*at] == column.ty).ok_or_else(|| {
                 let cause = format!("`{}` no longer has the column `{}` of this type", target.table.name, column.name);
@@ -97,9 +112,16 @@ impl Subscription {
             })
         };
         self.positions = self.columns.iter().map(position).collect::<Result<_>>()?;
+        let form = |it: &Target| {
+            let key = Vec::from_iter(it.table.primary_key.iter().map(|at| it.table.columns[*at].name.clone()));
+            (it.map().to_owned(), key, it.format.formats(), it.shards)
+        };
+        let starts_again = has_new_map || form(&target) != form(&self.target);
         self.target = target;
-        self.start_again(true);
-        Ok(())
+        if starts_again {
+            self.start_again(true);
+        }
+        Ok(starts_again)
     }
 
     fn start_again(&mut self, resets: bool) {
@@ -110,23 +132,31 @@ impl Subscription {
         }
     }
 
-    /// The next rows, of which the last has the token. They may be none, but come every few seconds.
-    pub fn next_rows(&mut self) -> Work<'_, Vec<Row>> {
+    /// The next changes. They may be none, but come every few seconds.
+    pub fn next_page(&mut self) -> Work<'_, Page> {
         Box::pin(async move {
             loop {
-                match self.next_page().await {
+                match self.watched().await {
                     Err(error) if error.code() == Some(COMPACTED) => self.start_again(self.target.shards.is_none()),
                     Err(error) if error.code() == Some(INVALID_TOKEN) && self.start != Start::Snapshot => {
                         self.start_again(true)
                     }
-                    page => return self.rows_of(page?),
+                    page => return page,
                 }
             }
         })
     }
 
-    async fn next_page(&mut self) -> Result<Page> {
+    async fn next_numbers(gate: &dyn Gate, target: &Target) -> Result<BTreeMap<Bytes, u64>> {
+        let (map, Some(shards)) = (target.map(), target.shards) else { return Ok(BTreeMap::new()) };
+        gate.open(Need::Read(map))?.next_numbers(map, shards, managed::redis_stream(&target.table)).await
+    }
+
+    async fn watched(&mut self) -> Result<Page> {
         let (map, is_new) = (self.target.map(), self.watch.is_none());
+        if is_new && self.start == Start::Snapshot {
+            self.ends = Self::next_numbers(&*self.gate, &self.target).await?;
+        }
         let watch = match &mut self.watch {
             Some(watch) => watch,
             none => none.insert(self.gate.open(Need::Read(map))?.watch(map, self.start.clone()).await?),
@@ -134,9 +164,9 @@ impl Subscription {
         let ended = || Error::new(ErrorKind::Unavailable, "the peer is shutting down").with_remedy("resume on another");
         let page = watch.try_next().await?.ok_or_else(ended)?;
         // The role may have been taken away meanwhile.
-        let store = self.gate.open(Need::Read(map))?;
-        if let Some(shards) = self.target.shards.filter(|_| is_new && self.start == Start::Now) {
-            self.token.next = store.next_numbers(map, shards, managed::redis_stream(&self.target.table)).await?;
+        self.gate.open(Need::Read(map))?;
+        if is_new && self.start == Start::Now {
+            self.token.next = Self::next_numbers(&*self.gate, &self.target).await?;
         }
         Ok(page)
     }
@@ -147,7 +177,8 @@ impl Subscription {
         [Value::Text(op.to_owned())].into_iter().chain(own).chain([key, Value::Null]).collect()
     }
 
-    fn rows_of(&mut self, Page { changes, token, is_live }: Page) -> Result<Vec<Row>> {
+    /// The rows of the latest page, of which the last has the token.
+    pub fn rows_of(&mut self, Page { changes, token, is_live }: Page) -> Result<Vec<Row>> {
         let mark = |this: &Self, op| this.row(op, None, Row::new());
         let mut rows = Vec::from_iter(std::mem::take(&mut self.must_reset).then(|| mark(self, "reset")));
         for change in changes {
@@ -171,6 +202,14 @@ impl Subscription {
             rows.push(self.row(op, Some(&entry.key), self.target.row_of(&entry)?));
         }
         if is_live && !std::mem::replace(&mut self.is_live, true) {
+            // The snapshot had every earlier row that was still there.
+            let mut has_gap = false;
+            for (shard, end) in std::mem::take(&mut self.ends) {
+                let next = self.token.next.entry(shard).or_insert(end);
+                has_gap |= *next < end;
+                *next = end.max(*next);
+            }
+            rows.extend(has_gap.then(|| mark(self, "gap")));
             rows.push(mark(self, "live"));
         } else if rows.is_empty() && self.shows_progress {
             rows.push(mark(self, "progress"));

@@ -1,13 +1,13 @@
 //! Writes a producer's numbered rows once.
 //!
-//! The rows of a table with a key go to many partitions, each of which remembers the last number that it took. One
-//! further mark says up to where all have theirs, so that a gap is noticed.
+//! The rows of a table with a key go to many partitions, each of which remembers the rows that it took last. One
+//! further mark confirms up to where all have theirs.
 
 use crate::rows::{PARALLEL_REQUESTS, act, descriptor, divide, slot_in};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use keystead_base::error::Result;
-use keystead_base::types::table::{self, Action, Producer, Pushed};
+use keystead_base::types::table::{self, Action, Numbered, Producer, Pushed};
 use keystead_base::types::{PartitionId, SLOTS, Slot};
 use keystead_meta::ring;
 use keystead_node::Node;
@@ -21,8 +21,8 @@ const HOME_SLOTS: u16 = 64;
 
 /// Returns the producer's next number before and after.
 pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) -> Result<[u64; 2]> {
-    let Batch { producer: id, keep_ms, shard, first, rows } = batch;
-    let producer = Producer { id: Bytes::copy_from_slice(&id.to_be_bytes()), keep_ms };
+    let Batch { producer: id, keep_ms, request, shard, first, rows, hashes } = batch;
+    let producer = Producer { id: Bytes::copy_from_slice(&id.to_be_bytes()), keep_ms, request };
     let send = |pushed| act::<[u64; 2]>(node, map, Action::Push(producer.clone(), pushed));
     let (mut changes, requests) = divide(node, map, codec, rows)?;
     let end = first + changes.len() as u64;
@@ -41,7 +41,8 @@ pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) 
         marks.unwrap_or_default()
     } else {
         let home = Slot(id as u16 % HOME_SLOTS * (SLOTS / HOME_SLOTS));
-        let [next, _] = send(Pushed::Confirm(home, 0, 0)).await?;
+        let begun @ [next, _] =
+            send(if first < end { Pushed::Begin(home) } else { Pushed::Confirm(home, 0, 0) }).await?;
         if !(first..end).contains(&next) {
             return Ok([next, next]);
         }
@@ -51,12 +52,19 @@ pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) 
                 ring::partition_of(slot_in(descriptor(&view, map)?, &changes[request[0]].key), view.partitions());
             let slots = ring::slot_range(partition, view.partitions());
             let numbered = request.into_iter().map(|at| (first + at as u64, at)).filter(|(number, _)| *number >= next);
-            let rows =
-                numbered.filter_map(|(number, at)| Some((number, changes[at].key.clone(), changes[at].value.take()?)));
-            by_partition
-                .entry(partition)
-                .or_default()
-                .push(Pushed::Put((Slot(*slots.start()), Slot(*slots.end())), rows.collect()));
+            let rows = numbered.filter_map(|(number, at)| {
+                Some(Numbered {
+                    number,
+                    hash: hashes[at],
+                    key: changes[at].key.clone(),
+                    value: changes[at].value.take()?,
+                })
+            });
+            by_partition.entry(partition).or_default().push(Pushed::Put(
+                (Slot(*slots.start()), Slot(*slots.end())),
+                begun,
+                rows.collect(),
+            ));
         }
         let in_order = |puts: Vec<Pushed>| stream::iter(puts).then(&send).try_for_each(|_| async { Ok(()) });
         stream::iter(by_partition.into_values())

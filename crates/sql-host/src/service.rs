@@ -51,8 +51,9 @@ impl SqlEdge {
 impl v1::tables_server::Tables for SqlEdge {
     async fn push(&self, request: Request<v1::PushRowsRequest>) -> Result<Response<v1::PushRowsReply>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let v1::PushRowsRequest { table, producer, first, rows_json: rows, ignore_unknown, remember_seconds } = request;
-        let push = Push { table, producer, first, rows, ignores_unknown: ignore_unknown, remember_seconds };
+        let v1::PushRowsRequest { table, producer, first, rows_json: rows, remember_seconds, .. } = request;
+        let (ignores_unknown, is_only_request) = (request.ignore_unknown, request.only_request);
+        let push = Push { table, producer, first, rows, ignores_unknown, remember_seconds, is_only_request };
         let caller = self.admit(extensions).await.map_err(|error| wire::status(&error))?;
         let [next, written] = self.engine.push(push, caller).await.map_err(|error| wire::status(&coded(error)))?;
         Ok(Response::new(v1::PushRowsReply { next, written }))

@@ -42,6 +42,7 @@ pub(super) async fn push(call: &Call) -> Reply {
         rows_json: rows.iter().map(|row| row.get().to_owned()).collect(),
         ignore_unknown: call.query.flag("ignore_unknown")?,
         remember_seconds,
+        only_request: remember_seconds == KEY_SECONDS,
     };
     let v1::PushRowsReply { next, written } = call.tables().push(call.request(request)).await?.into_inner();
     reply::json(&json!({ "next": next, "written": written }))

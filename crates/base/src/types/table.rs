@@ -44,6 +44,8 @@ pub struct Producer {
     pub id: Bytes,
     /// It is remembered for at least this long after its last row.
     pub keep_ms: u64,
+    /// If it sends only one request, the hash of that, and else 0. Another hash is refused.
+    pub request: u64,
 }
 
 /// A producer's rows. Those that would leave a gap behind its next number are not taken.
@@ -51,11 +53,26 @@ pub struct Producer {
 pub enum Pushed {
     /// Appends values, from this number on, to a [`shard`].
     Append(Bytes, u64, Vec<Value>),
-    /// Puts entries, each with its number, in the partition with this first and last slot. The other numbers are those of
-    /// other partitions, so they are no gap.
-    Put((Slot, Slot), Vec<(u64, Bytes, Value)>),
+    /// Makes sure that this slot remembers the producer. Replies with its next number, and the time since when it does.
+    Begin(Slot),
+    /// Puts entries in the partition with this first and last slot, given the reply to [`Pushed::Begin`]. The numbers of
+    /// other partitions are no gap.
+    Put((Slot, Slot), [u64; 2], Vec<Numbered>),
     /// Notes in this slot that all partitions have the rows from one number up to another.
     Confirm(Slot, u64, u64),
+}
+
+/// A producer's row for a table with a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Numbered {
+    /// Its number.
+    pub number: u64,
+    /// The hash of what the producer sent. Until a number is confirmed, it may be given to another row.
+    pub hash: u32,
+    /// Its key.
+    pub key: Bytes,
+    /// Its value.
+    pub value: Value,
 }
 
 /// The reply to [`Action::Find`].
@@ -112,12 +129,12 @@ impl TableOp {
             Action::Push(_, Pushed::Append(shard, _, values)) => {
                 ("push_rows", Keys::SlotOf(shard), values.iter().map(|value| value.data.len()).sum())
             }
-            Action::Push(_, Pushed::Put((slot, _), rows)) => {
-                let bytes = rows.iter().map(|(_, key, value)| key.len() + value.data.len()).sum();
+            Action::Push(_, Pushed::Put((slot, _), _, rows)) => {
+                let bytes = rows.iter().map(|row| row.key.len() + row.value.data.len()).sum();
                 ("push_rows", Keys::Partition(*slot), bytes)
             }
             Action::Mirror(shard, _, key) => ("mirror_stream", Keys::SlotOf(shard), key.len()),
-            Action::Push(_, Pushed::Confirm(slot, ..)) => ("push_rows", Keys::Slot(*slot), 0),
+            Action::Push(_, Pushed::Begin(slot) | Pushed::Confirm(slot, ..)) => ("push_rows", Keys::Slot(*slot), 0),
         };
         let access = if matches!(self.action, Action::Find(..)) { Access::Read } else { Access::Write };
         Footprint { name, map: Some(&self.map), keys, access, argument: Argument::Opaque(bytes) }
@@ -184,8 +201,8 @@ mod tests {
                   \xadis_descending\xc3\xa3top\xc0",
             ),
             (
-                Action::Push(Producer { id: "p".into(), keep_ms: 5 }, Pushed::Confirm(Slot(3), 1, 2)),
-                b"\xa4Push\x92\x82\xa2id\xc4\x01p\xa7keep_ms\x05\x81\xa7Confirm\x93\x03\x01\x02",
+                Action::Push(Producer { id: "p".into(), keep_ms: 5, request: 6 }, Pushed::Confirm(Slot(3), 1, 2)),
+                b"\xa4Push\x92\x83\xa2id\xc4\x01p\xa7keep_ms\x05\xa7request\x06\x81\xa7Confirm\x93\x03\x01\x02",
             ),
             (Action::Reserve("s".into(), 2), b"\xa7Reserve\x92\xc4\x01s\x02"),
             (Action::Append("s".into(), Vec::new()), b"\xa6Append\x92\xc4\x01s\x90"),

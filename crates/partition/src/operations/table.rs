@@ -76,9 +76,11 @@ pub(super) fn reserve_rows(
 
 /// Returns the first of `count` numbers.
 fn reserve(view: &View, row: Bytes, start: u64, count: u64, writes: &mut Vec<RowWrite>) -> Result<u64> {
-    let first = view.get(&row)?.map_or(Some(start), |stored| rows::decode_number(&stored));
+    let stored = view.get(&row)?;
+    let is_changed = stored.is_none() || count > 0;
+    let first = stored.map_or(Some(start), |stored| rows::decode_number(&stored));
     let first = first.ok_or_else(|| Error::new(Code::CorruptRow, "a sequence's row cannot be decoded"))?;
     let next = first.checked_add(count).ok_or_else(|| Error::new(Code::NumberOverflow, "a sequence has ended"))?;
-    writes.push(RowWrite::put(row, rows::encode_number(next)));
+    writes.extend(is_changed.then(|| RowWrite::put(row, rows::encode_number(next))));
     Ok(first)
 }

@@ -58,12 +58,17 @@ impl Condition {
         let value = &row[self.column];
         match &self.test {
             Test::IsNull(wanted) => value.is_null() == *wanted,
-            _ if value.is_null() => false,
+            _ if value.is_null() || is_nan(value) => false,
             Test::In(values) => values.binary_search(value).is_ok(),
             Test::Above(low, is_included) => value > low || *is_included && value == low,
             Test::Below(high, is_included) => value < high || *is_included && value == high,
         }
     }
+}
+
+/// Values order it, but SQL's comparisons with it are false.
+pub(crate) fn is_nan(value: &Value) -> bool {
+    matches!(value, Value::Float(number) if number.is_nan())
 }
 
 /// The shortest list of values that a column can have.
@@ -168,7 +173,7 @@ pub(crate) fn number(text: &str) -> Option<(Value, SqlType)> {
 /// A value as a column of another type would hold it, if comparing with that means the same. `None` when in doubt.
 pub(crate) fn exact(value: &Value, from: &SqlType, to: &SqlType) -> Option<Value> {
     let lossless = || cast_value(value, from, to).ok().filter(|cast| cast_value(cast, to, from).as_ref() == Ok(value));
-    match (value, from, to) {
+    let exact = match (value, from, to) {
         (Value::Null, ..) => Some(Value::Null),
         _ if to.is_nested() => None,
         _ if from == to || from.is_integer() && to.is_integer() => Some(value.clone()),
@@ -190,5 +195,6 @@ pub(crate) fn exact(value: &Value, from: &SqlType, to: &SqlType) -> Option<Value
             _ => None,
         },
         _ => None,
-    }
+    };
+    exact.filter(|value| !is_nan(value))
 }

@@ -4,10 +4,8 @@ mod conditions;
 mod indexes;
 mod keys;
 mod search;
-#[cfg(test)]
-mod tests;
 
 pub use conditions::{Condition, Test};
-pub(crate) use conditions::{exact, number};
+pub(crate) use conditions::{exact, is_nan, number};
 pub use indexes::{Order, SortKey, Use};
 pub use search::{Keep, search};

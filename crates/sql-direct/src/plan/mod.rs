@@ -17,11 +17,26 @@ pub use write::{Rows, Setting, Write};
 
 use crate::writer::Work;
 use crate::{Gate, Need, Target};
-use keystead_sql_exec::budget::{Budget, within};
+use keystead_sql_exec::budget::{Budget, size, within};
 use keystead_sql_exec::data::{Column, Row, SqlType, Value};
 use keystead_stream::{Result, Timestamp};
 use operand::Arguments;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The bytes of a plan's arguments, and of the rows that it reads. More is left to the budget of a batch query.
+const MAX_BYTES: usize = 1 << 20;
+
+/// Counts values up to [`MAX_BYTES`].
+#[derive(Default)]
+struct Room(AtomicUsize);
+
+impl Room {
+    fn takes(&self, values: &[Value]) -> bool {
+        let bytes = size::of_row(values);
+        self.0.fetch_add(bytes, Relaxed) + bytes <= MAX_BYTES
+    }
+}
 
 /// How a statement runs.
 pub struct Plan {
@@ -119,7 +134,8 @@ impl Direct {
         Box::pin(async move {
             let map = plan.target.map();
             let store = self.gate.open(if plan.is_write() { Need::Write(map) } else { Need::Read(map) })?;
-            let arguments = Arguments { template, parameters, now: Timestamp(store.clock_ms().cast_signed()) };
+            let now = Timestamp(store.clock_ms().cast_signed());
+            let arguments = Arguments { template, parameters, now, copied: Room::default() };
             let answer = match &plan.body {
                 Body::Read(read) => read.run(store, &plan.target, &arguments).await?,
                 Body::Write(write) => {

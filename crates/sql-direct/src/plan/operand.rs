@@ -1,7 +1,8 @@
 //! The values that a plan leaves open.
 
+use super::Room;
 use super::template::{Literal, Template};
-use crate::access::{exact, number};
+use crate::access::{exact, is_nan, number};
 use crate::{assign, check_offset};
 use keystead_sql_exec::data::{Column, SqlType, Value};
 use keystead_sql_exec::expr::{RowEvaluator, cast_value};
@@ -24,6 +25,8 @@ pub(super) struct Arguments<'a> {
     pub(super) template: &'a Template,
     pub(super) parameters: &'a [(Value, SqlType)],
     pub(super) now: Timestamp,
+    /// A parameter is copied for each use.
+    pub(super) copied: Room,
 }
 
 impl Arguments<'_> {
@@ -35,7 +38,9 @@ impl Arguments<'_> {
         match self.literal(at) {
             Some(Literal::Number(digits)) => number(digits),
             Some(Literal::Text(text)) => Some((Value::Text(text.to_owned()), SqlType::String)),
-            None => self.parameters.get(at).cloned(),
+            None => {
+                self.parameters.get(at).filter(|(value, _)| self.copied.takes(std::slice::from_ref(value))).cloned()
+            }
         }
     }
 }
@@ -58,7 +63,8 @@ impl Operand {
 
     /// The value to compare a column of this type with.
     pub(super) fn compared(&self, arguments: &Arguments<'_>, ty: &SqlType) -> Option<Value> {
-        self.typed(arguments).and_then(|(value, from)| if from == *ty { Some(value) } else { exact(&value, &from, ty) })
+        let (value, from) = self.typed(arguments).filter(|(value, _)| !is_nan(value))?;
+        if from == *ty { Some(value) } else { exact(&value, &from, ty) }
     }
 
     /// The value to write to a column.

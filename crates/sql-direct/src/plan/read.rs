@@ -1,15 +1,17 @@
 //! `SELECT` of a table's columns, by keys or through an index.
 
 use super::operand::Arguments;
-use super::{Answer, Operand};
+use super::{Answer, Operand, Room};
 use crate::access::{Condition, Order, SortKey, Test, exact, search};
-use crate::{Store, Target};
+use crate::{Store, Target, bad};
 use keystead_sql_exec::data::{Row, SqlType, Value};
 use keystead_stream::Result;
 
 /// The entries that a plan takes from one partition's index, or by their keys. It runs on the threads that serve the
 /// grid, so more is left to a batch query.
-const MAX_ENTRIES: usize = 256;
+pub(super) const MAX_ENTRIES: usize = 256;
+/// The keys that are read before the size of their rows is known.
+const READ_KEYS: usize = 32;
 
 /// One of the conditions that `AND` joins.
 pub struct Comparison {
@@ -83,22 +85,29 @@ pub(super) async fn select(
     conditions: &[Condition],
     order: Option<&Order>,
 ) -> Result<Option<Vec<Row>>> {
-    let passes = |row: &[Value]| conditions.iter().all(|condition| condition.holds(row));
-    if let Some(keys) = target.keys(conditions) {
+    let room = Room::default();
+    let passes = |row: &[Value]| match room.takes(row) {
+        true => Ok(conditions.iter().all(|condition| condition.holds(row))),
+        false => Err(bad("the rows are too large for a cached plan")),
+    };
+    if let Some(mut keys) = target.keys(conditions) {
         if keys.len() > MAX_ENTRIES {
             return Ok(None);
         }
-        let rows = store
-            .entries(target.map(), keys)
-            .await?
-            .iter()
-            .map(|entry| target.row_of(entry))
-            .collect::<Result<Vec<_>>>();
-        return Ok(rows.ok().map(|rows| rows.into_iter().filter(|row| passes(row)).collect()));
+        let mut rows = Vec::new();
+        while !keys.is_empty() {
+            let later = keys.split_off(keys.len().min(READ_KEYS));
+            for entry in store.entries(target.map(), std::mem::replace(&mut keys, later)).await? {
+                let Ok(row) = target.row_of(&entry) else { return Ok(None) };
+                let Ok(is_kept) = passes(&row) else { return Ok(None) };
+                rows.extend(is_kept.then_some(row));
+            }
+        }
+        return Ok(Some(rows));
     }
     let Some(index) = target.choose(conditions, order) else { return Ok(None) };
     let partitions = (0..store.partition_count()).collect();
-    match search((store, target), partitions, index.search, &|row| Ok(passes(row)), MAX_ENTRIES).await {
+    match search((store, target), partitions, index.search, &passes, MAX_ENTRIES).await {
         // The error of a row, which a batch query words.
         Err(error) if error.code().is_none() => Ok(None),
         found => Ok(found?.map(|found| found.into_iter().map(|(_, row)| row).collect())),

@@ -1,7 +1,7 @@
 //! `INSERT ... VALUES`, and `UPDATE` and `DELETE` by keys or through an index.
 
 use super::operand::Arguments;
-use super::read::{conditions, select};
+use super::read::{MAX_ENTRIES, conditions, select};
 use super::{Answer, Comparison, Direct, Operand};
 use crate::{Assignment, Edit, Fallback, Rule, Store, Target, Writer, check_assignment};
 use keystead_sql_exec::data::SqlType;
@@ -93,6 +93,9 @@ impl Write {
             Rows::Selected(comparisons) => {
                 let Some(conditions) = conditions(comparisons, target, arguments) else { return Ok(None) };
                 if let Some(keys) = target.keys(&conditions) {
+                    if keys.len() > MAX_ENTRIES {
+                        return Ok(None);
+                    }
                     keys.into_iter().try_for_each(|key| writer.edit.select_key(key))?;
                 } else {
                     let Some(rows) = select(store, target, &conditions, None).await? else { return Ok(None) };

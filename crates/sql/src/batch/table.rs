@@ -199,10 +199,11 @@ impl TableProvider for GridTable {
             Path::Pages => vec![Share::Pages],
             Path::Partitions(index) => {
                 let (count, search) = (self.host.partitions()?, index.map(|index| index.search));
-                let share = |first| {
-                    Share::Partitions((first..count).step_by(PARALLEL_PARTITIONS as usize).collect(), search.clone())
-                };
-                (0..PARALLEL_PARTITIONS.min(count)).map(share).collect()
+                // Programs page with `LIMIT` and `OFFSET` alone, so the order must be the same each time.
+                let readers = if limit.is_some() { 1 } else { PARALLEL_PARTITIONS };
+                let share =
+                    |first| Share::Partitions((first..count).step_by(readers as usize).collect(), search.clone());
+                (0..readers.min(count)).map(share).collect()
             }
         };
         let schema = arrow::schema(&columns);

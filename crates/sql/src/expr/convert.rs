@@ -6,7 +6,7 @@ use crate::data::{SqlType, Value};
 use crate::functions::{Functions, udf};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr as DfExpr, Like, Operator, lit};
+use datafusion::logical_expr::{Expr as DfExpr, ExprSchemable, Like, Operator, lit};
 use keystead_stream::{Error, ErrorKind, Result};
 
 /// Converts an expression over the columns of `schema`. What a pipeline cannot evaluate is refused.
@@ -136,6 +136,7 @@ impl Converter<'_> {
                 let arguments = self.all(&call.args)?;
                 match call.name() {
                     "get_field" => arguments.into_iter().map(Ok).reduce(|row, name| self.field(row?, name?)),
+                    "date_trunc" if !self.functions.has_fixed_clock() => self.date_trunc(expr, arguments),
                     name if self.functions.has_scalar(name) => {
                         Some(udf::stored(name, arguments, &self.input, self.functions))
                     }
@@ -152,6 +153,15 @@ impl Converter<'_> {
             }
             other => Err(unsupported(&format!("the expression {other}"))),
         }
+    }
+
+    /// `FLOOR(time TO unit)`, except for weeks, which start on another day there.
+    fn date_trunc(&self, call: &DfExpr, arguments: Vec<Expr>) -> Option<Result<Expr>> {
+        let [Expr::Literal(Value::Text(unit), _), time] = <[Expr; 2]>::try_from(arguments).ok()? else { return None };
+        let unit = unit.to_uppercase();
+        let ty = SqlType::from_arrow(&call.get_type(self.schema).ok()?).ok()?;
+        let is_same = ["SECOND", "MINUTE", "HOUR", "DAY", "MONTH", "QUARTER", "YEAR"].contains(&unit.as_str());
+        is_same.then(|| self.call("floor", vec![time, text(&unit)])?.cast(&self.input, &ty))
     }
 
     fn binary(&self, operator: Operator, left: Expr, right: Expr) -> Result<Expr> {

@@ -10,7 +10,6 @@
 mod changelogs;
 mod common_types;
 mod define;
-pub(crate) mod direct;
 mod environment;
 mod errors;
 mod explain;

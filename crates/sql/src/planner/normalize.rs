@@ -95,7 +95,13 @@ impl Normalizer<'_> {
         if query.with.as_ref().is_some_and(|with| with.recursive) {
             return unsupported("RECURSIVE", "");
         }
-        if !query.locks.is_empty() || query.for_clause.is_some() {
+        if !query.locks.is_empty() {
+            return unsupported(
+                "FOR UPDATE or FOR SHARE",
+                "put the condition into the UPDATE, which is atomic for each row",
+            );
+        }
+        if query.for_clause.is_some() {
             return unsupported("FOR at the end of a query", "FOR SYSTEM_TIME AS OF goes before the table's alias");
         }
         if let Some(fetch) = query.fetch.take() {

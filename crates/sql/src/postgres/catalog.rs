@@ -6,6 +6,7 @@ use crate::budget::Budget;
 use crate::catalog::Entry;
 use crate::data::{Column, SqlType};
 use crate::session::{Resource, Role, Session, Shared, is_streamed};
+use crate::syntax::on_large_stack;
 use crate::tables::{MapFormat, managed};
 use futures::StreamExt;
 use keystead_pg::Type;
@@ -27,6 +28,20 @@ pub(super) struct Query {
     pub(super) own: Option<super::command::Command>,
     /// After an error, only DataFusion can read it.
     parsed: keystead_pg::Result<query::Query>,
+}
+
+impl Drop for Query {
+    /// A chain of operators is a deep tree, and a connection's thread has a small stack.
+    fn drop(&mut self) {
+        const SHORT_BYTES: usize = 2_000;
+        if self.text.len() > SHORT_BYTES {
+            let parsed = std::mem::replace(&mut self.parsed, query::Query::parse(Parser::new("")));
+            drop(on_large_stack(move || {
+                drop(parsed);
+                Ok(())
+            }));
+        }
+    }
 }
 
 impl Query {

@@ -155,9 +155,7 @@ impl Session {
     ) -> Result<Outcome> {
         let View { plan, savepoint, mut stored } = match self.plan_view(statement, create, objects).await? {
             Ok(view) => view,
-            Err(refusal) => {
-                return Box::pin(self.replace_by_savepoint(statement, create, prefix, objects, refusal)).await;
-            }
+            Err(refusal) => return self.replace_by_savepoint(statement, create, prefix, refusal).await,
         };
         stored.result.iter().try_for_each(|table| objects.check_prefix(table, prefix))?;
         stored.redis_prefix = prefix.map(str::to_owned);

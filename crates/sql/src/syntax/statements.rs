@@ -40,8 +40,10 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
     if let Some((word, remedy)) = UNSUPPORTED.into_iter().find(|(word, _)| cursor.sees(word)) {
         return Err(cursor.unsupported(word, remedy));
     }
-    let words = ["SELECT", "INSERT", "CREATE", "DROP", "SHOW", "DESCRIBE", "DESC", "EXPLAIN", "SET", "RESET", "STOP"];
-    match cursor.choose(&words)? {
+    // Those before `CREATE` are read above, and are here for the error.
+    let words = "SELECT,INSERT,UPDATE,DELETE,TRUNCATE,ALTER TABLE,COPY,SUBSCRIBE,FLUSH,CREATE,DROP,SHOW,DESCRIBE,DESC,\
+        EXPLAIN,SET,RESET,STOP";
+    match cursor.choose(&Vec::from_iter(words.split(',')))? {
         "CREATE" if cursor.eat("SAVEPOINT") => {
             cursor.expect("FOR JOB")?;
             let job = cursor.string()?;

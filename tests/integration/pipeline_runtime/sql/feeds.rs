@@ -3,11 +3,14 @@
 use super::{one_peer, refusal, rows, run, sorted};
 use crate::common::{TIMEOUT, until};
 use crate::pipeline_runtime::peers::Peers;
+use grid_proto::keystead::v1::PushRowsRequest;
+use grid_proto::keystead::v1::tables_client::TablesClient;
 use keystead::client::TableChanges;
 use keystead::config::{Limits, NodeConfig};
 use keystead::error::Code;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -47,6 +50,14 @@ impl Copy {
 
     fn sum(&self) -> i64 {
         self.rows.values().filter_map(Value::as_i64).sum()
+    }
+}
+
+async fn end_of(mut changes: TableChanges) -> Code {
+    loop {
+        if let Err(error) = keystead::clock::timeout(TIMEOUT, changes.next_rows()).await.expect("an end") {
+            return error.code;
+        }
     }
 }
 
@@ -150,9 +161,13 @@ async fn a_subscriber_that_has_lost_its_place_is_reset_or_skips_what_it_has() {
     assert_eq!((appended.sum(), appended.has("reset"), appended.has("gap")), (600, false, false));
     assert_eq!((keyed.sum(), keyed.has("reset")), (600, true));
 
-    run(&client, "TRUNCATE log; INSERT INTO log (n) VALUES (1)").await;
-    let mut late = Copy::default();
-    late.follow(&mut log.resume(&tokens[0]).await.expect("resumed"), |copy| copy.rows.len() == 1).await;
+    run(&client, "CREATE TABLE empty (n BIGINT)").await;
+    let (mut late, mut changes) = (Copy::default(), client.table("empty").subscribe().await.expect("subscribed"));
+    late.follow(&mut changes, |copy| copy.has("live")).await;
+    let insert = format!("INSERT INTO empty VALUES {};", ["(1)"; 600].join(", "));
+    run(&client, &format!("{} TRUNCATE empty", insert.repeat(3))).await;
+    let mut changes = client.table("empty").resume(changes.token().expect("a token")).await.expect("resumed");
+    late.follow(&mut changes, |copy| copy.has("gap")).await;
     assert_eq!(latest.resume(&tokens[0]).await.err().map(|error| error.code), Some(Code::InvalidToken));
     grid.shutdown().await;
 }
@@ -168,14 +183,7 @@ async fn a_subscription_follows_a_replaced_view_and_ends_with_a_dropped_one() {
     copy.follow(&mut changes, |copy| copy.sum() == 20).await;
     assert!(copy.has("reset"));
     run(&client, "DROP MATERIALIZED VIEW v; CREATE VIEW plain AS SELECT k FROM latest").await;
-    let ended = async {
-        loop {
-            if let Err(error) = changes.next_rows().await {
-                return error.code;
-            }
-        }
-    };
-    assert_eq!(ended.await, Code::NoSuchMap);
+    assert_eq!(end_of(changes).await, Code::NoSuchMap);
     assert!(refusal(&client, "SUBSCRIBE plain").await.contains("has no rows in the grid"));
     grid.shutdown().await;
 }
@@ -214,4 +222,55 @@ async fn a_restored_grid_has_the_indexes_producers_and_streams_of_its_tables() {
         }
         grid.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_that_was_interrupted_or_forgotten_loses_no_new_row() {
+    let (grid, client) = one_peer(|builder| builder.listen("127.0.0.1:0").partitions(4).memory()).await;
+    run(&client, "CREATE TABLE t (k INT PRIMARY KEY, s TEXT)").await;
+    let tables = TablesClient::connect(format!("http://{}", grid.address())).await.expect("connects");
+    let push = async |producer: String, rows: Vec<(usize, String)>| {
+        let rows_json = rows.iter().map(|(k, s)| json!({ "k": k, "s": s }).to_string()).collect();
+        let request =
+            PushRowsRequest { table: "t".into(), producer, rows_json, remember_seconds: 1, ..Default::default() };
+        tables.clone().push(request).await.map(|reply| reply.into_inner().written)
+    };
+    let count = async |s: &str| rows::<(u64,)>(&client, &format!("SELECT COUNT(*) FROM t WHERE s = '{s}'")).await[0].0;
+    // One partition refuses its part.
+    let first = |last: &str| Vec::from_iter((0..19).map(|k| (k, "old".to_owned())).chain([(19, last.to_owned())]));
+    push("p".into(), first(&"x".repeat(600_000))).await.expect_err("too large");
+    until("the other parts are written", async || count("old").await > 0).await;
+    let deleted = client.sql("DELETE FROM t").await.expect("deleted").row_count().expect("a count");
+    push("p".into(), first(&"x".repeat(600_000))).await.expect_err("too large");
+    assert!(count("old").await <= 19 - deleted, "a repeated row was written again");
+    assert_eq!(push("p".into(), (0..20).map(|k| (k, "new".to_owned())).collect()).await.expect("written"), 20);
+    assert_eq!(count("new").await, 20);
+
+    let mut written = 0;
+    for (producers, s) in [(100..200, "first"), (200..230, "others"), (100..200, "again")] {
+        for k in producers {
+            written += u64::from(s == "again") * push(k.to_string(), vec![(k, s.to_owned())]).await.expect("answered");
+        }
+        keystead::clock::sleep(Duration::from_millis(if s == "first" { 1_100 } else { 0 })).await;
+    }
+    assert!(written > 0);
+    assert_eq!(count("again").await, written);
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_ends_when_its_table_no_longer_has_its_columns() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let table =
+        |columns| format!("CREATE OR REPLACE TABLE t (k INT PRIMARY KEY, {columns}) WITH ('connector' = 'keystead')");
+    for (change, code) in [(table("m INT"), Code::InvalidRequest), ("DROP TABLE t".to_owned(), Code::NoSuchMap)] {
+        run(&client, &table("n INT")).await;
+        let (mut copy, mut changes) = (Copy::default(), client.table("t").subscribe().await.expect("subscribed"));
+        run(&client, "ALTER TABLE t ADD more INT; TRUNCATE t; INSERT INTO t VALUES (1, 7, 0)").await;
+        copy.follow(&mut changes, |copy| copy.sum() == 7).await;
+        assert!(!copy.has("reset"));
+        run(&client, &change).await;
+        assert_eq!(end_of(changes).await, code);
+    }
+    grid.shutdown().await;
 }

@@ -262,6 +262,8 @@ async fn a_cached_write_does_what_a_planned_one_does() {
         "CAST(1.5 AS INT)",
         "$1",
         "$2::int",
+        "'NaN'",
+        "CAST('ab' AS CHAR)",
     ];
     let outcome = async |statement: String| {
         let result = client.sql_session().execute(&statement, &[json!(0.1), json!("3")]).await.ok()?;
@@ -274,9 +276,10 @@ async fn a_cached_write_does_what_a_planned_one_does() {
             let statements = [
                 format!("INSERT INTO @ VALUES ({key}, {value}) RETURNING c"),
                 format!("UPDATE @ SET c = c + {value} WHERE k = 0 RETURNING c"),
+                format!("SELECT c FROM @ WHERE k IN (0, {key}) AND c > 0 ORDER BY k"),
                 format!("DELETE FROM @ WHERE k = {key} AND c >= {value} AND k > 0 RETURNING c"),
             ];
-            for statement in statements.iter().filter(|it| at < 5 || !it.starts_with("UPDATE")) {
+            for statement in statements.iter().filter(|it| at < 5 || it.starts_with(['I', 'D'])) {
                 let planned = outcome(statement.replace('@', &format!("b{at} {PLANNED}"))).await;
                 assert_eq!(outcome(statement.replace('@', &format!("a{at}"))).await, planned, "{ty}: {statement}");
             }
@@ -310,4 +313,35 @@ async fn a_cached_plan_follows_the_clock_and_what_another_peer_changes() {
     assert_eq!(of_view().await, 1);
     let temporary = "CREATE TEMPORARY VIEW t AS SELECT 1 AS k, 9 AS n";
     assert_eq!(rows::<(i64, i64)>(&second, &format!("{temporary}; {select}")).await, [(1, 9)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_that_multiplies_its_values_is_left_to_the_budget_of_the_planner() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let (session, long) = (client.sql_session(), [json!("x".repeat(300_000))]);
+    let insert = "CREATE TABLE t (k INT PRIMARY KEY, s TEXT); INSERT INTO t VALUES (1, $1), (2, $1), (3, $1), (4, $1)";
+    session.execute(insert, &long).await.expect("written");
+    let before = cached_statements(&grid);
+    for query in [
+        "SELECT k FROM t WHERE k = 1 AND s IN ($1, $1, $1, $1)",
+        "SELECT s AS a, s AS b FROM t WHERE k = 1",
+        "SELECT s FROM t WHERE k IN (1, 2, 3, 4)",
+    ] {
+        assert!(!session.execute(query, &long).await.expect("runs").collect::<Value>().await.expect("rows").is_empty());
+        assert_eq!(cached_statements(&grid), before, "{query}");
+    }
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_without_an_order_have_each_row_once() {
+    let (grid, client) = one_peer(|builder| builder.partitions(12)).await;
+    let values = Vec::from_iter((0..200).map(|k| format!("({k})"))).join(", ");
+    run(&client, &format!("CREATE TABLE t (k INT PRIMARY KEY); INSERT INTO t VALUES {values}")).await;
+    let mut paged = std::collections::BTreeSet::new();
+    for offset in (0..200).step_by(10) {
+        paged.extend(rows::<(u32,)>(&client, &format!("SELECT k FROM t LIMIT 10 OFFSET {offset}")).await);
+    }
+    assert_eq!(paged.len(), 200);
+    grid.shutdown().await;
 }

@@ -224,6 +224,8 @@ fn tables(http: &Http) {
             json!({ "next": 1, "written": written })
         );
     }
+    http.with("idempotency-key", "k").post(path, json!([row, row])).fails(400, "has been used for other rows");
+    http.post("tables/missing/rows", row.clone()).fails(404, "missing");
     http.post(path, json!([row, { "other": 1 }])).fails(409, "row 2");
     http.post(&format!("{path}?producer=p"), row).fails(400, "give both producer and first");
 

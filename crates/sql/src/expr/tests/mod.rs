@@ -81,12 +81,13 @@ fn embedders_functions_are_typed_checked_and_contained() {
     functions.register_scalar("Half", &[SqlType::BigInt], SqlType::Int, half).unwrap();
     let answer = |call: &str| shown(in_pipeline(&format!("SELECT {call} FROM (VALUES (9)) AS t(n)"), &functions));
     assert_eq!(answer("HALF(n) + 1"), "INT => '5'");
+    assert!(answer("date_trunc('Month', TO_TIMESTAMP_LTZ(n * 1000000, 0))").contains("'1970-04-01 00:00:00"));
     for (call, error) in [
         ("half(n + 4)", "unlucky"),
         ("half(NULLIF(n, 9))", "does not fit INT"),
         ("half(n * 3000000000)", "does not fit INT"),
         ("half(n + 0.5)", "HALF cannot be applied to (DECIMAL(12, 1))"),
-        ("date_trunc('day', TO_TIMESTAMP_LTZ(n, 0))", "DATE_TRUNC is not supported"),
+        ("date_trunc('week', TO_TIMESTAMP_LTZ(n, 0))", "DATE_TRUNC is not supported"),
     ] {
         assert!(answer(call).contains(error), "{call}: {}", answer(call));
     }

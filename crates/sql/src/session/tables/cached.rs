@@ -2,8 +2,8 @@
 
 use crate::catalog::{Entry, TableEntry};
 use crate::planner::Parameter;
-use crate::planner::direct::Planner;
 use crate::planner::writes::RowPlanner;
+use crate::planner::writes::direct::Planner;
 use crate::session::objects::Objects;
 use crate::session::views::job_of_view;
 use crate::session::{Outcome, Resource, Result, Role, Rows, Session, Store};

@@ -12,8 +12,11 @@ use crate::session::views::job_of_view;
 use crate::session::{Error, Outcome, Result, Session};
 use crate::syntax::{Create, Statement};
 use crate::tables::{Table, managed};
+use futures::future::BoxFuture;
 use keystead_sql_direct::store::NO_SUCH_MAP;
+use keystead_sql_exec::budget;
 use keystead_sql_exec::evolution::RECOVERY_PATH;
+use keystead_stream::ErrorKind;
 use std::time::Duration;
 
 /// Reads that have found the old map get this long to finish.
@@ -134,15 +137,31 @@ impl Session {
     }
 
     /// Stops the view's job with a savepoint, and starts the new definition from that, or after a refusal the old one.
-    /// Readers have the view's rows throughout.
-    pub(in crate::session) async fn replace_by_savepoint(
+    /// Readers have the view's rows throughout. It outlives a cancelled statement, which would leave the job stopped.
+    pub(in crate::session) fn replace_by_savepoint(
         &self,
         statement: &Statement,
         create: &Create,
         prefix: Option<&str>,
-        objects: &Objects,
+        refusal: Error,
+    ) -> BoxFuture<'static, Result<Outcome>> {
+        let session = Session::new(self.shared.clone(), self.state.clone());
+        let (statement, create, prefix) = (statement.clone(), create.clone(), prefix.map(str::to_owned));
+        let work = async move { session.stop_and_replace(&statement, &create, prefix.as_deref(), refusal).await };
+        #[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
+        let task = tokio::spawn(budget::within(self.shared.budget(), work));
+        let lost = |_| Error::new(ErrorKind::Unavailable, "the replacement was interrupted", "see SHOW JOBS");
+        Box::pin(async move { task.await.map_err(lost)? })
+    }
+
+    async fn stop_and_replace(
+        &self,
+        statement: &Statement,
+        create: &Create,
+        prefix: Option<&str>,
         refusal: Error,
     ) -> Result<Outcome> {
+        let objects = self.objects().await?;
         let (host, job) = (&self.shared.host, job_of_view(&create.name.text));
         if !host.has_job(&job) {
             return Err(refusal);
@@ -153,7 +172,7 @@ impl Session {
         let mut session = Session::new(self.shared.clone(), self.state.clone());
         let replaced = async {
             session.state.set(RECOVERY_PATH, &path)?;
-            session.materialize(statement, create, prefix, objects).await
+            session.materialize(statement, create, prefix, &objects).await
         };
         match replaced.await {
             Ok(mut outcome) => {
@@ -163,7 +182,7 @@ impl Session {
                 Ok(outcome)
             }
             Err(error) => Err(match host.restore_unchanged(&job, &path).await {
-                Ok(()) => error,
+                Ok(()) => Error { cause: format!("{}; the old view continues from {path}", error.cause), ..error },
                 Err(_) => Error { cause: format!("{}; the job {job} stays stopped at {path}", error.cause), ..error },
             }),
         }

@@ -1,5 +1,6 @@
 //! `SUBSCRIBE`, and pushed rows.
 
+use crate::data::Row;
 use crate::results::inserts;
 use crate::session::{Error, Objects, Outcome, Resource, Result, Role, Rows, Session, Source};
 use crate::syntax::{Name, Subscribe};
@@ -10,11 +11,49 @@ use keystead_sql_direct::subscription::Subscription;
 use keystead_sql_direct::{Rule, Target};
 use std::sync::Arc;
 
+/// A running subscription, and the definitions that it was last compared with.
+struct Follower {
+    subscription: Subscription,
+    session: Session,
+    table: Name,
+    objects: Arc<Objects>,
+}
+
+fn no_such_table(cause: String, remedy: &str) -> Error {
+    Error { code: Some(NO_SUCH_MAP), ..Error::invalid(cause, remedy) }
+}
+
+impl Follower {
+    async fn next_rows(&mut self) -> Result<Vec<Row>> {
+        let page = match self.subscription.next_page().await {
+            Err(error) if error.code() == Some(NO_SUCH_MAP) => None,
+            page => Some(page?),
+        };
+        // After the page, whose rows may be of a newer definition.
+        let (objects, name) = (self.session.objects().await?, &self.table.text);
+        let mut starts_again = false;
+        if page.is_none() || !Arc::ptr_eq(&objects, &self.objects) {
+            let is_replaced = objects.results.contains_key(name) && self.session.shared.host.any_store()?.has_map(name);
+            if !objects.catalog.entries.contains_key(name) || page.is_none() && !is_replaced {
+                return Err(no_such_table(format!("`{name}` has been dropped"), "subscribe again once it exists"));
+            }
+            starts_again =
+                self.subscription.replace(self.session.subscribed(&self.table, &objects)?, page.is_none())?;
+            self.objects = objects;
+        }
+        Ok(page.filter(|_| !starts_again).map_or(Ok(Vec::new()), |page| self.subscription.rows_of(page))?)
+    }
+}
+
 impl Session {
     /// A caller without the role on a name does not learn that nothing has it.
     fn check_unknown(&self, role: Role, name: &Name, objects: &Objects) -> Result<()> {
         let is_known = objects.catalog.entries.contains_key(&name.text);
-        if is_known { Ok(()) } else { self.shared.host.check(role, &Resource::Map(name.text.clone())) }
+        if is_known {
+            return Ok(());
+        }
+        self.shared.host.check(role, &Resource::Map(name.text.clone()))?;
+        objects.catalog.find(name).map(drop).map_err(|error| no_such_table(error.cause().to_owned(), error.remedy()))
     }
 
     fn subscribed(&self, name: &Name, objects: &Objects) -> Result<Arc<Target>> {
@@ -42,23 +81,11 @@ impl Session {
         let (columns, gate) = (Subscription::columns(&target), Arc::new(self.shared.host.clone()));
         let mut subscription = Subscription::new(gate, target, (token.as_deref(), *has_snapshot), *shows_progress)?;
         // Once the statement has begun, it misses no write.
-        let first = inserts(subscription.next_rows().await?);
-        let state = (subscription, Session::new(self.shared.clone(), self.state.clone()), table.clone());
-        let more = stream::try_unfold(state, |(mut subscription, session, table)| async move {
-            let rows = match subscription.next_rows().await {
-                Err(error) if error.code() == Some(NO_SUCH_MAP) => {
-                    let objects = session.objects().await?;
-                    let is_replaced = objects.results.contains_key(&table.text)
-                        && session.shared.host.any_store()?.has_map(&table.text);
-                    if !is_replaced {
-                        return Err(error.into());
-                    }
-                    subscription.replace(session.subscribed(&table, &objects)?).map(|()| Vec::new())?
-                }
-                rows => rows?,
-            };
-            Ok(Some((inserts(rows), (subscription, session, table))))
-        });
+        let page = subscription.next_page().await?;
+        let first = inserts(subscription.rows_of(page)?);
+        let session = Session::new(self.shared.clone(), self.state.clone());
+        let follower = Follower { subscription, session, table: table.clone(), objects: objects.clone() };
+        let more = stream::try_unfold(follower, |mut it| async move { Ok(Some((inserts(it.next_rows().await?), it))) });
         let rows = Rows {
             columns,
             is_updating: false,

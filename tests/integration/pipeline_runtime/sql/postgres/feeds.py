@@ -80,5 +80,10 @@ with db.pipeline(), db.transaction():
         db.execute("INSERT INTO t VALUES (%s, %s)", (n, "x"))
         cursors.append(db.execute("SELECT COUNT(*) FROM t" if n % 3 else "SELECT id FROM t WHERE s = 'x'"))
 assert [cursor.fetchone()[0] if n % 3 else cursor.rowcount for n, cursor in enumerate(cursors)] == list(range(1, 21))
+with psycopg.connect(sys.argv[1]) as other:
+    other.pgconn.prepare(b"deep", b"select oid from pg_catalog.pg_class where oid = 1" + b" notnull" * 19_000)
+for zone in ["INTERVAL '+00:00' HOUR TO MINUTE", "'+00:00'", "0", "'GMT'"]:
+    db.execute(f"SET TIME ZONE {zone}")
+assert "always UTC" in refusal("SET TIME ZONE INTERVAL '+01:00' HOUR TO MINUTE")
 db.execute("SET default_transaction_read_only = on")
 assert "read-only" in refusal("INSERT INTO t VALUES (99, 'x')")

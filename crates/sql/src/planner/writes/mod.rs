@@ -1,5 +1,7 @@
 //! Plans the expressions of `INSERT`, `UPDATE` and `DELETE`, over the physical columns of one row.
 
+pub(crate) mod direct;
+
 use super::Parameter;
 use super::define::{check_distinct, find_column};
 use super::environment::{Environment, Provider, Sources};
@@ -147,7 +149,7 @@ impl<'a> RowPlanner<'a> {
     }
 
     pub(super) fn evaluator(&self, expr: &Expr) -> Result<(RowEvaluator, SqlType)> {
-        if !super::direct::is_quick(expr) {
+        if !direct::is_quick(expr) {
             self.slow.get_or_init(|| ());
         }
         let types = self.types();

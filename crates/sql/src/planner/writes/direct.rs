@@ -1,6 +1,6 @@
 //! Plans the statements that are cached. Their literals are parameters by now. `None` leaves one to the full planner.
 
-use super::writes::{RowPlanner, is_default, parameter_of, rows_of};
+use super::{RowPlanner, is_default, parameter_of, rows_of};
 use crate::data::{Column, SqlType, arrow};
 use crate::expr::Expr;
 use crate::expr::rewrite::sql_type;
@@ -60,9 +60,13 @@ impl Planner<'_> {
             ast::Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None, .. }
                 if parameter_of(unnested(expr)).is_some() =>
             {
-                // Other types lose their length or precision here.
-                let is_whole = |ty: &SqlType| {
-                    matches!(ty, SqlType::Decimal(..) | SqlType::Timestamp(_)) || !data_type.to_string().contains('(')
+                // Other types lose their length or precision here, and `CHAR` has the length 1.
+                let name = data_type.to_string();
+                let is_whole = |ty: &SqlType| match ty {
+                    SqlType::Decimal(..) | SqlType::Timestamp(_) => true,
+                    SqlType::String => matches!(name.as_str(), "TEXT" | "STRING" | "VARCHAR"),
+                    SqlType::Bytes => matches!(name.as_str(), "BYTEA" | "BYTES"),
+                    _ => !name.contains('('),
                 };
                 Some(Operand::Cast(parameter_of(unnested(expr))?, sql_type(data_type).ok().filter(is_whole)?))
             }
@@ -133,6 +137,9 @@ impl Planner<'_> {
                 has_nulls_first,
             })
         };
+        if BTreeSet::from_iter(&positions).len() < positions.len() {
+            return None;
+        }
         let count = |count: Option<&ast::Expr>| count.map_or(Some(None), |it| self.operand(it, query, false).map(Some));
         let read = plan::Read {
             comparisons: self.comparisons(lookup.filter, lookup.alias, query)?,

@@ -85,9 +85,9 @@ def _plain(value: object) -> object:
 
 
 class TableChanges:
-    """An endless iterator over a table's changes. When its peer fails, it continues on another without a gap or a repeat.
+    """An endless iterator over a table's changes. When its peer fails, it continues on another without a loss.
 
-    One thread reads it; any thread may close it, which ends the iteration.
+    No change is repeated. One thread reads it; any thread may close it, which ends the iteration.
     """
 
     def __init__(self, transport: Transport, name: str, token: str | None, snapshot: bool) -> None:
@@ -179,7 +179,9 @@ class TableChanges:
         for row in self._partial:
             op, key, token = row[0], row[-2], row[-1]
             if op != "progress":
-                values = {name: value for name, value in row.as_dict().items() if name not in ("__op", "__key", "__token")}
+                values = {
+                    name: value for name, value in row.as_dict().items() if name not in ("__op", "__key", "__token")
+                }
                 self._changes.append(TableChange(op, key, {} if key is None else values, token))
         self._token, self._partial = rows[-1][-1], []
         return True

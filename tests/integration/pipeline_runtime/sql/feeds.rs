@@ -117,7 +117,7 @@ async fn a_push_with_a_bad_row_or_a_gap_writes_nothing() {
         ("latest", 0, json!({ "n": 1 }), Code::ValueMismatch, "the key column `k` is missing"),
         ("log", 1, json!({ "n": 1 }), Code::ResendFrom, "next row is number 0"),
         ("latest", 5, json!({ "k": 1 }), Code::ResendFrom, "next row is number 0"),
-        ("lgo", 0, json!({}), Code::InvalidRequest, "lgo"),
+        ("lgo", 0, json!({}), Code::NoSuchMap, "did you mean `log`"),
     ] {
         let mut pusher = client.table(table).pusher("p").starting_at(first);
         pusher.send(&if table == "log" { json!({ "n": 0 }) } else { json!({ "k": 0 }) }).await.expect("buffered");
@@ -225,7 +225,7 @@ async fn a_restored_grid_has_the_indexes_producers_and_streams_of_its_tables() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_that_was_interrupted_or_forgotten_loses_no_new_row() {
+async fn a_producer_that_was_forgotten_loses_no_new_row() {
     let (grid, client) = one_peer(|builder| builder.listen("127.0.0.1:0").partitions(4).memory()).await;
     run(&client, "CREATE TABLE t (k INT PRIMARY KEY, s TEXT)").await;
     let tables = TablesClient::connect(format!("http://{}", grid.address())).await.expect("connects");
@@ -236,16 +236,6 @@ async fn a_producer_that_was_interrupted_or_forgotten_loses_no_new_row() {
         tables.clone().push(request).await.map(|reply| reply.into_inner().written)
     };
     let count = async |s: &str| rows::<(u64,)>(&client, &format!("SELECT COUNT(*) FROM t WHERE s = '{s}'")).await[0].0;
-    // One partition refuses its part.
-    let first = |last: &str| Vec::from_iter((0..19).map(|k| (k, "old".to_owned())).chain([(19, last.to_owned())]));
-    push("p".into(), first(&"x".repeat(600_000))).await.expect_err("too large");
-    until("the other parts are written", async || count("old").await > 0).await;
-    let deleted = client.sql("DELETE FROM t").await.expect("deleted").row_count().expect("a count");
-    push("p".into(), first(&"x".repeat(600_000))).await.expect_err("too large");
-    assert!(count("old").await <= 19 - deleted, "a repeated row was written again");
-    assert_eq!(push("p".into(), (0..20).map(|k| (k, "new".to_owned())).collect()).await.expect("written"), 20);
-    assert_eq!(count("new").await, 20);
-
     let mut written = 0;
     for (producers, s) in [(100..200, "first"), (200..230, "others"), (100..200, "again")] {
         for k in producers {

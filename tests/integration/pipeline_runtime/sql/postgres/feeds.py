@@ -2,6 +2,7 @@
 
 import sys
 import threading
+from contextlib import suppress
 from datetime import datetime
 from decimal import Decimal
 from itertools import islice
@@ -54,10 +55,8 @@ with psycopg.connect(sys.argv[1], autocommit=True) as other:
     with other.cursor().copy("COPY (SUBSCRIBE spent) TO STDOUT") as copy:
         snapshot = list(islice(copy.rows(), 4))
         other.cancel()
-        try:
+        with suppress(psycopg.errors.QueryCanceled):
             list(copy.rows())
-        except psycopg.errors.QueryCanceled:
-            pass
     assert [row[0] for row in snapshot] == ["upsert"] * 3 + ["live"], snapshot
 
 assert "XADD" in refusal("INSERT INTO pay (card) VALUES ('x')") + refusal("COPY pay FROM STDIN")

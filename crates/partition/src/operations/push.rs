@@ -12,6 +12,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::table::{Numbered, Producer, Pushed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use xxhash_rust::xxh3::xxh3_64;
 
 const VERSION: u8 = 1;
 /// No sequence has a name that starts so.
@@ -29,8 +30,8 @@ struct Mark {
     since_ms: u64,
     /// [`Producer::request`].
     request: u64,
-    /// The numbers and hashes of the puts from `next` on, in order.
-    unconfirmed: Vec<(u64, u32)>,
+    /// The puts from `next` on, in order: each one's number, its hash and that of its key.
+    unconfirmed: Vec<(u64, u32, u32)>,
 }
 
 impl Mark {
@@ -51,13 +52,18 @@ impl Mark {
             *self = Mark { since_ms, request: self.request, ..Mark::default() };
         }
         self.next = self.next.max(next);
-        self.unconfirmed.retain(|(number, _)| *number >= self.next);
-        let is_new = |row: &Numbered| {
-            row.number >= self.next && self.unconfirmed.binary_search(&(row.number, row.hash)).is_err()
+        self.unconfirmed.retain(|(number, ..)| *number >= self.next);
+        let sent = Vec::from_iter(rows.iter().map(|row| (row.number, row.hash, xxh3_64(&row.key) as u32)));
+        // A put that does not come again may have overwritten one that does.
+        let abandoned = self.unconfirmed.iter().filter(|put| sent.binary_search(put).is_err());
+        let abandoned = BTreeMap::from_iter(abandoned.map(|(number, _, key)| (*key, *number)));
+        let is_new = |put @ (number, _, key): &(u64, u32, u32)| {
+            let is_overwritten = abandoned.get(key).is_some_and(|later| later > number);
+            *number >= self.next && (is_overwritten || self.unconfirmed.binary_search(put).is_err())
         };
-        let Some(first) = rows.iter().position(is_new) else { return &[] };
-        self.unconfirmed.retain(|(number, _)| *number < rows[first].number);
-        self.unconfirmed.extend(rows[first..].iter().map(|row| (row.number, row.hash)));
+        let Some(first) = sent.iter().position(is_new) else { return &[] };
+        self.unconfirmed.retain(|(number, ..)| *number < rows[first].number);
+        self.unconfirmed.extend(&sent[first..]);
         &rows[first..]
     }
 }
@@ -139,8 +145,8 @@ mod tests {
 
     #[test]
     fn a_mark_keeps_its_bytes() {
-        let mark = Mark { next: 1, until_ms: 2, since_ms: 3, request: 4, unconfirmed: vec![(5, 6)] };
-        assert_eq!(mark.encode(), &b"\x01\x95\x01\x02\x03\x04\x91\x92\x05\x06"[..]);
+        let mark = Mark { next: 1, until_ms: 2, since_ms: 3, request: 4, unconfirmed: vec![(5, 6, 7)] };
+        assert_eq!(mark.encode(), &b"\x01\x95\x01\x02\x03\x04\x91\x93\x05\x06\x07"[..]);
         assert_eq!(Mark::decode(&mark.encode()).unwrap(), mark);
     }
 
@@ -148,12 +154,14 @@ mod tests {
     fn a_put_is_skipped_only_if_it_is_confirmed_or_the_same() {
         let mut mark = Mark::default();
         let mut take = |begun, rows: &[(u64, u32)]| {
-            let row = |&(number, hash)| Numbered { number, hash, key: Bytes::new(), value: Value::utf8("") };
+            let key = |number: u64| Bytes::from(vec![number as u8 % 5]);
+            let row = |&(number, hash)| Numbered { number, hash, key: key(number), value: Value::utf8("") };
             Vec::from_iter(mark.take(begun, &Vec::from_iter(rows.iter().map(row))).iter().map(|row| row.number))
         };
         assert_eq!(take([0, 7], &[(0, 1), (2, 1), (5, 1)]), [0, 2, 5]);
         assert_eq!(take([0, 7], &[(0, 1), (2, 1), (5, 1), (6, 1)]), [6]);
         assert_eq!(take([0, 7], &[(0, 1), (2, 9), (5, 1)]), [2, 5], "the producer has started again with other rows");
+        assert_eq!(take([0, 7], &[(0, 1), (2, 9)]), [0, 2], "row 5 has overwritten their key");
         assert_eq!(take([6, 7], &[(6, 1)]), [6]);
         assert_eq!(take([0, 7], &[(2, 1)]), [0; 0], "a late request");
         assert_eq!(take([0, 8], &[(0, 1)]), [0], "the producer was forgotten");

@@ -103,7 +103,8 @@ impl Parser<'_> {
         let is_local = self.choose(&["set local", "set session", "set"])? == "set local";
         let key = if self.eat("time zone") { "timezone".to_owned() } else { self.name().ok()? };
         self.choose(&["to", "="]);
-        let is_default = self.eat("default") && self.peek().is_none() && Settings::knows(&key);
+        let is_default = self.eat("default") || key == "timezone" && self.eat("local");
+        let is_default = is_default && self.peek().is_none() && Settings::knows(&key);
         is_default.then_some(Control::SetToDefault { key, is_local })
     }
 

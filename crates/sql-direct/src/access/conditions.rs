@@ -66,7 +66,7 @@ impl Condition {
     }
 }
 
-/// Values order it, but SQL's comparisons with it are false.
+/// Values order it, but in SQL it is neither above nor below a number.
 pub(crate) fn is_nan(value: &Value) -> bool {
     matches!(value, Value::Float(number) if number.is_nan())
 }

@@ -199,7 +199,7 @@ impl TableProvider for GridTable {
             Path::Pages => vec![Share::Pages],
             Path::Partitions(index) => {
                 let (count, search) = (self.host.partitions()?, index.map(|index| index.search));
-                // Programs page with `LIMIT` and `OFFSET` alone, so the order must be the same each time.
+                // Many programs page through a table without `ORDER BY`. One reader gives the same order each time.
                 let readers = if limit.is_some() { 1 } else { PARALLEL_PARTITIONS };
                 let share =
                     |first| Share::Partitions((first..count).step_by(readers as usize).collect(), search.clone());

@@ -81,7 +81,7 @@ with db.pipeline(), db.transaction():
 assert [cursor.fetchone()[0] if n % 3 else cursor.rowcount for n, cursor in enumerate(cursors)] == list(range(1, 21))
 with psycopg.connect(sys.argv[1]) as other:
     other.pgconn.prepare(b"deep", b"select oid from pg_catalog.pg_class where oid = 1" + b" notnull" * 19_000)
-for zone in ["INTERVAL '+00:00' HOUR TO MINUTE", "'+00:00'", "0", "'GMT'"]:
+for zone in ["INTERVAL '+00:00' HOUR TO MINUTE", "'+00:00'", "0", "'GMT'", "LOCAL"]:
     db.execute(f"SET TIME ZONE {zone}")
 assert "always UTC" in refusal("SET TIME ZONE INTERVAL '+01:00' HOUR TO MINUTE")
 db.execute("SET default_transaction_read_only = on")

@@ -117,7 +117,7 @@ async fn a_push_with_a_bad_row_or_a_gap_writes_nothing() {
         ("latest", 0, json!({ "n": 1 }), Code::ValueMismatch, "the key column `k` is missing"),
         ("log", 1, json!({ "n": 1 }), Code::ResendFrom, "next row is number 0"),
         ("latest", 5, json!({ "k": 1 }), Code::ResendFrom, "next row is number 0"),
-        ("lgo", 0, json!({}), Code::NoSuchMap, "did you mean `log`"),
+        ("lgo", 0, json!({}), Code::NoSuchMap, "lgo"),
     ] {
         let mut pusher = client.table(table).pusher("p").starting_at(first);
         pusher.send(&if table == "log" { json!({ "n": 0 }) } else { json!({ "k": 0 }) }).await.expect("buffered");

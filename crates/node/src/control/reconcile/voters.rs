@@ -63,7 +63,9 @@ impl Reconciler {
             return Ok(if status.settled { Voters::AsWanted } else { Voters::Waiting });
         }
         let me = hosted.group.replica();
-        let caught_up = |id: &ReplicaId| *id == me || status.has_caught_up(*id) || planted(Bug::PromoteEarly);
+        let caught_up_in =
+            |status: &GroupStatus, id: &ReplicaId| *id == me || status.has_caught_up(*id) || planted(Bug::PromoteEarly);
+        let caught_up = |id: &ReplicaId| caught_up_in(status, id);
         let group = hosted.group.id();
         if wanted.is_empty() || !wanted.difference(&present).all(caught_up) {
             tracing::debug!(%group, ?present, ?wanted, "delaying a voter change: a new replica has not caught up");
@@ -95,7 +97,10 @@ impl Reconciler {
             tracing::debug!(%group, ?present, ?wanted, ?responded, "delaying a voter change: too few voters respond");
             return Ok(Voters::Waiting);
         }
-        Ok(Voters::Changeable)
+        // The log has grown during that wait, and a new replica may have fallen behind.
+        let now = hosted.group.status();
+        let keep_up = wanted.difference(&present).all(|id| caught_up_in(&now, id));
+        Ok(if keep_up { Voters::Changeable } else { Voters::Waiting })
     }
 
     /// Replaces a partition's voters, provided that its placement row has not changed since they were computed.

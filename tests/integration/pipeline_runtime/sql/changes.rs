@@ -135,3 +135,29 @@ async fn a_view_that_cannot_be_computed_again_is_replaced_through_a_savepoint() 
     assert_eq!(rows::<(i64, i64)>(&client, query).await, [(2, 8)]);
     grid.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_through_a_savepoint_ends_without_its_client() {
+    let ((grid, client), dir) = (one_peer(|builder| builder).await, tempfile::tempdir().unwrap());
+    let view = |calls: &str| format!("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k, {calls} FROM log GROUP BY k");
+    let table = "CREATE TABLE log (k INT, n INT) WITH ('retention' = '500 ms')";
+    run(&client, &format!("{table}; {}; INSERT INTO log VALUES (1, 5); FLUSH", view("SUM(n) AS total"))).await;
+    until("the row expires", async || rows::<(i64,)>(&client, "SELECT n FROM log").await.is_empty()).await;
+
+    let replace =
+        format!("SET 'state.savepoints.dir' = '{}'; {}", dir.path().display(), view("SUM(n) AS total, MAX(n) AS most"));
+    let savepoint_begins = async {
+        while dir.path().read_dir().unwrap().next().is_none() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        () = run(&client, &replace) => {}
+        () = savepoint_begins => {}
+    }
+    until("the view has its new column", async || client.sql("SELECT most FROM v").await.is_ok()).await;
+    until("its job runs", async || client.sql("FLUSH v").await.is_ok()).await;
+    let query = "INSERT INTO log VALUES (1, 2); FLUSH v; SELECT total, most FROM v";
+    assert_eq!(rows::<(i64, i64)>(&client, query).await, [(7, 2)]);
+    grid.shutdown().await;
+}

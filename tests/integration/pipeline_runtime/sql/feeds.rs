@@ -229,19 +229,26 @@ async fn a_producer_that_was_forgotten_loses_no_new_row() {
     let (grid, client) = one_peer(|builder| builder.listen("127.0.0.1:0").partitions(4).memory()).await;
     run(&client, "CREATE TABLE t (k INT PRIMARY KEY, s TEXT)").await;
     let tables = TablesClient::connect(format!("http://{}", grid.address())).await.expect("connects");
-    let push = async |producer: String, rows: Vec<(usize, String)>| {
-        let rows_json = rows.iter().map(|(k, s)| json!({ "k": k, "s": s }).to_string()).collect();
-        let request =
-            PushRowsRequest { table: "t".into(), producer, rows_json, remember_seconds: 1, ..Default::default() };
+    let push = async |producer: usize, first: u64, k: usize, s: &str| {
+        let (table, producer, rows_json) =
+            ("t".into(), producer.to_string(), vec![json!({ "k": k, "s": s }).to_string()]);
+        let request = PushRowsRequest { table, producer, first, rows_json, remember_seconds: 1, ..Default::default() };
         tables.clone().push(request).await.map(|reply| reply.into_inner().written)
     };
     let count = async |s: &str| rows::<(u64,)>(&client, &format!("SELECT COUNT(*) FROM t WHERE s = '{s}'")).await[0].0;
+    for k in 1..9 {
+        push(k, 0, k, "first").await.expect("answered");
+        // Tells the row's partition that row 0 is confirmed. A slow machine may have forgotten the producer already.
+        push(k, 1, k, "second").await.ok();
+    }
+    keystead::clock::sleep(Duration::from_millis(1_100)).await;
+    // These sweep the expired marks that confirm rows. They write to one partition, so the others keep their marks.
+    for producer in 100..160 {
+        push(producer, 0, 0, "other").await.expect("answered");
+    }
     let mut written = 0;
-    for (producers, s) in [(100..200, "first"), (200..230, "others"), (100..200, "again")] {
-        for k in producers {
-            written += u64::from(s == "again") * push(k.to_string(), vec![(k, s.to_owned())]).await.expect("answered");
-        }
-        keystead::clock::sleep(Duration::from_millis(if s == "first" { 1_100 } else { 0 })).await;
+    for k in 1..9 {
+        written += push(k, 0, k, "again").await.expect("answered");
     }
     assert!(written > 0);
     assert_eq!(count("again").await, written);

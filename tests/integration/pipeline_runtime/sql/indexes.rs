@@ -334,6 +334,32 @@ async fn a_statement_that_multiplies_its_values_is_left_to_the_budget_of_the_pla
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_write_of_many_keys_is_left_to_the_planner() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let table = "CREATE TABLE t (a INT, b INT, n INT, PRIMARY KEY (a, b))";
+    run(&client, &format!("{table}; INSERT INTO t VALUES (1, 1, 0), (17, 17, 0)")).await;
+    for (last, cached) in [(16, 1), (17, 0)] {
+        let (list, before) = (Vec::from_iter((1..=last).map(|n| n.to_string())).join(", "), cached_statements(&grid));
+        run(&client, &format!("UPDATE t SET n = n + 1 WHERE a IN ({list}) AND b IN ({list})")).await;
+        assert_eq!(cached_statements(&grid) - before, cached, "{last} times {last} keys");
+    }
+    assert_eq!(rows::<(i64,)>(&client, "SELECT n FROM t ORDER BY a").await, [(2,), (1,)]);
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn returning_ends_at_the_item_that_exceeds_the_budget() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let insert = "CREATE TABLE t (k INT PRIMARY KEY, n INT, s TEXT); INSERT INTO t VALUES (1, 0, $1)";
+    client.sql_session().execute(insert, &[json!("x".repeat(500_000))]).await.expect("written");
+    let items = String::from_iter((0..320).map(|at| format!("s || '{at}' || s AS c{at}, ")));
+    let error = refusal(&client, &format!("DELETE FROM t WHERE k = 1 RETURNING {items} k / n")).await;
+    assert!(error.contains("memory budget"), "{error}");
+    assert_eq!(rows::<(i64,)>(&client, "SELECT k FROM t").await, [(1,)]);
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pages_without_an_order_have_each_row_once() {
     let (grid, client) = one_peer(|builder| builder.partitions(12)).await;
     let values = Vec::from_iter((0..200).map(|k| format!("({k})"))).join(", ");

@@ -17,6 +17,7 @@ use keystead_sql_direct::store::NO_SUCH_MAP;
 use keystead_sql_exec::budget;
 use keystead_sql_exec::evolution::RECOVERY_PATH;
 use keystead_stream::ErrorKind;
+use keystead_stream::engine::Cancellation;
 use std::time::Duration;
 
 /// Reads that have found the old map get this long to finish.
@@ -148,8 +149,10 @@ impl Session {
         let session = Session::new(self.shared.clone(), self.state.clone());
         let (statement, create, prefix) = (statement.clone(), create.clone(), prefix.map(str::to_owned));
         let work = async move { session.stop_and_replace(&statement, &create, prefix.as_deref(), refusal).await };
+        // A budget takes over the thread's cancellation, which is the statement's.
+        let budget = Cancellation::default().run(|| self.shared.budget());
         #[expect(clippy::disallowed_methods, reason = "SQL has threads of its own and is not simulated")]
-        let task = tokio::spawn(budget::within(self.shared.budget(), work));
+        let task = tokio::spawn(budget::within(budget, work));
         let lost = |_| Error::new(ErrorKind::Unavailable, "the replacement was interrupted", "see SHOW JOBS");
         Box::pin(async move { task.await.map_err(lost)? })
     }

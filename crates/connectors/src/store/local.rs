@@ -42,7 +42,8 @@ fn optional<T>(result: io::Result<T>) -> Result<Option<T>> {
     }
 }
 
-fn write(target: &Path, content: &[u8]) -> io::Result<()> {
+/// Returns whether it wrote the file.
+fn write(target: &Path, content: &[u8], may_replace: bool) -> io::Result<bool> {
     let directory = target.parent().unwrap_or(target);
     let missing = directory.ancestors().take_while(|ancestor| !ancestor.is_dir()).count();
     fs::create_dir_all(directory)?;
@@ -51,7 +52,13 @@ fn write(target: &Path, content: &[u8]) -> io::Result<()> {
     let mut temporary = builder.make_in(directory, |path| File::create_new(path))?;
     temporary.write_all(content)?;
     temporary.as_file().sync_all()?;
-    temporary.persist(target)?;
+    let is_written = match if may_replace { temporary.persist(target) } else { temporary.persist_noclobber(target) } {
+        Ok(_) => true,
+        Err(failed) if may_replace => return Err(failed.error),
+        Err(failed) if failed.error.kind() == io::ErrorKind::AlreadyExists || target.is_file() => false,
+        // Some file systems have only a plain rename.
+        Err(failed) => failed.file.persist(target).map(|_| true)?,
+    };
     // One level more than was missing, since another writer may have created the directory a moment ago.
     for changed in directory.ancestors().take(missing + 2) {
         match File::open(changed) {
@@ -59,7 +66,17 @@ fn write(target: &Path, content: &[u8]) -> io::Result<()> {
             opened => opened?.sync_all()?,
         }
     }
-    Ok(())
+    Ok(is_written)
+}
+
+fn store(path: &str, content: &[u8], may_replace: bool) -> Result<bool> {
+    let target = allowed(path)?;
+    // A concurrent delete may remove the directory while it is still empty.
+    let written = write(&target, content, may_replace).or_else(|error| match error.kind() {
+        io::ErrorKind::NotFound => write(&target, content, may_replace),
+        _ => Err(error),
+    });
+    written.map_err(|error| explain(&error))
 }
 
 fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Vec<u8>> {
@@ -83,13 +100,11 @@ fn entries(folder: &str) -> Result<Vec<(String, fs::Metadata)>> {
 
 impl Backend for Local {
     fn put(&self, path: &str, content: Bytes) -> Result<()> {
-        let target = allowed(path)?;
-        // A concurrent delete may remove the directory while it is still empty.
-        let written = write(&target, &content).or_else(|error| match error.kind() {
-            io::ErrorKind::NotFound => write(&target, &content),
-            _ => Err(error),
-        });
-        written.map_err(|error| explain(&error))
+        store(path, &content, true).map(drop)
+    }
+
+    fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
+        store(path, &content, false)
     }
 
     fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {

@@ -34,6 +34,13 @@ impl MemoryStores {
         self.is_down.store(is_down, Relaxed);
     }
 
+    fn objects_to_write(&self) -> Result<MutexGuard<'_, BTreeMap<String, Bytes>>> {
+        if !self.write_time.is_zero() {
+            std::thread::sleep(self.write_time);
+        }
+        self.objects()
+    }
+
     fn objects(&self) -> Result<MutexGuard<'_, BTreeMap<String, Bytes>>> {
         if self.is_down.load(Relaxed) {
             return Err(Error::new(ErrorKind::Unavailable, "the store is not available"));
@@ -54,11 +61,13 @@ fn inside<'a>(folder: &str, path: &'a str) -> Option<&'a str> {
 
 impl Backend for MemoryStores {
     fn put(&self, path: &str, content: Bytes) -> Result<()> {
-        if !self.write_time.is_zero() {
-            std::thread::sleep(self.write_time);
-        }
-        self.objects()?.insert(path.to_owned(), content);
+        self.objects_to_write()?.insert(path.to_owned(), content);
         Ok(())
+    }
+
+    fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
+        let mut objects = self.objects_to_write()?;
+        Ok(!objects.contains_key(path) && objects.insert(path.to_owned(), content).is_none())
     }
 
     fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {

@@ -50,6 +50,11 @@ trait Backend: Send + Sync {
     fn folders(&self, folder: &str) -> Result<Vec<String>>;
     fn delete(&self, path: &str) -> Result<()>;
 
+    /// Writes an object unless it exists, and returns whether it did. This default is not atomic.
+    fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
+        put_if_missing(self, path, content)
+    }
+
     /// One object. Its time is 0 where the backend does not tell it.
     fn stat(&self, path: &str) -> Result<Option<Object>> {
         Ok(self.size(path)?.map(|bytes| Object { name: path.to_owned(), bytes, modified_ms: 0 }))
@@ -59,6 +64,10 @@ trait Backend: Send + Sync {
     fn files(&self, folder: &str) -> Result<Vec<Object>> {
         self.list(folder)
     }
+}
+
+fn put_if_missing(backend: &(impl Backend + ?Sized), path: &str, content: Bytes) -> Result<bool> {
+    if backend.size(path)?.is_some() { Ok(false) } else { backend.put(path, content).map(|()| true) }
 }
 
 /// Opens stores. A simulation replaces [`SystemStores`] with [`MemoryStores`].
@@ -134,6 +143,19 @@ impl Store {
     /// Writes or replaces an object, durably. Readers see all of it or nothing.
     pub fn put(&self, name: &str, content: Bytes) -> Result<()> {
         self.on(name, |path| self.backend.put(path, content))
+    }
+
+    /// Writes an object unless it exists, and returns the content that it has now. Of concurrent writers one wins,
+    /// except in HDFS and in stores without conditional writes, where a check precedes the write.
+    #[doc(hidden)]
+    pub fn put_once(&self, name: &str, content: Bytes) -> Result<Bytes> {
+        self.on(name, |path| {
+            if self.backend.put_new(path, content.clone())? {
+                return Ok(content);
+            }
+            let deleted = || Error::new(ErrorKind::Unavailable, "another writer has created and deleted the object");
+            self.backend.get(path, None)?.ok_or_else(deleted)
+        })
     }
 
     /// An object's content; `None` if it does not exist.

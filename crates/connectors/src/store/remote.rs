@@ -1,13 +1,13 @@
 //! Runs an asynchronous object store client for blocking callers.
 
-use super::{Backend, Object, invalid};
+use super::{Backend, Object, invalid, put_if_missing};
 use crate::blocking;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use keystead_stream::{Error, ErrorKind, Result};
 use object_store::path::Path;
-use object_store::{Error as StoreError, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{Error as StoreError, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,6 +100,19 @@ impl Backend for Remote {
         })?;
         let missing = || Error::new(ErrorKind::Fatal, "the bucket does not exist").with_remedy("create it");
         stored.map(drop).ok_or_else(missing)
+    }
+
+    fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
+        let created = self.call(path, |client, path| {
+            let content = content.clone();
+            async move { client.put_opts(&path, content.into(), PutMode::Create.into()).await }.boxed()
+        });
+        match created {
+            Ok(Some(_)) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::Unavailable && !error.cause().contains("501 Not") => Err(error),
+            // The object exists, or the store has no conditional writes. Stores report these in many ways.
+            _ => put_if_missing(self, path, content),
+        }
     }
 
     fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {

@@ -18,7 +18,9 @@ fn keeps_the_contract(root: &Store) {
     assert_eq!(store.folders(), Ok(vec!["sub".to_owned()]));
     let (parent, name) = store.parent().expect("a parent");
     assert_eq!((parent.get("date=10/other"), name.as_str()), (Ok(Some("z".into())), "date=1"));
-    for name in ["x", "x", "sub/y+ü"] {
+    assert_eq!(["a", "b"].map(|content| store.put_once("once", content.into())), [Ok("a".into()), Ok("a".into())]);
+    assert_eq!(store.get("once"), Ok(Some("a".into())));
+    for name in ["x", "x", "sub/y+ü", "once"] {
         store.delete(name).expect("deletes");
     }
     assert_eq!(store.list(), Ok(Vec::new()));

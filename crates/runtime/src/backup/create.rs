@@ -41,13 +41,10 @@ impl Runtime {
             files,
         };
         // Another request, or this one on a peer that was thought dead, may have finished first.
-        match Manifest::find(&folder).await? {
-            Some(first) if first.id == id => return Ok(first),
-            Some(_) => return Err(taken(&folder)),
-            None => {}
-        }
         let content = manifest.encode()?;
-        folder.with(move |store| store.put(MANIFEST, content)).await?;
+        if folder.put_once(MANIFEST, content.clone()).await? != content {
+            return Manifest::find(&folder).await?.filter(|first| first.id == id).ok_or_else(|| taken(&folder));
+        }
         if let Err(error) = delete_failed_attempts(&folder, &manifest).await {
             tracing::warn!(%error, "unused files stay in the backup");
         }

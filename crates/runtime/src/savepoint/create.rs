@@ -1,6 +1,7 @@
 //! Coordinates a savepoint: picks an epoch, collects the parts of all partitions, and writes the metadata last.
 //!
-//! The coordinator keeps nothing that matters. If a part is lost, it begins again with a higher epoch.
+//! The coordinator keeps nothing that matters. If a part is lost, it begins again with a higher epoch. A client that
+//! repeats its request on another peer starts a second coordinator for the same folder, and the first to finish wins.
 
 use super::folder::Folder;
 use super::operations::Reporter;
@@ -14,7 +15,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_meta::pipelines::{self, PipelineRow, PipelineState};
 use keystead_meta::{MetaView, Versioned};
-use keystead_stream::engine::savepoint::{METADATA, Metadata, Part, Purpose};
+use keystead_stream::engine::savepoint::{DATA_SUFFIX, METADATA, Metadata, Part, Purpose};
 use keystead_wire::report::SavepointInfo;
 use std::time::Duration;
 
@@ -43,9 +44,10 @@ impl Runtime {
     ) -> Result<SavepointInfo> {
         let (directory, folder_name) = (self.directory(directory)?, format!("savepoint-{name}-{id}"));
         let folder = Folder::open(&self.env, directory)?.child(&folder_name)?;
-        let found = folder.find_metadata().await?;
         self.env.cluster.refresh().await?;
         let pipeline = find(&self.env.cluster.view(), name).cloned();
+        // Read last, or a late coordinator could stop the pipeline that has been restored from this savepoint.
+        let found = folder.find_metadata().await?;
         // A stop is complete only when the pipeline is gone.
         let is_stopping = |found: &Metadata| stop && pipeline.as_ref().is_ok_and(|it| it.row.launch == found.launch);
         if let Some(found) = found.filter(|found| !is_stopping(found)) {
@@ -55,7 +57,7 @@ impl Runtime {
         let target = Target { row, directory, folder: &folder_name, purpose, base: None };
         let saved = match stop {
             true => self.stop(&target, &folder, progress).await,
-            false => self.save_with_retries(&target, &folder, progress).await,
+            false => self.save_with_retries(&target, &folder, None, progress).await,
         };
         let metadata = match saved {
             // Another peer may have completed the same stop.
@@ -81,14 +83,17 @@ impl Runtime {
                 return Err(resumed());
             }
             self.probe(row, Probe { fence: Some(frozen.revision), hold: false }, RETRY_FOR).await?;
-            let metadata = self.save_with_retries(target, folder, progress).await?;
+            let metadata = self.save_with_retries(target, folder, Some(frozen.revision), progress).await?;
             match self.rewrite(row, Some(frozen.revision), |_| None).await {
                 Err(error) if error.code != Code::NoSuchJob => Err(error),
                 _ => Ok(metadata),
             }
         };
-        let saved = saved.await;
-        if saved.is_err() {
+        let (saved, claim) = (saved.await, claim_of(frozen.revision));
+        if saved.is_ok() {
+            // One that stays is deleted with the savepoint.
+            drop(folder.with(move |store| store.delete(&claim)).await);
+        } else {
             // A new revision lifts the fence.
             let before = |state| Some(if state == PipelineState::Paused { row.state } else { state });
             if let Err(error) = self.rewrite(row, Some(frozen.revision), before).await {
@@ -142,16 +147,30 @@ impl Runtime {
         }
     }
 
-    async fn save_with_retries(&self, target: &Target<'_>, folder: &Folder, progress: &Reporter) -> Result<Metadata> {
+    /// For a stop, `frozen` is the revision of the paused pipeline's row.
+    async fn save_with_retries(
+        &self,
+        target: &Target<'_>,
+        folder: &Folder,
+        frozen: Option<u64>,
+        progress: &Reporter,
+    ) -> Result<Metadata> {
         let (until, mut failed) = (Instant::now() + RETRY_FOR, Vec::new());
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
         let saved = loop {
             let attempt = self.env.random.next_u64();
+            let files = format!("{attempt:x}-");
             let error = match self.save(target, attempt, progress).await {
-                Ok(metadata) => break complete(folder, &metadata).await.map(|()| metadata),
+                Ok(metadata) => match self.complete_once(target.row, folder, frozen, &metadata).await {
+                    Ok(Some(first)) => {
+                        failed.push(files);
+                        break Ok(first);
+                    }
+                    completed => break completed.map(|_| metadata),
+                },
                 Err(error) => error,
             };
-            failed.push(format!("{attempt:x}-"));
+            failed.push(files);
             if !may_pass(&error) || failed.len() >= LEAST_ATTEMPTS && Instant::now() >= until {
                 break Err(error);
             }
@@ -169,6 +188,35 @@ impl Runtime {
             }
         }
         saved
+    }
+
+    /// Writes the metadata. Returns another coordinator's if that was first, since its client may be restoring it.
+    async fn complete_once(
+        &self,
+        row: &PipelineRow,
+        folder: &Folder,
+        frozen: Option<u64>,
+        own: &Metadata,
+    ) -> Result<Option<Metadata>> {
+        let own = own.encode().map_err(|error| Error::internal(error.cause()))?;
+        let chosen = match frozen {
+            Some(revision) => folder.put_once(&claim_of(revision), own.clone()).await?,
+            None => own.clone(),
+        };
+        let mut stored = folder.put_once(METADATA, chosen.clone()).await?;
+        if let Some(revision) = frozen.filter(|_| stored != chosen) {
+            self.env.cluster.refresh().await?;
+            match self.same_launch(&self.env.cluster.view(), row).map(|present| present.revision) {
+                // An earlier attempt to stop has left its metadata, and the pipeline may have run on since.
+                Ok(present) if present == revision => {
+                    stored = chosen.clone();
+                    folder.with(move |store| store.put(METADATA, chosen)).await?;
+                }
+                Ok(_) => return Err(resumed()),
+                Err(_) => {}
+            }
+        }
+        (stored != own).then(|| Metadata::decode(&stored).map_err(|error| folder.refusal(&error))).transpose()
     }
 
     /// Takes one cut and stores its data files.
@@ -236,6 +284,11 @@ impl Runtime {
 pub(super) async fn complete(folder: &Folder, metadata: &Metadata) -> Result<()> {
     let bytes = metadata.encode().map_err(|error| Error::internal(error.cause()))?;
     folder.with(move |store| store.put(METADATA, bytes)).await
+}
+
+/// The file by which coordinators that stop a pipeline at the same revision agree on one's metadata.
+fn claim_of(revision: u64) -> String {
+    format!("stop-{revision}{DATA_SUFFIX}")
 }
 
 fn lost(partition: usize) -> Error {

@@ -96,6 +96,12 @@ impl Folder {
         run_on(&self.threads, ThreadKind::Bulk, move || calls(&store)).await?.map_err(|error| store_error(&error))
     }
 
+    /// Writes a file unless it exists, and returns the content that it has now.
+    pub async fn put_once(&self, name: &str, content: Bytes) -> Result<Bytes> {
+        let name = name.to_owned();
+        self.with(move |store| store.put_once(&name, content)).await
+    }
+
     /// Deletes the data files directly in this folder, except those that are `used`, and the folder if it is then empty.
     pub async fn sweep(&self, used: BTreeSet<String>) -> Result<()> {
         self.with(move |store| {

@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod refusals;
+mod repeated;
 mod rescaling;
 mod retail;
 

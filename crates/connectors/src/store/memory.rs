@@ -17,6 +17,18 @@ pub struct MemoryStores {
     objects: Arc<Mutex<BTreeMap<String, Bytes>>>,
     is_down: Arc<AtomicBool>,
     write_time: Duration,
+    observer: Option<Observer>,
+}
+
+type Observer = Arc<dyn Fn(Moment, &str) + Send + Sync>;
+
+/// When [`MemoryStores::observed`] calls its observer.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    BeforeWrite,
+    AfterWrite,
+    AfterRead,
 }
 
 // `parking_lot`'s locks would take these auto traits away from a public type.
@@ -34,11 +46,26 @@ impl MemoryStores {
         self.is_down.store(is_down, Relaxed);
     }
 
-    fn objects_to_write(&self) -> Result<MutexGuard<'_, BTreeMap<String, Bytes>>> {
+    /// The same objects, with an observer that gets each access's path. It may block, to delay a caller in a test.
+    #[doc(hidden)]
+    pub fn observed(&self, observer: impl Fn(Moment, &str) + Send + Sync + 'static) -> Self {
+        MemoryStores { observer: Some(Arc::new(observer)), ..self.clone() }
+    }
+
+    fn observe(&self, moment: Moment, path: &str) {
+        if let Some(observer) = &self.observer {
+            observer(moment, path);
+        }
+    }
+
+    fn write<T>(&self, path: &str, write: impl FnOnce(&mut BTreeMap<String, Bytes>) -> T) -> Result<T> {
         if !self.write_time.is_zero() {
             std::thread::sleep(self.write_time);
         }
-        self.objects()
+        self.observe(Moment::BeforeWrite, path);
+        let outcome = write(&mut *self.objects()?);
+        self.observe(Moment::AfterWrite, path);
+        Ok(outcome)
     }
 
     fn objects(&self) -> Result<MutexGuard<'_, BTreeMap<String, Bytes>>> {
@@ -61,19 +88,19 @@ fn inside<'a>(folder: &str, path: &'a str) -> Option<&'a str> {
 
 impl Backend for MemoryStores {
     fn put(&self, path: &str, content: Bytes) -> Result<()> {
-        self.objects_to_write()?.insert(path.to_owned(), content);
-        Ok(())
+        self.write(path, |objects| drop(objects.insert(path.to_owned(), content)))
     }
 
     fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
-        let mut objects = self.objects_to_write()?;
-        Ok(!objects.contains_key(path) && objects.insert(path.to_owned(), content).is_none())
+        self.write(path, |objects| !objects.contains_key(path) && objects.insert(path.to_owned(), content).is_none())
     }
 
     fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
         let Range { start, end } = range.unwrap_or(0..u64::MAX);
         let within = |at: u64, content: &Bytes| at.min(content.len() as u64) as usize;
-        Ok(self.objects()?.get(path).map(|content| content.slice(within(start, content)..within(end, content))))
+        let found = self.objects()?.get(path).cloned();
+        self.observe(Moment::AfterRead, path);
+        Ok(found.map(|content| content.slice(within(start, &content)..within(end, &content))))
     }
 
     fn size(&self, path: &str) -> Result<Option<u64>> {

@@ -16,6 +16,8 @@ mod tests;
 
 pub use address::{is_url, redact, validate};
 pub use memory::MemoryStores;
+#[doc(hidden)]
+pub use memory::Moment;
 #[cfg(any(feature = "elasticsearch", feature = "kinesis"))]
 pub(crate) use remote::hide;
 

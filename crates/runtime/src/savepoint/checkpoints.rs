@@ -3,7 +3,7 @@
 //! The leader of a pipeline's home partition takes them. The checkpoints of one launch form a series of folders
 //! `checkpoint-<pipeline>-<launch>-<number>`; the store alone says which exist.
 
-use super::create::{Target, complete};
+use super::create::Target;
 use super::folder::Folder;
 use super::operations::Reporter;
 use crate::control::find;
@@ -96,7 +96,11 @@ impl Runtime {
             // Its files may have gone with it.
             directory.child(base)?.metadata().await?;
         }
-        complete(&directory.child(&name)?, &metadata).await?;
+        let own = metadata.encode().map_err(|error| Error::internal(error.cause()))?;
+        if directory.child(&name)?.put_once(METADATA, own.clone()).await? != own {
+            // This peer was deposed after all, and its successor has completed the checkpoint and may build on it.
+            return Ok(());
+        }
         kept.drain(..kept.len().saturating_sub(schedule.keep as usize - 1));
         for (folder, metadata) in &earlier {
             if metadata.is_some() && !kept.iter().any(|(_, kept)| kept == folder) {

@@ -280,12 +280,6 @@ impl Runtime {
     }
 }
 
-/// Writes the metadata, which makes the savepoint restorable.
-pub(super) async fn complete(folder: &Folder, metadata: &Metadata) -> Result<()> {
-    let bytes = metadata.encode().map_err(|error| Error::internal(error.cause()))?;
-    folder.with(move |store| store.put(METADATA, bytes)).await
-}
-
 /// The file by which coordinators that stop a pipeline at the same revision agree on one's metadata.
 fn claim_of(revision: u64) -> String {
     format!("stop-{revision}{DATA_SUFFIX}")

@@ -10,6 +10,8 @@ use std::ops::Range;
 pub(crate) enum Fail {
     /// An error for the client, starting with its code.
     Error(Cow<'static, str>),
+    /// The same for what Redis would have done. A script that ends with it is undone.
+    Refused(Cow<'static, str>),
     /// The unit has used up its budget or its time. All of it is undone.
     Aborted,
 }
@@ -18,6 +20,10 @@ pub(crate) type Result<T> = std::result::Result<T, Fail>;
 
 pub(crate) const fn fail(text: &'static str) -> Fail {
     Fail::Error(Cow::Borrowed(text))
+}
+
+pub(crate) const fn refuse(text: &'static str) -> Fail {
+    Fail::Refused(Cow::Borrowed(text))
 }
 
 impl From<String> for Fail {
@@ -29,7 +35,7 @@ impl From<String> for Fail {
 impl Fail {
     pub(crate) fn into_text(self) -> String {
         match self {
-            Fail::Error(text) => text.into_owned(),
+            Fail::Error(text) | Fail::Refused(text) => text.into_owned(),
             Fail::Aborted => "ERR the command was aborted".to_owned(),
         }
     }
@@ -41,9 +47,9 @@ pub(crate) const NOT_FLOAT: Fail = fail("ERR value is not a valid float");
 pub(crate) const NOT_POSITIVE: Fail = fail("ERR value is out of range, must be positive");
 pub(crate) const NO_KEY: Fail = fail("ERR no such key");
 pub(crate) const WRONG_TYPE: Fail = fail("WRONGTYPE Operation against a key holding the wrong kind of value");
-pub(crate) const CROSS_SLOT: Fail = fail("CROSSSLOT Keys in request don't hash to the same slot");
-pub(crate) const DAMAGED: Fail = fail("ERR the stored collection is damaged; delete the key or restore a backup");
-pub(crate) const REPLY_TOO_LARGE: Fail = fail("ERR the reply exceeds the limit of 12 MiB; read the key in parts");
+pub(crate) const CROSS_SLOT: Fail = refuse("CROSSSLOT Keys in request don't hash to the same slot");
+pub(crate) const DAMAGED: Fail = refuse("ERR the stored collection is damaged; delete the key or restore a backup");
+pub(crate) const REPLY_TOO_LARGE: Fail = refuse("ERR the reply exceeds the limit of 12 MiB; read the key in parts");
 
 /// Fails unless the condition holds.
 pub(crate) fn ensure(holds: bool, otherwise: Fail) -> Result<()> {

@@ -1,6 +1,6 @@
 //! What a command sees: the rows of one slot under the writes of its own unit, the time, and a budget.
 
-use crate::args::{DAMAGED, Fail, Result, WRONG_TYPE, ensure, fail};
+use crate::args::{DAMAGED, Fail, Result, WRONG_TYPE, ensure, refuse};
 use crate::limits::MAX_STRING_BYTES;
 use crate::stored::{Header, Kind};
 use crate::tree::Tree;
@@ -88,6 +88,17 @@ pub(crate) struct Context<'a> {
     random: Cell<u64>,
 }
 
+/// A state to which a unit can return.
+pub(crate) struct Mark {
+    writes: Writes,
+    effects: usize,
+    appended: usize,
+}
+
+fn unreadable(text: String) -> Fail {
+    Fail::Refused(text.into())
+}
+
 impl<'a> Context<'a> {
     pub(crate) fn new(rows: &'a dyn Rows, environment: &'a Environment, slot: Option<u16>, resp3: bool) -> Self {
         Context {
@@ -131,14 +142,14 @@ impl<'a> Context<'a> {
 
     pub(crate) fn entry(&self, key: &[u8]) -> Result<Option<Entry>> {
         let written = self.writes.borrow().entries.get(key).cloned();
-        let entry = written.map_or_else(|| self.rows.entry(key), Ok)?;
+        let entry = written.map_or_else(|| self.rows.entry(key), Ok).map_err(unreadable)?;
         self.charge(64 + entry.as_ref().map_or(0, |entry| entry.data.len()))?;
         Ok(entry)
     }
 
     pub(crate) fn page(&self, id: u64, page: u64) -> Result<Bytes> {
         let written = self.writes.borrow().pages.get(&(id, page)).cloned();
-        let bytes = written.map_or_else(|| self.rows.page(id, page), Ok)?.ok_or(DAMAGED)?;
+        let bytes = written.map_or_else(|| self.rows.page(id, page), Ok).map_err(unreadable)?.ok_or(DAMAGED)?;
         self.charge(256 + bytes.len())?;
         Ok(bytes)
     }
@@ -177,6 +188,20 @@ impl<'a> Context<'a> {
         Ok(tree)
     }
 
+    pub(crate) fn mark(&self) -> Mark {
+        let (effects, appended) = (self.effects.borrow().len(), self.appended.borrow().len());
+        Mark { writes: self.writes.borrow().clone(), effects, appended }
+    }
+
+    /// Undoes what the unit has done since the mark, and returns whether that was anything.
+    pub(crate) fn undo(&self, mark: Mark) -> bool {
+        let has_changed = *self.writes.borrow() != mark.writes || self.effects.borrow().len() > mark.effects;
+        self.writes.replace(mark.writes);
+        self.effects.borrow_mut().truncate(mark.effects);
+        self.appended.borrow_mut().truncate(mark.appended);
+        has_changed
+    }
+
     /// The unit's writes, without the pages of collections that it created and deleted again.
     pub(crate) fn into_writes(self) -> Writes {
         let (mut writes, created) = (self.writes.into_inner(), self.created.into_inner());
@@ -193,5 +218,5 @@ impl<'a> Context<'a> {
 
 /// Checks the length that a string is about to get.
 pub(crate) fn check_length(length: u64) -> Result<()> {
-    ensure(length <= MAX_STRING_BYTES as u64, fail("ERR string exceeds maximum allowed size (8 MiB)"))
+    ensure(length <= MAX_STRING_BYTES as u64, refuse("ERR string exceeds maximum allowed size (8 MiB)"))
 }

@@ -32,7 +32,7 @@ pub fn execute_noting(rows: &dyn Rows, environment: &Environment, unit: &Unit) -
     let reply = match run_unit(&context, unit) {
         Ok(reply) => reply,
         Err(Fail::Aborted) => return None,
-        Err(Fail::Error(text)) => Reply::Error(text.into_owned()),
+        Err(Fail::Error(text) | Fail::Refused(text)) => Reply::Error(text.into_owned()),
     };
     let (spent, mut effects) = (context.spent(), context.effects.take());
     if let Some(redirect) = effects.iter().find(|effect| matches!(effect, Effect::Redirect(_))) {
@@ -83,7 +83,7 @@ fn run_unit(context: &Context, unit: &Unit) -> Result<Reply> {
             let (mut replies, mut bytes) = (Vec::new(), 0);
             for args in commands {
                 let reply = match run(context, args, unit.writes) {
-                    Err(Fail::Error(text)) => Reply::Error(text.into_owned()),
+                    Err(Fail::Error(text) | Fail::Refused(text)) => Reply::Error(text.into_owned()),
                     other => other?,
                 };
                 let encoded = reply.to_bytes(unit.resp3);

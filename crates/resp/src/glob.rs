@@ -1,9 +1,9 @@
 //! Redis's glob patterns, matched without recursion and within a budget.
 
-use crate::args::{Fail, Result, fail};
+use crate::args::{Fail, Result, refuse};
 use crate::limits::MAX_MATCH_STEPS;
 
-const TOO_SLOW: Fail = fail("ERR pattern matching exceeds its limit of steps; use shorter patterns or names");
+const TOO_SLOW: Fail = refuse("ERR pattern matching exceeds its limit of steps; use shorter patterns or names");
 /// Enough for any ordinary pattern, however many names there are.
 const STEPS_PER_BYTE: usize = 4;
 /// Bytes that a substring search or a copy gets through in the time of one step.

@@ -61,6 +61,26 @@ pub(crate) struct Client {
     /// The client library's name and version.
     pub library: [String; 2],
     pub resp3: bool,
+    pub opened_ms: u64,
+    pub activity: Activity,
+}
+
+/// A connection's state when it last waited.
+#[derive(Clone, Default)]
+pub(crate) struct Activity {
+    pub last_command: String,
+    pub last_command_ms: u64,
+    pub is_blocked: bool,
+    /// The number of subscriptions to each topic.
+    pub subscriptions: [usize; 3],
+    /// The number of commands in its open transaction.
+    pub queued: Option<usize>,
+}
+
+impl Client {
+    pub(crate) fn is_subscriber(&self) -> bool {
+        self.activity.subscriptions != [0; 3]
+    }
 }
 
 /// Values that are forgotten in the order of their arrival.
@@ -89,7 +109,10 @@ impl<K: Clone + Eq + std::hash::Hash> Cache<K> {
 #[derive(Default)]
 pub(crate) struct State {
     pub clients: BTreeMap<u64, Client>,
-    last_client: u64,
+    /// The number of connections so far.
+    pub last_client: u64,
+    /// The number of commands so far.
+    pub commands: u64,
     /// For each topic, the subscribers of each name.
     subscribers: [BTreeMap<Bytes, Vec<u64>>; 3],
     scripts: Cache<String>,
@@ -185,6 +208,10 @@ impl State {
 
     pub(crate) fn keep_script(&mut self, digest: String, source: &[u8]) {
         self.scripts.insert(digest, source, (65_536, MAX_CACHED_SCRIPT_BYTES));
+    }
+
+    pub(crate) fn cached_scripts(&self) -> usize {
+        self.scripts.values.len()
     }
 
     pub(crate) fn keep_cursor(&mut self, ticket: u64, key: &[u8]) {

@@ -15,8 +15,10 @@ pub const MAX_UNIT_BYTES: usize = 12 << 20;
 pub const MAX_READ_BYTES: usize = 512 << 20;
 /// Bytes of a reply that is gathered from several partitions.
 pub const MAX_GATHERED_BYTES: usize = 64 << 20;
-/// The deepest nesting of a reply, and of a value that a script encodes or decodes.
+/// The deepest nesting of a reply, and of MessagePack in a script.
 pub const MAX_DEPTH: usize = 64;
+/// The deepest nesting of JSON in a script. Redis's 1,000 levels would overflow the thread's stack.
+pub(crate) const MAX_JSON_DEPTH: usize = 128;
 /// The memory of a script's interpreter.
 pub const MAX_SCRIPT_MEMORY: usize = 64 << 20;
 /// Lua instructions per script. The time limit usually ends a script earlier.

@@ -56,14 +56,14 @@ fn put_line(out: &mut Vec<u8>, kind: u8, number: i64) {
     out.extend_from_slice(b"\r\n");
 }
 
-fn put_bulk(out: &mut Vec<u8>, kind: u8, data: &[u8]) {
+pub(crate) fn put_bulk(out: &mut Vec<u8>, kind: u8, data: &[u8]) {
     put_line(out, kind, data.len() as i64);
     out.extend_from_slice(data);
     out.extend_from_slice(b"\r\n");
 }
 
 /// Line breaks would let a client's text pose as further replies.
-fn put_simple(out: &mut Vec<u8>, kind: u8, text: &[u8]) {
+pub(crate) fn put_simple(out: &mut Vec<u8>, kind: u8, text: &[u8]) {
     out.push(kind);
     out.extend(text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
     out.extend_from_slice(b"\r\n");
@@ -171,6 +171,8 @@ fn decode(input: &mut &[u8], depth: usize) -> Result<Option<Reply>, &'static str
         b':' => Reply::Int(number()?),
         b',' => Reply::Double(crate::numbers::parse_double(line).ok_or(INVALID)?),
         b'_' => Reply::Nil,
+        b'#' => Reply::Int((line == b"t").into()),
+        b'(' => Reply::Bulk(Bytes::copy_from_slice(line)),
         b'$' if number()? < 0 => Reply::Nil,
         b'*' if number()? < 0 => Reply::NilArray,
         b'$' | b'=' => {

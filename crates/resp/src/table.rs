@@ -1,6 +1,6 @@
 //! The command table: names, arities, flags, key positions and implementations.
 
-use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, is, shown, wrong_arity};
+use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, is, refuse, shown, wrong_arity};
 use crate::commands::{
     bitmap, dump, geo, hash, hyperloglog, keys, list, members, set, sort, sorted_algebra, sorted_range, sorted_set,
     stream, stream_groups, stream_info, stream_pending, string,
@@ -270,6 +270,12 @@ impl Spec {
         self.handler.is_some()
     }
 
+    /// Whether it can hand work to another client, who then expects the sender's earlier commands to have run.
+    pub(crate) fn hands_over(&self) -> bool {
+        matches!(self.name, "lpush" | "rpush" | "lpushx" | "rpushx" | "lmove" | "rpoplpush" | "xadd")
+            || self.is_script()
+    }
+
     pub(crate) fn is_script(&self) -> bool {
         self.name.starts_with("eval")
     }
@@ -305,7 +311,7 @@ impl Spec {
     pub(crate) fn slot(&self, args: &[Bytes]) -> Result<Option<u16>> {
         let mut slot = None;
         for key in self.keys(args) {
-            ensure(key.len() <= MAX_KEY_BYTES, fail("ERR the key exceeds the limit of 64 KiB"))?;
+            ensure(key.len() <= MAX_KEY_BYTES, refuse("ERR the key exceeds the limit of 64 KiB"))?;
             let own = crate::slot_of(key);
             ensure(*slot.get_or_insert(own) == own, CROSS_SLOT)?;
         }

@@ -14,8 +14,8 @@ pub(crate) fn sort(cx: &Context, args: &[Bytes]) -> Result<Reply> {
             "limit" if options.0.len() >= 2 => (offset, limit) = (int(options.value()?)?, int(options.value()?)?),
             "store" if is(&args[0], "sort") => target = Some(options.value()?),
             "by" if !options.value()?.contains(&b'*') => sorts = false,
-            "by" => return Err(fail("ERR BY option of SORT denied in Cluster mode.")),
-            "get" if !options.0.is_empty() => return Err(fail("ERR GET option of SORT denied in Cluster mode.")),
+            "by" => return Err(refuse("ERR BY option of SORT denied in Cluster mode.")),
+            "get" if !options.0.is_empty() => return Err(refuse("ERR GET option of SORT denied in Cluster mode.")),
             _ => return Err(SYNTAX),
         }
     }

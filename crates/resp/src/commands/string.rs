@@ -211,7 +211,7 @@ pub(crate) fn lcs(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     }
     ensure(!(only_length && indexes), fail("ERR If you want both the length and indexes, please just use IDX."))?;
     let (width, cells) = (b.len() + 1, (a.len() + 1).saturating_mul(b.len() + 1));
-    ensure(cells <= MAX_CELLS, fail("ERR the product of the strings' lengths exceeds the limit of 16,777,216"))?;
+    ensure(cells <= MAX_CELLS, refuse("ERR the product of the strings' lengths exceeds the limit of 16,777,216"))?;
     cx.charge(cells)?;
     // The shorter string has at most 4,096 bytes.
     let mut table = vec![0_u16; cells];

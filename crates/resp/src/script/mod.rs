@@ -1,26 +1,25 @@
 //! Lua scripts. Each run gets a fresh interpreter with limits of memory and time, so scripts share no state.
 
+mod calls;
 mod libraries;
 mod patterns;
+mod values;
 
-use crate::args::{Fail, Result, ensure, fail, int, is, word};
+use crate::args::{Fail, Result, fail, int, word};
 use crate::context::Context;
-use crate::limits::{MAX_DEPTH, MAX_SCRIPT_INSTRUCTIONS, MAX_SCRIPT_MEMORY, MAX_UNIT_BYTES};
-use crate::numbers::format_double;
+use crate::limits::{MAX_SCRIPT_INSTRUCTIONS, MAX_SCRIPT_MEMORY};
 use crate::reply::Reply;
-use crate::table;
 use crate::unit::Effect;
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;
 use mlua::debug::DebugEvent;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Value, Variadic, VmState};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 /// Few, because one instruction can copy a large string. Each call is checked too: a library function can take longer.
 const INSTRUCTIONS_PER_CHECK: u32 = 250;
-const READ_ONLY: Fail = fail("ERR Write commands are not allowed from read-only scripts.");
 
 /// The SHA-1 digest in hexadecimal, which names a script.
 pub(crate) fn digest(source: &[u8]) -> String {
@@ -54,6 +53,14 @@ fn message(error: &mlua::Error) -> String {
     }
 }
 
+/// The line that the function at this level of the stack has reached, if it is the script's.
+fn line_at(lua: &Lua, level: usize) -> Option<usize> {
+    let line = |debug: &mlua::debug::Debug| {
+        debug.current_line().filter(|_| debug.source().source.is_some_and(|name| name == "@user_script"))
+    };
+    lua.inspect_stack(level, line).flatten()
+}
+
 /// `EVAL` and `EVAL_RO`. The connection has replaced the digest of an `EVALSHA` with the script.
 pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let count = usize::try_from(int(&args[2])?).map_err(|_| fail("ERR Number of keys can't be negative"))?;
@@ -61,7 +68,9 @@ pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let (keys, arguments) = split.ok_or(fail("ERR Number of keys can't be greater than number of args"))?;
     let interrupt = cx.environment.interrupt.clone().ok_or(Fail::Aborted)?;
     let (stopped, checks) = (Rc::new(Cell::new(false)), Cell::new(0));
-    let run = Run { cx, may_write: !word(&args[0]).ends_with("_ro"), stopped: stopped.clone() };
+    let (may_write, mark) = (!word(&args[0]).ends_with("_ro"), cx.mark());
+    let (resp3, failed_line, refusal) = Default::default();
+    let run = Run { cx, may_write, stopped: stopped.clone(), resp3, failed_line, refusal };
     let outcome = interpreter().and_then(|lua| {
         lua.set_hook(HookTriggers::new().on_calls().every_nth_instruction(INSTRUCTIONS_PER_CHECK), move |_, debug| {
             if debug.event() == DebugEvent::Count {
@@ -72,12 +81,18 @@ pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
         })?;
         run.script(&lua, &args[1], keys, arguments)
     });
-    match outcome {
-        _ if cx.effects.borrow().iter().any(|effect| matches!(effect, Effect::Redirect(_))) => Ok(Reply::Nil),
-        Err(mlua::Error::MemoryError(_)) => Err(Fail::Aborted),
-        _ if run.stopped.get() => Err(Fail::Aborted),
+    let reply = match outcome {
+        _ if cx.effects.borrow().iter().any(|effect| matches!(effect, Effect::Redirect(_))) => return Ok(Reply::Nil),
+        Err(mlua::Error::MemoryError(_)) | Ok(Err(Fail::Aborted)) => return Err(Fail::Aborted),
+        _ if run.stopped.get() => return Err(Fail::Aborted),
         Err(error) => Err(format!("ERR {}", message(&error)).into()),
         Ok(reply) => reply,
+    };
+    // On Redis the script would have gone on, and it may have taken data that it has not put back yet.
+    let has_failed = matches!(reply, Err(_) | Ok(Reply::Error(_)));
+    match run.refusal.take().filter(|refusal| has_failed || calls::hides_key(refusal)) {
+        Some(refusal) if cx.undo(mark) => Err(format!("{}; nothing was written", refusal.into_text()).into()),
+        _ => reply,
     }
 }
 
@@ -86,6 +101,12 @@ struct Run<'a> {
     may_write: bool,
     /// A limit was reached. The script cannot catch that.
     stopped: Rc<Cell<bool>>,
+    /// Whether it has called `redis.setresp(3)`.
+    resp3: Cell<bool>,
+    /// The line of the last command that has failed.
+    failed_line: Cell<Option<usize>>,
+    /// Why a command was refused that Redis would have run.
+    refusal: RefCell<Option<Fail>>,
 }
 
 impl Run<'_> {
@@ -108,10 +129,14 @@ impl Run<'_> {
             let must_stop = scope.create_function(|_, problem: Value| Ok(self.must_stop(&problem)))?;
             let prelude = lua.load(include_str!("prelude.lua")).set_name("@sandbox");
             let rehearse = scope.create_function(|lua, arguments| self.rehearse(lua, arguments))?;
-            let sandbox: Function = prelude.call((invoke, must_stop, rehearse, lua.create_function(locate)?))?;
+            let set_resp3 = scope.create_function(|_, resp3: bool| Ok(self.resp3.replace(resp3)))?;
+            let may_call = scope.create_function(|_, name| self.may_call(&name))?;
+            let describe = lua.create_function(|_, problem: Value| Ok(problem.as_error().map(message)))?;
+            let locate = lua.create_function(locate)?;
+            let sandbox: Function =
+                prelude.call((invoke, must_stop, rehearse, locate, set_resp3, may_call, describe))?;
             let (succeeded, value): (bool, Value) = sandbox.call(script)?;
-            let mut room = MAX_UNIT_BYTES;
-            let reply = to_reply(&value, 0, &mut room);
+            let reply = values::to_reply(self.cx, &value, self.resp3.get());
             if succeeded || self.must_stop(&value) {
                 return Ok(reply);
             }
@@ -120,8 +145,9 @@ impl Run<'_> {
                 (_, Value::Error(error)) => format!("ERR {}", message(error)),
                 (_, other) => format!("ERR {}", other.to_string()?),
             };
-            let line = text.split("user_script:").nth(1).and_then(|rest| rest.split(':').next()?.parse::<u32>().ok());
-            Ok(Err(format!("{text} script: {}, on @user_script:{}.", digest(source), line.unwrap_or(1)).into()))
+            let line = text.split("user_script:").nth(1).and_then(|rest| rest.split(':').next()?.parse().ok());
+            let line = line.or(self.failed_line.get().filter(|_| value.is_table())).unwrap_or(1);
+            Ok(Err(format!("{text} script: {}, on @user_script:{line}.", digest(source)).into()))
         })
     }
 
@@ -161,60 +187,6 @@ impl Run<'_> {
             }
         }
     }
-
-    /// `redis.pcall`.
-    fn invoke(&self, lua: &Lua, values: &[Value]) -> mlua::Result<Value> {
-        let resp3 = self.cx.resp3.replace(false);
-        let reply = self.command(values);
-        self.cx.resp3.set(resp3);
-        match reply {
-            Ok(reply) => to_lua(lua, reply),
-            Err(Fail::Error(text)) => to_lua(lua, Reply::Error(text.into_owned())),
-            Err(Fail::Aborted) => {
-                self.stopped.set(true);
-                Err(mlua::Error::runtime("stopped"))
-            }
-        }
-    }
-
-    fn command(&self, values: &[Value]) -> Result<Reply> {
-        let cx = self.cx;
-        ensure(!values.is_empty(), fail("ERR Please specify at least one argument for this redis lib call"))?;
-        let argument = |value: &Value| match value {
-            Value::String(text) => cx.charge(64 + text.as_bytes().len()).map(|()| text.as_bytes().to_vec().into()),
-            Value::Integer(number) => Ok(number.to_string().into()),
-            Value::Number(number) => Ok(format_double(*number).into()),
-            _ => Err(fail("ERR Lua redis lib command arguments must be strings or integers")),
-        };
-        let args: Vec<Bytes> = values.iter().map(argument).collect::<Result<_>>()?;
-        args.iter().try_for_each(|arg| crate::context::check_length(arg.len() as u64))?;
-        table::named(&args[0]).ok_or(fail("ERR Unknown Redis command called from script"))?;
-        let spec =
-            table::find(&args).map_err(|_| fail("ERR Wrong number of args calling Redis command from script"))?;
-        match spec.name {
-            "ping" if args.len() == 1 => return Ok(Reply::status("PONG")),
-            "echo" => return Ok(Reply::Bulk(args[1].clone())),
-            "time" => return Ok(Reply::bulks([cx.now_ms / 1000, cx.now_ms % 1000 * 1000].map(|n| n.to_string()))),
-            "select" if is(&args[1], "0") => return Ok(crate::reply::OK),
-            "publish" | "spublish" => {
-                ensure(self.may_write, READ_ONLY)?;
-                cx.effects.borrow_mut().push(Effect::Publish(args));
-                return Ok(Reply::Int(0));
-            }
-            _ => ensure(!spec.is_script(), fail("ERR This Redis command is not allowed from script"))?,
-        }
-        ensure(self.may_write || !spec.writes(), READ_ONLY)?;
-        match (spec.slot(&args)?, cx.slot) {
-            (Some(slot), None) => {
-                cx.effects.borrow_mut().push(Effect::Redirect(slot));
-                Err(Fail::Aborted)
-            }
-            (Some(slot), Some(own)) if slot != own => {
-                Err(fail("ERR Script attempted to access a non local key in a cluster node"))
-            }
-            _ => spec.run(cx, &args),
-        }
-    }
 }
 
 /// The offset at which a search of `length` bytes starts, given Lua's position. `None` if that is not a number.
@@ -232,50 +204,4 @@ fn locate(lua: &Lua, (text, wanted, first): (Value, Value, Value)) -> mlua::Resu
     let (text, wanted) = (text.as_bytes(), wanted.as_bytes());
     let find = |start: usize| memchr::memmem::find(&text[start..], &wanted).map_or(text.len(), |found| start + found);
     Ok(offset(lua, first, text.len())?.map(|start| find(start) + 1))
-}
-
-fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
-    let string = |text: &[u8]| lua.create_string(text).map(Value::String);
-    let wrapped = |name: &str, text: &[u8]| lua.create_table_from([(name, string(text)?)]).map(Value::Table);
-    match reply {
-        Reply::Status(text) => wrapped("ok", &text),
-        Reply::Error(text) => wrapped("err", text.as_bytes()),
-        Reply::Int(number) => Ok(Value::Number(number as f64)),
-        Reply::Bulk(data) | Reply::Encoded(data) => string(&data),
-        Reply::Text(text) => string(text.as_bytes()),
-        Reply::Double(number) => string(format_double(number).as_bytes()),
-        Reply::Nil | Reply::NilArray => Ok(Value::Boolean(false)),
-        Reply::Array(items) | Reply::Set(items) | Reply::Map(items) | Reply::Pairs(items) | Reply::Push(items) => {
-            let table = lua.create_table_with_capacity(items.len(), 0)?;
-            items.into_iter().try_for_each(|item| table.raw_push(to_lua(lua, item)?))?;
-            Ok(Value::Table(table))
-        }
-    }
-}
-
-/// `room` bounds the size, since a small table can contain itself many times.
-fn to_reply(value: &Value, depth: usize, room: &mut usize) -> Result<Reply> {
-    ensure(depth < MAX_DEPTH, fail("ERR reached lua stack limit"))?;
-    let mut take = |bytes: usize| room.checked_sub(bytes).map(|left| *room = left).ok_or(crate::args::REPLY_TOO_LARGE);
-    take(8)?;
-    let mut copy = |text: &mlua::LuaString| take(text.as_bytes().len()).map(|()| Bytes::from(text.as_bytes().to_vec()));
-    let table = match value {
-        Value::String(text) => return copy(text).map(Reply::Bulk),
-        Value::Integer(number) => return Ok(Reply::Int(*number)),
-        Value::Number(number) => return Ok(Reply::Int(*number as i64)),
-        Value::Boolean(true) => return Ok(Reply::Int(1)),
-        Value::Table(table) => table,
-        _ => return Ok(Reply::Nil),
-    };
-    let field = |name: &str| table.raw_get::<Value>(name).unwrap_or(Value::Nil);
-    match (field("err"), field("ok"), field("double")) {
-        (Value::String(text), ..) => Ok(Reply::Error(String::from_utf8_lossy(&copy(&text)?).into_owned())),
-        (_, Value::String(text), _) => copy(&text).map(Reply::Status),
-        (.., Value::Number(number)) => Ok(Reply::Double(number)),
-        (.., Value::Integer(number)) => Ok(Reply::Double(number as f64)),
-        _ => {
-            let items = table.sequence_values::<Value>().map_while(|item| item.ok());
-            items.map(|item| to_reply(&item, depth + 1, room)).collect::<Result<_>>().map(Reply::Array)
-        }
-    }
 }

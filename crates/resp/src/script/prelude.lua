@@ -1,5 +1,5 @@
 -- Turns a fresh interpreter into the sandbox of one script, and returns the function that runs the script.
-local invoke, must_stop, rehearse, locate = ...
+local invoke, must_stop, rehearse, locate, set_resp3, may_call, describe = ...
 local raw_pcall, raise, type, tonumber, select, globals = pcall, error, type, tonumber, select, _G
 
 -- These load code, reach the host, or run code where the hook that enforces the limits does not.
@@ -98,7 +98,8 @@ local function caught(ok, ...)
   local problem = ...
   if must_stop(problem) then raise(problem, 0) end
   if type(problem) == "table" and type(problem.err) == "string" then return false, problem.err end
-  return false, problem
+  -- An error of a library in Rust is not a string yet.
+  return false, type(problem) == "userdata" and describe(problem) or problem
 end
 function pcall(...) return caught(raw_pcall(...)) end
 
@@ -120,8 +121,11 @@ function redis.error_reply(text)
   return { err = text:find(" ", 1, true) and text or "ERR " .. text }
 end
 function redis.setresp(version)
-  if version ~= 2 then raise("scripts can only use RESP2", 2) end
+  version = tonumber(version)
+  if version ~= 2 and version ~= 3 then raise("RESP version must be 2 or 3.", 2) end
+  set_resp3(version == 3)
 end
+redis.acl_check_cmd = may_call
 function redis.log() end
 function redis.set_repl() end
 function redis.replicate_commands() return true end

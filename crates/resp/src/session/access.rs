@@ -66,15 +66,18 @@ fn role_of(spec: &Spec, args: &[Bytes]) -> Option<Role> {
     })
 }
 
+/// The subcommand, of a command that has them.
+pub(super) fn subcommand(spec: &Spec, args: &[Bytes]) -> Option<String> {
+    let has_them =
+        !spec.is_data() && matches!(spec.name, "acl" | "client" | "cluster" | "config" | "script" | "slowlog");
+    args.get(1)
+        .filter(|name| has_them && name.len() <= 32 && name.iter().all(u8::is_ascii_graphic))
+        .map(|name| word(name))
+}
+
 /// A command's name as Redis gives it in errors, such as `client|kill`.
 fn full_name(spec: &Spec, args: &[Bytes]) -> String {
-    let is_plain = |name: &&Bytes| name.len() <= 32 && name.iter().all(u8::is_ascii_graphic);
-    match (spec.name, args.get(1).filter(is_plain)) {
-        ("acl" | "client" | "cluster" | "config" | "script" | "slowlog", Some(name)) => {
-            format!("{}|{}", spec.name, word(name))
-        }
-        _ => spec.name.to_owned(),
-    }
+    subcommand(spec, args).map_or_else(|| spec.name.to_owned(), |name| format!("{}|{name}", spec.name))
 }
 
 impl<H: Host> Session<H> {

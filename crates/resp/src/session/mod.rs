@@ -2,6 +2,8 @@
 //! one round trip to each partition. Any other command waits for those before it.
 
 mod access;
+mod blocking;
+mod clients;
 mod cluster;
 mod host;
 mod keyspace;
@@ -13,7 +15,7 @@ pub use access::{DEFAULT_USER, Denied, Role};
 pub use host::{Host, KeyPage, Peer, Position, Topology};
 
 use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, word, wrong_arity};
-use crate::hub::{Client, Mailbox, Query};
+use crate::hub::{Activity, Client, Mailbox, Query};
 use crate::limits::MAX_GATHERED_BYTES;
 use crate::parser::Request;
 use crate::reply::{OK, Reply};
@@ -61,13 +63,21 @@ pub struct Session<H: Host> {
     subscribed_bytes: usize,
     planned: Vec<Planned>,
     units: Vec<Unit>,
+    /// Whether `units` are of several slots.
+    spans_slots: bool,
+    /// The number of commands that the hub has not counted yet.
+    uncounted: u64,
+    /// The last command, and its subcommand if it has one.
+    last_command: (&'static str, Option<String>),
 }
 
 impl<H: Host> Session<H> {
     /// The session of a new connection from `address`.
     pub fn new(host: H, address: String, mailbox: Arc<dyn Mailbox>) -> Self {
         let user = DEFAULT_USER.to_owned();
-        let client = Client { mailbox, address, name: String::new(), user, library: Default::default(), resp3: false };
+        let ((name, library), opened_ms) = (Default::default(), host.now_ms());
+        let activity = Activity { last_command: "NULL".to_owned(), last_command_ms: opened_ms, ..Activity::default() };
+        let client = Client { mailbox, address, name, user, library, resp3: false, opened_ms, activity };
         let id = host.hub().state().register(client);
         Session {
             host,
@@ -83,6 +93,9 @@ impl<H: Host> Session<H> {
             subscribed_bytes: 0,
             planned: Vec::new(),
             units: Vec::new(),
+            spans_slots: false,
+            uncounted: 0,
+            last_command: ("NULL", None),
         }
     }
 
@@ -104,11 +117,15 @@ impl<H: Host> Session<H> {
             }
         }
         self.run_gathered().await;
+        if self.uncounted > 0 {
+            self.report_activity(false);
+        }
     }
 
     /// Gathers, queues or runs a command. An error means that it was refused, which also fails a transaction.
     async fn accept(&mut self, mut args: Vec<Bytes>) -> Result<()> {
         let mut spec = table::find(&args).inspect_err(|_| self.is_closing |= is_http(&args[0]))?;
+        (self.last_command, self.uncounted) = ((spec.name, access::subcommand(spec, &args)), self.uncounted + 1);
         if spec.is_script() {
             spec = self.restrict_script(spec, &mut args);
         }
@@ -136,6 +153,9 @@ impl<H: Host> Session<H> {
             return Ok(());
         }
         if spec.is_data() && !spec.blocks() {
+            if spec.hands_over() && !self.follows_redirects && self.could_overtake(spec, &args) {
+                Box::pin(self.run_gathered()).await;
+            }
             return self.gather(spec, args);
         }
         // Boxed, so that the state of the rare commands does not weigh on the frequent ones.
@@ -172,6 +192,16 @@ impl<H: Host> Session<H> {
         Unit { slot, resp3: self.resp3, writes: spec.writes(), work: Work::Command(args) }
     }
 
+    /// Whether the command could take effect before a gathered one. Only those of one slot run in order.
+    fn could_overtake(&self, spec: &Spec, args: &[Bytes]) -> bool {
+        self.spans_slots || self.units.last().is_some_and(|last| spec.slot(args) != Ok(last.slot))
+    }
+
+    fn add_unit(&mut self, unit: Unit) {
+        self.spans_slots |= self.units.last().is_some_and(|last| last.slot != unit.slot);
+        self.units.push(unit);
+    }
+
     fn gather(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
         let splits = matches!(spec.name, "mget" | "mset" | "del" | "unlink" | "exists" | "touch");
         let unit = match self.route(spec, &args) {
@@ -183,7 +213,7 @@ impl<H: Host> Session<H> {
         } else {
             Planned::Unit
         });
-        self.units.push(unit);
+        self.add_unit(unit);
         Ok(())
     }
 
@@ -199,7 +229,7 @@ impl<H: Host> Session<H> {
         parts.values().try_for_each(|(args, _)| spec.slot(args).map(drop))?;
         let mut positions = Vec::new();
         for (slot, (args, of_slot)) in parts {
-            self.units.push(self.unit(spec, Some(slot), args));
+            self.add_unit(self.unit(spec, Some(slot), args));
             positions.push(of_slot);
         }
         self.planned.push(Planned::Split(spec.name, positions));
@@ -209,6 +239,7 @@ impl<H: Host> Session<H> {
     /// Runs the gathered commands, and appends their replies.
     async fn run_gathered(&mut self) {
         let units = std::mem::take(&mut self.units);
+        self.spans_slots = false;
         let mut answers = if units.is_empty() { Vec::new() } else { self.host.execute(units).await }.into_iter();
         let mut planned = std::mem::take(&mut self.planned);
         for each in planned.drain(..) {
@@ -242,32 +273,6 @@ impl<H: Host> Session<H> {
             }
         }
         answer.reply
-    }
-
-    /// Repeats a blocking command whenever its keys change, until it has a result or its time is up.
-    async fn block(&mut self, spec: &Spec, args: Vec<Bytes>) -> Result<Reply> {
-        let (slot, began_ms) = (self.route(spec, &args)?, self.host.now_ms());
-        let keys: Vec<Bytes> = spec.keys(&args).into_iter().cloned().collect();
-        let mut answer = self.execute_one(self.unit(spec, slot, args)).await;
-        while let Some(Effect::Block { timeout_ms, revision, retry }) = answer.effects.pop() {
-            let deadline_ms = (timeout_ms > 0).then(|| began_ms.saturating_add(timeout_ms));
-            // Every reader of a stream may want the same entry, so readers do not queue.
-            let queues = !spec.name.starts_with('x');
-            let role = if spec.writes() { Role::Write } else { Role::Read };
-            if !self.host.send(&mut self.out).await || !self.host.wait(&keys, revision, deadline_ms, queues, role).await
-            {
-                answer.reply = Reply::NilArray.to_bytes(self.resp3);
-                break;
-            }
-            self.granted = None;
-            if let Err(refusal) = self.permit(spec, &retry) {
-                answer = Answer::error(refusal.into_text());
-                break;
-            }
-            answer = self.execute_one(self.unit(spec, slot, retry)).await;
-        }
-        self.host.stop_waiting();
-        Ok(Reply::Encoded(answer.reply))
     }
 
     /// Asks this peer's hub, and the others only if it has nothing.

@@ -1,10 +1,11 @@
 //! The commands that a connection runs itself, among them those that clients and tools send on connecting.
 
 use super::access::HELLO_NEEDS_LOGIN;
+use super::clients::label;
 use super::transaction::Transaction;
 use super::{Host, Session};
 use crate::args::{Options, Result, SYNTAX, ensure, fail, int, is, shown, unknown_subcommand, word, wrong_arity};
-use crate::hub::{Client, Query};
+use crate::hub::{Client, Query, Topic};
 use crate::limits::MAX_STRING_BYTES;
 use crate::numbers::parse_int;
 use crate::reply::{OK, Reply};
@@ -88,10 +89,6 @@ impl<H: Host> Session<H> {
         Ok(OK)
     }
 
-    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Client) -> T) -> Option<T> {
-        self.host.hub().state().clients.get_mut(&self.id).map(change)
-    }
-
     async fn hello(&mut self, args: &[Bytes]) -> Result<Reply> {
         let mut options = Options(&args[1..]);
         let resp3 = match options.value().ok().map(|version| parse_int(version)) {
@@ -126,44 +123,6 @@ impl<H: Host> Session<H> {
             ("role", Reply::bulk("master")),
             ("modules", Reply::Array(Vec::new())),
         ]))
-    }
-
-    fn client(&mut self, args: &[Bytes]) -> Result<Reply> {
-        let subcommand = word(&args[1]);
-        match (subcommand.as_str(), &args[2..]) {
-            ("id", []) => return Ok(self.id.into()),
-            ("getname", []) => {
-                let name = self.update(|client| client.name.clone()).filter(|name| !name.is_empty());
-                return Ok(name.map_or(Reply::Nil, Reply::bulk));
-            }
-            ("setname", [name]) => {
-                let name = label(name, "Client names")?;
-                self.update(|client| client.name = name);
-            }
-            ("setinfo", [attribute, value]) => {
-                let at = ["lib-name", "lib-ver"].iter().position(|known| is(attribute, known));
-                let at = at.ok_or_else(|| format!("ERR Unrecognized option '{}'", shown(attribute)))?;
-                let value = label(value, &word(attribute))?;
-                self.update(|client| client.library[at] = value);
-            }
-            ("no-evict" | "no-touch", [_]) => {}
-            ("info", []) | ("list", _) => {
-                let state = self.host.hub().state();
-                let listed = state.clients.iter().filter(|(id, _)| subcommand == "list" || **id == self.id);
-                return Ok(Reply::Text(listed.map(|(id, client)| describe_client(*id, client)).collect()));
-            }
-            ("kill", [filter, value]) if is(filter, "id") || is(filter, "addr") => {
-                let state = self.host.hub().state();
-                let others = state.clients.iter().filter(|(id, _)| **id != self.id);
-                let named = others.filter(|(id, client)| *value == id.to_string() || *value == client.address);
-                let closed = named.inspect(|(_, client)| client.mailbox.close()).count();
-                drop(state);
-                self.host.audit("client-kill");
-                return Ok(closed.into());
-            }
-            _ => return Err(unknown_subcommand(args)),
-        }
-        Ok(OK)
     }
 
     fn config(&self, args: &[Bytes]) -> Result<Reply> {
@@ -204,17 +163,39 @@ impl<H: Host> Session<H> {
         };
         // Clients send `INFO` to see whether the server is ready, so it must not fail with a partition.
         let keys = if is_wanted("keyspace") && !wanted.is_empty() { self.host.size().await? } else { 0 };
+        self.report_activity(false);
         let fact = |name: &str| format!("{name}:{}\r\n", self.host.fact(name));
         let server = format!(
             "redis_version:{VERSION}\r\nkeystead_version:{}\r\nredis_mode:cluster\r\narch_bits:64\r\ntcp_port:{}\r\n",
             env!("CARGO_PKG_VERSION"),
             self.host.fact("port"),
         );
+        let state = self.host.hub().state();
+        let count = |holds: fn(&Client) -> bool| state.clients.values().filter(|client| holds(client)).count() as u64;
+        let names = |topic| state.subscribers(topic).len() as u64;
+        let lines = |fields: &[(&str, u64)]| -> String {
+            fields.iter().map(|(name, number)| format!("{name}:{number}\r\n")).collect()
+        };
+        let clients = lines(&[
+            ("connected_clients", count(|_| true)),
+            ("blocked_clients", count(|client| client.activity.is_blocked)),
+            ("pubsub_clients", count(Client::is_subscriber)),
+        ]);
+        let stats = lines(&[
+            ("total_connections_received", state.last_client),
+            ("total_commands_processed", state.commands),
+            ("pubsub_channels", names(Topic::Channel)),
+            ("pubsub_patterns", names(Topic::Pattern)),
+            ("pubsubshard_channels", names(Topic::Shard)),
+        ]);
+        let scripts = lines(&[("number_of_cached_scripts", state.cached_scripts() as u64)]);
+        drop(state);
         let sections = [
             ("Server", server + &fact("process_id") + &fact("uptime_in_seconds")),
-            ("Clients", format!("connected_clients:{}\r\n{}", self.host.hub().connections(), fact("maxclients"))),
-            ("Memory", fact("used_memory") + &fact("maxmemory") + "maxmemory_policy:noeviction\r\n"),
+            ("Clients", clients + &fact("maxclients")),
+            ("Memory", fact("used_memory") + &fact("maxmemory") + "maxmemory_policy:noeviction\r\n" + &scripts),
             ("Persistence", "loading:0\r\naof_enabled:1\r\n".to_owned()),
+            ("Stats", stats),
             ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
             ("Cluster", "cluster_enabled:1\r\n".to_owned()),
             ("Keyspace", if keys > 0 { format!("db0:keys={keys},expires=0,avg_ttl=0\r\n") } else { String::new() }),
@@ -247,22 +228,6 @@ impl<H: Host> Session<H> {
             _ => Err(unknown_subcommand(args)),
         }
     }
-}
-
-/// A name that `CLIENT LIST` can show.
-fn label(text: &[u8], what: &str) -> Result<String> {
-    let is_plain = text.iter().all(u8::is_ascii_graphic);
-    ensure(is_plain, format!("ERR {what} cannot contain spaces, newlines or special characters.").into())?;
-    ensure(text.len() <= 1024, format!("ERR {what} cannot be longer than 1024 bytes.").into())?;
-    Ok(String::from_utf8_lossy(text).into_owned())
-}
-
-fn describe_client(id: u64, client: &Client) -> String {
-    let Client { address, name, user, library: [library, version], resp3, .. } = client;
-    let protocol = 2 + u8::from(*resp3);
-    format!(
-        "id={id} addr={address} name={name} db=0 user={user} resp={protocol} lib-name={library} lib-ver={version}\n"
-    )
 }
 
 fn command(args: &[Bytes]) -> Result<Reply> {

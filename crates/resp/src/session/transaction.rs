@@ -17,6 +17,12 @@ pub(super) struct Transaction {
     pub has_failed: bool,
 }
 
+impl Transaction {
+    pub(super) fn queued(&self) -> usize {
+        self.commands.len()
+    }
+}
+
 impl<H: Host> Session<H> {
     pub(super) fn queue(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
         ensure(spec.fits_transaction(), fail("ERR Command not allowed inside a transaction"))?;

@@ -11,7 +11,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 
-struct Server(Child);
+pub(super) struct Server(Child, tempfile::TempDir);
 
 impl Drop for Server {
     fn drop(&mut self) {
@@ -20,7 +20,7 @@ impl Drop for Server {
     }
 }
 
-fn call(stream: &mut (impl Read + Write), args: &[Bytes]) -> Reply {
+pub(super) fn call(stream: &mut (impl Read + Write), args: &[Bytes]) -> Reply {
     stream.write_all(&Reply::bulks(args.to_vec()).to_bytes(false)).unwrap();
     let (mut input, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
     loop {
@@ -156,21 +156,27 @@ fn normalized(args: &[Bytes], reply: Reply) -> Reply {
     }
 }
 
-#[test]
-fn replies_agree_with_redis_server() {
+/// Starts `redis-server` and connects to it. `None` if it is not installed.
+pub(super) fn start_redis() -> Option<(Server, UnixStream)> {
     let dir = tempfile::tempdir().unwrap();
-    let socket = dir.path().join("redis.sock");
     let mut command = Command::new("redis-server");
-    command.args(["--port", "0", "--save", "", "--hz", "500", "--unixsocket"]).arg(&socket).current_dir(dir.path());
+    command.args(["--port", "0", "--save", "", "--hz", "500", "--unixsocket", "redis.sock"]).current_dir(dir.path());
     // Redis stores a score of `-0` as `0` in a listpack, but not in a skip list. Keystead has one form, like the first.
     command.args(["--zset-max-listpack-entries", "100000", "--zset-max-listpack-value", "100000"]);
-    let server = command.stdout(Stdio::null()).spawn().map(Server);
+    let server = command.stdout(Stdio::null()).spawn().map(|child| Server(child, dir));
     if !keystead_testkit::require("redis", server.is_ok()) {
-        return;
+        return None;
     }
+    let server = server.unwrap();
+    let socket = server.1.path().join("redis.sock");
     let connect =
         |_| UnixStream::connect(&socket).inspect_err(|_| std::thread::sleep(std::time::Duration::from_millis(20)));
-    let mut redis = (0..1000).map(connect).find_map(Result::ok).expect("redis-server starts");
+    Some((server, (0..1000).map(connect).find_map(Result::ok).expect("redis-server starts")))
+}
+
+#[test]
+fn replies_agree_with_redis_server() {
+    let Some((_server, mut redis)) = start_redis() else { return };
     let number = |name: &str| std::env::var(name).ok().map(|number| number.parse::<u16>().unwrap());
     let mut peer = number("KEYSTEAD_REDIS_PORT").map(|port| std::net::TcpStream::connect(("127.0.0.1", port)).unwrap());
     let (mut client, mut failures, mut errors, mut total) = (Client::new(), Vec::new(), 0, 0);

@@ -1,9 +1,12 @@
 //! Tests of whole sessions, on a host that keeps its rows in memory.
 
 mod access;
+mod blocking;
 mod cases;
+mod clients;
 mod differential;
 mod formats;
+mod libraries;
 mod protocol;
 mod sessions;
 mod trees;
@@ -15,7 +18,7 @@ use crate::session::{Denied, Host, KeyPage, Peer, Position, Role, Session, Topol
 use crate::unit::{Answer, Unit};
 use crate::{Entry, Environment, Rows, execute, slot_of};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
@@ -83,6 +86,12 @@ struct MemoryHost {
     /// Each user's role. Its password is its name in upper case.
     users: Arc<Mutex<BTreeMap<String, Role>>>,
     user: Option<String>,
+    /// The slots of the units that have run together.
+    rounds: Vec<Vec<Option<u16>>>,
+    /// The commands that another client sends during each wait. A wait without any reaches its deadline.
+    meanwhile: VecDeque<&'static str>,
+    /// Their replies.
+    seen_meanwhile: Vec<String>,
 }
 
 #[derive(Default)]
@@ -155,6 +164,7 @@ impl Host for MemoryHost {
     fn audit(&self, _: &str) {}
 
     async fn execute(&mut self, units: Vec<Unit>) -> Vec<Answer> {
+        self.rounds.push(units.iter().map(|unit| unit.slot).collect());
         units.iter().map(|unit| self.store.lock().unwrap().run(unit)).collect()
     }
 
@@ -163,8 +173,17 @@ impl Host for MemoryHost {
         true
     }
 
-    async fn wait(&mut self, _: &[Bytes], _: u64, _: Option<u64>, _: bool, _: Role) -> bool {
-        false
+    async fn wait(&mut self, keys: &[Bytes], revision: u64, _: Option<u64>, _: bool, _: Role) -> bool {
+        let has_changed = |host: &Self| {
+            let store = host.store.lock().unwrap();
+            keys.iter().any(|key| store.entries.get(key).is_some_and(|entry| entry.revision > revision))
+        };
+        while !has_changed(self) {
+            let Some(lines) = self.meanwhile.pop_front() else { return false };
+            let replies = Client::to(self.clone()).text(lines);
+            self.seen_meanwhile.push(replies);
+        }
+        true
     }
 
     fn stop_waiting(&mut self) {}

@@ -102,7 +102,7 @@ fn scripts_are_confined_and_limited() {
     assert!(eval(&mut client, "x = 1", "0").contains("readonly table"));
     assert!(client.text("eval \"\\x1bLua\" 0").starts_with("-ERR Error compiling"));
     assert!(eval(&mut client, "local t = {} t[1] = t return t", "0").contains("stack limit"));
-    assert!(eval(&mut client, "local t = {} t[1] = t return cjson.encode(t)", "0").contains("too deep"));
+    assert!(eval(&mut client, "local t = {} t[1] = t return cjson.encode(t)", "0").contains("excessive nesting"));
     assert!(eval(&mut client, "return ('a'):rep(3e5):find(('.?'):rep(3e5))", "0").contains("4096 bytes"));
     assert!(eval(&mut client, "return ('a'):rep(1e5):gsub('', ('%0'):rep(1e6))", "0").contains("4 GiB"));
     assert!(eval(&mut client, "table.insert({}, -2e9, 1)", "0").contains("too far"));
@@ -255,4 +255,55 @@ fn a_computed_score_keeps_the_sign_of_zero() {
     let mut client = Client::new();
     client.text("zadd {z}x 0 a\nzadd {z}y 0 b");
     assert_eq!(client.text("zunion 2 {z}x {z}y weights 1 -1 withscores"), "*4 $1 a $1 0 $1 b $2 -0");
+}
+
+#[test]
+fn nothing_of_a_script_is_committed_when_its_rest_is_refused() {
+    let mut client = Client::new();
+    let mut subscriber = client.another();
+    subscriber.text("subscribe news");
+    client.text("zadd due 1 job");
+    let start = "redis.call('zpopmin', 'due') redis.call('publish', 'news', 1)";
+    for rest in [
+        "redis.call('rpush', 'queue', 'job')",
+        "redis.pcall('rpush', 'queue', 'job')",
+        "pcall(redis.call, 'rename', 'due', 'queue')",
+        "redis.call('keys', '*')",
+        "return redis.pcall('dbsize')",
+        "redis.call('setrange', '{due}x', 9e6, 'x')",
+    ] {
+        for keys in ["1 due", "0"] {
+            assert!(eval(&mut client, &format!("{start} {rest}"), keys).contains("nothing was written"), "{rest}");
+            assert_eq!(client.text("zcard due"), ":1", "{rest}");
+        }
+    }
+    let queued = format!("multi\nset {{due}}a 1\neval \"{start} redis.call('get', 'queue')\" 1 due\nzcard due\nexec");
+    assert!(client.text(&queued).ends_with(" :1"));
+    assert_eq!(client.text("get {due}a"), "$1 1");
+    assert!(subscriber.inbox.0.lock().unwrap().is_empty());
+
+    // As in Redis, a script's own mistake undoes nothing.
+    assert!(eval(&mut client, &format!("{start} redis.call('lpop', '{{due}}a')"), "1 due").starts_with("-WRONGTYPE"));
+    assert_eq!(client.text("zcard due"), ":0");
+}
+
+#[test]
+fn a_transaction_takes_a_scripts_resp3_replies_apart() {
+    let script = "eval \"redis.setresp(3) return {true, {big_number = '12'}}\" 1 a";
+    assert!(Client::new().text(&format!("hello 3\nmulti\n{script}\nping\nincr a\nexec")).ends_with("#t (12 +PONG :1"));
+}
+
+#[test]
+fn a_streams_full_description_lists_entries_groups_and_consumers() {
+    let mut client = Client::new();
+    client.text("xadd s 1-1 a 1\nxadd s 2-1 b 2\nxgroup create s g 0\nxreadgroup group g ann streams s >");
+    let full = client.text("xinfo stream s full count 1");
+    let plain = full.split(' ').filter(|word| !word.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ");
+    let expected = "length :2 radix-tree-keys :0 radix-tree-nodes :0 last-generated-id 2-1 max-deleted-entry-id 0-0 \
+                    entries-added :2 recorded-first-entry-id 1-1 entries 1-1 a 1 groups name g last-delivered-id 2-1 \
+                    entries-read :2 lag :0 pel-count :2 pending 1-1 ann :NOW :1 consumers name ann seen-time :NOW \
+                    active-time :NOW pel-count :2 pending 1-1 :NOW :1";
+    assert_eq!(plain, expected.replace("NOW", "1800000000000"));
+    assert_eq!(client.text("xinfo stream s full count 0").matches("2-1").count(), 5);
+    assert!(client.text("xinfo stream s full count").starts_with("-ERR unknown subcommand or wrong number"));
 }

@@ -1,0 +1,72 @@
+//! The libraries that Redis gives to scripts, and the start of `redis`.
+//!
+//! Lua's strings are bytes, and scripts store and compare what these libraries produce. They are therefore written to
+//! give Redis's bytes, which general JSON and MessagePack libraries do not.
+
+mod bit;
+mod json;
+mod json_decode;
+mod msgpack;
+mod structs;
+
+use crate::limits::MAX_UNIT_BYTES;
+use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
+use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Lua's stack holds 8,000 values, and Rust as many references into the interpreter.
+const MAX_RESULTS: usize = 7_950;
+
+pub(super) fn install(lua: &Lua, interrupt: Arc<AtomicBool>) -> Result<()> {
+    let library = |name: &str| -> Result<Table> {
+        let table = lua.create_table()?;
+        lua.globals().raw_set(name, &table).map(|()| table)
+    };
+    let sha1hex = |lua: &Lua, text: Option<LuaString>| {
+        Ok(super::digest(&text.ok_or_else(|| raised(lua, "wrong number of arguments"))?.as_bytes()))
+    };
+    library("redis")?.raw_set("sha1hex", lua.create_function(sha1hex)?)?;
+    json::install(lua, &library("cjson")?, interrupt.clone())?;
+    msgpack::install(lua, &library("cmsgpack")?, interrupt)?;
+    structs::install(lua, &library("struct")?)?;
+    bit::install(lua, &library("bit")?)
+}
+
+/// An error that names the calling line, as those of Lua's own libraries do.
+fn raised(lua: &Lua, text: impl Display) -> Error {
+    match super::line_at(lua, 1) {
+        Some(line) => Error::runtime(format!("user_script:{line}: {text}")),
+        None => Error::runtime(text),
+    }
+}
+
+/// Checks the size of a result outside the interpreter, whose memory limit does not cover it.
+fn check_size(lua: &Lua, bytes: usize) -> Result<()> {
+    if bytes <= MAX_UNIT_BYTES { Ok(()) } else { Err(raised(lua, "the encoded value exceeds the limit of 12 MiB")) }
+}
+
+fn add_result(lua: &Lua, results: &mut MultiValue, value: Value) -> Result<()> {
+    results.push_back(value);
+    if results.len() <= MAX_RESULTS { Ok(()) } else { Err(raised(lua, "too many results")) }
+}
+
+fn number_of(value: &Value) -> Option<f64> {
+    match value {
+        Value::Integer(number) => Some(*number as f64),
+        Value::Number(number) => Some(*number),
+        _ => None,
+    }
+}
+
+/// A table's number of keys and, if they are all positive integers, the greatest.
+fn shape(table: &Table, interrupt: &AtomicBool) -> Result<(usize, Option<usize>)> {
+    // Walking an emptied table takes long and produces nothing, so no other limit would end a repeated walk.
+    if interrupt.load(Ordering::Relaxed) {
+        return Err(Error::runtime("stopped"));
+    }
+    table.pairs::<Value, Value>().try_fold((0, Some(0)), |(count, greatest), pair| {
+        let index = number_of(&pair?.0).filter(|index| *index >= 1.0 && index.fract() == 0.0);
+        Ok((count + 1, greatest.zip(index).map(|(greatest, index)| (index as usize).max(greatest))))
+    })
+}

@@ -1,0 +1,72 @@
+//! What `CLIENT` and `INFO` report, and the order of a connection's commands.
+
+use super::*;
+
+fn field(line: &str, name: &str) -> String {
+    let found = line.split_whitespace().find_map(|pair| pair.strip_prefix(name)?.strip_prefix(['=', ':']));
+    found.unwrap_or_else(|| panic!("no {name} in {line}")).to_owned()
+}
+
+#[test]
+fn a_clients_line_shows_its_state() {
+    let mut admin = Client::new();
+    let (mut subscriber, mut queuing) = (admin.another(), admin.another());
+    admin.store().now_ms += 2_000;
+    subscriber.text("subscribe a b\npsubscribe c");
+    queuing.text("multi\nget a\nincr a");
+    admin.store().now_ms += 3_000;
+    let fields = |line: String| ["age", "idle", "flags", "sub", "psub", "multi", "cmd"].map(|name| field(&line, name));
+    assert_eq!(fields(admin.text("client list id 2")), ["5", "3", "P", "2", "1", "-1", "psubscribe"]);
+    assert_eq!(fields(admin.text("client list id 3")), ["5", "3", "x", "0", "0", "2", "incr"]);
+    assert_eq!(fields(admin.text("client info")), ["5", "0", "N", "0", "0", "-1", "client|info"]);
+    assert_eq!(admin.text("client list type pubsub").matches("id=").count(), 1);
+    assert_eq!(admin.text("client list type normal").matches("id=").count(), 2);
+}
+
+#[test]
+fn clients_are_killed_by_filters() {
+    let mut admin = Client::new();
+    let (mut subscriber, plain) = (admin.another(), admin.another());
+    subscriber.text("subscribe a");
+    assert_eq!(admin.text("client kill type pubsub id 3\nclient kill user nobody\nclient kill maxage 1"), ":0 :0 :0");
+    assert_eq!(admin.text("client kill type pubsub"), ":1");
+    assert!(subscriber.inbox.1.load(Relaxed) && !plain.inbox.1.load(Relaxed));
+    assert_eq!(admin.text("client kill nowhere:1\nclient kill id"), "-ERR No such client -ERR No such client");
+    assert!(admin.text("client kill colour red").starts_with("-ERR syntax"));
+    assert_eq!(admin.text("client kill user default type normal"), ":1");
+    assert_eq!(admin.text("client kill id 1 skipme no"), ":1");
+    assert!(admin.session.is_closing && !admin.inbox.1.load(Relaxed));
+}
+
+#[test]
+fn info_counts_blocked_clients_and_commands() {
+    let mut client = Client::new();
+    client.session.host.meanwhile.push_back("info\nclient list id 1");
+    client.text("set a 1\nblpop list 1");
+    let during = client.session.host.seen_meanwhile.remove(0);
+    assert_eq!(["blocked_clients", "flags", "cmd"].map(|name| field(&during, name)), ["1", "b", "blpop"]);
+    let after = client.text("info");
+    let names = ["blocked_clients", "total_commands_processed", "total_connections_received"];
+    assert_eq!(names.map(|name| field(&after, name)), ["0", "5", "2"]);
+}
+
+fn round_sizes(lines: &str) -> Vec<usize> {
+    let mut client = Client::new();
+    client.text(lines);
+    client.session.host.rounds.iter().map(Vec::len).collect()
+}
+
+#[test]
+fn a_push_runs_after_the_commands_before_it() {
+    for push in ["rpush q 1", "lpush q 1", "xadd q * f v", "rpoplpush q q", "eval 'return 1' 1 q"] {
+        assert_eq!(round_sizes(&format!("set a 1\nset b 1\n{push}\nset c 1")), [2, 2], "{push}");
+    }
+    assert_eq!(round_sizes("set {q}a 1\nmset b 1 {q}c 1\nrpush q 1\nrpush r 1"), [3, 1, 1]);
+}
+
+#[test]
+fn plain_writes_one_slot_and_cluster_clients_do_not_wait() {
+    assert_eq!(round_sizes("set a 1\nhset b f v\nincr c"), [3]);
+    assert_eq!(round_sizes("set {q}a 1\nrpush q 1\nrpush q 2"), [3]);
+    assert_eq!(round_sizes("cluster slots\nset b 1\nrpush c 1"), [2]);
+}

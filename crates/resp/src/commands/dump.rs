@@ -11,7 +11,7 @@ static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
 /// The version written, and that of Redis 7.2.
 const VERSIONS: (u16, u16) = (9, 11);
 const TYPES: [(u8, Kind); 4] = [(1, Kind::List), (2, Kind::Set), (4, Kind::Hash), (5, Kind::SortedSet)];
-const UNSUPPORTED: Fail = fail("ERR Bad data format: only uncompressed RDB types 0, 1, 2, 4 and 5 can be restored");
+const UNSUPPORTED: Fail = refuse("ERR Bad data format: only uncompressed RDB types 0, 1, 2, 4 and 5 can be restored");
 
 fn put_length(out: &mut Vec<u8>, length: u64) {
     match length {
@@ -55,7 +55,7 @@ pub(crate) fn dump(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     if entry.is_collection {
         let tree = Tree::of(cx, &entry)?;
         let known = TYPES.iter().find(|(_, kind)| *kind == tree.kind);
-        out[0] = known.ok_or(fail("ERR DUMP does not support streams"))?.0;
+        out[0] = known.ok_or(refuse("ERR DUMP does not support streams"))?.0;
         put_length(&mut out, tree.length()?);
         if tree.kind == Kind::List {
             list::values(&tree, 0..tree.count(), false)?.iter().for_each(|value| put_string(&mut out, value));

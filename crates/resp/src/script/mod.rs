@@ -79,7 +79,11 @@ pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
             stopped.set(stopped.get() || interrupt.load(Ordering::Relaxed) || checks.get() > MAX_SCRIPT_INSTRUCTIONS);
             if stopped.get() { Err(mlua::Error::runtime("stopped")) } else { Ok(VmState::Continue) }
         })?;
-        run.script(&lua, &args[1], keys, arguments)
+        let reply = run.script(&lua, &args[1], keys, arguments);
+        if let Some(libraries::Refusal(text)) = lua.remove_app_data() {
+            run.refusal.borrow_mut().get_or_insert(Fail::Refused(text.into()));
+        }
+        reply
     });
     let reply = match outcome {
         _ if cx.effects.borrow().iter().any(|effect| matches!(effect, Effect::Redirect(_))) => return Ok(Reply::Nil),
@@ -89,11 +93,13 @@ pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
         Ok(reply) => reply,
     };
     // On Redis the script would have gone on, and it may have taken data that it has not put back yet.
-    let has_failed = matches!(reply, Err(_) | Ok(Reply::Error(_)));
-    match run.refusal.take().filter(|refusal| has_failed || calls::hides_key(refusal)) {
-        Some(refusal) if cx.undo(mark) => Err(format!("{}; nothing was written", refusal.into_text()).into()),
-        _ => reply,
-    }
+    let error = match (&reply, run.refusal.take()) {
+        (Err(error), Some(_)) | (Err(error @ Fail::Refused(_)), _) => error.clone().into_text(),
+        (Ok(Reply::Error(text)), Some(_)) => text.clone(),
+        (_, Some(refusal)) if calls::hides_key(&refusal) => refusal.into_text(),
+        _ => return reply,
+    };
+    if cx.undo(mark) { Err(format!("{}; nothing was written", error.trim_end_matches('.')).into()) } else { reply }
 }
 
 struct Run<'a> {
@@ -105,7 +111,7 @@ struct Run<'a> {
     resp3: Cell<bool>,
     /// The line of the last command that has failed.
     failed_line: Cell<Option<usize>>,
-    /// Why a command was refused that Redis would have run.
+    /// Why something was refused that Redis would have done.
     refusal: RefCell<Option<Fail>>,
 }
 
@@ -133,8 +139,9 @@ impl Run<'_> {
             let may_call = scope.create_function(|_, name| self.may_call(&name))?;
             let describe = lua.create_function(|_, problem: Value| Ok(problem.as_error().map(message)))?;
             let locate = lua.create_function(locate)?;
+            let refusal = lua.create_function(|lua, text: String| Ok(libraries::note_refusal(lua, text)))?;
             let sandbox: Function =
-                prelude.call((invoke, must_stop, rehearse, locate, set_resp3, may_call, describe))?;
+                prelude.call((invoke, must_stop, rehearse, locate, set_resp3, may_call, describe, refusal))?;
             let (succeeded, value): (bool, Value) = sandbox.call(script)?;
             let reply = values::to_reply(self.cx, &value, self.resp3.get());
             if succeeded || self.must_stop(&value) {

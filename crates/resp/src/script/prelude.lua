@@ -1,5 +1,5 @@
 -- Turns a fresh interpreter into the sandbox of one script, and returns the function that runs the script.
-local invoke, must_stop, rehearse, locate, set_resp3, may_call, describe = ...
+local invoke, must_stop, rehearse, locate, set_resp3, may_call, describe, refusal = ...
 local raw_pcall, raise, type, tonumber, select, globals = pcall, error, type, tonumber, select, _G
 
 -- These load code, reach the host, or run code where the hook that enforces the limits does not.
@@ -12,7 +12,9 @@ string.dump = nil
 local raw_find, raw_match, raw_gmatch, raw_gsub = string.find, string.match, string.gmatch, string.gsub
 -- Lua 5.1 recurses once for each element of a pattern.
 local function check_length(pattern)
-  if type(pattern) == "string" and #pattern > 4096 then raise("the pattern exceeds the limit of 4096 bytes", 3) end
+  if type(pattern) == "string" and #pattern > 4096 then
+    raise(refusal("the pattern exceeds the limit of 4096 bytes"), 3)
+  end
 end
 function string.find(text, pattern, first, is_plain)
   if not is_plain then check_length(pattern) end
@@ -49,7 +51,9 @@ function string.gsub(text, pattern, replacement, most)
   -- Empty captures take time and no memory. More of them would not end within the time limit.
   local allowed = type(replacement) == "string" and #replacement > 64 and 2 ^ 32 / #replacement
   if allowed and (tonumber(most) or allowed) >= allowed then
-    if rehearse(text, pattern, 1, allowed, true) then raise("the replacements exceed the limit of 4 GiB", 2) end
+    if rehearse(text, pattern, 1, allowed, true) then
+      raise(refusal("the replacements exceed the limit of 4 GiB"), 2)
+    end
   else
     rehearse(text, pattern, 1, most, true)
   end
@@ -76,7 +80,7 @@ for name, arguments in pairs { insert = 3, remove = 2 } do
       -- Lua keeps the low 32 bits of a position.
       position = ((tonumber(position) or #list) + 2 ^ 31) % 2 ^ 32 - 2 ^ 31
       if (name == "insert" or position >= 1) and #list - position > 2 ^ 28 then
-        raise("the position is too far from the end", 2)
+        raise(refusal("the position is too far from the end"), 2)
       end
     end
     return passed_on(name, raw_pcall(raw, ...))

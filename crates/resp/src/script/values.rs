@@ -1,6 +1,6 @@
 //! Replies as Lua values, and Lua values as replies.
 
-use crate::args::{REPLY_TOO_LARGE, Result, ensure, fail};
+use crate::args::{REPLY_TOO_LARGE, Result, ensure, refuse};
 use crate::context::Context;
 use crate::limits::{MAX_DEPTH, MAX_UNIT_BYTES};
 use crate::numbers::format_double;
@@ -16,7 +16,8 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply, resp3: bool) -> mlua::Result<Value
         Reply::Status(text) => wrapped("ok", string(&text)?),
         Reply::Error(text) => wrapped("err", string(text.as_bytes())?),
         Reply::Int(number) => Ok(Value::Number(number as f64)),
-        Reply::Bulk(data) | Reply::Encoded(data) => string(&data),
+        Reply::Bulk(data) => string(&data),
+        Reply::Encoded(data) => to_lua(lua, Reply::decode(&data).ok().flatten().map_or(Reply::Nil, |it| it.0), resp3),
         Reply::Text(text) => string(text.as_bytes()),
         Reply::Double(number) if resp3 => wrapped("double", Value::Number(number)),
         Reply::Double(number) => string(format_double(number).as_bytes()),
@@ -66,7 +67,7 @@ impl Conversion<'_> {
     }
 
     fn value(&mut self, value: &Value, depth: usize) -> Result<Reply> {
-        ensure(depth < MAX_DEPTH, fail("ERR reached lua stack limit"))?;
+        ensure(depth < MAX_DEPTH, refuse("ERR reached lua stack limit"))?;
         self.take(8)?;
         match value {
             Value::String(text) => self.copy(text).map(Reply::Bulk),

@@ -71,6 +71,8 @@ fn values_that_redis_refuses_or_cuts_are_encoded_as_in_release_0_1_1() {
     let nested = "local t = {7} for _ = 1, 40 do t = {t} end return #cmsgpack.pack(t)";
     assert_eq!(Client::new().call(script(nested, b"")), Reply::Int(42));
     for (source, expected) in [
+        ("tostring(select('#', cmsgpack.unpack(('\\1'):rep(7970))))", "7970"),
+        ("type(cmsgpack.unpack(('\\145'):rep(64) .. '\\1'))", "table"),
         ("cjson.encode({[100] = 1})", r#"{"100":1}"#),
         ("cjson.encode({[true] = type})", r#"{"true":null}"#),
         ("cmsgpack.unpack('\\196\\1x')", "x"),
@@ -88,8 +90,8 @@ fn the_libraries_have_limits() {
         (format!("{shared} cmsgpack.pack(t)"), "12 MiB"),
         (format!("{shared} struct.pack(('s'):rep(100), unpack(t))"), "12 MiB"),
         ("cjson.encode_sparse_array(false, 0) cjson.encode({[2^40] = 1})".to_owned(), "12 MiB"),
-        ("struct.unpack(('c1'):rep(1e4), ('x'):rep(1e4))".to_owned(), "too many results"),
-        ("cmsgpack.unpack(('\\161x'):rep(1e4))".to_owned(), "too many results"),
+        ("struct.unpack(('b'):rep(1e4), ('x'):rep(1e4))".to_owned(), "too many results"),
+        ("cmsgpack.unpack(('\\161x'):rep(1e4))".to_owned(), "too many"),
         ("cjson.decode_max_depth(1e6) cjson.decode(('{\"a\":'):rep(1e6))".to_owned(), "too many nested"),
         ("cjson.encode_max_depth(1e6) local t = {} t.a = t cjson.encode(t)".to_owned(), "excessive nesting"),
         ("local t = {} t.map = {a = t} return t".to_owned(), "stack limit"),

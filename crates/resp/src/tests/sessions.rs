@@ -271,6 +271,12 @@ fn nothing_of_a_script_is_committed_when_its_rest_is_refused() {
         "redis.call('keys', '*')",
         "return redis.pcall('dbsize')",
         "redis.call('setrange', '{due}x', 9e6, 'x')",
+        "redis.call('xadd', '{due}s', '*', 'f', 'v') redis.call('dump', '{due}s')",
+        "local big = ('x'):rep(7e6) return {big, big}",
+        "local t = {} t[1] = t return t",
+        "cjson.decode(('['):rep(200))",
+        "cmsgpack.unpack(('\\\\145'):rep(200))",
+        "string.find('', ('.'):rep(5000))",
     ] {
         for keys in ["1 due", "0"] {
             assert!(eval(&mut client, &format!("{start} {rest}"), keys).contains("nothing was written"), "{rest}");
@@ -281,6 +287,9 @@ fn nothing_of_a_script_is_committed_when_its_rest_is_refused() {
     assert!(client.text(&queued).ends_with(" :1"));
     assert_eq!(client.text("get {due}a"), "$1 1");
     assert!(subscriber.inbox.0.lock().unwrap().is_empty());
+
+    let own_error = format!("{start} redis.pcall('dbsize') return redis.error_reply('MINE no size')");
+    assert_eq!(eval(&mut client, &own_error, "1 due"), "-MINE no size; nothing was written");
 
     // As in Redis, a script's own mistake undoes nothing.
     assert!(eval(&mut client, &format!("{start} redis.call('lpop', '{{due}}a')"), "1 due").starts_with("-WRONGTYPE"));

@@ -1,6 +1,6 @@
 //! `cjson`: its settings, and encoding.
 
-use super::{check_size, json_decode, number_of, raised, shape};
+use super::{check_depth, check_size, json_decode, number_of, raised, shape};
 use crate::limits::MAX_JSON_DEPTH;
 use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
 use std::cell::Cell;
@@ -166,9 +166,8 @@ impl Encoder<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
-        if depth > self.settings.encode_depth.get().min(MAX_JSON_DEPTH) {
-            return Err(raised(self.lua, format!("Cannot serialise, excessive nesting ({depth})")));
-        }
+        let too_deep = || format!("Cannot serialise, excessive nesting ({depth})");
+        check_depth(self.lua, depth, self.settings.encode_depth.get(), too_deep)?;
         if let Some(length) = self.array_length(table)? {
             for index in 1..=length {
                 self.out.push(if index == 1 { b'[' } else { b',' });

@@ -1,8 +1,7 @@
 //! `cjson.decode`. Strings need not be UTF-8, and numbers may have any form that C reads.
 
 use super::json::Settings;
-use super::raised;
-use crate::limits::MAX_JSON_DEPTH;
+use super::{check_depth, raised};
 use mlua::{Error, Lua, Result, Table, Value};
 
 enum Token {
@@ -63,10 +62,8 @@ impl Decoder<'_> {
     }
 
     fn table(&mut self, end: u8, depth: usize) -> Result<Table> {
-        if depth > self.settings.decode_depth.get().min(MAX_JSON_DEPTH) {
-            let text = format!("Found too many nested data structures ({depth}) at character {}", self.at);
-            return Err(raised(self.lua, text));
-        }
+        let too_deep = || format!("Found too many nested data structures ({depth}) at character {}", self.at);
+        check_depth(self.lua, depth, self.settings.decode_depth.get(), too_deep)?;
         let (table, mut token) = (self.lua.create_table()?, self.token()?);
         if matches!(token, Token::Mark(mark) if mark == end) {
             return Ok(table);

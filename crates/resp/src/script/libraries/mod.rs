@@ -9,14 +9,22 @@ mod json_decode;
 mod msgpack;
 mod structs;
 
-use crate::limits::MAX_UNIT_BYTES;
+use crate::limits::{MAX_JSON_DEPTH, MAX_UNIT_BYTES};
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Lua's stack holds 8,000 values, and Rust as many references into the interpreter.
-const MAX_RESULTS: usize = 7_950;
+/// Lua's stack holds no more.
+const MAX_RESULTS: usize = 8_000;
+
+/// Kept in the interpreter once a script has reached a limit that Redis does not have.
+pub(super) struct Refusal(pub String);
+
+pub(super) fn note_refusal(lua: &Lua, text: String) -> String {
+    lua.set_app_data(Refusal(text.clone()));
+    text
+}
 
 pub(super) fn install(lua: &Lua, interrupt: Arc<AtomicBool>) -> Result<()> {
     let library = |name: &str| -> Result<Table> {
@@ -43,7 +51,18 @@ fn raised(lua: &Lua, text: impl Display) -> Error {
 
 /// Checks the size of a result outside the interpreter, whose memory limit does not cover it.
 fn check_size(lua: &Lua, bytes: usize) -> Result<()> {
-    if bytes <= MAX_UNIT_BYTES { Ok(()) } else { Err(raised(lua, "the encoded value exceeds the limit of 12 MiB")) }
+    match bytes <= MAX_UNIT_BYTES {
+        true => Ok(()),
+        false => Err(raised(lua, note_refusal(lua, "the encoded value exceeds the limit of 12 MiB".to_owned()))),
+    }
+}
+
+/// Checks JSON's nesting against the script's setting and against our limit.
+fn check_depth(lua: &Lua, depth: usize, setting: usize, text: impl FnOnce() -> String) -> Result<()> {
+    if depth > MAX_JSON_DEPTH {
+        return Err(raised(lua, note_refusal(lua, text())));
+    }
+    if depth > setting { Err(raised(lua, text())) } else { Ok(()) }
 }
 
 fn add_result(lua: &Lua, results: &mut MultiValue, value: Value) -> Result<()> {

@@ -1,6 +1,6 @@
 //! `cmsgpack`.
 
-use super::{add_result, check_size, number_of, raised, shape};
+use super::{add_result, check_size, note_refusal, number_of, raised, shape};
 use crate::limits::MAX_DEPTH;
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 use rmp::encode::{self, ByteBuf};
@@ -128,9 +128,9 @@ impl<'de> DeserializeSeed<'de> for Decoder<'_> {
     type Value = Value;
 
     fn deserialize<D: de::Deserializer<'de>>(self, input: D) -> std::result::Result<Value, D::Error> {
-        match self.depth < MAX_DEPTH {
+        match self.depth <= MAX_DEPTH {
             true => input.deserialize_any(Decoder { depth: self.depth + 1, ..self }),
-            false => Err(de::Error::custom("Found too many nested data structures")),
+            false => Err(de::Error::custom(note_refusal(self.lua, "Found too many nested data structures".into()))),
         }
     }
 }

@@ -72,7 +72,8 @@ impl<H: Host> Session<H> {
             _ => "list",
         };
         let moves = matches!(spec.name, "blmove" | "brpoplpush");
-        if moves && types[0] == wanted && types[1] != wanted && types[1] != "none" {
+        let is_wrong = |at: usize| types[at] != wanted && types[at] != "none";
+        if moves && !is_wrong(0) && is_wrong(1) {
             return Ok(answer.into());
         }
         let sources = 0..if moves { 1 } else { keys.len() };

@@ -36,3 +36,11 @@ fn the_wrong_type_is_an_error_at_the_start_for_a_target_and_for_a_group() {
     let group = "xgroup create k g $ mkstream\nxreadgroup group g c block 0 streams k >";
     assert!(blocked(group, &["set k text"]).contains("WRONGTYPE"));
 }
+
+#[test]
+fn a_wrong_target_is_an_error_although_another_client_then_takes_the_element() {
+    let mut client = Client::new();
+    client.session.host.meanwhile.push_back("set {k}2 text\nrpush k job");
+    client.session.host.after_error = Some("lpop k");
+    assert!(client.text("brpoplpush k {k}2 0").starts_with("-WRONGTYPE"));
+}

@@ -92,6 +92,8 @@ struct MemoryHost {
     meanwhile: VecDeque<&'static str>,
     /// Their replies.
     seen_meanwhile: Vec<String>,
+    /// What it sends right after the first error of a unit.
+    after_error: Option<&'static str>,
 }
 
 #[derive(Default)]
@@ -165,7 +167,11 @@ impl Host for MemoryHost {
 
     async fn execute(&mut self, units: Vec<Unit>) -> Vec<Answer> {
         self.rounds.push(units.iter().map(|unit| unit.slot).collect());
-        units.iter().map(|unit| self.store.lock().unwrap().run(unit)).collect()
+        let answers: Vec<Answer> = units.iter().map(|unit| self.store.lock().unwrap().run(unit)).collect();
+        if let Some(lines) = self.after_error.take_if(|_| answers.iter().any(|each| each.reply.starts_with(b"-"))) {
+            Client::to(self.clone()).text(lines);
+        }
+        answers
     }
 
     async fn send(&mut self, out: &mut Vec<u8>) -> bool {

@@ -7,12 +7,12 @@
 //! flight.
 
 pub use keystead_client::{
-    Backups, CallOptions, Client, ClientBuilder, ClientConfig, Codec, Conditional, ConnectOptions, Deleted, Entry,
-    FromKey, Identity, Json, MapKey, Msgpack, NewToken, Number, OnProgress, Page, Pipelines, Plain, Progress, Pusher,
-    Removed, Replaced, RunningPipeline, Schema, Size, SqlColumn, SqlResult, SqlRow, SqlSession, StateQuery, StateScan,
-    SubmitOptions, Subscriber, SubscriptionToken, Table, TableChanges, TaskAnswer, TokenInfo, Touched, Transacted,
-    Transaction, TypedChange, TypedEvent, TypedMap, TypedOptions, TypedWatch, UserInfo, Users, Watch, WatchBuilder,
-    Written, shown_key,
+    AtomicBatch, Backups, BatchOutcome, CallOptions, Client, ClientBuilder, ClientConfig, Codec, Conditional,
+    ConnectOptions, Deleted, Entry, FromKey, Identity, Json, MapKey, Msgpack, NewToken, Number, OnProgress, Page,
+    Pipelines, Plain, Progress, Pusher, Removed, Replaced, RunningPipeline, Schema, Size, SqlColumn, SqlResult, SqlRow,
+    SqlSession, StateQuery, StateScan, SubmitOptions, Subscriber, SubscriptionToken, Table, TableChanges, TaskAnswer,
+    TokenInfo, Touched, Transacted, Transaction, TransactionContext, TypedChange, TypedEvent, TypedMap, TypedOptions,
+    TypedWatch, UserInfo, Users, Watch, WatchBuilder, Written, shown_key,
 };
 
 pub(crate) use keystead_client::*;

@@ -65,6 +65,8 @@ const MEMORY: &[&str] = &["no word of a replica that lost its memory"];
 
 const LEDGER: &[&str] = &["windows are complete", "each event once"];
 
+const TORN: &[&str] = &["transactions are whole", "no dependency cycle"];
+
 /// All planted bugs. Some appear twice: a focused scenario finds the bug immediately, and a scenario with complete
 /// peers must find it too. At least one seed in ten should find each, so that no change moves all finds out of the
 /// searched range: measure it with `--count`.
@@ -95,6 +97,15 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::ReplayAll, scenario: "pipelines", checks: &["savepoints are consistent cuts"], quick: true },
     Mutant { bug: Bug::SkipJournal, scenario: "views", checks: &["views equal a recomputation"], quick: false },
     Mutant { bug: Bug::StaleIndexRow, scenario: "views", checks: &["an index equals a scan"], quick: false },
+    Mutant { bug: Bug::NoToken, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::ReadThroughLock, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::ForgetDecision, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::LockInMemory, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::UnlockOnTimeout, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::DeposedAnswers, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::IgnoreProposed, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::NeverAsk, scenario: "transactions", checks: &["no lock stays"], quick: false },
+    Mutant { bug: Bug::AnyHome, scenario: "transactions", checks: &["no deadlock"], quick: false },
 ];
 
 /// Plants a bug in this process.

@@ -5,7 +5,7 @@ use std::fmt::Write;
 /// Each heading with its commands.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run peers", &["start", "dev", "demo"]),
-    ("Entries", &["put", "get", "touch", "delete", "incr", "transact"]),
+    ("Entries", &["put", "get", "touch", "delete", "incr", "transact", "commit"]),
     ("Maps", &["maps", "create-map", "scan", "watch", "size", "clear", "drop"]),
     (
         "Streams",

@@ -6,8 +6,8 @@ use super::commands::security::{cert, token, user};
 #[cfg(feature = "sql")]
 use super::commands::sql;
 use super::commands::{
-    bench, compute, doctor, entries, grid, jobs, maps, movement, pipeline, rebalance, recover, scan, scan_args, start,
-    task, transfer, watch,
+    bench, commit, compute, doctor, entries, grid, jobs, maps, movement, pipeline, rebalance, recover, scan, scan_args,
+    start, task, transfer, watch,
 };
 use super::remote::{Remote, RemoteGroup};
 use super::{args, completions, demo, dev};
@@ -50,6 +50,8 @@ pub(crate) enum Command {
     Incr(Remote<entries::Incr>),
     /// Check and write several entries of one slot atomically
     Transact(Remote<scan_args::TransactArgs>),
+    /// Check and write any entries of any maps in one transaction
+    Commit(Remote<commit::CommitArgs>),
     /// List the maps and their sizes
     Maps(Remote<scan_args::MapsArgs>),
     /// Create a map, optionally with limits and a time to live
@@ -147,6 +149,7 @@ impl Command {
             Self::Delete(given) => running(entries::delete(&given.args, &given.security, out)),
             Self::Incr(given) => running(entries::incr(&given.args, &given.security, out)),
             Self::Transact(given) => running(scan::transact(&given.args, &given.security, out)),
+            Self::Commit(given) => running(commit::commit(&given.args, &given.security, out)),
             Self::Maps(given) => running(scan::maps(&given.args, &given.security, out)),
             Self::CreateMap(given) => running(maps::create(&given.args, &given.security, out)),
             Self::Scan(given) => running(scan::scan(&given.args, &given.security, out)),

@@ -24,6 +24,7 @@ mod pipelines;
 mod scarce;
 mod shape;
 mod survey;
+mod transactions;
 mod transfers;
 mod variants;
 mod views;
@@ -220,6 +221,11 @@ pub fn pipelines(seed: u64) -> Vec<Violation> {
 /// Pipelines that follow maps, under faults and moves: views of views equal a recomputation.
 pub fn views(seed: u64) -> Vec<Violation> {
     views::run(seed)
+}
+
+/// Transactions across partitions, under faults and moves: they are whole and strictly serializable.
+pub fn transactions(seed: u64) -> Vec<Violation> {
+    transactions::run(seed)
 }
 
 fn run(seed: u64, kind: Kind) -> Vec<Violation> {

@@ -24,6 +24,7 @@ mod pipelines;
 pub mod rest;
 mod tasks;
 mod trace;
+mod transactions;
 mod watch;
 
 #[cfg(any(test, feature = "test-util"))]
@@ -55,6 +56,7 @@ use v1::cluster_server::ClusterServer;
 use v1::kv_server::KvServer;
 use v1::pipelines_server::PipelinesServer;
 use v1::tasks_server::TasksServer;
+use v1::transactions_server::TransactionsServer;
 use v1::watch_server::WatchServer;
 
 /// How long after its deadline the edge times a request out itself, so that a hung request cannot occupy a stream's
@@ -75,10 +77,17 @@ struct Edge {
     requester: Requester,
 }
 
-/// The role that an operation needs. A task may touch any map, except that Redis commands stay in theirs.
-fn needs(op: &Operation) -> (Role, Resource<'_>) {
-    let role = if op.is_read() && !matches!(op, Operation::Redis(_)) { Role::Read } else { Role::Write };
-    (role, op.map().map_or(Resource::Grid, Resource::Map))
+/// The roles that an operation needs. A task may touch any map, except that Redis commands stay in theirs.
+fn needs(op: &Operation) -> impl Iterator<Item = (Role, Resource<'_>)> {
+    let role = |writes: bool| if writes { Role::Write } else { Role::Read };
+    let items = match op {
+        Operation::Transaction(transaction) if transaction.task.is_none() => &transaction.items[..],
+        _ => &[],
+    };
+    let whole = items.is_empty().then(|| {
+        (role(!op.is_read() || matches!(op, Operation::Redis(_))), op.map().map_or(Resource::Grid, Resource::Map))
+    });
+    whole.into_iter().chain(items.iter().map(move |item| (role(item.action.writes()), Resource::Map(&item.map))))
 }
 
 impl Edge {
@@ -90,14 +99,16 @@ impl Edge {
 
     /// Executes a request that came from a client.
     async fn execute(&self, mut request: Command) -> Result<Reply> {
-        let (role, resource) = needs(&request.op);
-        if !self.requester.allows(role, resource) {
+        let lacking =
+            Vec::from_iter(needs(&request.op).filter(|(role, resource)| !self.requester.allows(*role, *resource)));
+        if !lacking.is_empty() {
             // The time that it takes to learn of a new grant counts against the deadline.
             let (began, most) = (Instant::now(), Duration::from_millis(request.deadline_ms.into()));
             let late = || Err(Error::new(Code::NotReady, "this peer could not check the caller's grants in time"));
-            clock::timeout(most, self.requester.require(role, resource))
-                .await
-                .unwrap_or_else(|clock::Elapsed| late())?;
+            for (role, resource) in lacking {
+                let required = self.requester.require(role, resource);
+                clock::timeout_at(began + most, required).await.unwrap_or_else(|clock::Elapsed| late())?;
+            }
             request.deadline_ms = (most.saturating_sub(began.elapsed()).as_millis() as u32).max(1);
         }
         let is_read = request.op.is_read();
@@ -114,8 +125,8 @@ impl Edge {
     /// # Errors
     /// Returns the request if it cannot take the fast path.
     fn submit_here(&self, request: Command, reply: StreamReply) -> std::result::Result<GroupId, Box<Command>> {
-        let (role, resource) = needs(&request.op);
-        let refused = match self.requester.allows(role, resource) {
+        let is_allowed = needs(&request.op).all(|(role, resource)| self.requester.allows(role, resource));
+        let refused = match is_allowed {
             true => match self.service.submit_command(request, reply) {
                 Ok(group) => return Ok(group),
                 Err(refused) => refused,
@@ -138,7 +149,7 @@ impl Edge {
     }
 }
 
-/// The services that clients use: Kv, Tasks, Cluster, health, reflection. A node adds its peer
+/// The services that clients use: Kv, Tasks, Transactions, Cluster, health, reflection. A node adds its peer
 /// service with [`Routes::add_service`] and serves the whole on one port.
 ///
 /// # Errors
@@ -180,12 +191,15 @@ fn assemble(
     let kv = KvServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let tasks = TasksServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let watch = WatchServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
+    let transactions =
+        TransactionsServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let pipelines = pipelines.map(|service| PipelinesServer::new(PipelineEdge::new(edge.clone(), service)));
     let cluster = ClusterServer::new(edge).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let mut all = more
         .add_service(kv)
         .add_service(watch)
         .add_service(tasks)
+        .add_service(transactions)
         .add_service(cluster)
         .add_service(health::server(service.clone(), pipelines.is_some()))
         .add_service(current)

@@ -52,11 +52,29 @@ pub enum Bug {
     SkipJournal,
     /// An update leaves the entry's old row in an index.
     StaleIndexRow,
+    /// A participant applies a repeated decision under a lock that was taken again.
+    NoToken,
+    /// Reads do not wait for locks.
+    ReadThroughLock,
+    /// A new leader does not know the decisions that were not delivered.
+    ForgetDecision,
+    /// A participant does not store its locks.
+    LockInMemory,
+    /// A participant releases an old lock without asking its home.
+    UnlockOnTimeout,
+    /// A home answers a participant without confirming that it leads.
+    DeposedAnswers,
+    /// A home calls a transaction aborted while its decision is in flight.
+    IgnoreProposed,
+    /// A participant never asks what became of a lock.
+    NeverAsk,
+    /// A home locks its own slots first, and then waits for lower ones.
+    AnyHome,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 22] = [
+    pub const ALL: [Bug; 31] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -79,6 +97,15 @@ impl Bug {
         Bug::ReplayAll,
         Bug::SkipJournal,
         Bug::StaleIndexRow,
+        Bug::NoToken,
+        Bug::ReadThroughLock,
+        Bug::ForgetDecision,
+        Bug::LockInMemory,
+        Bug::UnlockOnTimeout,
+        Bug::DeposedAnswers,
+        Bug::IgnoreProposed,
+        Bug::NeverAsk,
+        Bug::AnyHome,
     ];
 
     /// Its name on the command line.
@@ -106,6 +133,15 @@ impl Bug {
             Bug::ReplayAll => "replay-all",
             Bug::SkipJournal => "skip-journal",
             Bug::StaleIndexRow => "stale-index-row",
+            Bug::NoToken => "no-token",
+            Bug::ReadThroughLock => "read-through-lock",
+            Bug::ForgetDecision => "forget-decision",
+            Bug::LockInMemory => "lock-in-memory",
+            Bug::UnlockOnTimeout => "unlock-on-timeout",
+            Bug::DeposedAnswers => "deposed-answers",
+            Bug::IgnoreProposed => "ignore-proposed",
+            Bug::NeverAsk => "never-ask",
+            Bug::AnyHome => "any-home",
         }
     }
 
@@ -137,6 +173,38 @@ pub const fn planted(_: Bug) -> bool {
 #[inline(always)]
 pub const fn lost_proposal() -> Option<Loss> {
     None
+}
+
+/// Whether a copy of the current step of a transaction is to arrive late, as it can after a retry.
+#[cfg(not(feature = "planted-bugs"))]
+#[doc(hidden)]
+#[inline(always)]
+pub const fn repeated_step() -> bool {
+    false
+}
+
+#[cfg(feature = "planted-bugs")]
+#[doc(hidden)]
+pub use repeats::{repeat_steps, repeated_step};
+
+#[cfg(feature = "planted-bugs")]
+mod repeats {
+    use std::cell::Cell;
+
+    thread_local! {
+        /// The steps so far, if some are to be repeated. A simulation runs on one thread.
+        static STEPS: Cell<Option<u64>> = const { Cell::new(None) };
+    }
+
+    /// Has a part of this thread's steps repeated from now on, or none.
+    pub fn repeat_steps(repeats: bool) {
+        STEPS.set(repeats.then_some(0));
+    }
+
+    /// Whether a copy of the current step is to arrive late. It is so for runs of steps, which hold whole transactions.
+    pub fn repeated_step() -> bool {
+        STEPS.replace(STEPS.get().map(|steps| steps + 1)).is_some_and(|steps| steps % 128 < 24)
+    }
 }
 
 #[cfg(feature = "planted-bugs")]

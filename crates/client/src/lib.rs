@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
+mod atomic;
 mod cluster;
 mod compute;
 mod config;
@@ -38,6 +39,7 @@ mod watch;
 #[cfg(test)]
 mod tests;
 
+pub use atomic::{AtomicBatch, BatchOutcome, TransactionContext};
 pub use compute::{OnProgress, Progress, SubmitOptions};
 pub use config::ClientConfig;
 pub use keys::{MapKey, shown_key};
@@ -237,6 +239,12 @@ impl Client {
 
     /// As [`Client::execute`], for any operation.
     async fn execute_operation(&self, op: Operation, options: CallOptions) -> Result<Reply> {
+        let read = if options.read == ReadLevel::default() { self.shared.config.read } else { options.read };
+        self.execute_at(op, options, read).await
+    }
+
+    /// The same at this read level, whatever the options and the configuration say.
+    async fn execute_at(&self, op: Operation, options: CallOptions, read: ReadLevel) -> Result<Reply> {
         let deadline = Instant::now() + options.deadline.unwrap_or(self.shared.config.deadline);
         let slots = slots_of(&op, &options)?;
         let bytes = driver::size_of_op(&op);
@@ -248,7 +256,7 @@ impl Client {
         let request = Command {
             affinity: options.affinity,
             op,
-            read: if options.read == ReadLevel::default() { self.shared.config.read } else { options.read },
+            read,
             ack: if options.ack == AckLevel::default() { self.shared.config.ack } else { options.ack },
             stamp: None,
             deadline_ms: 0,

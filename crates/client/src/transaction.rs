@@ -93,7 +93,7 @@ impl Transaction<'_> {
                 let (first, other) = (String::from_utf8_lossy(first), String::from_utf8_lossy(other));
                 let what =
                     format!("a transaction's keys share a slot, but {first:?} lies in slot {slot}, {other:?} in {at}");
-                let remedy = "give all keys one {tag}, as in {cart-7}:items and {cart-7}:total";
+                let remedy = "give all keys one {tag}, as in {cart-7}:items and {cart-7}:total, or use an atomic batch (`keystead commit`)";
                 Err(Error::new(Code::CrossSlot, what).at(format!("map {:?}", self.map)).remedy(remedy))
             }
         }

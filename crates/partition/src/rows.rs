@@ -12,8 +12,8 @@ use keystead_base::types::{JobId, MapId, SLOTS, SessionId, Slot};
 pub use self::{packed_reply_row as lot_row, parse_packed_reply_row as parse_lot_row};
 
 /// The kind of a row. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
-/// 11 and 13 are those of Redis collections, 14 of sequences, 15 to 17 of journals, 18 and 19 of indexes, and 20
-/// of producers.
+/// 11 and 13 are those of Redis collections, 14 of sequences, 15 to 17 of journals, 18 and 19 of indexes, 20 of
+/// producers, and 21 and 22 of transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum TableId {
@@ -98,7 +98,7 @@ pub(crate) fn sequence_row(slot: Slot, map: MapId, name: &[u8]) -> Bytes {
     [&slot.0.to_be_bytes()[..], &[SEQUENCE_TABLE], &map.0.to_be_bytes(), name].concat().into()
 }
 
-/// The map of a [`sequence_row`].
+/// The map of a [`sequence_row`], an entry or a page.
 pub(crate) fn map_of_sequence(row: &[u8]) -> Option<MapId> {
     Some(MapId(u32::from_be_bytes(row.get(3..PREFIX)?.try_into().ok()?)))
 }

@@ -14,7 +14,8 @@ pub struct Appended {
     pub key: Bytes,
     /// Milliseconds in the upper half, and a sequence number in the lower.
     pub id: u128,
-    pub(crate) fields: Bytes,
+    /// Its fields and values, as the stream stores them.
+    pub fields: Bytes,
 }
 
 /// A byte that is no UTF-8 becomes half of a surrogate pair, so that reading it as text fails.
@@ -34,6 +35,11 @@ fn push_string(json: &mut String, bytes: &[u8]) {
 }
 
 impl Appended {
+    /// An entry that another peer has taken apart.
+    pub fn new(key: Bytes, id: u128, fields: Bytes) -> Self {
+        Appended { key, id, fields }
+    }
+
     /// About what its row takes.
     pub fn bytes(&self) -> usize {
         self.fields.len() + 100

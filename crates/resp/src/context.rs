@@ -1,4 +1,4 @@
-//! What a command sees: the rows of one slot under the writes of its own unit, the time, and a budget.
+//! What a command sees: the stored rows under the writes of its own unit, the time, and a budget.
 
 use crate::args::{DAMAGED, Fail, Result, WRONG_TYPE, ensure, refuse};
 use crate::limits::MAX_STRING_BYTES;
@@ -43,6 +43,13 @@ pub trait Rows {
 
     /// A page of a collection.
     fn page(&self, id: u64, page: u64) -> std::result::Result<Option<Bytes>, String>;
+
+    /// Whether these are the rows of all slots. A page is then in the slot of the entry that has its id, and that entry
+    /// is read first.
+    #[doc(hidden)]
+    fn spans_slots(&self) -> bool {
+        false
+    }
 }
 
 /// What a unit needs besides rows.
@@ -75,7 +82,7 @@ pub(crate) struct Context<'a> {
     rows: &'a dyn Rows,
     pub environment: &'a Environment,
     pub now_ms: u64,
-    /// The slot of all keys; `None` for a script that has declared none.
+    /// The slot of the first key; `None` for a script that has declared none.
     pub slot: Option<u16>,
     pub resp3: Cell<bool>,
     pub writes: RefCell<Writes>,
@@ -121,6 +128,11 @@ impl<'a> Context<'a> {
         self.spent.set(self.spent.get().saturating_add(bytes));
         let interrupted = self.environment.interrupt.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed));
         ensure(self.spent.get() <= self.environment.budget && !interrupted, Fail::Aborted)
+    }
+
+    /// Whether keys of other slots can be used.
+    pub(crate) fn spans_slots(&self) -> bool {
+        self.rows.spans_slots()
     }
 
     pub(crate) fn spent(&self) -> usize {

@@ -104,6 +104,15 @@ pub fn hash(fields: &std::collections::BTreeMap<String, String>) -> Bytes {
     Header { kind: Kind::Hash, length, bytes, id: 0, pages: 0, root: Node::Leaf(items).encode() }.encode()
 }
 
+/// The numbers of the pages directly below a page or a root, in order.
+#[doc(hidden)]
+pub fn pages_below(page: &Bytes) -> Vec<u64> {
+    match page.starts_with(&[1]).then(|| Node::decode(page.clone())) {
+        Some(Some(Node::Branch(children))) => children.iter().map(|child| child.page).collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// A key and a value in a leaf.
 pub(crate) type Item = (Bytes, Bytes);
 

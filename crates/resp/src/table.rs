@@ -14,6 +14,8 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 use std::sync::LazyLock;
 
+const KEY_TOO_LONG: Fail = refuse("ERR the key exceeds the limit of 64 KiB");
+
 type Handler = fn(&Context, &[Bytes]) -> Result<Reply>;
 
 /// Where a command's keys are.
@@ -307,11 +309,18 @@ impl Spec {
         }
     }
 
-    /// The slot of the keys; `None` if there are none.
+    /// The slot of the first key; `None` if there is none.
+    pub(crate) fn first_slot(&self, args: &[Bytes]) -> Result<Option<u16>> {
+        let keys = self.keys(args);
+        ensure(keys.iter().all(|key| key.len() <= MAX_KEY_BYTES), KEY_TOO_LONG)?;
+        Ok(keys.first().map(|key| crate::slot_of(key)))
+    }
+
+    /// The slot of all keys; `None` if there are none.
     pub(crate) fn slot(&self, args: &[Bytes]) -> Result<Option<u16>> {
         let mut slot = None;
         for key in self.keys(args) {
-            ensure(key.len() <= MAX_KEY_BYTES, refuse("ERR the key exceeds the limit of 64 KiB"))?;
+            ensure(key.len() <= MAX_KEY_BYTES, KEY_TOO_LONG)?;
             let own = crate::slot_of(key);
             ensure(*slot.get_or_insert(own) == own, CROSS_SLOT)?;
         }

@@ -10,6 +10,10 @@ use bytes::{Buf, Bytes};
 
 /// The first byte of a batch and of its reply.
 pub const VERSION: u8 = 1;
+/// The first byte of a batch for another database than 0, whose number is the second byte. It belongs to the grid's
+/// format version 3.
+#[doc(hidden)]
+pub const VERSION_WITH_DATABASE: u8 = 2;
 
 /// What a unit runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,10 +26,10 @@ pub enum Work {
     Revisions(Vec<Bytes>),
 }
 
-/// Work in one slot.
+/// Work that is atomic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unit {
-    /// The slot; `None` for a script without keys, which may run anywhere.
+    /// The slot of its first key; `None` for a script without keys, which may run anywhere.
     pub slot: Option<u16>,
     /// Whether the reply is in RESP3.
     pub resp3: bool,

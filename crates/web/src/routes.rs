@@ -90,6 +90,7 @@ routes! {
     FurtherOperation in FURTHER_ROUTES;
     PushRows = POST "/tables/{table}/rows" ["producer", "first", "ignore_unknown"];
     GetChanges = GET "/tables/{table}/changes" ["token", "snapshot"];
+    CommitTransaction = POST "/transactions" ["as_text"];
 }
 
 impl<O> Route<O> {

@@ -27,6 +27,7 @@ pub mod savepoints;
 mod scans;
 mod sql;
 mod stamper;
+mod transactions;
 mod values;
 pub mod view;
 mod watch;
@@ -70,6 +71,7 @@ pub use scans::size_reply;
 pub use scans::transact_reply;
 pub use sql::{sql_row_count, sql_warnings, subscribe_statement};
 pub use stamper::{Stamped, Stamper};
+pub use transactions::{commit_from_wire, commit_reply};
 pub use values::{
     ack_level_name, check_key, check_name, key_codec_from_wire, key_codec_to_wire, value_codec_from_wire,
     value_codec_to_wire,

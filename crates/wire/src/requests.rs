@@ -1,6 +1,7 @@
 //! Converts requests to and from protobuf.
 
 use super::replies::KvEncoder;
+use super::transactions::check_transaction;
 use super::values::{bad, check_key, check_name, check_size, new_value, payload_from_wire, payload_to_wire};
 use super::values::{value_from_wire, value_to_wire};
 use super::{Kind, options, scans};
@@ -38,7 +39,7 @@ pub(super) fn check_count(count: usize, limits: &Limits) -> Result<()> {
     Ok(())
 }
 
-fn condition_from_wire(condition: Option<v1::Condition>) -> Result<Condition> {
+pub(super) fn condition_from_wire(condition: Option<v1::Condition>) -> Result<Condition> {
     use v1::condition::Is;
     let Some(condition) = condition else { return Ok(Condition::Always) };
     match condition.is {
@@ -152,8 +153,12 @@ pub fn task_command_from_wire(submit: Option<v1::SubmitRequest>, limits: &Limits
     check_name("task", &submit.name)?;
     check_key("key", &submit.key, limits)?;
     let payload = payload_from_wire(submit.payload)?;
-    check_size("payload", payload.data.len(), limits.max_payload_bytes)?;
-    let op = Op::Task { name: submit.name, key: submit.key, payload, id: submit.task_id };
+    let bytes = payload.data.len();
+    let op = Operation::from(Op::Task { name: submit.name, key: submit.key, payload, id: submit.task_id });
+    match &op {
+        Operation::Transaction(transaction) => check_transaction(transaction, limits)?,
+        _ => check_size("payload", bytes, limits.max_payload_bytes)?,
+    }
     Ok(request(options::from_wire(submit.options, limits)?, op))
 }
 
@@ -162,7 +167,7 @@ pub fn kv_command_to_wire(request: Command) -> Option<WireOp> {
     let options = options::to_wire(&request);
     match request.op {
         Operation::Basic(op) => basic_to_wire(options, op),
-        Operation::Redis(_) | Operation::Table(_) => None,
+        Operation::Redis(_) | Operation::Table(_) | Operation::Transaction(_) | Operation::Step(_) => None,
     }
 }
 

@@ -107,7 +107,7 @@ fn condition(asked: &Conditions, map: Option<&MapDescriptor>) -> Result<Conditio
     })
 }
 
-fn refused(map: &str, key: &str, present: Option<&StoredValue>) -> Error {
+pub(crate) fn refused(map: &str, key: &str, present: Option<&StoredValue>) -> Error {
     let is = match present {
         Some(entry) => format!("has revision {} and the value {}", entry.revision, stored::value_quoted(&entry.value)),
         None => "is absent".to_owned(),

@@ -1,6 +1,7 @@
 //! The commands, a module for each noun.
 
 pub(crate) mod bench;
+pub(crate) mod commit;
 pub(crate) mod compute;
 pub(crate) mod doctor;
 pub(crate) mod entries;

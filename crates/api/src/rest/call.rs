@@ -10,6 +10,7 @@ use grid_proto::keystead::v1::pipelines_client::PipelinesClient;
 use grid_proto::keystead::v1::sql_client::SqlClient;
 use grid_proto::keystead::v1::tables_client::TablesClient;
 use grid_proto::keystead::v1::tasks_client::TasksClient;
+use grid_proto::keystead::v1::transactions_client::TransactionsClient;
 use keystead_base::error::{Error, Result};
 use keystead_net::Remote;
 use keystead_node::access::{Caller, Resource, Role};
@@ -51,6 +52,7 @@ macro_rules! services {
 
 impl Call {
     services!(cluster: ClusterClient, kv: KvClient, tasks: TasksClient, pipelines: PipelinesClient, sql: SqlClient, tables: TablesClient);
+    services!(transactions: TransactionsClient);
 
     /// A gRPC request on behalf of the caller.
     pub(super) fn request<T>(&self, message: T) -> tonic::Request<T> {

@@ -15,21 +15,45 @@ use keystead_wire::view::MapView;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// The map in the path. The role is checked first, so that the answer does not reveal which maps exist.
+/// The map in the path.
 async fn named(call: &Call, role: Role) -> Result<MapDescriptor, Failure> {
-    wire::check_name("map", &call.name)?;
-    call.check(role, Resource::Map(&call.name)).await?;
+    find(call, &call.name, role).await
+}
+
+/// The role is checked first, so that the answer does not reveal which maps exist.
+pub(super) async fn find(call: &Call, name: &str, role: Role) -> Result<MapDescriptor, Failure> {
+    wire::check_name("map", name)?;
+    call.check(role, Resource::Map(name)).await?;
     let node = &call.site.node;
-    if let Some(map) = node.directory.view().map(&call.name) {
+    if let Some(map) = node.directory.view().map(name) {
         return Ok(map.clone());
     }
     // Another peer may just have created it.
-    let found = node.fresh_maps().await?.into_iter().find(|map| map.name == call.name);
+    let found = node.fresh_maps().await?.into_iter().find(|map| map.name == name);
     found.ok_or_else(|| {
-        Error::new(Code::NoSuchMap, format!("there is no map {:?}", call.name))
+        Error::new(Code::NoSuchMap, format!("there is no map {name:?}"))
             .remedy("create it with PUT /api/v1/maps/NAME, or correct the name")
             .into()
     })
+}
+
+/// The value of a put, from the fields `value` and `value_base64`.
+pub(super) fn value(map: &MapDescriptor, json: &Raw, base64: Option<&str>) -> Result<v1::Value, Failure> {
+    let data = match (json.text(), base64) {
+        (Some(json), None) => values::encode(map.value_codec, json)?,
+        (None, Some(base64)) => input::base64("value_base64", base64)?,
+        _ => return Err(invalid("the body must have either value or value_base64").into()),
+    };
+    Ok(v1::Value { codec: wire::value_codec_to_wire(map.value_codec), schema: map.schema, data: data.into() })
+}
+
+pub(super) fn condition(if_absent: bool, if_revision: Option<u64>) -> Result<Option<v1::Condition>, Failure> {
+    let is = match (if_absent, if_revision) {
+        (true, Some(_)) => return Err(invalid("if_absent and if_revision exclude each other").into()),
+        (true, None) => Some(Is::Absent(true)),
+        (false, revision) => revision.map(Is::Revision),
+    };
+    Ok(is.map(|is| v1::Condition { is: Some(is) }))
 }
 
 async fn named_with_key(call: &Call, role: Role) -> Result<(MapDescriptor, Bytes), Failure> {
@@ -138,25 +162,11 @@ pub(super) async fn put(call: &Call) -> Reply {
         if_revision: Option<u64>,
     }
     let ((map, key), body) = (named_with_key(call, Role::Write).await?, call.json::<Body>()?);
-    let data = match (body.value.text(), &body.value_base64) {
-        (Some(json), None) => values::encode(map.value_codec, json)?,
-        (None, Some(base64)) => input::base64("value_base64", base64)?,
-        _ => return Err(invalid("the body must have either value or value_base64").into()),
-    };
-    let is = match (body.if_absent, body.if_revision) {
-        (true, Some(_)) => return Err(invalid("if_absent and if_revision exclude each other").into()),
-        (true, None) => Some(Is::Absent(true)),
-        (false, revision) => revision.map(Is::Revision),
-    };
     let request = v1::PutRequest {
         key,
-        value: Some(v1::Value {
-            codec: wire::value_codec_to_wire(map.value_codec),
-            schema: map.schema,
-            data: data.into(),
-        }),
+        value: Some(value(&map, &body.value, body.value_base64.as_deref())?),
         map: map.name,
-        condition: is.map(|is| v1::Condition { is: Some(is) }),
+        condition: condition(body.if_absent, body.if_revision)?,
         ttl_ms: body.ttl_ms,
         ..Default::default()
     };

@@ -18,6 +18,7 @@ mod session;
 mod sql;
 mod tables;
 mod tasks;
+mod transactions;
 mod values;
 
 use call::Call;
@@ -63,6 +64,7 @@ async fn run(action: Action, call: &Call) -> Reply {
         Action::First(operation) => operation,
         Action::Further(FurtherOperation::PushRows) => return Box::pin(tables::push(call)).await,
         Action::Further(FurtherOperation::GetChanges) => return Box::pin(tables::changes(call)).await,
+        Action::Further(FurtherOperation::CommitTransaction) => return Box::pin(transactions::commit(call)).await,
         Action::Further(other) => return Err(reply::invalid(format!("{other:?} is not served")).into()),
     };
     // Boxed, so that a request's future is as large as its own operation and not as the largest.

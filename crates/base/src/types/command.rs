@@ -8,6 +8,7 @@ mod encoding;
 use super::footprint::Footprint;
 use super::redis::RedisBatch;
 use super::table::TableOp;
+use super::transaction::{self, Step, Transaction};
 use super::{AckLevel, Op, ReadLevel, Request, SessionStamp, Slot, SlotSet, affinity_of, slot_of};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ use std::time::Duration;
 // The derived functions cover the variants that are not skipped; `encoding` implements the traits with them.
 #[serde(remote = "Self")]
 pub enum Operation {
-    /// An operation of the public API. Make it with `From`, which recognises Redis batches.
+    /// An operation of the public API. Make it with `From`, which recognises Redis batches and transactions.
     #[serde(skip)]
     Basic(Op),
     /// A batch of Redis commands.
@@ -29,6 +30,10 @@ pub enum Operation {
     Redis(RedisBatch),
     /// An operation of SQL.
     Table(TableOp),
+    /// A transaction over any entries.
+    Transaction(Transaction),
+    /// A message between the partitions of a transaction.
+    Step(Step),
 }
 
 impl Operation {
@@ -39,6 +44,8 @@ impl Operation {
             Operation::Basic(op) => op.footprint(),
             Operation::Redis(batch) => batch.footprint(),
             Operation::Table(op) => op.footprint(),
+            Operation::Transaction(transaction) => transaction.footprint(),
+            Operation::Step(step) => step.footprint(),
         }
     }
 
@@ -47,13 +54,19 @@ impl Operation {
         match self {
             Operation::Basic(op) => Some(op),
             Operation::Redis(batch) => Some(batch.into_task()),
-            Operation::Table(_) => None,
+            Operation::Transaction(transaction) => Some(transaction.into_task()),
+            Operation::Table(_) | Operation::Step(_) => None,
         }
     }
 
     /// Whether it only reads. A task may write and counts as a write.
     pub fn is_read(&self) -> bool {
         self.footprint().is_read()
+    }
+
+    /// Whether it can be sent again without a session.
+    pub fn is_idempotent(&self) -> bool {
+        matches!(self, Operation::Step(_)) || self.is_read()
     }
 
     /// Whether it runs user code in the executor's turn.
@@ -71,7 +84,7 @@ impl Operation {
         match self {
             Operation::Basic(op) => op.task_id(),
             Operation::Redis(batch) => Some(batch.id).filter(|id| *id != 0),
-            Operation::Table(_) => None,
+            Operation::Table(_) | Operation::Transaction(_) | Operation::Step(_) => None,
         }
     }
 }
@@ -79,7 +92,10 @@ impl Operation {
 impl From<Op> for Operation {
     #[inline]
     fn from(op: Op) -> Self {
-        RedisBatch::recognise(op)
+        match &op {
+            Op::Task { name, .. } if name == transaction::TASK => Transaction::recognise(op),
+            _ => RedisBatch::recognise(op),
+        }
     }
 }
 

@@ -20,6 +20,7 @@ mod request;
 mod schema;
 mod slot;
 pub mod table;
+pub mod transaction;
 mod tree;
 mod value;
 mod watch;

@@ -16,7 +16,23 @@ pub const READ_BATCH: &str = "keystead.redis-read";
 /// The grid's format version from which Redis commands run.
 pub const FORMAT_VERSION: u32 = 2;
 
-/// The map as its first use creates it.
+/// The number of databases.
+pub const DATABASES: u8 = 16;
+
+/// The map that holds a database's keys.
+pub fn map_of(database: u8) -> String {
+    if database == 0 { MAP.to_owned() } else { format!("{MAP}-db{database}") }
+}
+
+/// The database whose keys a map holds.
+pub fn database_of(map: &str) -> Option<u8> {
+    match map.strip_prefix(MAP)? {
+        "" => Some(0),
+        rest => rest.strip_prefix("-db")?.parse().ok().filter(|number| *number < DATABASES && map_of(*number) == map),
+    }
+}
+
+/// The map of database 0, as its first use creates it.
 pub fn map_spec() -> MapSpec {
     MapSpec::new(MAP, KeyCodec::Bytes, ValueCodec::Bytes)
 }
@@ -85,10 +101,10 @@ impl RedisBatch {
 }
 
 impl MapDescriptor {
-    /// Whether this is the map `redis` with its own codecs. It then takes values of every codec.
+    /// Whether this is the map of a Redis database, with its own codecs. It then takes values of every codec.
     #[doc(hidden)]
     pub fn takes_any_codec(&self) -> bool {
-        (self.key_codec, self.value_codec) == (KeyCodec::Bytes, ValueCodec::Bytes) && self.name == MAP
+        (self.key_codec, self.value_codec) == (KeyCodec::Bytes, ValueCodec::Bytes) && database_of(&self.name).is_some()
     }
 
     /// The codec in which tasks write Rust values.

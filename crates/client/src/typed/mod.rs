@@ -5,6 +5,7 @@
 //! program, and the older program preserves it in updates. A stored value of an unexpected type is an error that names
 //! the map, key and versions.
 
+mod atomic;
 mod stored;
 
 use super::keys::MapKey;

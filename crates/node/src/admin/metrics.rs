@@ -75,6 +75,9 @@ fn readings(node: &Node) -> Vec<Reading> {
     let groups = node.hosting.all();
     let partitions = || groups.iter().filter(|(group, _)| *group != GroupId::META);
     let executors = &node.hosting.stats;
+    let transactions = |counter: fn(&keystead_transactions::Stats) -> &AtomicU64| {
+        node.directory.links.get().map_or(0, |links| counter(links.stats()).load(Relaxed))
+    };
     let log = node.log_stats();
     let healthy = matches!(*node.hosting.parts.log.health().borrow(), LogHealth::Ok);
     let rows: usize = partitions().map(|(_, hosted)| hosted.state.size().0).sum();
@@ -229,6 +232,30 @@ fn readings(node: &Node) -> Vec<Reading> {
         ),
         ("entries_evicted", "Entries deleted because their map was at a limit", executors.evicted.load(Relaxed), true),
         ("writes_map_full", "Writes rejected because their map was at a limit", executors.map_full.load(Relaxed), true),
+        (
+            "transactions_completed",
+            "Transactions with locks that this peer has coordinated to a result",
+            transactions(|stats| &stats.completed),
+            true,
+        ),
+        (
+            "transactions_failed",
+            "Transactions with locks that ended here with an error",
+            transactions(|stats| &stats.failed),
+            true,
+        ),
+        (
+            "transaction_conflicts",
+            "Times that a transaction gave up locks to wait for a lower one",
+            transactions(|stats| &stats.conflicts),
+            true,
+        ),
+        (
+            "transaction_locks_abandoned",
+            "Locks released because their coordinator no longer knew them",
+            transactions(|stats| &stats.abandoned),
+            true,
+        ),
         ("task_cancellations", "Task cancellations received by this peer", node.hosting.cancelled.count(), true),
         ("job_tasks_running", "Job tasks running on this peer", node.jobs.count() as u64, false),
         ("scatter_steps", "Scatter steps run on this peer", node.mapper.steps.load(Relaxed), true),

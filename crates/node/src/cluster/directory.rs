@@ -4,6 +4,7 @@
 use super::identity::Identity;
 use crate::replicas::rollback::History;
 use keystead_base::error::{Code, Error};
+use keystead_base::types::transaction::{Task, Transaction};
 use keystead_base::types::{
     Command, GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, Operation, ReplicaId, ValueCodec,
 };
@@ -11,6 +12,8 @@ use keystead_meta::{BootstrapRecord, MemberRow, MetaView};
 use keystead_net::membership::{Gossip, LivePeers};
 use keystead_net::peer::{AddressBook, PeerIdentity};
 use keystead_partition::{MapCopies, MapCopy, MapDirectory};
+use keystead_transactions::Links;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use tokio::sync::{Notify, watch};
@@ -51,6 +54,8 @@ pub struct Directory {
     tried_meta: AtomicBool,
     /// Notified when a task would like to write a format that the active version does not allow yet.
     pub(crate) version_wanted: Notify,
+    /// Set once the router exists.
+    pub(crate) links: OnceLock<Arc<dyn Links>>,
 }
 
 impl Directory {
@@ -61,6 +66,7 @@ impl Directory {
             name: name.into(),
             identity: RwLock::new(identity),
             gossip: OnceLock::new(),
+            links: OnceLock::new(),
             view,
             copies: MapCopies::default(),
             reflected: watch::Sender::new(0),
@@ -244,7 +250,9 @@ impl Directory {
     /// Explains the failure of a task that is registered on other peers but not on this one. Leadership is transferred
     /// to a peer that has the task as soon as one is available.
     pub fn explain_unregistered(&self, error: Error, request: &Command) -> Error {
-        let Operation::Basic(Op::Task { name, .. } | Op::PartitionTask { name, .. }) = &request.op else {
+        let (Operation::Basic(Op::Task { name, .. } | Op::PartitionTask { name, .. })
+        | Operation::Transaction(Transaction { task: Some(Task { name, .. }), .. })) = &request.op
+        else {
             return error;
         };
         self.unregistered_error(error, name, "leads the partition and ")
@@ -327,6 +335,15 @@ impl MapDirectory for Directory {
         let view = self.view();
         let resolved = view.extensions.catalog.indexes().filter_map(|it| Some((view.map(&it.map)?.id, it.columns)));
         (view.version, resolved.collect())
+    }
+
+    fn slots_of(&self, group: GroupId) -> Option<RangeInclusive<u16>> {
+        let partitions = self.view.borrow().grid.as_ref()?.row.partitions;
+        Some(keystead_meta::ring::slot_range(group.partition()?, partitions))
+    }
+
+    fn links(&self) -> Option<Arc<dyn Links>> {
+        self.links.get().cloned()
     }
 
     fn request_newest_version(&self) {

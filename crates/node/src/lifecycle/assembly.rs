@@ -130,6 +130,7 @@ impl Core {
         let (directory, transport) = (hosting.parts.directory.clone(), hosting.parts.transport.clone());
         let router = Arc::new(Router::new(hosting.clone(), directory.clone()));
         let meta_store = Arc::new(MetaStore::new(directory.clone(), router.clone(), hosting.clone()));
+        directory.links.get_or_init(|| Arc::new(crate::routing::links::RouterLinks::new(&router, &meta_store)));
         Core { parts, identity_file, address, directory, transport, hosting, router, meta_store }
     }
 

@@ -4,7 +4,9 @@ use super::dispatch::{Round, lock, request, unexpected};
 use super::login::Login;
 use super::{DEADLINE, Server};
 use bytes::{Bytes, BytesMut};
+use futures::StreamExt;
 use futures::future::{AbortHandle, Abortable};
+use futures::stream::FuturesUnordered;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Error;
 use keystead_base::types::{Cursor, Op, ReplyBody, SLOTS, Slot, redis};
@@ -15,6 +17,7 @@ use keystead_resp::hub::{Found, Hub, Mailbox, Query};
 use keystead_resp::parser::Parser;
 use keystead_resp::reply::Reply;
 use keystead_resp::session::{Denied, Host, KeyPage, Position, Role, Session, Topology};
+use keystead_resp::slot_of;
 use keystead_resp::unit::{Answer, Unit};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -219,6 +222,47 @@ async fn serve(mut session: Session<Connection>) {
 }
 
 impl Connection {
+    async fn run(&mut self, units: Vec<Unit>, in_order: bool) -> Vec<Answer> {
+        let answers = if self.is_broken { None } else { self.server.execute(&self.round, units, in_order).await };
+        self.is_broken = answers.is_none();
+        answers.unwrap_or_default()
+    }
+
+    /// As [`Host::wait`], for the keys and the revision of each of several slots.
+    async fn wait_in_slots(
+        &mut self,
+        slots: &[(Vec<Bytes>, u64)],
+        deadline_ms: Option<u64>,
+        queues: bool,
+        role: Role,
+    ) -> bool {
+        const YEAR_MS: u64 = 365 * 24 * 3_600_000;
+        let left_ms = deadline_ms.map_or(YEAR_MS, |deadline_ms| deadline_ms.saturating_sub(self.now_ms()).min(YEAR_MS));
+        let (peers, turn, input) = (&self.server.node.redis, &mut self.turn, &mut self.input);
+        let changed = async {
+            if queues && turn.is_none() {
+                *turn =
+                    Some(peers.turns(&Vec::from_iter(slots.iter().flat_map(|each| each.0.clone()))).lock_owned().await);
+            }
+            FuturesUnordered::from_iter(slots.iter().map(|(keys, revision)| peers.wait(keys, *revision))).next().await;
+        };
+        // An element must not be popped for a client that has gone.
+        let closed = async {
+            while input.may_read_ahead() {
+                input.read().await;
+            }
+        };
+        let has_changed = tokio::select! {
+            biased;
+            () = closed => None,
+            () = clock::sleep(Duration::from_millis(left_ms)) => Some(false),
+            () = Box::pin(changed) => Some(true),
+            () = Box::pin(self.login.revoked(role)) => Some(true),
+        };
+        self.is_broken |= has_changed.is_none();
+        has_changed == Some(true)
+    }
+
     async fn call(&mut self, op: Op) -> Result<ReplyBody, String> {
         self.server.prepared().await.map_err(text)?;
         Box::pin(self.server.call(request(op))).await.map_err(text)
@@ -287,9 +331,15 @@ impl Host for Connection {
     }
 
     async fn execute(&mut self, units: Vec<Unit>) -> Vec<Answer> {
-        let answers = if self.is_broken { None } else { self.server.execute(&self.round, units).await };
-        self.is_broken = answers.is_none();
-        answers.unwrap_or_default()
+        self.run(units, false).await
+    }
+
+    async fn spans_slots(&mut self, enable: bool) -> bool {
+        self.server.spans_slots(enable).await
+    }
+
+    async fn execute_in_order(&mut self, units: Vec<Unit>) -> Vec<Answer> {
+        self.run(units, true).await
     }
 
     async fn send(&mut self, out: &mut Vec<u8>) -> bool {
@@ -332,30 +382,22 @@ impl Host for Connection {
         queues: bool,
         role: Role,
     ) -> bool {
-        const YEAR_MS: u64 = 365 * 24 * 3_600_000;
-        let left_ms = deadline_ms.map_or(YEAR_MS, |deadline_ms| deadline_ms.saturating_sub(self.now_ms()).min(YEAR_MS));
-        let (peers, turn, input) = (&self.server.node.redis, &mut self.turn, &mut self.input);
-        let changed = async {
-            if queues && turn.is_none() {
-                *turn = Some(peers.turns(keys).lock_owned().await);
-            }
-            peers.wait(keys, revision).await;
+        self.wait_in_slots(&[(keys.to_vec(), revision)], deadline_ms, queues, role).await
+    }
+
+    async fn wait_for_any(
+        &mut self,
+        keys: &[(Bytes, u64)],
+        deadline_ms: Option<u64>,
+        queues: bool,
+        role: Role,
+    ) -> bool {
+        // The revisions of one slot were read at one moment, so the newest stands for them all.
+        let of_slot = |keys: &[(Bytes, u64)]| {
+            (keys.iter().map(|each| each.0.clone()).collect(), keys.iter().map(|each| each.1).max().unwrap_or(0))
         };
-        // An element must not be popped for a client that has gone.
-        let closed = async {
-            while input.may_read_ahead() {
-                input.read().await;
-            }
-        };
-        let has_changed = tokio::select! {
-            biased;
-            () = closed => None,
-            () = clock::sleep(Duration::from_millis(left_ms)) => Some(false),
-            () = Box::pin(changed) => Some(true),
-            () = Box::pin(self.login.revoked(role)) => Some(true),
-        };
-        self.is_broken |= has_changed.is_none();
-        has_changed == Some(true)
+        let slots = Vec::from_iter(keys.chunk_by(|a, b| slot_of(&a.0) == slot_of(&b.0)).map(of_slot));
+        self.wait_in_slots(&slots, deadline_ms, queues, role).await
     }
 
     fn stop_waiting(&mut self) {

@@ -2,13 +2,14 @@
 //!
 //! A partition has one lane for reads and one for writes, and each lane has one batch in flight. Units that arrive
 //! meanwhile form the next batch. That keeps their order through every retry, and one session stamp covers them all.
+//! One more pair of lanes takes the units that span slots. Each of its batches goes to the partition of its first unit.
 
 use super::{DEADLINE, Server};
 use bytes::Bytes;
 use keystead_base::clock::{self, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::redis::{RedisBatch, Scope};
-use keystead_base::types::{Command, Op, Operation, PartitionId, ReplyBody, SessionId, SessionStamp, Slot, redis};
+use keystead_base::types::{Command, Op, Operation, ReplyBody, SessionId, SessionStamp, Slot, redis};
 use keystead_meta::ring;
 use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
@@ -93,16 +94,25 @@ pub(super) fn request(op: impl Into<Operation>) -> Command {
 }
 
 impl Server {
-    /// Runs one connection's units. `None` if their replies exceed the limit.
-    pub(super) async fn execute(self: &Arc<Self>, round: &Arc<Round>, units: Vec<Unit>) -> Option<Vec<Answer>> {
+    /// Runs one connection's units: all in order, or else those of each partition. `None` if their replies exceed the
+    /// limit.
+    pub(super) async fn execute(
+        self: &Arc<Self>,
+        round: &Arc<Round>,
+        units: Vec<Unit>,
+        in_order: bool,
+    ) -> Option<Vec<Answer>> {
         let lanes = match self.prepared().await {
             Ok(lanes) => lanes,
             Err(error) => return Some(vec![Answer::error(error_text(&error)); units.len()]),
         };
         *lock(&round.state) =
             Gathered { answers: vec![Answer::default(); units.len()], missing: units.len(), bytes: 0 };
-        let partition_of =
-            |unit: &Unit| ring::partition_of(Slot(unit.slot.unwrap_or(0)), lanes.len() as u32).0 as usize;
+        let partitions = lanes.len() - 1;
+        let partition_of = |unit: &Unit| match in_order {
+            true => partitions,
+            false => ring::partition_of(Slot(unit.slot.unwrap_or(0)), partitions as u32).0 as usize,
+        };
         let mut routed: Vec<_> =
             units.into_iter().enumerate().map(|(at, unit)| (partition_of(&unit), at, unit)).collect();
         routed.sort_unstable_by_key(|(partition, at, _)| (*partition, *at));
@@ -146,12 +156,12 @@ impl Server {
     async fn drain(self: Arc<Self>, partition: usize, writes: bool) {
         let Some(all) = self.lanes.get() else { return };
         let (lane, session) = (&all[partition].lanes[usize::from(writes)], all[partition].session);
-        let slots = ring::slot_range(PartitionId(partition as u32), all.len() as u32);
+        let partitions = all.len() as u32 - 1;
         loop {
             // Lets the connections that are ready add their units first.
             tokio::task::yield_now().await;
             let mut encoded = vec![VERSION];
-            let (count, number) = {
+            let (count, number, first) = {
                 let mut lane = lock(lane);
                 if lane.queue.is_empty() {
                     lane.is_active = false;
@@ -167,8 +177,9 @@ impl Server {
                     count += 1;
                 }
                 lane.batches += 1;
-                (count, lane.batches)
+                (count, lane.batches, lane.queue.front().and_then(|(unit, ..)| unit.slot))
             };
+            let slots = ring::slot_range(ring::partition_of(Slot(first.unwrap_or(0)), partitions), partitions);
             let (scope, units) = (Scope::Slots(Slot(*slots.start()), Slot(*slots.end())), redis::payload(encoded));
             let mut batch = request(Operation::Redis(RedisBatch { scope, writes, units, id: 0 }));
             // Every earlier batch is answered or abandoned, so a late copy of one is refused after this one.

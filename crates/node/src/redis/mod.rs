@@ -14,7 +14,7 @@ use dispatch::Lanes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Result};
 use keystead_base::flow::Backoff;
-use keystead_base::types::redis;
+use keystead_base::types::{redis, transaction};
 use keystead_meta::pipelines::activate;
 use keystead_net::{Listener, next_connection};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,7 +32,7 @@ struct Server {
     port: u16,
     started: Instant,
     connections: AtomicUsize,
-    /// For each partition. Set once the grid is known.
+    /// For each partition, and for units that span slots. Set once the grid is known.
     lanes: OnceLock<Vec<Lanes>>,
     preparing: tokio::sync::Mutex<()>,
 }
@@ -84,7 +84,22 @@ impl Server {
         let random = &*self.node.hosting.parts.ports.random;
         Ok(self
             .lanes
-            .get_or_init(|| (0..self.node.directory.view().partitions()).map(|_| Lanes::new(random)).collect()))
+            .get_or_init(|| (0..=self.node.directory.view().partitions()).map(|_| Lanes::new(random)).collect()))
+    }
+
+    /// Whether every leader runs units that span slots. With `enable`, the grid's format version is raised for that.
+    async fn spans_slots(&self, enable: bool) -> bool {
+        let (directory, deadline) = (&self.node.directory, Instant::now() + DEADLINE);
+        while directory.view().active_version() < transaction::FORMAT_VERSION {
+            let is_possible =
+                !directory.view().has_member_before(transaction::FORMAT_VERSION) && Instant::now() < deadline;
+            let Some(links) = directory.links.get().filter(|_| enable && is_possible) else { return false };
+            let _one = self.preparing.lock().await;
+            if links.require_version().await.is_err() {
+                clock::sleep(Duration::from_millis(50)).await;
+            }
+        }
+        true
     }
 
     async fn prepare(&self) -> Result<()> {

@@ -88,6 +88,9 @@ impl<'a> TaskContext<'a> {
             return Ok(slot);
         }
         let (slot, key) = (slot_of(affinity_of(key)), String::from_utf8_lossy(key));
+        if self.view.has_further_slot(slot) {
+            return Ok(slot);
+        }
         let what = match self.call.slots() {
             (first, last) if self.call.last_slot.is_some() => {
                 format!("the partition holds slots {first} to {last}; key \"{key}\" lives in slot {slot}")

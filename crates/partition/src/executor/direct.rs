@@ -1,8 +1,8 @@
 //! Linearizable reads of one key on the caller's thread, without a turn of the executor.
 //!
 //! A read is served from the applied state when three things hold: the replica is known to lead without asking other
-//! peers, its run is still the current one, and no write to the key's slot is in flight. The last rule keeps the
-//! answer equal to the executor's. A write in flight may already be acknowledged (level `accepted`) or visible on a
+//! peers, its run is still the current one, and the key's slot has no lock and no write in flight. The last rule keeps
+//! the answer equal to the executor's. A write in flight may already be acknowledged (level `accepted`) or visible on a
 //! follower, and the executor would show it. Any other read goes to the executor.
 
 use super::super::{ReplicaState, rows};
@@ -10,9 +10,10 @@ use super::heat::Heat;
 use super::{ExecutorParts, ExecutorStats, count};
 use crate::state::expiry::is_expired;
 use keystead_base::clock::WallClock;
+use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{
-    AckLevel, Command, Eviction, HybridTime, MapDescriptor, NodeId, Op, Operation, Reply, ReplyBody, Served, Slot,
-    StoredValue,
+    AckLevel, Command, Eviction, HybridTime, MapDescriptor, NodeId, Op, Operation, Reply, ReplyBody, SLOTS, Served,
+    Slot, StoredValue,
 };
 use keystead_raft::{Confirmer, Group};
 use std::sync::Arc;
@@ -54,6 +55,8 @@ pub(super) struct DirectReader {
     node: NodeId,
     term: u64,
     in_flight: WritesInFlight,
+    /// A bit for each slot that a transaction has locked.
+    locked: Box<[AtomicU64]>,
 }
 
 impl DirectReader {
@@ -69,6 +72,7 @@ impl DirectReader {
             node: parts.node,
             term,
             in_flight: WritesInFlight::new(),
+            locked: (0..SLOTS / 64).map(|_| AtomicU64::new(0)).collect(),
         }
     }
 
@@ -77,6 +81,23 @@ impl DirectReader {
         if let Some(slot) = rows::slot_of_row(row) {
             self.in_flight.marker(slot).store(batch, Ordering::Release);
         }
+    }
+
+    /// Records a lock before it is granted, or its end after its writes are noted.
+    pub(super) fn set_locked(&self, slot: Slot, is_locked: bool) {
+        let Some(word) = self.locked.get(usize::from(slot.0 / 64)) else { return };
+        let bit = 1 << (slot.0 % 64);
+        if is_locked {
+            word.fetch_or(bit, Ordering::AcqRel)
+        } else {
+            word.fetch_and(!bit, Ordering::AcqRel)
+        };
+    }
+
+    pub(super) fn is_locked(&self, slot: Slot) -> bool {
+        self.locked
+            .get(usize::from(slot.0 / 64))
+            .is_some_and(|word| word.load(Ordering::Acquire) >> (slot.0 % 64) & 1 != 0)
     }
 
     /// Records that all batches up to `batch` have been applied.
@@ -88,8 +109,10 @@ impl DirectReader {
     pub(super) fn get(&self, map: &MapDescriptor, request: &Command, run_ended: impl Fn() -> bool) -> Option<Reply> {
         let Operation::Basic(Op::Get { key, .. }) = &request.op else { return None };
         let slot = request.slot_of(key);
+        // In this order, because an unlock notes its writes first.
+        let is_busy = (self.is_locked(slot) && !planted(Bug::ReadThroughLock)) || self.in_flight.any_in(slot);
         // Eviction needs to know about reads, and only the executor records them.
-        if map.options.eviction != Eviction::None || self.in_flight.any_in(slot) {
+        if map.options.eviction != Eviction::None || is_busy {
             return None;
         }
         let (row, dropped) = (rows::map_row(slot, map.id, key), rows::dropped_row(map.id));

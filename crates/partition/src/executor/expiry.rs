@@ -18,6 +18,9 @@ const DUE_ROWS: usize = 1_024;
 /// The longest sleep before the wall clock is read again, in case it was stepped.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
 
+/// The shortest sleep while the entry that is due may be in a locked slot.
+const SLEEP_BESIDE_LOCKS: Duration = Duration::from_millis(10);
+
 impl Run {
     /// Deletes expired entries, oldest first. The index does not reflect in-flight batches, so the next pass waits
     /// until they are applied.
@@ -47,9 +50,10 @@ impl Run {
         }
     }
 
-    /// Deletes an entry if it has expired.
+    /// Deletes an entry if it has expired, unless a transaction may have seen it alive.
     fn expire(&mut self, turn: &mut Turn, row: Bytes) -> bool {
-        let expired = self.view.expiry(&row).is_some_and(|at| is_expired(at, self.view.now_ms()));
+        let expired = self.view.expiry(&row).is_some_and(|at| is_expired(at, self.view.now_ms()))
+            && !self.is_in_locked_slot(&row);
         if expired {
             self.revision += 1;
             count(&self.stats.expired);
@@ -69,7 +73,8 @@ impl Run {
         }
         let now_ms = self.time.ms().max(self.clock.unix_ms());
         let wait = self.replica.next_expiry()?.saturating_sub(now_ms);
-        Some(Duration::from_millis(wait).min(LONGEST_SLEEP))
+        let shortest = if self.transactions.locks.is_empty() { Duration::ZERO } else { SLEEP_BESIDE_LOCKS };
+        Some(Duration::from_millis(wait).clamp(shortest, LONGEST_SLEEP))
     }
 }
 

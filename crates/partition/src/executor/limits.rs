@@ -105,6 +105,31 @@ impl Run {
         Ok(victims)
     }
 
+    /// As many of the entries to evict as can be found, for writes that cannot be refused.
+    pub(super) fn victims_without_refusal(&mut self, writes: &[RowWrite]) -> Vec<Bytes> {
+        let evicting = self.limits.values().filter(|limited| limited.map.options.eviction != Eviction::None);
+        let (no_growth, mut victims) = (self.replica.memory().is_exhausted(), Vec::new());
+        for map in Vec::from_iter(evicting.map(|limited| limited.map.clone())) {
+            // The next write evicts what this one could not.
+            drop(self.make_room_in(&map, writes, no_growth, &mut victims));
+        }
+        victims
+    }
+
+    /// By how many entries and bytes a map may grow, with the error for more. `None` if it is unbounded or evicts.
+    pub(super) fn growth_left(&mut self, map: &MapDescriptor) -> Option<(i64, i64, Error)> {
+        let limited = self.limited(map).then(|| self.limits.get(&map.id)).flatten();
+        match limited.map(|limited| (limited.share, limited.size)) {
+            Some(_) if map.options.eviction != Eviction::None => None,
+            _ if self.replica.memory().is_exhausted() => Some((0, 0, self.memory_full())),
+            Some((share, size)) => {
+                let left = |share: u64, used: u64| share.saturating_sub(used).min(i64::MAX as u64) as i64;
+                Some((left(share.entries, size.entries), left(share.bytes, size.bytes), full(map, share, size)))
+            }
+            None => None,
+        }
+    }
+
     fn make_room_in(
         &mut self,
         map: &MapDescriptor,
@@ -131,10 +156,18 @@ impl Run {
         if !share.is_exceeded_by(after) || !grows {
             return Ok(());
         }
-        let spared: BTreeSet<Bytes> = last.keys().map(|row| (*row).clone()).collect();
+        let mut spared: BTreeSet<Bytes> = last.keys().map(|row| (*row).clone()).collect();
         while share.is_exceeded_by(after) {
-            let victim = if victims.len() < MAX_VICTIMS { self.victim(map, &spared, victims) } else { None };
+            let victim = if victims.len() + spared.len() - last.len() < MAX_VICTIMS {
+                self.victim(map, &spared, victims)
+            } else {
+                None
+            };
             let Some(victim) = victim else { return Err(full(map, share, before)) };
+            if self.is_in_locked_slot(&victim) {
+                spared.insert(victim);
+                continue;
+            }
             after = after.with(victim.len(), self.weight(&victim), None);
             victims.push(victim);
         }

@@ -26,6 +26,7 @@ mod reply;
 mod run;
 mod stamps;
 mod tasks;
+mod transactions;
 mod turn;
 
 use super::entry::{Marker, PartitionEntry};

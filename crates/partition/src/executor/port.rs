@@ -118,6 +118,7 @@ impl Run {
 
     /// Proposes a pipeline's commit as a batch of its own.
     pub(super) async fn take_commit(&mut self, commit: Commit, waiter: Waiter) -> std::result::Result<(), Ended> {
+        let Some((commit, waiter)) = self.commit_unless_locked(commit, waiter) else { return Ok(()) };
         self.time = self.time.tick(self.clock.unix_ms());
         self.view.set_now(self.time.ms());
         let mut turn = Turn::default();

@@ -62,9 +62,14 @@ impl Run {
             return Ok(());
         }
         count(&memory.stats.refused);
+        Err(self.memory_full())
+    }
+
+    pub(super) fn memory_full(&self) -> Error {
+        let memory = self.replica.memory();
         let limit = memory.limit().unwrap_or(0) >> 20;
         let what = format!("the peer's memory limit of {limit} MiB is reached: {} MiB are used", memory.used() >> 20);
-        Err(Error::new(Code::MemoryFull, what))
+        Error::new(Code::MemoryFull, what)
     }
 
     /// The entries to evict so that the writes fit into memory and into their maps.

@@ -10,6 +10,7 @@ use super::heat::Heat;
 use super::limits::Limits;
 use super::port::{Commit, Waiter};
 use super::reads::Reads;
+use super::transactions::Transactions;
 use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, read_bypass};
 use crate::operations::overlay::View;
 use crate::pacer::{LeaderGuard, Pacer, Permit};
@@ -102,6 +103,7 @@ pub(super) struct Run {
     pub(super) journals: Journals,
     pub(super) indexes: Indexes,
     pub(super) collections: super::redis::Collections,
+    pub(super) transactions: Transactions,
     pub(super) random: Arc<dyn Random>,
     pub(super) view: View,
     pub(super) sessions: Sessions,
@@ -140,6 +142,8 @@ impl Run {
             true => Sessions::new(parts.config.sessions),
             false => Sessions::rebuild(parts.config.sessions, floor, open, replica.answers()?)?,
         };
+        let (mut transactions, direct) = (Transactions::rebuild(&replica, run)?, DirectReader::new(parts, term));
+        transactions.locks.all_held().flat_map(|(_, held)| &held.slots).for_each(|slot| direct.set_locked(*slot, true));
         Ok(Run {
             group: parts.group.clone(),
             confirmer: parts.confirmer.clone(),
@@ -164,6 +168,7 @@ impl Run {
             journals: Journals::rebuild(&replica)?,
             indexes: Indexes::rebuild(&replica)?,
             collections: super::redis::Collections::rebuild(&replica)?,
+            transactions,
             random: parts.random.clone(),
             view: View::new(replica.clone(), parts.maps.clone()),
             sessions,
@@ -175,7 +180,7 @@ impl Run {
             verdicts: FuturesOrdered::new(),
             over_in_flight_limit: false,
             reads: Reads::default(),
-            direct: Arc::new(DirectReader::new(parts, term)),
+            direct: Arc::new(direct),
             unexecuted: VecDeque::new(),
             commits: mpsc::unbounded_channel().1,
             replica,
@@ -192,6 +197,11 @@ impl Run {
         // Commands and pipelines take turns when both are waiting.
         let mut committed_last = false;
         loop {
+            if self.transactions.locks.is_due()
+                && let Err(ended) = Box::pin(self.resume(backlog)).await
+            {
+                return ended;
+            }
             if self.reads.wants_round() {
                 self.begin_read_round(Duration::ZERO);
             }
@@ -208,7 +218,8 @@ impl Run {
                 }
             }
             let most = self.config.max_turn;
-            let wake = self.next_wake().into_iter().chain(self.next_index_step()).min();
+            let wake =
+                self.next_wake().into_iter().chain(self.next_index_step()).chain(self.transactions.next_wake()).min();
             tokio::select! {
                 biased;
                 changed = leadership.changed() => {
@@ -259,7 +270,7 @@ impl Run {
                     }
                 }
                 () = sleep_until_due(wake), if free => {
-                    if let Err(ended) = self.take_turn(VecDeque::new()).await {
+                    if let Err(ended) = self.turn(VecDeque::new(), backlog).await {
                         return ended;
                     }
                 }
@@ -365,6 +376,8 @@ impl Run {
             permit.done();
         }
         self.view.settle(flight.number, &flight.rows);
+        // Before the replies, so that a client's next command rarely finds the locks of its last.
+        self.deliver_decisions();
         if let Some(committer) = flight.committer {
             drop(committer.send(Ok(())));
         }
@@ -417,7 +430,7 @@ impl Run {
             let repeatable = !job.flown || job.request.stamp.is_some();
             if repeatable { again.push(job) } else { lost.push(job) }
         }
-        again.extend(self.unexecuted);
+        again.extend(self.transactions.into_jobs().chain(self.unexecuted));
         for job in lost {
             answers::refuse(job, answers::lost());
         }

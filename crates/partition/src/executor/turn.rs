@@ -82,11 +82,12 @@ impl Run {
         self.step_indexes(&mut turn);
         self.expire_due(&mut turn);
         self.sweep_pages(&mut turn);
+        self.tend_transactions(&mut turn);
         for write in self.sessions.expire(self.time, EXPIRE_PER_TURN) {
             self.put(&mut turn, write);
         }
         let mut group = TaskGroup::default();
-        while turn.bytes < self.config.max_batch_bytes {
+        while turn.bytes < self.config.max_batch_bytes && self.resume_in_turn(&mut jobs) {
             let Some(job) = jobs.pop_front() else { break };
             if job.reply.is_closed() {
                 continue;
@@ -110,17 +111,19 @@ impl Run {
                 self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
                 continue;
             }
-            let Some(job) = self.admit(&mut turn, &group, job) else { continue };
+            let Some(job) = self.unless_locked(job).and_then(|job| self.admit(&mut turn, &group, job)) else {
+                continue;
+            };
             if self.is_cancelled(&job) {
                 self.record(&mut turn, job, Err(cancelled("before it ran")), Vec::new(), &[]);
                 continue;
             }
-            if is_task {
-                group.add(job)
-            } else if matches!(job.request.op, Operation::Redis(_)) {
-                self.execute_redis(&mut turn, job, &mut jobs).await?
-            } else {
-                self.execute(&mut turn, job)
+            match job.request.op {
+                _ if is_task => group.add(job),
+                Operation::Redis(_) => self.execute_redis(&mut turn, job, &mut jobs).await?,
+                Operation::Transaction(_) => self.execute_transaction(&mut turn, job),
+                Operation::Step(_) => self.execute_step(&mut turn, job),
+                Operation::Basic(_) | Operation::Table(_) => self.execute(&mut turn, job),
             }
             if group.is_full() {
                 self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
@@ -264,6 +267,7 @@ impl Run {
             }
             return Ok(());
         }
+        self.delete_delivered(&mut turn);
         let number = self.next;
         let mut writes = turn.entries;
         writes.reserve(turn.others.len() + 2);

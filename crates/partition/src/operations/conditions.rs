@@ -3,7 +3,7 @@
 use keystead_base::types::{Condition, StoredValue};
 
 /// Whether the current entry satisfies the condition.
-pub(super) fn holds(condition: &Condition, present: Option<&StoredValue>) -> bool {
+pub(crate) fn holds(condition: &Condition, present: Option<&StoredValue>) -> bool {
     match condition {
         Condition::Always => true,
         Condition::Absent => present.is_none(),

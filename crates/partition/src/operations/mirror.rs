@@ -7,7 +7,7 @@ use super::Scope;
 use super::overlay::View;
 use super::table::reserve_rows;
 use crate::entry::RowWrite;
-use crate::executor::redis::rows_of_slot;
+use crate::executor::redis::stored_rows;
 use crate::rows;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
@@ -87,7 +87,7 @@ pub(super) fn copy(
     let mirror = Mirror::read(view, &row)?.unwrap_or_else(new);
     let Some(from) = mirror.uncopied else { return Ok(0) };
     let unfit = |text| Error::new(Code::WrongCodec, text).remedy("name a key that holds a stream, or nothing");
-    let entries = Appended::stored(&rows_of_slot(view, redis, slot), key, from, STEP_BYTES).map_err(unfit)?;
+    let entries = Appended::stored(&stored_rows(view, redis), key, from, STEP_BYTES).map_err(unfit)?;
     mirror.append(view, (slot, map.id), *scope.revision, &Vec::from_iter(&entries), writes)?;
     // A busy stream is never empty behind the last id, so a step that is not full ends the copy.
     let is_full = entries.iter().map(Appended::bytes).sum::<usize>() >= STEP_BYTES;

@@ -18,6 +18,8 @@ mod transact;
 pub(crate) mod user_code;
 
 pub use checks::{check_entry, check_key};
+pub(crate) use conditions::holds;
+pub(crate) use numbers::sum;
 
 use super::entry::{RemovalCause, RowWrite};
 use super::rows;
@@ -110,7 +112,9 @@ pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Command, revis
     match &request.op {
         Operation::Basic(op) => execute_basic(scope, op),
         Operation::Table(op) => table::execute(&mut scope, &op.action),
-        Operation::Redis(_) => Err(Error::internal("a batch of Redis commands was dispatched as a map operation")),
+        Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) => {
+            Err(Error::internal("Redis commands or a transaction were dispatched as a map operation"))
+        }
     }
 }
 

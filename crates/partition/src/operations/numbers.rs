@@ -15,7 +15,8 @@ pub(super) fn increment(scope: &mut Scope<'_>, key: &Bytes, delta: i64) -> Resul
     Ok(Done { body: ReplyBody::Number { value: sum, revision }, writes: vec![write] })
 }
 
-fn sum(map: &MapDescriptor, key: &[u8], present: Option<StoredValue>, delta: i64) -> Result<(i64, Value)> {
+/// The number after an increment, and the value that stores it.
+pub(crate) fn sum(map: &MapDescriptor, key: &[u8], present: Option<StoredValue>, delta: i64) -> Result<(i64, Value)> {
     check_key(map, key)?;
     let place = || format!("map {:?}, key {:?}", map.name, String::from_utf8_lossy(key));
     let codec = present.as_ref().map_or(map.value_codec, |entry| entry.value.codec);

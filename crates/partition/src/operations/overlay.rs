@@ -9,9 +9,10 @@ use crate::state::replica::ReplicaState;
 use crate::watch::replicated_map::MapCopy;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{MapDescriptor, MapId, Slot, StoredValue};
+use keystead_base::types::{GroupId, MapDescriptor, MapId, SLOTS, Slot, StoredValue};
+use keystead_transactions::Links;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Finds maps by name: the local copy of the meta group.
@@ -43,6 +44,18 @@ pub trait MapDirectory: Send + Sync + 'static {
     /// The indexes that should exist, and the version of the metadata that says so.
     fn indexes(&self) -> (u64, Vec<(MapId, Vec<keystead_index::Column>)>) {
         (0, Vec::new())
+    }
+
+    /// The slots of a group's partition, if they are known.
+    #[doc(hidden)]
+    fn slots_of(&self, _group: GroupId) -> Option<RangeInclusive<u16>> {
+        Some(0..=SLOTS - 1)
+    }
+
+    /// The way to the other partitions of a transaction.
+    #[doc(hidden)]
+    fn links(&self) -> Option<Arc<dyn Links>> {
+        None
     }
 }
 
@@ -82,6 +95,11 @@ impl View {
     pub fn set_now(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
         self.hidden().clear();
+    }
+
+    /// A copy at another time, whose reads leave nothing for the executor to delete.
+    pub(crate) fn at(&self, now_ms: u64) -> Self {
+        View { now_ms, hidden: Arc::default(), ..self.clone() }
     }
 
     fn hidden(&self) -> MutexGuard<'_, BTreeSet<Bytes>> {
@@ -179,7 +197,7 @@ impl View {
         self.get(row)?.map(|row| StoredValue::decode(&row)).transpose()
     }
 
-    fn named(&self, name: &str) -> Result<MapDescriptor> {
+    pub(crate) fn named(&self, name: &str) -> Result<MapDescriptor> {
         let map = self.maps.map(name);
         let map = map.ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))?;
         if map.options.replicated {

@@ -28,6 +28,12 @@ pub trait SlotView: Send + Sync + 'static {
     /// Asks for the active version to be raised to this release's, if every member supports it. Does not wait.
     fn request_newest_version(&self) {}
 
+    /// Whether a task may use this slot because it has named one of its keys.
+    #[doc(hidden)]
+    fn has_further_slot(&self, _slot: Slot) -> bool {
+        false
+    }
+
     /// The entries of a slot whose keys start with `prefix`, in key order, at most `limit`.
     ///
     /// # Errors

@@ -4,6 +4,7 @@ use super::letter;
 use super::prelude::*;
 use crate::context::Entry;
 use crate::numbers::parse_int;
+use crate::slot_of;
 
 pub(crate) fn del(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     args[1..].iter().map(|key| cx.delete(key).map(u64::from)).sum::<Result<u64>>().map(Reply::from)
@@ -58,13 +59,16 @@ pub(crate) fn persist(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     Ok(Reply::Int(1))
 }
 
-/// Pages belong to a collection's id and not to its key, so only the entry moves.
+/// Pages belong to a collection's id and not to its key, so within a slot only the entry moves.
 pub(crate) fn rename(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let (entry, overwrites) = (cx.entry(&args[1])?.ok_or(NO_KEY)?, is(&args[0], "rename"));
     let moves = args[1] != args[2] && (overwrites || cx.entry(&args[2])?.is_none());
     if moves {
+        match entry.header().is_some_and(|header| header.id != 0) && slot_of(&args[1]) != slot_of(&args[2]) {
+            true => Tree::of(cx, &entry)?.copy()?.replace(&args[2])?,
+            false => cx.put(&args[2], entry),
+        }
         cx.delete(&args[1])?;
-        cx.put(&args[2], entry);
     }
     Ok(if overwrites { OK } else { moves.into() })
 }

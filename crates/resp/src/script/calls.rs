@@ -67,12 +67,13 @@ impl Run<'_> {
             return self.command_without_keys(spec, args);
         }
         ensure(self.may_write || !spec.writes(), READ_ONLY)?;
-        match (spec.slot(&args)?, cx.slot) {
+        let slot = if cx.spans_slots() { spec.first_slot(&args)? } else { spec.slot(&args)? };
+        match (slot, cx.slot) {
             (Some(slot), None) => {
                 cx.effects.borrow_mut().push(Effect::Redirect(slot));
                 Err(Fail::Aborted)
             }
-            (Some(slot), Some(own)) if slot != own => Err(OTHER_SLOT),
+            (Some(slot), Some(own)) if slot != own && !cx.spans_slots() => Err(OTHER_SLOT),
             _ => spec.run(cx, &args),
         }
     }

@@ -1,7 +1,7 @@
 //! Blocking commands: the connection repeats one whenever its keys change, until it has a result or its time is up.
 
 use super::{Host, Role, Session, decoded};
-use crate::args::{Result, WRONG_TYPE};
+use crate::args::{CROSS_SLOT, Result, WRONG_TYPE};
 use crate::reply::Reply;
 use crate::table::Spec;
 use crate::unit::{Answer, Effect, Unit, Work};
@@ -10,17 +10,22 @@ use bytes::Bytes;
 /// The outcome of one attempt.
 enum Attempt {
     Done(Bytes),
-    /// Nothing was found. Only a write after this revision can change that.
-    Empty(u64),
+    Empty(Seen),
 }
 
-impl From<Answer> for Attempt {
-    fn from(answer: Answer) -> Self {
-        match answer.effects.last() {
-            Some(Effect::Block { revision, .. }) => Attempt::Empty(*revision),
-            _ => Attempt::Done(answer.reply),
-        }
-    }
+/// What an attempt that found nothing has seen. Only a later write can change its answer.
+enum Seen {
+    /// The revision of the keys' partition.
+    Partition(u64),
+    /// For keys of several slots: each key's revision before the attempt.
+    Keys(Vec<(Bytes, u64)>),
+}
+
+/// A blocking command's keys, and the slot of the first.
+struct Target {
+    keys: Vec<Bytes>,
+    slot: Option<u16>,
+    spans: bool,
 }
 
 fn is_wrong_type(answer: &Answer) -> bool {
@@ -29,25 +34,37 @@ fn is_wrong_type(answer: &Answer) -> bool {
 
 impl<H: Host> Session<H> {
     pub(super) async fn block(&mut self, spec: &Spec, args: Vec<Bytes>) -> Result<Reply> {
-        let (slot, began_ms) = (self.route(spec, &args)?, self.host.now_ms());
-        let keys: Vec<Bytes> = spec.keys(&args).into_iter().cloned().collect();
-        let mut answer = self.execute_one(self.unit(spec, slot, args)).await;
-        let Some(Effect::Block { timeout_ms, mut revision, retry }) = answer.effects.pop() else {
+        let began_ms = self.host.now_ms();
+        let (slot, spans) = match self.route(spec, &args) {
+            Err(error) if error == CROSS_SLOT && self.may_span().await => (spec.first_slot(&args)?, true),
+            slot => (slot?, false),
+        };
+        let target = Target { keys: spec.keys(&args).into_iter().cloned().collect(), slot, spans };
+        let before = self.revisions_before(&target).await?;
+        let mut answer = self.execute_on(&target, self.unit(spec, slot, args)).await;
+        let Some(Effect::Block { timeout_ms, revision, retry }) = answer.effects.pop() else {
             return Ok(Reply::Encoded(answer.reply));
         };
+        let mut seen = before.unwrap_or(Seen::Partition(revision));
         let deadline_ms = (timeout_ms > 0).then(|| began_ms.saturating_add(timeout_ms));
         // Every reader of a stream may want the same entry, so readers do not queue.
         let queues = !spec.name.starts_with('x');
         let role = if spec.writes() { Role::Write } else { Role::Read };
         self.report_activity(true);
         let reply = loop {
-            if !self.host.send(&mut self.out).await || !self.host.wait(&keys, revision, deadline_ms, queues, role).await
-            {
+            let has_changed = self.host.send(&mut self.out).await
+                && match &seen {
+                    Seen::Partition(revision) => {
+                        self.host.wait(&target.keys, *revision, deadline_ms, queues, role).await
+                    }
+                    Seen::Keys(keys) => self.host.wait_for_any(keys, deadline_ms, queues, role).await,
+                };
+            if !has_changed {
                 break Ok(Reply::NilArray);
             }
             self.granted = None;
-            match self.attempt(spec, slot, &keys, &retry).await {
-                Ok(Attempt::Empty(seen)) => revision = seen,
+            match self.attempt(spec, &target, &retry).await {
+                Ok(Attempt::Empty(now)) => seen = now,
                 Ok(Attempt::Done(reply)) => break Ok(Reply::Encoded(reply)),
                 Err(error) => break Err(error),
             }
@@ -57,15 +74,27 @@ impl<H: Host> Session<H> {
         reply
     }
 
+    /// Partitions count their revisions separately, so one number cannot stand for keys of several slots.
+    async fn revisions_before(&mut self, target: &Target) -> Result<Option<Seen>> {
+        Ok(if target.spans { Some(Seen::Keys(self.revisions(&target.keys).await?)) } else { None })
+    }
+
+    async fn execute_on(&mut self, target: &Target, unit: Unit) -> Answer {
+        if target.spans { self.execute_spanning(unit).await } else { self.execute_one(unit).await }
+    }
+
     /// Repeats the command. As in Redis, a key that has got another type meanwhile counts as empty, except for a group's
     /// stream and the target of a move.
-    async fn attempt(&mut self, spec: &Spec, slot: Option<u16>, keys: &[Bytes], args: &[Bytes]) -> Result<Attempt> {
+    async fn attempt(&mut self, spec: &Spec, target: &Target, args: &[Bytes]) -> Result<Attempt> {
         self.permit(spec, args)?;
-        let answer = self.execute_one(self.unit(spec, slot, args.to_vec())).await;
-        if !is_wrong_type(&answer) || spec.name == "xreadgroup" {
-            return Ok(answer.into());
+        let (Target { keys, slot, .. }, before) = (target, self.revisions_before(target).await?);
+        let answer = self.execute_on(target, self.unit(spec, *slot, args.to_vec())).await;
+        if let Some(Effect::Block { revision, .. }) = answer.effects.last() {
+            return Ok(Attempt::Empty(before.unwrap_or(Seen::Partition(*revision))));
+        } else if !is_wrong_type(&answer) || spec.name == "xreadgroup" {
+            return Ok(Attempt::Done(answer.reply));
         }
-        let (revision, types) = self.inspect(slot, keys).await?;
+        let (seen, types) = self.inspect(target).await?;
         let wanted = match spec.name {
             "xread" => "stream",
             name if name.starts_with("bz") => "zset",
@@ -74,30 +103,33 @@ impl<H: Host> Session<H> {
         let moves = matches!(spec.name, "blmove" | "brpoplpush");
         let is_wrong = |at: usize| types[at] != wanted && types[at] != "none";
         if moves && !is_wrong(0) && is_wrong(1) {
-            return Ok(answer.into());
+            return Ok(Attempt::Done(answer.reply));
         }
         let sources = 0..if moves { 1 } else { keys.len() };
         let ready: Vec<usize> = sources.filter(|at| types[*at] == wanted).collect();
         if ready.is_empty() {
-            return Ok(Attempt::Empty(revision));
+            return Ok(Attempt::Empty(seen));
         }
         let args = if moves { args.to_vec() } else { with_keys(spec, args, keys, &ready) };
-        let answer = self.execute_one(self.unit(spec, slot, args)).await;
+        let answer = self.execute_on(target, self.unit(spec, *slot, args)).await;
         // A key that has changed again has a later revision.
         let is_empty = is_wrong_type(&answer) || !answer.effects.is_empty();
-        Ok(if is_empty { Attempt::Empty(revision) } else { answer.into() })
+        Ok(if is_empty { Attempt::Empty(seen) } else { Attempt::Done(answer.reply) })
     }
 
-    /// The keys' newest revision, and the names of their types at that time or later.
-    async fn inspect(&mut self, slot: Option<u16>, keys: &[Bytes]) -> Result<(u64, Vec<Bytes>)> {
-        let types = keys.iter().map(|key| vec!["type".into(), key.clone()]).collect();
-        let mut read =
-            async |work| decoded(&self.execute_one(Unit { slot, resp3: false, writes: false, work }).await.reply);
-        let revisions = read(Work::Revisions(keys.to_vec())).await?;
-        let newest = revisions.items().iter().map(|each| if let Reply::Int(each) = each { *each as u64 } else { 0 });
-        let types = read(Work::Transaction(Vec::new(), types)).await?;
+    /// The keys' revisions, and the names of their types at that time or later.
+    async fn inspect(&mut self, target: &Target) -> Result<(Seen, Vec<Bytes>)> {
+        let revisions = self.revisions(&target.keys).await?;
+        let seen = match target.spans {
+            true => Seen::Keys(revisions),
+            false => Seen::Partition(revisions.iter().map(|each| each.1).max().unwrap_or(0)),
+        };
+        let work =
+            Work::Transaction(Vec::new(), target.keys.iter().map(|key| vec!["type".into(), key.clone()]).collect());
+        let unit = Unit { slot: target.slot, resp3: false, writes: false, work };
+        let types = decoded(&self.execute_on(target, unit).await.reply)?;
         let name = |at: usize| types.items().get(at).and_then(Reply::bytes).cloned().unwrap_or_default();
-        Ok((newest.max().unwrap_or(0), (0..keys.len()).map(name).collect()))
+        Ok((seen, (0..target.keys.len()).map(name).collect()))
     }
 }
 

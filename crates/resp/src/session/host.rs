@@ -77,6 +77,30 @@ pub trait Host: Send {
     /// Runs units, those of one slot in order, and returns an answer for each.
     fn execute(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send;
 
+    /// Whether units may have keys of several slots. With `enable`, the grid is prepared for that if it can be.
+    #[doc(hidden)]
+    fn spans_slots(&mut self, _enable: bool) -> impl Future<Output = bool> + Send {
+        async { false }
+    }
+
+    /// Runs units of any slots, all in order. Only if the host [spans slots](Host::spans_slots).
+    #[doc(hidden)]
+    fn execute_in_order(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send {
+        self.execute(units)
+    }
+
+    /// As [`Host::wait`], for keys of several slots, each with a revision of its own.
+    #[doc(hidden)]
+    fn wait_for_any(
+        &mut self,
+        _keys: &[(Bytes, u64)],
+        _deadline_ms: Option<u64>,
+        _queues: bool,
+        _role: Role,
+    ) -> impl Future<Output = bool> + Send {
+        async { false }
+    }
+
     /// Sends the replies so far and empties `out`. Returns false if the connection is closed.
     fn send(&mut self, out: &mut Vec<u8>) -> impl Future<Output = bool> + Send;
 

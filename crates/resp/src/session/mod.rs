@@ -9,19 +9,19 @@ mod host;
 mod keyspace;
 mod pubsub;
 mod server;
+mod slots;
 mod transaction;
 
 pub use access::{DEFAULT_USER, Denied, Role};
 pub use host::{Host, KeyPage, Peer, Position, Topology};
 
-use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, word, wrong_arity};
+use crate::args::{Result, fail, word};
 use crate::hub::{Activity, Client, Mailbox, Query};
-use crate::limits::MAX_GATHERED_BYTES;
 use crate::parser::Request;
-use crate::reply::{OK, Reply};
+use crate::reply::Reply;
+use crate::script;
 use crate::table::{self, Spec};
 use crate::unit::{Answer, Effect, Unit, Work};
-use crate::{script, slot_of};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,8 +63,8 @@ pub struct Session<H: Host> {
     subscribed_bytes: usize,
     planned: Vec<Planned>,
     units: Vec<Unit>,
-    /// Whether `units` are of several slots.
-    spans_slots: bool,
+    /// What `units` need in order to keep their order.
+    round: slots::Round,
     /// The number of commands that the hub has not counted yet.
     uncounted: u64,
     /// The last command, and its subcommand if it has one.
@@ -93,7 +93,7 @@ impl<H: Host> Session<H> {
             subscribed_bytes: 0,
             planned: Vec::new(),
             units: Vec::new(),
-            spans_slots: false,
+            round: slots::Round::default(),
             uncounted: 0,
             last_command: ("NULL", None),
         }
@@ -145,18 +145,14 @@ impl<H: Host> Session<H> {
         {
             return self.queue(spec, args).map(|()| self.planned.push(Planned::Ready(Reply::status("QUEUED"))));
         }
-        if spec.is_script() && spec.keys(&args).is_empty() {
-            // Its slot is known only once it has run, so it runs alone to keep its place in the pipeline.
-            Box::pin(self.run_gathered()).await;
-            self.gather(spec, args)?;
-            Box::pin(self.run_gathered()).await;
-            return Ok(());
-        }
         if spec.is_data() && !spec.blocks() {
-            if spec.hands_over() && !self.follows_redirects && self.could_overtake(spec, &args) {
-                Box::pin(self.run_gathered()).await;
-            }
-            return self.gather(spec, args);
+            return match self.route(spec, &args) {
+                Ok(Some(slot)) if !self.could_overtake(spec, slot) => {
+                    self.gather(spec, Some(slot), args);
+                    Ok(())
+                }
+                slot => Box::pin(self.gather_in_order(spec, slot, args)).await,
+            };
         }
         // Boxed, so that the state of the rare commands does not weigh on the frequent ones.
         Box::pin(async {
@@ -180,73 +176,25 @@ impl<H: Host> Session<H> {
         }
     }
 
-    /// The slot of a command's keys, unless the client should go to another peer.
-    fn route(&self, spec: &Spec, args: &[Bytes]) -> Result<Option<u16>> {
-        let slot = spec.slot(args)?;
-        let moved =
-            slot.filter(|_| self.follows_redirects).and_then(|slot| Some((slot, self.host.leader_elsewhere(slot)?)));
-        moved.map_or(Ok(slot), |(slot, address)| Err(format!("MOVED {slot} {address}").into()))
-    }
-
     fn unit(&self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) -> Unit {
         Unit { slot, resp3: self.resp3, writes: spec.writes(), work: Work::Command(args) }
-    }
-
-    /// Whether the command could take effect before a gathered one. Only those of one slot run in order.
-    fn could_overtake(&self, spec: &Spec, args: &[Bytes]) -> bool {
-        self.spans_slots || self.units.last().is_some_and(|last| spec.slot(args) != Ok(last.slot))
-    }
-
-    fn add_unit(&mut self, unit: Unit) {
-        self.spans_slots |= self.units.last().is_some_and(|last| last.slot != unit.slot);
-        self.units.push(unit);
-    }
-
-    fn gather(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
-        let splits = matches!(spec.name, "mget" | "mset" | "del" | "unlink" | "exists" | "touch");
-        let unit = match self.route(spec, &args) {
-            Err(error) if splits && error == CROSS_SLOT => return self.split(spec, &args),
-            slot => self.unit(spec, slot?, args),
-        };
-        self.planned.push(if spec.is_script() && unit.slot.is_none() {
-            Planned::Script(unit.clone())
-        } else {
-            Planned::Unit
-        });
-        self.add_unit(unit);
-        Ok(())
-    }
-
-    fn split(&mut self, spec: &'static Spec, args: &[Bytes]) -> Result<()> {
-        let width = if spec.name == "mset" { 2 } else { 1 };
-        ensure((args.len() - 1).is_multiple_of(width), wrong_arity(spec.name))?;
-        let mut parts: BTreeMap<u16, (Vec<Bytes>, Vec<usize>)> = BTreeMap::new();
-        for (position, chunk) in args[1..].chunks(width).enumerate() {
-            let part = parts.entry(slot_of(&chunk[0])).or_insert_with(|| (vec![args[0].clone()], Vec::new()));
-            part.0.extend_from_slice(chunk);
-            part.1.push(position);
-        }
-        parts.values().try_for_each(|(args, _)| spec.slot(args).map(drop))?;
-        let mut positions = Vec::new();
-        for (slot, (args, of_slot)) in parts {
-            self.add_unit(self.unit(spec, Some(slot), args));
-            positions.push(of_slot);
-        }
-        self.planned.push(Planned::Split(spec.name, positions));
-        Ok(())
     }
 
     /// Runs the gathered commands, and appends their replies.
     async fn run_gathered(&mut self) {
         let units = std::mem::take(&mut self.units);
-        self.spans_slots = false;
-        let mut answers = if units.is_empty() { Vec::new() } else { self.host.execute(units).await }.into_iter();
+        let mut answers = match std::mem::take(&mut self.round) {
+            _ if units.is_empty() => Vec::new(),
+            round if round.is_ordered => Box::pin(self.host.execute_in_order(units)).await,
+            _ => self.host.execute(units).await,
+        }
+        .into_iter();
         let mut planned = std::mem::take(&mut self.planned);
         for each in planned.drain(..) {
             let (script, answer) = match each {
                 Planned::Ready(reply) => (None, Answer::of(&reply, self.resp3)),
                 Planned::Split(name, positions) => {
-                    (None, Answer::of(&merge(name, &positions, &mut answers), self.resp3))
+                    (None, Answer::of(&slots::merge(name, &positions, &mut answers), self.resp3))
                 }
                 Planned::Unit => (None, answers.next().unwrap_or_default()),
                 Planned::Script(unit) => (Some(unit), answers.next().unwrap_or_default()),
@@ -318,27 +266,4 @@ fn decoded(reply: &[u8]) -> Result<Reply> {
         Ok(Some((reply, _))) => Ok(reply),
         _ => Err(fail("ERR the partition's reply cannot be read")),
     }
-}
-
-/// Combines the replies of a command that was split by slot. An error of any part is the reply.
-fn merge(name: &str, positions: &[Vec<usize>], answers: &mut impl Iterator<Item = Answer>) -> Reply {
-    let parts: Vec<Answer> = answers.take(positions.len()).collect();
-    let combine = || -> Result<Reply> {
-        let bytes: usize = parts.iter().map(|part| part.reply.len()).sum();
-        ensure(bytes <= MAX_GATHERED_BYTES, fail("ERR the reply exceeds the limit of 64 MiB"))?;
-        let (mut sum, mut values) = (0, vec![Reply::Nil; positions.iter().map(Vec::len).sum()]);
-        for (part, positions) in parts.iter().zip(positions) {
-            match decoded(&part.reply)? {
-                Reply::Int(count) => sum += count,
-                Reply::Array(found) => positions.iter().zip(found).for_each(|(at, value)| values[*at] = value),
-                _ => {}
-            }
-        }
-        Ok(match name {
-            "mget" => Reply::Array(values),
-            "mset" => OK,
-            _ => Reply::Int(sum),
-        })
-    };
-    combine().unwrap_or_else(|error: Fail| Reply::Error(error.into_text()))
 }

@@ -1,6 +1,6 @@
 //! `MULTI`, `EXEC` and `WATCH`. The commands with keys become one unit; the others run after it.
 
-use super::{Host, Session, decoded};
+use super::{Host, Session};
 use crate::args::{CROSS_SLOT, Result, ensure, fail};
 use crate::limits::{MAX_GATHERED_BYTES, MAX_UNIT_BYTES, MAX_WATCHED_BYTES};
 use crate::reply::{OK, Reply};
@@ -27,7 +27,7 @@ impl<H: Host> Session<H> {
     pub(super) fn queue(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
         ensure(spec.fits_transaction(), fail("ERR Command not allowed inside a transaction"))?;
         if spec.is_data() {
-            self.route(spec, &args)?;
+            self.check_keys(spec, &args)?;
         }
         let Some(transaction) = &mut self.transaction else { return Ok(()) };
         transaction.bytes += args.iter().map(|arg| arg.len() + 16).sum::<usize>();
@@ -37,16 +37,19 @@ impl<H: Host> Session<H> {
         Ok(())
     }
 
+    /// Whether a plain client's keys may be of several slots is decided by `EXEC`.
+    fn check_keys(&self, spec: &Spec, args: &[Bytes]) -> Result<()> {
+        if self.follows_redirects { self.route(spec, args) } else { spec.first_slot(args) }.map(drop)
+    }
+
     pub(super) async fn watch(&mut self, spec: &Spec, args: &[Bytes]) -> Result<Reply> {
         ensure(self.transaction.is_none(), fail("ERR WATCH inside MULTI is not allowed"))?;
-        let (slot, keys) = (self.route(spec, args)?, &args[1..]);
+        self.check_keys(spec, args)?;
+        let keys = &args[1..];
         let bytes: usize = self.watched.keys().chain(keys).map(|key| key.len() + 64).sum();
         ensure(bytes <= MAX_WATCHED_BYTES, fail("ERR the watched keys exceed the limit of 1 MiB"))?;
-        let unit = Unit { slot, resp3: false, writes: false, work: Work::Revisions(keys.to_vec()) };
-        for (key, revision) in keys.iter().zip(decoded(&self.execute_one(unit).await.reply)?.items()) {
-            if let Reply::Int(revision) = revision {
-                self.watched.entry(Bytes::copy_from_slice(key)).or_insert(*revision as u64);
-            }
+        for (key, revision) in self.revisions(keys).await? {
+            self.watched.entry(Bytes::copy_from_slice(&key)).or_insert(revision);
         }
         Ok(OK)
     }
@@ -60,14 +63,15 @@ impl<H: Host> Session<H> {
         let data = || commands.iter().filter(|(spec, _)| spec.is_data());
         let keys = data().flat_map(|(spec, args)| spec.keys(args)).chain(watched.iter().map(|(key, _)| key));
         let slots: Vec<u16> = keys.map(|key| slot_of(key)).collect();
-        ensure(slots.windows(2).all(|pair| pair[0] == pair[1]), CROSS_SLOT)?;
+        let spans = slots.windows(2).any(|pair| pair[0] != pair[1]);
+        ensure(!spans || self.may_span().await, CROSS_SLOT)?;
         let mut results = Bytes::new();
         if !slots.is_empty() || data().next().is_some() {
             let writes = data().any(|(spec, _)| spec.writes());
             let work = Work::Transaction(watched, data().map(|(_, args)| args.clone()).collect());
             let unit = Unit { slot: slots.first().copied(), resp3: self.resp3, writes, work };
             let kept = unit.slot.is_none().then(|| unit.clone());
-            let answer = self.execute_one(unit).await;
+            let answer = if spans { self.execute_spanning(unit).await } else { self.execute_one(unit).await };
             results = self.follow_up(kept, answer).await;
             let has_run = matches!(results[..], [b'*', b'0'..=b'9', ..]);
             if !has_run || commands.iter().all(|(spec, _)| spec.is_data()) {

@@ -6,7 +6,7 @@ use super::{META_MAP, Router};
 use crate::replicas::hosting::Hosted;
 use keystead_base::clock::Instant;
 use keystead_base::types::footprint::Keys;
-use keystead_base::types::{Command, GroupId, MapDescriptor, ReadLevel};
+use keystead_base::types::{Command, GroupId, MapDescriptor, Operation, ReadLevel};
 use keystead_partition::check_key;
 use keystead_partition::executor::{QueuedJob, ReplyTo, StreamReply};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 impl Router {
     /// Hands a request that needs its partition's executor and nothing else to it, if that is here:
-    /// a task, or an operation on one key of a map that is known here, which may be repeated. In order: what is
+    /// a task, a transaction, or an operation on one key of a map that is known here, which may be repeated. In order: what is
     /// handed over first is executed first. Names the partition's group.
     ///
     /// # Errors
@@ -43,7 +43,9 @@ impl Router {
         }
         let view = self.directory.view();
         let (map, key) = match (footprint.map, footprint.keys) {
-            (None, Keys::SlotOf(key)) if footprint.is_task() => (None, key),
+            (None, Keys::SlotOf(key)) if footprint.is_task() || matches!(request.op, Operation::Transaction(_)) => {
+                (None, key)
+            }
             (Some(map), Keys::One(key)) if map != META_MAP => {
                 let map = view.map(map).filter(|map| !map.options.replicated)?;
                 check_key(map, key).ok()?;

@@ -281,7 +281,7 @@ impl Router {
         {
             return reply;
         }
-        if request.stamp.is_some() || request.op.is_read() || group == GroupId::META {
+        if request.stamp.is_some() || request.op.is_idempotent() || group == GroupId::META {
             return self.execute_with_retries(group, request, map, hops, expires, false).await;
         }
         let stamped = self.stamp(request.reach())?;
@@ -302,7 +302,7 @@ impl Router {
         expires: Instant,
         own_stamp: bool,
     ) -> Result<Reply> {
-        let repeatable = request.op.is_read() || request.stamp.is_some();
+        let repeatable = request.op.is_idempotent() || request.stamp.is_some();
         let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
         let (mut tries, mut caught_up, mut unsure) = (Attempts::default(), false, false);
         let leader_move_deadline =
@@ -332,8 +332,10 @@ impl Router {
             // Errors that only the session's owner can fix are returned to it immediately.
             let for_session_owner =
                 matches!(error.code, Code::ResendFrom | Code::SessionFull | Code::ClockAhead | Code::TaskNotCarried);
-            // The leader may not know the task's map yet.
-            let map_unknown = error.code == Code::NoSuchMap && request.op.is_task();
+            // The leader may not know the maps yet that the request names only inside.
+            let names_maps =
+                request.op.is_task() || matches!(request.op, Operation::Transaction(_) | Operation::Redis(_));
+            let map_unknown = error.code == Code::NoSuchMap && names_maps;
             if map_unknown && !caught_up && matches!(self.route(group, tries.asked), Route::Here(_)) {
                 caught_up = true;
                 self.catch_up().await.map_err(final_error)?;

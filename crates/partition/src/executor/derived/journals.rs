@@ -66,6 +66,10 @@ impl Journals {
         self.maps.get(&map).is_some_and(|journal| !journal.followers.is_empty())
     }
 
+    pub(in crate::executor) fn followed(&self) -> impl Iterator<Item = MapId> {
+        self.maps.keys().copied().filter(|map| self.is_followed(*map))
+    }
+
     pub(in crate::executor) fn note_applied(&self, batch: u64) {
         if self.maps.values().any(|journal| journal.written_in >= batch) {
             self.grown.send_replace(());

@@ -2,34 +2,45 @@
 //! unit in it succeeds or fails alone.
 //!
 //! A unit first runs here with a small budget. If it needs more, needs the disk, or is a script, it runs again on
-//! another thread while the executor waits, so that Raft's threads are never held up.
+//! another thread while the executor waits, so that Raft's threads are never held up. A unit that uses a locked slot or
+//! another partition ends the batch. If it is the first, the batch waits or becomes a [transaction](spanning).
 
+mod ahead;
 mod pages;
+mod spanning;
+mod unit;
 
-use crate::redis_value;
+pub(super) use ahead::rows_ahead;
 pub(super) use pages::{Collections, ORPHANS, PAGE_TABLE, weight_of};
+pub(super) use spanning::Spanning;
+pub use unit::error_text;
+pub(crate) use unit::stored_rows;
 
 use super::BoxedJob;
+use super::direct::DirectReader;
 use super::run::{Ended, Run};
-use super::turn::{Turn, slot_of};
-use crate::entry::{RemovalCause, RowWrite};
+use super::transactions::Work;
+use super::turn::Turn;
+use crate::entry::RowWrite;
 use crate::operations::mirror;
 use crate::{View, rows};
 use bytes::Bytes;
 use futures::StreamExt;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Eviction, MapDescriptor, MapId, Operation, ReplyBody, Slot, redis};
+use keystead_base::types::{Eviction, KeyCodec, MapDescriptor, Operation, ReplyBody, Slot, redis};
+use keystead_resp::Environment;
 use keystead_resp::limits::{MAX_READ_BYTES, MAX_UNIT_BYTES};
-use keystead_resp::unit::{Answer, Unit, VERSION};
-use keystead_resp::{Appended, Entry, Environment, Outcome, Rows, Writes};
-use pages::{Paged, page_row};
+use keystead_resp::unit::{Answer, Unit, VERSION, VERSION_WITH_DATABASE};
+use keystead_transactions::{Appended, Needs, Writes, stored};
+use pages::Paged;
+use std::borrow::Cow;
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+use unit::{BUSY, Database, Executed, Interrupt, OVER_BUDGET, too_slow};
 
 /// Bytes that a unit may read on the executor's thread.
 const INLINE_BUDGET: usize = 256 << 10;
@@ -38,89 +49,48 @@ const INLINE_BUDGET: usize = 256 << 10;
 const BATCH_BUDGET: usize = 4 << 20;
 const BATCH_REPLY_BYTES: usize = 1 << 20;
 const BATCH_TIME: Duration = Duration::from_millis(100);
-/// A script cannot be interrupted inside a pattern match. While this many threads of the process are still running
-/// past their deadline, no other is started.
-const MAX_OVERDUE_THREADS: usize = 8;
 
-static OVERDUE_THREADS: AtomicUsize = AtomicUsize::new(0);
-
-/// The rows of one slot.
-struct SlotRows<'a> {
+/// The slots that a unit may use without a transaction.
+struct Local<'a> {
     view: &'a View,
-    map: MapId,
-    slot: Slot,
-    /// On the executor's thread: set instead of loading a value from the disk.
-    needs_disk: Option<&'a Cell<bool>>,
+    slots: &'a RangeInclusive<u16>,
+    direct: &'a DirectReader,
 }
 
-pub(crate) fn rows_of_slot(view: &View, map: MapId, slot: Slot) -> impl Rows {
-    SlotRows { view, map, slot, needs_disk: None }
+/// How far a unit has got within the [`Local`] slots.
+enum Tried {
+    Done(Executed),
+    /// It needs another thread; there, it has exceeded a limit.
+    TooHeavy,
+    /// It needs a transaction.
+    Spans,
 }
 
-impl SlotRows<'_> {
-    fn get(&self, row: &[u8]) -> std::result::Result<Option<Bytes>, String> {
-        if let Some(needs_disk) = self.needs_disk.filter(|_| self.view.replica.may_block())
-            && self.view.pending_number(row).is_none()
-            && self.view.replica.cold_len(row).is_some()
-        {
-            needs_disk.set(true);
-            return Err(String::new());
-        }
-        self.view.get(row).map_err(|error| error_text(&error))
-    }
-}
-
-impl Rows for SlotRows<'_> {
-    fn entry(&self, key: &[u8]) -> std::result::Result<Option<Entry>, String> {
-        let value = self.get(&rows::map_row(self.slot, self.map, key))?;
-        let stored = value.map(|value| keystead_base::types::StoredValue::decode(&value)).transpose();
-        Ok(stored.map_err(|error| error_text(&error))?.map(redis_value::entry_of))
+impl Local<'_> {
+    fn has(&self, slot: Slot) -> bool {
+        self.slots.contains(&slot.0) && !self.direct.is_locked(slot)
     }
 
-    fn page(&self, id: u64, page: u64) -> std::result::Result<Option<Bytes>, String> {
-        self.get(&page_row(self.slot, self.map, id, page))
-    }
-}
-
-/// An error as Redis clients get it. They retry after `CLUSTERDOWN`, so it is only for commands that had no effect.
-pub fn error_text(error: &Error) -> String {
-    let prefix = match error.code {
-        Code::MemoryFull | Code::MapFull => "OOM",
-        Code::NoLeader | Code::NoMajority | Code::NotReady => "CLUSTERDOWN",
-        _ => "ERR",
-    };
-    format!("{prefix} {error}")
-}
-
-/// Stops a unit's thread when the executor no longer waits for it. Whichever side sets the flag first, the other
-/// learns of it.
-struct Interrupt(Arc<AtomicBool>);
-
-impl Drop for Interrupt {
-    fn drop(&mut self) {
-        OVERDUE_THREADS.fetch_add(1, Ordering::Relaxed);
-        if self.0.swap(true, Ordering::AcqRel) {
-            OVERDUE_THREADS.fetch_sub(1, Ordering::Relaxed);
+    fn execute(&self, database: Database, environment: &Environment, unit: &Unit) -> Tried {
+        let (view, spans, needs_disk) = (self.view, Cell::new(false), Cell::new(false));
+        let avoids_disk = environment.interrupt.is_none() && view.replica.may_block();
+        let get = |row: &Bytes| {
+            if !self.has(stored::slot_of(row)) {
+                spans.set(true);
+            } else if avoids_disk && view.pending_number(row).is_none() && view.replica.cold_len(row).is_some() {
+                needs_disk.set(true);
+            } else {
+                return view.get(row).map_err(|error| error_text(&error));
+            }
+            Err(String::new())
+        };
+        match unit::execute(database, get, environment, unit) {
+            _ if spans.get() => Tried::Spans,
+            Some(done) if done.writes.entries.iter().any(|(row, _)| !self.has(stored::slot_of(row))) => Tried::Spans,
+            Some(done) if !needs_disk.get() => Tried::Done(done),
+            _ => Tried::TooHeavy,
         }
     }
-}
-
-/// The thread's side of an [`Interrupt`].
-struct Running(Arc<AtomicBool>);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if self.0.swap(true, Ordering::AcqRel) {
-            OVERDUE_THREADS.fetch_sub(1, Ordering::Relaxed);
-        }
-    }
-}
-
-/// A unit's outcome, and what it adds to streams.
-type Executed = (Outcome, Vec<Appended>);
-
-fn refusal(text: impl Into<String>) -> Executed {
-    (Outcome { answer: Answer::error(text), ..Outcome::default() }, Vec::new())
 }
 
 impl Run {
@@ -131,114 +101,129 @@ impl Run {
         job: BoxedJob,
         rest: &mut VecDeque<BoxedJob>,
     ) -> std::result::Result<(), Ended> {
-        let body = match self.units_of(&job) {
-            Ok((map, units)) => match self.execute_units(turn, map, slot_of(&job), &units).await {
-                Ok(replies) => Ok(ReplyBody::Task(redis::payload(replies))),
-                Err(ended) => {
-                    let turned = std::mem::take(turn);
-                    let waiting = turned.waiting.into_iter().chain(turned.reads).map(|waiting| waiting.job);
-                    self.unexecuted.extend(waiting.chain([job]).chain(std::mem::take(rest)));
-                    return Err(ended);
-                }
-            },
-            Err(error) => Err(error),
+        let (slots, (map, units)) = match self.own_slots().and_then(|slots| Ok((slots, self.units_of(&job)?))) {
+            Ok(batch) => batch,
+            Err(error) => {
+                self.record(turn, job, Err(error), Vec::new(), &[]);
+                return Ok(());
+            }
         };
-        self.record(turn, job, body, Vec::new(), &[]);
+        if let Some(slot) =
+            units.first().and_then(|unit| unit.slot).map(Slot).filter(|slot| self.direct.is_locked(*slot))
+        {
+            self.park(job, Needs::Slots(vec![slot]));
+            return Ok(());
+        }
+        match self.execute_units(turn, &map, &slots, &units).await {
+            Ok(Some(replies)) => {
+                drop(self.record(turn, job, Ok(ReplyBody::Task(redis::payload(replies))), Vec::new(), &[]))
+            }
+            Ok(None) => {
+                let (threads, limit, seed) =
+                    (self.replica.threads.clone(), self.config.task_deadline, self.random.next_u64());
+                let work = Work::Redis(Spanning { map: map.into_owned(), units, threads, limit, seed });
+                self.coordinate(job, work);
+            }
+            Err(ended) => {
+                let turned = std::mem::take(turn);
+                let waiting = turned.waiting.into_iter().chain(turned.reads).map(|waiting| waiting.job);
+                self.unexecuted.extend(waiting.chain([job]).chain(std::mem::take(rest)));
+                return Err(ended);
+            }
+        }
         Ok(())
     }
 
-    fn units_of<'a>(&self, job: &'a BoxedJob) -> Result<(&'a MapDescriptor, Vec<Unit>)> {
+    fn units_of<'a>(&self, job: &'a BoxedJob) -> Result<(Cow<'a, MapDescriptor>, Vec<Unit>)> {
         let invalid = || Error::new(Code::InvalidRequest, "a batch of Redis commands is malformed");
         let (Operation::Redis(batch), Some(map)) = (&job.request.op, &job.map) else { return Err(invalid()) };
-        self.check_not_dropped(map)?;
+        let (map, encoded) = match &batch.units.data[..] {
+            [VERSION, encoded @ ..] => (Cow::Borrowed(map), encoded),
+            [VERSION_WITH_DATABASE, database @ 1..redis::DATABASES, encoded @ ..] => {
+                let name = redis::map_of(*database);
+                let unknown = || Error::new(Code::NoSuchMap, format!("there is no map {name:?}"));
+                (Cow::Owned(self.maps.map(&name).ok_or_else(unknown)?), encoded)
+            }
+            _ => return Err(invalid()),
+        };
+        self.check_not_dropped(&map)?;
         if self.maps.active_version() < redis::FORMAT_VERSION {
             self.maps.request_newest_version();
             return Err(Error::new(Code::NotReady, "Redis commands need every member to run this release"));
         }
-        if map.options.replicated || map.key_codec == keystead_base::types::KeyCodec::I64 {
-            let what = "the map \"redis\" is replicated or has i64 keys, so it cannot hold Redis keys";
+        if map.options.replicated || map.key_codec == KeyCodec::I64 {
+            let what = format!("the map {:?} is replicated or has i64 keys, so it cannot hold Redis keys", map.name);
             return Err(Error::new(Code::WrongCodec, what).remedy("export and drop that map"));
         }
-        let slots = match batch.scope {
-            redis::Scope::Slots(first, last) => first.0..=last.0,
-            redis::Scope::Key(_) => slot_of(job).0..=slot_of(job).0,
-        };
-        let encoded = &batch.units.data;
-        let (mut input, mut units) =
-            (encoded.slice_ref(encoded.strip_prefix(&[VERSION]).ok_or_else(invalid)?), Vec::new());
+        let (mut input, mut units) = (batch.units.data.slice_ref(encoded), Vec::new());
         while !input.is_empty() {
-            let is_allowed =
-                |unit: &Unit| (batch.writes || !unit.writes) && unit.slot.is_none_or(|slot| slots.contains(&slot));
-            units.push(Unit::decode(&mut input).filter(is_allowed).ok_or_else(invalid)?);
+            units.push(Unit::decode(&mut input).filter(|unit| batch.writes || !unit.writes).ok_or_else(invalid)?);
         }
         Ok((map, units))
     }
 
+    /// Returns the answers to the first units; `None` if the very first needs a transaction.
     async fn execute_units(
         &mut self,
         turn: &mut Turn,
         map: &MapDescriptor,
-        first_slot: Slot,
+        slots: &RangeInclusive<u16>,
         units: &[Unit],
-    ) -> std::result::Result<Vec<u8>, Ended> {
+    ) -> std::result::Result<Option<Vec<u8>>, Ended> {
         let mut replies = Vec::with_capacity(1 + 8 * units.len());
         replies.push(VERSION);
-        let (mut spent, mut waited) = (0, Duration::ZERO);
-        for unit in units {
-            let slot = unit.slot.map_or(first_slot, Slot);
+        let (database, mut spent, mut waited) = (Database::of(map), 0, Duration::ZERO);
+        for (at, unit) in units.iter().enumerate() {
             let (now_ms, revision, seed) = (self.view.now_ms(), self.revision, self.random.next_u64());
             let environment = Environment { now_ms, revision, seed, budget: INLINE_BUDGET, interrupt: None };
-            let (mut outcome, appended) = match self.execute_here(map.id, slot, &environment, unit) {
-                Some(outcome) => outcome,
-                None => {
+            let local = Local { view: &self.view, slots, direct: &self.direct };
+            let mut tried = local.execute(database, &environment, unit);
+            if matches!(tried, Tried::TooHeavy) {
+                tried = Tried::Spans;
+                if unit.keys().iter().all(|key| local.has(Slot(keystead_resp::slot_of(key)))) {
                     let began = Instant::now();
-                    let outcome = Box::pin(self.execute_elsewhere(map.id, slot, environment, unit.clone())).await?;
+                    tried =
+                        Box::pin(self.execute_elsewhere(database, slots.clone(), environment, unit.clone())).await?;
                     waited += began.elapsed();
-                    outcome
                 }
+            }
+            let mut executed = match tried {
+                Tried::Done(executed) => executed,
+                Tried::TooHeavy => Executed::refusal(OVER_BUDGET),
+                Tried::Spans => return Ok((at > 0).then_some(replies)),
             };
             if map.options.eviction != Eviction::None {
-                unit.keys().iter().for_each(|key| self.note_read(map, &rows::map_row(slot, map.id, key)));
+                unit.keys().iter().for_each(|key| self.note_read(map, &database.row(key)));
             }
-            if let Err(error) = self.put_redis_writes(turn, map, slot, outcome.writes, &appended) {
-                outcome.answer = Answer::error(error_text(&error));
+            if let Err(error) = self.put_redis_writes(turn, map, executed.writes) {
+                executed.answer = Answer::error(error_text(&error));
             }
-            outcome.answer.encode(&mut replies);
-            spent += outcome.spent;
+            executed.answer.encode(&mut replies);
+            spent += executed.spent;
             let is_full = turn.bytes >= self.config.max_batch_bytes || replies.len() >= BATCH_REPLY_BYTES;
             if is_full || spent >= BATCH_BUDGET || waited >= BATCH_TIME {
                 break;
             }
         }
-        Ok(replies)
-    }
-
-    /// Runs a unit on the executor's thread; `None` if it is not fit for that.
-    fn execute_here(&self, map: MapId, slot: Slot, environment: &Environment, unit: &Unit) -> Option<Executed> {
-        let needs_disk = Cell::new(false);
-        let rows = SlotRows { view: &self.view, map, slot, needs_disk: Some(&needs_disk) };
-        keystead_resp::execute_noting(&rows, environment, unit).filter(|_| !needs_disk.get())
+        Ok(Some(replies))
     }
 
     /// Runs a unit on its own thread, and handles the outcomes of earlier batches meanwhile.
     async fn execute_elsewhere(
         &mut self,
-        map: MapId,
-        slot: Slot,
+        database: Database,
+        slots: RangeInclusive<u16>,
         environment: Environment,
         unit: Unit,
-    ) -> std::result::Result<Executed, Ended> {
-        if OVERDUE_THREADS.load(Ordering::Relaxed) >= MAX_OVERDUE_THREADS {
-            return Ok(refusal("BUSY too many scripts are still running after their time limit"));
-        }
+    ) -> std::result::Result<Tried, Ended> {
+        let Some((interrupt, running)) = Interrupt::new() else { return Ok(Tried::Done(Executed::refusal(BUSY))) };
         // Release the permit, so that other partitions' batches are not delayed.
         self.permit = None;
-        let interrupt = Interrupt(Arc::default());
         let environment = Environment { budget: MAX_READ_BYTES, interrupt: Some(interrupt.0.clone()), ..environment };
-        let (view, running) = (self.view.clone(), Running(interrupt.0.clone()));
+        let (view, direct) = (self.view.clone(), self.direct.clone());
         let job = move || {
             let _running = running;
-            keystead_resp::execute_noting(&rows_of_slot(&view, map, slot), &environment, &unit)
+            Local { view: &view, slots: &slots, direct: &direct }.execute(database, &environment, &unit)
         };
         let (threads, limit) = (self.replica.threads.clone(), self.config.task_deadline);
         let mut outcome = pin!(clock::timeout(limit, run_on(&threads, ThreadKind::Task, job)));
@@ -252,13 +237,9 @@ impl Run {
                     return Err(Ended::LeadershipLost);
                 }
                 outcome = &mut outcome => return Ok(match outcome {
-                    Ok(Ok(Some(outcome))) => outcome,
-                    Ok(Ok(None)) => refusal(
-                        "ERR the command read more than 512 MiB, or its script exceeded 64 MiB of memory or two billion \
-                         instructions; nothing was written",
-                    ),
-                    Ok(Err(error)) => refusal(error_text(&error)),
-                    Err(_) => refusal(format!("ERR the command ran longer than {} ms; nothing was written", limit.as_millis())),
+                    Ok(Ok(tried)) => tried,
+                    Ok(Err(error)) => Tried::Done(Executed::refusal(error_text(&error))),
+                    Err(_) => Tried::Done(Executed::refusal(too_slow(limit))),
                 }),
                 Some(verdict) = self.verdicts.next(), if !self.verdicts.is_empty() => {
                     if !self.settle(verdict) {
@@ -273,40 +254,23 @@ impl Run {
     ///
     /// # Errors
     /// `MemoryFull`, `MapFull`: nothing is written.
-    fn put_redis_writes(
-        &mut self,
-        turn: &mut Turn,
-        map: &MapDescriptor,
-        slot: Slot,
-        writes: Writes,
-        appended: &[Appended],
-    ) -> Result<()> {
+    fn put_redis_writes(&mut self, turn: &mut Turn, map: &MapDescriptor, writes: Writes) -> Result<()> {
         if writes.entries.is_empty() {
             return Ok(());
         }
-        let (revision, mut entries) = (self.revision + 1, Vec::with_capacity(writes.entries.len()));
-        for (key, entry) in writes.entries {
-            let row = rows::map_row(slot, map.id, &key);
-            match entry {
-                Some(entry) => entries.push(RowWrite::put(row, redis_value::stored_of(entry, revision).encode())),
-                None if self.view.contains(&row) => {
-                    entries.push(RowWrite::remove(row, revision, RemovalCause::Deleted))
-                }
-                None => {}
-            }
-        }
+        let mut entries = self.entry_rows(writes.entries);
         self.check_backlog([map.id])?;
+        let bytes = |writes: &[RowWrite]| writes.iter().map(crate::entry::encoded_len).sum::<usize>();
         // The journal repeats the entries, and the largest commands would then not fit into a log entry.
         let limit = self.config.max_batch_bytes;
-        if self.journals.is_followed(map.id) && entries.iter().map(crate::entry::encoded_len).sum::<usize>() > limit {
-            let what = format!("while a pipeline follows the keys, a command writes at most {limit} bytes of strings");
+        if self.journals.is_followed(map.id) && bytes(&entries) > limit {
+            let what = format!("while a pipeline follows the keys, a command's strings may not exceed {limit} bytes");
             return Err(Error::new(Code::TooLarge, what));
         }
-        let mirrored = mirror::writes_for(&self.view, slot, revision, appended)?;
+        let mirrored = self.mirrored(&writes.appended)?;
         if !mirrored.is_empty() {
             self.check_backlog(mirrored.iter().filter_map(|write| rows::map_of_row(&write.row)))?;
-            let bytes = |writes: &[RowWrite]| writes.iter().map(crate::entry::encoded_len).sum::<usize>();
-            let pages: usize = writes.pages.values().flatten().map(Bytes::len).sum();
+            let pages: usize = writes.pages.iter().filter_map(|(_, page)| page.as_ref()).map(Bytes::len).sum();
             // A table's journal repeats its rows.
             if bytes(&entries) + pages + 2 * bytes(&mirrored) > MAX_UNIT_BYTES {
                 return Err(Error::new(Code::TooLarge, "with the rows for its tables, the command writes over 12 MiB"));
@@ -320,15 +284,37 @@ impl Run {
             true => self.victims_for(limited, &entries)?,
             false => Vec::new(),
         };
-        self.revision = revision;
-        for ((id, page), value) in writes.pages {
-            let row = page_row(slot, map.id, id, page);
+        self.put_with_pages(turn, entries, writes.pages, victims);
+        Ok(())
+    }
+
+    /// The rows that tables get for these entries of streams, with the next revision.
+    pub(super) fn mirrored(&self, appended: &[Appended]) -> Result<Vec<RowWrite>> {
+        let (mut by_slot, mut writes) = (BTreeMap::<Slot, Vec<_>>::new(), Vec::new());
+        for Appended { slot, key, id, fields } in appended {
+            by_slot.entry(*slot).or_default().push(keystead_resp::Appended::new(key.clone(), *id, fields.clone()));
+        }
+        for (slot, entries) in by_slot {
+            writes.extend(mirror::writes_for(&self.view, slot, self.revision + 1, &entries)?);
+        }
+        Ok(writes)
+    }
+
+    /// Writes entries that have the next revision, with their pages.
+    pub(super) fn put_with_pages(
+        &mut self,
+        turn: &mut Turn,
+        entries: Vec<RowWrite>,
+        pages: Vec<(Bytes, Option<Bytes>)>,
+        victims: Vec<Bytes>,
+    ) {
+        self.revision += u64::from(!entries.is_empty());
+        for (row, value) in pages {
             self.put(turn, if let Some(value) = value { RowWrite::put(row, value) } else { RowWrite::drop(row) });
         }
         self.collections.kept.extend(entries.iter().filter_map(Paged::of).map(|paged| paged.id));
         entries.into_iter().for_each(|write| self.put(turn, write));
         self.collections.kept.clear();
         self.evict(turn, victims);
-        Ok(())
     }
 }

@@ -35,6 +35,10 @@ pub(super) fn page_row(slot: Slot, map: MapId, id: u64, page: u64) -> Bytes {
     [&page_prefix(slot, map, id)[..], &page.to_be_bytes()].concat().into()
 }
 
+pub(super) fn is_page(row: &[u8]) -> bool {
+    row.len() == 23 && row[2] == PAGE_TABLE
+}
+
 /// The pages of one collection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Paged {

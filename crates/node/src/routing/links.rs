@@ -1,0 +1,86 @@
+//! Carries the steps of transactions from a partition's executor to the leaders of other partitions.
+
+use super::router::Router;
+use crate::control::meta_store::MetaStore;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use keystead_base::clock;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::planted::repeated_step;
+use keystead_base::types::transaction::{FORMAT_VERSION, Step};
+use keystead_base::types::{Command, Operation, ReplyBody, Slot};
+use keystead_meta::pipelines::activate;
+use keystead_meta::{MetaView, ring};
+use keystead_transactions::{Links, Stats};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The delay of a copy that the simulator asks for.
+const REPEATED_AFTER: Duration = Duration::from_millis(300);
+
+/// The router owns the executors that use this, so the references are weak.
+pub(crate) struct RouterLinks {
+    router: Weak<Router>,
+    metadata: Weak<MetaStore>,
+    view: watch::Receiver<Arc<MetaView>>,
+    stats: Stats,
+}
+
+impl RouterLinks {
+    pub(crate) fn new(router: &Arc<Router>, metadata: &Arc<MetaStore>) -> Self {
+        let (view, stats) = (router.directory().watch_view(), Stats::default());
+        RouterLinks { router: Arc::downgrade(router), metadata: Arc::downgrade(metadata), view, stats }
+    }
+}
+
+fn stopping() -> Error {
+    Error::new(Code::ShuttingDown, "the peer is shutting down")
+}
+
+impl Links for RouterLinks {
+    fn partition_of(&self, slot: Slot) -> Slot {
+        let partitions = self.view.borrow().partitions();
+        Slot(*ring::slot_range(ring::partition_of(slot, partitions), partitions).start())
+    }
+
+    fn call(&self, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>> {
+        if repeated_step() {
+            let (router, copy) = (self.router.clone(), Command::new(Operation::Step(step.clone()), within));
+            clock::spawn(async move {
+                clock::sleep(REPEATED_AFTER).await;
+                Some(router.upgrade()?.execute(copy, 0).await)
+            });
+        }
+        let router = self.router.upgrade();
+        Box::pin(async move {
+            match router.ok_or_else(stopping)?.execute(Command::new(Operation::Step(step), within), 0).await?.body {
+                ReplyBody::Task(reply) => Ok(reply.data),
+                _ => Err(Error::internal("a transaction's step has a reply of another kind")),
+            }
+        })
+    }
+
+    fn require_version(&self) -> BoxFuture<'static, Result<()>> {
+        if self.view.borrow().active_version() >= FORMAT_VERSION {
+            return Box::pin(std::future::ready(Ok(())));
+        }
+        let metadata = self.metadata.upgrade();
+        Box::pin(async move {
+            let metadata = metadata.ok_or_else(stopping)?;
+            metadata.refresh().await;
+            let Err(error) = metadata.change(|view| Ok(((), activate(view, FORMAT_VERSION)?))).await else {
+                return Ok(());
+            };
+            match metadata.directory().view().has_member_before(FORMAT_VERSION) {
+                true => Err(error),
+                // A member that has just started has not reported its version yet.
+                false => Err(Error::new(Code::NotReady, error.what).remedy(error.remedy)),
+            }
+        })
+    }
+
+    fn stats(&self) -> &Stats {
+        &self.stats
+    }
+}

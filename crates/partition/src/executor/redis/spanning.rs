@@ -1,0 +1,151 @@
+//! Runs units that use other partitions or locked slots, many of them as one transaction.
+//!
+//! A script may use keys that it has not declared, and any command may need pages. So a run guesses that a missing
+//! entry does not exist, goes on, and notes every row that it misses. Those are fetched, and the units run again. Only
+//! results that rest on no guess are committed.
+
+use super::unit::{self, BUSY, Database, Executed, Interrupt, OVER_BUDGET, error_text, too_slow};
+use super::{BATCH_TIME, pages};
+use crate::executor::transactions::Draft;
+use bytes::Bytes;
+use keystead_base::clock::{self, Instant, ThreadKind, Threads, run_on};
+use keystead_base::error::{Code, Result};
+use keystead_base::types::{MapDescriptor, ReplyBody, Slot, redis};
+use keystead_resp::Environment;
+use keystead_resp::limits::MAX_READ_BYTES;
+use keystead_resp::unit::{Answer, Unit, VERSION, Work};
+use keystead_transactions::{Attempt, Fetched, Writes};
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// The most units of one transaction.
+const MAX_UNITS: usize = 256;
+/// It ends after the unit with which its writes or its replies reach this size.
+const MAX_BYTES: usize = 256 << 10;
+/// After so many fetches, it commits the units that are complete. Their sender submits the others again.
+const PATIENCE: u32 = 4;
+/// The guesses after which a unit is stopped, in case it waits for a key to exist.
+const MAX_GUESSES: usize = 1 << 16;
+
+/// The units of a batch.
+pub(in crate::executor) struct Spanning {
+    pub(in crate::executor) map: MapDescriptor,
+    pub(super) units: Vec<Unit>,
+    pub(super) threads: Arc<dyn Threads>,
+    /// The time limit of a unit.
+    pub(super) limit: Duration,
+    pub(super) seed: u64,
+}
+
+/// The result of one run over the units.
+struct Pass {
+    /// How many of the first units have missed nothing, with their answers and writes.
+    complete: usize,
+    replies: Vec<u8>,
+    writes: Vec<Writes>,
+    /// How many units have run.
+    ran: usize,
+    missing: BTreeSet<Bytes>,
+}
+
+fn refusal(text: String) -> (ReplyBody, Vec<Writes>) {
+    let mut replies = vec![VERSION];
+    Answer::error(text).encode(&mut replies);
+    (ReplyBody::Task(redis::payload(replies)), Vec::new())
+}
+
+impl Spanning {
+    /// Returns the answers and the writes of one or more of the first units.
+    pub(in crate::executor) async fn run(mut self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
+        // What follows a write in the same transaction has no revision yet.
+        let reads_revisions = self.units.iter().skip(1).position(|unit| matches!(unit.work, Work::Revisions(_)));
+        self.units.truncate(reads_revisions.map_or(MAX_UNITS, |at| MAX_UNITS.min(at + 1)));
+        let (database, units) = (Database::of(&self.map), Arc::<[Unit]>::from(std::mem::take(&mut self.units)));
+        let declared =
+            |units: &[Unit]| BTreeSet::from_iter(units.iter().flat_map(Unit::keys).map(|key| database.row(&key)));
+        let (mut count, mut missing) = (units.len(), declared(&units));
+        loop {
+            match attempt.fetch(std::mem::take(&mut missing)).await {
+                Ok(()) => {}
+                Err(error) if error.code == Code::TooLarge && count > 1 => {
+                    attempt.start_over();
+                    (count, missing) = (1, declared(&units[..1]));
+                    continue;
+                }
+                Err(error) if matches!(error.code, Code::TooLarge | Code::ProtocolMismatch) => {
+                    return Ok(refusal(format!("{}; nothing was written", error_text(&error))));
+                }
+                Err(error) => return Err(error),
+            }
+            let Some((interrupt, running)) = Interrupt::new() else { return Ok(refusal(BUSY.to_owned())) };
+            let (fetched, flag, at) = (attempt.fetched().clone(), interrupt.0.clone(), Arc::<AtomicUsize>::default());
+            let (all, progress, seed) = (units.clone(), at.clone(), self.seed);
+            let work = move || {
+                let _running = running;
+                pass(database, &fetched, &all[..count], (seed, flag), &progress)
+            };
+            let Ok(pass) = clock::timeout(self.limit, run_on(&self.threads, ThreadKind::Task, work)).await else {
+                // The slow unit gets its error when it is the first.
+                count = at.load(Ordering::Relaxed);
+                match count {
+                    0 => return Ok(refusal(too_slow(self.limit))),
+                    _ => continue,
+                }
+            };
+            let pass = pass?;
+            if pass.missing.is_empty() || (pass.complete > 0 && attempt.fetches() > PATIENCE) {
+                return Ok((ReplyBody::Task(redis::payload(pass.replies)), pass.writes));
+            }
+            (count, missing) = (pass.ran, pass.missing);
+        }
+    }
+}
+
+/// Runs units until a limit is reached. `progress` is the position of the one that is running.
+fn pass(
+    database: Database,
+    fetched: &Fetched,
+    units: &[Unit],
+    (seed, interrupt): (u64, Arc<AtomicBool>),
+    progress: &AtomicUsize,
+) -> Pass {
+    let (mut draft, began, mut replies) = (Draft::new(fetched), Instant::now(), vec![VERSION]);
+    let (mut ran, mut complete, mut replied, mut written) = (0, 0, 0, 0);
+    for unit in units {
+        progress.store(ran, Ordering::Relaxed);
+        let partition = unit.slot.and_then(|slot| fetched.partitions.get(&Slot(slot)));
+        let environment = Environment {
+            now_ms: draft.now_ms(),
+            revision: partition.and_then(|partition| fetched.revisions.get(partition)).copied().unwrap_or(0),
+            // The same in every run, so that random choices need the same rows again.
+            seed: xxhash_rust::xxh3::xxh3_64_with_seed(&ran.to_le_bytes(), seed),
+            budget: MAX_READ_BYTES,
+            interrupt: Some(interrupt.clone()),
+        };
+        let guesses = Cell::new(0);
+        let get = |row: &Bytes| match draft.get(row) {
+            Some(value) => Ok(value),
+            None if pages::is_page(row) || guesses.replace(guesses.get() + 1) >= MAX_GUESSES => Err(String::new()),
+            None => Ok(None),
+        };
+        let executed = unit::execute(database, get, &environment, unit);
+        let Executed { mut answer, writes, .. } = executed.unwrap_or_else(|| Executed::refusal(OVER_BUDGET));
+        if let Err(error) = draft.add(writes) {
+            answer = Answer::error(error_text(&error));
+        }
+        answer.encode(&mut replies);
+        ran += 1;
+        if draft.missing.borrow().is_empty() {
+            (complete, replied, written) = (ran, replies.len(), draft.writes.len());
+        }
+        if draft.bytes.max(replies.len()) >= MAX_BYTES || began.elapsed() >= BATCH_TIME {
+            break;
+        }
+    }
+    replies.truncate(replied);
+    draft.writes.truncate(written);
+    Pass { complete, replies, writes: draft.writes, ran, missing: draft.missing.into_inner() }
+}

@@ -1,0 +1,288 @@
+//! The executor's part in transactions: which commands wait for locks, and the steps of the commit protocol of
+//! `keystead-transactions`.
+
+mod draft;
+mod entries;
+mod home;
+mod participant;
+mod task;
+
+pub(super) use draft::Draft;
+pub(super) use home::Work;
+
+use super::port::{Commit, Waiter};
+use super::run::{Ended, Run, Waiting};
+use super::turn::Turn;
+use super::{BoxedJob, QueuedJob};
+use crate::ReplicaState;
+use bytes::Bytes;
+use keystead_base::clock::Instant;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::planted::{Bug, planted};
+use keystead_base::types::footprint::Keys;
+use keystead_base::types::table::{Action, TableOp};
+use keystead_base::types::transaction::Step;
+use keystead_base::types::{Op, Operation, ReplyBody, RunId, SessionId, redis};
+use keystead_transactions::limits::ASK_AFTER;
+use keystead_transactions::{Background, ClaimId, Held, Home, Links, Locks, Message, Needs, ask, decode, stored};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a run with locks, attempts or decisions looks for those that are overdue.
+const TICK: Duration = Duration::from_millis(100);
+
+/// What waits for a lock.
+pub(super) enum Parked {
+    Job(BoxedJob),
+    Commit(Box<Commit>, Waiter),
+}
+
+/// A run's state.
+pub(super) struct Transactions {
+    pub(super) locks: Locks<Parked>,
+    /// Whether a pipeline's commit waits. It needs a batch of its own.
+    has_parked_commit: bool,
+    home: Arc<Home>,
+    /// The running attempts by number, with the commands that they answer.
+    attempts: BTreeMap<u64, (BoxedJob, Background)>,
+    /// The numbers of those that have a session.
+    stamps: BTreeMap<(SessionId, u64), u64>,
+    /// The number of attempts so far.
+    begun: u64,
+    /// The decisions that have a row, each with the task that delivers it once it is committed.
+    decisions: BTreeMap<ClaimId, Option<Background>>,
+    /// Those without such a task, with the numbers of their batches.
+    proposed: VecDeque<(u64, ClaimId, Step)>,
+    /// Shared with the attempts that run tasks.
+    locked_view: Arc<task::LockedView>,
+    /// The partition's slots, once they are known.
+    slots: Option<RangeInclusive<u16>>,
+    next_tick: Instant,
+}
+
+impl Transactions {
+    /// # Errors
+    /// When a row cannot be read. Skipping it would lose a lock or a committed write.
+    pub(super) fn rebuild(replica: &ReplicaState, run: RunId) -> Result<Self> {
+        let (mut locks, mut decisions, mut proposed) = (Locks::default(), BTreeMap::new(), VecDeque::new());
+        for (row, value) in replica.scan(stored::LOCKS, None, usize::MAX)? {
+            let (slot, claim, token) = stored::read_lock(&row, &value)?;
+            locks.lock(claim, Held::new(vec![slot], token, true));
+        }
+        for (_, message) in replica.scan(stored::DECISIONS, None, usize::MAX)? {
+            let Message::Finish(finish) = decode(&message)? else {
+                return Err(Error::new(Code::CorruptRow, "the row of a transaction's decision has another message"));
+            };
+            if !planted(Bug::ForgetDecision) {
+                decisions.insert(finish.claim, None);
+                proposed.push_back((0, finish.claim, Step { slot: finish.slot, is_read: false, message }));
+            }
+        }
+        let ((attempts, stamps), home, next_tick) = (Default::default(), Home::new(run), Instant::now());
+        let (has_parked_commit, begun, slots, locked_view) = (false, 0, None, Arc::default());
+        Ok(Transactions {
+            locks,
+            has_parked_commit,
+            home,
+            attempts,
+            stamps,
+            begun,
+            decisions,
+            proposed,
+            locked_view,
+            slots,
+            next_tick,
+        })
+    }
+
+    fn is_idle(&self) -> bool {
+        self.locks.is_empty() && self.attempts.is_empty() && self.decisions.is_empty()
+    }
+
+    /// How long until the next tick, if there is anything to look after.
+    pub(super) fn next_wake(&self) -> Option<Duration> {
+        (!self.is_idle()).then(|| self.next_tick.saturating_duration_since(Instant::now()))
+    }
+
+    /// The commands that have had no effect and no reply.
+    pub(super) fn into_jobs(mut self) -> impl Iterator<Item = BoxedJob> {
+        let parked = self.locks.take_waiting().into_iter();
+        let parked = parked.filter_map(|parked| if let Parked::Job(job) = parked { Some(job) } else { None });
+        self.attempts.into_values().map(|(job, _)| job).chain(parked)
+    }
+}
+
+/// The slots that must be free for a command. Redis commands and transactions find theirs as they run.
+fn needs_of(job: &QueuedJob) -> Option<Needs> {
+    let slots =
+        |keys: &mut dyn Iterator<Item = &Bytes>| Needs::Slots(keys.map(|key| job.request.slot_of(key)).collect());
+    match &job.request.op {
+        op if op.is_read() && planted(Bug::ReadThroughLock) => None,
+        Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) => None,
+        // These touch no entry, or only those of a map that has been dropped.
+        Operation::Basic(Op::Job { .. } | Op::Forget { .. }) => None,
+        Operation::Table(TableOp { action: Action::Reserve(..), .. }) => None,
+        Operation::Table(TableOp { action: Action::Change(_, changes), .. }) => {
+            Some(slots(&mut changes.iter().map(|change| &change.key)))
+        }
+        op => match op.footprint().keys {
+            Keys::Slot(_) | Keys::Partition(_) | Keys::Grid => Some(Needs::All),
+            keys => Some(slots(&mut keys.iter())),
+        },
+    }
+}
+
+fn step_reply(content: &impl serde::Serialize) -> Result<ReplyBody> {
+    Ok(ReplyBody::Task(redis::payload(keystead_transactions::encode(content).into())))
+}
+
+impl Run {
+    /// The partition's slots.
+    ///
+    /// # Errors
+    /// `NotReady` until the peer has the grid's metadata.
+    pub(super) fn own_slots(&mut self) -> Result<RangeInclusive<u16>> {
+        if self.transactions.slots.is_none() {
+            self.transactions.slots = self.maps.slots_of(self.group.id());
+        }
+        self.transactions.slots.clone().ok_or_else(not_ready)
+    }
+
+    pub(super) fn is_in_locked_slot(&self, row: &[u8]) -> bool {
+        self.transactions.locks.is_locked(stored::slot_of(row))
+    }
+
+    fn links(&self) -> Result<Arc<dyn Links>> {
+        self.maps.links().ok_or_else(not_ready)
+    }
+
+    /// Returns the command unless it has to wait for a lock.
+    #[inline]
+    pub(super) fn unless_locked(&mut self, job: BoxedJob) -> Option<BoxedJob> {
+        if self.transactions.locks.is_empty() {
+            return Some(job);
+        }
+        let Some(needs) = needs_of(&job).filter(|needs| self.transactions.locks.blocks(needs)) else {
+            return Some(job);
+        };
+        self.park(job, needs);
+        None
+    }
+
+    /// Queues a command until its slots may be free. As many can wait as fit into the mailbox.
+    pub(super) fn park(&mut self, job: BoxedJob, needs: Needs) {
+        if self.transactions.locks.waiting().len() < self.config.mailbox {
+            return self.transactions.locks.wait(Parked::Job(job), needs);
+        }
+        super::answers::refuse(
+            job,
+            Error::new(Code::Overloaded, "too many commands wait for the locks of transactions"),
+        );
+    }
+
+    /// Returns a pipeline's commit unless it has to wait for a lock.
+    pub(super) fn commit_unless_locked(&mut self, commit: Commit, waiter: Waiter) -> Option<(Commit, Waiter)> {
+        if self.transactions.locks.is_empty() {
+            return Some((commit, waiter));
+        }
+        let slots = commit.maps.iter().flat_map(|(_, writes)| writes).map(|write| write.slot);
+        let needs = if commit.restored.is_empty() { Needs::Slots(slots.collect()) } else { Needs::All };
+        if !self.transactions.locks.blocks(&needs) {
+            return Some((commit, waiter));
+        }
+        self.transactions.has_parked_commit = true;
+        self.transactions.locks.wait(Parked::Commit(Box::new(commit), waiter), needs);
+        None
+    }
+
+    /// After an unlock, puts the waiting commands in front of the newer ones. Returns false if the turn must end for that.
+    #[inline]
+    pub(super) fn resume_in_turn(&mut self, jobs: &mut VecDeque<BoxedJob>) -> bool {
+        if self.transactions.locks.is_due() && !self.transactions.has_parked_commit {
+            self.requeue(jobs);
+        }
+        !self.transactions.locks.is_due()
+    }
+
+    /// The same between turns, where pipelines can commit.
+    pub(super) async fn resume(&mut self, backlog: &mut VecDeque<BoxedJob>) -> std::result::Result<(), Ended> {
+        for (commit, waiter) in self.requeue(backlog).into_iter().rev() {
+            self.take_commit(commit, waiter).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the waiting commits, newest first.
+    fn requeue(&mut self, jobs: &mut VecDeque<BoxedJob>) -> Vec<(Commit, Waiter)> {
+        let mut commits = Vec::new();
+        self.transactions.has_parked_commit = false;
+        for parked in self.transactions.locks.take_waiting().into_iter().rev() {
+            match parked {
+                Parked::Job(job) => jobs.push_front(job),
+                Parked::Commit(commit, waiter) => commits.push((*commit, waiter)),
+            }
+        }
+        commits
+    }
+
+    /// Executes a message of the commit protocol.
+    pub(super) fn execute_step(&mut self, turn: &mut Turn, job: BoxedJob) {
+        let Operation::Step(step) = &job.request.op else { return };
+        match decode(&step.message) {
+            Ok(Message::Lock(lock)) => self.lock(turn, job, lock),
+            Ok(Message::Finish(finish)) => {
+                self.finish(turn, finish);
+                // Like a read, this is answered once all that it has seen is committed. That covers a repeated message.
+                turn.reads.push(Waiting { job, body: step_reply(&()) });
+            }
+            Ok(Message::Release(claim, time)) => {
+                self.advance_time(time);
+                self.unlock(turn, claim);
+                self.answer(Waiting { job, body: step_reply(&()) });
+            }
+            Ok(Message::Ask(claim)) => {
+                let waiting = Waiting { job, body: step_reply(&self.is_aborted(claim)) };
+                if planted(Bug::DeposedAnswers) { self.answer(waiting) } else { turn.reads.push(waiting) }
+            }
+            Ok(Message::Decide(run, attempt)) => {
+                if run == self.run {
+                    self.decide(turn, attempt);
+                }
+                self.answer(Waiting { job, body: step_reply(&()) });
+            }
+            Err(error) => self.answer(Waiting { job, body: Err(error) }),
+        }
+    }
+
+    /// Looks after what is overdue. Called in every turn.
+    pub(super) fn tend_transactions(&mut self, turn: &mut Turn) {
+        if self.transactions.is_idle() {
+            return;
+        }
+        let now = Instant::now();
+        if now < self.transactions.next_tick {
+            return;
+        }
+        self.transactions.next_tick = now + TICK;
+        self.deliver_decisions();
+        self.delete_delivered(turn);
+        self.drop_failed_attempts();
+        let links = self.links();
+        let locks = &mut self.transactions.locks;
+        for (claim, held) in locks.all_held().filter(|(_, held)| held.asking.is_none() && held.since + ASK_AFTER <= now)
+        {
+            held.asking = links.as_ref().ok().map(|links| Background::spawn(ask(links.clone(), *claim, held.slots[0])));
+        }
+        let is_abandoned =
+            |parked: &Parked| matches!(parked, Parked::Job(job) if job.reply.is_closed() || job.expires <= now);
+        if locks.waiting().iter().any(is_abandoned) {
+            locks.wake();
+        }
+    }
+}
+
+fn not_ready() -> Error {
+    Error::new(Code::NotReady, "this peer does not know its grid's partitions yet")
+}

@@ -1,0 +1,181 @@
+//! Commands and pipelines that use several slots.
+//!
+//! A plain client sees one server: such a command is one unit, and its round runs in order. A cluster client, and any
+//! client while the grid cannot run transactions, gets `CROSSSLOT` unless the command can be split by slot.
+
+use super::{Host, Planned, Session, decoded};
+use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, wrong_arity};
+use crate::limits::MAX_GATHERED_BYTES;
+use crate::reply::{OK, Reply};
+use crate::slot_of;
+use crate::table::Spec;
+use crate::unit::{Answer, Unit, Work};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// What is known about the gathered units.
+#[derive(Default)]
+pub(super) struct Round {
+    /// They run in order, whatever their slots. Otherwise only those of one slot do.
+    pub is_ordered: bool,
+    has_several_slots: bool,
+    /// A script may use any key, so no later command may overtake it.
+    has_script: bool,
+}
+
+impl<H: Host> Session<H> {
+    /// The slot of a command's keys, unless the client should go to another peer.
+    pub(super) fn route(&self, spec: &Spec, args: &[Bytes]) -> Result<Option<u16>> {
+        let slot = spec.slot(args)?;
+        let moved =
+            slot.filter(|_| self.follows_redirects).and_then(|slot| Some((slot, self.host.leader_elsewhere(slot)?)));
+        moved.map_or(Ok(slot), |(slot, address)| Err(format!("MOVED {slot} {address}").into()))
+    }
+
+    /// Whether a unit of this connection may have keys of several slots.
+    pub(super) async fn may_span(&mut self) -> bool {
+        !self.follows_redirects && self.host.spans_slots(true).await
+    }
+
+    /// Whether the command must follow a gathered one, but could take effect before it.
+    pub(super) fn could_overtake(&self, spec: &Spec, slot: u16) -> bool {
+        let is_elsewhere =
+            self.round.has_several_slots || self.units.last().is_some_and(|last| last.slot != Some(slot));
+        is_elsewhere
+            && !self.round.is_ordered
+            && !self.follows_redirects
+            && (self.round.has_script || spec.hands_over())
+    }
+
+    pub(super) fn gather(&mut self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) {
+        let unit = self.unit(spec, slot, args);
+        self.round.has_script |= spec.is_script();
+        self.planned.push(if spec.is_script() && slot.is_none() {
+            Planned::Script(unit.clone())
+        } else {
+            Planned::Unit
+        });
+        self.add_unit(unit);
+    }
+
+    fn add_unit(&mut self, unit: Unit) {
+        self.round.has_several_slots |= self.units.last().is_some_and(|last| last.slot != unit.slot);
+        self.units.push(unit);
+    }
+
+    /// Gathers a command that has several slots or none, or that could overtake. `slot` is its [`Session::route`].
+    pub(super) async fn gather_in_order(
+        &mut self,
+        spec: &'static Spec,
+        slot: Result<Option<u16>>,
+        args: Vec<Bytes>,
+    ) -> Result<()> {
+        let splits = matches!(spec.name, "mget" | "mset" | "del" | "unlink" | "exists" | "touch");
+        match slot {
+            Err(error) if error != CROSS_SLOT => return Err(error),
+            Err(_) if splits => return self.run_whole_or_split(spec, args).await,
+            Err(error) => {
+                ensure(self.may_span().await, error)?;
+                let slot = spec.first_slot(&args)?;
+                self.round.is_ordered = true;
+                self.gather(spec, slot, args);
+            }
+            // The slot of a script without keys is known only once it has run, so it runs alone.
+            Ok(None) if spec.is_script() => {
+                self.run_gathered().await;
+                self.gather(spec, None, args);
+                self.run_gathered().await;
+            }
+            Ok(None) => self.gather(spec, None, args),
+            Ok(slot) => {
+                match (self.round.has_script || spec.is_script()) && self.host.spans_slots(false).await {
+                    true => self.round.is_ordered = true,
+                    false => self.run_gathered().await,
+                }
+                self.gather(spec, slot, args);
+            }
+        }
+        Ok(())
+    }
+
+    /// A command that is too large for one transaction is atomic only within each slot.
+    async fn run_whole_or_split(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
+        let slot = spec.first_slot(&args)?;
+        if self.may_span().await {
+            self.run_gathered().await;
+            let answer = self.execute_spanning(self.unit(spec, slot, args.clone())).await;
+            if !answer.reply.starts_with(b"-ERR") || memchr::memmem::find(&answer.reply, b"exceed").is_none() {
+                self.planned.push(Planned::Ready(Reply::Encoded(answer.reply)));
+                return Ok(());
+            }
+        } else if self.round.has_script && !self.follows_redirects {
+            self.run_gathered().await;
+        }
+        self.split(spec, &args)
+    }
+
+    fn split(&mut self, spec: &'static Spec, args: &[Bytes]) -> Result<()> {
+        let width = if spec.name == "mset" { 2 } else { 1 };
+        ensure((args.len() - 1).is_multiple_of(width), wrong_arity(spec.name))?;
+        let mut parts: BTreeMap<u16, (Vec<Bytes>, Vec<usize>)> = BTreeMap::new();
+        for (position, chunk) in args[1..].chunks(width).enumerate() {
+            let part = parts.entry(slot_of(&chunk[0])).or_insert_with(|| (vec![args[0].clone()], Vec::new()));
+            part.0.extend_from_slice(chunk);
+            part.1.push(position);
+        }
+        let mut positions = Vec::new();
+        for (slot, (args, of_slot)) in parts {
+            self.add_unit(self.unit(spec, Some(slot), args));
+            positions.push(of_slot);
+        }
+        self.planned.push(Planned::Split(spec.name, positions));
+        Ok(())
+    }
+
+    pub(super) async fn execute_spanning(&mut self, unit: Unit) -> Answer {
+        self.host.execute_in_order(vec![unit]).await.pop().unwrap_or_default()
+    }
+
+    /// The keys with their revisions, in the order of their slots. Each slot is read at a moment of its own.
+    pub(super) async fn revisions(&mut self, keys: &[Bytes]) -> Result<Vec<(Bytes, u64)>> {
+        let mut by_slot = BTreeMap::<u16, Vec<Bytes>>::new();
+        keys.iter().for_each(|key| by_slot.entry(slot_of(key)).or_default().push(key.clone()));
+        let read = |(slot, keys): (&u16, &Vec<Bytes>)| Unit {
+            slot: Some(*slot),
+            resp3: false,
+            writes: false,
+            work: Work::Revisions(keys.clone()),
+        };
+        let mut found = Vec::new();
+        for (answer, keys) in
+            self.host.execute(by_slot.iter().map(read).collect()).await.iter().zip(by_slot.into_values())
+        {
+            let number = |each: &Reply| if let Reply::Int(each) = each { *each as u64 } else { 0 };
+            found.extend(keys.into_iter().zip(decoded(&answer.reply)?.items().iter().map(number)));
+        }
+        Ok(found)
+    }
+}
+
+/// Combines the replies of a command that was split by slot. An error of any part is the reply.
+pub(super) fn merge(name: &str, positions: &[Vec<usize>], answers: &mut impl Iterator<Item = Answer>) -> Reply {
+    let parts: Vec<Answer> = answers.take(positions.len()).collect();
+    let combine = || -> Result<Reply> {
+        let bytes: usize = parts.iter().map(|part| part.reply.len()).sum();
+        ensure(bytes <= MAX_GATHERED_BYTES, fail("ERR the reply exceeds the limit of 64 MiB"))?;
+        let (mut sum, mut values) = (0, vec![Reply::Nil; positions.iter().map(Vec::len).sum()]);
+        for (part, positions) in parts.iter().zip(positions) {
+            match decoded(&part.reply)? {
+                Reply::Int(count) => sum += count,
+                Reply::Array(found) => positions.iter().zip(found).for_each(|(at, value)| values[*at] = value),
+                _ => {}
+            }
+        }
+        Ok(match name {
+            "mget" => Reply::Array(values),
+            "mset" => OK,
+            _ => Reply::Int(sum),
+        })
+    };
+    combine().unwrap_or_else(|error: Fail| Reply::Error(error.into_text()))
+}

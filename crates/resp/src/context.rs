@@ -100,6 +100,8 @@ pub(crate) struct Mark {
     writes: Writes,
     effects: usize,
     appended: usize,
+    random: u64,
+    spent: usize,
 }
 
 fn unreadable(text: String) -> Fail {
@@ -202,7 +204,20 @@ impl<'a> Context<'a> {
 
     pub(crate) fn mark(&self) -> Mark {
         let (effects, appended) = (self.effects.borrow().len(), self.appended.borrow().len());
-        Mark { writes: self.writes.borrow().clone(), effects, appended }
+        Mark {
+            writes: self.writes.borrow().clone(),
+            effects,
+            appended,
+            random: self.random.get(),
+            spent: self.spent.get(),
+        }
+    }
+
+    /// As [`Context::undo`], for work that is to be repeated: it gets its budget and its random numbers again.
+    pub(crate) fn rewind(&self, mark: Mark) {
+        self.random.set(mark.random);
+        self.spent.set(mark.spent);
+        self.undo(mark);
     }
 
     /// Undoes what the unit has done since the mark, and returns whether that was anything.

@@ -13,6 +13,8 @@ use std::task::Poll;
 /// How many positions inside slots are remembered for `SCAN`, and their total bytes.
 const MAX_CURSORS: (usize, usize) = (16_384, 8 << 20);
 
+const MAX_SCRIPTS: usize = 65_536;
+
 /// A connection, as other connections reach it.
 pub trait Mailbox: Send + Sync {
     /// Queues a message. It must not block: a connection that is too far behind is closed instead.
@@ -116,6 +118,8 @@ pub(crate) struct State {
     /// For each topic, the subscribers of each name.
     subscribers: [BTreeMap<Bytes, Vec<u64>>; 3],
     scripts: Cache<String>,
+    /// The digests of cached scripts, by a hash that is much quicker than SHA-1.
+    digests: Cache<u64>,
     cursors: Cache<u64>,
 }
 
@@ -130,6 +134,22 @@ impl std::panic::RefUnwindSafe for Hub {}
 impl Hub {
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock()
+    }
+
+    /// Caches a script, whose digest is computed only if it is new.
+    pub(crate) fn keep_source(&self, source: &[u8]) {
+        let hash = xxhash_rust::xxh3::xxh3_64(source);
+        let known = {
+            let state = self.state();
+            let digest = state.digests.values.get(&hash).and_then(|digest| str::from_utf8(digest).ok());
+            digest.and_then(|digest| state.scripts.values.get(digest).cloned())
+        };
+        if known.is_none_or(|known| known != source) {
+            let digest = crate::script::digest(source);
+            let mut state = self.state();
+            state.digests.insert(hash, digest.as_bytes(), (MAX_SCRIPTS, usize::MAX));
+            state.keep_script(digest, source);
+        }
     }
 
     /// The number of open connections.
@@ -207,7 +227,7 @@ impl State {
     }
 
     pub(crate) fn keep_script(&mut self, digest: String, source: &[u8]) {
-        self.scripts.insert(digest, source, (65_536, MAX_CACHED_SCRIPT_BYTES));
+        self.scripts.insert(digest, source, (MAX_SCRIPTS, MAX_CACHED_SCRIPT_BYTES));
     }
 
     pub(crate) fn cached_scripts(&self) -> usize {

@@ -27,10 +27,7 @@ impl Run<'_> {
         self.cx.resp3.set(of_client);
         let reply = match reply {
             Ok(reply) => reply,
-            Err(Fail::Aborted) => {
-                self.stopped.set(true);
-                return Err(mlua::Error::runtime("stopped"));
-            }
+            Err(Fail::Aborted) => return Err(self.stop()),
             Err(error) => {
                 self.failed_line.set((1..4).find_map(|level| line_at(lua, level)));
                 if matches!(error, Fail::Refused(_)) && !self.refusal.borrow().as_ref().is_some_and(hides_key) {

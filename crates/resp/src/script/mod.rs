@@ -1,22 +1,23 @@
-//! Lua scripts. Each run gets a fresh interpreter with limits of memory and time, so scripts share no state.
+//! Lua scripts. Each run has globals of its own and limits of memory and time, so scripts share no state.
 
 mod calls;
+mod interpreter;
 mod libraries;
 mod patterns;
 mod values;
 
 use crate::args::{Fail, Result, fail, int, word};
 use crate::context::Context;
-use crate::limits::{MAX_SCRIPT_INSTRUCTIONS, MAX_SCRIPT_MEMORY};
+use crate::limits::MAX_SCRIPT_INSTRUCTIONS;
 use crate::reply::Reply;
 use crate::unit::Effect;
 use bytes::Bytes;
-use mlua::chunk::ChunkMode;
+use interpreter::{Interpreter, MAX_POOLED_SOURCE_BYTES};
 use mlua::debug::DebugEvent;
-use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Value, Variadic, VmState};
+use mlua::{HookTriggers, Lua, LuaString, Table, Value, Variadic, VmState};
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// Few, because one instruction can copy a large string. Each call is checked too: a library function can take longer.
 const INSTRUCTIONS_PER_CHECK: u32 = 250;
@@ -26,23 +27,13 @@ pub(crate) fn digest(source: &[u8]) -> String {
     hex::encode(ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, source))
 }
 
-fn interpreter() -> mlua::Result<Lua> {
-    let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::new())?;
-    lua.set_memory_limit(MAX_SCRIPT_MEMORY)?;
-    Ok(lua)
-}
-
-/// Only text is accepted: Lua does not verify bytecode.
-fn compile(lua: &Lua, source: &[u8]) -> Result<Function> {
-    // The line of a shebang stays, so that errors have the right line numbers.
-    let start = if source.starts_with(b"#!lua") { memchr::memchr(b'\n', source).unwrap_or(source.len()) } else { 0 };
-    let compiled = lua.load(&source[start..]).set_name("@user_script").set_mode(ChunkMode::Text).into_function();
-    compiled.map_err(|error| format!("ERR Error compiling script (new function): {}", message(&error)).into())
-}
-
 /// Checks that a script compiles.
 pub(crate) fn check(source: &[u8]) -> Result<()> {
-    compile(&interpreter().map_err(|error| format!("ERR {}", message(&error)))?, source).map(drop)
+    let interpreter = if source.len() <= MAX_POOLED_SOURCE_BYTES { Interpreter::take() } else { Interpreter::new() };
+    let mut interpreter = interpreter.map_err(|error| format!("ERR {}", message(&error)))?;
+    let compiled = interpreter.compile(source).map(drop);
+    interpreter.give_back();
+    compiled
 }
 
 fn message(error: &mlua::Error) -> String {
@@ -67,28 +58,19 @@ pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let split = args[3..].split_at_checked(count);
     let (keys, arguments) = split.ok_or(fail("ERR Number of keys can't be greater than number of args"))?;
     let interrupt = cx.environment.interrupt.clone().ok_or(Fail::Aborted)?;
-    let (stopped, checks) = (Rc::new(Cell::new(false)), Cell::new(0));
-    let (may_write, mark) = (!word(&args[0]).ends_with("_ro"), cx.mark());
-    let (resp3, failed_line, refusal) = Default::default();
-    let run = Run { cx, may_write, stopped: stopped.clone(), resp3, failed_line, refusal };
-    let outcome = interpreter().and_then(|lua| {
-        lua.set_hook(HookTriggers::new().on_calls().every_nth_instruction(INSTRUCTIONS_PER_CHECK), move |_, debug| {
-            if debug.event() == DebugEvent::Count {
-                checks.set(checks.get() + u64::from(INSTRUCTIONS_PER_CHECK));
-            }
-            stopped.set(stopped.get() || interrupt.load(Ordering::Relaxed) || checks.get() > MAX_SCRIPT_INSTRUCTIONS);
-            if stopped.get() { Err(mlua::Error::runtime("stopped")) } else { Ok(VmState::Continue) }
-        })?;
-        let reply = run.script(&lua, &args[1], keys, arguments);
-        if let Some(libraries::Refusal(text)) = lua.remove_app_data() {
-            run.refusal.borrow_mut().get_or_insert(Fail::Refused(text.into()));
-        }
-        reply
-    });
+    let (may_write, mut mark) = (!word(&args[0]).ends_with("_ro"), cx.mark());
+    let mut run = Run::new(cx, may_write, interrupt.clone(), args[1].len() <= MAX_POOLED_SOURCE_BYTES);
+    let mut outcome = run.script(&args[1], keys, arguments);
+    // The result must not depend on the garbage of earlier scripts.
+    if run.is_pooled && (run.depends_on_memory.get() || matches!(outcome, Err(mlua::Error::MemoryError(_)))) {
+        cx.rewind(mark);
+        (mark, run) = (cx.mark(), Run::new(cx, may_write, interrupt, false));
+        outcome = run.script(&args[1], keys, arguments);
+    }
     let reply = match outcome {
         _ if cx.effects.borrow().iter().any(|effect| matches!(effect, Effect::Redirect(_))) => return Ok(Reply::Nil),
         Err(mlua::Error::MemoryError(_)) | Ok(Err(Fail::Aborted)) => return Err(Fail::Aborted),
-        _ if run.stopped.get() => return Err(Fail::Aborted),
+        _ if run.stopped.load(Relaxed) => return Err(Fail::Aborted),
         Err(error) => Err(format!("ERR {}", message(&error)).into()),
         Ok(reply) => reply,
     };
@@ -105,8 +87,13 @@ pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
 struct Run<'a> {
     cx: &'a Context<'a>,
     may_write: bool,
+    interrupt: Arc<AtomicBool>,
+    /// Whether its interpreter is one of the pool.
+    is_pooled: bool,
+    /// It has run out of memory, or has asked for the garbage collector of a pooled interpreter.
+    depends_on_memory: Cell<bool>,
     /// A limit was reached. The script cannot catch that.
-    stopped: Rc<Cell<bool>>,
+    stopped: Arc<AtomicBool>,
     /// Whether it has called `redis.setresp(3)`.
     resp3: Cell<bool>,
     /// The line of the last command that has failed.
@@ -115,34 +102,74 @@ struct Run<'a> {
     refusal: RefCell<Option<Fail>>,
 }
 
-impl Run<'_> {
-    fn script(&self, lua: &Lua, source: &[u8], keys: &[Bytes], arguments: &[Bytes]) -> mlua::Result<Result<Reply>> {
-        let script = match compile(lua, source) {
+impl<'a> Run<'a> {
+    fn new(cx: &'a Context<'a>, may_write: bool, interrupt: Arc<AtomicBool>, is_pooled: bool) -> Self {
+        let (depends_on_memory, stopped, resp3, failed_line, refusal) = Default::default();
+        Run { cx, may_write, interrupt, is_pooled, depends_on_memory, stopped, resp3, failed_line, refusal }
+    }
+
+    fn script(&self, source: &[u8], keys: &[Bytes], arguments: &[Bytes]) -> mlua::Result<Result<Reply>> {
+        let mut interpreter = if self.is_pooled { Interpreter::take() } else { Interpreter::new() }?;
+        interpreter.reset(self.interrupt.clone(), self.cx.random());
+        let reply = self.script_in(&mut interpreter, source, keys, arguments);
+        if let Some(libraries::Refusal(text)) = interpreter.lua.remove_app_data() {
+            self.refusal.borrow_mut().get_or_insert(Fail::Refused(text.into()));
+        }
+        if self.is_pooled && reply.is_ok() && !self.stopped.load(Relaxed) {
+            interpreter.give_back();
+        }
+        reply
+    }
+
+    /// Stops the script at its limits of time and instructions.
+    fn set_hook(&self, lua: &Lua) -> mlua::Result<()> {
+        let (stopped, interrupt, checks) = (self.stopped.clone(), self.interrupt.clone(), AtomicU64::new(0));
+        let triggers = HookTriggers::new().on_calls().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
+        lua.set_global_hook(triggers, move |_, debug| {
+            let is_spent = debug.event() == DebugEvent::Count
+                && checks.fetch_add(1, Relaxed) >= MAX_SCRIPT_INSTRUCTIONS / u64::from(INSTRUCTIONS_PER_CHECK);
+            if is_spent || interrupt.load(Relaxed) {
+                stopped.store(true, Relaxed);
+            }
+            if stopped.load(Relaxed) { Err(mlua::Error::runtime("stopped")) } else { Ok(VmState::Continue) }
+        })
+    }
+
+    fn stop(&self) -> mlua::Error {
+        self.stopped.store(true, Relaxed);
+        mlua::Error::runtime("stopped")
+    }
+
+    fn script_in(
+        &self,
+        interpreter: &mut Interpreter,
+        source: &[u8],
+        keys: &[Bytes],
+        arguments: &[Bytes],
+    ) -> mlua::Result<Result<Reply>> {
+        let script = match interpreter.compile(source) {
             Ok(script) => script,
             Err(error) => return Ok(Err(error)),
         };
-        for (name, list) in [("KEYS", keys), ("ARGV", arguments)] {
-            // One at a time: Rust can hold only about 8,000 references into the interpreter.
-            let strings = lua.create_table_with_capacity(list.len(), 0)?;
-            for arg in list {
-                strings.raw_push(lua.create_string(arg)?)?;
-            }
-            lua.globals().raw_set(name, strings)?;
-        }
-        libraries::install(lua, self.cx.environment.interrupt.clone().unwrap_or_default())?;
+        let lua = &interpreter.lua;
         lua.scope(|scope| {
             let invoke = scope.create_function(|lua, args: Variadic<Value>| self.invoke(lua, &args))?;
             let must_stop = scope.create_function(|_, problem: Value| Ok(self.must_stop(&problem)))?;
-            let prelude = lua.load(include_str!("prelude.lua")).set_name("@sandbox");
             let rehearse = scope.create_function(|lua, arguments| self.rehearse(lua, arguments))?;
             let set_resp3 = scope.create_function(|_, resp3: bool| Ok(self.resp3.replace(resp3)))?;
             let may_call = scope.create_function(|_, name| self.may_call(&name))?;
-            let describe = lua.create_function(|_, problem: Value| Ok(problem.as_error().map(message)))?;
-            let locate = lua.create_function(locate)?;
-            let refusal = lua.create_function(|lua, text: String| Ok(libraries::note_refusal(lua, text)))?;
-            let sandbox: Function =
-                prelude.call((invoke, must_stop, rehearse, locate, set_resp3, may_call, describe, refusal))?;
-            let (succeeded, value): (bool, Value) = sandbox.call(script)?;
+            let ask_collector = |_: &Lua, ()| -> mlua::Result<()> {
+                self.depends_on_memory.set(true);
+                Err(self.stop())
+            };
+            let collector = self.is_pooled.then(|| scope.create_function(ask_collector)).transpose()?;
+            let (globals, of_strings): (Table, Table) =
+                interpreter.begin.call((invoke, must_stop, rehearse, set_resp3, may_call, collector))?;
+            lua.set_type_metatable::<LuaString>(Some(of_strings));
+            globals.raw_set("KEYS", strings(lua, keys)?)?;
+            globals.raw_set("ARGV", strings(lua, arguments)?)?;
+            self.set_hook(lua)?;
+            let (succeeded, value) = interpreter.call(&script, globals)?;
             let reply = values::to_reply(self.cx, &value, self.resp3.get());
             if succeeded || self.must_stop(&value) {
                 return Ok(reply);
@@ -165,8 +192,8 @@ impl Run<'_> {
             Value::Error(error) => message(error).contains("not enough memory"),
             _ => false,
         };
-        self.stopped.set(self.stopped.get() || is_memory);
-        self.stopped.get()
+        self.depends_on_memory.set(self.depends_on_memory.get() || is_memory);
+        self.stopped.fetch_or(is_memory, Relaxed) || is_memory
     }
 
     /// Runs [`patterns::rehearse`] with Lua's positions. It leaves arguments of the wrong type for Lua to refuse.
@@ -188,12 +215,15 @@ impl Run<'_> {
             &must_stop,
         ) {
             Ok(next) => Ok(next.map(|next| next + 1)),
-            Err(patterns::Stopped) => {
-                self.stopped.set(true);
-                Err(mlua::Error::runtime("stopped"))
-            }
+            Err(patterns::Stopped) => Err(self.stop()),
         }
     }
+}
+
+fn strings(lua: &Lua, list: &[Bytes]) -> mlua::Result<Table> {
+    // One at a time: Rust can hold only about 8,000 references into the interpreter.
+    let strings = lua.create_table_with_capacity(list.len(), 0)?;
+    list.iter().try_for_each(|arg| strings.raw_push(lua.create_string(arg)?)).map(|()| strings)
 }
 
 /// The offset at which a search of `length` bytes starts, given Lua's position. `None` if that is not a number.

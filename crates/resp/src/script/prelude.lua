@@ -1,6 +1,9 @@
--- Turns a fresh interpreter into the sandbox of one script, and returns the function that runs the script.
-local invoke, must_stop, rehearse, locate, set_resp3, may_call, describe, refusal = ...
+-- Turns a fresh interpreter into a sandbox. Its globals are a template that no script can reach: each gets a copy.
+local locate, describe, refusal = ...
+-- These belong to the script that is running.
+local invoke, must_stop, rehearse, set_resp3
 local raw_pcall, raise, type, tonumber, select, globals = pcall, error, type, tonumber, select, _G
+local compile = loadstring
 
 -- These load code, reach the host, or run code where the hook that enforces the limits does not.
 for _, name in ipairs { "dofile", "loadfile", "load", "loadstring", "print", "getfenv", "setfenv", "newproxy", "coroutine" } do
@@ -113,7 +116,6 @@ local function handled(handler, ok, ...)
 end
 function xpcall(body, handler) return handled(handler, caught(raw_pcall(body))) end
 
-redis.pcall = invoke
 function redis.call(...)
   local reply = invoke(...)
   if type(reply) == "table" and reply.err then raise(reply) end
@@ -129,7 +131,6 @@ function redis.setresp(version)
   if version ~= 2 and version ~= 3 then raise("RESP version must be 2 or 3.", 2) end
   set_resp3(version == 3)
 end
-redis.acl_check_cmd = may_call
 function redis.log() end
 function redis.set_repl() end
 function redis.replicate_commands() return true end
@@ -137,8 +138,31 @@ redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 
 redis.REPL_NONE, redis.REPL_AOF, redis.REPL_REPLICA, redis.REPL_SLAVE, redis.REPL_ALL = 0, 1, 2, 2, 3
 redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = "7.2.0", 0x070200
 
-setmetatable(globals, {
-  __index = function(_, name) raise("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2) end,
-  __newindex = function() raise("Attempt to modify a readonly table", 2) end,
-})
-return raw_pcall
+local function missing(_, name)
+  raise("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+end
+local function read_only() raise("Attempt to modify a readonly table", 2) end
+
+-- Constructors copy several times as fast as loops, which grow each table in steps.
+local function constructor(template, path)
+  local fields = {}
+  for name, value in pairs(template) do
+    local source = path .. "." .. name
+    if value ~= globals then
+      fields[#fields + 1] = name .. "=" .. (type(value) == "table" and constructor(value, source) or source)
+    end
+  end
+  return "{" .. table.concat(fields, ",") .. "}"
+end
+local copy = compile("local all = ... return " .. constructor(globals, "all"))
+
+-- `collector` takes the place of the functions that show or change the memory of the whole interpreter.
+local function begin(...)
+  local may_call, collector
+  invoke, must_stop, rehearse, set_resp3, may_call, collector = ...
+  local own = copy(globals)
+  own._G, own.redis.pcall, own.redis.acl_check_cmd = own, invoke, may_call
+  if collector then own.collectgarbage, own.gcinfo = collector, collector end
+  return setmetatable(own, { __index = missing, __newindex = read_only }), { __index = own.string }
+end
+return begin, raw_pcall

@@ -19,7 +19,6 @@ use crate::args::{Result, fail, word};
 use crate::hub::{Activity, Client, Mailbox, Query};
 use crate::parser::Request;
 use crate::reply::Reply;
-use crate::script;
 use crate::table::{self, Spec};
 use crate::unit::{Answer, Effect, Unit, Work};
 use bytes::Bytes;
@@ -240,8 +239,7 @@ impl<H: Host> Session<H> {
         if spec.name.starts_with("evalsha") {
             args[1] = self.find_script(&args[1]).await.ok_or(fail("NOSCRIPT No matching script. Please use EVAL."))?;
         } else {
-            let digest = script::digest(&args[1]);
-            self.host.hub().state().keep_script(digest, &args[1]);
+            self.host.hub().keep_source(&args[1]);
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ mod differential;
 mod formats;
 mod libraries;
 mod protocol;
+mod scripts;
 mod sessions;
 mod trees;
 

@@ -3,30 +3,57 @@
 use super::{check_depth, check_size, json_decode, number_of, raised, shape};
 use crate::limits::MAX_JSON_DEPTH;
 use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
-use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// Atomic only because an interpreter moves between threads.
+#[derive(Default)]
+pub(super) struct Setting(AtomicUsize);
+
+impl Setting {
+    pub(super) fn get(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    fn set(&self, value: usize) {
+        self.0.store(value, Relaxed);
+    }
+}
 
 /// A switch is 0 for off and 1 for on.
+#[derive(Default)]
 pub(super) struct Settings {
     /// Whether a sparse array becomes an object. Redis refuses it by default, but release 0.1.1 did not.
-    converts_sparse: Cell<usize>,
+    converts_sparse: Setting,
     /// An array is sparse if its greatest index exceeds `safe_length`, and its number of values times this ratio.
-    sparse_ratio: Cell<usize>,
-    safe_length: Cell<usize>,
-    encode_depth: Cell<usize>,
-    pub decode_depth: Cell<usize>,
-    precision: Cell<usize>,
+    sparse_ratio: Setting,
+    safe_length: Setting,
+    encode_depth: Setting,
+    pub decode_depth: Setting,
+    precision: Setting,
     /// Has no effect.
-    keeps_buffer: Cell<usize>,
+    keeps_buffer: Setting,
     /// With 2, infinities and NaN become `null`.
-    encodes_invalid: Cell<usize>,
-    pub decodes_invalid: Cell<usize>,
+    encodes_invalid: Setting,
+    pub decodes_invalid: Setting,
+}
+
+impl Settings {
+    pub(super) fn reset(&self) {
+        self.converts_sparse.set(1);
+        self.sparse_ratio.set(2);
+        self.safe_length.set(10);
+        self.encode_depth.set(MAX_JSON_DEPTH);
+        self.decode_depth.set(MAX_JSON_DEPTH);
+        self.precision.set(14);
+        self.keeps_buffer.set(1);
+        self.encodes_invalid.set(0);
+        self.decodes_invalid.set(1);
+    }
 }
 
 /// Sets a number unless the argument is `nil`, and returns it.
-fn set_number(lua: &Lua, setting: &Cell<usize>, new: Option<i64>, (least, most): (i64, i64)) -> Result<usize> {
+fn set_number(lua: &Lua, setting: &Setting, new: Option<i64>, (least, most): (i64, i64)) -> Result<usize> {
     match new {
         Some(new) if (least..=most).contains(&new) => setting.set(new as usize),
         Some(_) => return Err(raised(lua, format!("expected integer between {least} and {most}"))),
@@ -36,7 +63,7 @@ fn set_number(lua: &Lua, setting: &Cell<usize>, new: Option<i64>, (least, most):
 }
 
 /// The same for a switch, which takes a boolean or one of the names.
-fn set_switch(lua: &Lua, setting: &Cell<usize>, new: Value, names: &[&str]) -> Result<Value> {
+fn set_switch(lua: &Lua, setting: &Setting, new: Value, names: &[&str]) -> Result<Value> {
     match &new {
         Value::Nil => {}
         Value::Boolean(is_on) => setting.set(usize::from(*is_on)),
@@ -48,21 +75,12 @@ fn set_switch(lua: &Lua, setting: &Cell<usize>, new: Value, names: &[&str]) -> R
     if setting.get() < 2 { (setting.get() == 1).into_lua(lua) } else { names[setting.get()].into_lua(lua) }
 }
 
-pub(super) fn install(lua: &Lua, cjson: &Table, interrupt: Arc<AtomicBool>) -> Result<()> {
+pub(super) fn install(lua: &Lua, cjson: &Table) -> Result<Arc<Settings>> {
     const ANY: i64 = i32::MAX as i64;
     const SWITCH: &[&str] = &["off", "on"];
-    type Field = fn(&Settings) -> &Cell<usize>;
-    let settings = Rc::new(Settings {
-        converts_sparse: 1.into(),
-        sparse_ratio: 2.into(),
-        safe_length: 10.into(),
-        encode_depth: MAX_JSON_DEPTH.into(),
-        decode_depth: MAX_JSON_DEPTH.into(),
-        precision: 14.into(),
-        keeps_buffer: 1.into(),
-        encodes_invalid: 0.into(),
-        decodes_invalid: 1.into(),
-    });
+    type Field = fn(&Settings) -> &Setting;
+    let settings = Arc::<Settings>::default();
+    settings.reset();
     let numbers: [(&str, Field, i64); 3] = [
         ("encode_max_depth", |all| &all.encode_depth, ANY),
         ("decode_max_depth", |all| &all.decode_depth, ANY),
@@ -91,27 +109,27 @@ pub(super) fn install(lua: &Lua, cjson: &Table, interrupt: Arc<AtomicBool>) -> R
     };
     cjson.raw_set("encode_sparse_array", lua.create_function(sparse)?)?;
 
-    let (all, flag) = (settings.clone(), interrupt.clone());
+    let all = settings.clone();
     let encode = move |lua: &Lua, value: Value| {
-        let mut encoder = Encoder { lua, settings: &all, interrupt: &flag, out: Vec::new() };
+        let mut encoder = Encoder { lua, settings: &all, out: Vec::new() };
         encoder.value(&value, 0)?;
         lua.create_string(encoder.out)
     };
     cjson.raw_set("encode", lua.create_function(encode)?)?;
-    let decode = move |lua: &Lua, text: LuaString| json_decode::decode(lua, &settings, &text.as_bytes());
+    let all = settings.clone();
+    let decode = move |lua: &Lua, text: LuaString| json_decode::decode(lua, &all, &text.as_bytes());
     cjson.raw_set("decode", lua.create_function(decode)?)?;
-    let new = move |lua: &Lua, ()| {
+    let new = |lua: &Lua, ()| {
         let other = lua.create_table()?;
-        install(lua, &other, interrupt.clone()).map(|()| other)
+        install(lua, &other).map(|_| other)
     };
     cjson.raw_set("new", lua.create_function(new)?)?;
-    cjson.raw_set("null", Value::NULL)
+    cjson.raw_set("null", Value::NULL).map(|()| settings)
 }
 
 struct Encoder<'a> {
     lua: &'a Lua,
     settings: &'a Settings,
-    interrupt: &'a AtomicBool,
     out: Vec<u8>,
 }
 
@@ -156,7 +174,7 @@ impl Encoder<'_> {
 
     /// The length, if the table is to be an array.
     fn array_length(&self, table: &Table) -> Result<Option<usize>> {
-        let (count, Some(length @ 1..)) = shape(table, self.interrupt)? else { return Ok(None) };
+        let (count, Some(length @ 1..)) = shape(self.lua, table)? else { return Ok(None) };
         let ratio = self.settings.sparse_ratio.get();
         let is_sparse = ratio > 0 && length > count * ratio && length > self.settings.safe_length.get();
         if is_sparse && self.settings.converts_sparse.get() == 0 {

@@ -7,6 +7,7 @@ mod bit;
 mod json;
 mod json_decode;
 mod msgpack;
+mod random;
 mod structs;
 
 use crate::limits::{MAX_JSON_DEPTH, MAX_UNIT_BYTES};
@@ -26,7 +27,24 @@ pub(super) fn note_refusal(lua: &Lua, text: String) -> String {
     text
 }
 
-pub(super) fn install(lua: &Lua, interrupt: Arc<AtomicBool>) -> Result<()> {
+/// The flag that stops the running script.
+struct Interrupt(Arc<AtomicBool>);
+
+/// What the libraries remember from call to call.
+pub(super) struct State {
+    json: Arc<json::Settings>,
+    random: Arc<random::Generator>,
+}
+
+impl State {
+    pub(super) fn reset(&self, lua: &Lua, interrupt: Arc<AtomicBool>, seed: u64) {
+        lua.set_app_data(Interrupt(interrupt));
+        self.json.reset();
+        self.random.seed(seed as u32);
+    }
+}
+
+pub(super) fn install(lua: &Lua) -> Result<State> {
     let library = |name: &str| -> Result<Table> {
         let table = lua.create_table()?;
         lua.globals().raw_set(name, &table).map(|()| table)
@@ -35,10 +53,13 @@ pub(super) fn install(lua: &Lua, interrupt: Arc<AtomicBool>) -> Result<()> {
         Ok(super::digest(&text.ok_or_else(|| raised(lua, "wrong number of arguments"))?.as_bytes()))
     };
     library("redis")?.raw_set("sha1hex", lua.create_function(sha1hex)?)?;
-    json::install(lua, &library("cjson")?, interrupt.clone())?;
-    msgpack::install(lua, &library("cmsgpack")?, interrupt)?;
+    msgpack::install(lua, &library("cmsgpack")?)?;
     structs::install(lua, &library("struct")?)?;
-    bit::install(lua, &library("bit")?)
+    bit::install(lua, &library("bit")?)?;
+    Ok(State {
+        json: json::install(lua, &library("cjson")?)?,
+        random: random::install(lua, &lua.globals().raw_get("math")?)?,
+    })
 }
 
 /// An error that names the calling line, as those of Lua's own libraries do.
@@ -79,9 +100,9 @@ fn number_of(value: &Value) -> Option<f64> {
 }
 
 /// A table's number of keys and, if they are all positive integers, the greatest.
-fn shape(table: &Table, interrupt: &AtomicBool) -> Result<(usize, Option<usize>)> {
+fn shape(lua: &Lua, table: &Table) -> Result<(usize, Option<usize>)> {
     // Walking an emptied table takes long and produces nothing, so no other limit would end a repeated walk.
-    if interrupt.load(Ordering::Relaxed) {
+    if lua.app_data_ref::<Interrupt>().is_some_and(|flag| flag.0.load(Ordering::Relaxed)) {
         return Err(Error::runtime("stopped"));
     }
     table.pairs::<Value, Value>().try_fold((0, Some(0)), |(count, greatest), pair| {

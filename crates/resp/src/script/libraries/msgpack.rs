@@ -5,16 +5,14 @@ use crate::limits::MAX_DEPTH;
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 use rmp::encode::{self, ByteBuf};
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 /// Redis packs `nil` in place of the tables at this depth. Here that happens only to a value that is deeper than
 /// [`MAX_DEPTH`], such as one that contains itself.
 const CUT_DEPTH: usize = 16;
 
-pub(super) fn install(lua: &Lua, cmsgpack: &Table, interrupt: Arc<AtomicBool>) -> Result<()> {
-    let pack = move |lua: &Lua, values: MultiValue| {
-        let mut encoder = Encoder { lua, interrupt: &interrupt, out: ByteBuf::new() };
+pub(super) fn install(lua: &Lua, cmsgpack: &Table) -> Result<()> {
+    let pack = |lua: &Lua, values: MultiValue| {
+        let mut encoder = Encoder { lua, out: ByteBuf::new() };
         for value in &values {
             let start = encoder.out.as_slice().len();
             if !encoder.value(value, MAX_DEPTH, false)? {
@@ -38,7 +36,6 @@ pub(super) fn install(lua: &Lua, cmsgpack: &Table, interrupt: Arc<AtomicBool>) -
 
 struct Encoder<'a> {
     lua: &'a Lua,
-    interrupt: &'a AtomicBool,
     out: ByteBuf,
 }
 
@@ -67,7 +64,7 @@ impl Encoder<'_> {
     }
 
     fn table(&mut self, table: &Table, levels: usize, cuts: bool) -> Result<bool> {
-        let (count, greatest) = shape(table, self.interrupt)?;
+        let (count, greatest) = shape(self.lua, table)?;
         check_size(self.lua, self.out.as_slice().len())?;
         if greatest == Some(count) {
             encode::write_array_len(&mut self.out, count as u32).map_err(Error::runtime)?;

@@ -1,0 +1,75 @@
+//! Scripts that run in one interpreter, one after the other.
+
+use super::*;
+
+fn eval(client: &mut Client, source: &str) -> Reply {
+    client.call(vec!["eval".into(), source.to_owned().into(), "1".into(), "k".into()])
+}
+
+#[test]
+fn a_script_leaves_nothing_for_the_next() {
+    let probe = "return {string.len('abc'), ('abc'):upper(), cjson.encode(1/3), type(rawget(_G, 'left')), \
+                 type(rawget(table, 'left')), type(getmetatable(math)), type(getmetatable('').left), \
+                 type(getmetatable(_G).left), (pcall(function() return left end)), redis.call('ping'), #KEYS, \
+                 redis.error_reply('text'), bit.band(3, 1), select(2, pcall(cjson.encode, 1/0))}";
+    let expected = eval(&mut Client::new(), probe);
+    assert_eq!(expected.items().len(), 14, "{expected:?}");
+    for change in [
+        "string.len = function() return 0 end",
+        "getmetatable('').__index.upper = string.lower",
+        "getmetatable('').__index = {} getmetatable('').left = 1",
+        "cjson.encode_number_precision(2) cjson.encode_invalid_numbers(true)",
+        "rawset(_G, 'left', 1) table.left = 1 setmetatable(math, {})",
+        "setmetatable(_G, nil) left = 1",
+        "getmetatable(_G).__index = nil getmetatable(_G).left = 1",
+        "redis.call, bit.band, KEYS[2] = nil, nil, 1 type, pcall, redis = nil",
+        "redis.setresp(3) collectgarbage('stop')",
+    ] {
+        let mut client = Client::new();
+        for _ in 0..2 {
+            assert_eq!(eval(&mut client, change), Reply::Nil, "{change}");
+            assert_eq!(eval(&mut client, probe), expected, "{change}");
+        }
+    }
+    let own = "string.twice = function(text) return text .. text end return ('a'):twice()";
+    assert_eq!(eval(&mut Client::new(), own), Reply::bulk("aa"));
+}
+
+#[test]
+fn a_script_repeats_its_result_whatever_has_run_before() {
+    for source in ["return tostring(math.random())", "redis.call('incr', 'k') return collectgarbage('count') * 1024"] {
+        let first = eval(&mut Client::new(), source);
+        eval(&mut Client::new(), "math.randomseed(7) local t = {} for i = 1, 1e4 do t[i] = {} end");
+        let mut client = Client::new();
+        assert_eq!(eval(&mut client, source), first, "{source}");
+        assert!(matches!(&client.text("get k")[..], "$-1" | "$1 1"));
+    }
+    let mut client = Client::new();
+    assert_ne!(eval(&mut client, "return math.random(1e9)"), eval(&mut client, "return math.random(1e9)"));
+}
+
+#[test]
+fn each_script_has_all_of_its_memory() {
+    let mut client = Client::new();
+    let large = "redis.call('incr', 'k') local t = {} for i = 1, 60 do t[i] = ('x'):rep(1e6 - i) end return #t";
+    for _ in 0..3 {
+        eval(&mut client, "local t = {} for i = 1, 5e4 do t[i] = {} end");
+        assert_eq!(eval(&mut client, large), Reply::Int(60));
+        assert_eq!(eval(&mut client, &large.replace("60", "70")), Reply::Error("ERR aborted".to_owned()));
+    }
+    assert_eq!(client.text("get k"), "$1 3");
+}
+
+/// `SCRIPT=moveToActive.lua cargo test -p keystead-resp --lib time_of_a_script -- --ignored --nocapture`. The file's
+/// first line has the arguments after the script.
+#[test]
+#[ignore = "a measurement"]
+#[expect(clippy::disallowed_methods, reason = "it measures real time")]
+fn time_of_a_script() {
+    let text = std::fs::read_to_string(std::env::var("SCRIPT").unwrap()).unwrap();
+    let (arguments, source) = text.split_once('\n').unwrap();
+    let (mut client, began) = (Client::new(), std::time::Instant::now());
+    let args = [vec!["eval".into(), source.to_owned().into()], words(arguments)].concat();
+    let replies: Vec<Reply> = (0..1000).map(|_| client.call(args.clone())).collect();
+    println!("{:?} for each of {:?}", began.elapsed() / 1000, replies.last());
+}

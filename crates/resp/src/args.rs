@@ -1,5 +1,6 @@
 //! Reading a command's arguments, and the errors that commands share.
 
+use crate::limits::DATABASES;
 use crate::numbers::{parse_double, parse_int};
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -96,6 +97,10 @@ pub(crate) fn at_least(arg: &[u8], least: u64, otherwise: Fail) -> Result<u64> {
 pub(crate) fn negatable(arg: &[u8]) -> Result<i64> {
     const RANGE: &str = "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
     Some(int(arg)?).filter(|number| *number != i64::MIN).ok_or(fail(RANGE))
+}
+
+pub(crate) fn database(arg: &[u8]) -> Result<u8> {
+    u8::try_from(int(arg)?).ok().filter(|number| *number < DATABASES).ok_or(fail("ERR DB index is out of range"))
 }
 
 pub(crate) fn float(arg: &[u8]) -> Result<f64> {

@@ -1,7 +1,9 @@
 //! What a command sees: the stored rows under the writes of its own unit, the time, and a budget.
 
 use crate::args::{DAMAGED, Fail, Result, WRONG_TYPE, ensure, refuse};
+use crate::events::Change;
 use crate::limits::MAX_STRING_BYTES;
+use crate::origin::Origin;
 use crate::stored::{Header, Kind};
 use crate::tree::Tree;
 use crate::unit::Effect;
@@ -85,6 +87,10 @@ pub(crate) struct Context<'a> {
     /// The slot of the first key; `None` for a script that has declared none.
     pub slot: Option<u16>,
     pub resp3: Cell<bool>,
+    /// `None` unless the connection has sent it, which proves that the grid has format version 3.
+    pub origin: Cell<Option<Origin>>,
+    /// What the running command has done, if that is to be announced.
+    pub changes: RefCell<Option<Vec<Change>>>,
     pub writes: RefCell<Writes>,
     pub effects: RefCell<Vec<Effect>>,
     /// What `XADD` has added, even if it has been trimmed since.
@@ -116,6 +122,8 @@ impl<'a> Context<'a> {
             now_ms: environment.now_ms,
             slot,
             resp3: resp3.into(),
+            origin: Cell::default(),
+            changes: RefCell::default(),
             writes: RefCell::default(),
             effects: RefCell::default(),
             appended: RefCell::default(),
@@ -123,6 +131,31 @@ impl<'a> Context<'a> {
             spent: 0.into(),
             random: environment.seed.into(),
         }
+    }
+
+    /// Notes the origin at the start of a unit's arguments, and returns the others.
+    pub(crate) fn take_origin<'b>(&self, args: &'b [Bytes]) -> &'b [Bytes] {
+        let (origin, rest) = Origin::split(args);
+        self.origin.set(origin);
+        rest
+    }
+
+    pub(crate) fn database(&self) -> u8 {
+        self.origin.get().map_or(0, |origin| origin.database)
+    }
+
+    /// Records a change of the running command, if notifications are on.
+    pub(crate) fn note(&self, change: impl FnOnce() -> Change) {
+        if let Some(changes) = &mut *self.changes.borrow_mut() {
+            changes.push(change());
+        }
+    }
+
+    fn note_write(&self, key: &Bytes, is: Option<u64>) {
+        self.note(|| {
+            let was = self.entry(key).ok().flatten().map(|entry| entry.expires_ms);
+            Change::Written { key: key.clone(), was, is }
+        });
     }
 
     /// Accounts for work that is comparable to reading so many bytes.
@@ -171,6 +204,7 @@ impl<'a> Context<'a> {
     /// Writes an entry; one whose time has passed deletes the key.
     pub(crate) fn put(&self, key: &Bytes, entry: Entry) {
         let is_alive = entry.expires_ms == 0 || entry.expires_ms > self.now_ms;
+        self.note_write(key, is_alive.then_some(entry.expires_ms));
         self.writes.borrow_mut().entries.insert(key.clone(), is_alive.then_some(entry));
     }
 
@@ -178,6 +212,7 @@ impl<'a> Context<'a> {
     pub(crate) fn delete(&self, key: &Bytes) -> Result<bool> {
         let existed = self.entry(key)?.is_some();
         if existed {
+            self.note_write(key, None);
             self.writes.borrow_mut().entries.insert(key.clone(), None);
         }
         Ok(existed)

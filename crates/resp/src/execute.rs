@@ -4,6 +4,7 @@ use crate::Appended;
 use crate::args::{CROSS_SLOT, Fail, REPLY_TOO_LARGE, Result, ensure, fail};
 use crate::context::{Context, Environment, Rows, Writes};
 use crate::limits::MAX_UNIT_BYTES;
+use crate::origin::Origin;
 use crate::reply::Reply;
 use crate::table;
 use crate::unit::{Answer, Effect, Unit, Work};
@@ -40,7 +41,8 @@ pub fn execute_noting(rows: &dyn Rows, environment: &Environment, unit: &Unit) -
         return Some((Outcome { answer, spent, ..Outcome::default() }, Vec::new()));
     }
     // Commands in transactions and scripts do not block.
-    let may_block = matches!(&unit.work, Work::Command(args) if table::find(args).is_ok_and(table::Spec::blocks));
+    let may_block =
+        matches!(&unit.work, Work::Command(args) if table::find(Origin::split(args).1).is_ok_and(table::Spec::blocks));
     effects.retain(|effect| may_block || !matches!(effect, Effect::Block { .. }));
     let appended = context.appended.take();
     let (answer, writes) = (Answer { reply: reply.to_bytes(unit.resp3), effects }, context.into_writes());
@@ -70,7 +72,7 @@ fn write_bytes(writes: &Writes) -> usize {
 fn run_unit(context: &Context, unit: &Unit) -> Result<Reply> {
     let revision = |key: &Bytes| Ok(context.entry(key)?.map_or(0, |entry| entry.revision));
     match &unit.work {
-        Work::Command(args) => run(context, args, unit.writes),
+        Work::Command(args) => run(context, context.take_origin(args), unit.writes),
         Work::Revisions(keys) => {
             keys.iter().map(|key| revision(key).map(Reply::from)).collect::<Result<_>>().map(Reply::Array)
         }
@@ -81,7 +83,8 @@ fn run_unit(context: &Context, unit: &Unit) -> Result<Reply> {
                 }
             }
             let (mut replies, mut bytes) = (Vec::new(), 0);
-            for args in commands {
+            let has_origin = commands.first().is_some_and(|first| context.take_origin(first).len() < first.len());
+            for args in &commands[usize::from(has_origin)..] {
                 let reply = match run(context, args, unit.writes) {
                     Err(Fail::Error(text) | Fail::Refused(text)) => Reply::Error(text.into_owned()),
                     other => other?,

@@ -2,18 +2,26 @@
 //! other's hubs.
 
 use crate::limits::MAX_CACHED_SCRIPT_BYTES;
+use crate::notifications::Classes;
 use crate::publication::Publication;
+use crate::statistics::Statistics;
+use crate::tracking::Tracking;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::task::Poll;
 
 /// How many positions inside slots are remembered for `SCAN`, and their total bytes.
 const MAX_CURSORS: (usize, usize) = (16_384, 8 << 20);
 
 const MAX_SCRIPTS: usize = 65_536;
+
+/// The name of the setting that turns keyspace notifications on.
+#[doc(hidden)]
+pub const NOTIFICATIONS: &str = "notify-keyspace-events";
 
 /// A connection, as other connections reach it.
 pub trait Mailbox: Send + Sync {
@@ -77,6 +85,9 @@ pub(crate) struct Activity {
     pub subscriptions: [usize; 3],
     /// The number of commands in its open transaction.
     pub queued: Option<usize>,
+    pub database: u8,
+    /// `CLIENT UNBLOCK` has ended its wait; with an error, if true.
+    pub unblocked: Option<bool>,
 }
 
 impl Client {
@@ -112,9 +123,13 @@ impl<K: Clone + Eq + std::hash::Hash> Cache<K> {
 pub(crate) struct State {
     pub clients: BTreeMap<u64, Client>,
     /// The number of connections so far.
-    pub last_client: u64,
-    /// The number of commands so far.
-    pub commands: u64,
+    last_client: u64,
+    pub statistics: Statistics,
+    /// The numbers of expired and evicted keys at the last `CONFIG RESETSTAT`.
+    pub removed_before: [u64; 2],
+    /// What `CONFIG SET` has accepted without an effect.
+    pub tuning: BTreeMap<String, String>,
+    pub tracking: Tracking,
     /// For each topic, the subscribers of each name.
     subscribers: [BTreeMap<Bytes, Vec<u64>>; 3],
     scripts: Cache<String>,
@@ -125,7 +140,11 @@ pub(crate) struct State {
 
 /// The shared state of a peer's connections.
 #[derive(Default)]
-pub struct Hub(Mutex<State>);
+pub struct Hub {
+    state: Mutex<State>,
+    /// Outside the lock, because every write reads it.
+    notifications: AtomicU16,
+}
 
 // `parking_lot`'s locks would take these auto traits away from a public type.
 impl std::panic::UnwindSafe for Hub {}
@@ -133,7 +152,7 @@ impl std::panic::RefUnwindSafe for Hub {}
 
 impl Hub {
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
+        self.state.lock()
     }
 
     /// Caches a script, whose digest is computed only if it is new.
@@ -206,11 +225,64 @@ impl Hub {
     }
 }
 
+/// What the peer learns about the grid's keys and settings.
+#[doc(hidden)]
+impl Hub {
+    pub(crate) fn notifications(&self) -> Classes {
+        Classes(self.notifications.load(Ordering::Relaxed))
+    }
+
+    /// Takes over the stored value of [`NOTIFICATIONS`].
+    pub fn set_notifications(&self, text: &[u8]) {
+        self.notifications.store(Classes::parse(text).unwrap_or_default().0, Ordering::Relaxed);
+    }
+
+    /// Whether a client caches keys.
+    pub fn is_tracking(&self) -> bool {
+        let tracking = &self.state().tracking;
+        !tracking.trackers.is_empty() || !tracking.waiting.is_empty()
+    }
+
+    /// Whether [`Hub::changed`] has anyone to tell.
+    pub fn needs_changes(&self) -> bool {
+        let classes = self.notifications();
+        let may_listen = || {
+            let state = self.state();
+            let mut channels = state.subscribers(Topic::Channel).range(Bytes::from("__key")..);
+            channels.next().is_some_and(|(name, _)| name.starts_with(b"__key"))
+                || !state.subscribers(Topic::Pattern).is_empty()
+        };
+        self.is_tracking() || classes.are_on() && (classes.has(b'x') || classes.has(b'e')) && may_listen()
+    }
+
+    /// Tells this peer's clients of changed keys. A key that no command has removed comes with `expired` or `evicted`.
+    pub async fn changed(&self, database: u8, keys: &[(Bytes, Option<&'static str>)]) {
+        self.state().invalidate(keys.iter().map(|each| &each.0));
+        for (key, event) in keys.iter().filter_map(|(key, event)| Some((key, (*event)?))) {
+            let class = if event == "expired" { b'x' } else { b'e' };
+            self.publish_all(&self.notifications().messages(database, (class, event), key)).await;
+        }
+    }
+
+    /// Makes the clients empty their caches, because changes may have been missed.
+    pub fn invalidate_all(&self) {
+        self.state().invalidate_all();
+    }
+
+    /// Delivers messages to this peer's subscribers of their channels.
+    pub async fn publish_all(&self, messages: &[(Bytes, Bytes)]) {
+        for (channel, message) in messages {
+            self.answer_in_slices(&Query::Publish(Topic::Channel, channel.clone(), message.clone())).await;
+        }
+    }
+}
+
 impl State {
-    pub(crate) fn register(&mut self, client: Client) -> u64 {
+    pub(crate) fn register(&mut self, client: Client, ids_after: u64) -> u64 {
         self.last_client += 1;
-        self.clients.insert(self.last_client, client);
-        self.last_client
+        self.statistics.connections += 1;
+        self.clients.insert(ids_after + self.last_client, client);
+        ids_after + self.last_client
     }
 
     pub(crate) fn subscribe(&mut self, topic: Topic, name: &Bytes, client: u64) {

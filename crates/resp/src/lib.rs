@@ -12,21 +12,27 @@ mod args;
 pub mod client;
 mod commands;
 mod context;
+mod events;
 mod execute;
 pub mod export;
+mod functions;
 mod glob;
 pub mod hub;
 pub mod limits;
+mod notifications;
 mod numbers;
+mod origin;
 pub mod parser;
 mod publication;
 pub mod reply;
 mod script;
 pub mod session;
+mod statistics;
 pub mod stored;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tracking;
 mod tree;
 pub mod unit;
 

@@ -33,3 +33,9 @@ pub const MAX_PATTERN_BYTES: usize = 256;
 pub(crate) const MAX_MATCH_STEPS: usize = 1 << 24;
 /// Bytes of the keys that one connection watches, counted likewise.
 pub const MAX_WATCHED_BYTES: usize = 1 << 20;
+/// The number of databases.
+pub(crate) const DATABASES: u8 = 16;
+/// Bytes of the keys that a peer's clients have cached, each counted with 64 bytes of overhead.
+pub(crate) const MAX_TRACKED_BYTES: usize = 64 << 20;
+/// The prefixes that one connection tracks.
+pub(crate) const MAX_PREFIXES: usize = 256;

@@ -9,14 +9,14 @@ use crate::context::Context;
 use crate::limits::MAX_KEY_BYTES;
 use crate::numbers::parse_int;
 use crate::reply::Reply;
-use crate::script;
+use crate::{events, script};
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::sync::LazyLock;
 
 const KEY_TOO_LONG: Fail = refuse("ERR the key exceeds the limit of 64 KiB");
 
-type Handler = fn(&Context, &[Bytes]) -> Result<Reply>;
+pub(crate) type Handler = fn(&Context, &[Bytes]) -> Result<Reply>;
 
 /// Where a command's keys are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,6 +183,8 @@ const DATA: &[Row] = &[
     ("xinfo", -2, READ, SECOND, stream_info::xinfo),
     ("eval evalsha", -3, WRITE, Keys::Counted(2), script::eval),
     ("eval_ro evalsha_ro", -3, READ, Keys::Counted(2), script::eval),
+    ("fcall", -3, WRITE, Keys::Counted(2), script::eval),
+    ("fcall_ro", -3, READ, Keys::Counted(2), script::eval),
 ];
 
 /// The commands that the connection runs itself.
@@ -190,7 +192,7 @@ const CONNECTION: &[(&str, i32, u8, Keys)] = &[
     ("ping info command quit readonly readwrite", -1, READ, NONE),
     ("time role asking multi exec discard unwatch reset", 1, READ, NONE),
     ("echo select", 2, READ, NONE),
-    ("acl auth client cluster config pubsub script slowlog", -2, READ, NONE),
+    ("acl auth client cluster config function pubsub script slowlog", -2, READ, NONE),
     ("wait publish swapdb", 3, READ, NONE),
     ("waitaof", 4, READ, NONE),
     ("move", 3, WRITE, ONE),
@@ -279,11 +281,22 @@ impl Spec {
     }
 
     pub(crate) fn is_script(&self) -> bool {
-        self.name.starts_with("eval")
+        self.name.starts_with("eval") || self.name.starts_with("fcall")
+    }
+
+    /// Whether it behaves differently with its [origin](crate::origin::Origin), apart from notifications.
+    pub(crate) fn needs_origin(&self) -> bool {
+        self.is_script() || self.name == "copy"
     }
 
     pub(crate) fn run(&self, context: &Context, args: &[Bytes]) -> Result<Reply> {
-        self.handler.ok_or(fail("ERR This Redis command is not allowed from script"))?(context, args)
+        let handler = self.handler.ok_or(fail("ERR This Redis command is not allowed from script"))?;
+        match context.origin.get() {
+            Some(origin) if origin.notifications.are_on() && self.writes() && !self.is_script() => {
+                events::announce(context, origin, self.name, args, handler)
+            }
+            _ => handler(context, args),
+        }
     }
 
     /// The keys among the arguments. If these are malformed, the command fails before it uses a key.

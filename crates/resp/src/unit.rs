@@ -3,6 +3,7 @@
 //! A unit is what runs atomically: one command, or a transaction. A batch is a version byte followed by units; its
 //! reply is a version byte followed by the answers to a prefix of them. Replies are also stored, for retries.
 
+use crate::origin::Origin;
 use crate::reply::Reply;
 use crate::stored::{put_bytes, put_list, put_varint, take_bytes, take_list, take_varint};
 use crate::table;
@@ -50,13 +51,13 @@ impl Unit {
 
     /// The keys that it names.
     pub fn keys(&self) -> Vec<Bytes> {
-        let of = |args: &Vec<Bytes>| -> Vec<Bytes> {
+        let of = |args: &[Bytes]| -> Vec<Bytes> {
             table::find(args).map(|spec| spec.keys(args).into_iter().cloned().collect()).unwrap_or_default()
         };
         match &self.work {
-            Work::Command(args) => of(args),
+            Work::Command(args) => of(Origin::split(args).1),
             Work::Transaction(watched, commands) => {
-                watched.iter().map(|(key, _)| key.clone()).chain(commands.iter().flat_map(of)).collect()
+                watched.iter().map(|(key, _)| key.clone()).chain(commands.iter().flat_map(|args| of(args))).collect()
             }
             Work::Revisions(keys) => keys.clone(),
         }

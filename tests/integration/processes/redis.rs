@@ -7,22 +7,22 @@ use keystead_resp::reply::{OK, Reply};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-const OPTIONS: &[&str] = &["--partitions", "4", "--redis", "127.0.0.1:0"];
+pub(super) const OPTIONS: &[&str] = &["--partitions", "4", "--redis", "127.0.0.1:0"];
 
-async fn start(peers: &mut [Peer]) {
+pub(super) async fn start(peers: &mut [Peer]) {
     peers.iter_mut().for_each(Peer::start);
     for peer in peers {
         peer.ready().await;
     }
 }
 
-fn connect(peer: &Peer) -> Connection {
+pub(super) fn connect(peer: &Peer) -> Connection {
     let log = peer.words();
     let address = log.rsplit("redis://").next().and_then(|rest| rest.split([',', ' ', '\n']).next()).unwrap();
     Connection::open(&Url::parse(address).unwrap()).unwrap()
 }
 
-fn ask(redis: &mut Connection, line: &str) -> Reply {
+pub(super) fn ask(redis: &mut Connection, line: &str) -> Reply {
     redis.send(&Vec::from_iter(line.split(' '))).unwrap();
     redis.receive().unwrap()
 }

@@ -25,16 +25,19 @@ const READ: &str = "acl|whoami asking bitcount bitfield_ro bitpos client|getname
     sscan ssubscribe strlen subscribe substr sunion sunsubscribe time touch ttl type unsubscribe unwatch wait waitaof \
     watch xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore \
     zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore \
-    zunion";
+    zunion client|caching client|getredir client|reply client|tracking client|trackinginfo fcall fcall_ro \
+    function|dump function|list function|stats";
 const WRITE: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy decr \
     decrby del expire expireat geoadd georadius georadiusbymember geosearchstore getdel getex getset hdel hincrby \
     hincrbyfloat hmset hset hsetnx incr incrby incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim move \
     mset msetnx persist pexpire pexpireat pfadd pfmerge psetex publish rename renamenx restore rpop rpoplpush rpush \
     rpushx sadd sdiffstore set setbit setex setnx setrange sinterstore smove sort spop spublish srem sunionstore \
     unlink xack xadd xautoclaim xclaim xdel xgroup xreadgroup xsetid xtrim zadd zdiffstore zincrby zinterstore zmpop \
-    zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank zremrangebyscore zunionstore";
+    zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank zremrangebyscore zunionstore function|delete \
+    function|load";
 const ADMIN: &str = "acl|setuser client|kill client|list client|pause cluster|failover config|get config|set flushall \
-    flushdb script|flush script|kill slowlog|get slowlog|reset swapdb";
+    flushdb script|flush script|kill slowlog|get slowlog|reset swapdb client|unblock config|resetstat function|flush \
+    function|kill function|restore";
 
 struct Client(Connection);
 

@@ -151,7 +151,7 @@ impl Core {
             doctor: self.doctor(&clock_watch, &movement),
             parking: Arc::new(Parking::new(elections.clone(), settings.parking.clone())),
             throttle: self.throttle(),
-            redis: Arc::new(crate::redis::Peers::new(hosting.clone(), router.clone())),
+            redis: Arc::new(crate::redis::Peers::new(hosting.clone(), router.clone(), watching.clone())),
             stats: Arc::new(Stats::new(hosting.clone(), pipelines.clone())),
             recover: self.recover(&access, &bootstrap),
             directory: directory.clone(),

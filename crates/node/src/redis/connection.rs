@@ -9,7 +9,7 @@ use futures::future::{AbortHandle, Abortable};
 use futures::stream::FuturesUnordered;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Error;
-use keystead_base::types::{Cursor, Op, ReplyBody, SLOTS, Slot, redis};
+use keystead_base::types::{Condition, Cursor, Op, ReplyBody, SLOTS, Slot, redis};
 use keystead_net::{BoxIo, Remote};
 use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
@@ -41,6 +41,8 @@ const LINGER: Duration = Duration::from_secs(1);
 const MAX_MESSAGE_BYTES: usize = 32 << 20;
 /// A client that reads nothing for this long, while replies wait, is disconnected.
 const SLOW_CLIENT: Duration = Duration::from_secs(30);
+/// How long a plain `INFO` waits for the number of keys.
+const QUICK_SIZES: Duration = Duration::from_millis(250);
 /// A larger buffer is freed after use.
 const KEPT_BUFFER_BYTES: usize = 256 << 10;
 
@@ -95,6 +97,7 @@ struct Connection {
     writer: WriteHalf<BoxIo>,
     inbox: Arc<Inbox>,
     round: Arc<Round>,
+    database: u8,
     turn: Option<OwnedMutexGuard<()>>,
     /// Replies were lost, so nothing more may be sent.
     is_broken: bool,
@@ -137,8 +140,17 @@ pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String, stop: Cancell
         let input = Input { reader, buffer: BytesMut::new(), has_ended: false, read_ahead_bytes: 0 };
         let (from, login, round) =
             (remote.address.clone(), Login::new(server.node.access.clone(), remote), Arc::default());
-        let host =
-            Connection { server, login, input, writer, inbox: inbox.clone(), round, turn: None, is_broken: false };
+        let host = Connection {
+            server,
+            login,
+            input,
+            writer,
+            inbox: inbox.clone(),
+            round,
+            database: 0,
+            turn: None,
+            is_broken: false,
+        };
         let session = Session::new(host, from, inbox);
         if !stop.is_cancelled() {
             let _ = Abortable::new(serve(session), registration).await;
@@ -155,6 +167,7 @@ async fn open(server: &Server, io: BoxIo, from: String) -> Option<(BoxIo, Remote
     } else if !access.is_known_within(DEADLINE).await {
         b"-LOADING this peer is starting, and does not know the users yet\r\n"
     } else {
+        server.refresh().await;
         return Some((io, remote));
     };
     let refuse = async {
@@ -223,7 +236,8 @@ async fn serve(mut session: Session<Connection>) {
 
 impl Connection {
     async fn run(&mut self, units: Vec<Unit>, in_order: bool) -> Vec<Answer> {
-        let answers = if self.is_broken { None } else { self.server.execute(&self.round, units, in_order).await };
+        let answers =
+            if self.is_broken { None } else { self.server.execute(&self.round, self.database, units, in_order).await };
         self.is_broken = answers.is_none();
         answers.unwrap_or_default()
     }
@@ -239,12 +253,19 @@ impl Connection {
         const YEAR_MS: u64 = 365 * 24 * 3_600_000;
         let left_ms = deadline_ms.map_or(YEAR_MS, |deadline_ms| deadline_ms.saturating_sub(self.now_ms()).min(YEAR_MS));
         let (peers, turn, input) = (&self.server.node.redis, &mut self.turn, &mut self.input);
+        let database = self.database;
         let changed = async {
             if queues && turn.is_none() {
-                *turn =
-                    Some(peers.turns(&Vec::from_iter(slots.iter().flat_map(|each| each.0.clone()))).lock_owned().await);
+                *turn = Some(
+                    peers
+                        .turns(database, &Vec::from_iter(slots.iter().flat_map(|each| each.0.clone())))
+                        .lock_owned()
+                        .await,
+                );
             }
-            FuturesUnordered::from_iter(slots.iter().map(|(keys, revision)| peers.wait(keys, *revision))).next().await;
+            FuturesUnordered::from_iter(slots.iter().map(|(keys, revision)| peers.wait(database, keys, *revision)))
+                .next()
+                .await;
         };
         // An element must not be popped for a client that has gone.
         let closed = async {
@@ -257,15 +278,42 @@ impl Connection {
             () = closed => None,
             () = clock::sleep(Duration::from_millis(left_ms)) => Some(false),
             () = Box::pin(changed) => Some(true),
+            () = self.inbox.arrived.notified() => Some(true),
             () = Box::pin(self.login.revoked(role)) => Some(true),
         };
         self.is_broken |= has_changed.is_none();
         has_changed == Some(true)
     }
 
-    async fn call(&mut self, op: Op) -> Result<ReplyBody, String> {
-        self.server.prepared().await.map_err(text)?;
-        Box::pin(self.server.call(request(op))).await.map_err(text)
+    async fn call(&mut self, database: u8, op: Op) -> Result<ReplyBody, String> {
+        self.server.prepared(database).await.map_err(text)?;
+        Box::pin(self.server.call(request(op), database)).await.map_err(text)
+    }
+
+    /// The databases that have a map, also if another peer has just created it.
+    async fn databases(&mut self) -> Result<Vec<u8>, String> {
+        let node = &self.server.node;
+        node.meta_store.catch_up().await.map_err(|error| text(node.router.for_clients(error)))?;
+        Ok(node.redis.databases())
+    }
+
+    async fn size_of(&mut self, database: u8) -> Result<u64, String> {
+        match self.call(database, Op::Size { map: redis::map_of(database), slot: None }).await? {
+            ReplyBody::Size { entries, .. } => Ok(entries),
+            _ => Err(text(unexpected())),
+        }
+    }
+
+    async fn clear_database(&mut self, database: u8) -> Result<(), String> {
+        let mut from = None;
+        loop {
+            let clear = Op::Clear { map: redis::map_of(database), from, until: Slot(SLOTS - 1), limit: 4096 };
+            match self.call(database, clear).await? {
+                ReplyBody::Cleared { next: None, .. } => return Ok(()),
+                ReplyBody::Cleared { next, .. } => from = next,
+                _ => return Err(text(unexpected())),
+            }
+        }
     }
 }
 
@@ -295,6 +343,11 @@ impl Host for Connection {
             "maxclients" => self.server.max_connections() as u64,
             "used_memory" => node.hosting.parts.memory.used(),
             "maxmemory" => node.hosting.parts.memory.limit().unwrap_or(0),
+            "run_id" => self.server.run_id,
+            // An id that names a connection of another peer must not name one here. It stays below 2^53.
+            "client_ids_after" => (node.directory.me().0 % (1 << 20)) << 32,
+            "expired_keys" => node.hosting.stats.expired.load(Ordering::Relaxed),
+            "evicted_keys" => node.hosting.stats.evicted.load(Ordering::Relaxed),
             "quorum_followers" => {
                 node.directory.view().replicas(keystead_base::types::PartitionId(0).group()).len() as u64 / 2
             }
@@ -405,35 +458,77 @@ impl Host for Connection {
     }
 
     async fn scan(&mut self, (slot, after): Position, count: usize) -> Result<KeyPage, String> {
-        self.server.prepared().await.map_err(text)?;
-        let map = self.server.node.directory.view().map(redis::MAP).map(|map| map.id);
+        self.server.prepared(self.database).await.map_err(text)?;
+        let map = self.server.node.directory.view().map(&redis::map_of(self.database)).map(|map| map.id);
         let from = map.map(|map| Cursor { map, slot: Slot(slot), after });
-        let (map, until, limit) = (redis::MAP.to_owned(), Slot(SLOTS - 1), count as u32);
+        let (map, until, limit) = (redis::map_of(self.database), Slot(SLOTS - 1), count as u32);
         let op = Op::Scan { map, prefix: Bytes::new(), from, until, limit, max_bytes: 1 << 20 };
-        let ReplyBody::Page { entries, next } = self.call(op).await? else { return Err(text(unexpected())) };
+        let ReplyBody::Page { entries, next } = self.call(self.database, op).await? else {
+            return Err(text(unexpected()));
+        };
         let keys = entries.into_iter().map(|(key, stored)| (key, redis_value::entry_of(stored).type_name())).collect();
         Ok(KeyPage { keys, next: next.map(|next| (next.slot.0, next.after)) })
     }
 
     async fn size(&mut self) -> Result<u64, String> {
-        match self.call(Op::Size { map: redis::MAP.to_owned(), slot: None }).await? {
-            ReplyBody::Size { entries, .. } => Ok(entries),
-            _ => Err(text(unexpected())),
-        }
+        self.size_of(self.database).await
+    }
+
+    async fn sizes(&mut self, waits: bool) -> Result<Vec<(u8, u64)>, String> {
+        let count = async {
+            let mut sizes = Vec::new();
+            for database in if waits { self.databases().await? } else { self.server.node.redis.databases() } {
+                sizes.push((database, self.size_of(database).await?));
+            }
+            Ok(sizes)
+        };
+        if waits { count.await } else { clock::timeout(QUICK_SIZES, count).await.unwrap_or(Ok(Vec::new())) }
     }
 
     async fn clear(&mut self) -> Result<(), String> {
         // Recorded first, because a flush that fails midway has deleted keys too.
         self.login.audit("map.clear");
-        let mut from = None;
-        loop {
-            match self.call(Op::Clear { map: redis::MAP.to_owned(), from, until: Slot(SLOTS - 1), limit: 4096 }).await?
-            {
-                ReplyBody::Cleared { next: None, .. } => return Ok(()),
-                ReplyBody::Cleared { next, .. } => from = next,
-                _ => return Err(text(unexpected())),
-            }
+        self.clear_database(self.database).await
+    }
+
+    async fn clear_all(&mut self) -> Result<(), String> {
+        self.login.audit("map.clear");
+        for database in self.databases().await? {
+            self.clear_database(database).await?;
         }
+        Ok(())
+    }
+
+    async fn select(&mut self, database: u8) -> Result<(), String> {
+        if database != 0 {
+            self.server.prepared(database).await.map_err(text)?;
+            self.server.node.redis.follow_changes().await.map_err(text)?;
+        }
+        self.database = database;
+        Ok(())
+    }
+
+    async fn setting(&mut self, name: &str) -> Result<Option<(Bytes, u64)>, String> {
+        self.server.node.redis.setting(name).await.map_err(text)
+    }
+
+    async fn replace_setting(&mut self, name: &str, value: Bytes, revision: u64) -> Result<bool, String> {
+        let condition = if revision == 0 { Condition::Absent } else { Condition::Revision(revision) };
+        self.server.put_setting(name, value, condition).await.map_err(text)
+    }
+
+    async fn set_notifications(&mut self, classes: &str) -> Result<(), String> {
+        self.server.prepared(self.database).await.map_err(text)?;
+        self.server.set_notifications(classes).await.map_err(text)
+    }
+
+    async fn follow_changes(&mut self) -> Result<(), String> {
+        self.server.prepared(self.database).await.map_err(text)?;
+        self.server.node.redis.follow_changes().await.map_err(text)
+    }
+
+    async fn publish_elsewhere(&mut self, messages: &[(Bytes, Bytes)]) {
+        self.server.node.redis.publish_elsewhere(messages).await;
     }
 
     async fn ask_peers(&mut self, query: &Query) -> Found {

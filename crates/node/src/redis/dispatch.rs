@@ -1,12 +1,13 @@
 //! Sends the units of all connections to their partitions, in batches.
 //!
-//! A partition has one lane for reads and one for writes, and each lane has one batch in flight. Units that arrive
-//! meanwhile form the next batch. That keeps their order through every retry, and one session stamp covers them all.
+//! A partition has one lane for reads and one for writes in each database, and each lane has one batch in flight.
+//! Units that arrive meanwhile form the next batch. That keeps their order through every retry, and one session stamp
+//! covers them all.
 //! One more pair of lanes takes the units that span slots. Each of its batches goes to the partition of its first unit.
 
 use super::{DEADLINE, Server};
 use bytes::Bytes;
-use keystead_base::clock::{self, Random};
+use keystead_base::clock::{self, Instant, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::redis::{RedisBatch, Scope};
 use keystead_base::types::{Command, Op, Operation, ReplyBody, SessionId, SessionStamp, Slot, redis};
@@ -14,9 +15,10 @@ use keystead_meta::ring;
 use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
 use keystead_resp::reply::Reply;
-use keystead_resp::unit::{Answer, Effect, Unit, VERSION};
+use keystead_resp::unit::{Answer, Effect, Unit, VERSION, VERSION_WITH_DATABASE};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// A batch is closed at this many units or bytes.
@@ -77,14 +79,15 @@ struct Lane {
 
 /// The lanes of one partition.
 pub(super) struct Lanes {
-    session: SessionId,
-    /// For reads, and for writes.
-    lanes: [Mutex<Lane>; 2],
+    /// The session of database 0. Those of the others follow it.
+    session: u64,
+    /// For each database: for reads, and for writes.
+    lanes: [[Mutex<Lane>; 2]; redis::DATABASES as usize],
 }
 
 impl Lanes {
     pub(super) fn new(random: &dyn Random) -> Self {
-        Lanes { session: SessionId(random.next_u64()), lanes: Default::default() }
+        Lanes { session: random.next_u64(), lanes: Default::default() }
     }
 }
 
@@ -99,10 +102,11 @@ impl Server {
     pub(super) async fn execute(
         self: &Arc<Self>,
         round: &Arc<Round>,
+        database: u8,
         units: Vec<Unit>,
         in_order: bool,
     ) -> Option<Vec<Answer>> {
-        let lanes = match self.prepared().await {
+        let lanes = match self.prepared(database).await {
             Ok(lanes) => lanes,
             Err(error) => return Some(vec![Answer::error(error_text(&error)); units.len()]),
         };
@@ -122,12 +126,14 @@ impl Server {
             // A connection's units for one partition stay in one lane, in order.
             let writes = routed.as_slice()[..count].iter().any(|each| each.2.writes);
             let mut units = routed.by_ref().take(count);
-            let Some((_, at, first)) = units.find(|(_, at, unit)| !self.answer_now(round, *at, unit)) else { continue };
-            let mut lane = lock(&lanes[partition].lanes[usize::from(writes)]);
+            let Some((_, at, first)) = units.find(|(_, at, unit)| !self.answer_now(round, database, *at, unit)) else {
+                continue;
+            };
+            let mut lane = lock(&lanes[partition].lanes[usize::from(database)][usize::from(writes)]);
             lane.queue.push_back((first, round.clone(), at));
             lane.queue.extend(units.map(|(_, at, unit)| (unit, round.clone(), at)));
             if !std::mem::replace(&mut lane.is_active, true) {
-                clock::spawn(self.clone().drain(partition, writes));
+                clock::spawn(self.clone().drain(partition, database, writes));
             }
         }
         while lock(&round.state).missing > 0 {
@@ -138,9 +144,9 @@ impl Server {
     }
 
     /// Answers a `GET` without the executor, if this peer leads its key and can prove that at once.
-    fn answer_now(&self, round: &Round, at: usize, unit: &Unit) -> bool {
+    fn answer_now(&self, round: &Round, database: u8, at: usize, unit: &Unit) -> bool {
         let Some(key) = unit.plain_get() else { return false };
-        let get = request(Op::Get { map: redis::MAP.to_owned(), key: key.clone() });
+        let get = request(Op::Get { map: redis::map_of(database), key: key.clone() });
         let Some(ReplyBody::Entry(stored)) = self.node.router.get_now(&get).map(|reply| reply.body) else {
             return false;
         };
@@ -153,14 +159,15 @@ impl Server {
     }
 
     /// Sends a lane's batches until it is empty.
-    async fn drain(self: Arc<Self>, partition: usize, writes: bool) {
+    async fn drain(self: Arc<Self>, partition: usize, database: u8, writes: bool) {
         let Some(all) = self.lanes.get() else { return };
-        let (lane, session) = (&all[partition].lanes[usize::from(writes)], all[partition].session);
+        let lane = &all[partition].lanes[usize::from(database)][usize::from(writes)];
+        let (session, mut missing_since) = (SessionId(all[partition].session.wrapping_add(database.into())), None);
         let partitions = all.len() as u32 - 1;
         loop {
             // Lets the connections that are ready add their units first.
             tokio::task::yield_now().await;
-            let mut encoded = vec![VERSION];
+            let mut encoded = if database == 0 { vec![VERSION] } else { vec![VERSION_WITH_DATABASE, database] };
             let (count, number, first) = {
                 let mut lane = lock(lane);
                 if lane.queue.is_empty() {
@@ -188,6 +195,9 @@ impl Server {
                 SessionStamp { session, number, lowest_unanswered: number, previous: None, first_sent, given_up }
             });
             let outcome = self.send(batch).await;
+            if database != 0 && Box::pin(self.awaits_map(&outcome, database, &mut missing_since)).await {
+                continue;
+            }
             let mut lane = lock(lane);
             match outcome {
                 // The leader may have answered only the first units. The others stay queued.
@@ -203,16 +213,27 @@ impl Server {
         }
     }
 
+    /// Whether to send the units again, because the leader does not know the database's map yet, or it was dropped.
+    async fn awaits_map(&self, outcome: &Result<Vec<Answer>>, database: u8, since: &mut Option<Instant>) -> bool {
+        let is_missing = outcome.as_ref().is_err_and(|error| error.code == Code::NoSuchMap);
+        *since = is_missing.then(|| since.unwrap_or_else(Instant::now));
+        if since.is_none_or(|since| since.elapsed() >= DEADLINE) {
+            return false;
+        }
+        clock::sleep(Duration::from_millis(10)).await;
+        self.prepared(database).await.is_ok()
+    }
+
     async fn send(&self, batch: Command) -> Result<Vec<Answer>> {
-        let ReplyBody::Task(payload) = self.call(batch).await? else { return Err(unexpected()) };
+        let ReplyBody::Task(payload) = self.call(batch, 0).await? else { return Err(unexpected()) };
         decode_answers(&payload.data)
     }
 
-    /// Executes a request on the map, and creates the map again if it was dropped.
-    pub(super) async fn call(&self, request: Command) -> Result<ReplyBody> {
+    /// Executes a request on the map of a database, and creates the map again if it was dropped.
+    pub(super) async fn call(&self, request: Command, database: u8) -> Result<ReplyBody> {
         let mut reply = self.node.router.execute(request.clone(), 0).await;
         if reply.as_ref().is_err_and(|error| error.code == Code::NoSuchMap) {
-            self.prepared().await?;
+            self.prepared(database).await?;
             reply = Box::pin(self.node.router.execute(request, 0)).await;
         }
         reply.map(|reply| reply.body).map_err(|error| self.node.router.for_clients(error))

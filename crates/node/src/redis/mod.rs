@@ -1,30 +1,36 @@
 //! The Redis protocol on a peer: the listener, and the way from its connections to the partitions' leaders. The
 //! protocol and the commands are in the crate `keystead-resp`.
 
+mod changes;
 mod connection;
 mod dispatch;
 mod login;
 mod peers;
+mod settings;
 
 pub use dispatch::decode_answers;
 pub(crate) use peers::Peers;
 
 use super::{GridService, Node};
-use dispatch::Lanes;
+use dispatch::{Lanes, lock};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Result};
 use keystead_base::flow::Backoff;
-use keystead_base::types::{redis, transaction};
+use keystead_base::types::{MapSpec, redis, transaction};
 use keystead_meta::pipelines::activate;
 use keystead_net::{Listener, next_connection};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
 
 /// How long a command waits for a leader. A failover takes a small part of this.
 const DEADLINE: Duration = Duration::from_secs(15);
+
+/// How often a peer checks its contact with the partitions, and after how many such checks it reads the settings again.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECKS_PER_REFRESH: u64 = 5;
 
 /// What the connections of one listener share.
 struct Server {
@@ -35,6 +41,10 @@ struct Server {
     /// For each partition, and for units that span slots. Set once the grid is known.
     lanes: OnceLock<Vec<Lanes>>,
     preparing: tokio::sync::Mutex<()>,
+    /// When the settings were last read.
+    refreshed: Mutex<Option<Instant>>,
+    /// Differs with each start.
+    run_id: u64,
 }
 
 /// Serves the Redis protocol until `stop` is cancelled.
@@ -42,7 +52,9 @@ pub fn serve(node: Arc<Node>, mut listener: Box<dyn Listener>, stop: Cancellatio
     let address = listener.local_addr();
     let port = node.redis.listen_at(&address);
     let (started, connections, lanes, preparing) = (Instant::now(), 0.into(), OnceLock::new(), Default::default());
-    let server = Arc::new(Server { node, port, started, connections, lanes, preparing });
+    let (refreshed, run_id) = (Mutex::default(), node.hosting.parts.ports.random.next_u64());
+    let server = Arc::new(Server { node, port, started, connections, lanes, preparing, refreshed, run_id });
+    clock::spawn(stop.clone().run_until_cancelled_owned(server.clone().keep_up()));
     clock::spawn(async move {
         while let Some((mut io, from)) = stop.run_until_cancelled(next_connection(&mut *listener, "redis")).await {
             if server.connections.load(Ordering::Relaxed) >= server.max_connections() {
@@ -61,19 +73,44 @@ impl Server {
         self.node.settings.peer.grpc.max_connections
     }
 
-    /// The lanes, once the grid has the format version and the map that Redis commands need. The first command sees to
+    /// Repairs what a lost message or a new database leaves behind.
+    async fn keep_up(self: Arc<Self>) {
+        let peers = &self.node.redis;
+        for round in 0_u64.. {
+            clock::sleep(CHECK_EVERY).await;
+            if self.connections.load(Ordering::Relaxed) > 0 {
+                peers.start_watches();
+                Box::pin(peers.check_contact()).await;
+                if round.is_multiple_of(CHECKS_PER_REFRESH) {
+                    self.refresh().await;
+                }
+            }
+        }
+    }
+
+    /// Reads the settings, unless that takes long or has just been done.
+    async fn refresh(&self) {
+        if lock(&self.refreshed).is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
+            let _ = clock::timeout(CHECK_EVERY, self.node.redis.refresh_notifications()).await;
+            *lock(&self.refreshed) = Some(Instant::now());
+        }
+    }
+
+    /// The lanes, once the grid has the format version and the maps that Redis commands need. The first command sees to
     /// both, so a listener that is never used changes nothing.
-    async fn prepared(&self) -> Result<&[Lanes]> {
+    async fn prepared(&self, database: u8) -> Result<&[Lanes]> {
         let is_prepared = || {
             let view = self.node.directory.view();
-            view.active_version() >= redis::FORMAT_VERSION && view.map(redis::MAP).is_some()
+            view.active_version() >= redis::FORMAT_VERSION
+                && view.map(redis::MAP).is_some()
+                && (database == 0 || view.map(&redis::map_of(database)).is_some())
         };
         if !is_prepared() {
             let deadline = Instant::now() + DEADLINE;
             let _one = self.preparing.lock().await;
             let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
             while !is_prepared() {
-                match Box::pin(self.prepare()).await {
+                match Box::pin(self.prepare(database)).await {
                     Ok(()) => break,
                     Err(error) if Instant::now() >= deadline || error.code == Code::ShuttingDown => return Err(error),
                     // Members that have just started may not have reported their version yet.
@@ -102,11 +139,13 @@ impl Server {
         true
     }
 
-    async fn prepare(&self) -> Result<()> {
+    async fn prepare(&self, database: u8) -> Result<()> {
         self.node.meta_store.catch_up().await?;
         self.node.meta_store.change(|view| Ok(((), activate(view, redis::FORMAT_VERSION)?))).await?;
-        if self.node.directory.view().map(redis::MAP).is_none() {
-            self.node.ensure_map(redis::map_spec()).await?;
+        for name in [0, database].map(redis::map_of) {
+            if self.node.directory.view().map(&name).is_none() {
+                self.node.ensure_map(MapSpec { name, ..redis::map_spec() }).await?;
+            }
         }
         self.node.meta_store.catch_up().await
     }

@@ -5,6 +5,7 @@ use super::dispatch::lock;
 use crate::cluster::wire::{self, kind};
 use crate::replicas::hosting::Hosting;
 use crate::routing::router::{Router, not_ready};
+use crate::watch::Watching;
 use bytes::Bytes;
 use futures::future::join_all;
 use keystead_base::clock::{self, Instant};
@@ -26,6 +27,9 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long one request waits for a change.
 const POLL: Duration = Duration::from_secs(2);
 
+/// A message to another peer is full with so many bytes of keyspace events.
+const PUBLISH_BYTES: usize = 256 << 10;
+
 #[derive(Serialize, Deserialize)]
 enum Message {
     /// Answered with [`Found`].
@@ -34,6 +38,12 @@ enum Message {
     Describe,
     /// Answered with whether a key was written after the revision.
     Wait { keys: Vec<Bytes>, revision: u64 },
+    /// The same for another database than 0. This and the following belong to format version 3.
+    WaitIn { database: u8, keys: Vec<Bytes>, revision: u64 },
+    /// Channels and messages for the peer's subscribers.
+    Publish(Vec<(Bytes, Bytes)>),
+    /// The classes of notifications have changed.
+    Settings,
 }
 
 /// The address of a peer's listener, and the partitions that it leads.
@@ -42,21 +52,28 @@ type Description = (Option<(String, u16)>, Vec<u32>);
 /// The connections that are blocked on the same keys take turns, first come first served.
 type Turns = tokio::sync::Mutex<()>;
 
+type DatabaseKeys = (u8, Vec<Bytes>);
+
 /// This peer's side of those exchanges.
 pub(crate) struct Peers {
     pub(super) hub: Hub,
     hosting: Arc<Hosting>,
-    router: Arc<Router>,
+    pub(super) router: Arc<Router>,
+    pub(super) watching: Arc<Watching>,
+    /// The databases that are watched, and whether each watch is live.
+    pub(super) followed: Mutex<BTreeMap<u8, tokio::sync::watch::Receiver<bool>>>,
+    /// Held while the settings are read.
+    pub(super) loading: tokio::sync::Mutex<()>,
     listener: OnceLock<(String, u16)>,
     /// The other peers' listeners, as of the last topology.
     addresses: Mutex<BTreeMap<NodeId, String>>,
-    turns: Mutex<BTreeMap<Vec<Bytes>, Weak<Turns>>>,
+    turns: Mutex<BTreeMap<DatabaseKeys, Weak<Turns>>>,
 }
 
 impl Peers {
-    pub(crate) fn new(hosting: Arc<Hosting>, router: Arc<Router>) -> Self {
-        let (hub, listener, addresses, turns) = Default::default();
-        Peers { hub, hosting, router, listener, addresses, turns }
+    pub(crate) fn new(hosting: Arc<Hosting>, router: Arc<Router>, watching: Arc<Watching>) -> Self {
+        let (hub, followed, loading, listener, addresses, turns) = Default::default();
+        Peers { hub, hosting, router, watching, followed, loading, listener, addresses, turns }
     }
 
     /// Records the listener's address, and returns its port.
@@ -65,11 +82,16 @@ impl Peers {
     }
 
     /// Answers another peer.
-    pub(crate) async fn answer(&self, payload: &Bytes) -> Result<Bytes> {
+    pub(crate) async fn answer(self: &Arc<Self>, payload: &Bytes) -> Result<Bytes> {
         match wire::decode(payload)? {
             Message::Hub(query) => wire::encode(&self.hub.answer_in_slices(&query).await),
             Message::Describe => wire::encode(&self.describe()),
-            Message::Wait { keys, revision } => wire::encode(&self.wait_here(&keys, revision).await?),
+            Message::Wait { keys, revision } => wire::encode(&self.wait_here(0, &keys, revision).await?),
+            Message::WaitIn { database, keys, revision } => {
+                wire::encode(&self.wait_here(database, &keys, revision).await?)
+            }
+            Message::Publish(messages) => wire::encode(&self.hub.publish_all(&messages).await),
+            Message::Settings => wire::encode(&self.load_notifications().await?),
         }
     }
 
@@ -90,6 +112,24 @@ impl Peers {
 
     pub(super) async fn ask_hubs(&self, query: &Query) -> Found {
         self.ask_all::<Found>(&Message::Hub(query.clone())).await.into_iter().flat_map(|(_, found)| found).collect()
+    }
+
+    pub(super) async fn publish_elsewhere(&self, mut messages: &[(Bytes, Bytes)]) {
+        while !messages.is_empty() {
+            let mut bytes = 0;
+            let has_room = |(channel, message): &&(Bytes, Bytes)| {
+                let before = bytes;
+                bytes += channel.len() + message.len() + 16;
+                before < PUBLISH_BYTES
+            };
+            let (first, rest) = messages.split_at(messages.iter().take_while(has_room).count());
+            self.ask_all::<()>(&Message::Publish(first.to_vec())).await;
+            messages = rest;
+        }
+    }
+
+    pub(super) async fn announce_settings(&self) {
+        self.ask_all::<()>(&Message::Settings).await;
     }
 
     fn describe(&self) -> Description {
@@ -140,22 +180,23 @@ impl Peers {
     }
 
     /// The queue of the connections that are blocked on these keys.
-    pub(super) fn turns(&self, keys: &[Bytes]) -> Arc<Turns> {
+    pub(super) fn turns(&self, database: u8, keys: &[Bytes]) -> Arc<Turns> {
+        let keys = (database, keys.iter().map(|key| Bytes::copy_from_slice(key)).collect());
         let mut all = lock(&self.turns);
-        all.get(keys).and_then(Weak::upgrade).unwrap_or_else(|| {
+        all.get(&keys).and_then(Weak::upgrade).unwrap_or_else(|| {
             all.retain(|_, turns| turns.strong_count() > 0);
             let turns = Arc::default();
-            all.insert(keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(), Arc::downgrade(&turns));
+            all.insert(keys, Arc::downgrade(&turns));
             turns
         })
     }
 
     /// Waits until a key may have been written after `revision`. If the leader cannot say, or after a while, the
     /// command is simply tried again.
-    pub(super) async fn wait(&self, keys: &[Bytes], revision: u64) {
+    pub(super) async fn wait(&self, database: u8, keys: &[Bytes], revision: u64) {
         const RETRY_AFTER_POLLS: u32 = 15;
         for _ in 0..RETRY_AFTER_POLLS {
-            match self.poll(keys, revision).await {
+            match self.poll(database, keys, revision).await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(_) => return clock::sleep(Duration::from_millis(100)).await,
@@ -163,23 +204,26 @@ impl Peers {
         }
     }
 
-    async fn poll(&self, keys: &[Bytes], revision: u64) -> Result<bool> {
+    async fn poll(&self, database: u8, keys: &[Bytes], revision: u64) -> Result<bool> {
         let group = keys.first().and_then(|key| self.group_of(slot_of(key))).ok_or_else(not_ready)?;
         let leader = self.router.leader_or_replica(group).ok_or_else(not_ready)?;
         if leader == self.router.directory().me() {
-            return self.wait_here(keys, revision).await;
+            return self.wait_here(database, keys, revision).await;
         }
-        let payload = wire::encode(&Message::Wait { keys: keys.to_vec(), revision })?;
+        let payload = wire::encode(&match database {
+            0 => Message::Wait { keys: keys.to_vec(), revision },
+            _ => Message::WaitIn { database, keys: keys.to_vec(), revision },
+        })?;
         let sign = (kind::REDIS, wire::encode(&Message::Hub(Query::Cursor(0)))?);
         let call = LongCall { kind: kind::REDIS, payload, deadline: 2 * POLL, sign, every: POLL / 2 };
         wire::decode(&self.hosting.parts.transport.call_long(leader, Lane::Watch, group, call).await?)
     }
 
     /// Watches the applied rows of a partition that this peer leads.
-    async fn wait_here(&self, keys: &[Bytes], revision: u64) -> Result<bool> {
+    async fn wait_here(&self, database: u8, keys: &[Bytes], revision: u64) -> Result<bool> {
         let not_leader = || Error::new(Code::NotLeader, "this peer does not lead the partition");
         let slot = slot_of(keys.first().ok_or_else(not_ready)?);
-        let map = self.router.directory().view().map(redis::MAP).ok_or_else(not_ready)?.id;
+        let map = self.router.directory().view().map(&redis::map_of(database)).ok_or_else(not_ready)?.id;
         let hosted = self.group_of(slot).and_then(|group| self.hosting.get(group)).ok_or_else(not_leader)?;
         let rows: Vec<Bytes> = keys.iter().map(|key| rows::map_row(Slot(slot), map, key)).collect();
         let (mut applied, deadline) = (hosted.state.applied_index(), Instant::now() + POLL);

@@ -78,8 +78,8 @@ pub(crate) fn copy(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     while let Some(option) = options.keyword() {
         match option.as_str() {
             "replace" => replaces = true,
-            "db" if int(options.value()?)? == 0 => {}
-            "db" => return Err(fail("ERR Copying to another database is not allowed in cluster mode")),
+            "db" if database(options.value()?)? == cx.database() => {}
+            "db" => return Err(refuse("ERR Copying to another database is not supported; use DUMP and RESTORE")),
             _ => return Err(SYNTAX),
         }
     }

@@ -25,6 +25,7 @@ pub(crate) mod string;
 mod prelude {
     pub(super) use crate::args::*;
     pub(super) use crate::context::Context;
+    pub(super) use crate::events::Change;
     pub(super) use crate::reply::{OK, Reply};
     pub(super) use crate::stored::Kind;
     pub(super) use crate::tree::Tree;

@@ -167,6 +167,14 @@ impl Trim {
         Ok(trim)
     }
 
+    fn announce(&self, cx: &Context, stream: &mut Tree) -> Result<u64> {
+        let removed = self.apply(stream)?;
+        if removed > 0 {
+            cx.note(|| Change::Further(b't', "xtrim"));
+        }
+        Ok(removed)
+    }
+
     fn apply(&self, stream: &mut Tree) -> Result<u64> {
         let Some(threshold) = self.threshold else { return Ok(0) };
         let entries = stream.ranks_of(ENTRIES)?;
@@ -217,7 +225,7 @@ pub(crate) fn xadd(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let fields = Bytes::from(fields);
     stream.put(keyed(ENTRIES, id), fields.clone())?;
     Counters { last: id, added: counters.added + 1, ..counters }.write(&mut stream)?;
-    trim.apply(&mut stream)?;
+    trim.announce(cx, &mut stream)?;
     stream.save(&args[1])?;
     cx.appended.borrow_mut().push(crate::Appended { key: args[1].clone(), id, fields });
     Ok(id_reply(id))
@@ -226,7 +234,7 @@ pub(crate) fn xadd(cx: &Context, args: &[Bytes]) -> Result<Reply> {
 pub(crate) fn xtrim(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let trim = Trim::parse(&mut Options(&args[2..]), false)?;
     let mut stream = cx.open(&args[1], Kind::Stream)?;
-    let removed = trim.apply(&mut stream)?;
+    let removed = trim.announce(cx, &mut stream)?;
     stream.save(&args[1]).map(|()| removed.into())
 }
 

@@ -77,7 +77,10 @@ impl Group {
     pub(super) fn touch(&self, cx: &Context, stream: &mut Tree, consumer: &[u8], is_active: bool) -> Result<()> {
         let key = self.consumer_key(consumer);
         let active_ms = if is_active { cx.now_ms } else { stream.get(&key)?.map_or(0, |old| consumer_times(&old).1) };
-        stream.put(key, [cx.now_ms.to_be_bytes(), active_ms.to_be_bytes()].concat()).map(drop)
+        if stream.put(key, [cx.now_ms.to_be_bytes(), active_ms.to_be_bytes()].concat())?.is_none() {
+            cx.note(|| Change::Further(b't', "xgroup-createconsumer"));
+        }
+        Ok(())
     }
 
     pub(super) fn pending(&self, stream: &Tree, id: Id) -> Result<Option<Pending>> {
@@ -183,7 +186,9 @@ pub(crate) fn xgroup(cx: &Context, args: &[Bytes]) -> Result<Reply> {
         (_, Some(group)) => {
             let owned = stream.items(stream.ranks_of(&group.owned_by(&args[4]))?, false)?;
             owned.iter().try_for_each(|item| group.acknowledge(&mut stream, id_in(&item.0)).map(drop))?;
-            stream.remove(&group.consumer_key(&args[4]))?;
+            if stream.remove(&group.consumer_key(&args[4]))?.is_some() {
+                cx.note(|| Change::Further(b't', "xgroup-delconsumer"));
+            }
             owned.len().into()
         }
     };

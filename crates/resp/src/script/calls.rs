@@ -1,7 +1,7 @@
 //! The commands that a script calls.
 
 use super::{Run, line_at, values};
-use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, int, is, refuse};
+use crate::args::{CROSS_SLOT, Fail, Result, database, ensure, fail, int, is, refuse};
 use crate::context::check_length;
 use crate::numbers::format_double;
 use crate::reply::{OK, Reply};
@@ -12,11 +12,12 @@ use mlua::{Lua, LuaString, Value};
 
 const READ_ONLY: Fail = fail("ERR Write commands are not allowed from read-only scripts.");
 const OTHER_SLOT: Fail = refuse("ERR Script attempted to access a non local key in a cluster node");
+const OTHER_DATABASE: Fail = refuse("ERR a script cannot select another database");
 const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 
 /// Whether the refusal concerns a key that exists elsewhere. A script that goes on would take it for missing.
 pub(super) fn hides_key(refusal: &Fail) -> bool {
-    *refusal == OTHER_SLOT || *refusal == CROSS_SLOT
+    *refusal == OTHER_SLOT || *refusal == CROSS_SLOT || *refusal == OTHER_DATABASE
 }
 
 impl Run<'_> {
@@ -81,7 +82,8 @@ impl Run<'_> {
             ("ping", []) => Ok(Reply::status("PONG")),
             ("ping" | "echo", [text]) => Ok(Reply::Bulk(text.clone())),
             ("time", _) => Ok(Reply::bulks([now_ms / 1000, now_ms % 1000 * 1000].map(|number| number.to_string()))),
-            ("select", [database]) if is(database, "0") => Ok(OK),
+            ("select", [number]) if database(number)? == self.cx.database() => Ok(OK),
+            ("select", _) => Err(OTHER_DATABASE),
             // No follower has the script's writes yet.
             ("wait", [replicas, timeout]) => int(replicas).and(int(timeout)).map(|_| Reply::Int(0)),
             ("cluster", [subcommand, key]) if is(subcommand, "keyslot") => Ok(crate::slot_of(key).into()),
@@ -91,7 +93,7 @@ impl Run<'_> {
                 Ok(Reply::Int(0))
             }
             // Redis allows these.
-            ("keys" | "scan" | "dbsize" | "randomkey" | "flushall" | "flushdb" | "select" | "move" | "swapdb", _)
+            ("keys" | "scan" | "dbsize" | "randomkey" | "flushall" | "flushdb" | "move" | "swapdb", _)
             | ("info" | "cluster" | "command" | "pubsub" | "slowlog" | "waitaof", _) => Err(refuse(NOT_ALLOWED)),
             _ => Err(fail(NOT_ALLOWED)),
         }

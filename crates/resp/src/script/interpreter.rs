@@ -2,9 +2,11 @@
 //!
 //! A script can reach only its own globals, which are copies: see `prelude.lua`. What Rust keeps for it is reset here.
 
+use super::Call;
 use super::{libraries, locate, message};
-use crate::args::Result;
+use crate::args::{Result, ensure, fail};
 use crate::limits::MAX_SCRIPT_MEMORY;
+use bytes::Bytes;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, LuaString, RegistryKey, StdLib, Table, Value};
 use parking_lot::Mutex;
@@ -22,6 +24,11 @@ pub(super) const MAX_POOLED_SOURCE_BYTES: usize = 1 << 20;
 /// One pool for the process, because each script runs on a new thread.
 static IDLE: Mutex<Vec<Interpreter>> = Mutex::new(Vec::new());
 
+/// The memory of the idle interpreters.
+pub(crate) fn idle_bytes() -> usize {
+    IDLE.lock().iter().map(|idle| idle.lua.used_memory() + idle.source_bytes).sum()
+}
+
 pub(super) struct Interpreter {
     /// Scripts with their sources, by the hash of these. Not as functions: Rust can hold only about 8,000 references.
     compiled: HashMap<u64, (Box<[u8]>, RegistryKey)>,
@@ -30,6 +37,8 @@ pub(super) struct Interpreter {
     pub begin: Function,
     /// Lua's own `pcall`.
     protected_call: Function,
+    /// See `library.lua`.
+    run_library: Function,
     libraries: libraries::State,
     pub lua: Lua,
 }
@@ -43,7 +52,16 @@ impl Interpreter {
         let refusal = lua.create_function(|lua, text: String| Ok(libraries::note_refusal(lua, text)))?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("@sandbox");
         let (begin, protected_call) = prelude.call((lua.create_function(locate)?, describe, refusal))?;
-        Ok(Interpreter { compiled: HashMap::new(), source_bytes: 0, begin, protected_call, libraries, lua })
+        let run_library = lua.load(include_str!("library.lua")).set_name("@sandbox").call(())?;
+        Ok(Interpreter {
+            compiled: HashMap::new(),
+            source_bytes: 0,
+            begin,
+            protected_call,
+            run_library,
+            libraries,
+            lua,
+        })
     }
 
     /// The one that has run last, or a new one.
@@ -76,9 +94,10 @@ impl Interpreter {
         if let Some((_, key)) = self.compiled.get(&hash).filter(|known| *known.0 == *source) {
             return Ok(self.lua.registry_value(key).map_err(failed)?);
         }
+        let has_shebang = source.get(..5).is_some_and(|start| start.eq_ignore_ascii_case(b"#!lua"));
+        ensure(has_shebang || !source.starts_with(b"#!"), fail("ERR Unexpected engine in script shebang"))?;
         // The line of a shebang stays, so that errors have the right line numbers.
-        let start =
-            if source.starts_with(b"#!lua") { memchr::memchr(b'\n', source).unwrap_or(source.len()) } else { 0 };
+        let start = if has_shebang { memchr::memchr(b'\n', source).unwrap_or(source.len()) } else { 0 };
         let chunk = self.lua.load(&source[start..]).set_name("@user_script").set_mode(ChunkMode::Text);
         let script = chunk.into_function().map_err(failed)?;
         self.compiled.insert(hash, (source.into(), self.lua.create_registry_value(&script).map_err(failed)?));
@@ -87,11 +106,25 @@ impl Interpreter {
     }
 
     /// Runs a compiled script with these globals.
-    pub(super) fn call(&self, script: &Function, globals: Table) -> mlua::Result<(bool, Value)> {
-        script.set_environment(globals)?;
-        let outcome = self.protected_call.call(script);
+    pub(super) fn call(&self, script: &Function, globals: Table, call: &Call) -> mlua::Result<(bool, Value)> {
+        let (keys, arguments) = (self.strings(call.keys)?, self.strings(call.arguments)?);
+        script.set_environment(globals.clone())?;
+        let outcome = if let Some(name) = call.function {
+            let (redis, name) = (globals.raw_get::<Table>("redis")?, self.lua.create_string(name)?);
+            self.protected_call.call((&self.run_library, script, redis, name, keys, arguments))
+        } else {
+            globals.raw_set("KEYS", keys)?;
+            globals.raw_set("ARGV", arguments)?;
+            self.protected_call.call(script)
+        };
         // Otherwise each cached script would keep the values of its last run alive.
         script.set_environment(self.lua.globals())?;
         outcome
+    }
+
+    fn strings(&self, list: &[Bytes]) -> mlua::Result<Table> {
+        // One at a time, because of the limit on references.
+        let strings = self.lua.create_table_with_capacity(list.len(), 0)?;
+        list.iter().try_for_each(|arg| strings.raw_push(self.lua.create_string(arg)?)).map(|()| strings)
     }
 }

@@ -6,7 +6,9 @@ mod libraries;
 mod patterns;
 mod values;
 
-use crate::args::{Fail, Result, fail, int, word};
+pub(crate) use interpreter::idle_bytes;
+
+use crate::args::{Fail, Result, fail, int, shown, word};
 use crate::context::Context;
 use crate::limits::MAX_SCRIPT_INSTRUCTIONS;
 use crate::reply::Reply;
@@ -52,20 +54,34 @@ fn line_at(lua: &Lua, level: usize) -> Option<usize> {
     lua.inspect_stack(level, line).flatten()
 }
 
-/// `EVAL` and `EVAL_RO`. The connection has replaced the digest of an `EVALSHA` with the script.
+/// What is to run.
+struct Call<'a> {
+    source: &'a [u8],
+    /// The name of a function, if the source is its library.
+    function: Option<&'a [u8]>,
+    keys: &'a [Bytes],
+    arguments: &'a [Bytes],
+}
+
+/// `EVAL`, `FCALL` and their kin. The connection has replaced the digest of an `EVALSHA` with the script, and has added
+/// a line break and the library to the name of a function.
 pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let count = usize::try_from(int(&args[2])?).map_err(|_| fail("ERR Number of keys can't be negative"))?;
     let split = args[3..].split_at_checked(count);
     let (keys, arguments) = split.ok_or(fail("ERR Number of keys can't be greater than number of args"))?;
+    let call = match memchr::memchr(b'\n', &args[1]).filter(|_| word(&args[0]).starts_with("fcall")) {
+        Some(end) => Call { source: &args[1][end + 1..], function: Some(&args[1][..end]), keys, arguments },
+        None => Call { source: &args[1], function: None, keys, arguments },
+    };
     let interrupt = cx.environment.interrupt.clone().ok_or(Fail::Aborted)?;
     let (may_write, mut mark) = (!word(&args[0]).ends_with("_ro"), cx.mark());
     let mut run = Run::new(cx, may_write, interrupt.clone(), args[1].len() <= MAX_POOLED_SOURCE_BYTES);
-    let mut outcome = run.script(&args[1], keys, arguments);
+    let mut outcome = run.script(&call);
     // The result must not depend on the garbage of earlier scripts.
     if run.is_pooled && (run.depends_on_memory.get() || matches!(outcome, Err(mlua::Error::MemoryError(_)))) {
         cx.rewind(mark);
         (mark, run) = (cx.mark(), Run::new(cx, may_write, interrupt, false));
-        outcome = run.script(&args[1], keys, arguments);
+        outcome = run.script(&call);
     }
     let reply = match outcome {
         _ if cx.effects.borrow().iter().any(|effect| matches!(effect, Effect::Redirect(_))) => return Ok(Reply::Nil),
@@ -108,10 +124,10 @@ impl<'a> Run<'a> {
         Run { cx, may_write, interrupt, is_pooled, depends_on_memory, stopped, resp3, failed_line, refusal }
     }
 
-    fn script(&self, source: &[u8], keys: &[Bytes], arguments: &[Bytes]) -> mlua::Result<Result<Reply>> {
+    fn script(&self, call: &Call) -> mlua::Result<Result<Reply>> {
         let mut interpreter = if self.is_pooled { Interpreter::take() } else { Interpreter::new() }?;
         interpreter.reset(self.interrupt.clone(), self.cx.random());
-        let reply = self.script_in(&mut interpreter, source, keys, arguments);
+        let reply = self.script_in(&mut interpreter, call);
         if let Some(libraries::Refusal(text)) = interpreter.lua.remove_app_data() {
             self.refusal.borrow_mut().get_or_insert(Fail::Refused(text.into()));
         }
@@ -140,14 +156,8 @@ impl<'a> Run<'a> {
         mlua::Error::runtime("stopped")
     }
 
-    fn script_in(
-        &self,
-        interpreter: &mut Interpreter,
-        source: &[u8],
-        keys: &[Bytes],
-        arguments: &[Bytes],
-    ) -> mlua::Result<Result<Reply>> {
-        let script = match interpreter.compile(source) {
+    fn script_in(&self, interpreter: &mut Interpreter, call: &Call) -> mlua::Result<Result<Reply>> {
+        let script = match interpreter.compile(call.source) {
             Ok(script) => script,
             Err(error) => return Ok(Err(error)),
         };
@@ -166,10 +176,8 @@ impl<'a> Run<'a> {
             let (globals, of_strings): (Table, Table) =
                 interpreter.begin.call((invoke, must_stop, rehearse, set_resp3, may_call, collector))?;
             lua.set_type_metatable::<LuaString>(Some(of_strings));
-            globals.raw_set("KEYS", strings(lua, keys)?)?;
-            globals.raw_set("ARGV", strings(lua, arguments)?)?;
             self.set_hook(lua)?;
-            let (succeeded, value) = interpreter.call(&script, globals)?;
+            let (succeeded, value) = interpreter.call(&script, globals, call)?;
             let reply = values::to_reply(self.cx, &value, self.resp3.get());
             if succeeded || self.must_stop(&value) {
                 return Ok(reply);
@@ -181,7 +189,12 @@ impl<'a> Run<'a> {
             };
             let line = text.split("user_script:").nth(1).and_then(|rest| rest.split(':').next()?.parse().ok());
             let line = line.or(self.failed_line.get().filter(|_| value.is_table())).unwrap_or(1);
-            Ok(Err(format!("{text} script: {}, on @user_script:{line}.", digest(source)).into()))
+            Ok(Err(match call.function {
+                None => format!("{text} script: {}, on @user_script:{line}.", digest(call.source)),
+                Some([]) => format!("ERR Error registering functions: {text}"),
+                Some(name) => format!("{text} script: {}, on @user_function:{line}.", shown(name)),
+            }
+            .into()))
         })
     }
 
@@ -218,12 +231,6 @@ impl<'a> Run<'a> {
             Err(patterns::Stopped) => Err(self.stop()),
         }
     }
-}
-
-fn strings(lua: &Lua, list: &[Bytes]) -> mlua::Result<Table> {
-    // One at a time: Rust can hold only about 8,000 references into the interpreter.
-    let strings = lua.create_table_with_capacity(list.len(), 0)?;
-    list.iter().try_for_each(|arg| strings.raw_push(lua.create_string(arg)?)).map(|()| strings)
 }
 
 /// The offset at which a search of `length` bytes starts, given Lua's position. `None` if that is not a number.

@@ -58,6 +58,9 @@ fn role_of(spec: &Spec, args: &[Bytes]) -> Option<Role> {
         "client" if has_subcommand(&["id", "info", "getname", "setname", "setinfo", "no-evict", "no-touch"]) => {
             Role::Read
         }
+        "client" if has_subcommand(&["tracking", "caching", "getredir", "trackinginfo", "reply"]) => Role::Read,
+        "function" if has_subcommand(&["list", "stats", "dump"]) => Role::Read,
+        "function" if has_subcommand(&["load", "delete"]) => Role::Write,
         "cluster" if has_subcommand(&["slots", "shards", "nodes", "info", "keyslot", "myid"]) => Role::Read,
         "script" if has_subcommand(&["load", "exists"]) => Role::Read,
         "publish" | "spublish" | "move" => Role::Write,
@@ -68,8 +71,8 @@ fn role_of(spec: &Spec, args: &[Bytes]) -> Option<Role> {
 
 /// The subcommand, of a command that has them.
 pub(super) fn subcommand(spec: &Spec, args: &[Bytes]) -> Option<String> {
-    let has_them =
-        !spec.is_data() && matches!(spec.name, "acl" | "client" | "cluster" | "config" | "script" | "slowlog");
+    let has_them = !spec.is_data()
+        && matches!(spec.name, "acl" | "client" | "cluster" | "config" | "function" | "script" | "slowlog");
     args.get(1)
         .filter(|name| has_them && name.len() <= 32 && name.iter().all(u8::is_ascii_graphic))
         .map(|name| word(name))

@@ -1,7 +1,7 @@
 //! Blocking commands: the connection repeats one whenever its keys change, until it has a result or its time is up.
 
 use super::{Host, Role, Session, decoded};
-use crate::args::{CROSS_SLOT, Result, WRONG_TYPE};
+use crate::args::{CROSS_SLOT, Result, WRONG_TYPE, fail};
 use crate::reply::Reply;
 use crate::table::Spec;
 use crate::unit::{Answer, Effect, Unit, Work};
@@ -52,6 +52,11 @@ impl<H: Host> Session<H> {
         let role = if spec.writes() { Role::Write } else { Role::Read };
         self.report_activity(true);
         let reply = loop {
+            if let Some(reply) = self.unblocked() {
+                break reply;
+            }
+            self.finish_tracking();
+            self.host.take_messages(&mut self.out);
             let has_changed = self.host.send(&mut self.out).await
                 && match &seen {
                     Seen::Partition(revision) => {
@@ -59,8 +64,8 @@ impl<H: Host> Session<H> {
                     }
                     Seen::Keys(keys) => self.host.wait_for_any(keys, deadline_ms, queues, role).await,
                 };
-            if !has_changed {
-                break Ok(Reply::NilArray);
+            if let Some(reply) = self.unblocked().or((!has_changed).then_some(Ok(Reply::NilArray))) {
+                break reply;
             }
             self.granted = None;
             match self.attempt(spec, &target, &retry).await {
@@ -72,6 +77,12 @@ impl<H: Host> Session<H> {
         self.host.stop_waiting();
         self.report_activity(false);
         reply
+    }
+
+    /// The reply, if `CLIENT UNBLOCK` has ended the wait.
+    fn unblocked(&self) -> Option<Result<Reply>> {
+        let is_error = self.update(|client| client.activity.unblocked.take())??;
+        Some(if is_error { Err(fail("UNBLOCKED client unblocked via CLIENT UNBLOCK")) } else { Ok(Reply::NilArray) })
     }
 
     /// Partitions count their revisions separately, so one number cannot stand for keys of several slots.

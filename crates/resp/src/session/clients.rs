@@ -6,6 +6,7 @@ use crate::args::{Options, Result, SYNTAX, ensure, fail, int, is, shown, unknown
 use crate::hub::{Activity, Client};
 use crate::numbers::parse_int;
 use crate::reply::{OK, Reply};
+use crate::tracking::Tracker;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -49,7 +50,7 @@ impl<H: Host> Session<H> {
     pub(super) fn report_activity(&mut self, is_blocked: bool) {
         let now_ms = self.host.now_ms();
         let mut state = self.host.hub().state();
-        state.commands += std::mem::take(&mut self.uncounted);
+        state.statistics.absorb(&mut self.uncounted);
         let Some(Client { activity, .. }) = state.clients.get_mut(&self.id) else { return };
         activity.last_command.replace_range(.., self.last_command.0);
         if let Some(subcommand) = &self.last_command.1 {
@@ -57,10 +58,11 @@ impl<H: Host> Session<H> {
         }
         (activity.last_command_ms, activity.is_blocked) = (now_ms, is_blocked);
         activity.subscriptions = self.subscriptions.each_ref().map(BTreeSet::len);
+        (activity.database, activity.unblocked) = (self.database, None);
         activity.queued = self.transaction.as_ref().map(Transaction::queued);
     }
 
-    pub(super) fn client(&mut self, args: &[Bytes]) -> Result<Reply> {
+    pub(super) async fn client(&mut self, args: &[Bytes]) -> Result<Reply> {
         let subcommand = word(&args[1]);
         match (subcommand.as_str(), &args[2..]) {
             ("id", []) => return Ok(self.id.into()),
@@ -78,6 +80,12 @@ impl<H: Host> Session<H> {
                 let value = label(value, &word(attribute))?;
                 self.update(|client| client.library[at] = value);
             }
+            ("tracking", [switch, options @ ..]) => return self.set_tracking(switch, options).await,
+            ("caching", [answer]) => return self.set_caching(answer),
+            ("getredir", []) => return Ok(Reply::Int(self.redirection())),
+            ("trackinginfo", []) => return Ok(self.tracking_info()),
+            ("reply", [mode]) => return self.set_replies(mode),
+            ("unblock", [id, reason @ ..]) if reason.len() <= 1 => return self.unblock(id, reason.first()),
             ("no-evict" | "no-touch", [_]) => {}
             ("info", []) => return Ok(self.list(&Filter { ids: Some([self.id].into()), ..Filter::default() })),
             ("list", filter) => {
@@ -97,12 +105,25 @@ impl<H: Host> Session<H> {
         Ok(OK)
     }
 
+    fn unblock(&self, id: &[u8], reason: Option<&Bytes>) -> Result<Reply> {
+        let is_error = reason.is_some_and(|reason| is(reason, "error"));
+        let is_known = is_error || reason.is_none_or(|reason| is(reason, "timeout"));
+        ensure(is_known, fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"))?;
+        let (id, mut state) = (int(id)? as u64, self.host.hub().state());
+        let blocked = state.clients.get_mut(&id).filter(|client| client.activity.is_blocked);
+        let Some(client) = blocked else { return Ok(Reply::Int(0)) };
+        (client.activity.is_blocked, client.activity.unblocked) = (false, Some(is_error));
+        // An empty message wakes it.
+        client.mailbox.push(Bytes::new());
+        Ok(Reply::Int(1))
+    }
+
     fn list(&mut self, filter: &Filter) -> Reply {
         self.report_activity(false);
         let now_ms = self.host.now_ms();
         let state = self.host.hub().state();
         let listed = state.clients.iter().filter(|(id, client)| filter.takes(**id, client));
-        Reply::Text(listed.map(|(id, client)| describe(*id, client, now_ms)).collect())
+        Reply::Text(listed.map(|(id, client)| describe(*id, client, state.tracking.trackers.get(id), now_ms)).collect())
     }
 
     fn kill_filter<'a>(&self, args: &'a [Bytes]) -> Result<Filter<'a>> {
@@ -149,16 +170,20 @@ pub(super) fn label(text: &[u8], what: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
-fn describe(id: u64, client: &Client, now_ms: u64) -> String {
+fn describe(id: u64, client: &Client, tracker: Option<&Tracker>, now_ms: u64) -> String {
     let Client { address, name, user, library: [library, version], resp3, opened_ms, activity, .. } = client;
-    let Activity { last_command, last_command_ms, is_blocked, subscriptions: [sub, psub, ssub], queued } = activity;
+    let Activity {
+        last_command, last_command_ms, is_blocked, subscriptions: [sub, psub, ssub], queued, database, ..
+    } = activity;
     let [age, idle] = [opened_ms, last_command_ms].map(|ms| now_ms.saturating_sub(*ms) / 1000);
-    let flags = [('P', client.is_subscriber()), ('x', queued.is_some()), ('b', *is_blocked)];
+    let flags = [('P', client.is_subscriber()), ('x', queued.is_some()), ('b', *is_blocked), ('t', tracker.is_some())];
+    let redirect = tracker.map_or(-1, |tracker| tracker.redirect.unwrap_or(0) as i64);
     let flags: String = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
     let flags = if flags.is_empty() { "N" } else { &flags };
     let (multi, protocol) = (queued.map_or(-1, |count| count as i64), 2 + u8::from(*resp3));
     format!(
-        "id={id} addr={address} name={name} age={age} idle={idle} flags={flags} db=0 sub={sub} psub={psub} ssub={ssub} \
-         multi={multi} {BUFFERS} cmd={last_command} user={user} resp={protocol} lib-name={library} lib-ver={version}\n"
+        "id={id} addr={address} name={name} age={age} idle={idle} flags={flags} db={database} sub={sub} psub={psub} \
+         ssub={ssub} multi={multi} {BUFFERS} cmd={last_command} user={user} redir={redirect} \
+         resp={protocol} lib-name={library} lib-ver={version}\n"
     )
 }

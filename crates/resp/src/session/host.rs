@@ -5,6 +5,8 @@ use crate::hub::{Found, Hub, Query};
 use crate::unit::{Answer, Unit};
 use bytes::Bytes;
 
+const UNSUPPORTED: &str = "ERR this server does not support that";
+
 /// A peer that serves the Redis protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
@@ -101,6 +103,60 @@ pub trait Host: Send {
         async { false }
     }
 
+    /// Makes the later calls use a database. One other than 0 needs a host that [spans slots](Host::spans_slots).
+    #[doc(hidden)]
+    fn select(&mut self, database: u8) -> impl Future<Output = Result<(), String>> + Send {
+        async move { if database == 0 { Ok(()) } else { Err(UNSUPPORTED.to_owned()) } }
+    }
+
+    /// The number of keys in each database that has been used. Without `waits`, it fails soon if a partition is slow.
+    #[doc(hidden)]
+    fn sizes(&mut self, _waits: bool) -> impl Future<Output = Result<Vec<(u8, u64)>, String>> + Send {
+        async { Ok(vec![(0, self.size().await?)]) }
+    }
+
+    /// Deletes the keys of all databases.
+    #[doc(hidden)]
+    fn clear_all(&mut self) -> impl Future<Output = Result<(), String>> + Send {
+        self.clear()
+    }
+
+    /// A value that the grid keeps for all peers, and its revision.
+    #[doc(hidden)]
+    fn setting(&mut self, _name: &str) -> impl Future<Output = Result<Option<(Bytes, u64)>, String>> + Send {
+        async { Ok(None) }
+    }
+
+    /// Writes such a value if it still has the revision (0: it does not exist), and returns whether it had.
+    #[doc(hidden)]
+    fn replace_setting(
+        &mut self,
+        _name: &str,
+        _value: Bytes,
+        _revision: u64,
+    ) -> impl Future<Output = Result<bool, String>> + Send {
+        async { Err(UNSUPPORTED.to_owned()) }
+    }
+
+    /// Stores the classes of keyspace notifications, and gives them to the hubs of all peers.
+    #[doc(hidden)]
+    fn set_notifications(&mut self, classes: &str) -> impl Future<Output = Result<(), String>> + Send {
+        self.hub().set_notifications(classes.as_bytes());
+        async { Ok(()) }
+    }
+
+    /// Returns once the hub is told of every later change, for as long as it [needs](Hub::needs_changes) them.
+    #[doc(hidden)]
+    fn follow_changes(&mut self) -> impl Future<Output = Result<(), String>> + Send {
+        async { Err(UNSUPPORTED.to_owned()) }
+    }
+
+    /// Gives channels and messages to the hubs of the other live peers.
+    #[doc(hidden)]
+    fn publish_elsewhere(&mut self, _messages: &[(Bytes, Bytes)]) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
     /// Sends the replies so far and empties `out`. Returns false if the connection is closed.
     fn send(&mut self, out: &mut Vec<u8>) -> impl Future<Output = bool> + Send;
 
@@ -109,7 +165,7 @@ pub trait Host: Send {
 
     /// Waits until one of the keys may have been written after `revision`, or `role` is revoked. With `queues`, the
     /// connections that wait for the same keys take turns. Returns false at the deadline, or when the connection is
-    /// closed.
+    /// closed. It may return true early, and should when a message arrives.
     fn wait(
         &mut self,
         keys: &[Bytes],

@@ -5,29 +5,35 @@ mod access;
 mod blocking;
 mod clients;
 mod cluster;
+mod config;
+mod functions;
 mod host;
+mod info;
 mod keyspace;
 mod pubsub;
+mod replies;
 mod server;
 mod slots;
+mod tracking;
 mod transaction;
 
 pub use access::{DEFAULT_USER, Denied, Role};
 pub use host::{Host, KeyPage, Peer, Position, Topology};
 
-use crate::args::{Result, fail, word};
+use crate::args::{Result, ensure, fail, word};
+use crate::functions::Library;
 use crate::hub::{Activity, Client, Mailbox, Query};
+use crate::origin::Origin;
 use crate::parser::Request;
 use crate::reply::Reply;
+use crate::statistics::Statistics;
 use crate::table::{self, Spec};
 use crate::unit::{Answer, Effect, Unit, Work};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use replies::{Replies, Unanswered};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use transaction::Transaction;
-
-/// Replies are sent early once they reach this size.
-const SEND_BYTES: usize = 256 << 10;
 
 /// How a gathered command gets its reply.
 enum Planned {
@@ -64,8 +70,17 @@ pub struct Session<H: Host> {
     units: Vec<Unit>,
     /// What `units` need in order to keep their order.
     round: slots::Round,
-    /// The number of commands that the hub has not counted yet.
-    uncounted: u64,
+    /// What the hub has not counted yet.
+    uncounted: Statistics,
+    unanswered: VecDeque<Unanswered>,
+    replies: Replies,
+    database: u8,
+    /// Whether the grid is known to have format version 3.
+    has_format_3: bool,
+    /// Set while the client caches what it reads.
+    cached: Option<Box<tracking::Cached>>,
+    /// The libraries of functions, as the current pipeline has read them.
+    libraries: Option<Vec<Library>>,
     /// The last command, and its subcommand if it has one.
     last_command: (&'static str, Option<String>),
 }
@@ -77,7 +92,8 @@ impl<H: Host> Session<H> {
         let ((name, library), opened_ms) = (Default::default(), host.now_ms());
         let activity = Activity { last_command: "NULL".to_owned(), last_command_ms: opened_ms, ..Activity::default() };
         let client = Client { mailbox, address, name, user, library, resp3: false, opened_ms, activity };
-        let id = host.hub().state().register(client);
+        let ids_after = host.fact("client_ids_after");
+        let id = host.hub().state().register(client, ids_after);
         Session {
             host,
             out: Vec::new(),
@@ -93,7 +109,13 @@ impl<H: Host> Session<H> {
             planned: Vec::new(),
             units: Vec::new(),
             round: slots::Round::default(),
-            uncounted: 0,
+            uncounted: Statistics::default(),
+            unanswered: VecDeque::new(),
+            replies: Replies::On,
+            database: 0,
+            has_format_3: false,
+            cached: None,
+            libraries: None,
             last_command: ("NULL", None),
         }
     }
@@ -104,6 +126,7 @@ impl<H: Host> Session<H> {
             if self.is_closing {
                 break;
             }
+            self.unanswered.push_back(Unanswered::default());
             let accepted = match request {
                 Request::Command(args) => self.accept(args).await,
                 Request::Refused(text) => Err(text.into()),
@@ -112,19 +135,31 @@ impl<H: Host> Session<H> {
                 if let Some(transaction) = &mut self.transaction {
                     transaction.has_failed = true;
                 }
+                self.note_request(|request| request.is_rejected = true);
                 self.planned.push(Planned::Ready(Reply::Error(error.into_text())));
+            }
+            if let Some(cached) = &mut self.cached {
+                cached.is_reversed &= self.transaction.is_some() || self.last_command.0 == "client";
             }
         }
         self.run_gathered().await;
-        if self.uncounted > 0 {
+        self.libraries = None;
+        self.finish_tracking();
+        if self.uncounted.commands + self.uncounted.errors > 0 || !self.uncounted.by_command.is_empty() {
             self.report_activity(false);
         }
+    }
+
+    fn note_request(&mut self, change: impl FnOnce(&mut Unanswered)) {
+        self.unanswered.back_mut().map(change);
     }
 
     /// Gathers, queues or runs a command. An error means that it was refused, which also fails a transaction.
     async fn accept(&mut self, mut args: Vec<Bytes>) -> Result<()> {
         let mut spec = table::find(&args).inspect_err(|_| self.is_closing |= is_http(&args[0]))?;
-        (self.last_command, self.uncounted) = ((spec.name, access::subcommand(spec, &args)), self.uncounted + 1);
+        self.last_command = (spec.name, access::subcommand(spec, &args));
+        self.uncounted.commands += 1;
+        self.note_request(|request| request.spec = Some(spec));
         if spec.is_script() {
             spec = self.restrict_script(spec, &mut args);
         }
@@ -138,13 +173,15 @@ impl<H: Host> Session<H> {
         }
         self.check_subscribed(spec)?;
         if spec.is_script() {
-            Box::pin(self.resolve_script(spec, &mut args)).await?;
+            spec = Box::pin(self.resolve_script(spec, &mut args)).await?;
         }
         if self.transaction.is_some() && !matches!(spec.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
         {
+            self.note_request(|request| request.is_queued = true);
             return self.queue(spec, args).map(|()| self.planned.push(Planned::Ready(Reply::status("QUEUED"))));
         }
         if spec.is_data() && !spec.blocks() {
+            self.track(spec, &args);
             return match self.route(spec, &args) {
                 Ok(Some(slot)) if !self.could_overtake(spec, slot) => {
                     self.gather(spec, Some(slot), args);
@@ -162,21 +199,30 @@ impl<H: Host> Session<H> {
                 _ => self.control(spec, &args).await,
             };
             self.reply(&reply.unwrap_or_else(|error| Reply::Error(error.into_text()))).await;
-            self.granted = None;
+            (self.granted, self.libraries) = (None, None);
         })
         .await;
         Ok(())
     }
 
-    async fn reply(&mut self, reply: &Reply) {
-        reply.encode(self.resp3, &mut self.out);
-        if self.out.len() >= SEND_BYTES {
-            self.is_closing |= !self.host.send(&mut self.out).await;
+    fn unit(&self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) -> Unit {
+        let mut work = Work::Command(args);
+        self.attach_origin(&mut work, spec.writes(), spec.needs_origin());
+        Unit { slot, resp3: self.resp3, writes: spec.writes(), work }
+    }
+
+    /// Notifications and other databases imply format version 3.
+    fn attach_origin(&self, work: &mut Work, writes: bool, is_needed: bool) {
+        let notifications = self.host.hub().notifications();
+        if writes && notifications.are_on() || is_needed && self.has_format_3 {
+            Origin { database: self.database, notifications, is_tracking: self.cached.is_some() }.attach(work);
         }
     }
 
-    fn unit(&self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) -> Unit {
-        Unit { slot, resp3: self.resp3, writes: spec.writes(), work: Work::Command(args) }
+    /// Raises the grid's format version if that is needed and possible.
+    async fn require_format_3(&mut self, feature: &str) -> Result<()> {
+        self.has_format_3 = self.has_format_3 || self.host.spans_slots(true).await;
+        ensure(self.has_format_3, format!("ERR {feature} need every peer of the grid to run this release").into())
     }
 
     /// Runs the gathered commands, and appends their replies.
@@ -186,8 +232,11 @@ impl<H: Host> Session<H> {
             _ if units.is_empty() => Vec::new(),
             round if round.is_ordered => Box::pin(self.host.execute_in_order(units)).await,
             _ => self.host.execute(units).await,
+        };
+        if answers.iter().any(|answer| !answer.effects.is_empty()) {
+            Box::pin(self.notify(&mut answers)).await;
         }
-        .into_iter();
+        let mut answers = answers.into_iter();
         let mut planned = std::mem::take(&mut self.planned);
         for each in planned.drain(..) {
             let (script, answer) = match each {
@@ -206,7 +255,13 @@ impl<H: Host> Session<H> {
     }
 
     async fn execute_one(&mut self, unit: Unit) -> Answer {
-        self.host.execute(vec![unit]).await.pop().unwrap_or_default()
+        let answers = self.host.execute(vec![unit]).await;
+        self.only_answer(answers).await
+    }
+
+    async fn only_answer(&mut self, mut answers: Vec<Answer>) -> Answer {
+        self.notify(&mut answers).await;
+        answers.pop().unwrap_or_default()
     }
 
     /// Carries out what a script has left to do, and returns its reply.
@@ -234,20 +289,24 @@ impl<H: Host> Session<H> {
         Some(source)
     }
 
-    /// Caches the script of an `EVAL`, or replaces the digest of an `EVALSHA` with its script.
-    async fn resolve_script(&mut self, spec: &Spec, args: &mut [Bytes]) -> Result<()> {
-        if spec.name.starts_with("evalsha") {
+    /// Caches the script of an `EVAL`, or puts that of an `EVALSHA` or `FCALL` into the arguments.
+    async fn resolve_script(&mut self, spec: &'static Spec, args: &mut [Bytes]) -> Result<&'static Spec> {
+        self.has_format_3 = self.has_format_3 || self.host.spans_slots(false).await;
+        if spec.name.starts_with("fcall") {
+            return self.resolve_function(spec, args).await;
+        } else if spec.name.starts_with("evalsha") {
             args[1] = self.find_script(&args[1]).await.ok_or(fail("NOSCRIPT No matching script. Please use EVAL."))?;
         } else {
             self.host.hub().keep_source(&args[1]);
         }
-        Ok(())
+        Ok(spec)
     }
 }
 
 impl<H: Host> Drop for Session<H> {
     fn drop(&mut self) {
         self.unsubscribe_all();
+        self.stop_tracking();
         self.host.hub().state().clients.remove(&self.id);
     }
 }

@@ -3,11 +3,13 @@
 
 use super::{Host, Session};
 use crate::args::{Result, ensure, fail, is, unknown_subcommand, word};
+use crate::events::NOTIFY;
 use crate::glob;
 use crate::hub::{Found, Query, Topic};
 use crate::limits::MAX_NAME_BYTES;
 use crate::reply::Reply;
 use crate::table::Spec;
+use crate::unit::{Answer, Effect};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,6 +98,24 @@ impl<H: Host> Session<H> {
         let topic = if is(name, "spublish") { Topic::Shard } else { Topic::Channel };
         let found = self.ask_all(Query::Publish(topic, channel.clone(), message.clone())).await;
         found.iter().map(|each| each.1).sum::<u64>().into()
+    }
+
+    /// Takes the keyspace events out of the answers, and publishes them together.
+    pub(super) async fn notify(&mut self, answers: &mut [Answer]) {
+        let mut messages = Vec::new();
+        for answer in answers {
+            answer.effects.retain(|effect| match effect {
+                Effect::Publish(args) if args.len() == 3 && args[0] == NOTIFY => {
+                    messages.push((args[1].clone(), args[2].clone()));
+                    false
+                }
+                _ => true,
+            });
+        }
+        if !messages.is_empty() {
+            self.host.hub().publish_all(&messages).await;
+            self.host.publish_elsewhere(&messages).await;
+        }
     }
 
     pub(super) async fn pubsub(&mut self, args: &[Bytes]) -> Result<Reply> {

@@ -2,19 +2,21 @@
 
 use super::access::HELLO_NEEDS_LOGIN;
 use super::clients::label;
+use super::replies::Replies;
 use super::transaction::Transaction;
 use super::{Host, Session};
-use crate::args::{Options, Result, SYNTAX, ensure, fail, int, is, shown, unknown_subcommand, word, wrong_arity};
-use crate::hub::{Client, Query, Topic};
-use crate::limits::MAX_STRING_BYTES;
+use crate::args::{
+    Options, Result, SYNTAX, database, ensure, fail, int, is, shown, unknown_subcommand, word, wrong_arity,
+};
+use crate::hub::Query;
 use crate::numbers::parse_int;
 use crate::reply::{OK, Reply};
+use crate::script;
 use crate::table::{self, Keys, Spec};
-use crate::{glob, script};
 use bytes::Bytes;
 
 /// The version of Redis whose replies are given.
-const VERSION: &str = "7.2.0";
+pub(super) const VERSION: &str = "7.2.0";
 
 impl<H: Host> Session<H> {
     pub(super) async fn control(&mut self, spec: &Spec, args: &[Bytes]) -> Result<Reply> {
@@ -26,8 +28,10 @@ impl<H: Host> Session<H> {
             }
             "ping" | "echo" => Ok(args.get(1).cloned().map_or(Reply::status("PONG"), Reply::Bulk)),
             "time" => Ok(Reply::bulks([now_ms / 1000, now_ms % 1000 * 1000].map(|number| number.to_string()))),
-            "select" => ensure(int(&args[1])? == 0, fail("ERR SELECT is not allowed in cluster mode")).map(|()| OK),
-            "move" | "swapdb" => Err(format!("ERR {} is not allowed in cluster mode", spec.name.to_uppercase()).into()),
+            "select" => self.select(database(&args[1])?).await,
+            "move" | "swapdb" => {
+                Err(format!("ERR {} is not supported; use DUMP and RESTORE", spec.name.to_uppercase()).into())
+            }
             "auth" => self.auth(args).await,
             "acl" => self.acl(args),
             "role" => Ok(Reply::Array(vec![Reply::bulk("master"), Reply::Int(0), Reply::Array(Vec::new())])),
@@ -38,16 +42,24 @@ impl<H: Host> Session<H> {
             "slowlog" if is(&args[1], "len") => Ok(Reply::Int(0)),
             "slowlog" => ensure(is(&args[1], "reset"), unknown_subcommand(args)).map(|()| OK),
             "hello" => self.hello(args).await,
-            "client" => self.client(args),
+            "client" => self.client(args).await,
             "command" => command(args),
-            "config" => self.config(args),
+            "config" => self.config(args).await,
+            "function" => self.function(args).await,
             "info" => self.info(&args[1..]).await,
             "script" => self.script(args).await,
             "cluster" => self.cluster(args).await,
             "watch" => self.watch(spec, args).await,
             "publish" | "spublish" => Ok(self.publish(args).await),
             "pubsub" => self.pubsub(args).await,
-            name if name.ends_with("subscribe") => self.subscribe(name, &args[1..]),
+            name if name.ends_with("subscribe") => {
+                let confirmations = self.subscribe(name, &args[1..])?;
+                if !name.ends_with("unsubscribe") && self.host.hub().needs_changes() {
+                    // The subscription stands in any case, and the peer keeps trying.
+                    drop(self.host.follow_changes().await);
+                }
+                Ok(confirmations)
+            }
             "scan" => self.scan(args).await,
             "keys" => self.keys(&args[1]).await,
             "randomkey" => self.random_key().await,
@@ -57,7 +69,14 @@ impl<H: Host> Session<H> {
                     args.len() <= 2 && args.get(1).is_none_or(|mode| is(mode, "sync") || is(mode, "async")),
                     SYNTAX,
                 )?;
-                Ok(self.host.clear().await.map(|()| OK)?)
+                let cleared =
+                    if spec.name == "flushall" { self.host.clear_all().await } else { self.host.clear().await };
+                self.host.hub().invalidate_all();
+                Ok(cleared.map(|()| OK)?)
+            }
+            "reset" => {
+                self.watched.clear();
+                self.select(0).await.and_then(|_| self.change_state("reset"))
             }
             name => self.change_state(name),
         }
@@ -75,7 +94,8 @@ impl<H: Host> Session<H> {
             "unwatch" => self.watched.clear(),
             "reset" => {
                 (self.transaction, self.follows_redirects, self.resp3) = (None, false, false);
-                self.watched.clear();
+                self.replies = Replies::On;
+                self.stop_tracking();
                 self.unsubscribe_all();
                 self.host.take_messages(&mut self.out);
                 self.update(|client| (client.resp3, client.name) = (false, String::new()));
@@ -125,83 +145,17 @@ impl<H: Host> Session<H> {
         ]))
     }
 
-    fn config(&self, args: &[Bytes]) -> Result<Reply> {
-        ensure(!is(&args[1], "set"), fail("ERR CONFIG SET is not supported; a peer is configured by its options"))?;
-        ensure(is(&args[1], "get"), unknown_subcommand(args))?;
-        ensure(args.len() > 2, wrong_arity("config|get"))?;
-        let fixed = [
-            ("appendfsync", "always"),
-            ("appendonly", "yes"),
-            ("cluster-enabled", "yes"),
-            ("cluster-require-full-coverage", "no"),
-            ("databases", "1"),
-            ("maxmemory-policy", "noeviction"),
-            ("notify-keyspace-events", ""),
-            ("save", ""),
-            ("timeout", "0"),
-        ];
-        let numbers = ["maxclients", "maxmemory", "port"].map(|name| (name, self.host.fact(name).to_string()));
-        let all = fixed.map(|(name, value)| (name, value.to_owned())).into_iter().chain(numbers);
-        let all = all.chain([("proto-max-bulk-len", MAX_STRING_BYTES.to_string())]);
-        let patterns: Vec<String> = args[2..].iter().map(|arg| word(arg)).collect();
-        let (mut asked, mut matcher) = (Vec::new(), glob::Matcher::new(&patterns));
-        for (name, value) in all {
-            for pattern in &patterns {
-                if matcher.matches(pattern.as_bytes(), name.as_bytes())? {
-                    asked.push((name, Reply::bulk(value)));
-                    break;
-                }
+    /// Revisions belong to one database, and a transaction runs in one.
+    async fn select(&mut self, database: u8) -> Result<Reply> {
+        if database != self.database {
+            ensure(self.watched.is_empty(), fail("ERR SELECT cannot change the database while keys are watched"))?;
+            if database != 0 {
+                self.require_format_3("databases other than 0").await?;
             }
+            self.host.select(database).await?;
+            self.database = database;
         }
-        Ok(Reply::fields(asked))
-    }
-
-    async fn info(&mut self, wanted: &[Bytes]) -> Result<Reply> {
-        let is_wanted = |section: &str| {
-            wanted.is_empty()
-                || wanted.iter().any(|arg| [section, "all", "default", "everything"].iter().any(|s| is(arg, s)))
-        };
-        // Clients send `INFO` to see whether the server is ready, so it must not fail with a partition.
-        let keys = if is_wanted("keyspace") && !wanted.is_empty() { self.host.size().await? } else { 0 };
-        self.report_activity(false);
-        let fact = |name: &str| format!("{name}:{}\r\n", self.host.fact(name));
-        let server = format!(
-            "redis_version:{VERSION}\r\nkeystead_version:{}\r\nredis_mode:cluster\r\narch_bits:64\r\ntcp_port:{}\r\n",
-            env!("CARGO_PKG_VERSION"),
-            self.host.fact("port"),
-        );
-        let state = self.host.hub().state();
-        let count = |holds: fn(&Client) -> bool| state.clients.values().filter(|client| holds(client)).count() as u64;
-        let names = |topic| state.subscribers(topic).len() as u64;
-        let lines = |fields: &[(&str, u64)]| -> String {
-            fields.iter().map(|(name, number)| format!("{name}:{number}\r\n")).collect()
-        };
-        let clients = lines(&[
-            ("connected_clients", count(|_| true)),
-            ("blocked_clients", count(|client| client.activity.is_blocked)),
-            ("pubsub_clients", count(Client::is_subscriber)),
-        ]);
-        let stats = lines(&[
-            ("total_connections_received", state.last_client),
-            ("total_commands_processed", state.commands),
-            ("pubsub_channels", names(Topic::Channel)),
-            ("pubsub_patterns", names(Topic::Pattern)),
-            ("pubsubshard_channels", names(Topic::Shard)),
-        ]);
-        let scripts = lines(&[("number_of_cached_scripts", state.cached_scripts() as u64)]);
-        drop(state);
-        let sections = [
-            ("Server", server + &fact("process_id") + &fact("uptime_in_seconds")),
-            ("Clients", clients + &fact("maxclients")),
-            ("Memory", fact("used_memory") + &fact("maxmemory") + "maxmemory_policy:noeviction\r\n" + &scripts),
-            ("Persistence", "loading:0\r\naof_enabled:1\r\n".to_owned()),
-            ("Stats", stats),
-            ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
-            ("Cluster", "cluster_enabled:1\r\n".to_owned()),
-            ("Keyspace", if keys > 0 { format!("db0:keys={keys},expires=0,avg_ttl=0\r\n") } else { String::new() }),
-        ];
-        let listed = sections.into_iter().filter(|(name, _)| is_wanted(name));
-        Ok(Reply::Text(listed.map(|(name, lines)| format!("# {name}\r\n{lines}")).collect::<Vec<_>>().join("\r\n")))
+        Ok(OK)
     }
 
     async fn script(&mut self, args: &[Bytes]) -> Result<Reply> {

@@ -133,7 +133,8 @@ impl<H: Host> Session<H> {
     }
 
     pub(super) async fn execute_spanning(&mut self, unit: Unit) -> Answer {
-        self.host.execute_in_order(vec![unit]).await.pop().unwrap_or_default()
+        let answers = self.host.execute_in_order(vec![unit]).await;
+        self.only_answer(answers).await
     }
 
     /// The keys with their revisions, in the order of their slots. Each slot is read at a moment of its own.

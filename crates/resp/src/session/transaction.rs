@@ -1,7 +1,7 @@
 //! `MULTI`, `EXEC` and `WATCH`. The commands with keys become one unit; the others run after it.
 
-use super::{Host, Session};
-use crate::args::{CROSS_SLOT, Result, ensure, fail};
+use super::{Host, Session, functions};
+use crate::args::{CROSS_SLOT, Result, database, ensure, fail};
 use crate::limits::{MAX_GATHERED_BYTES, MAX_UNIT_BYTES, MAX_WATCHED_BYTES};
 use crate::reply::{OK, Reply};
 use crate::slot_of;
@@ -25,7 +25,12 @@ impl Transaction {
 
 impl<H: Host> Session<H> {
     pub(super) fn queue(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
-        ensure(spec.fits_transaction(), fail("ERR Command not allowed inside a transaction"))?;
+        // These would run after the commands with keys, which would use the old database or function.
+        let changes_context = match spec.name {
+            "select" => database(&args[1]).is_ok_and(|database| database != self.database),
+            name => name == "function" && functions::is_change(&args[1]),
+        };
+        ensure(spec.fits_transaction() && !changes_context, fail("ERR Command not allowed inside a transaction"))?;
         if spec.is_data() {
             self.check_keys(spec, &args)?;
         }
@@ -68,7 +73,9 @@ impl<H: Host> Session<H> {
         let mut results = Bytes::new();
         if !slots.is_empty() || data().next().is_some() {
             let writes = data().any(|(spec, _)| spec.writes());
-            let work = Work::Transaction(watched, data().map(|(_, args)| args.clone()).collect());
+            data().for_each(|(spec, args)| self.track(spec, args));
+            let mut work = Work::Transaction(watched, data().map(|(_, args)| args.clone()).collect());
+            self.attach_origin(&mut work, writes, data().any(|(spec, _)| spec.needs_origin()));
             let unit = Unit { slot: slots.first().copied(), resp3: self.resp3, writes, work };
             let kept = unit.slot.is_none().then(|| unit.clone());
             let answer = if spans { self.execute_spanning(unit).await } else { self.execute_one(unit).await };

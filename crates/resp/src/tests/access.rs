@@ -47,7 +47,7 @@ fn hello_needs_or_makes_a_login() {
     let mut client = with_users();
     assert!(client.text("hello 3").starts_with("-NOAUTH HELLO must be called"));
     assert!(client.text("hello 3 auth w W").starts_with("%7 "));
-    assert!(client.text("client info").contains(" user=w resp=3 "));
+    assert!(client.text("client info").contains(" user=w redir=-1 resp=3 "));
 }
 
 #[test]

@@ -72,3 +72,32 @@ fn plain_writes_one_slot_and_cluster_clients_do_not_wait() {
     assert_eq!(round_sizes("set {q}a 1\nrpush q 1\nrpush q 2"), [3]);
     assert_eq!(round_sizes("cluster slots\nset b 1\nrpush c 1"), [2]);
 }
+
+#[test]
+fn info_counts_hits_and_errors_until_it_is_reset() {
+    let mut client = Client::new();
+    client.text("set a x\nget a\nget b\nhgetall b\nincr a\nnonsense");
+    let info = client.text("info all");
+    let names = ["keyspace_hits", "keyspace_misses", "total_error_replies", "errorstat_ERR", "db0"];
+    assert_eq!(names.map(|name| field(&info, name)), ["1", "2", "2", "count=2", "keys=1,expires=0,avg_ttl=0"]);
+    assert_eq!(field(&info, "cmdstat_incr"), "calls=1,usec=0,usec_per_call=0.00,rejected_calls=0,failed_calls=1");
+    assert_eq!(field(&client.text("config resetstat\ninfo"), "keyspace_hits"), "0");
+}
+
+#[test]
+fn a_blocked_client_is_unblocked() {
+    for (line, reply) in
+        [("client unblock 1", "*-1"), ("client unblock 1 error", "-UNBLOCKED client unblocked via CLIENT UNBLOCK")]
+    {
+        let mut client = Client::new();
+        client.session.host.meanwhile.extend([line, "rpush list 1"]);
+        assert_eq!(client.text("blpop list 0\nclient unblock 1"), format!("{reply} :0"));
+        assert_eq!(client.session.host.seen_meanwhile[0], ":1");
+    }
+}
+
+#[test]
+fn replies_can_be_left_out() {
+    let lines = "client reply skip\nincr a\nincr a\nclient reply off\nincr a\nclient reply on\nincr a";
+    assert_eq!(Client::new().text(lines), ":2 +OK :4");
+}

@@ -13,6 +13,12 @@ use std::process::{Child, Command, Stdio};
 
 pub(super) struct Server(Child, tempfile::TempDir);
 
+impl Server {
+    pub(super) fn connect(&self) -> UnixStream {
+        UnixStream::connect(self.1.path().join("redis.sock")).unwrap()
+    }
+}
+
 impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.0.kill();
@@ -33,7 +39,7 @@ pub(super) fn call(stream: &mut (impl Read + Write), args: &[Bytes]) -> Reply {
     }
 }
 
-struct Generator {
+pub(super) struct Generator {
     random: StdRng,
     /// The type and the template of each command.
     templates: Vec<(&'static str, &'static str)>,
@@ -41,7 +47,7 @@ struct Generator {
 }
 
 impl Generator {
-    fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
         let (mut section, mut templates) = ("", Vec::new());
         for line in include_str!("templates.txt").lines().filter(|line| !line.starts_with('#')) {
             match line.strip_prefix("@ ") {
@@ -95,7 +101,7 @@ impl Generator {
         }]
     }
 
-    fn command(&mut self) -> Vec<Bytes> {
+    pub(super) fn command(&mut self) -> Vec<Bytes> {
         let (section, template) = *self.templates.choose(&mut self.random).unwrap();
         let mut args = Vec::new();
         for (at, word) in template.split(' ').enumerate() {

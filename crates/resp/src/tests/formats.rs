@@ -57,3 +57,12 @@ fn units_and_answers_have_golden_bytes() {
         .encode(&mut out);
     assert_eq!(out, b"\x04:1\r\n\x01\x01\x01p\x02\x09\x08\x01\x01b\x03\x07\0");
 }
+
+#[test]
+fn an_origin_has_golden_bytes() {
+    let (notifications, mut work) =
+        (crate::notifications::Classes::parse(b"Egx").unwrap(), Work::Command(words("del k")));
+    crate::origin::Origin { database: 3, notifications, is_tracking: true }.attach(&mut work);
+    assert_eq!(work, Work::Command(words(r#""\x00origin" "\x03\x10\x41\x01" del k"#)));
+    assert_eq!(Unit { slot: None, resp3: false, writes: true, work }.keys(), ["k"]);
+}

@@ -4,12 +4,16 @@ mod access;
 mod blocking;
 mod cases;
 mod clients;
+mod databases;
 mod differential;
 mod formats;
+mod functions;
 mod libraries;
+mod notifications;
 mod protocol;
 mod scripts;
 mod sessions;
+mod tracking;
 mod trees;
 
 use crate::hub::{Found, Hub, Mailbox, Query};
@@ -32,6 +36,10 @@ struct Store {
     now_ms: u64,
     /// What the last unit spent.
     spent: usize,
+    /// Whether it stands for a grid with format version 3.
+    spans_slots: bool,
+    /// The written keys that the hub has not been told of.
+    changed: Vec<(Bytes, Option<&'static str>)>,
 }
 
 impl Rows for Store {
@@ -41,6 +49,10 @@ impl Rows for Store {
 
     fn page(&self, id: u64, page: u64) -> Result<Option<Bytes>, String> {
         Ok(self.pages.get(&(id, page)).cloned())
+    }
+
+    fn spans_slots(&self) -> bool {
+        self.spans_slots
     }
 }
 
@@ -64,7 +76,8 @@ impl Store {
         let id = |entry: &Entry| entry.header().map(|header| header.id);
         let kept: Vec<u64> = outcome.writes.entries.values().flatten().filter_map(id).collect();
         for (key, entry) in outcome.writes.entries {
-            assert_eq!(Some(slot_of(&key)), unit.slot, "{unit:?} wrote outside of its slot");
+            assert!(self.spans_slots || Some(slot_of(&key)) == unit.slot, "{unit:?} wrote outside of its slot");
+            self.changed.push((key.clone(), None));
             let old = match entry {
                 Some(entry) => self.entries.insert(key, Entry { revision: self.revision, ..entry }),
                 None => self.entries.remove(&key),
@@ -82,6 +95,9 @@ impl Store {
 #[derive(Clone, Default)]
 struct MemoryHost {
     store: Arc<Mutex<Store>>,
+    /// The stores of the databases that have been selected or left.
+    databases: Arc<Mutex<BTreeMap<u8, Arc<Mutex<Store>>>>>,
+    settings: Arc<Mutex<BTreeMap<String, (Bytes, u64)>>>,
     hub: Arc<Hub>,
     sent: Vec<u8>,
     /// Each user's role. Its password is its name in upper case.
@@ -175,6 +191,34 @@ impl Host for MemoryHost {
         answers
     }
 
+    async fn spans_slots(&mut self, _: bool) -> bool {
+        self.store.lock().unwrap().spans_slots
+    }
+
+    async fn select(&mut self, database: u8) -> Result<(), String> {
+        let (now_ms, mut all) = (self.now_ms(), self.databases.lock().unwrap());
+        all.entry(0).or_insert_with(|| self.store.clone());
+        let new = || Arc::new(Mutex::new(Store { now_ms, spans_slots: true, ..Store::default() }));
+        self.store = all.entry(database).or_insert_with(new).clone();
+        Ok(())
+    }
+
+    async fn setting(&mut self, name: &str) -> Result<Option<(Bytes, u64)>, String> {
+        Ok(self.settings.lock().unwrap().get(name).cloned())
+    }
+
+    async fn replace_setting(&mut self, name: &str, value: Bytes, revision: u64) -> Result<bool, String> {
+        let mut settings = self.settings.lock().unwrap();
+        let is_current = settings.get(name).map_or(0, |old| old.1) == revision;
+        settings.extend(is_current.then(|| (name.to_owned(), (value, revision + 1))));
+        Ok(is_current)
+    }
+
+    async fn follow_changes(&mut self) -> Result<(), String> {
+        self.store.lock().unwrap().changed.clear();
+        Ok(())
+    }
+
     async fn send(&mut self, out: &mut Vec<u8>) -> bool {
         self.sent.append(out);
         true
@@ -244,6 +288,22 @@ impl Client {
         let host = MemoryHost::default();
         host.store.lock().unwrap().now_ms = 1_800_000_000_000;
         Client::to(host)
+    }
+
+    /// A connection to a grid with format version 3.
+    fn upgraded() -> Self {
+        let client = Client::new();
+        client.store().spans_slots = true;
+        client
+    }
+
+    /// The messages that have arrived, once the hub has been told of all changes.
+    fn messages(&self) -> String {
+        let changed = std::mem::take(&mut self.store().changed);
+        let mut telling = Box::pin(self.session.host.hub.changed(0, &changed));
+        while telling.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {}
+        let messages = std::mem::take(&mut *self.inbox.0.lock().unwrap()).concat();
+        String::from_utf8_lossy(&messages).replace("\r\n", " ").trim().to_owned()
     }
 
     fn to(host: MemoryHost) -> Self {

@@ -1,0 +1,66 @@
+//! What Redis clients set for the whole grid: functions and keyspace notifications. They are entries of a map, which
+//! makes them durable and part of backups.
+
+use super::dispatch::{request, unexpected};
+use super::{Peers, Server};
+use crate::GridService;
+use bytes::Bytes;
+use keystead_base::error::{Code, Result};
+use keystead_base::types::{Condition, KeyCodec, MapSpec, Op, ReplyBody, Value, ValueCodec};
+use keystead_resp::hub::NOTIFICATIONS;
+use std::sync::Arc;
+
+const MAP: &str = "redis-settings";
+
+impl Peers {
+    /// A setting and its revision.
+    pub(super) async fn setting(&self, name: &str) -> Result<Option<(Bytes, u64)>> {
+        let get = request(Op::Get { map: MAP.to_owned(), key: name.to_owned().into() });
+        match Box::pin(self.router.execute(get, 0)).await.map(|reply| reply.body) {
+            Ok(ReplyBody::Entry(stored)) => Ok(stored.map(|stored| (stored.value.data, stored.revision))),
+            Ok(_) => Err(unexpected()),
+            Err(error) if error.code == Code::NoSuchMap => Ok(None),
+            Err(error) => Err(self.router.for_clients(error)),
+        }
+    }
+
+    /// Gives the hub the stored classes of notifications.
+    pub(super) async fn load_notifications(self: &Arc<Self>) -> Result<()> {
+        {
+            // An older read must not overwrite a newer one.
+            let _one = self.loading.lock().await;
+            self.hub.set_notifications(&self.setting(NOTIFICATIONS).await?.unwrap_or_default().0);
+        }
+        self.follow_changes().await
+    }
+
+    /// The same, for a peer that may have missed the news. It costs nothing on a grid without settings.
+    pub(super) async fn refresh_notifications(self: &Arc<Self>) {
+        match self.router.directory().view().map(MAP) {
+            Some(_) => drop(self.load_notifications().await),
+            None => self.hub.set_notifications(b""),
+        }
+    }
+}
+
+impl Server {
+    /// Returns whether the condition held.
+    pub(super) async fn put_setting(&self, name: &str, value: Bytes, condition: Condition) -> Result<bool> {
+        if self.node.directory.view().map(MAP).is_none() {
+            self.node.ensure_map(MapSpec::new(MAP, KeyCodec::Utf8, ValueCodec::Bytes)).await?;
+        }
+        let (key, value) = (name.to_owned().into(), Value::bytes(value));
+        let put = request(Op::Put { map: MAP.to_owned(), key, value, condition, previous: false, ttl_ms: None });
+        let reply = Box::pin(self.node.router.execute(put, 0)).await;
+        Ok(matches!(reply.map_err(|error| self.node.router.for_clients(error))?.body, ReplyBody::Written { .. }))
+    }
+
+    pub(super) async fn set_notifications(&self, classes: &str) -> Result<()> {
+        let peers = &self.node.redis;
+        if peers.setting(NOTIFICATIONS).await?.unwrap_or_default().0 != classes {
+            self.put_setting(NOTIFICATIONS, classes.to_owned().into(), Condition::Always).await?;
+        }
+        peers.announce_settings().await;
+        peers.load_notifications().await
+    }
+}

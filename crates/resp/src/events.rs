@@ -88,7 +88,10 @@ fn of_write<'a>(
             let push = (*key == args[2]).then_some((b'l', either(to_left, "lpush", "rpush")));
             return push.into_iter().chain(is_source.then_some((b'l', either(from_left, "lpop", "rpop")))).collect();
         }
-        "hdel" => (b'h', name),
+        "hexpire" | "hpexpire" | "hexpireat" | "hpexpireat" => {
+            (b'h', either(reply.as_ref().is_ok_and(|reply| reply.items().contains(&Reply::Int(2))), "hdel", "hexpire"))
+        }
+        "hdel" | "hpersist" => (b'h', name),
         "srem" | "spop" => (b's', name),
         "smove" => (b's', either(is_source, "srem", "sadd")),
         "zrem" | "zpopmin" | "zpopmax" | "zremrangebyrank" | "zremrangebyscore" | "zremrangebylex" => (b'z', name),
@@ -106,7 +109,7 @@ fn of_write<'a>(
         "setbit" | "bitfield" => (b'$', "setbit"),
         "pfadd" | "pfmerge" => (b'$', "pfadd"),
         "expire" | "pexpire" | "expireat" | "pexpireat" | "persist" | "getex" => {
-            (b'g', either(expires, "expire", "persist"))
+            (b'g', either(expires && name != "persist", "expire", "persist"))
         }
         "copy" => (b'g', "copy_to"),
         "restore" => (b'g', name),

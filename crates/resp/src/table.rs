@@ -2,8 +2,8 @@
 
 use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, is, refuse, shown, wrong_arity};
 use crate::commands::{
-    bitmap, dump, geo, hash, hyperloglog, keys, list, members, set, sort, sorted_algebra, sorted_range, sorted_set,
-    stream, stream_groups, stream_info, stream_pending, string,
+    bitmap, dump, geo, hash, hash_expiry, hyperloglog, keys, list, members, set, sort, sorted_algebra, sorted_range,
+    sorted_set, stream, stream_groups, stream_info, stream_pending, string,
 };
 use crate::context::Context;
 use crate::limits::MAX_KEY_BYTES;
@@ -46,6 +46,8 @@ const WRITE: u8 = 1;
 const BLOCKS: u8 = 2;
 /// It is not allowed in a transaction.
 const ALONE: u8 = 4;
+/// It writes what only format version 3 can read.
+const FORMAT_3: u8 = 8;
 
 /// A command.
 #[derive(Clone, Copy)]
@@ -110,9 +112,15 @@ const DATA: &[Row] = &[
     ("hgetall hkeys hvals", 2, READ, ONE, hash::hgetall),
     ("hincrby", 4, WRITE, ONE, hash::hincrby),
     ("hincrbyfloat", 4, WRITE, ONE, hash::hincrbyfloat),
-    ("hlen scard zcard llen xlen", 2, READ, ONE, members::length),
-    ("hexists sismember", 3, READ, ONE, members::contains),
-    ("hdel srem zrem", -3, WRITE, ONE, members::remove),
+    ("hlen", 2, READ, ONE, hash::hlen),
+    ("hexists", 3, READ, ONE, hash::hexists),
+    ("hdel", -3, WRITE, ONE, hash::hdel),
+    ("hexpire hpexpire hexpireat hpexpireat", -6, WRITE | FORMAT_3, ONE, hash_expiry::hexpire),
+    ("httl hpttl hexpiretime hpexpiretime", -5, READ, ONE, hash_expiry::httl),
+    ("hpersist", -5, WRITE, ONE, hash_expiry::hpersist),
+    ("scard zcard llen xlen", 2, READ, ONE, members::length),
+    ("sismember", 3, READ, ONE, members::contains),
+    ("srem zrem", -3, WRITE, ONE, members::remove),
     ("hscan sscan zscan", -3, READ, ONE, members::scan),
     ("hrandfield srandmember zrandmember", -2, READ, ONE, members::random),
     ("sadd", -3, WRITE, ONE, set::sadd),
@@ -285,8 +293,12 @@ impl Spec {
     }
 
     /// Whether it behaves differently with its [origin](crate::origin::Origin), apart from notifications.
-    pub(crate) fn needs_origin(&self) -> bool {
-        self.is_script() || self.name == "copy"
+    pub(crate) fn needs_origin(&self, is_tracking: bool) -> bool {
+        self.is_script() || self.name == "copy" || self.needs_format_3() || is_tracking && self.name.starts_with('h')
+    }
+
+    pub(crate) fn needs_format_3(&self) -> bool {
+        self.flags & FORMAT_3 != 0
     }
 
     pub(crate) fn run(&self, context: &Context, args: &[Bytes]) -> Result<Reply> {

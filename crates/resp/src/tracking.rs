@@ -8,6 +8,9 @@ use crate::reply::Reply;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Takes the place of the command's name in an effect. The key that follows can change without a write.
+pub(crate) const UNCACHEABLE: &str = "uncacheable";
+
 /// The options of `CLIENT TRACKING`.
 #[derive(Clone, Default)]
 pub(crate) struct Tracker {

@@ -26,12 +26,14 @@ pub(crate) struct Tree<'a> {
     /// Whether it was read from an entry.
     pub exists: bool,
     pub bytes: u64,
+    /// The items of a hash that are not members, but say when those expire.
+    pub further: u64,
     id: u64,
     pages: u64,
     root: Node,
     /// Changed pages; `None` for a deleted one.
     changed: BTreeMap<u64, Option<Node>>,
-    is_changed: bool,
+    pub is_changed: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -63,6 +65,7 @@ impl<'a> Tree<'a> {
             expires_ms: 0,
             exists: false,
             bytes: 0,
+            further: 0,
             id: 0,
             pages: 0,
             root,
@@ -74,9 +77,19 @@ impl<'a> Tree<'a> {
     /// The collection in an entry, of any kind.
     pub(crate) fn of(context: &'a Context<'a>, entry: &Entry) -> Result<Self> {
         ensure(entry.is_collection, WRONG_TYPE)?;
-        let Header { kind, bytes, id, pages, root, .. } = entry.header().ok_or(DAMAGED)?;
+        let Header { kind, length, bytes, id, pages, root } = entry.header().ok_or(DAMAGED)?;
         let root = Node::decode(root).ok_or(DAMAGED)?;
-        Ok(Tree { expires_ms: entry.expires_ms, exists: true, bytes, id, pages, root, ..Tree::new(context, kind) })
+        let further = if kind == Kind::Hash { root.count().saturating_sub(length) } else { 0 };
+        Ok(Tree {
+            expires_ms: entry.expires_ms,
+            exists: true,
+            bytes,
+            further,
+            id,
+            pages,
+            root,
+            ..Tree::new(context, kind)
+        })
     }
 
     /// The number of items.
@@ -89,7 +102,7 @@ impl<'a> Tree<'a> {
         Ok(match self.kind {
             Kind::SortedSet => self.count() / 2,
             Kind::Stream => self.ranks_of(crate::commands::stream::ENTRIES)?.count() as u64,
-            _ => self.count(),
+            _ => self.count().saturating_sub(self.further),
         })
     }
 
@@ -391,7 +404,8 @@ impl<'a> Tree<'a> {
 
     /// A new collection with the same items.
     pub(crate) fn copy(&self) -> Result<Self> {
-        let mut copy = Tree { expires_ms: self.expires_ms, ..Tree::new(self.context, self.kind) };
+        let mut copy =
+            Tree { expires_ms: self.expires_ms, further: self.further, ..Tree::new(self.context, self.kind) };
         for item in self.all()? {
             copy.edit(Position::Rank(copy.count()), &mut |items, _| items.push(item.clone()))?;
         }

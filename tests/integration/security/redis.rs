@@ -26,7 +26,7 @@ const READ: &str = "acl|whoami asking bitcount bitfield_ro bitpos client|getname
     watch xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore \
     zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore \
     zunion client|caching client|getredir client|reply client|tracking client|trackinginfo fcall fcall_ro \
-    function|dump function|list function|stats";
+    function|dump function|list function|stats hexpiretime hpexpiretime hpttl httl";
 const WRITE: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy decr \
     decrby del expire expireat geoadd georadius georadiusbymember geosearchstore getdel getex getset hdel hincrby \
     hincrbyfloat hmset hset hsetnx incr incrby incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim move \
@@ -34,7 +34,7 @@ const WRITE: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush 
     rpushx sadd sdiffstore set setbit setex setnx setrange sinterstore smove sort spop spublish srem sunionstore \
     unlink xack xadd xautoclaim xclaim xdel xgroup xreadgroup xsetid xtrim zadd zdiffstore zincrby zinterstore zmpop \
     zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank zremrangebyscore zunionstore function|delete \
-    function|load";
+    function|load hexpire hexpireat hpersist hpexpire hpexpireat";
 const ADMIN: &str = "acl|setuser client|kill client|list client|pause cluster|failover config|get config|set flushall \
     flushdb script|flush script|kill slowlog|get slowlog|reset swapdb client|unblock config|resetstat function|flush \
     function|kill function|restore";

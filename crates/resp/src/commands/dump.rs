@@ -106,6 +106,7 @@ pub(crate) fn dump(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let mut out = vec![0];
     if entry.is_collection {
         let tree = Tree::of(cx, &entry)?;
+        ensure(tree.further == 0, refuse("ERR DUMP does not support fields that expire"))?;
         let known = TYPES.iter().find(|(_, kind)| *kind == tree.kind);
         out[0] = known.ok_or(refuse("ERR DUMP does not support streams"))?.0;
         put_length(&mut out, tree.length()?);

@@ -1,8 +1,8 @@
 //! Commands on keys of any type, and expiry.
 
+use super::fields::{key_expiry, set_key_expiry};
 use super::letter;
 use super::prelude::*;
-use crate::context::Entry;
 use crate::numbers::parse_int;
 use crate::slot_of;
 
@@ -32,18 +32,18 @@ pub(crate) fn expire(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let at = int(&args[2])?.checked_mul(scale).and_then(|ms| ms.checked_add(base));
     let at = at.ok_or_else(|| format!("ERR invalid expire time in '{name}' command"))?;
     let Some(entry) = cx.entry(&args[1])? else { return Ok(Reply::Int(0)) };
-    let refused = match entry.expires_ms as i64 {
+    let refused = match key_expiry(cx, &entry)? as i64 {
         0 => xx || gt,
         current => nx || (gt && at <= current) || (lt && at >= current),
     };
     if !refused {
-        cx.put(&args[1], Entry { expires_ms: at.max(1) as u64, ..entry });
+        set_key_expiry(cx, &args[1], entry, at.max(1) as u64)?;
     }
     Ok((!refused).into())
 }
 
 pub(crate) fn ttl(cx: &Context, args: &[Bytes]) -> Result<Reply> {
-    Ok(match cx.entry(&args[1])?.map(|entry| entry.expires_ms) {
+    Ok(match cx.entry(&args[1])?.map(|entry| key_expiry(cx, &entry)).transpose()? {
         None => Reply::Int(-2),
         Some(0) => Reply::Int(-1),
         Some(at) => {
@@ -54,9 +54,10 @@ pub(crate) fn ttl(cx: &Context, args: &[Bytes]) -> Result<Reply> {
 }
 
 pub(crate) fn persist(cx: &Context, args: &[Bytes]) -> Result<Reply> {
-    let Some(entry) = cx.entry(&args[1])?.filter(|entry| entry.expires_ms != 0) else { return Ok(Reply::Int(0)) };
-    cx.put(&args[1], Entry { expires_ms: 0, ..entry });
-    Ok(Reply::Int(1))
+    match cx.entry(&args[1])? {
+        Some(entry) if key_expiry(cx, &entry)? != 0 => set_key_expiry(cx, &args[1], entry, 0).map(|()| Reply::Int(1)),
+        _ => Ok(Reply::Int(0)),
+    }
 }
 
 /// Pages belong to a collection's id and not to its key, so within a slot only the entry moves.

@@ -3,6 +3,7 @@
 //!
 //! A member's key is 0, four bytes of its hash, and the member. Its value is a field's value, nothing, or a score.
 
+use super::fields::Fields;
 use super::prelude::*;
 use super::{letter, sorted_set};
 use crate::glob;
@@ -108,11 +109,12 @@ impl<'a> ScanOptions<'a> {
 
 pub(crate) fn scan(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let cursor = ScanOptions::cursor(&args[2])?;
-    let tree = cx.open(&args[1], kind_of(args))?;
+    let hash = (kind_of(args) == Kind::Hash).then(|| Fields::open(cx, &args[1])).transpose()?;
+    let tree = if let Some(hash) = &hash { &hash.tree } else { &cx.open(&args[1], kind_of(args))? };
     let options = ScanOptions::parse(if tree.exists { &args[3..] } else { &[] }, false)?;
     let (length, mut next, mut items) = (tree.length()?, 0, Vec::<Item>::new());
     if length <= SMALL && tree.bytes <= 1 << 20 && cursor == 0 {
-        items = all(&tree)?;
+        items = all(tree)?;
         if tree.kind == Kind::SortedSet {
             items.sort_by_key(|(member, score)| (score.clone(), member.clone()));
         }
@@ -134,7 +136,8 @@ pub(crate) fn scan(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let (mut found, mut matcher) = (Vec::new(), glob::Matcher::new(items.iter().map(|item| &item.0)));
     for (member, value) in items {
         cx.charge(options.pattern.map_or(0, |pattern| pattern.len().saturating_mul(member.len()) / 8))?;
-        if options.matches(&member, &mut matcher)? {
+        let is_expired = hash.as_ref().map_or(Ok(false), |hash| hash.is_expired(&key_of(&member)))?;
+        if !is_expired && options.matches(&member, &mut matcher)? {
             found.push(member);
             match tree.kind {
                 Kind::Hash => found.push(value),
@@ -166,7 +169,11 @@ pub(crate) fn random(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let keyword = if kind == Kind::Hash { "withvalues" } else { "withscores" };
     ensure(!with_values || (args.len() == 4 && is(&args[3], keyword)), SYNTAX)?;
     ensure(!with_values || count.is_none_or(|n| n.abs() <= i64::MAX / 2), fail("ERR value is out of range"))?;
-    let tree = cx.open(&args[1], kind)?;
+    let tree = match kind {
+        // Only in memory: the tree is not saved.
+        Kind::Hash => Fields::open(cx, &args[1]).and_then(|mut hash| hash.purge(u64::MAX).map(|_| hash.tree))?,
+        _ => cx.open(&args[1], kind)?,
+    };
     let length = tree.length()?;
     let items = match count {
         None if length == 0 => return Ok(Reply::Nil),

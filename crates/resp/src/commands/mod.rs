@@ -3,9 +3,11 @@
 
 pub(crate) mod bitmap;
 pub(crate) mod dump;
+mod fields;
 pub(crate) mod geo;
 mod geohash;
 pub(crate) mod hash;
+pub(crate) mod hash_expiry;
 pub(crate) mod hyperloglog;
 pub(crate) mod keys;
 pub(crate) mod list;

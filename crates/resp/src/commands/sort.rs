@@ -1,5 +1,6 @@
 //! `SORT`. Patterns that name other keys need rows that span slots.
 
+use super::fields::Fields;
 use super::prelude::*;
 use super::{list, members, sorted_set};
 use crate::limits::{MAX_KEY_BYTES, MAX_UNIT_BYTES};
@@ -65,7 +66,7 @@ fn look_up(cx: &Context, pattern: &[u8], element: &Bytes) -> Result<Option<Bytes
     let key = Bytes::from([&pattern[..star], element, &rest[..arrow.unwrap_or(rest.len())]].concat());
     let found = match arrow {
         _ if key.len() > MAX_KEY_BYTES => Ok(None),
-        Some(arrow) => cx.open(&key, Kind::Hash).and_then(|hash| hash.get(&members::key_of(&rest[arrow + 2..]))),
+        Some(arrow) => Fields::open(cx, &key).and_then(|hash| hash.get(&members::key_of(&rest[arrow + 2..]))),
         None => cx.string(&key).map(|entry| entry.map(|entry| entry.data)),
     };
     if found == Err(WRONG_TYPE) { Ok(None) } else { found }

@@ -1,5 +1,6 @@
 //! Strings and counters.
 
+use super::fields::key_expiry;
 use super::letter;
 use super::prelude::*;
 use crate::context::check_length;
@@ -65,7 +66,7 @@ pub(crate) fn set(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     };
     let applies = options.must_exist.is_none_or(|must_exist| must_exist == old.is_some());
     if applies {
-        let kept = old.as_ref().filter(|_| keeps_expiry).map(|old| old.expires_ms);
+        let kept = old.as_ref().filter(|_| keeps_expiry).map(|old| key_expiry(cx, old)).transpose()?;
         cx.put_string(&args[1], args[2].clone(), expires_ms.or(kept).unwrap_or(0));
     }
     Ok(match options.get {

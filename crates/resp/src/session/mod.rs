@@ -174,6 +174,10 @@ impl<H: Host> Session<H> {
         self.check_subscribed(spec)?;
         if spec.is_script() {
             spec = Box::pin(self.resolve_script(spec, &mut args)).await?;
+        } else if spec.needs_format_3() {
+            Box::pin(self.require_format_3("fields that expire")).await?;
+        } else if self.cached.is_some() && !self.has_format_3 {
+            self.has_format_3 = Box::pin(self.host.spans_slots(false)).await;
         }
         if self.transaction.is_some() && !matches!(spec.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
         {
@@ -207,7 +211,7 @@ impl<H: Host> Session<H> {
 
     fn unit(&self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) -> Unit {
         let mut work = Work::Command(args);
-        self.attach_origin(&mut work, spec.writes(), spec.needs_origin());
+        self.attach_origin(&mut work, spec.writes(), spec.needs_origin(self.cached.is_some()));
         Unit { slot, resp3: self.resp3, writes: spec.writes(), work }
     }
 
@@ -291,14 +295,18 @@ impl<H: Host> Session<H> {
 
     /// Caches the script of an `EVAL`, or puts that of an `EVALSHA` or `FCALL` into the arguments.
     async fn resolve_script(&mut self, spec: &'static Spec, args: &mut [Bytes]) -> Result<&'static Spec> {
-        self.has_format_3 = self.has_format_3 || self.host.spans_slots(false).await;
         if spec.name.starts_with("fcall") {
-            return self.resolve_function(spec, args).await;
+            // There are no functions before that version.
+            let spec = self.resolve_function(spec, args).await?;
+            return self.require_format_3("functions").await.map(|()| spec);
         } else if spec.name.starts_with("evalsha") {
             args[1] = self.find_script(&args[1]).await.ok_or(fail("NOSCRIPT No matching script. Please use EVAL."))?;
         } else {
             self.host.hub().keep_source(&args[1]);
         }
+        let mentions = |name: &&str| memchr::memmem::find(&args[1], name.as_bytes()).is_some();
+        self.has_format_3 = self.has_format_3
+            || self.host.spans_slots(["hexpire", "hpexpire", "HEXPIRE", "HPEXPIRE"].iter().any(mentions)).await;
         Ok(spec)
     }
 }

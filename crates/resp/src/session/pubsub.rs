@@ -9,6 +9,7 @@ use crate::hub::{Found, Query, Topic};
 use crate::limits::MAX_NAME_BYTES;
 use crate::reply::Reply;
 use crate::table::Spec;
+use crate::tracking::UNCACHEABLE;
 use crate::unit::{Answer, Effect};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,13 +101,17 @@ impl<H: Host> Session<H> {
         found.iter().map(|each| each.1).sum::<u64>().into()
     }
 
-    /// Takes the keyspace events out of the answers, and publishes them together.
+    /// Takes the keyspace events and invalidations out of the answers. The events are published together.
     pub(super) async fn notify(&mut self, answers: &mut [Answer]) {
         let mut messages = Vec::new();
         for answer in answers {
             answer.effects.retain(|effect| match effect {
                 Effect::Publish(args) if args.len() == 3 && args[0] == NOTIFY => {
                     messages.push((args[1].clone(), args[2].clone()));
+                    false
+                }
+                Effect::Publish(args) if args.len() == 2 && args[0] == UNCACHEABLE => {
+                    self.cached.iter_mut().for_each(|cached| cached.written.push(args[1].clone()));
                     false
                 }
                 _ => true,

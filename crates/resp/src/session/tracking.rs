@@ -16,7 +16,7 @@ pub(super) struct Cached {
     pub is_reversed: bool,
     /// The keys that it has read and written since it last waited for input.
     read: Vec<Bytes>,
-    written: Vec<Bytes>,
+    pub written: Vec<Bytes>,
 }
 
 fn parse(args: &[Bytes]) -> Result<Tracker> {

@@ -6,6 +6,7 @@ mod cases;
 mod clients;
 mod databases;
 mod differential;
+mod fields;
 mod formats;
 mod functions;
 mod libraries;

@@ -11,6 +11,9 @@ struct FirstPipeline;
 #[doc = include_str!("../docs/EMBEDDING.md")]
 struct Embedding;
 
+#[doc = include_str!("../docs/TRANSACTIONS.md")]
+struct Transactions;
+
 #[doc = include_str!("../docs/SQL-QUERIES.md")]
 struct SqlQueries;
 

@@ -14,7 +14,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from grpc_tools import protoc
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-FILES = ["common", "kv", "watch", "tasks", "cluster", "savepoints", "pipelines", "sql", "tables"]
+FILES = ["common", "kv", "watch", "tasks", "cluster", "savepoints", "pipelines", "sql", "tables", "transactions"]
 
 # RpcStatus and RpcDetail are the parts of google.rpc.Status and google.protobuf.Any that carry an error.
 HEAD = """

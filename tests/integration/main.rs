@@ -14,4 +14,5 @@ mod processes;
 mod python;
 mod security;
 mod tasks;
+mod transactions;
 mod web;

@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["partition", "client"],
     &["raft", "wire"],
     &["storage", "net", "meta"],
+    &["transactions"],
     &["base"],
 ];
 

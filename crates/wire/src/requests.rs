@@ -9,7 +9,7 @@ use bytes::Bytes;
 use grid_proto::keystead::v1;
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, Condition, Op, Operation, check_ttl};
+use keystead_base::types::{Command, Condition, Op, Operation, check_ttl, transaction};
 use v1::kv_request::Op as WireOp;
 
 pub(super) fn request(checked: options::Checked, op: impl Into<Operation>) -> Command {
@@ -150,13 +150,18 @@ fn put_many_from_wire(many: v1::PutManyRequest, limits: &Limits) -> Result<Comma
 /// `InvalidRequest`, `InvalidName`, `TooLarge`, `TaskCodec`.
 pub fn task_command_from_wire(submit: Option<v1::SubmitRequest>, limits: &Limits) -> Result<Command> {
     let submit = submit.ok_or_else(|| bad("the request names no task"))?;
-    check_name("task", &submit.name)?;
+    if submit.name != transaction::TASK {
+        check_name("task", &submit.name)?;
+    }
     check_key("key", &submit.key, limits)?;
     let payload = payload_from_wire(submit.payload)?;
     let bytes = payload.data.len();
     let op = Operation::from(Op::Task { name: submit.name, key: submit.key, payload, id: submit.task_id });
     match &op {
         Operation::Transaction(transaction) => check_transaction(transaction, limits)?,
+        Operation::Basic(Op::Task { name, .. }) if name == transaction::TASK => {
+            return Err(bad("the transaction is malformed"));
+        }
         _ => check_size("payload", bytes, limits.max_payload_bytes)?,
     }
     Ok(request(options::from_wire(submit.options, limits)?, op))

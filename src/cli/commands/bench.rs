@@ -4,6 +4,7 @@
 //! measurement starts.
 
 mod args;
+mod transfers;
 
 pub(crate) use args::{Bench, LoadArgs};
 
@@ -54,6 +55,10 @@ enum Load {
     /// `rolling-total`, with events in this many buckets.
     Task {
         buckets: u32,
+    },
+    /// Transactions between two accounts.
+    Transfer {
+        reads: bool,
     },
 }
 
@@ -111,6 +116,9 @@ async fn worker(client: Client, args: BenchArgs, load: Load, progress: Arc<Progr
                 let event = event(buckets, &mut numbers);
                 client.submit::<_, rolling_total::Output>(rolling_total::NAME, key, &event).await.map(drop)
             }
+            Load::Transfer { reads } => {
+                Box::pin(transfers::transfer(&client, &key, &self::key(numbers.next() % args.keys), reads)).await
+            }
         };
         let us = start.elapsed().as_micros().min(u128::from(LONGEST_US)) as u64;
         match result {
@@ -155,6 +163,10 @@ pub(crate) async fn bench(bench: &Bench, security: &SecurityArgs, out: &mut (dyn
             client.create_map(TOTALS, KeyCodec::Utf8, ValueCodec::Msgpack, 1).await?;
             Load::Task { buckets: bench.load.buckets }
         }
+        Kind::Transfer | Kind::Increments => {
+            transfers::open_accounts(client, args.keys).await?;
+            Load::Transfer { reads: bench.load.load == Kind::Transfer }
+        }
         Kind::Map => {
             client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Bytes, 0).await?;
             if args.reads > 0 {
@@ -163,7 +175,8 @@ pub(crate) async fn bench(bench: &Bench, security: &SecurityArgs, out: &mut (dyn
             Load::Map
         }
     };
-    measure(client, args, load, out).await
+    measure(client, args, load, out).await?;
+    if matches!(load, Load::Transfer { .. }) { transfers::check_sum(client).await } else { Ok(()) }
 }
 
 async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn Write + Send)) -> Result<()> {
@@ -220,6 +233,7 @@ fn report(args: &BenchArgs, load: Load, all: &Outcome, seconds: f64, out: &mut (
                 fields["reads"] = args.reads.into();
             }
             Load::Task { buckets } => fields["buckets"] = buckets.into(),
+            Load::Transfer { .. } => {}
         }
         return output::json(out, &fields);
     }

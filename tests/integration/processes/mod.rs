@@ -9,5 +9,6 @@ mod output;
 mod power_cut;
 mod recover;
 mod redis;
+mod redis_slots;
 mod restart;
 mod transfer;

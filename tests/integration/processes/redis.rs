@@ -7,33 +7,33 @@ use keystead_resp::reply::{OK, Reply};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-const OPTIONS: &[&str] = &["--partitions", "4", "--redis", "127.0.0.1:0"];
+pub(super) const OPTIONS: &[&str] = &["--partitions", "4", "--redis", "127.0.0.1:0"];
 
-async fn start(peers: &mut [Peer]) {
+pub(super) async fn start(peers: &mut [Peer]) {
     peers.iter_mut().for_each(Peer::start);
     for peer in peers {
         peer.ready().await;
     }
 }
 
-fn connect(peer: &Peer) -> Connection {
+pub(super) fn connect(peer: &Peer) -> Connection {
     let log = peer.words();
     let address = log.rsplit("redis://").next().and_then(|rest| rest.split([',', ' ', '\n']).next()).unwrap();
     Connection::open(&Url::parse(address).unwrap()).unwrap()
 }
 
-fn ask(redis: &mut Connection, line: &str) -> Reply {
+pub(super) fn ask(redis: &mut Connection, line: &str) -> Reply {
     redis.send(&Vec::from_iter(line.split(' '))).unwrap();
     redis.receive().unwrap()
 }
 
-fn cli(peer: &Peer, line: &str) -> String {
+pub(super) fn cli(peer: &Peer, line: &str) -> String {
     let output = keystead(&[&peer.address], &Vec::from_iter(line.split(' ')));
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
 /// Adds members to a set, enough for thousands of pages.
-fn fill(redis: &mut Connection, key: &str, count: usize) {
+pub(super) fn fill(redis: &mut Connection, key: &str, count: usize) {
     let members = (0..count).map(|number| format!("{number:0300}"));
     let command = Vec::from_iter(["sadd".to_owned(), key.to_owned()].into_iter().chain(members));
     assert_eq!(redis.call(&command).unwrap(), Reply::from(count));

@@ -25,6 +25,7 @@ from keystead.security import Tls
 from keystead.sql import Column, Row, SqlResult, SqlSession
 from keystead.subscriptions import Output, Subscription
 from keystead.tables import Table, TableChange, TableChanges
+from keystead.transactions import Transaction
 from keystead.watches import Change, Watch
 
 # Without this, the package would hide the modules `keystead.v1.*` that protoc generates elsewhere on the path.
@@ -72,6 +73,7 @@ __all__ = [
     "TableChanges",
     "TaskError",
     "Tls",
+    "Transaction",
     "UnavailableError",
     "Watch",
     "connect",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from contextlib import closing
 from typing import Any
 
@@ -16,11 +16,22 @@ from keystead._routes import slot_of
 from keystead._transport import GRACE_SECONDS, Transport, milliseconds
 from keystead.encoding import BYTES, INT, TEXT, VALUE_CODECS, Codec, codec_of, encode_key, wire_codec
 
+Key = str | bytes | int
 
-def submit(transport: Transport, name: str, key: str | bytes | int, payload: object, codec: Codec[Any]) -> Any:
+
+def _key(key: Key) -> bytes:
     keys: Codec[Any] = TEXT if isinstance(key, str) else INT if isinstance(key, int) else BYTES
-    data = encode_key(keys, key)
-    request = pb.SubmitRequest(name=name, key=data, payload=_payload(payload, codec))
+    return encode_key(keys, key)
+
+
+def submit(
+    transport: Transport, name: str, key: Key, payload: object, codec: Codec[Any], further: Iterable[tuple[str, Key]]
+) -> Any:
+    data, given = _key(key), _payload(payload, codec)
+    if items := [pb.TransactionItem(map=of, key=_key(other)) for of, other in further]:
+        commit = pb.CommitRequest(items=items, task=pb.TransactionTask(name=name, key=data, payload=given))
+        return _answer(transport.write("Transactions/Commit", commit, pb.CommitReply, slot_of(data)).answer)
+    request = pb.SubmitRequest(name=name, key=data, payload=given)
     return _answer(transport.write("Tasks/Submit", request, pb.SubmitReply, slot_of(data)).answer)
 
 

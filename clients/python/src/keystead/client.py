@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Literal, TypeVar, overload
 
 from keystead import _pb as pb
-from keystead import _tasks
+from keystead import _tasks, transactions
 from keystead._channels import Channels
 from keystead._routes import Routes, host_of, is_loopback
 from keystead._transport import Transport
@@ -23,6 +23,7 @@ from keystead.tables import Table
 
 K = TypeVar("K")
 V = TypeVar("V")
+T = TypeVar("T")
 
 DEFAULT_ENDPOINT = "127.0.0.1:7401"
 
@@ -169,12 +170,29 @@ class Client:
             self._transport.call("Cluster/DropMap", request, pb.DropMapReply, changes=True)
         return True
 
-    def task(self, name: str, key: str | bytes | int, payload: object = None, *, codec: Codec[Any] = JSON) -> Any:
+    def atomically(self, function: Callable[[transactions.Transaction], T]) -> T:
+        """Runs a function as a strictly serializable transaction over any maps, and returns its result.
+
+        It runs again whenever an entry that it has read has changed, so it should have no other effects. If it raises,
+        nothing is written. ConflictError means that it still conflicted at the timeout, or after 1,000 runs.
+        """
+        return transactions.run(self._transport, function)
+
+    def task(
+        self,
+        name: str,
+        key: str | bytes | int,
+        payload: object = None,
+        *,
+        codec: Codec[Any] = JSON,
+        further: Iterable[tuple[str, str | bytes | int]] = (),
+    ) -> Any:
         """Runs a registered task once, at the leader of the key's partition, and returns its result.
 
-        The payload's `codec` is `JSON` or `MSGPACK`.
+        The payload's `codec` is `JSON` or `MSGPACK`. With `further` entries, each a map's name and a key, the task may
+        use their slots too, and runs as a transaction.
         """
-        return _tasks.submit(self._transport, name, key, payload, codec)
+        return _tasks.submit(self._transport, name, key, payload, codec, further)
 
     def broadcast(self, name: str, payload: object = None, *, codec: Codec[Any] = JSON) -> dict[int, Any]:
         """Runs a partition task once on every partition, and returns the results by partition.

@@ -8,8 +8,8 @@ use crate::error::{Code, Error, Result};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The task name of a transaction.
-pub const TASK: &str = "keystead.transaction";
+/// The task name of a transaction. No task can be registered under it.
+pub const TASK: &str = "/transaction";
 /// The grid's format version from which a transaction can span partitions.
 pub const FORMAT_VERSION: u32 = 3;
 
@@ -104,7 +104,7 @@ impl Outcome {
 }
 
 impl Transaction {
-    /// The operation of a task with the reserved name. One that cannot be decoded remains a task, which no peer has.
+    /// The operation of a task with the reserved name. One that cannot be decoded remains a task, which peers refuse.
     pub(super) fn recognise(op: Op) -> Operation {
         let Op::Task { payload, .. } = &op else { return Operation::Basic(op) };
         msgpack::from_slice(&payload.data).map_or_else(|_| Operation::Basic(op), Operation::Transaction)

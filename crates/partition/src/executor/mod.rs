@@ -55,6 +55,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
+#[doc(hidden)]
+pub use transactions::quorum_probe;
 
 /// Bounds of an executor.
 #[derive(Clone, Debug)]

@@ -12,10 +12,13 @@ use super::turn::Turn;
 use crate::journal::Following;
 use crate::state::expiry::expires_at;
 use bytes::Bytes;
+use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Eviction, MapDescriptor, RunId, Slot, StoredValue, Value};
 use keystead_raft::{Confirmer, Group};
 use keystead_stream::engine::rows::Writes;
+use keystead_transactions::limits::LOCK_WAIT;
+use keystead_transactions::stored;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -82,6 +85,28 @@ impl RunPort {
             true => Ok(()),
             false => Err(Error::new(Code::NoLeader, "the partition's leader has changed")),
         }
+    }
+
+    /// As [`RunPort::confirm`], for the entries of maps. A transaction may have been acknowledged by another partition
+    /// before its writes arrive here, so this also waits for the end of the present locks.
+    ///
+    /// # Errors
+    /// As [`RunPort::confirm`]; `NotReady` if a lock stays.
+    pub async fn confirm_entries(&self) -> Result<()> {
+        self.confirm().await?;
+        let (mut applied, deadline) = (self.rows.applied_index(), Instant::now() + LOCK_WAIT);
+        for (row, lock) in self.rows.scan(stored::LOCKS, None, usize::MAX)? {
+            while self.rows.get(&row)?.as_ref() == Some(&lock) {
+                if !matches!(clock::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
+                    return Err(Error::new(
+                        Code::NotReady,
+                        "the outcome of a transaction has not reached the partition",
+                    )
+                    .remedy("try again; `keystead doctor` shows partitions without a leader"));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub fn has_ended(&self) -> bool {

@@ -116,7 +116,7 @@ impl Runtime {
             leader: cluster.leader(partition).map(|node| node.to_string()),
             ..Error::new(Code::NotLeader, "this peer does not lead the partition")
         })?;
-        port.confirm().await?;
+        port.confirm_entries().await?;
         match job {
             Job::CheckEmpty if port.rows.map_sizes().iter().all(|(_, size)| size.entries == 0) => Ok(Vec::new()),
             Job::CheckEmpty => Err(super::restore::not_empty("entries")),

@@ -173,7 +173,7 @@ impl Runtime {
 
 impl Leader<'_> {
     pub(super) async fn drain(&self, node: usize, mut goal: Goal) -> Result<Answer> {
-        self.port.confirm().await?;
+        self.port.confirm_entries().await?;
         let until = Instant::now() + LONG_POLL;
         let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(10));
         while Instant::now() < until {

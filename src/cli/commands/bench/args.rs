@@ -21,11 +21,14 @@ pub(super) enum Kind {
     Map,
     Task,
     Pipeline,
+    Transfer,
+    Increments,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LoadArgs {
-    /// What to measure: puts and gets, the task rolling-total, or a pipeline over --ops events of --keys users
+    /// What to measure: puts and gets, the task rolling-total, a pipeline over --ops events of --keys users, or
+    /// transactions between two of --keys accounts, which read them first or only send increments
     #[arg(long, value_enum, default_value_t = Kind::Map)]
     pub(super) load: Kind,
     /// The pipeline's total per user: 7 daily buckets, 168 hourly buckets, or one running sum
@@ -49,7 +52,11 @@ impl Default for LoadArgs {
 const ONLY_FOR: [(&[&str], &[Kind], &str); 4] = [
     (&["buckets"], &[Kind::Task], "task"),
     (&["value_size", "reads"], &[Kind::Map], "map"),
-    (&["concurrency"], &[Kind::Map, Kind::Task], "map and --load task"),
+    (
+        &["concurrency"],
+        &[Kind::Map, Kind::Task, Kind::Transfer, Kind::Increments],
+        "map and --load task, transfer or increments",
+    ),
     (&["total", "rate"], &[Kind::Pipeline], "pipeline"),
 ];
 

@@ -84,6 +84,19 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
             one(MAP_WRITE, message!(TransactRequest { map: "m", changes: [change] }))
         }
         "Kv/Clear" => one(MAP_WRITE, message!(ClearRequest { map: "m" })),
+        "Transactions/Commit" => {
+            let checked = v1::TransactionItem { map: "m".into(), key: "k".into(), ..Default::default() };
+            let written =
+                v1::TransactionItem { action: value().map(v1::transaction_item::Action::Put), ..checked.clone() };
+            let other = v1::TransactionItem { map: "other".into(), ..checked.clone() };
+            let task = v1::TransactionTask { name: task.name, key: task.key, payload: task.payload };
+            vec![
+                (MAP_READ, message!(CommitRequest { items: [checked.clone()] })),
+                (MAP_WRITE, message!(CommitRequest { items: [checked.clone(), written.clone()] })),
+                (WRITE, message!(CommitRequest { items: [written, other] })),
+                (WRITE, message!(CommitRequest { items: [checked], task: task })),
+            ]
+        }
         "Watch/Watch" => one(MAP_READ, message!(WatchRequest { map: "m" })),
         "Watch/GetLocal" => one(MAP_READ, message!(GetLocalRequest { map: "m", key: "k" })),
 

@@ -60,6 +60,7 @@ fn request(path: &str, operation: &Value, folder: &str) -> (String, String) {
     let (query, body) = match operation["operationId"].as_str().expect("an id") {
         "getEntry" | "deleteEntry" | "incrementEntry" => ("?key=k".to_owned(), json!({})),
         "putEntry" => ("?key=k".to_owned(), json!({ "value": 1 })),
+        "commitTransaction" => (String::new(), json!({ "items": [{ "action": "delete", "map": "m", "key": "k" }] })),
         "runTask" | "startJob" => (String::new(), json!({ "key": "k" })),
         "launchPipeline" => (String::new(), json!({ "kind": "none" })),
         "pushEvents" => (String::new(), json!({ "source": "s", "producer": "p", "first": 0, "events": [] })),

@@ -34,6 +34,7 @@ fn every_operation_works() {
     session(&http);
     maps(&http);
     keys_and_values(&http);
+    transactions(&http);
     tasks(&http);
     pipelines_and_savepoints(&http);
     #[cfg(feature = "sql")]
@@ -57,6 +58,27 @@ fn session(http: &Http) {
     assert_eq!((&session["grants"], &session["savepoint_dir"]), (&json!(["admin"]), &json!(true)));
     assert_eq!(http.delete("session").status, 204);
     assert_eq!(http.get("openapi.json").ok()["openapi"], "3.1.0");
+}
+
+fn transactions(http: &Http) {
+    http.put("maps/stock", json!({ "keys": "i64", "values": "i64" })).ok();
+    http.put("maps/sales", json!({})).ok();
+    let sale = json!({ "items": [
+        { "action": "put", "map": "sales", "key": "first", "value": { "item": 7 }, "if_absent": true },
+        { "action": "increment", "map": "stock", "key": "7", "by": -2 },
+        { "action": "get", "map": "sales", "key": "first" },
+    ] });
+    let results = http.post("transactions", sale.clone()).ok()["results"].clone();
+    assert_eq!(
+        [&results[0], &results[1]["value"], &results[2]["value"]],
+        [&Value::Null, &json!(-2), &json!({ "item": 7 })]
+    );
+    http.post("transactions", sale).fails(409, "KS2010");
+    assert_eq!(http.get("maps/stock/entry?key=7").ok()["value"], -2);
+    http.post("transactions", json!({ "items": [] })).fails(400, "KS1001");
+    http.post("transactions", json!({ "items": [{ "action": "get", "map": "stock", "key": "7", "value": 1 }] }))
+        .fails(400, "KS1001");
+    ["maps/stock", "maps/sales"].into_iter().for_each(|map| drop(http.delete(map).ok()));
 }
 
 /// Follows `next_page` to the end.

@@ -22,7 +22,7 @@ use keystead_base::planted::{Bug, planted};
 use keystead_base::types::footprint::Keys;
 use keystead_base::types::table::{Action, TableOp};
 use keystead_base::types::transaction::Step;
-use keystead_base::types::{Op, Operation, ReplyBody, RunId, SessionId, redis};
+use keystead_base::types::{Command, Op, Operation, ReplyBody, RunId, SessionId, Slot, redis};
 use keystead_transactions::limits::ASK_AFTER;
 use keystead_transactions::{Background, ClaimId, Held, Home, Links, Locks, Message, Needs, ask, decode, stored};
 use std::collections::{BTreeMap, VecDeque};
@@ -114,6 +114,12 @@ impl Transactions {
     }
 }
 
+/// A barrier that only proves that the partition has a quorum, and so waits for no lock. It is marked by an affinity,
+/// which older peers ignore.
+pub fn quorum_probe(slot: Slot, within: Duration) -> Command {
+    Command { affinity: Some(Bytes::new()), ..Command::barrier(slot, within) }
+}
+
 /// The slots that must be free for a command. Redis commands and transactions find theirs as they run.
 fn needs_of(job: &QueuedJob) -> Option<Needs> {
     let slots =
@@ -121,6 +127,7 @@ fn needs_of(job: &QueuedJob) -> Option<Needs> {
     match &job.request.op {
         op if op.is_read() && planted(Bug::ReadThroughLock) => None,
         Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) => None,
+        Operation::Basic(Op::Barrier { .. }) if job.request.affinity.is_some() => None,
         // These touch no entry, or only those of a map that has been dropped.
         Operation::Basic(Op::Job { .. } | Op::Forget { .. }) => None,
         Operation::Table(TableOp { action: Action::Reserve(..), .. }) => None,

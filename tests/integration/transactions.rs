@@ -21,7 +21,7 @@ fn hand_out(context: &mut TaskContext<'_>, fails: bool) -> Result<usize, TaskErr
 }
 
 async fn start() -> (Grid, Client) {
-    let builder = Grid::builder().listen("127.0.0.1:0").memory().partitions(4).allow_small_map_limits();
+    let builder = Grid::builder().listen("127.0.0.1:0").memory().partitions(4);
     let grid = builder.task("hand-out", hand_out).start().await.unwrap();
     grid.wait_ready(TIMEOUT).await.unwrap();
     let client = grid.client().await.unwrap();

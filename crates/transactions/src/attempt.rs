@@ -2,16 +2,19 @@
 //!
 //! It asks all partitions at once and does not wait. If one refuses, it gives up that partition and all higher ones,
 //! and waits there. So it only ever waits above the partitions that it holds, and there is no deadlock.
+//!
+//! A transaction that only reads first goes without locks, and then checks that nothing has changed meanwhile.
 
 use crate::home::{Claim, Decided, Home};
 use crate::limits::{LOCK_WAIT, MAX_FETCHED_BYTES, MAX_FETCHES};
 use crate::links::Links;
-use crate::messages::{Granted, Lock, Message, Room, Writes, decode};
-use crate::stored::slot_of;
+use crate::messages::{ClaimId, Granted, Lock, Message, Room, Writes, decode};
+use crate::stored::{slot_of, slots_of};
 use bytes::Bytes;
 use futures::future::join_all;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
+use keystead_base::types::transaction::Step;
 use keystead_base::types::{HybridTime, MapDescriptor, ReplyBody, Slot};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +53,10 @@ pub struct Attempt {
     fetched: Arc<Fetched>,
     bytes: usize,
     fetches: u32,
+    /// While it reads without locks: the checks for the replies so far.
+    unlocked: Option<Vec<Step>>,
+    /// How often it has given up locks.
+    restarts: u32,
 }
 
 /// Rows to be requested under one claim.
@@ -84,7 +91,44 @@ impl Attempt {
         time: HybridTime,
     ) -> Self {
         let ((claims, slots, wanted), fetched) = (Default::default(), Arc::new(Fetched { time, ..Fetched::default() }));
-        Attempt { links, home, slot, number, maps, claims, slots, wanted, fetched, bytes: 0, fetches: 0 }
+        Attempt {
+            links,
+            home,
+            slot,
+            number,
+            maps,
+            claims,
+            slots,
+            wanted,
+            fetched,
+            bytes: 0,
+            fetches: 0,
+            unlocked: None,
+            restarts: 0,
+        }
+    }
+
+    /// Has the following fetches take no locks. [`Attempt::end_unlocked`] must follow.
+    pub fn begin_unlocked(&mut self) {
+        self.unlocked = Some(Vec::new());
+    }
+
+    /// Returns whether all rows had the fetched values at one moment: between the last reply and the first check.
+    /// Otherwise the attempt starts over, with locks.
+    pub async fn end_unlocked(&mut self, may_use: bool) -> bool {
+        let checks = self.unlocked.take().unwrap_or_default().into_iter().filter(|_| may_use);
+        let replies = join_all(checks.map(|check| self.links.call(check, LOCK_WAIT))).await;
+        let is_unchanged =
+            may_use && replies.into_iter().all(|reply| reply.and_then(|reply| decode(&reply)) == Ok(true));
+        if !is_unchanged {
+            self.start_over();
+        }
+        is_unchanged
+    }
+
+    /// Changes whenever rows that were fetched may have changed.
+    pub fn restarts(&self) -> u32 {
+        self.restarts
     }
 
     /// The rows so far.
@@ -124,8 +168,13 @@ impl Attempt {
                 self.fetches += 1;
                 return Ok(());
             }
-            let waits = self.keep_only_waiting(&mut requests, was_refused);
-            let refused = self.send(requests, waits).await?;
+            let refused = match self.unlocked.is_some() {
+                true => self.read(requests).await.map(|()| None)?,
+                false => {
+                    let waits = self.keep_only_waiting(&mut requests, was_refused);
+                    self.send(requests, waits).await?
+                }
+            };
             if let Some(partition) = refused {
                 self.links.stats().conflicts.fetch_add(1, Ordering::Relaxed);
                 self.give_up(partition);
@@ -171,8 +220,7 @@ impl Attempt {
     async fn send(&mut self, requests: Vec<Request>, waits: bool) -> Result<Option<Slot>> {
         let (mut calls, mut sent) = (Vec::new(), Vec::new());
         for Request { partition, claim, rows } in requests {
-            let mut slots = Vec::from_iter(rows.iter().map(|row| slot_of(row)));
-            slots.dedup();
+            let slots = slots_of(&rows);
             let claim = match claim.and_then(|number| self.claims.get(&number)) {
                 Some((_, claim)) => claim.id,
                 None => {
@@ -195,17 +243,39 @@ impl Attempt {
         Ok(refused)
     }
 
+    async fn read(&mut self, requests: Vec<Request>) -> Result<()> {
+        let (mut calls, mut sent) = (Vec::new(), Vec::new());
+        for Request { partition, rows, .. } in requests {
+            let (slots, claim) = (slots_of(&rows), ClaimId { home: self.slot, run: self.home.run, number: 0 });
+            let (maps, fetches, time) = (self.maps.clone(), self.fetches, self.fetched.time);
+            let read = Message::Read(Lock { claim, rows, maps, waits: true, fetches, time });
+            calls.push(self.links.call(read.to(slots[0]), LOCK_WAIT));
+            sent.push((partition, slots));
+        }
+        for ((partition, slots), reply) in sent.into_iter().zip(join_all(calls).await) {
+            let granted: Granted =
+                reply.and_then(|reply| decode(&reply)).map_err(|error| unavailable(error, slots[0]))?;
+            let check = Message::Unchanged(slots.clone(), granted.run, granted.token).to(slots[0]);
+            self.unlocked.get_or_insert_default().push(check);
+            self.keep(partition, slots, granted);
+        }
+        Ok(())
+    }
+
     fn accept(&mut self, partition: Slot, number: u64, slots: Vec<Slot>, granted: Granted) -> Result<()> {
-        let Granted { token, time, revision, rows, rooms } = granted;
+        let token = granted.token;
         if self.claims.get_mut(&number).is_none_or(|(_, claim)| *claim.token.get_or_insert(token) != token) {
             // Only a later run of the home can have called the claim aborted.
             return Err(Error::new(Code::NoLeader, "the leader of the transaction's partition has changed"));
         }
+        self.slots.extend(slots.iter().map(|slot| (*slot, number)));
+        self.keep(partition, slots, granted);
+        Ok(())
+    }
+
+    fn keep(&mut self, partition: Slot, slots: Vec<Slot>, Granted { time, revision, rows, rooms, .. }: Granted) {
         let fetched = Arc::make_mut(&mut self.fetched);
-        for slot in slots {
-            self.slots.insert(slot, number);
-            fetched.partitions.insert(slot, partition);
-        }
+        fetched.partitions.extend(slots.into_iter().map(|slot| (slot, partition)));
         for (row, value) in rows {
             if let Entry::Vacant(new) = fetched.rows.entry(row) {
                 self.bytes += bytes_of(new.key(), value.as_ref());
@@ -220,11 +290,11 @@ impl Attempt {
             room.is_mirrored |= old.is_some_and(|old| old.is_mirrored);
             known.push(room);
         }
-        Ok(())
     }
 
     /// Releases the claims in this partition and in all higher ones, and forgets their rows.
     fn give_up(&mut self, partition: Slot) {
+        self.restarts += 1;
         for (number, (of_claim, claim)) in std::mem::take(&mut self.claims) {
             match of_claim < partition {
                 true => drop(self.claims.insert(number, (of_claim, claim))),
@@ -249,8 +319,16 @@ impl Attempt {
 
     /// Ends the attempt with a reply and its writes, all of which are in locked slots. Returns when the executor has
     /// taken them, or has failed to.
-    pub async fn decide(mut self, result: Result<(ReplyBody, Vec<Writes>)>) {
-        let result = result.and_then(|(reply, writes)| Ok((reply, self.divide(writes)?)));
+    ///
+    /// The partitions of the `expired` slots get a decision even without writes, so that their time reaches the attempt's.
+    pub async fn decide(mut self, result: Result<(ReplyBody, Vec<Writes>)>, expired: &[Slot]) {
+        let result = result.and_then(|(reply, writes)| {
+            let mut writes = self.divide(writes)?;
+            for claim in expired.iter().filter_map(|slot| self.slots.get(slot)) {
+                writes.entry(*claim).or_insert_with(|| vec![Writes::default()]);
+            }
+            Ok((reply, writes))
+        });
         let counter = if result.is_ok() { &self.links.stats().completed } else { &self.links.stats().failed };
         counter.fetch_add(1, Ordering::Relaxed);
         let (reply, mut writes) =

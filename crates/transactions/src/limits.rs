@@ -8,6 +8,8 @@ pub const LOCK_WAIT: Duration = Duration::from_secs(2);
 pub const ATTEMPT_TIME: Duration = Duration::from_secs(12);
 /// How long a lock is held before its partition asks the home, and the pause between two such questions.
 pub const ASK_AFTER: Duration = Duration::from_millis(200);
+/// After a lock has been held for this long, waiting scans no longer keep new locks out of its partition.
+pub const STUCK_AFTER: Duration = Duration::from_secs(1);
 /// How often an attempt may fetch further rows and run again.
 pub const MAX_FETCHES: u32 = 1_000;
 /// Bytes of the rows that an attempt holds.

@@ -47,6 +47,8 @@ pub struct Locks<J> {
     /// The slots of the waiting commands.
     wanted: BTreeSet<Slot>,
     wants_all: bool,
+    /// Whether a lock has been held for long. A command that needs all slots then holds up no new lock.
+    is_stuck: bool,
     /// Whether a waiting command may be able to run now.
     is_due: bool,
 }
@@ -54,7 +56,7 @@ pub struct Locks<J> {
 impl<J> Default for Locks<J> {
     fn default() -> Self {
         let (locked, held, waiting, wanted) = Default::default();
-        Locks { locked, held, waiting, wanted, wants_all: false, is_due: false }
+        Locks { locked, held, waiting, wanted, wants_all: false, is_stuck: false, is_due: false }
     }
 }
 
@@ -81,7 +83,15 @@ impl<J> Locks<J> {
 
     /// Whether these slots can be locked now.
     pub fn may_lock(&self, slots: &[Slot]) -> bool {
-        !self.wants_all && slots.iter().all(|slot| !self.is_locked(*slot) && !self.wanted.contains(slot))
+        (!self.wants_all || self.is_stuck)
+            && slots.iter().all(|slot| !self.is_locked(*slot) && !self.wanted.contains(slot))
+    }
+
+    /// Notes whether a lock is old.
+    pub fn note_stuck(&mut self, is_old: impl Fn(Instant) -> bool) {
+        let is_stuck = self.held.values().any(|held| is_old(held.since));
+        self.is_due |= is_stuck && !self.is_stuck && self.wants_all;
+        self.is_stuck = is_stuck;
     }
 
     /// Adds slots to a claim.
@@ -184,6 +194,8 @@ mod tests {
         locks.wait("scan", Needs::All);
         locks.unlock(claim(1));
         assert!(!locks.is_due() && !locks.may_lock(&[Slot(9)]) && locks.blocks(&Needs::All));
+        locks.note_stuck(|_| true);
+        assert!(locks.may_lock(&[Slot(9)]), "a lock that stays must not stop all transactions");
         locks.unlock(claim(5));
         assert!(locks.is_due() && !locks.blocks(&Needs::All));
     }

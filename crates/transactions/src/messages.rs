@@ -44,6 +44,10 @@ pub struct ClaimId {
 pub enum Message {
     /// Answered with [`Granted`], or with nothing if a slot is taken and the request does not wait.
     Lock(Lock),
+    /// As `Lock`, but takes no lock and waits for those of others. The reply's token is for `Unchanged`.
+    Read(Lock),
+    /// Answered with whether these slots are free, and have not been written since the reply with this run and token.
+    Unchanged(Vec<Slot>, RunId, HybridTime),
     /// Writes and unlocks.
     Finish(Finish),
     /// Unlocks without writing. The time is that at which the transaction has read.
@@ -57,7 +61,11 @@ pub enum Message {
 impl Message {
     /// The message as an operation for a slot's partition.
     pub fn to(&self, slot: Slot) -> Step {
-        Step { slot, is_read: matches!(self, Message::Ask(_)), message: encode(self) }
+        Step {
+            slot,
+            is_read: matches!(self, Message::Ask(_) | Message::Read(_) | Message::Unchanged(..)),
+            message: encode(self),
+        }
     }
 }
 
@@ -82,7 +90,10 @@ pub struct Lock {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Granted {
     /// The time at which the lock was taken. A late copy of the request can take it again, but only at a later time.
+    /// For a `Read`, it counts the run's writes.
     pub token: HybridTime,
+    /// The run of the partition's executor.
+    pub run: RunId,
     /// The partition's time.
     pub time: HybridTime,
     /// The partition's newest revision.

@@ -21,6 +21,13 @@ pub fn slot_of(row: &[u8]) -> Slot {
     Slot(row.first_chunk().map_or(u16::MAX, |slot| u16::from_be_bytes(*slot)))
 }
 
+/// The slots of rows that are in order.
+pub fn slots_of(rows: &[Bytes]) -> Vec<Slot> {
+    let mut slots = Vec::from_iter(rows.iter().map(|row| slot_of(row)));
+    slots.dedup();
+    slots
+}
+
 /// The row of a slot's lock.
 pub fn lock_row(slot: Slot) -> Bytes {
     [LOCKS, &slot.0.to_be_bytes()].concat().into()
@@ -73,7 +80,10 @@ mod tests {
         };
         let (token, time) = (HybridTime(5), HybridTime(6));
         let finish = Message::Finish(Finish { claim: CLAIM, slot: Slot(7), token, time, writes: vec![writes] });
-        let golden = Bytes::from_static(b"GOLDEN");
+        let golden = Bytes::from_static(
+            b"\x01\x81\xa6Finish\x95\x93\xcd\x01\x02\x03\x04\x07\x05\x06\x91\x93\x92\x92\xc4\x01a\x93\x00\x93\xa4utf8\x00\xc4\x01v\x09\
+              \x92\xc4\x01b\xc0\x91\x92\xc4\x01p\xc4\x01q\x91\x94\x07\xc4\x01k\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\xc4\x01f",
+);
         assert_eq!(encode(&finish), golden);
         assert_eq!(decode::<Message>(&golden), Ok(finish));
     }

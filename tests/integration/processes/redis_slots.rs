@@ -79,6 +79,14 @@ async fn commands_transactions_and_scripts_span_slots() {
     }
     assert_eq!(ask(&mut redis, "blpop p q r s 0.05"), Reply::NilArray);
 
+    // The entries that a stream trims at once must not travel with the decision, which would not fit into the log.
+    let flood =
+        "for i = 1, 40 do redis.call('xadd', KEYS[2], 'maxlen', 1, '*', 'f', string.rep('x', 2^19)) end return 1";
+    for stream in ["flood-a", "flood-b", "flood-c"] {
+        assert_eq!(redis.call(&["eval", flood, "2", "a", stream]).unwrap(), Reply::Int(1));
+        assert_eq!(ask(&mut redis, &format!("xlen {stream}")), Reply::Int(1));
+    }
+
     // What is too large for one transaction is still served, slot by slot.
     let large = "x".repeat(7 << 20);
     ["a", "b"].into_iter().for_each(|key| drop(redis.call(&["set", key, &large]).unwrap()));

@@ -3,19 +3,21 @@
 //! A partition has one lane for reads and one for writes, and each lane has one batch in flight. Units that arrive
 //! meanwhile form the next batch. That keeps their order through every retry, and one session stamp covers them all.
 //! One more pair of lanes takes the units that span slots. Each of its batches goes to the partition of its first unit.
+//! And each partition has a second pair for the units that it has deferred, because they wait for a lock or need a
+//! transaction.
 
 use super::{DEADLINE, Server};
 use bytes::Bytes;
 use keystead_base::clock::{self, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::redis::{RedisBatch, Scope};
-use keystead_base::types::{Command, Op, Operation, ReplyBody, SessionId, SessionStamp, Slot, redis};
+use keystead_base::types::{Command, Op, Operation, PartitionId, ReplyBody, SessionId, SessionStamp, Slot, redis};
 use keystead_meta::ring;
 use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
 use keystead_resp::reply::Reply;
 use keystead_resp::unit::{Answer, Effect, Unit, VERSION};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
@@ -75,6 +77,25 @@ struct Lane {
     batches: u64,
 }
 
+impl Lane {
+    /// Delivers the answers to the first of `count` units. Returns those that the leader has deferred, followed by their
+    /// connections' other units for the same slots.
+    fn settle(&mut self, count: usize, answers: Vec<Answer>) -> Vec<Queued> {
+        let mut deferred = Vec::new();
+        for (queued, answer) in self.queue.drain(..answers.len().min(count)).zip(answers) {
+            if answer.reply.is_empty() { deferred.push(queued) } else { queued.1.deliver(queued.2, answer) }
+        }
+        if !deferred.is_empty() {
+            let order_of = |(unit, round, _): &Queued| (Arc::as_ptr(round), unit.slot);
+            let behind = BTreeSet::from_iter(deferred.iter().map(order_of));
+            let later: VecDeque<Queued>;
+            (later, self.queue) = self.queue.drain(..).partition(|queued| behind.contains(&order_of(queued)));
+            deferred.extend(later);
+        }
+        deferred
+    }
+}
+
 /// The lanes of one partition.
 pub(super) struct Lanes {
     session: SessionId,
@@ -108,7 +129,7 @@ impl Server {
         };
         *lock(&round.state) =
             Gathered { answers: vec![Answer::default(); units.len()], missing: units.len(), bytes: 0 };
-        let partitions = lanes.len() - 1;
+        let partitions = lanes.len() / 2;
         let partition_of = |unit: &Unit| match in_order {
             true => partitions,
             false => ring::partition_of(Slot(unit.slot.unwrap_or(0)), partitions as u32).0 as usize,
@@ -127,7 +148,7 @@ impl Server {
             lane.queue.push_back((first, round.clone(), at));
             lane.queue.extend(units.map(|(_, at, unit)| (unit, round.clone(), at)));
             if !std::mem::replace(&mut lane.is_active, true) {
-                clock::spawn(self.clone().drain(partition, writes));
+                self.start_draining(partition, writes);
             }
         }
         while lock(&round.state).missing > 0 {
@@ -152,11 +173,15 @@ impl Server {
         is_string
     }
 
+    fn start_draining(self: &Arc<Self>, partition: usize, writes: bool) {
+        clock::spawn(self.clone().drain(partition, writes));
+    }
+
     /// Sends a lane's batches until it is empty.
     async fn drain(self: Arc<Self>, partition: usize, writes: bool) {
         let Some(all) = self.lanes.get() else { return };
         let (lane, session) = (&all[partition].lanes[usize::from(writes)], all[partition].session);
-        let partitions = all.len() as u32 - 1;
+        let partitions = all.len() / 2;
         loop {
             // Lets the connections that are ready add their units first.
             tokio::task::yield_now().await;
@@ -179,10 +204,14 @@ impl Server {
                 lane.batches += 1;
                 (count, lane.batches, lane.queue.front().and_then(|(unit, ..)| unit.slot))
             };
-            let slots = ring::slot_range(ring::partition_of(Slot(first.unwrap_or(0)), partitions), partitions);
+            // A scope of one slot has the leader keep the order of the units.
+            let slots = match partition < partitions {
+                true => ring::slot_range(PartitionId(partition as u32), partitions as u32),
+                false => first.unwrap_or(0)..=first.unwrap_or(0),
+            };
             let (scope, units) = (Scope::Slots(Slot(*slots.start()), Slot(*slots.end())), redis::payload(encoded));
             let mut batch = request(Operation::Redis(RedisBatch { scope, writes, units, id: 0 }));
-            // Every earlier batch is answered or abandoned, so a late copy of one is refused after this one.
+            // Every earlier batch is answered or abandoned, so its partition refuses a late copy after this one.
             batch.stamp = writes.then(|| {
                 let (first_sent, given_up) = (self.node.router.time(), Vec::new());
                 SessionStamp { session, number, lowest_unanswered: number, previous: None, first_sent, given_up }
@@ -192,8 +221,14 @@ impl Server {
             match outcome {
                 // The leader may have answered only the first units. The others stay queued.
                 Ok(answers) => {
-                    let answered = lane.queue.drain(..answers.len().min(count)).zip(answers);
-                    answered.for_each(|((_, round, at), answer)| round.deliver(at, answer));
+                    let deferred = lane.settle(count, answers);
+                    if !deferred.is_empty() {
+                        let mut second = lock(&all[partitions + 1 + partition].lanes[usize::from(writes)]);
+                        second.queue.extend(deferred);
+                        if !std::mem::replace(&mut second.is_active, true) {
+                            self.start_draining(partitions + 1 + partition, writes);
+                        }
+                    }
                 }
                 Err(error) => {
                     let answer = Answer::error(error_text(&error));

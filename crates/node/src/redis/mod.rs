@@ -32,7 +32,7 @@ struct Server {
     port: u16,
     started: Instant,
     connections: AtomicUsize,
-    /// For each partition, and for units that span slots. Set once the grid is known.
+    /// For each partition, for units that span slots, and for those that each partition defers. Set once the grid is known.
     lanes: OnceLock<Vec<Lanes>>,
     preparing: tokio::sync::Mutex<()>,
 }
@@ -84,12 +84,12 @@ impl Server {
         let random = &*self.node.hosting.parts.ports.random;
         Ok(self
             .lanes
-            .get_or_init(|| (0..=self.node.directory.view().partitions()).map(|_| Lanes::new(random)).collect()))
+            .get_or_init(|| (0..=2 * self.node.directory.view().partitions()).map(|_| Lanes::new(random)).collect()))
     }
 
     /// Whether every leader runs units that span slots. With `enable`, the grid's format version is raised for that.
     async fn spans_slots(&self, enable: bool) -> bool {
-        let (directory, deadline) = (&self.node.directory, Instant::now() + DEADLINE);
+        let (directory, deadline) = (&self.node.directory, Instant::now() + DEADLINE / 5);
         while directory.view().active_version() < transaction::FORMAT_VERSION {
             let is_possible =
                 !directory.view().has_member_before(transaction::FORMAT_VERSION) && Instant::now() < deadline;

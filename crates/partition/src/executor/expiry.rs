@@ -51,7 +51,7 @@ impl Run {
     }
 
     /// Deletes an entry if it has expired, unless a transaction may have seen it alive.
-    fn expire(&mut self, turn: &mut Turn, row: Bytes) -> bool {
+    pub(super) fn expire(&mut self, turn: &mut Turn, row: Bytes) -> bool {
         let expired = self.view.expiry(&row).is_some_and(|at| is_expired(at, self.view.now_ms()))
             && !self.is_in_locked_slot(&row);
         if expired {

@@ -163,7 +163,12 @@ impl Run {
             } else {
                 None
             };
-            let Some(victim) = victim else { return Err(full(map, share, before)) };
+            let Some(victim) = victim else {
+                return Err(match spared.len() > last.len() {
+                    true => Error::new(Code::Overloaded, "transactions have locked the entries that could be evicted"),
+                    false => full(map, share, before),
+                });
+            };
             if self.is_in_locked_slot(&victim) {
                 spared.insert(victim);
                 continue;

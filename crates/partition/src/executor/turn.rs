@@ -149,6 +149,7 @@ impl Run {
         match rows::is_map_row(&write.row) {
             true => {
                 self.direct.note_write(&write.row, self.next);
+                self.transactions.written.note(keystead_transactions::stored::slot_of(&write.row));
                 self.track_pages(turn, &write);
                 self.journal(turn, &write);
                 turn.entries.push(write);

@@ -2,8 +2,11 @@
 //! unit in it succeeds or fails alone.
 //!
 //! A unit first runs here with a small budget. If it needs more, needs the disk, or is a script, it runs again on
-//! another thread while the executor waits, so that Raft's threads are never held up. A unit that uses a locked slot or
-//! another partition ends the batch. If it is the first, the batch waits or becomes a [transaction](spanning).
+//! another thread while the executor waits, so that Raft's threads are never held up.
+//!
+//! A unit may need a locked slot or another partition. A batch for a whole partition *defers* it, and the later units of
+//! its slot, by empty answers, so that other connections are not held up. Any other batch keeps its order: it ends
+//! there, or if the unit is its first, it waits or becomes a [transaction](spanning).
 
 mod ahead;
 mod pages;
@@ -28,6 +31,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::redis::{RedisBatch, Scope};
 use keystead_base::types::{Eviction, KeyCodec, MapDescriptor, Operation, ReplyBody, Slot, redis};
 use keystead_resp::Environment;
 use keystead_resp::limits::{MAX_READ_BYTES, MAX_UNIT_BYTES};
@@ -36,7 +40,7 @@ use keystead_transactions::{Appended, Needs, Writes, stored};
 use pages::Paged;
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::time::Duration;
@@ -108,20 +112,20 @@ impl Run {
                 return Ok(());
             }
         };
-        if let Some(slot) =
-            units.first().and_then(|unit| unit.slot).map(Slot).filter(|slot| self.direct.is_locked(*slot))
-        {
+        let defers = matches!(&job.request.op, Operation::Redis(RedisBatch { scope: Scope::Slots(first, last), .. }) if first < last);
+        let first = units.first().and_then(|unit| unit.slot).map(Slot);
+        if let Some(slot) = first.filter(|slot| !defers && self.direct.is_locked(*slot)) {
             self.park(job, Needs::Slots(vec![slot]));
             return Ok(());
         }
-        match self.execute_units(turn, &map, &slots, &units).await {
+        match self.execute_units(turn, &map, (&slots, defers), &units).await {
             Ok(Some(replies)) => {
                 drop(self.record(turn, job, Ok(ReplyBody::Task(redis::payload(replies))), Vec::new(), &[]))
             }
             Ok(None) => {
                 let (threads, limit, seed) =
                     (self.replica.threads.clone(), self.config.task_deadline, self.random.next_u64());
-                let work = Work::Redis(Spanning { map: map.into_owned(), units, threads, limit, seed });
+                let work = Work::Redis(Spanning { map: map.into_owned(), units: units.into(), threads, limit, seed });
                 self.coordinate(job, work);
             }
             Err(ended) => {
@@ -167,13 +171,18 @@ impl Run {
         &mut self,
         turn: &mut Turn,
         map: &MapDescriptor,
-        slots: &RangeInclusive<u16>,
+        (slots, defers): (&RangeInclusive<u16>, bool),
         units: &[Unit],
     ) -> std::result::Result<Option<Vec<u8>>, Ended> {
         let mut replies = Vec::with_capacity(1 + 8 * units.len());
         replies.push(VERSION);
         let (database, mut spent, mut waited) = (Database::of(map), 0, Duration::ZERO);
+        let mut deferred = BTreeSet::new();
         for (at, unit) in units.iter().enumerate() {
+            if deferred.contains(&unit.slot) {
+                Answer::default().encode(&mut replies);
+                continue;
+            }
             let (now_ms, revision, seed) = (self.view.now_ms(), self.revision, self.random.next_u64());
             let environment = Environment { now_ms, revision, seed, budget: INLINE_BUDGET, interrupt: None };
             let local = Local { view: &self.view, slots, direct: &self.direct };
@@ -190,6 +199,10 @@ impl Run {
             let mut executed = match tried {
                 Tried::Done(executed) => executed,
                 Tried::TooHeavy => Executed::refusal(OVER_BUDGET),
+                Tried::Spans if defers => {
+                    deferred.insert(unit.slot);
+                    Executed::default()
+                }
                 Tried::Spans => return Ok((at > 0).then_some(replies)),
             };
             if map.options.eviction != Eviction::None {

@@ -33,7 +33,7 @@ const MAX_GUESSES: usize = 1 << 16;
 /// The units of a batch.
 pub(in crate::executor) struct Spanning {
     pub(in crate::executor) map: MapDescriptor,
-    pub(super) units: Vec<Unit>,
+    pub(super) units: Arc<[Unit]>,
     pub(super) threads: Arc<dyn Threads>,
     /// The time limit of a unit.
     pub(super) limit: Duration,
@@ -42,13 +42,36 @@ pub(in crate::executor) struct Spanning {
 
 /// The result of one run over the units.
 struct Pass {
-    /// How many of the first units have missed nothing, with their answers and writes.
-    complete: usize,
     replies: Vec<u8>,
     writes: Vec<Writes>,
     /// How many units have run.
     ran: usize,
+    complete: Complete,
     missing: BTreeSet<Bytes>,
+    /// Whether every missing row was taken to be absent. A missing page makes its unit fail instead.
+    has_only_guessed: bool,
+}
+
+/// The first units, which have missed nothing, and the lengths of their replies and writes.
+#[derive(Default)]
+struct Complete {
+    units: usize,
+    replies: usize,
+    writes: usize,
+}
+
+impl Pass {
+    /// Whether another run would give the same, now that the missing rows are fetched. That is common: scripts make up
+    /// the keys of new jobs and sessions.
+    fn was_right(&self, fetched: &Fetched) -> bool {
+        self.has_only_guessed
+            && fetched.rooms.values().all(Vec::is_empty)
+            && self.missing.iter().all(|row| fetched.rows.get(row) == Some(&None))
+    }
+
+    fn into_result(self) -> (ReplyBody, Vec<Writes>) {
+        (ReplyBody::Task(redis::payload(self.replies)), self.writes)
+    }
 }
 
 fn refusal(text: String) -> (ReplyBody, Vec<Writes>) {
@@ -59,26 +82,33 @@ fn refusal(text: String) -> (ReplyBody, Vec<Writes>) {
 
 impl Spanning {
     /// Returns the answers and the writes of one or more of the first units.
-    pub(in crate::executor) async fn run(mut self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
+    pub(in crate::executor) async fn run(&self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
         // What follows a write in the same transaction has no revision yet.
         let reads_revisions = self.units.iter().skip(1).position(|unit| matches!(unit.work, Work::Revisions(_)));
-        self.units.truncate(reads_revisions.map_or(MAX_UNITS, |at| MAX_UNITS.min(at + 1)));
-        let (database, units) = (Database::of(&self.map), Arc::<[Unit]>::from(std::mem::take(&mut self.units)));
+        let most = reads_revisions.map_or(self.units.len(), |at| at + 1).min(MAX_UNITS);
+        let (database, units) = (Database::of(&self.map), &self.units);
         let declared =
             |units: &[Unit]| BTreeSet::from_iter(units.iter().flat_map(Unit::keys).map(|key| database.row(&key)));
-        let (mut count, mut missing) = (units.len(), declared(&units));
+        let (mut count, mut missing, mut guessed) = (most, declared(&units[..most]), None::<(Pass, u32)>);
         loop {
             match attempt.fetch(std::mem::take(&mut missing)).await {
                 Ok(()) => {}
                 Err(error) if error.code == Code::TooLarge && count > 1 => {
                     attempt.start_over();
-                    (count, missing) = (1, declared(&units[..1]));
+                    (count, missing, guessed) = (1, declared(&units[..1]), None);
                     continue;
                 }
                 Err(error) if matches!(error.code, Code::TooLarge | Code::ProtocolMismatch) => {
                     return Ok(refusal(format!("{}; nothing was written", error_text(&error))));
                 }
                 Err(error) => return Err(error),
+            }
+            if let Some((mut pass, restarts)) = guessed.take()
+                && restarts == attempt.restarts()
+                && pass.was_right(attempt.fetched())
+            {
+                pass.writes.iter_mut().for_each(|writes| writes.appended.clear());
+                return Ok(pass.into_result());
             }
             let Some((interrupt, running)) = Interrupt::new() else { return Ok(refusal(BUSY.to_owned())) };
             let (fetched, flag, at) = (attempt.fetched().clone(), interrupt.0.clone(), Arc::<AtomicUsize>::default());
@@ -95,11 +125,14 @@ impl Spanning {
                     _ => continue,
                 }
             };
-            let pass = pass?;
-            if pass.missing.is_empty() || (pass.complete > 0 && attempt.fetches() > PATIENCE) {
-                return Ok((ReplyBody::Task(redis::payload(pass.replies)), pass.writes));
+            let mut pass = pass?;
+            if pass.missing.is_empty() || (pass.complete.units > 0 && attempt.fetches() > PATIENCE) {
+                pass.replies.truncate(pass.complete.replies);
+                pass.writes.truncate(pass.complete.writes);
+                return Ok(pass.into_result());
             }
-            (count, missing) = (pass.ran, pass.missing);
+            (count, missing) = (pass.ran, pass.missing.clone());
+            guessed = Some((pass, attempt.restarts()));
         }
     }
 }
@@ -113,7 +146,7 @@ fn pass(
     progress: &AtomicUsize,
 ) -> Pass {
     let (mut draft, began, mut replies) = (Draft::new(fetched), Instant::now(), vec![VERSION]);
-    let (mut ran, mut complete, mut replied, mut written) = (0, 0, 0, 0);
+    let (mut ran, mut complete, has_only_guessed) = (0, Complete::default(), Cell::new(true));
     for unit in units {
         progress.store(ran, Ordering::Relaxed);
         let partition = unit.slot.and_then(|slot| fetched.partitions.get(&Slot(slot)));
@@ -128,7 +161,10 @@ fn pass(
         let guesses = Cell::new(0);
         let get = |row: &Bytes| match draft.get(row) {
             Some(value) => Ok(value),
-            None if pages::is_page(row) || guesses.replace(guesses.get() + 1) >= MAX_GUESSES => Err(String::new()),
+            None if pages::is_page(row) || guesses.replace(guesses.get() + 1) >= MAX_GUESSES => {
+                has_only_guessed.set(false);
+                Err(String::new())
+            }
             None => Ok(None),
         };
         let executed = unit::execute(database, get, &environment, unit);
@@ -139,13 +175,12 @@ fn pass(
         answer.encode(&mut replies);
         ran += 1;
         if draft.missing.borrow().is_empty() {
-            (complete, replied, written) = (ran, replies.len(), draft.writes.len());
+            complete = Complete { units: ran, replies: replies.len(), writes: draft.writes.len() };
         }
         if draft.bytes.max(replies.len()) >= MAX_BYTES || began.elapsed() >= BATCH_TIME {
             break;
         }
     }
-    replies.truncate(replied);
-    draft.writes.truncate(written);
-    Pass { complete, replies, writes: draft.writes, ran, missing: draft.missing.into_inner() }
+    let (missing, has_only_guessed) = (draft.missing.into_inner(), has_only_guessed.get());
+    Pass { replies, writes: draft.writes, ran, complete, missing, has_only_guessed }
 }

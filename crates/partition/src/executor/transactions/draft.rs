@@ -68,7 +68,7 @@ impl<'a> Draft<'a> {
     ///
     /// # Errors
     /// Why a partition has no room for them. The draft then stays as it was.
-    pub(in crate::executor) fn add(&mut self, writes: Writes) -> Result<()> {
+    pub(in crate::executor) fn add(&mut self, mut writes: Writes) -> Result<()> {
         if writes.entries.is_empty() {
             return Ok(());
         }
@@ -97,7 +97,12 @@ impl<'a> Draft<'a> {
                 return Err(error.clone());
             }
         }
-        copied += self.mirrored_bytes(&writes);
+        // Until its slot is locked, it is unknown whether a table wants an entry.
+        writes.appended.retain(|each| self.is_mirrored(each.slot) != Some(false));
+        let mirrored = writes.appended.iter().filter(|each| self.is_mirrored(each.slot) == Some(true));
+        let as_rows = mirrored.map(|each| keystead_resp::Appended::new(each.key.clone(), each.id, each.fields.clone()));
+        // The decision, the table and its journal each have them.
+        copied += as_rows.map(|each| each.key.len() + 3 * each.to_json().len()).sum::<usize>();
         if copied > MAX_COPIED_BYTES {
             let what =
                 "the writes exceed the limit of 1 MiB, which applies while a pipeline or a table follows the keys";
@@ -105,21 +110,16 @@ impl<'a> Draft<'a> {
         }
         self.grown.extend(grown.into_iter().map(|(at, (after, ..))| (at, after)));
         rows.extend(writes.pages.iter().cloned());
-        self.bytes += copied + writes.appended.iter().map(|each| each.fields.len()).sum::<usize>();
+        self.bytes += copied;
         self.bytes += rows.iter().map(|(row, value)| row.len() + value.as_ref().map_or(0, Bytes::len)).sum::<usize>();
         self.written.extend(rows);
         self.writes.push(writes);
         Ok(())
     }
 
-    /// What the tables of Redis streams may get, with their journals.
-    fn mirrored_bytes(&self, writes: &Writes) -> usize {
-        let is_mirrored = |slot: &Slot| {
-            let rooms = self.fetched.partitions.get(slot).and_then(|partition| self.fetched.rooms.get(partition));
-            rooms.is_some_and(|rooms| rooms.iter().any(|room| room.is_mirrored))
-        };
-        let mirrored = writes.appended.iter().filter(|each| is_mirrored(&each.slot));
-        let as_row = mirrored.map(|each| keystead_resp::Appended::new(each.key.clone(), each.id, each.fields.clone()));
-        as_row.map(|each| 2 * each.to_json().len()).sum()
+    /// `None` if the slot is not locked.
+    fn is_mirrored(&self, slot: Slot) -> Option<bool> {
+        let rooms = self.fetched.rooms.get(self.fetched.partitions.get(&slot)?)?;
+        Some(rooms.iter().any(|room| room.is_mirrored))
     }
 }

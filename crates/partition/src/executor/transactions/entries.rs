@@ -94,7 +94,7 @@ impl Plan {
         Ok((Outcome::Committed(results).into_reply(), Writes { entries: Vec::from_iter(written), ..Writes::default() }))
     }
 
-    pub(super) async fn run(self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
+    pub(super) async fn run(&self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
         attempt.fetch(self.rows()).await?;
         let mut draft = Draft::new(attempt.fetched());
         let (reply, writes) = self.evaluate(draft.now_ms(), |row| draft.entry(row))?;

@@ -9,12 +9,15 @@ use crate::executor::run::{Run, Waiting};
 use crate::executor::tasks::{TaskGroup, cancelled};
 use crate::executor::turn::{Turn, slot_of};
 use crate::executor::{BoxedJob, answers};
-use keystead_base::clock;
+use crate::state::expiry::is_expired;
+use crate::state::indexes::Indexes;
+use bytes::Bytes;
+use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
-use keystead_base::types::{HybridTime, MapDescriptor, ReplyBody, SessionId};
+use keystead_base::types::{HybridTime, MapDescriptor, ReplyBody, SessionId, Slot};
 use keystead_transactions::limits::{ATTEMPT_TIME, MAX_ATTEMPTS};
-use keystead_transactions::{Attempt, Background, ClaimId, Decided, Finish, Message, Writes, deliver, stored};
+use keystead_transactions::{Attempt, Background, ClaimId, Decided, Fetched, Finish, Message, Writes, deliver, stored};
 
 /// What an attempt runs.
 pub(in crate::executor) enum Work {
@@ -32,16 +35,36 @@ impl Work {
         }
     }
 
-    async fn run(self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
+    async fn run_once(&self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
         match self {
             Work::Entries(plan) => plan.run(attempt).await,
             Work::Task(task) => task.run(attempt).await,
             Work::Redis(batch) => batch.run(attempt).await,
         }
     }
+
+    async fn run(&self, attempt: &mut Attempt, only_reads: bool) -> Result<(ReplyBody, Vec<Writes>)> {
+        if only_reads {
+            attempt.begin_unlocked();
+            let result = Box::pin(self.run_once(attempt)).await;
+            let is_unavailable = result.as_ref().is_err_and(|error| error.code.may_pass());
+            if is_unavailable || attempt.end_unlocked(expired_slots(attempt.fetched()).is_empty()).await {
+                return result;
+            }
+        }
+        Box::pin(self.run_once(attempt)).await
+    }
 }
 
-fn session_number(job: &BoxedJob) -> Option<(SessionId, u64)> {
+/// The slots with entries that have expired at the attempt's time, but had not at their partitions'.
+fn expired_slots(fetched: &Fetched) -> Vec<Slot> {
+    let has_expired = |row: &Bytes, value: &Bytes| is_expired(Indexes::expiry_of(row, value), fetched.time.ms());
+    let expired =
+        fetched.rows.iter().filter(|(row, value)| value.as_ref().is_some_and(|value| has_expired(row, value)));
+    expired.map(|(row, _)| stored::slot_of(row)).collect()
+}
+
+pub(super) fn session_number(job: &BoxedJob) -> Option<(SessionId, u64)> {
     job.request.stamp.as_ref().filter(|_| !job.request.op.is_read()).map(|stamp| (stamp.session, stamp.number))
 }
 
@@ -66,13 +89,15 @@ impl Run {
         state.begun += 1;
         state.stamps.extend(session_number(&job).map(|number| (number, state.begun)));
         let mut attempt = Attempt::new(links, state.home.clone(), (slot_of(&job), state.begun), work.maps(), self.time);
+        let only_reads = job.request.op.is_read();
         let task = Background::spawn(async move {
             let late = |_| {
                 let what = format!("the transaction ran longer than {} s; nothing was written", ATTEMPT_TIME.as_secs());
                 Err(Error::new(Code::Overloaded, what).remedy("divide it, or give its keys a common {tag}"))
             };
-            let result = clock::timeout(ATTEMPT_TIME, Box::pin(work.run(&mut attempt))).await.unwrap_or_else(late);
-            attempt.decide(result).await;
+            let result = clock::timeout(ATTEMPT_TIME, work.run(&mut attempt, only_reads)).await.unwrap_or_else(late);
+            let expired = expired_slots(attempt.fetched());
+            attempt.decide(result, &expired).await;
         });
         state.attempts.insert(state.begun, (job, task));
     }
@@ -80,6 +105,9 @@ impl Run {
     fn end_attempt(&mut self, number: u64) -> Option<BoxedJob> {
         let (job, _) = self.transactions.attempts.remove(&number)?;
         session_number(&job).and_then(|number| self.transactions.stamps.remove(&number));
+        if !self.transactions.waiting_stamps.is_empty() {
+            self.transactions.locks.wake();
+        }
         Some(job)
     }
 
@@ -100,8 +128,9 @@ impl Run {
     pub(super) fn decide(&mut self, turn: &mut Turn, number: u64) {
         let Ok(links) = self.links() else { return };
         let Some(Decided { mut reply, mut time, claims }) = self.transactions.home.take_decided(number) else { return };
-        // The client may have given the write up meanwhile.
-        let job = self.end_attempt(number).and_then(|job| self.admit(turn, &TaskGroup::default(), job));
+        // The client may have given the write up meanwhile, and gone on to write the same keys.
+        let job = self.end_attempt(number).filter(|job| !job.reply.is_closed() && job.expires > Instant::now());
+        let job = job.and_then(|job| self.admit(turn, &TaskGroup::default(), job));
         if let Err(error) = self.check_time(time) {
             (reply, time) = (Err(error), HybridTime::default());
         } else if job.as_ref().is_some_and(|job| self.is_cancelled(job)) {

@@ -6,6 +6,7 @@ mod entries;
 mod home;
 mod participant;
 mod task;
+mod written;
 
 pub(super) use draft::Draft;
 pub(super) use home::Work;
@@ -15,6 +16,7 @@ use super::run::{Ended, Run, Waiting};
 use super::turn::Turn;
 use super::{BoxedJob, QueuedJob};
 use crate::ReplicaState;
+use crate::journal::Following;
 use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
@@ -23,9 +25,9 @@ use keystead_base::types::footprint::Keys;
 use keystead_base::types::table::{Action, TableOp};
 use keystead_base::types::transaction::Step;
 use keystead_base::types::{Command, Op, Operation, ReplyBody, RunId, SessionId, Slot, redis};
-use keystead_transactions::limits::ASK_AFTER;
+use keystead_transactions::limits::{ASK_AFTER, STUCK_AFTER};
 use keystead_transactions::{Background, ClaimId, Held, Home, Links, Locks, Message, Needs, ask, decode, stored};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +44,9 @@ pub(super) enum Parked {
 /// A run's state.
 pub(super) struct Transactions {
     pub(super) locks: Locks<Parked>,
+    pub(super) written: written::Written,
+    /// The sessions and numbers of the waiting writes.
+    waiting_stamps: BTreeSet<(SessionId, u64)>,
     /// Whether a pipeline's commit waits. It needs a batch of its own.
     has_parked_commit: bool,
     home: Arc<Home>,
@@ -84,6 +89,8 @@ impl Transactions {
         let (has_parked_commit, begun, slots, locked_view) = (false, 0, None, Arc::default());
         Ok(Transactions {
             locks,
+            written: Default::default(),
+            waiting_stamps: BTreeSet::new(),
             has_parked_commit,
             home,
             attempts,
@@ -165,22 +172,28 @@ impl Run {
         self.maps.links().ok_or_else(not_ready)
     }
 
-    /// Returns the command unless it has to wait for a lock.
+    /// Returns the command unless it has to wait: for a lock, or for its session's previous write, which does.
     #[inline]
     pub(super) fn unless_locked(&mut self, job: BoxedJob) -> Option<BoxedJob> {
-        if self.transactions.locks.is_empty() {
+        let Transactions { locks, stamps, waiting_stamps, .. } = &self.transactions;
+        if locks.is_empty() && stamps.is_empty() {
             return Some(job);
         }
-        let Some(needs) = needs_of(&job).filter(|needs| self.transactions.locks.blocks(needs)) else {
-            return Some(job);
-        };
-        self.park(job, needs);
+        let previous = job.request.stamp.as_ref().and_then(|stamp| Some((stamp.session, stamp.previous?)));
+        let follows =
+            previous.is_some_and(|previous| stamps.contains_key(&previous) || waiting_stamps.contains(&previous));
+        match needs_of(&job).filter(|needs| locks.blocks(needs)) {
+            Some(needs) => self.park(job, needs),
+            None if follows => self.park(job, Needs::Slots(Vec::new())),
+            None => return Some(job),
+        }
         None
     }
 
     /// Queues a command until its slots may be free. As many can wait as fit into the mailbox.
     pub(super) fn park(&mut self, job: BoxedJob, needs: Needs) {
         if self.transactions.locks.waiting().len() < self.config.mailbox {
+            self.transactions.waiting_stamps.extend(home::session_number(&job));
             return self.transactions.locks.wait(Parked::Job(job), needs);
         }
         super::answers::refuse(
@@ -195,7 +208,9 @@ impl Run {
             return Some((commit, waiter));
         }
         let slots = commit.maps.iter().flat_map(|(_, writes)| writes).map(|write| write.slot);
-        let needs = if commit.restored.is_empty() { Needs::Slots(slots.collect()) } else { Needs::All };
+        // A new follower would have decided writes journaled, for which their log entry may have no room.
+        let joins = commit.followers.iter().any(|(_, following)| matches!(following, Following::Join(..)));
+        let needs = if commit.restored.is_empty() && !joins { Needs::Slots(slots.collect()) } else { Needs::All };
         if !self.transactions.locks.blocks(&needs) {
             return Some((commit, waiter));
         }
@@ -225,6 +240,7 @@ impl Run {
     fn requeue(&mut self, jobs: &mut VecDeque<BoxedJob>) -> Vec<(Commit, Waiter)> {
         let mut commits = Vec::new();
         self.transactions.has_parked_commit = false;
+        self.transactions.waiting_stamps.clear();
         for parked in self.transactions.locks.take_waiting().into_iter().rev() {
             match parked {
                 Parked::Job(job) => jobs.push_front(job),
@@ -239,6 +255,10 @@ impl Run {
         let Operation::Step(step) = &job.request.op else { return };
         match decode(&step.message) {
             Ok(Message::Lock(lock)) => self.lock(turn, job, lock),
+            Ok(Message::Read(read)) => self.read_unlocked(turn, job, read),
+            Ok(Message::Unchanged(slots, run, token)) => {
+                turn.reads.push(Waiting { job, body: step_reply(&self.is_unchanged(&slots, run, token)) });
+            }
             Ok(Message::Finish(finish)) => {
                 self.finish(turn, finish);
                 // Like a read, this is answered once all that it has seen is committed. That covers a repeated message.
@@ -282,6 +302,7 @@ impl Run {
         {
             held.asking = links.as_ref().ok().map(|links| Background::spawn(ask(links.clone(), *claim, held.slots[0])));
         }
+        locks.note_stuck(|since| since + STUCK_AFTER <= now);
         let is_abandoned =
             |parked: &Parked| matches!(parked, Parked::Job(job) if job.reply.is_closed() || job.expires <= now);
         if locks.waiting().iter().any(is_abandoned) {

@@ -1,6 +1,6 @@
 //! A partition's side of a claim: it locks slots, reads their rows, and applies the decision.
 
-use super::step_reply;
+use super::{Transactions, step_reply};
 use crate::entry::{RemovalCause, RowWrite};
 use crate::executor::BoxedJob;
 use crate::executor::redis::rows_ahead;
@@ -10,15 +10,14 @@ use crate::rows;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
-use keystead_base::types::{Eviction, HybridTime, MapDescriptor, MapId, Slot, StoredValue, redis};
+use keystead_base::types::{Eviction, HybridTime, MapDescriptor, MapId, RunId, Slot, StoredValue, redis};
 use keystead_transactions::limits::REPLY_BYTES;
 use keystead_transactions::{ClaimId, Finish, Granted, Held, Lock, Needs, Room, Writes, stored};
 use std::sync::Arc;
 
 impl Run {
     pub(super) fn lock(&mut self, turn: &mut Turn, job: BoxedJob, lock: Lock) {
-        let mut slots = Vec::from_iter(lock.rows.iter().map(|row| stored::slot_of(row)));
-        slots.dedup();
+        let slots = stored::slots_of(&lock.rows);
         let token = self.transactions.locks.held(lock.claim).map(|held| held.token);
         if let Err(error) = self.check_lock(&lock, &slots) {
             return self.answer(Waiting { job, body: Err(error) });
@@ -29,13 +28,7 @@ impl Run {
             };
         }
         self.advance_time(lock.time);
-        let granted = self.read_for(&lock).map(|rows| Granted {
-            token: token.unwrap_or(self.time),
-            time: self.time,
-            revision: self.revision,
-            rows,
-            rooms: lock.maps.iter().filter_map(|map| self.room(map, &slots)).collect(),
-        });
+        let granted = self.grant(turn, &lock, &slots, token);
         let is_own = lock.claim.run == self.run;
         if token.is_none() && granted.is_ok() {
             let is_stored = !is_own && !planted(Bug::LockInMemory);
@@ -54,6 +47,44 @@ impl Run {
         let waiting = Waiting { job, body: granted.and_then(|granted| step_reply(&Some(granted))) };
         // The transaction's own reply follows everything that this run has shown it.
         if is_own { self.answer(waiting) } else { turn.reads.push(waiting) }
+    }
+
+    /// Reads rows without locking them.
+    pub(super) fn read_unlocked(&mut self, turn: &mut Turn, job: BoxedJob, read: Lock) {
+        let slots = stored::slots_of(&read.rows);
+        if let Err(error) = self.check_lock(&read, &slots) {
+            return self.answer(Waiting { job, body: Err(error) });
+        } else if slots.iter().any(|slot| self.transactions.locks.is_locked(*slot)) && !planted(Bug::ReadThroughLock) {
+            return self.park(job, Needs::Slots(slots));
+        }
+        self.advance_time(read.time);
+        let granted = self.grant(turn, &read, &slots, None);
+        let token = HybridTime(self.transactions.written.count());
+        turn.reads.push(Waiting { job, body: granted.and_then(|granted| step_reply(&Granted { token, ..granted })) });
+    }
+
+    /// Whether the slots are as [`Run::read_unlocked`] has found them. A locked one may have a decision on its way.
+    pub(super) fn is_unchanged(&self, slots: &[Slot], run: RunId, token: HybridTime) -> bool {
+        let Transactions { locks, written, .. } = &self.transactions;
+        let is_free = |slot: Slot| !locks.is_locked(slot) || planted(Bug::ReadThroughLock);
+        run == self.run && slots.iter().all(|slot| is_free(*slot) && !written.is_after(*slot, token.0))
+    }
+
+    /// `token` is that of the claim, if it has the slots already.
+    fn grant(&mut self, turn: &mut Turn, lock: &Lock, slots: &[Slot], token: Option<HybridTime>) -> Result<Granted> {
+        if token.is_none() {
+            for row in &lock.rows {
+                self.expire(turn, row.clone());
+            }
+        }
+        Ok(Granted {
+            token: token.unwrap_or(self.time),
+            run: self.run,
+            time: self.time,
+            revision: self.revision,
+            rows: self.read_for(lock)?,
+            rooms: lock.maps.iter().filter_map(|map| self.room(map, slots)).collect(),
+        })
     }
 
     fn check_lock(&mut self, lock: &Lock, slots: &[Slot]) -> Result<()> {

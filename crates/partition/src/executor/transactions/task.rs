@@ -77,7 +77,7 @@ impl SlotView for Slots {
 }
 
 impl TaskPlan {
-    pub(super) async fn run(self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
+    pub(super) async fn run(&self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
         // No entry has this row. It only has the task's own slot locked.
         attempt.fetch(self.plan.rows().into_iter().chain([rows::map_row(self.call.slot, MapId(0), b"")])).await?;
         if let Some(refused) = self.plan.refusal(|row| Draft::new(attempt.fetched()).entry(row))? {

@@ -10,5 +10,6 @@ mod power_cut;
 mod recover;
 mod redis;
 mod redis_server;
+mod redis_slots;
 mod restart;
 mod transfer;

@@ -27,13 +27,13 @@ pub(super) fn ask(redis: &mut Connection, line: &str) -> Reply {
     redis.receive().unwrap()
 }
 
-fn cli(peer: &Peer, line: &str) -> String {
+pub(super) fn cli(peer: &Peer, line: &str) -> String {
     let output = keystead(&[&peer.address], &Vec::from_iter(line.split(' ')));
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
 /// Adds members to a set, enough for thousands of pages.
-fn fill(redis: &mut Connection, key: &str, count: usize) {
+pub(super) fn fill(redis: &mut Connection, key: &str, count: usize) {
     let members = (0..count).map(|number| format!("{number:0300}"));
     let command = Vec::from_iter(["sadd".to_owned(), key.to_owned()].into_iter().chain(members));
     assert_eq!(redis.call(&command).unwrap(), Reply::from(count));

@@ -85,6 +85,8 @@ pub(crate) struct Activity {
     pub subscriptions: [usize; 3],
     /// The number of commands in its open transaction.
     pub queued: Option<usize>,
+    /// While it is blocked: the keys, and whether it wakes when they are deleted.
+    pub awaited: (Vec<Bytes>, bool),
     pub database: u8,
     /// `CLIENT UNBLOCK` has ended its wait; with an error, if true.
     pub unblocked: Option<bool>,
@@ -144,6 +146,8 @@ pub struct Hub {
     state: Mutex<State>,
     /// Outside the lock, because every write reads it.
     notifications: AtomicU16,
+    /// As in a unit's origin; 0 for the default.
+    pub(crate) trim_block: AtomicU16,
 }
 
 // `parking_lot`'s locks would take these auto traits away from a public type.

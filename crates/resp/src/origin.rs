@@ -5,7 +5,8 @@
 
 use crate::notifications::Classes;
 use crate::unit::Work;
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
+use std::num::NonZeroU16;
 
 /// No client can send this, because it is not in the table of commands.
 const MARKER: &[u8] = b"\0origin";
@@ -17,12 +18,17 @@ pub(crate) struct Origin {
     pub notifications: Classes,
     /// Whether the client caches what it reads.
     pub is_tracking: bool,
+    /// `stream-node-max-entries`, unless it has its default.
+    pub trim_block: Option<NonZeroU16>,
 }
 
 impl Origin {
     pub(crate) fn attach(self, work: &mut Work) {
-        let [high, low] = self.notifications.0.to_be_bytes();
-        let prefix = [MARKER.into(), vec![self.database, high, low, self.is_tracking.into()].into()];
+        let mut encoded = vec![self.database];
+        encoded.put_u16(self.notifications.0);
+        encoded.put_u8(self.is_tracking.into());
+        encoded.put_u16(self.trim_block.map_or(0, NonZeroU16::get));
+        let prefix = [MARKER.into(), encoded.into()];
         match work {
             Work::Command(args) => drop(args.splice(..0, prefix)),
             Work::Transaction(_, commands) => commands.insert(0, prefix.into()),
@@ -34,7 +40,8 @@ impl Origin {
     pub(crate) fn split(args: &[Bytes]) -> (Option<Origin>, &[Bytes]) {
         let decode = |mut input: &[u8]| {
             let (database, notifications) = (input.try_get_u8().ok()?, Classes(input.try_get_u16().ok()?));
-            Some(Origin { database, notifications, is_tracking: input.try_get_u8().ok()? != 0 })
+            let (is_tracking, trim_block) = (input.try_get_u8().ok()? != 0, NonZeroU16::new(input.try_get_u16().ok()?));
+            Some(Origin { database, notifications, is_tracking, trim_block })
         };
         match args {
             [marker, encoded, rest @ ..] if marker == MARKER => (decode(encoded), rest),

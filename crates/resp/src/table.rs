@@ -210,7 +210,8 @@ const CONNECTION: &[(&str, i32, u8, Keys)] = &[
     ("subscribe psubscribe scan", -2, ALONE, NONE),
     ("ssubscribe", -2, ALONE, ALL),
     ("sunsubscribe", -1, ALONE, ALL),
-    ("dbsize randomkey", 1, ALONE, NONE),
+    ("dbsize randomkey save", 1, ALONE, NONE),
+    ("shutdown", -1, ALONE, NONE),
     ("keys", 2, ALONE, NONE),
     ("flushall flushdb", -1, WRITE | ALONE, NONE),
 ];

@@ -37,7 +37,7 @@ const WRITE: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush 
     function|load hexpire hexpireat hpersist hpexpire hpexpireat";
 const ADMIN: &str = "acl|setuser client|kill client|list client|pause cluster|failover config|get config|set flushall \
     flushdb script|flush script|kill slowlog|get slowlog|reset swapdb client|unblock config|resetstat function|flush \
-    function|kill function|restore";
+    function|kill function|restore save shutdown";
 
 struct Client(Connection);
 

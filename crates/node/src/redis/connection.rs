@@ -2,6 +2,7 @@
 
 use super::dispatch::{Round, lock, request, unexpected};
 use super::login::Login;
+use super::peers::Wait;
 use super::{DEADLINE, Server};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -253,7 +254,7 @@ impl Connection {
         const YEAR_MS: u64 = 365 * 24 * 3_600_000;
         let left_ms = deadline_ms.map_or(YEAR_MS, |deadline_ms| deadline_ms.saturating_sub(self.now_ms()).min(YEAR_MS));
         let (peers, turn, input) = (&self.server.node.redis, &mut self.turn, &mut self.input);
-        let database = self.database;
+        let (database, must_exist) = (self.database, !queues && role == Role::Write);
         let changed = async {
             if queues && turn.is_none() {
                 *turn = Some(
@@ -263,9 +264,11 @@ impl Connection {
                         .await,
                 );
             }
-            FuturesUnordered::from_iter(slots.iter().map(|(keys, revision)| peers.wait(database, keys, *revision)))
-                .next()
-                .await;
+            FuturesUnordered::from_iter(slots.iter().map(|(keys, revision)| {
+                peers.wait(Wait { database, keys: keys.clone(), revision: *revision, must_exist })
+            }))
+            .next()
+            .await;
         };
         // An element must not be popped for a client that has gone.
         let closed = async {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, NodeId, PartitionId, Slot, StoredValue, redis};
+use keystead_base::types::{GroupId, NodeId, PartitionId, Slot, StoredValue, redis, transaction};
 use keystead_meta::ring;
 use keystead_net::peer::{Lane, LongCall};
 use keystead_partition::rows;
@@ -38,12 +38,22 @@ enum Message {
     Describe,
     /// Answered with whether a key was written after the revision.
     Wait { keys: Vec<Bytes>, revision: u64 },
-    /// The same for another database than 0. This and the following belong to format version 3.
-    WaitIn { database: u8, keys: Vec<Bytes>, revision: u64 },
+    /// The same with options. This and the following belong to format version 3.
+    WaitFor(Wait),
     /// Channels and messages for the peer's subscribers.
     Publish(Vec<(Bytes, Bytes)>),
     /// The classes of notifications have changed.
     Settings,
+}
+
+/// What a blocked command waits for: a write after the revision, to one of the keys of a slot.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Wait {
+    pub database: u8,
+    pub keys: Vec<Bytes>,
+    pub revision: u64,
+    /// A missing key ends the wait too.
+    pub must_exist: bool,
 }
 
 /// The address of a peer's listener, and the partitions that it leads.
@@ -86,10 +96,10 @@ impl Peers {
         match wire::decode(payload)? {
             Message::Hub(query) => wire::encode(&self.hub.answer_in_slices(&query).await),
             Message::Describe => wire::encode(&self.describe()),
-            Message::Wait { keys, revision } => wire::encode(&self.wait_here(0, &keys, revision).await?),
-            Message::WaitIn { database, keys, revision } => {
-                wire::encode(&self.wait_here(database, &keys, revision).await?)
+            Message::Wait { keys, revision } => {
+                wire::encode(&self.wait_here(&Wait { database: 0, keys, revision, must_exist: false }).await?)
             }
+            Message::WaitFor(wait) => wire::encode(&self.wait_here(&wait).await?),
             Message::Publish(messages) => wire::encode(&self.hub.publish_all(&messages).await),
             Message::Settings => wire::encode(&self.load_notifications().await?),
         }
@@ -193,10 +203,10 @@ impl Peers {
 
     /// Waits until a key may have been written after `revision`. If the leader cannot say, or after a while, the
     /// command is simply tried again.
-    pub(super) async fn wait(&self, database: u8, keys: &[Bytes], revision: u64) {
+    pub(super) async fn wait(&self, wait: Wait) {
         const RETRY_AFTER_POLLS: u32 = 15;
         for _ in 0..RETRY_AFTER_POLLS {
-            match self.poll(database, keys, revision).await {
+            match self.poll(&wait).await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(_) => return clock::sleep(Duration::from_millis(100)).await,
@@ -204,15 +214,16 @@ impl Peers {
         }
     }
 
-    async fn poll(&self, database: u8, keys: &[Bytes], revision: u64) -> Result<bool> {
-        let group = keys.first().and_then(|key| self.group_of(slot_of(key))).ok_or_else(not_ready)?;
+    async fn poll(&self, wait: &Wait) -> Result<bool> {
+        let group = wait.keys.first().and_then(|key| self.group_of(slot_of(key))).ok_or_else(not_ready)?;
         let leader = self.router.leader_or_replica(group).ok_or_else(not_ready)?;
         if leader == self.router.directory().me() {
-            return self.wait_here(database, keys, revision).await;
+            return self.wait_here(wait).await;
         }
-        let payload = wire::encode(&match database {
-            0 => Message::Wait { keys: keys.to_vec(), revision },
-            _ => Message::WaitIn { database, keys: keys.to_vec(), revision },
+        let is_known = self.router.directory().view().active_version() >= transaction::FORMAT_VERSION;
+        let payload = wire::encode(&match wait.clone() {
+            Wait { database: 0, keys, revision, .. } if !is_known => Message::Wait { keys, revision },
+            wait => Message::WaitFor(wait),
         })?;
         let sign = (kind::REDIS, wire::encode(&Message::Hub(Query::Cursor(0)))?);
         let call = LongCall { kind: kind::REDIS, payload, deadline: 2 * POLL, sign, every: POLL / 2 };
@@ -220,10 +231,11 @@ impl Peers {
     }
 
     /// Watches the applied rows of a partition that this peer leads.
-    async fn wait_here(&self, database: u8, keys: &[Bytes], revision: u64) -> Result<bool> {
+    async fn wait_here(&self, wait: &Wait) -> Result<bool> {
+        let Wait { database, keys, revision, must_exist } = wait;
         let not_leader = || Error::new(Code::NotLeader, "this peer does not lead the partition");
         let slot = slot_of(keys.first().ok_or_else(not_ready)?);
-        let map = self.router.directory().view().map(&redis::map_of(database)).ok_or_else(not_ready)?.id;
+        let map = self.router.directory().view().map(&redis::map_of(*database)).ok_or_else(not_ready)?.id;
         let hosted = self.group_of(slot).and_then(|group| self.hosting.get(group)).ok_or_else(not_leader)?;
         let rows: Vec<Bytes> = keys.iter().map(|key| rows::map_row(Slot(slot), map, key)).collect();
         let (mut applied, deadline) = (hosted.state.applied_index(), Instant::now() + POLL);
@@ -234,7 +246,7 @@ impl Peers {
                     .get(row)?
                     .map(|value| StoredValue::decode(&value))
                     .transpose()?
-                    .is_some_and(|entry| entry.revision > revision)
+                    .map_or(*must_exist, |entry| entry.revision > *revision)
                 {
                     return Ok(true);
                 }

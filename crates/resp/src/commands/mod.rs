@@ -44,6 +44,12 @@ fn block(cx: &Context, timeout_ms: u64, retry: &[Bytes]) -> Result<Reply> {
     Ok(Reply::NilArray)
 }
 
+/// The reply to `HELP`.
+fn help(args: &[Bytes], subcommands: &[&'static str]) -> Result<Reply> {
+    ensure(args.len() == 2, wrong_arity(&format!("{}|help", word(&args[0]))))?;
+    Ok(Reply::Array(subcommands.iter().map(|usage| Reply::status(usage)).collect()))
+}
+
 /// A letter of the command's name in lower case, which tells related commands apart.
 fn letter(args: &[Bytes], at: usize) -> u8 {
     args[0][at].to_ascii_lowercase()

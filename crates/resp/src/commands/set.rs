@@ -33,9 +33,11 @@ pub(crate) fn smove(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let (mut source, mut target) = (cx.open(&args[1], Kind::Set)?, cx.open(&args[2], Kind::Set)?);
     let found = source.remove(&key_of(&args[3]))?.is_some();
     if found && args[1] != args[2] {
-        target.put(key_of(&args[3]), Bytes::new())?;
+        let is_new = target.put(key_of(&args[3]), Bytes::new())?.is_none();
         source.save(&args[1])?;
-        target.save(&args[2])?;
+        if is_new {
+            target.save(&args[2])?;
+        }
     }
     Ok(found.into())
 }

@@ -168,14 +168,17 @@ impl Trim {
     }
 
     fn announce(&self, cx: &Context, stream: &mut Tree) -> Result<u64> {
-        let removed = self.apply(stream)?;
+        let removed = self.apply(
+            stream,
+            cx.origin.get().and_then(|origin| origin.trim_block).map_or(TRIM_BLOCK, |block| block.get().into()),
+        )?;
         if removed > 0 {
             cx.note(|| Change::Further(b't', "xtrim"));
         }
         Ok(removed)
     }
 
-    fn apply(&self, stream: &mut Tree) -> Result<u64> {
+    fn apply(&self, stream: &mut Tree, block: u64) -> Result<u64> {
         let Some(threshold) = self.threshold else { return Ok(0) };
         let entries = stream.ranks_of(ENTRIES)?;
         let length = entries.end - entries.start;
@@ -184,8 +187,10 @@ impl Trim {
             Threshold::Oldest(id) => stream.rank(&keyed(ENTRIES, id))? - entries.start,
         };
         if self.is_approximate {
-            count = count.min(self.limit.map_or(100 * TRIM_BLOCK, |limit| if limit == 0 { u64::MAX } else { limit }));
-            count -= if count < length { count % TRIM_BLOCK } else { 0 };
+            count = count.min(self.limit.map_or(100 * block, |limit| if limit == 0 { u64::MAX } else { limit }));
+            // Redis's blocks are counted from the first entry ever added.
+            let gone = Counters::read(stream)?.added.saturating_sub(length);
+            count = count.saturating_sub(if count < length { (gone + count) % block } else { 0 });
         }
         stream.remove_ranks(entries.start..entries.start + count)?;
         Ok(count)

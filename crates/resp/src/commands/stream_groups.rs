@@ -136,12 +136,21 @@ pub(super) fn no_group(key: &[u8], group: &[u8]) -> Fail {
     format!("NOGROUP No such consumer group '{}' for key name '{}'", shown(group), shown(key)).into()
 }
 
+const XGROUP: &[&str] = &[
+    "CREATE key group id|$ [MKSTREAM] [ENTRIESREAD count]",
+    "SETID key group id|$ [ENTRIESREAD count]",
+    "DESTROY key group",
+    "CREATECONSUMER key group consumer",
+    "DELCONSUMER key group consumer",
+];
+
 pub(crate) fn xgroup(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let subcommand = word(&args[1]);
     let fits = match subcommand.as_str() {
         "create" | "setid" => args.len() >= 5,
         "destroy" => args.len() == 4,
         "createconsumer" | "delconsumer" => args.len() == 5,
+        "help" => return super::help(args, XGROUP),
         _ => return Err(unknown_subcommand(args)),
     };
     ensure(fits, wrong_arity(&format!("xgroup|{subcommand}")))?;

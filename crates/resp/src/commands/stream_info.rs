@@ -16,6 +16,7 @@ pub(crate) fn xinfo(cx: &Context, args: &[Bytes]) -> Result<Reply> {
         "stream" => args.len() >= 3,
         "groups" => args.len() == 3,
         "consumers" => args.len() == 4,
+        "help" => return super::help(args, &["STREAM key [FULL [COUNT count]]", "GROUPS key", "CONSUMERS key group"]),
         _ => return Err(unknown_subcommand(args)),
     };
     ensure(fits, wrong_arity(&format!("xinfo|{subcommand}")))?;

@@ -50,9 +50,10 @@ impl Interpreter {
         let libraries = libraries::install(&lua)?;
         let describe = lua.create_function(|_, problem: Value| Ok(problem.as_error().map(message)))?;
         let refusal = lua.create_function(|lua, text: String| Ok(libraries::note_refusal(lua, text)))?;
+        // Before the prelude, which removes what this needs.
+        let run_library = lua.load(include_str!("library.lua")).set_name("@sandbox").call(())?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("@sandbox");
         let (begin, protected_call) = prelude.call((lua.create_function(locate)?, describe, refusal))?;
-        let run_library = lua.load(include_str!("library.lua")).set_name("@sandbox").call(())?;
         Ok(Interpreter {
             compiled: HashMap::new(),
             source_bytes: 0,
@@ -110,8 +111,8 @@ impl Interpreter {
         let (keys, arguments) = (self.strings(call.keys)?, self.strings(call.arguments)?);
         script.set_environment(globals.clone())?;
         let outcome = if let Some(name) = call.function {
-            let (redis, name) = (globals.raw_get::<Table>("redis")?, self.lua.create_string(name)?);
-            self.protected_call.call((&self.run_library, script, redis, name, keys, arguments))
+            let name = self.lua.create_string(name)?;
+            self.protected_call.call((&self.run_library, script, globals, name, keys, arguments))
         } else {
             globals.raw_set("KEYS", keys)?;
             globals.raw_set("ARGV", arguments)?;

@@ -1,5 +1,6 @@
 -- Runs the code of a library, and then one of its functions. Without a name, it lists them instead.
 local find, lower, pairs, raise, rawget, select, type = string.find, string.lower, pairs, error, rawget, select, type
+local set_globals, set_metatable = setfenv, setmetatable
 local OPTIONS = { function_name = "string", callback = "function", description = "string", flags = "table" }
 local FLAGS = { "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys" }
 
@@ -34,7 +35,29 @@ local function describe(options)
   return description
 end
 
-return function(library, redis, name, keys, arguments)
+local function read_only() raise("Attempt to modify a readonly table", 2) end
+
+-- A view of the globals that refuses changes, as Redis does. They would not last until the next call.
+local function guarded(globals)
+  local views, locked = {}, set_metatable({}, { __newindex = read_only })
+  local function view_of(table)
+    local view = set_metatable({}, { __index = table, __newindex = read_only, __metatable = locked })
+    views[view] = true
+    return view
+  end
+  for name, value in pairs(globals) do
+    if type(value) == "table" then globals[name] = view_of(value) end
+  end
+  function globals.setmetatable(table, ...)
+    if views[table] then raise("Attempt to modify a readonly table", 2) end
+    return set_metatable(table, ...)
+  end
+  return globals._G
+end
+
+return function(library, globals, name, keys, arguments)
+  local redis = globals.redis
+  set_globals(library, guarded(globals))
   local callbacks, listed, is_loading = {}, {}, true
   function redis.register_function(...)
     if not is_loading then refuse("redis.register_function can only be called on FUNCTION LOAD command") end

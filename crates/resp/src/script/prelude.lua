@@ -3,13 +3,12 @@ local locate, describe, refusal = ...
 -- These belong to the script that is running.
 local invoke, must_stop, rehearse, set_resp3
 local raw_pcall, raise, type, tonumber, select, globals = pcall, error, type, tonumber, select, _G
-local compile = loadstring
+local compile, set_globals = loadstring, setfenv
 
 -- These load code, reach the host, or run code where the hook that enforces the limits does not.
 for _, name in ipairs { "dofile", "loadfile", "load", "loadstring", "print", "getfenv", "setfenv", "newproxy", "coroutine" } do
   globals[name] = nil
 end
-string.dump = nil
 
 -- No hook runs while Lua searches, so `rehearse` and `locate` search first. See patterns.rs.
 local raw_find, raw_match, raw_gmatch, raw_gsub = string.find, string.match, string.gmatch, string.gsub
@@ -93,6 +92,8 @@ end
 -- Lua 5.1 does not check the range for overflow.
 local raw_unpack, abs = unpack, math.abs
 function unpack(list, first, last)
+  -- The arguments share a stack of 8,000 values with the results.
+  if first == nil and last == nil and type(list) == "table" and #list < 2 ^ 30 then return raw_unpack(list) end
   first, last = (first or 1) + 0, (last or #list) + 0
   if type(first) ~= "number" or type(last) ~= "number" or not (abs(first) < 2 ^ 30 and abs(last) < 2 ^ 30) then
     raise("too many results to unpack", 2)
@@ -156,12 +157,23 @@ local function constructor(template, path)
 end
 local copy = compile("local all = ... return " .. constructor(globals, "all"))
 
+local first_byte = string.byte
+
 -- `collector` takes the place of the functions that show or change the memory of the whole interpreter.
 local function begin(...)
   local may_call, collector
   invoke, must_stop, rehearse, set_resp3, may_call, collector = ...
   local own = copy(globals)
   own._G, own.redis.pcall, own.redis.acl_check_cmd = own, invoke, may_call
+  function own.loadstring(text, name)
+    if #(text .. "") > 2 ^ 20 then raise(refusal("the code exceeds the limit of 1 MiB"), 2) end
+    -- Lua does not verify bytecode.
+    if type(text) == "string" and first_byte(text) == 27 then return nil, "bytecode cannot be loaded" end
+    local chunk, problem = compile(text, name)
+    if chunk then return set_globals(chunk, own) end
+    if must_stop(problem) then raise(problem, 0) end
+    return nil, problem
+  end
   if collector then own.collectgarbage, own.gcinfo = collector, collector end
   return setmetatable(own, { __index = missing, __newindex = read_only }), { __index = own.string }
 end

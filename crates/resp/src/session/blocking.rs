@@ -28,6 +28,10 @@ struct Target {
     spans: bool,
 }
 
+fn is_move(spec: &Spec) -> bool {
+    matches!(spec.name, "blmove" | "brpoplpush")
+}
+
 fn is_wrong_type(answer: &Answer) -> bool {
     answer.reply.starts_with(b"-") && decoded(&answer.reply) == Err(WRONG_TYPE)
 }
@@ -50,6 +54,9 @@ impl<H: Host> Session<H> {
         // Every reader of a stream may want the same entry, so readers do not queue.
         let queues = !spec.name.starts_with('x');
         let role = if spec.writes() { Role::Write } else { Role::Read };
+        // A move is not woken by its target, and takes turns with all who pop from its source.
+        let awaited = &target.keys[..if is_move(spec) { 1 } else { target.keys.len() }];
+        self.update(|client| client.activity.awaited = (awaited.to_vec(), spec.name == "xreadgroup"));
         self.report_activity(true);
         let reply = loop {
             if let Some(reply) = self.unblocked() {
@@ -59,10 +66,12 @@ impl<H: Host> Session<H> {
             self.host.take_messages(&mut self.out);
             let has_changed = self.host.send(&mut self.out).await
                 && match &seen {
-                    Seen::Partition(revision) => {
-                        self.host.wait(&target.keys, *revision, deadline_ms, queues, role).await
+                    Seen::Partition(revision) => self.host.wait(awaited, *revision, deadline_ms, queues, role).await,
+                    Seen::Keys(keys) => {
+                        let keys =
+                            Vec::from_iter(keys.iter().filter(|each| !is_move(spec) || each.0 == awaited[0]).cloned());
+                        self.host.wait_for_any(&keys, deadline_ms, queues, role).await
                     }
-                    Seen::Keys(keys) => self.host.wait_for_any(keys, deadline_ms, queues, role).await,
                 };
             if let Some(reply) = self.unblocked().or((!has_changed).then_some(Ok(Reply::NilArray))) {
                 break reply;
@@ -75,6 +84,7 @@ impl<H: Host> Session<H> {
             }
         };
         self.host.stop_waiting();
+        self.update(|client| client.activity.awaited = Default::default());
         self.report_activity(false);
         reply
     }
@@ -111,7 +121,7 @@ impl<H: Host> Session<H> {
             name if name.starts_with("bz") => "zset",
             _ => "list",
         };
-        let moves = matches!(spec.name, "blmove" | "brpoplpush");
+        let moves = is_move(spec);
         let is_wrong = |at: usize| types[at] != wanted && types[at] != "none";
         if moves && !is_wrong(0) && is_wrong(1) {
             return Ok(Attempt::Done(answer.reply));

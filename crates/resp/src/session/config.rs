@@ -8,6 +8,10 @@ use crate::limits::{DATABASES, MAX_STRING_BYTES};
 use crate::notifications::Classes;
 use crate::reply::{OK, Reply};
 use bytes::Bytes;
+use std::sync::atomic::Ordering;
+
+/// The only tuning that has an effect: `~` trims streams in blocks of so many entries.
+const TRIM_BLOCK: &str = "stream-node-max-entries";
 
 /// Redis's encodings, background work and logs, with their defaults. The peer remembers what is set. Names with
 /// `listpack` have an older form with `ziplist`.
@@ -40,7 +44,7 @@ const TUNING: &[(&str, &str)] = &[
     ("slowlog-max-len", "128"),
     ("stop-writes-on-bgsave-error", "yes"),
     ("stream-node-max-bytes", "4096"),
-    ("stream-node-max-entries", "100"),
+    (TRIM_BLOCK, "100"),
     ("tcp-keepalive", "300"),
     ("zset-max-listpack-entries", "128"),
     ("zset-max-listpack-value", "64"),
@@ -132,6 +136,12 @@ impl<H: Host> Session<H> {
                 self.require_format_3("keyspace notifications").await?;
             }
             self.host.set_notifications(&classes.text()).await?;
+        }
+        if let Some((_, value)) = tuning.iter().rfind(|each| each.0 == TRIM_BLOCK) {
+            let block = value.parse().ok().filter(|block| *block != 100).unwrap_or(0);
+            if block == 0 || self.host.spans_slots(true).await {
+                self.host.hub().trim_block.store(block, Ordering::Relaxed);
+            }
         }
         self.host.hub().state().tuning.extend(tuning);
         self.host.audit("config-set");

@@ -165,7 +165,8 @@ pub trait Host: Send {
 
     /// Waits until one of the keys may have been written after `revision`, or `role` is revoked. With `queues`, the
     /// connections that wait for the same keys take turns. Returns false at the deadline, or when the connection is
-    /// closed. It may return true early, and should when a message arrives.
+    /// closed. It may return true early, and should when a message arrives. A writer that does not queue reads for a
+    /// consumer group, and is also woken when a key is deleted.
     fn wait(
         &mut self,
         keys: &[Bytes],

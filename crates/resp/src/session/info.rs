@@ -6,6 +6,7 @@ use crate::args::{Result, is};
 use crate::hub::{Client, Topic};
 use crate::reply::Reply;
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 /// Clients wait while Redis loads or saves. Nothing of that happens here.
@@ -66,11 +67,17 @@ impl<H: Host> Session<H> {
         let (limit, removed) = (facts(&["maxclients"]), REMOVED.map(|name| self.host.fact(name)));
         let state = self.host.hub().state();
         let count = |holds: fn(&Client) -> bool| state.clients.values().filter(|client| holds(client)).count();
+        let awaited = |only_groups: bool| {
+            let waits = state.clients.values().map(|client| &client.activity.awaited);
+            BTreeSet::from_iter(waits.filter(|wait| wait.1 || !only_groups).flat_map(|wait| &wait.0)).len()
+        };
         let clients = lines([
             ("connected_clients", count(|_| true)),
             ("blocked_clients", count(|client| client.activity.is_blocked)),
             ("pubsub_clients", count(Client::is_subscriber)),
             ("tracking_clients", state.tracking.trackers.len()),
+            ("total_blocking_keys", awaited(false)),
+            ("total_blocking_keys_on_nokey", awaited(true)),
         ]);
         let (counts, names) = (&state.statistics, |topic| state.subscribers(topic).len() as u64);
         let stats = lines([
@@ -94,7 +101,7 @@ impl<H: Host> Session<H> {
             counts.by_error.iter().map(|(code, count)| (format!("errorstat_{code}"), format!("count={count}")));
         let scripts = lines([
             ("number_of_cached_scripts", state.cached_scripts()),
-            ("used_memory_lua", crate::script::idle_bytes()),
+            ("used_memory_vm_total", crate::script::idle_bytes()),
         ]);
         vec![
             ("Server", server),

@@ -32,7 +32,9 @@ use crate::unit::{Answer, Effect, Unit, Work};
 use bytes::Bytes;
 use replies::{Replies, Unanswered};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::num::NonZeroU16;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use transaction::Transaction;
 
 /// How a gathered command gets its reply.
@@ -215,11 +217,14 @@ impl<H: Host> Session<H> {
         Unit { slot, resp3: self.resp3, writes: spec.writes(), work }
     }
 
-    /// Notifications and other databases imply format version 3.
+    /// The hub has these settings only at format version 3.
     fn attach_origin(&self, work: &mut Work, writes: bool, is_needed: bool) {
-        let notifications = self.host.hub().notifications();
-        if writes && notifications.are_on() || is_needed && self.has_format_3 {
-            Origin { database: self.database, notifications, is_tracking: self.cached.is_some() }.attach(work);
+        let hub = self.host.hub();
+        let (notifications, trim_block) =
+            (hub.notifications(), NonZeroU16::new(hub.trim_block.load(Ordering::Relaxed)));
+        if writes && (notifications.are_on() || trim_block.is_some()) || is_needed && self.has_format_3 {
+            let (database, is_tracking) = (self.database, self.cached.is_some());
+            Origin { database, notifications, is_tracking, trim_block }.attach(work);
         }
     }
 

@@ -32,6 +32,8 @@ impl<H: Host> Session<H> {
             "move" | "swapdb" => {
                 Err(format!("ERR {} is not supported; use DUMP and RESTORE", spec.name.to_uppercase()).into())
             }
+            "save" => Err(fail("ERR SAVE is not supported: every write is on disk. For a copy, use keystead backup")),
+            "shutdown" => Err(fail("ERR SHUTDOWN is not supported; send the peer's process SIGTERM")),
             "auth" => self.auth(args).await,
             "acl" => self.acl(args),
             "role" => Ok(Reply::Array(vec![Reply::bulk("master"), Reply::Int(0), Reply::Array(Vec::new())])),
@@ -195,7 +197,11 @@ fn command(args: &[Bytes]) -> Result<Reply> {
         (Some("getkeys"), asked @ [name, ..]) => {
             table::named(name).ok_or(fail("ERR Invalid command specified"))?;
             let spec = table::find(asked).map_err(|_| fail("ERR Invalid number of arguments specified for command"))?;
-            let keys = spec.keys(asked);
+            let mut keys = spec.keys(asked);
+            // Only the last `STORE` counts.
+            if matches!(spec.key_positions, Keys::Storing(_)) && keys.len() > 2 {
+                keys.drain(1..keys.len() - 1);
+            }
             ensure(!keys.is_empty() || spec.is_script(), fail("ERR The command has no key arguments"))?;
             Ok(Reply::bulks(keys.into_iter().cloned()))
         }

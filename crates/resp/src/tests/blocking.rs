@@ -44,3 +44,12 @@ fn a_wrong_target_is_an_error_although_another_client_then_takes_the_element() {
     client.session.host.after_error = Some("lpop k");
     assert!(client.text("brpoplpush k {k}2 0").starts_with("-WRONGTYPE"));
 }
+
+#[test]
+fn a_move_waits_only_for_its_source() {
+    let mut client = Client::new();
+    client.session.host.meanwhile.extend(["rpush {a}to 1", "info clients"]);
+    client.text("blmove {a}from {a}to left left 1");
+    assert_eq!(client.session.host.rounds.len(), 1);
+    assert!(client.session.host.seen_meanwhile[1].contains("total_blocking_keys:1 "));
+}

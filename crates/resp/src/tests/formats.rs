@@ -62,7 +62,8 @@ fn units_and_answers_have_golden_bytes() {
 fn an_origin_has_golden_bytes() {
     let (notifications, mut work) =
         (crate::notifications::Classes::parse(b"Egx").unwrap(), Work::Command(words("del k")));
-    crate::origin::Origin { database: 3, notifications, is_tracking: true }.attach(&mut work);
-    assert_eq!(work, Work::Command(words(r#""\x00origin" "\x03\x10\x41\x01" del k"#)));
+    crate::origin::Origin { database: 3, notifications, is_tracking: true, trim_block: 2.try_into().ok() }
+        .attach(&mut work);
+    assert_eq!(work, Work::Command(words(r#""\x00origin" "\x03\x10\x41\x01\x00\x02" del k"#)));
     assert_eq!(Unit { slot: None, resp3: false, writes: true, work }.keys(), ["k"]);
 }

@@ -71,3 +71,14 @@ fn stored_libraries_have_golden_bytes() {
         [&b"\x01\x04view"[..], &[code.len() as u8, 1], &code, b"\x01\x03run\x04text\x01\x09no-writes"].concat();
     assert_eq!(client.session.host.settings.lock().unwrap()["functions"].0, golden);
 }
+
+#[test]
+fn a_function_cannot_keep_state_in_globals() {
+    let mut client = Client::upgraded();
+    for change in ["left = 1", "redis = 1", "redis.left = 1", "setmetatable(_G, {})", "getmetatable(_G).__index = {}"] {
+        client.text(&format!(
+            "function load replace \"#!lua name=l\\nredis.register_function('f', function() {change} end)\""
+        ));
+        assert!(client.text("fcall f 0").contains("Attempt to modify a readonly table"), "{change}");
+    }
+}

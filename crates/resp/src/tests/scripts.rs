@@ -23,6 +23,7 @@ fn a_script_leaves_nothing_for_the_next() {
         "setmetatable(_G, nil) left = 1",
         "getmetatable(_G).__index = nil getmetatable(_G).left = 1",
         "redis.call, bit.band, KEYS[2] = nil, nil, 1 type, pcall, redis = nil",
+        "loadstring('string.len = nil rawset(_G, [[left]], 1)')()",
         "redis.setresp(3) collectgarbage('stop')",
     ] {
         let mut client = Client::new();

@@ -96,7 +96,7 @@ fn scripts_run_in_their_slot_and_are_cached() {
 #[test]
 fn scripts_are_confined_and_limited() {
     let mut client = Client::new();
-    for name in ["os", "io", "require", "loadstring", "dofile", "debug", "coroutine", "newproxy"] {
+    for name in ["os", "io", "require", "dofile", "debug", "coroutine", "newproxy"] {
         assert!(eval(&mut client, &format!("return {name}"), "0").contains("nonexistent global variable"), "{name}");
     }
     assert!(eval(&mut client, "x = 1", "0").contains("readonly table"));
@@ -315,4 +315,20 @@ fn a_streams_full_description_lists_entries_groups_and_consumers() {
     assert_eq!(plain, expected.replace("NOW", "1800000000000"));
     assert_eq!(client.text("xinfo stream s full count 0").matches("2-1").count(), 5);
     assert!(client.text("xinfo stream s full count").starts_with("-ERR unknown subcommand or wrong number"));
+}
+
+#[test]
+fn a_move_to_a_set_that_has_the_member_does_not_write_it() {
+    let mut client = Client::new();
+    client.text("sadd {s}a 1\nsadd {s}b 1\nwatch {s}b");
+    client.another().text("smove {s}a {s}b 1");
+    assert_eq!(client.text("multi\nscard {s}b\nexec"), "+OK +QUEUED *1 :1");
+}
+
+#[test]
+fn approximate_trimming_removes_the_blocks_that_redis_would() {
+    let mut client = Client::upgraded();
+    client.text(&"xadd s * f v\n".repeat(300));
+    assert_eq!(client.text("xtrim s maxlen 255\nxtrim s maxlen ~ 144"), ":45 :55");
+    assert_eq!(client.text("config set stream-node-max-entries 10\nxtrim s maxlen ~ 144"), "+OK :50");
 }

@@ -25,6 +25,9 @@ async fn start() -> (Grid, Client) {
     let grid = builder.task("hand-out", hand_out).start().await.unwrap();
     grid.wait_ready(TIMEOUT).await.unwrap();
     let client = grid.client().await.unwrap();
+    for map in ["m", "pair", "outbox"] {
+        client.create_map(map, KeyCodec::Utf8, ValueCodec::Utf8, 0).await.unwrap();
+    }
     (grid, client)
 }
 

@@ -45,7 +45,8 @@ impl Links for RouterLinks {
     }
 
     fn call(&self, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>> {
-        if repeated_step() {
+        let is_repeated = repeated_step();
+        if is_repeated {
             let (router, copy) = (self.router.clone(), Command::new(Operation::Step(step.clone()), within));
             clock::spawn(async move {
                 clock::sleep(REPEATED_AFTER).await;
@@ -54,6 +55,10 @@ impl Links for RouterLinks {
         }
         let router = self.router.upgrade();
         Box::pin(async move {
+            // Some originals are late too, so that locks outlast the time after which their home is asked.
+            if is_repeated && step.slot.0.is_multiple_of(3) {
+                clock::sleep(REPEATED_AFTER).await;
+            }
             match router.ok_or_else(stopping)?.execute(Command::new(Operation::Step(step), within), 0).await?.body {
                 ReplyBody::Task(reply) => Ok(reply.data),
                 _ => Err(Error::internal("a transaction's step has a reply of another kind")),

@@ -398,3 +398,4 @@ async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
 
 #[cfg(test)]
 mod reading;
+mod transactions;

@@ -63,6 +63,23 @@ async fn concurrent_closures_keep_the_sum_and_a_failed_one_writes_nothing() {
 }
 
 #[tokio::test]
+async fn closures_of_one_client_take_turns_at_a_hot_entry() {
+    let (grid, client) = start().await;
+    let counters = &TypedMap::<i64, i64>::open(client.clone(), "counters").await.unwrap();
+    let runs = &AtomicU32::new(0);
+    let count = |transaction: TransactionContext| async move {
+        runs.fetch_add(1, Relaxed);
+        let count = counters.get_in(&transaction, &0).await?.unwrap_or(0);
+        counters.put_in(&transaction, &0, &(count + 1))
+    };
+    try_join_all((0..32).map(|_| client.atomically(count))).await.unwrap();
+    assert_eq!(counters.get(&0).await.unwrap(), Some(32));
+    // The first to get its turn may still lose to a first run.
+    assert!(runs.load(Relaxed) <= 2 * 32 + 1, "{runs:?} runs");
+    grid.shutdown().await;
+}
+
+#[tokio::test]
 async fn an_error_that_stems_from_reads_of_two_moments_is_not_returned() {
     let (grid, client) = start().await;
     let (client, runs) = (&client, &AtomicU32::new(0));

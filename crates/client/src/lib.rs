@@ -84,6 +84,7 @@ struct Shared {
     random: Arc<dyn Random>,
     /// The session for submissions that run on many partitions.
     submissions: Stamper,
+    turns: atomic::Turns,
     /// Set for the client behind the maps and tasks of an embedded peer.
     local: Option<Local>,
     /// Stops the driver when the last clone of the client is dropped.
@@ -181,6 +182,7 @@ impl ClientBuilder {
             inputs,
             random: self.random,
             submissions,
+            turns: atomic::Turns::default(),
             local: self.in_process.map(Local::new),
             _stop: stop.drop_guard(),
         };

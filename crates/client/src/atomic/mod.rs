@@ -4,8 +4,10 @@
 //! read is unchanged; otherwise it runs again.
 
 mod batch;
+mod turns;
 
 pub use batch::{AtomicBatch, BatchOutcome};
+pub(crate) use turns::Turns;
 
 use crate::Client;
 use batch::item;
@@ -17,6 +19,7 @@ use keystead_base::types::{Condition, Op, ReadLevel, ReplyBody, StoredValue, Val
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use turns::{Turn, queues_of};
 
 /// How often a closure runs at most.
 const MAX_RUNS: u32 = 1_000;
@@ -43,9 +46,10 @@ pub struct TransactionContext {
 impl Client {
     /// Runs a closure as a strictly serializable transaction over any entries of any maps, and returns its result.
     ///
-    /// The closure runs again whenever an entry that it has read has changed, so it should have no other effects. A run
-    /// that is repeated may have seen entries of different moments. If the closure fails, nothing is written, and its
-    /// error is returned only if what it has read was consistent.
+    /// The closure runs again whenever an entry that it has read has changed, or after it has given way to older closures
+    /// of this client, so it should have no other effects. A run that is repeated may have seen entries of different
+    /// moments. If the closure fails, nothing is written, and its error is returned only if what it has read was
+    /// consistent.
     ///
     /// # Errors
     /// The closure's; `RowChanged` when it still conflicts after 1,000 runs or at the client's deadline; else as
@@ -55,19 +59,31 @@ impl Client {
         F: Future<Output = Result<T>>,
     {
         let deadline = Instant::now() + self.shared.config.deadline;
+        let (turns, mut turn) = (&self.shared.turns, Turn::default());
         for run in 0..MAX_RUNS {
             let context = TransactionContext { client: self.clone(), buffer: Arc::default() };
             let result = body(context.clone()).await;
             if result.is_err() {
                 context.discard_writes();
             }
-            if Box::pin(context.commit()).await? {
+            let buffer = std::mem::take(&mut *context.buffer());
+            let queues = queues_of(buffer.read.keys().chain(buffer.written.keys()).map(|(_, key)| key));
+            // Its writes would make a closure run again that has been waiting for longer.
+            let gives_way = run == 0 && turns.is_any_taken(|| queues_of(buffer.written.keys().map(|(_, key)| key)));
+            if !gives_way && Box::pin(buffer.commit(self)).await? {
                 return result;
-            } else if Instant::now() >= deadline {
-                break;
             }
-            let bound_us = 1_000 * LONGEST_PAUSE_MS.min(1 << run.min(16));
-            clock::sleep(Duration::from_micros(self.shared.random.next_u64() % bound_us)).await;
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() && !gives_way {
+                break;
+            } else if queues.is_subset(&turn.queues) {
+                // The conflict is with another client, or with plain writes.
+                let bound_us = 1_000 * LONGEST_PAUSE_MS.min(1 << run.min(16));
+                clock::sleep(Duration::from_micros(self.shared.random.next_u64() % bound_us)).await;
+            } else {
+                drop(turn);
+                turn = clock::timeout(left / 2, turns.take(queues)).await.unwrap_or_default();
+            }
         }
         Err(Error::new(
             Code::RowChanged,
@@ -133,10 +149,12 @@ impl TransactionContext {
     pub fn discard_writes(&self) {
         self.buffer().written.clear();
     }
+}
 
+impl Buffer {
     /// Returns false if an entry that was read has changed.
-    async fn commit(&self) -> Result<bool> {
-        let Buffer { mut read, written } = std::mem::take(&mut *self.buffer());
+    async fn commit(self, client: &Client) -> Result<bool> {
+        let Buffer { mut read, written } = self;
         // One linearizable read is a transaction already.
         if written.is_empty() && read.len() <= 1 {
             return Ok(true);
@@ -148,6 +166,6 @@ impl TransactionContext {
             items.push(item(&place.0, &place.1, read.remove(&place).map_or(Condition::Always, unchanged), action));
         }
         items.extend(read.into_iter().map(|((map, key), entry)| item(&map, &key, unchanged(entry), Action::Check)));
-        Ok(matches!(self.client.commit(Transaction { items, task: None }).await?, Outcome::Committed(_)))
+        Ok(matches!(client.commit(Transaction { items, task: None }).await?, Outcome::Committed(_)))
     }
 }

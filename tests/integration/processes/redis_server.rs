@@ -1,8 +1,11 @@
 //! What makes several peers one Redis server: databases, notifications, clients' caches and functions.
 
 use super::redis::{OPTIONS, ask, connect, start};
+use super::redis_slots::pipeline;
 use crate::common::process::peers;
 use crate::common::until;
+use keystead::client::{Client, ClientConfig};
+use keystead::types::{KeyCodec, Value, ValueCodec};
 use keystead_resp::client::Connection;
 use keystead_resp::reply::{OK, Reply};
 
@@ -75,4 +78,35 @@ async fn a_cache_learns_of_other_peers_writes_and_is_emptied_without_a_quorum() 
     peers[1].kill();
     peers[2].kill();
     while message(&mut listener) != Reply::Nil {}
+}
+
+#[tokio::test]
+async fn a_users_map_is_no_database_whatever_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(1, dir.path(), OPTIONS);
+    start(&mut peers).await;
+    let client = Client::connect(vec![peers[0].address.clone()], ClientConfig::default()).await.unwrap();
+    let mut redis = connect(&peers[0]);
+    for map in ["redis-db1", "redis-settings"] {
+        client.create_map(map, KeyCodec::Bytes, ValueCodec::Bytes, 0).await.unwrap();
+        client.put(map, "functions", Value::bytes("mine")).await.unwrap();
+    }
+    for command in ["select 1", "config set notify-keyspace-events KEA"] {
+        assert!(matches!(ask(&mut redis, command), Reply::Error(text) if text.contains("holds other data")));
+    }
+    assert_eq!([ask(&mut redis, "flushall"), ask(&mut redis, "function list")], [OK, Reply::Array(Vec::new())]);
+    assert!(client.get("redis-db1", "functions").await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_sort_sees_the_writes_before_it_in_a_pipeline_and_none_after_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(1, dir.path(), OPTIONS);
+    start(&mut peers).await;
+    let mut redis = connect(&peers[0]);
+    ask(&mut redis, "rpush l 1 2");
+    for _ in 0..20 {
+        let commands = ["set w_1 9", "set w_2 1", "sort l by w_* get w_*", "del w_1", "del w_2"];
+        assert_eq!(pipeline(&mut redis, &commands)[2], Reply::bulks(["1", "9"]));
+    }
 }

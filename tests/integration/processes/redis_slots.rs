@@ -7,7 +7,7 @@ use keystead_resp::client::Connection;
 use keystead_resp::reply::{OK, Reply};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-fn pipeline(redis: &mut Connection, lines: &[&str]) -> Vec<Reply> {
+pub(super) fn pipeline(redis: &mut Connection, lines: &[&str]) -> Vec<Reply> {
     lines.iter().for_each(|line| redis.send(&Vec::from_iter(line.split(' '))).unwrap());
     lines.iter().map(|_| redis.receive().unwrap()).collect()
 }

@@ -19,17 +19,13 @@ pub const FORMAT_VERSION: u32 = 2;
 /// The number of databases.
 pub const DATABASES: u8 = 16;
 
+/// The schema number that marks the maps of the other databases than 0, and that of the settings. Earlier releases let
+/// users give these names to maps of their own.
+pub const OWN_SCHEMA: u32 = 6_379_000;
+
 /// The map that holds a database's keys.
 pub fn map_of(database: u8) -> String {
     if database == 0 { MAP.to_owned() } else { format!("{MAP}-db{database}") }
-}
-
-/// The database whose keys a map holds.
-pub fn database_of(map: &str) -> Option<u8> {
-    match map.strip_prefix(MAP)? {
-        "" => Some(0),
-        rest => rest.strip_prefix("-db")?.parse().ok().filter(|number| *number < DATABASES && map_of(*number) == map),
-    }
 }
 
 /// The map of database 0, as its first use creates it.
@@ -101,10 +97,16 @@ impl RedisBatch {
 }
 
 impl MapDescriptor {
+    /// Whether the map holds the keys of a Redis database.
+    #[doc(hidden)]
+    pub fn is_redis_database(&self) -> bool {
+        self.name == MAP || self.schema == OWN_SCHEMA && (1..DATABASES).any(|number| map_of(number) == self.name)
+    }
+
     /// Whether this is the map of a Redis database, with its own codecs. It then takes values of every codec.
     #[doc(hidden)]
     pub fn takes_any_codec(&self) -> bool {
-        (self.key_codec, self.value_codec) == (KeyCodec::Bytes, ValueCodec::Bytes) && database_of(&self.name).is_some()
+        (self.key_codec, self.value_codec) == (KeyCodec::Bytes, ValueCodec::Bytes) && self.is_redis_database()
     }
 
     /// The codec in which tasks write Rust values.

@@ -20,8 +20,12 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 impl Peers {
     /// The databases that have a map.
     pub(super) fn databases(&self) -> Vec<u8> {
-        let view = self.router.directory().view();
-        (0..redis::DATABASES).filter(|database| view.map(&redis::map_of(*database)).is_some()).collect()
+        (0..redis::DATABASES).filter(|database| self.has_database(*database)).collect()
+    }
+
+    /// A user's map with the same name does not count.
+    pub(super) fn has_database(&self, database: u8) -> bool {
+        self.router.directory().view().map(&redis::map_of(database)).is_some_and(|map| map.is_redis_database())
     }
 
     /// Starts the watches that are needed and missing. Returns, for all, whether they are live.
@@ -52,8 +56,7 @@ impl Peers {
     /// Decides under the lock, so that [`Peers::start_watches`] never counts on a watch that ends.
     fn keeps_following(&self, database: u8) -> bool {
         let mut followed = lock(&self.followed);
-        let is_needed =
-            self.hub.needs_changes() && self.router.directory().view().map(&redis::map_of(database)).is_some();
+        let is_needed = self.hub.needs_changes() && self.has_database(database);
         if !is_needed {
             followed.remove(&database);
         }

@@ -210,7 +210,7 @@ async fn serve(mut session: Session<Connection>) {
             session.is_closing = true;
         }
         session.check_subscriber();
-        let is_subscriber = session.has_subscriptions();
+        let is_subscriber = session.expects_messages();
         let host = &mut session.host;
         host.take_messages(&mut session.out);
         if !host.send(&mut session.out).await || session.is_closing {

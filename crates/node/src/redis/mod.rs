@@ -14,7 +14,7 @@ pub(crate) use peers::Peers;
 use super::{GridService, Node};
 use dispatch::{Lanes, lock};
 use keystead_base::clock::{self, Instant};
-use keystead_base::error::{Code, Result};
+use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_base::types::{MapSpec, redis, transaction};
 use keystead_meta::pipelines::activate;
@@ -68,6 +68,11 @@ pub fn serve(node: Arc<Node>, mut listener: Box<dyn Listener>, stop: Cancellatio
     });
 }
 
+fn name_is_taken(map: &str) -> Error {
+    Error::new(Code::WrongCodec, format!("the map {map:?} holds other data, so Redis clients cannot use it"))
+        .remedy("export that map, import it under another name, and drop it")
+}
+
 impl Server {
     fn max_connections(&self) -> usize {
         self.node.settings.peer.grpc.max_connections
@@ -118,6 +123,9 @@ impl Server {
                 }
             }
         }
+        if database != 0 && !self.node.redis.has_database(database) {
+            return Err(name_is_taken(&redis::map_of(database)));
+        }
         let random = &*self.node.hosting.parts.ports.random;
         Ok(self
             .lanes
@@ -144,7 +152,8 @@ impl Server {
         self.node.meta_store.change(|view| Ok(((), activate(view, redis::FORMAT_VERSION)?))).await?;
         for name in [0, database].map(redis::map_of) {
             if self.node.directory.view().map(&name).is_none() {
-                self.node.ensure_map(MapSpec { name, ..redis::map_spec() }).await?;
+                let schema = if name == redis::MAP { 0 } else { redis::OWN_SCHEMA };
+                self.node.ensure_map(MapSpec { name, schema, ..redis::map_spec() }).await?;
             }
         }
         self.node.meta_store.catch_up().await

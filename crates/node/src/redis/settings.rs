@@ -2,24 +2,36 @@
 //! makes them durable and part of backups.
 
 use super::dispatch::{request, unexpected};
-use super::{Peers, Server};
+use super::{Peers, Server, name_is_taken};
 use crate::GridService;
 use bytes::Bytes;
 use keystead_base::error::{Code, Result};
-use keystead_base::types::{Condition, KeyCodec, MapSpec, Op, ReplyBody, Value, ValueCodec};
+use keystead_base::types::{Condition, KeyCodec, MapSpec, Op, ReplyBody, Value, ValueCodec, redis, transaction};
 use keystead_resp::hub::NOTIFICATIONS;
 use std::sync::Arc;
 
 const MAP: &str = "redis-settings";
 
 impl Peers {
+    fn has_format_3(&self) -> bool {
+        self.router.directory().view().active_version() >= transaction::FORMAT_VERSION
+    }
+
+    /// A user's map with the same name does not count, nor does any while members could not follow the settings.
+    fn has_settings(&self) -> bool {
+        self.has_format_3()
+            && self.router.directory().view().map(MAP).is_some_and(|map| map.schema == redis::OWN_SCHEMA)
+    }
+
     /// A setting and its revision.
     pub(super) async fn setting(&self, name: &str) -> Result<Option<(Bytes, u64)>> {
         let get = request(Op::Get { map: MAP.to_owned(), key: name.to_owned().into() });
         match Box::pin(self.router.execute(get, 0)).await.map(|reply| reply.body) {
-            Ok(ReplyBody::Entry(stored)) => Ok(stored.map(|stored| (stored.value.data, stored.revision))),
+            Ok(ReplyBody::Entry(stored)) => {
+                Ok(stored.filter(|_| self.has_settings()).map(|stored| (stored.value.data, stored.revision)))
+            }
             Ok(_) => Err(unexpected()),
-            Err(error) if error.code == Code::NoSuchMap => Ok(None),
+            Err(error) if matches!(error.code, Code::NoSuchMap | Code::WrongCodec) => Ok(None),
             Err(error) => Err(self.router.for_clients(error)),
         }
     }
@@ -36,9 +48,9 @@ impl Peers {
 
     /// The same, for a peer that may have missed the news. It costs nothing on a grid without settings.
     pub(super) async fn refresh_notifications(self: &Arc<Self>) {
-        match self.router.directory().view().map(MAP) {
-            Some(_) => drop(self.load_notifications().await),
-            None => self.hub.set_notifications(b""),
+        match self.has_settings() {
+            true => drop(self.load_notifications().await),
+            false => self.hub.set_notifications(b""),
         }
     }
 }
@@ -46,8 +58,14 @@ impl Peers {
 impl Server {
     /// Returns whether the condition held.
     pub(super) async fn put_setting(&self, name: &str, value: Bytes, condition: Condition) -> Result<bool> {
-        if self.node.directory.view().map(MAP).is_none() {
-            self.node.ensure_map(MapSpec::new(MAP, KeyCodec::Utf8, ValueCodec::Bytes)).await?;
+        match self.node.directory.view().map(MAP).map(|map| map.schema) {
+            None => drop(
+                self.node
+                    .ensure_map(MapSpec::new(MAP, KeyCodec::Utf8, ValueCodec::Bytes).schema(redis::OWN_SCHEMA))
+                    .await?,
+            ),
+            Some(redis::OWN_SCHEMA) => {}
+            Some(_) => return Err(name_is_taken(MAP)),
         }
         let (key, value) = (name.to_owned().into(), Value::bytes(value));
         let put = request(Op::Put { map: MAP.to_owned(), key, value, condition, previous: false, ttl_ms: None });
@@ -60,7 +78,9 @@ impl Server {
         if peers.setting(NOTIFICATIONS).await?.unwrap_or_default().0 != classes {
             self.put_setting(NOTIFICATIONS, classes.to_owned().into(), Condition::Always).await?;
         }
-        peers.announce_settings().await;
+        if peers.has_format_3() {
+            peers.announce_settings().await;
+        }
         peers.load_notifications().await
     }
 }

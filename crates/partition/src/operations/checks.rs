@@ -14,7 +14,7 @@ pub fn check_entry(map: &MapDescriptor, key: &[u8], value: &Value) -> Result<()>
         let error = Error::new(Code::WrongCodec, what).at(format!("map {:?}", map.name));
         Err(error)
     };
-    if redis_value::paged_collection(value).is_some() && keystead_base::types::redis::database_of(&map.name).is_some() {
+    if redis_value::paged_collection(value).is_some() && map.is_redis_database() {
         return wrong("the value is only the root of a large Redis collection, and cannot be written alone".to_owned());
     }
     if value.codec != map.value_codec && !map.takes_any_codec() {

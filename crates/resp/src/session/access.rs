@@ -118,9 +118,14 @@ impl<H: Host> Session<H> {
         read_only
     }
 
-    /// Ends a subscriber's connection if it may no longer read.
+    /// Whether the client counts on messages: those of its subscriptions, or invalidations of its cache.
+    pub fn expects_messages(&self) -> bool {
+        self.has_subscriptions() || self.cached.is_some()
+    }
+
+    /// Ends such a client's connection if it may no longer read.
     pub fn check_subscriber(&mut self) {
-        if self.has_subscriptions()
+        if self.expects_messages()
             && let Err(denied) = self.host.check(Role::Read)
         {
             Reply::Error(self.refusal(denied, "subscribe").into_text()).encode(self.resp3, &mut self.out);

@@ -45,6 +45,7 @@ impl<H: Host> Session<H> {
         };
         let target = Target { keys: spec.keys(&args).into_iter().cloned().collect(), slot, spans };
         let before = self.revisions_before(&target).await?;
+        self.track(spec, &args);
         let mut answer = self.execute_on(&target, self.unit(spec, slot, args)).await;
         let Some(Effect::Block { timeout_ms, revision, retry }) = answer.effects.pop() else {
             return Ok(Reply::Encoded(answer.reply));
@@ -108,6 +109,7 @@ impl<H: Host> Session<H> {
     /// stream and the target of a move.
     async fn attempt(&mut self, spec: &Spec, target: &Target, args: &[Bytes]) -> Result<Attempt> {
         self.permit(spec, args)?;
+        self.track(spec, args);
         let (Target { keys, slot, .. }, before) = (target, self.revisions_before(target).await?);
         let answer = self.execute_on(target, self.unit(spec, *slot, args.to_vec())).await;
         if let Some(Effect::Block { revision, .. }) = answer.effects.last() {

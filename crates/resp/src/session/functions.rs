@@ -5,6 +5,7 @@ use crate::args::{Options, Result, ensure, fail, is, shown, unknown_subcommand, 
 use crate::commands::dump;
 use crate::functions::{self, Function, Library};
 use crate::glob;
+use crate::limits::MAX_UNIT_BYTES;
 use crate::reply::{OK, Reply};
 use crate::table::{self, Spec};
 use crate::unit::{Unit, Work};
@@ -37,13 +38,20 @@ impl<H: Host> Session<H> {
         // One read serves a pipeline: it began after all of these commands had arrived.
         if self.libraries.is_none() {
             self.libraries = Some(self.libraries().await?.0);
+            self.calls.clear();
         }
         let found = self.libraries.iter().flatten().find_map(|library| Some((library, library.function(&args[1])?)));
         let (library, function) = found.ok_or(fail("ERR Function not found"))?;
         let only_reads = function.flags.iter().any(|flag| flag == "no-writes");
         ensure(only_reads || spec.writes(), fail("ERR Can not execute a script with write flag using *_ro command."))?;
         let spec = table::named(b"fcall_ro").filter(|_| only_reads).unwrap_or(spec);
-        (args[0], args[1]) = (spec.name.into(), call_of(&function.name, &library.code));
+        // The calls of one function share a copy of its library. Many different ones run before more is copied.
+        let call = self.calls.entry(function.name.clone()).or_insert_with(|| call_of(&function.name, &library.code));
+        (args[0], args[1]) = (spec.name.into(), call.clone());
+        if self.calls.values().map(Bytes::len).sum::<usize>() > MAX_UNIT_BYTES {
+            self.calls.clear();
+            self.run_gathered().await;
+        }
         Ok(spec)
     }
 

@@ -83,6 +83,8 @@ pub struct Session<H: Host> {
     cached: Option<Box<tracking::Cached>>,
     /// The libraries of functions, as the current pipeline has read them.
     libraries: Option<Vec<Library>>,
+    /// The calls that have been made from them, by function.
+    calls: BTreeMap<Bytes, Bytes>,
     /// The last command, and its subcommand if it has one.
     last_command: (&'static str, Option<String>),
 }
@@ -118,6 +120,7 @@ impl<H: Host> Session<H> {
             has_format_3: false,
             cached: None,
             libraries: None,
+            calls: BTreeMap::new(),
             last_command: ("NULL", None),
         }
     }
@@ -146,6 +149,7 @@ impl<H: Host> Session<H> {
         }
         self.run_gathered().await;
         self.libraries = None;
+        self.calls.clear();
         self.finish_tracking();
         if self.uncounted.commands + self.uncounted.errors > 0 || !self.uncounted.by_command.is_empty() {
             self.report_activity(false);
@@ -189,7 +193,7 @@ impl<H: Host> Session<H> {
         if spec.is_data() && !spec.blocks() {
             self.track(spec, &args);
             return match self.route(spec, &args) {
-                Ok(Some(slot)) if !self.could_overtake(spec, slot) => {
+                Ok(Some(slot)) if !self.could_overtake(spec, &args, slot) => {
                     self.gather(spec, Some(slot), args);
                     Ok(())
                 }

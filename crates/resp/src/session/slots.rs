@@ -19,7 +19,7 @@ pub(super) struct Round {
     /// They run in order, whatever their slots. Otherwise only those of one slot do.
     pub is_ordered: bool,
     has_several_slots: bool,
-    /// A script may use any key, so no later command may overtake it.
+    /// One of them may use any key, so no later command may overtake it.
     has_script: bool,
 }
 
@@ -38,18 +38,18 @@ impl<H: Host> Session<H> {
     }
 
     /// Whether the command must follow a gathered one, but could take effect before it.
-    pub(super) fn could_overtake(&self, spec: &Spec, slot: u16) -> bool {
+    pub(super) fn could_overtake(&self, spec: &Spec, args: &[Bytes], slot: u16) -> bool {
         let is_elsewhere =
             self.round.has_several_slots || self.units.last().is_some_and(|last| last.slot != Some(slot));
         is_elsewhere
             && !self.round.is_ordered
             && !self.follows_redirects
-            && (self.round.has_script || spec.hands_over())
+            && (self.round.has_script || spec.hands_over() || spec.uses_any_key(args))
     }
 
     pub(super) fn gather(&mut self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) {
+        self.round.has_script |= spec.uses_any_key(&args);
         let unit = self.unit(spec, slot, args);
-        self.round.has_script |= spec.is_script();
         self.planned.push(if spec.is_script() && slot.is_none() {
             Planned::Script(unit.clone())
         } else {
@@ -88,7 +88,7 @@ impl<H: Host> Session<H> {
             }
             Ok(None) => self.gather(spec, None, args),
             Ok(slot) => {
-                match (self.round.has_script || spec.is_script()) && self.host.spans_slots(false).await {
+                match (self.round.has_script || spec.uses_any_key(&args)) && self.host.spans_slots(false).await {
                     true => self.round.is_ordered = true,
                     false => self.run_gathered().await,
                 }

@@ -1,7 +1,7 @@
 //! `MULTI`, `EXEC` and `WATCH`. The commands with keys become one unit; the others run after it.
 
 use super::{Host, Session, functions};
-use crate::args::{CROSS_SLOT, Result, database, ensure, fail};
+use crate::args::{CROSS_SLOT, Result, database, ensure, fail, is};
 use crate::limits::{MAX_GATHERED_BYTES, MAX_UNIT_BYTES, MAX_WATCHED_BYTES};
 use crate::reply::{OK, Reply};
 use crate::slot_of;
@@ -25,9 +25,10 @@ impl Transaction {
 
 impl<H: Host> Session<H> {
     pub(super) fn queue(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
-        // These would run after the commands with keys, which would use the old database or function.
+        // These would run after the commands with keys, which would use the old database, function or tracking.
         let changes_context = match spec.name {
             "select" => database(&args[1]).is_ok_and(|database| database != self.database),
+            "client" => is(&args[1], "tracking") || is(&args[1], "caching"),
             name => name == "function" && functions::is_change(&args[1]),
         };
         ensure(spec.fits_transaction() && !changes_context, fail("ERR Command not allowed inside a transaction"))?;

@@ -71,3 +71,21 @@ fn caches_are_emptied_when_too_many_keys_are_tracked() {
     }
     assert_eq!(client.messages(), ">2 $10 invalidate _");
 }
+
+#[test]
+fn a_read_is_tracked_or_refused_however_it_is_sent() {
+    let (mut client, mut writer) = tracker("");
+    client.text("xread streams s 0");
+    writer.text("xadd s 1-1 f v");
+    assert_eq!(client.messages(), invalidation("s"));
+    let (mut client, _) = tracker("optin");
+    assert!(client.text("multi\nclient caching yes\nget a\nexec").contains("EXECABORT"));
+}
+
+#[test]
+fn a_client_that_would_miss_invalidations_is_disconnected() {
+    let (mut client, _) = tracker("");
+    client.session.host.users.lock().unwrap().insert("shop".to_owned(), Role::Read);
+    client.session.check_subscriber();
+    assert!(client.session.is_closing);
+}

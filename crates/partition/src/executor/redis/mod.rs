@@ -146,7 +146,10 @@ impl Run {
             [VERSION_WITH_DATABASE, database @ 1..redis::DATABASES, encoded @ ..] => {
                 let name = redis::map_of(*database);
                 let unknown = || Error::new(Code::NoSuchMap, format!("there is no map {name:?}"));
-                (Cow::Owned(self.maps.map(&name).ok_or_else(unknown)?), encoded)
+                (
+                    Cow::Owned(self.maps.map(&name).filter(MapDescriptor::is_redis_database).ok_or_else(unknown)?),
+                    encoded,
+                )
             }
             _ => return Err(invalid()),
         };

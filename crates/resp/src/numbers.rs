@@ -11,9 +11,24 @@ pub(crate) fn parse_int(text: &[u8]) -> Option<i64> {
 
 /// A number that is not NaN, and is infinite only if it says so.
 pub(crate) fn parse_double(text: &[u8]) -> Option<f64> {
-    let number: f64 = std::str::from_utf8(text).ok()?.parse().ok()?;
+    let number: f64 = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok().or_else(|| parse_hex(text)))?;
     let overflows = number.is_infinite() && text.iter().any(u8::is_ascii_digit);
     (!number.is_nan() && !overflows).then_some(number)
+}
+
+/// C's hexadecimal form, such as `-0x1.8p3`, with up to 32 digits.
+fn parse_hex(text: &str) -> Option<f64> {
+    let (sign, text) =
+        text.strip_prefix('-').map_or((1.0, text.strip_prefix('+').unwrap_or(text)), |rest| (-1.0, rest));
+    let text = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?;
+    let (mantissa, exponent) = text.split_once(['p', 'P']).unwrap_or((text, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let digits = Some([whole, fraction].concat()).filter(|digits| digits.len() <= 32 && !digits.starts_with('+'))?;
+    let exponent = i32::from(exponent.parse::<i16>().ok()?) - 4 * fraction.len() as i32;
+    let number = u128::from_str_radix(&digits, 16).ok()? as f64;
+    // In two steps, because the power alone may be out of range.
+    let scaled = number * 2_f64.powi(exponent / 2) * 2_f64.powi(exponent - exponent / 2);
+    (scaled != 0.0 || number == 0.0).then_some(sign * scaled)
 }
 
 /// The shortest text that reads back as the same number, in the layout of Redis 7.2.

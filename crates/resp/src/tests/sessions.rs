@@ -332,3 +332,10 @@ fn approximate_trimming_removes_the_blocks_that_redis_would() {
     assert_eq!(client.text("xtrim s maxlen 255\nxtrim s maxlen ~ 144"), ":45 :55");
     assert_eq!(client.text("config set stream-node-max-entries 10\nxtrim s maxlen ~ 144"), "+OK :50");
 }
+
+#[test]
+fn a_transaction_can_unsubscribe() {
+    let mut client = Client::new();
+    client.text("hello 3\nsubscribe a b");
+    assert_eq!(client.text("multi\nunsubscribe a\nexec"), "+OK +QUEUED *1 >3 $11 unsubscribe $1 a :1");
+}

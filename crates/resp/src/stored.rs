@@ -107,11 +107,15 @@ pub fn hash(fields: &std::collections::BTreeMap<String, String>) -> Bytes {
 /// The numbers of the pages directly below a page or a root, in order.
 #[doc(hidden)]
 pub fn pages_below(page: &Bytes) -> Vec<u64> {
-    match page.starts_with(&[1]).then(|| Node::decode(page.clone())) {
+    match matches!(page.first(), Some(1 | 3)).then(|| Node::decode(page.clone())) {
         Some(Some(Node::Branch(children))) => children.iter().map(|child| child.page).collect(),
         _ => Vec::new(),
     }
 }
+
+/// Set in the first byte of the root of a hash with fields that expire. Earlier releases, which could get one from a
+/// backup, then refuse the hash instead of taking the expiries for fields.
+pub(crate) const EXPIRING: u8 = 2;
 
 /// A key and a value in a leaf.
 pub(crate) type Item = (Bytes, Bytes);
@@ -157,7 +161,7 @@ impl Node {
     }
 
     pub(crate) fn decode(mut input: Bytes) -> Option<Self> {
-        let mut node = match input.try_get_u8().ok()? {
+        let mut node = match input.try_get_u8().ok()? & !EXPIRING {
             0 => Node::Leaf(Vec::with_capacity(16)),
             1 if !input.is_empty() => Node::Branch(Vec::with_capacity(33)),
             _ => return None,

@@ -6,7 +6,7 @@
 use crate::args::{DAMAGED, REPLY_TOO_LARGE, Result, WRONG_TYPE, ensure};
 use crate::context::{Context, Entry};
 use crate::limits::MAX_UNIT_BYTES;
-use crate::stored::{Child, Header, Item, Kind, Node};
+use crate::stored::{Child, EXPIRING, Header, Item, Kind, Node};
 use bytes::Bytes;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -392,7 +392,10 @@ impl<'a> Tree<'a> {
             Node::Branch(_) if self.id == 0 => self.context.new_id(),
             Node::Branch(_) => self.id,
         };
-        let (kind, length, root) = (self.kind, self.length()?, self.root.encode());
+        let (kind, length, mut root) = (self.kind, self.length()?, self.root.encode());
+        if self.further > 0 {
+            root = [&[root[0] | EXPIRING], &root[1..]].concat().into();
+        }
         let data = Header { kind, length, bytes: self.bytes, id, pages: self.pages, root }.encode();
         if id != 0 {
             let pages = self.changed.iter().map(|(page, node)| ((id, *page), node.as_ref().map(Node::encode)));

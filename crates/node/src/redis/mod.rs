@@ -91,7 +91,7 @@ impl Server {
     /// Reads the settings, unless that takes long or has just been done.
     async fn refresh(&self) {
         if lock(&self.refreshed).is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
-            let _ = clock::timeout(CHECK_EVERY, self.node.redis.refresh_notifications()).await;
+            let _ = clock::timeout(CHECK_EVERY, self.refresh_notifications()).await;
             *lock(&self.refreshed) = Some(Instant::now());
         }
     }

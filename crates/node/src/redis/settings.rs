@@ -33,17 +33,19 @@ impl Peers {
         }
         self.follow_changes().await
     }
-
-    /// The same, for a peer that may have missed the news. It costs nothing on a grid without settings.
-    pub(super) async fn refresh_notifications(self: &Arc<Self>) {
-        match self.router.directory().view().map(MAP) {
-            Some(_) => drop(self.load_notifications().await),
-            None => self.hub.set_notifications(b""),
-        }
-    }
 }
 
 impl Server {
+    /// Loads the classes of notifications, in case this peer has missed the news. That costs nothing on a grid without
+    /// settings. A restored grid has them before it has their format version.
+    pub(super) async fn refresh_notifications(&self) {
+        if self.node.directory.view().map(MAP).is_some() && self.spans_slots(true).await {
+            drop(self.node.redis.load_notifications().await);
+        } else {
+            self.node.redis.hub.set_notifications(b"");
+        }
+    }
+
     /// Returns whether the condition held.
     pub(super) async fn put_setting(&self, name: &str, value: Bytes, condition: Condition) -> Result<bool> {
         if self.node.directory.view().map(MAP).is_none() {

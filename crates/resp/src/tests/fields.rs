@@ -54,7 +54,7 @@ fn only_format_3_gets_fields_that_expire() {
     assert_eq!(client.text("eval \"return redis.call('hpexpire', 'k', 256, 'fields', 1, 'a')\" 1 k"), "*1 :1");
     let header = client.store().entries[&b"k"[..]].header().unwrap();
     let golden = [
-        "0006001e964e1f610131",
+        "0206001e964e1f610131",
         "0701001e964e1f6108000001a3185c5100",
         "0f02000001a3185c5100001e964e1f6100",
         "0103100000000000000000000001a3185c5100",

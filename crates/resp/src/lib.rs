@@ -23,16 +23,13 @@ mod notifications;
 mod numbers;
 mod origin;
 pub mod parser;
-mod publication;
 pub mod reply;
 mod script;
 pub mod session;
-mod statistics;
 pub mod stored;
 mod table;
 #[cfg(test)]
 mod tests;
-mod tracking;
 mod tree;
 pub mod unit;
 

@@ -14,8 +14,8 @@
 use super::members;
 use super::prelude::*;
 use crate::context::Entry;
+use crate::hub::tracking::UNCACHEABLE;
 use crate::stored::Item;
-use crate::tracking::UNCACHEABLE;
 use crate::unit::Effect;
 use bytes::Buf;
 use std::ops::Range;

@@ -3,10 +3,10 @@
 use super::transaction::Transaction;
 use super::{Host, Session};
 use crate::args::{Options, Result, SYNTAX, ensure, fail, int, is, shown, unknown_subcommand, word};
+use crate::hub::tracking::Tracker;
 use crate::hub::{Activity, Client};
 use crate::numbers::parse_int;
 use crate::reply::{OK, Reply};
-use crate::tracking::Tracker;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::fmt::Write;

@@ -22,11 +22,11 @@ pub use host::{Host, KeyPage, Peer, Position, Topology};
 
 use crate::args::{Result, ensure, fail, word};
 use crate::functions::Library;
+use crate::hub::statistics::Statistics;
 use crate::hub::{Activity, Client, Mailbox, Query};
 use crate::origin::Origin;
 use crate::parser::Request;
 use crate::reply::Reply;
-use crate::statistics::Statistics;
 use crate::table::{self, Spec};
 use crate::unit::{Answer, Effect, Unit, Work};
 use bytes::Bytes;

@@ -2,10 +2,10 @@
 
 use super::{Host, Session};
 use crate::args::{Options, Result, SYNTAX, ensure, fail, int, is};
+use crate::hub::tracking::Tracker;
 use crate::limits::{MAX_KEY_BYTES, MAX_PREFIXES};
 use crate::reply::{OK, Reply};
 use crate::table::Spec;
-use crate::tracking::Tracker;
 use bytes::Bytes;
 
 /// The state of a connection that tracks.

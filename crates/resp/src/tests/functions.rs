@@ -3,8 +3,10 @@
 use super::differential::{call, start_redis};
 use super::*;
 
-const LIBRARY: &str = r##""#!lua name=shop\nlocal step = 2\nredis.register_function('add', function(keys, args) return redis.call('incrby', keys[1], args[1] * step) end)""##;
-const READER: &str = r##""#!lua name=view\nredis.register_function{function_name='run', description='text', flags={'no-writes'}, callback=function(keys, args) return redis.call(args[1], keys[1]) end}""##;
+const LIBRARY: &str = "\"#!lua name=shop\\nlocal step = 2\\nredis.register_function('add', function(keys, args) \
+                       return redis.call('incrby', keys[1], args[1] * step) end)\"";
+const READER: &str = "\"#!lua name=view\\nredis.register_function{function_name='run', description='text', \
+                      flags={'no-writes'}, callback=function(keys, args) return redis.call(args[1], keys[1]) end}\"";
 
 #[test]
 fn functions_agree_with_redis_server() {
@@ -12,8 +14,8 @@ fn functions_agree_with_redis_server() {
     let mut client = Client::upgraded();
     let load = |code: &str| format!("function load \"#!lua name=other\\n{code}\"");
     let lines = format!(
-        "fcall add 1 k 1|function load {LIBRARY}|function load {LIBRARY}|function load replace {LIBRARY}|fcall ADD 1 k 3|\
-         fcall_ro add 1 k 3|fcall add 2 k|function list withcode|function load {READER}|fcall_ro run 1 k get|\
+        "fcall add 1 k 1|function load {LIBRARY}|function load {LIBRARY}|function load replace {LIBRARY}|\
+         fcall ADD 1 k 3|fcall_ro add 1 k 3|fcall add 2 k|function list withcode|function load {READER}|fcall_ro run 1 k get|\
          fcall run 1 k incr|function list libraryname v*|function stats|function delete shop|function delete shop|\
          fcall add 1 k 1|function load 'return 1'|function load \"#!js name=a\\n\"|function load \"#!lua\\n\"|\
          function load \"#!lua name=a-b\\n\"|function kill|function flush now|function restore x"

@@ -1,18 +1,22 @@
 //! What the connections of one peer share: subscriptions, cached scripts and the list of clients. Peers query each
 //! other's hubs.
 
+pub(crate) mod publication;
+pub(crate) mod statistics;
+pub(crate) mod tracking;
+
 use crate::limits::MAX_CACHED_SCRIPT_BYTES;
 use crate::notifications::Classes;
-use crate::publication::Publication;
-use crate::statistics::Statistics;
-use crate::tracking::Tracking;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+use publication::Publication;
 use serde::{Deserialize, Serialize};
+use statistics::Statistics;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::task::Poll;
+use tracking::Tracking;
 
 /// How many positions inside slots are remembered for `SCAN`, and their total bytes.
 const MAX_CURSORS: (usize, usize) = (16_384, 8 << 20);

@@ -17,10 +17,9 @@ impl Peers {
         self.router.directory().view().active_version() >= transaction::FORMAT_VERSION
     }
 
-    /// A user's map with the same name does not count, nor does any while members could not follow the settings.
-    fn has_settings(&self) -> bool {
-        self.has_format_3()
-            && self.router.directory().view().map(MAP).is_some_and(|map| map.schema == redis::OWN_SCHEMA)
+    /// A user's map with the same name does not count.
+    fn has_map(&self) -> bool {
+        self.router.directory().view().map(MAP).is_some_and(|map| map.schema == redis::OWN_SCHEMA)
     }
 
     /// A setting and its revision.
@@ -28,7 +27,7 @@ impl Peers {
         let get = request(Op::Get { map: MAP.to_owned(), key: name.to_owned().into() });
         match Box::pin(self.router.execute(get, 0)).await.map(|reply| reply.body) {
             Ok(ReplyBody::Entry(stored)) => {
-                Ok(stored.filter(|_| self.has_settings()).map(|stored| (stored.value.data, stored.revision)))
+                Ok(stored.filter(|_| self.has_map()).map(|stored| (stored.value.data, stored.revision)))
             }
             Ok(_) => Err(unexpected()),
             Err(error) if matches!(error.code, Code::NoSuchMap | Code::WrongCodec) => Ok(None),
@@ -41,31 +40,32 @@ impl Peers {
         {
             // An older read must not overwrite a newer one.
             let _one = self.loading.lock().await;
-            self.hub.set_notifications(&self.setting(NOTIFICATIONS).await?.unwrap_or_default().0);
+            let classes = self.setting(NOTIFICATIONS).await?.filter(|_| self.has_format_3());
+            self.hub.set_notifications(&classes.unwrap_or_default().0);
         }
         self.follow_changes().await
-    }
-
-    /// The same, for a peer that may have missed the news. It costs nothing on a grid without settings.
-    pub(super) async fn refresh_notifications(self: &Arc<Self>) {
-        match self.has_settings() {
-            true => drop(self.load_notifications().await),
-            false => self.hub.set_notifications(b""),
-        }
     }
 }
 
 impl Server {
+    /// Loads the classes of notifications, in case this peer has missed the news. That costs nothing on a grid without
+    /// settings. A restored grid has them before it has their format version.
+    pub(super) async fn refresh_notifications(&self) {
+        if self.node.redis.has_map() && self.spans_slots(true).await {
+            drop(self.node.redis.load_notifications().await);
+        } else {
+            self.node.redis.hub.set_notifications(b"");
+        }
+    }
+
     /// Returns whether the condition held.
     pub(super) async fn put_setting(&self, name: &str, value: Bytes, condition: Condition) -> Result<bool> {
-        match self.node.directory.view().map(MAP).map(|map| map.schema) {
-            None => drop(
-                self.node
-                    .ensure_map(MapSpec::new(MAP, KeyCodec::Utf8, ValueCodec::Bytes).schema(redis::OWN_SCHEMA))
-                    .await?,
-            ),
-            Some(redis::OWN_SCHEMA) => {}
-            Some(_) => return Err(name_is_taken(MAP)),
+        if self.node.directory.view().map(MAP).is_none() {
+            self.node
+                .ensure_map(MapSpec::new(MAP, KeyCodec::Utf8, ValueCodec::Bytes).schema(redis::OWN_SCHEMA))
+                .await?;
+        } else if !self.node.redis.has_map() {
+            return Err(name_is_taken(MAP));
         }
         let (key, value) = (name.to_owned().into(), Value::bytes(value));
         let put = request(Op::Put { map: MAP.to_owned(), key, value, condition, previous: false, ttl_ms: None });

@@ -25,10 +25,9 @@ impl Transaction {
 
 impl<H: Host> Session<H> {
     pub(super) fn queue(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
-        // These would run after the commands with keys, which would use the old database, function or tracking.
+        // These would run after the commands with keys, which would use the old database or function.
         let changes_context = match spec.name {
             "select" => database(&args[1]).is_ok_and(|database| database != self.database),
-            "client" => is(&args[1], "tracking") || is(&args[1], "caching"),
             name => name == "function" && functions::is_change(&args[1]),
         };
         ensure(spec.fits_transaction() && !changes_context, fail("ERR Command not allowed inside a transaction"))?;
@@ -92,6 +91,10 @@ impl<H: Host> Session<H> {
             replies.push(match spec.is_data() {
                 true => {
                     Reply::Encoded(results.split_to(Reply::decode(&results).ok().flatten().map_or(0, |next| next.1)))
+                }
+                // The reads have run already, and would stay untracked.
+                false if spec.name == "client" && (is(&args[1], "tracking") || is(&args[1], "caching")) => {
+                    Reply::Error("ERR send CLIENT TRACKING and CLIENT CACHING before MULTI".to_owned())
                 }
                 false if bytes > MAX_GATHERED_BYTES => Reply::Error("ERR not run: the reply exceeds 64 MiB".to_owned()),
                 false => {

@@ -79,7 +79,7 @@ fn a_read_is_tracked_or_refused_however_it_is_sent() {
     writer.text("xadd s 1-1 f v");
     assert_eq!(client.messages(), invalidation("s"));
     let (mut client, _) = tracker("optin");
-    assert!(client.text("multi\nclient caching yes\nget a\nexec").contains("EXECABORT"));
+    assert!(client.text("multi\nclient caching yes\nget a\nexec").contains("before MULTI"));
 }
 
 #[test]

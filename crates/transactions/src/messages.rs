@@ -27,6 +27,20 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     content.ok_or_else(|| Error::new(Code::UnknownFormat, "a transaction's message or row cannot be decoded"))
 }
 
+/// A map's options leave out their defaults, so the positions of their fields say nothing.
+mod by_name {
+    use super::{Bytes, Deserialize, MapDescriptor, msgpack};
+    use serde::{Deserializer, Serializer, de, ser};
+
+    pub(super) fn serialize<S: Serializer>(maps: &[MapDescriptor], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&rmp_serde::to_vec_named(maps).map_err(ser::Error::custom)?)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<MapDescriptor>, D::Error> {
+        msgpack::from_slice(&Bytes::deserialize(deserializer)?).map_err(de::Error::custom)
+    }
+}
+
 /// Names one request for locks. An attempt that has given up a claim never uses it again, so a late message about it
 /// is harmless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -77,6 +91,7 @@ pub struct Lock {
     /// Rows of one partition, in order.
     pub rows: Vec<Bytes>,
     /// The maps that the transaction uses.
+    #[serde(with = "by_name")]
     pub maps: Vec<MapDescriptor>,
     /// Whether it waits for slots that are taken.
     pub waits: bool,

@@ -16,6 +16,7 @@ const COMMANDS: &[&[&str]] = &[
     &["delete"],
     &["incr"],
     &["transact"],
+    &["commit"],
     &["scan"],
     &["export"],
     &["import"],

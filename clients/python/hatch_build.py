@@ -14,7 +14,19 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from grpc_tools import protoc
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-FILES = ["common", "kv", "watch", "tasks", "cluster", "savepoints", "pipelines", "sql", "tables", "transactions"]
+FILES = [
+    "common",
+    "kv",
+    "watch",
+    "tasks",
+    "cluster",
+    "savepoints",
+    "pipelines",
+    "sql",
+    "tables",
+    "transactions",
+    "snapshots",
+]
 
 # RpcStatus and RpcDetail are the parts of google.rpc.Status and google.protobuf.Any that carry an error.
 HEAD = """

@@ -57,7 +57,7 @@ pub(crate) enum Command {
     /// Create a map, optionally with limits and a time to live
     CreateMap(Remote<args::CreateMapArgs>),
     /// Print a map's entries
-    Scan(Remote<scan_args::ScanArgs>),
+    Scan(Remote<scan_args::FullScanArgs>),
     /// Stream a map's changes
     Watch(Remote<args::WatchArgs>),
     /// Count a map's entries

@@ -7,7 +7,7 @@ use crate::cli::args::{
 };
 use crate::cli::commands::bench::{Bench, LoadArgs};
 use crate::cli::commands::entries::{Incr, Put};
-use crate::cli::commands::scan_args::{ClearArgs, DropArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
+use crate::cli::commands::scan_args::{ClearArgs, DropArgs, FullScanArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
 use crate::cli::commands::start::Start;
 use crate::cli::demo::Demo;
 use crate::cli::dev::Dev;
@@ -129,7 +129,7 @@ impl From<Command> for tree::Command {
             Command::Delete(args) => Self::Delete(args.into()),
             Command::Incr(args) => Self::Incr(Incr { counter: args, ttl: None }.into()),
             Command::Transact(args) => Self::Transact(args.into()),
-            Command::Scan(args) => Self::Scan(args.into()),
+            Command::Scan(args) => Self::Scan(FullScanArgs { scan: args, snapshot: false }.into()),
             Command::Size(args) => Self::Size(args.into()),
             Command::Clear(args) => Self::Clear(args.into()),
             Command::Maps(args) => Self::Maps(args.into()),

@@ -64,3 +64,14 @@ def test_a_task_takes_further_keys(grid: Client, name: str) -> None:
         grid.task("no-such-task", "a", further=[(name, "b")])
     with pytest.raises(keystead.NotFoundError, match="KS2001"):
         grid.task("no-such-task", "a", further=[("no-such-map", "b")])
+
+
+def test_a_snapshot_has_none_of_the_writes_made_while_it_is_read(grid: Client, name: str) -> None:
+    texts = grid.create_map(name, TEXT, TEXT)
+    before = {f"key {number}": "x" * 20_000 for number in range(300)}
+    texts.put_many(before)
+    entries = texts.scan_snapshot()
+    first = next(entries)
+    texts.clear()
+    texts.put("later", "y")
+    assert {entry.key: entry.value for entry in [first, *entries]} == before

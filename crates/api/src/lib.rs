@@ -22,6 +22,7 @@ mod in_process;
 mod kv;
 mod pipelines;
 pub mod rest;
+mod snapshots;
 mod tasks;
 mod trace;
 mod transactions;
@@ -55,6 +56,7 @@ use v1::access_server::AccessServer;
 use v1::cluster_server::ClusterServer;
 use v1::kv_server::KvServer;
 use v1::pipelines_server::PipelinesServer;
+use v1::snapshots_server::SnapshotsServer;
 use v1::tasks_server::TasksServer;
 use v1::transactions_server::TransactionsServer;
 use v1::watch_server::WatchServer;
@@ -193,7 +195,7 @@ fn assemble(
     let watch = WatchServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let transactions =
         TransactionsServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
-    let pipelines = pipelines.map(|service| PipelinesServer::new(PipelineEdge::new(edge.clone(), service)));
+    let pipelines = pipelines.map(|service| PipelineEdge::new(edge.clone(), service));
     let cluster = ClusterServer::new(edge).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let mut all = more
         .add_service(kv)
@@ -205,6 +207,8 @@ fn assemble(
         .add_service(current)
         .add_service(older);
     if let Some(pipelines) = pipelines {
+        let (snapshots, pipelines) = (SnapshotsServer::new(pipelines.clone()), PipelinesServer::new(pipelines));
+        all = all.add_service(snapshots.max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX));
         all = all.add_service(pipelines.max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX));
     }
     if let Some(access) = service.access() {

@@ -33,7 +33,7 @@ type Call<T> = Result<Response<T>, Status>;
 
 #[derive(Clone)]
 pub(super) struct PipelineEdge {
-    edge: Edge,
+    pub(super) edge: Edge,
     service: Arc<dyn PipelineService>,
     /// Hashes of the latest polled requests, each of which is audited once.
     audited: Arc<Mutex<VecDeque<u128>>>,
@@ -73,6 +73,31 @@ async fn answer<T>(timeout: Duration, work: impl Future<Output = Result<T>>) -> 
 }
 
 impl PipelineEdge {
+    pub(super) async fn back_up(
+        &self,
+        who: Requester,
+        id: &str,
+        action: Result<BackupAction>,
+        url: &str,
+    ) -> Call<v1::BackupStatus> {
+        answer(self.longest(), async {
+            let action = action?;
+            let who = who.doing(match action {
+                BackupAction::Create | BackupAction::CreateFromSnapshot => "backup.create",
+                BackupAction::Verify => "backup.verify",
+                BackupAction::Restore => "backup.restore",
+            });
+            let audit = |outcome| self.audit_polled(&who, id, &redact(url), outcome);
+            audit(Ok(()));
+            let status = self.service.backup(id, action, url, SAVEPOINT_POLL).await;
+            if let Some(error) = status.as_ref().map_or_else(Some, |status| status.outcome.as_ref()?.as_ref().err()) {
+                audit(Err(error.clone()));
+            }
+            status.map(savepoints::backup_to_wire)
+        })
+        .await
+    }
+
     pub(super) fn new(edge: Edge, service: Arc<dyn PipelineService>) -> Self {
         PipelineEdge { edge, service, audited: Arc::default() }
     }
@@ -337,22 +362,7 @@ impl v1::pipelines_server::Pipelines for PipelineEdge {
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Call<v1::BackupStatus> {
         let who = Requester::of(&request)?;
         let request = request.into_inner();
-        answer(self.longest(), async {
-            let action = savepoints::backup_action_from_wire(request.action())?;
-            let who = who.doing(match action {
-                BackupAction::Create => "backup.create",
-                BackupAction::Verify => "backup.verify",
-                BackupAction::Restore => "backup.restore",
-            });
-            let audit = |outcome| self.audit_polled(&who, &request.id, &redact(&request.url), outcome);
-            audit(Ok(()));
-            let status = self.service.backup(&request.id, action, &request.url, SAVEPOINT_POLL).await;
-            if let Some(error) = status.as_ref().map_or_else(Some, |status| status.outcome.as_ref()?.as_ref().err()) {
-                audit(Err(error.clone()));
-            }
-            status.map(savepoints::backup_to_wire)
-        })
-        .await
+        self.back_up(who, &request.id, savepoints::backup_action_from_wire(request.action()), &request.url).await
     }
 
     async fn list_savepoints(&self, request: Request<v1::ListSavepointsRequest>) -> Call<v1::ListSavepointsReply> {

@@ -70,11 +70,17 @@ pub enum Bug {
     NeverAsk,
     /// A home locks its own slots first, and then waits for lower ones.
     AnyHome,
+    /// A snapshot leaves out the decisions that have not reached their partitions.
+    SnapshotWithoutDecisions,
+    /// A snapshot is used although a partition has resumed its writes early.
+    IgnoreExpiredHold,
+    /// The check of a scanned table does not wait for the transactions that are about to write it.
+    CheckThroughLock,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 31] = [
+    pub const ALL: [Bug; 34] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -106,6 +112,9 @@ impl Bug {
         Bug::IgnoreProposed,
         Bug::NeverAsk,
         Bug::AnyHome,
+        Bug::SnapshotWithoutDecisions,
+        Bug::IgnoreExpiredHold,
+        Bug::CheckThroughLock,
     ];
 
     /// Its name on the command line.
@@ -142,6 +151,9 @@ impl Bug {
             Bug::IgnoreProposed => "ignore-proposed",
             Bug::NeverAsk => "never-ask",
             Bug::AnyHome => "any-home",
+            Bug::SnapshotWithoutDecisions => "snapshot-without-decisions",
+            Bug::IgnoreExpiredHold => "ignore-expired-hold",
+            Bug::CheckThroughLock => "check-through-lock",
         }
     }
 

@@ -176,6 +176,11 @@ impl Peers {
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
 
+    pub(super) async fn snapshots(&self, peer: &Peer) -> Result<v1::snapshots_client::SnapshotsClient<GridChannel>> {
+        let client = v1::snapshots_client::SnapshotsClient::new(self.line(peer).await?);
+        Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
+    }
+
     pub(super) async fn pipelines(&self, peer: &Peer) -> Result<v1::pipelines_client::PipelinesClient<GridChannel>> {
         let client = v1::pipelines_client::PipelinesClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))

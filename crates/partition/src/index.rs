@@ -48,6 +48,11 @@ pub(crate) fn damaged() -> Error {
     Error::new(Code::CorruptRow, "an index does not agree with its table").remedy("DROP the index and create it again")
 }
 
+/// Whether a row is an index's state or one of its entries.
+pub(crate) fn is_row(row: &[u8]) -> bool {
+    row.starts_with(ENTRIES) || row.starts_with(STATES)
+}
+
 pub(crate) fn state_row(map: MapId, fingerprint: u64) -> Bytes {
     [STATES, &map.0.to_be_bytes(), &fingerprint.to_be_bytes()].concat().into()
 }

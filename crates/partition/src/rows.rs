@@ -13,7 +13,7 @@ pub use self::{packed_reply_row as lot_row, parse_packed_reply_row as parse_lot_
 
 /// The kind of a row. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
 /// 11 and 13 are those of Redis collections, 14 of sequences, 15 to 17 of journals, 18 and 19 of indexes, 20 of
-/// producers, and 21 and 22 of transactions.
+/// producers, and 21 to 23 of transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum TableId {

@@ -11,6 +11,11 @@ pub const VERSION: &str = "15.0 (Keystead)";
 pub const READ_ONLY: &str = "transaction_read_only";
 /// Whether transactions may only read, unless they say otherwise.
 pub const DEFAULT_READ_ONLY: &str = "default_transaction_read_only";
+/// The isolation level of the current transaction.
+pub const ISOLATION: &str = "transaction_isolation";
+/// That of the transactions that name none.
+pub const DEFAULT_ISOLATION: &str = "default_transaction_isolation";
+pub(crate) const LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
 
 /// A longer value is cut, because each savepoint can keep another.
 const MAX_VALUE_BYTES: usize = 1 << 10;
@@ -30,7 +35,7 @@ const KNOWN: &[(&str, &str, &[&str])] = &[
     ("client_min_messages", "notice", ANY),
     ("default_table_access_method", "heap", &[]),
     ("default_tablespace", "", &[]),
-    ("default_transaction_isolation", "read committed", &[]),
+    (DEFAULT_ISOLATION, "read committed", LEVELS),
     (DEFAULT_READ_ONLY, "off", ANY),
     ("extra_float_digits", "1", ANY),
     ("idle_in_transaction_session_timeout", "0", &[]),
@@ -44,7 +49,7 @@ const KNOWN: &[(&str, &str, &[&str])] = &[
     ("search_path", "public", ANY),
     ("server_version_num", "150000", &[]),
     ("statement_timeout", "0", &[]),
-    ("transaction_isolation", "read committed", &[]),
+    (ISOLATION, "read committed", LEVELS),
     (READ_ONLY, "off", ANY),
 ];
 /// This many of them are sent at the start of a connection.
@@ -70,6 +75,10 @@ fn find(key: &str) -> Result<&'static (&'static str, &'static str, &'static [&'s
     known.ok_or_else(|| Error::new("42704", format!("unrecognized configuration parameter \"{key}\"")))
 }
 
+pub(crate) fn wants_snapshot(level: &str) -> bool {
+    LEVELS[..2].contains(&level)
+}
+
 /// `0`, `+00:00`, `GMT` or `INTERVAL '+00:00' HOUR TO MINUTE`.
 fn is_zero_offset(zone: &str) -> bool {
     let zone = zone.to_ascii_lowercase();
@@ -89,11 +98,22 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Takes `application_name` and `search_path` from a startup message.
+    /// Takes `application_name`, `search_path` and the isolation level from a startup message.
     pub fn at_startup<'a>(given: impl Iterator<Item = (&'a String, &'a String)>) -> Settings {
         let mut settings = Settings::default();
-        for (key, value) in given.filter(|(key, _)| matches!(key.as_str(), "application_name" | "search_path")) {
-            settings.startup.extend(find(key).map(|(name, ..)| (*name, value.as_str().into())));
+        for (key, value) in given {
+            let named = match key.as_str() {
+                "application_name" | "search_path" => {
+                    settings.startup.extend(find(key).map(|(name, ..)| (*name, value.as_str().into())));
+                    continue;
+                }
+                DEFAULT_ISOLATION => value,
+                "options" => value.split_once("default_transaction_isolation=").map_or("", |(_, rest)| rest),
+                _ => continue,
+            };
+            let named = named.replace('\\', "").to_ascii_lowercase();
+            let level = LEVELS.iter().find(|level| named.starts_with(*level));
+            settings.startup.extend(level.map(|level| (DEFAULT_ISOLATION, (*level).into())));
         }
         settings.reset();
         settings
@@ -102,7 +122,7 @@ impl Settings {
     /// `RESET ALL`.
     pub fn reset(&mut self) {
         self.session = self.startup.clone();
-        self.local.retain(|name, _| *name == READ_ONLY);
+        self.local.retain(|name, _| matches!(*name, READ_ONLY | ISOLATION));
     }
 
     /// Whether Postgres has this setting, and Keystead answers for it.
@@ -115,6 +135,7 @@ impl Settings {
         let (name, default, _) = find(key)?;
         match self.local.get(name).or(self.session.get(name)) {
             None if *name == READ_ONLY => self.get(DEFAULT_READ_ONLY),
+            None if *name == ISOLATION => self.get(DEFAULT_ISOLATION),
             value => Ok(value.map_or(*default, |value| value)),
         }
     }
@@ -125,6 +146,12 @@ impl Settings {
         self.local.get(READ_ONLY).or_else(default).is_some_and(|value| &**value == "on")
     }
 
+    /// Whether statements read from a snapshot.
+    pub fn wants_snapshot(&self) -> bool {
+        let default = || self.local.get(DEFAULT_ISOLATION).or(self.session.get(DEFAULT_ISOLATION));
+        self.local.get(ISOLATION).or_else(default).is_some_and(|level| wants_snapshot(level))
+    }
+
     /// Changes a setting; without a value, to its default.
     pub fn set(&mut self, key: &str, value: Option<&str>, is_local: bool) -> Result<()> {
         let (name, default, others) = find(key)?;
@@ -132,6 +159,9 @@ impl Settings {
         value = &value[..value.floor_char_boundary(MAX_VALUE_BYTES)];
         if *name == "TimeZone" && is_zero_offset(value) {
             value = default;
+        } else if *others == LEVELS {
+            let unknown = || Error::new("22023", format!("{name} is one of: {}", LEVELS.join(", ")));
+            value = LEVELS.iter().find(|level| level.eq_ignore_ascii_case(value)).ok_or_else(unknown)?;
         } else if matches!(*default, "on" | "off") {
             value = if text::read(value, Type::BOOL)?.0 == Value::Bool(true) { "on" } else { "off" };
         }
@@ -139,7 +169,8 @@ impl Settings {
             return Err(Error::new("0A000", format!("{name} is always {default}")));
         }
         self.local.remove(name);
-        let values = if is_local || *name == READ_ONLY { &mut self.local } else { &mut self.session };
+        let values =
+            if is_local || matches!(*name, READ_ONLY | ISOLATION) { &mut self.local } else { &mut self.session };
         values.insert(name, value.into());
         Ok(())
     }

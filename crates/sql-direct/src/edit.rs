@@ -2,7 +2,7 @@
 //!
 //! A round reads the open keys, decides each change, and writes it on the condition that the entry is still what was
 //! read. Keys whose condition failed stay open. All decisions of a round precede its writes, so a row that does not
-//! fit leaves the table as it was.
+//! fit leaves the table as it was. If the statement is written as a whole, one failed condition leaves all keys open.
 
 use crate::access::Condition;
 use crate::store::{Change, Expected, UNIQUE_VIOLATION, Version, WRITE_CONFLICT};
@@ -72,6 +72,8 @@ pub struct Edit {
     replaced: u64,
     count: u64,
     is_first_round: bool,
+    /// Whether a failed round leaves nothing behind.
+    pub(crate) is_whole: bool,
     /// Set if a scanned row may be missing because another program has written its key in another form.
     expects_entries: bool,
     held: Held,
@@ -95,6 +97,7 @@ impl Edit {
             replaced,
             count,
             is_first_round: true,
+            is_whole: false,
             expects_entries: false,
             held,
             bytes,
@@ -174,11 +177,22 @@ impl Edit {
         self.open.is_empty()
     }
 
+    /// The number of rows that are not written yet.
+    pub(crate) fn open(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Whether 0.1.1 has such a statement.
+    pub(crate) fn is_plain_insert(&self) -> bool {
+        matches!(self.rule, Rule::Replace) && !managed::is_managed(&self.target.table)
+    }
+
     /// The keys whose entries the next round needs; none if it can do without.
     pub fn reads(&self) -> Vec<Bytes> {
         let is_blind = match self.rule {
-            Rule::Replace | Rule::Keep => true,
-            Rule::Refuse => self.open.len() == 1 && self.is_first_round,
+            Rule::Replace => true,
+            Rule::Keep => !self.is_whole,
+            Rule::Refuse => (self.open.len() == 1 || self.is_whole) && self.is_first_round,
             Rule::Update(..) | Rule::Delete(_) => false,
         };
         if is_blind { Vec::new() } else { self.open.iter().map(|at| self.items[*at].key.clone()).collect() }
@@ -254,7 +268,8 @@ impl Edit {
                 }
                 Ok(Some((change(expected, Some(value)), new)))
             }
-            Rule::Replace | Rule::Refuse | Rule::Keep => Err(self.duplicate(&old)),
+            Rule::Keep => Ok(None),
+            Rule::Replace | Rule::Refuse => Err(self.duplicate(&old)),
         }
     }
 
@@ -266,7 +281,7 @@ impl Edit {
             if failed.binary_search(&change).is_err() {
                 self.count += 1;
                 self.results.extend((!result.is_empty()).then_some((at, result)));
-            } else if !matches!(self.rule, Rule::Keep) {
+            } else if self.is_whole || !matches!(self.rule, Rule::Keep) {
                 self.open.push(at);
             }
         }

@@ -16,12 +16,14 @@ pub mod push;
 pub mod store;
 pub mod subscription;
 mod target;
+mod transaction;
 mod writer;
 
 pub use assign::{assign, check_assignment, check_offset, has_offset};
 pub use edit::{Assignment, Edit, Rule};
-pub use store::{Gate, Need, Store};
+pub use store::{Gate, Need, RowStore, Store};
 pub use target::Target;
+pub use transaction::{Pages, Transaction};
 pub use writer::{Fallback, Writer};
 
 use keystead_stream::{Error, ErrorKind};

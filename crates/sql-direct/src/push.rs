@@ -110,6 +110,7 @@ impl Push {
             let rows = self.rows.iter().enumerate().map(|(at, json)| self.row(json, &target).map_err(located(at)));
             let rows = rows.collect::<Result<Vec<_>>>()?;
             if self.producer.is_empty() {
+                writer.is_atomic = false;
                 writer.propose(rows).await?;
                 return writer.commit().await.map(|_| [0, writer.edit.count()]);
             }

@@ -1,10 +1,12 @@
 //! What these statements need from the peer.
 
+use crate::Transaction;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use keystead_index::Search;
 use keystead_stream::{MapCodec, Result};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The code of a duplicate key.
 pub const UNIQUE_VIOLATION: u16 = 2010;
@@ -137,23 +139,11 @@ pub struct Page {
 /// It ends with its first error.
 pub type Watch = BoxStream<'static, Result<Page>>;
 
-/// The maps of tables. A write takes effect once, also through a failover. After an error, a part of it may have.
+/// The rows of tables, as a statement or a transaction has them.
 #[async_trait::async_trait]
-pub trait Store: Send + Sync {
-    /// The wall clock, in Unix milliseconds.
-    fn clock_ms(&self) -> u64;
-
+pub trait RowStore: Send + Sync {
     /// The number of partitions.
     fn partition_count(&self) -> u32;
-
-    /// Counts a statement that a cached plan has served.
-    fn count_cached(&self);
-
-    /// A number that grows with this peer's copy of the metadata.
-    fn known_version(&self) -> u64;
-
-    /// The same after the copy has caught up.
-    async fn metadata_version(&self) -> Result<u64>;
 
     /// The entries that these keys have, as a query reads them.
     async fn entries(&self, map: &str, keys: Vec<Bytes>) -> Result<Vec<Entry>>;
@@ -169,6 +159,28 @@ pub trait Store: Send + Sync {
 
     /// Appends the changes' values to a shard, in order.
     async fn append(&self, map: &str, codec: MapCodec, shard: u32, changes: Vec<Change>) -> Result<()>;
+}
+
+/// The maps of tables. A write takes effect once, also through a failover. After an error, a part of it may have.
+#[async_trait::async_trait]
+pub trait Store: RowStore {
+    /// The wall clock, in Unix milliseconds.
+    fn clock_ms(&self) -> u64;
+
+    /// Counts a statement that a cached plan has served.
+    fn count_cached(&self);
+
+    /// A number that grows with this peer's copy of the metadata.
+    fn known_version(&self) -> u64;
+
+    /// The same after the copy has caught up.
+    async fn metadata_version(&self) -> Result<u64>;
+
+    /// A new transaction, unless a member runs 0.1.1.
+    fn begin(&self) -> Option<Arc<dyn Transaction>>;
+
+    /// Makes all changes at one moment, or none if a condition fails. With a shard, it appends their values.
+    async fn change_all(&self, map: &str, codec: MapCodec, shard: Option<u32>, changes: Vec<Change>) -> Result<bool>;
 
     /// Writes the rows that are new, unless they would leave a gap. Returns the producer's next number before and after.
     async fn push(&self, map: &str, codec: MapCodec, batch: Batch) -> Result<[u64; 2]>;
@@ -198,4 +210,13 @@ pub enum Need<'a> {
 pub trait Gate: Send + Sync {
     /// The store, for calls that need no more than this.
     fn open(&self, need: Need<'_>) -> Result<&dyn Store>;
+
+    /// The caller's open transaction.
+    fn transaction(&self) -> Option<&dyn Transaction>;
+
+    /// As [`Gate::open`], through that transaction.
+    fn rows(&self, need: Need<'_>) -> Result<&dyn RowStore> {
+        let store = self.open(need)?;
+        Ok(self.transaction().map_or(store, |transaction| transaction))
+    }
 }

@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 /// In each round of a contended row, some session wins.
 const MAX_ROUNDS: usize = 2_000;
+/// A statement with many rows may keep losing to smaller ones.
+const MAX_CONTENDED_MS: u64 = 15_000;
 /// The entries that are read before they are charged to the statement.
 const READ_KEYS: usize = 256;
 
@@ -36,6 +38,8 @@ pub struct Writer {
     pub edit: Edit,
     /// By the positions of the columns for which some rows have no value.
     pub fallbacks: Arc<[(usize, Fallback)]>,
+    /// Whether each commit writes all of its rows or none. In a transaction that is always so.
+    pub is_atomic: bool,
     /// Set for an append-only table.
     shard: Option<u32>,
     /// What `NOW()` is throughout the statement.
@@ -47,7 +51,7 @@ impl Writer {
     /// A session has one number, so its rows go to one shard and stay in order.
     pub fn new(gate: Arc<dyn Gate>, edit: Edit, session: u32, now: Timestamp) -> Self {
         let shard = edit.target().shards.map(|shards| session % shards);
-        Writer { gate, edit, fallbacks: Arc::default(), shard, now, proposed: 0 }
+        Writer { gate, edit, fallbacks: Arc::default(), is_atomic: true, shard, now, proposed: 0 }
     }
 
     /// Rows with values only for these columns.
@@ -100,10 +104,18 @@ impl Writer {
     /// Writes the rows so far, and returns those of `RETURNING`.
     pub fn commit(&mut self) -> Work<'_, Vec<Row>> {
         Box::pin(async move {
-            let target = self.edit.target().clone();
-            for _ in 0..MAX_ROUNDS {
+            let (target, transaction) = (self.edit.target().clone(), self.gate.transaction());
+            transaction.into_iter().filter(|_| !self.edit.is_plain_insert()).for_each(|it| it.make_strict());
+            self.edit.is_whole = self.edit.open() > 1 && (self.is_atomic || transaction.is_some());
+            let mut until_ms = None;
+            for round in 0..MAX_ROUNDS {
                 if self.edit.is_done() {
                     return Ok(self.edit.take_results());
+                } else if round > 0 && self.edit.is_whole {
+                    let now_ms = self.gate.open(Need::Session)?.clock_ms();
+                    if now_ms > *until_ms.get_or_insert(now_ms + MAX_CONTENDED_MS) {
+                        break;
+                    }
                 }
                 self.round(target.map(), target.format.formats().1).await?;
             }
@@ -113,7 +125,7 @@ impl Writer {
     }
 
     async fn round(&mut self, map: &str, codec: keystead_stream::MapCodec) -> Result<()> {
-        let (store, keys) = (self.gate.open(Need::Write(map))?, self.edit.reads());
+        let (store, keys) = (self.gate.rows(Need::Write(map))?, self.edit.reads());
         let (mut entries, mut held) = (Vec::new(), Held::default());
         for keys in keys.chunks(READ_KEYS) {
             let read = store.read(map, keys.to_vec()).await?;
@@ -122,21 +134,26 @@ impl Writer {
         }
         clock::set(self.now);
         let changes = self.edit.decide(entries)?;
-        let count = changes.len();
+        let (count, is_buffered) = (changes.len(), self.gate.transaction().is_some());
+        if self.edit.is_whole && !is_buffered {
+            let is_written = self.gate.open(Need::Write(map))?.change_all(map, codec, self.shard, changes).await?;
+            self.edit.settle(if is_written { Vec::new() } else { (0..count).collect() });
+            return Ok(());
+        }
         let written = match self.shard {
             Some(shard) => store.append(map, codec, shard, changes).await.map(|()| Vec::new()),
             None => store.change(map, codec, changes).await,
         };
         self.edit.settle(written.map_err(|error| match count {
-            0 | 1 => error,
-            _ => extended(&error, &format!("some of {count} rows may have been written")),
+            2.. if !is_buffered => extended(&error, &format!("some of {count} rows may have been written")),
+            _ => error,
         })?);
         Ok(())
     }
 
     /// Adds to an error what the statement leaves behind. Drivers must then not repeat it by themselves.
     pub fn failed(&self, error: Error) -> Error {
-        let count @ 1.. = self.edit.count() else { return error };
+        let (count @ 1.., None) = (self.edit.count(), self.gate.transaction()) else { return error };
         extended(&error, &format!("{count} rows were written before, and stay"))
             .with_code(error.code().filter(|code| *code != WRITE_CONFLICT))
     }

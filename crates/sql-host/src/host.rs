@@ -16,6 +16,7 @@ use keystead_sql::data::{Column, Row};
 use keystead_sql::session::{self, Entries, Entry, Host, Job, Lease, MapInfo, Outputs, Source, job};
 use keystead_stream::engine::savepoint::Metadata;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -27,11 +28,14 @@ pub(super) const RETRY_FOR: Duration = Duration::from_secs(30);
 /// A subscription without output is checked for its pipeline's failure this often.
 const POLL_WAIT: Duration = Duration::from_millis(250);
 
+#[derive(Clone)]
 pub struct PeerHost {
     node: OnceLock<Weak<Node>>,
     pub(super) ports: Ports,
     runtime: Handle,
     leases: Arc<Leases>,
+    /// The bytes that the open transactions take.
+    pub(super) buffered: Arc<AtomicUsize>,
 }
 
 fn stopped() -> Error {
@@ -77,7 +81,13 @@ pub(super) async fn change_metadata(node: &Node, plan: keystead_runtime::PlanCha
 impl PeerHost {
     /// Must be called on the peer's runtime.
     pub fn new(ports: Ports) -> Self {
-        PeerHost { node: OnceLock::new(), ports, runtime: Handle::current(), leases: Arc::default() }
+        PeerHost {
+            node: OnceLock::new(),
+            ports,
+            runtime: Handle::current(),
+            leases: Arc::default(),
+            buffered: Arc::default(),
+        }
     }
 
     /// Connects the host to its node, and starts to cancel abandoned queries.
@@ -89,6 +99,11 @@ impl PeerHost {
 
     pub fn node(&self) -> Result<Arc<Node>> {
         self.node.get().and_then(Weak::upgrade).ok_or_else(stopped)
+    }
+
+    /// The id of a commit.
+    pub(super) fn random_id(&self) -> u128 {
+        u128::from(self.ports.random.next_u64()) << 64 | u128::from(self.ports.random.next_u64())
     }
 
     pub(super) async fn current_view(&self) -> session::Result<Arc<keystead_meta::MetaView>> {

@@ -16,6 +16,7 @@ pub mod service;
 pub mod step;
 mod store;
 mod system;
+mod transaction;
 mod watches;
 
 pub(crate) use caller::sql_caller;

@@ -3,7 +3,7 @@
 //! The rows of a table with a key go to many partitions, each of which remembers the rows that it took last. One
 //! further mark confirms up to where all have theirs.
 
-use crate::rows::{PARALLEL_REQUESTS, act, descriptor, divide, slot_in};
+use crate::rows::{PARALLEL_REQUESTS, act, descriptor, divide};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use keystead_base::error::Result;
@@ -13,6 +13,7 @@ use keystead_meta::ring;
 use keystead_node::Node;
 use keystead_sql_direct::store::Batch;
 use keystead_stream::MapCodec;
+use keystead_transactions::tables::slot_in;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -5,11 +5,11 @@ use crate::step::map_codec;
 use crate::{entries, push, watches};
 use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::table::{self, Action, TableOp};
 use keystead_base::types::{
-    Command, Condition, MapDescriptor, Op, Operation, PartitionId, ReplyBody, Slot, Value, affinity_of, msgpack,
-    slot_of,
+    Command, Condition, MapDescriptor, Op, Operation, PartitionId, ReplyBody, Slot, StoredValue, Value, msgpack,
 };
 use keystead_index::Search;
 use keystead_meta::pipelines::{TABLES_VERSION, activate};
@@ -17,11 +17,16 @@ use keystead_meta::{MetaView, ring};
 use keystead_node::{GridService, Node};
 use keystead_runtime::value_codec;
 use keystead_sql::session::Source;
-use keystead_sql_direct::store::{Batch, Change, Entry, Expected, Found, Start, Store, Version, Watch};
+use keystead_sql_direct::Transaction;
+use keystead_sql_direct::store::{Batch, Change, Entry, Expected, Found, RowStore, Start, Store, Version, Watch};
 use keystead_stream::MapCodec;
+use keystead_transactions::snapshots::look;
+use keystead_transactions::tables::{Changes, slot_in};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 /// The limits of one request, which must fit into a log entry.
 pub(super) const REQUEST_ROWS: usize = 2_048;
@@ -29,6 +34,8 @@ const REQUEST_BYTES: usize = 384 << 10;
 /// The keys of one read. The sizes of their values are not known.
 const READ_KEYS: usize = 16;
 pub(super) const PARALLEL_REQUESTS: usize = 32;
+/// The pause of a statement that has lost a race is random, up to this.
+const MAX_PAUSE_MICROS: u64 = 8_000;
 
 fn command(op: Operation) -> Command {
     let (read, ack, deadline_ms) = (Default::default(), Default::default(), RETRY_FOR.as_millis() as u32);
@@ -39,7 +46,7 @@ pub(super) async fn execute(node: &Node, op: Operation) -> Result<ReplyBody> {
     Ok(node.execute_command(command(op), 0).await?.body)
 }
 
-fn unexpected() -> Error {
+pub(super) fn unexpected() -> Error {
     Error::internal("an operation on a table has a reply of another kind")
 }
 
@@ -62,10 +69,6 @@ pub(super) fn descriptor<'a>(view: &'a MetaView, map: &str) -> Result<&'a MapDes
     view.map(map).ok_or_else(|| Error::new(Code::NoSuchMap, format!("map {map:?} has been dropped")))
 }
 
-pub(super) fn slot_in(map: &MapDescriptor, key: &[u8]) -> Slot {
-    map.affinity().map_or_else(|| slot_of(affinity_of(key)), |affinity| slot_of(&affinity))
-}
-
 /// Divides keys, each with the size of its item, into requests for one partition. Returns their indexes, in order.
 fn requests<'a>(
     view: &MetaView,
@@ -86,6 +89,20 @@ fn requests<'a>(
     full
 }
 
+pub(super) fn change_of(
+    map: &MapDescriptor,
+    codec: MapCodec,
+    Change { key, expected, value }: Change,
+) -> table::Change {
+    let condition = match expected {
+        Expected::Any => Condition::Always,
+        Expected::Absent => Condition::Absent,
+        Expected::Revision(revision) => Condition::Revision(revision),
+    };
+    let value = value.map(|data| Value { codec: value_codec(codec), schema: map.schema, data });
+    table::Change { key, condition, value }
+}
+
 /// The changes in the grid's form, and the requests that they make.
 pub(super) fn divide(
     node: &Node,
@@ -94,16 +111,8 @@ pub(super) fn divide(
     changes: Vec<Change>,
 ) -> Result<(Vec<table::Change>, Vec<Vec<usize>>)> {
     let view = node.directory.view();
-    let (map, codec) = (descriptor(&view, map)?, value_codec(codec));
-    let convert = |Change { key, expected, value }| {
-        let condition = match expected {
-            Expected::Any => Condition::Always,
-            Expected::Absent => Condition::Absent,
-            Expected::Revision(revision) => Condition::Revision(revision),
-        };
-        table::Change { key, condition, value: value.map(|data| Value { codec, schema: map.schema, data }) }
-    };
-    let changes: Vec<table::Change> = changes.into_iter().map(convert).collect();
+    let map = descriptor(&view, map)?;
+    let changes = Vec::from_iter(changes.into_iter().map(|change| change_of(map, codec, change)));
     let requests = requests(&view, map, changes.iter().map(|change| (&change.key, change.bytes())), REQUEST_ROWS);
     Ok((changes, requests))
 }
@@ -120,17 +129,53 @@ async fn change_some(node: &Node, map: &str, all: &[table::Change], request: Vec
     failed.into_iter().map(|at| request.get(at as usize).copied().ok_or_else(unexpected)).collect()
 }
 
-async fn read_some(node: &Node, map: &str, all: &[Bytes], request: Vec<usize>) -> Result<Vec<(usize, Version)>> {
-    let op = Op::GetMany { map: map.to_owned(), keys: request.iter().map(|at| all[*at].clone()).collect() };
-    let ReplyBody::Entries(entries) = execute(node, op.into()).await? else { return Err(unexpected()) };
-    let found = request.into_iter().zip(entries).filter_map(|(at, entry)| Some((at, entry?)));
-    let version = |revision, value: Value| match keystead_partition::redis_value::collection_summary(&value) {
-        Some(_) => {
-            Err(Error::new(Code::WrongCodec, "a key holds a Redis collection").remedy("change it with Redis commands"))
+/// The entries of these keys: the newest, or those of a snapshot.
+pub(super) async fn read(
+    node: &Node,
+    map: &MapDescriptor,
+    keys: &[Bytes],
+    snapshot: Option<u64>,
+) -> Result<Vec<Option<StoredValue>>> {
+    let read_some = |request: Vec<usize>| async move {
+        let (name, first) = (map.name.clone(), &keys[request[0]]);
+        let op = match request.len() {
+            1 => Op::Get { map: name, key: first.clone() },
+            _ => Op::GetMany { map: name, keys: request.iter().map(|at| keys[*at].clone()).collect() },
+        };
+        let reply = match snapshot {
+            None => Some(execute(node, op.into()).await?),
+            _ => {
+                look(&**node.snapshots.links(), (snapshot, slot_in(map, first)), Some((map.clone(), op.into())))
+                    .await?
+                    .1
+            }
+        };
+        match reply {
+            Some(ReplyBody::Entry(entry)) => Ok(vec![(request[0], entry)]),
+            Some(ReplyBody::Entries(entries)) => Ok(request.into_iter().zip(entries).collect()),
+            _ => Err(unexpected()),
         }
-        None => Ok(Version { revision, codec: map_codec(value.codec), value: value.data }),
     };
-    found.map(|(at, entry)| Ok((at, version(entry.revision, entry.value)?))).collect()
+    let requests = requests(&node.directory.view(), map, keys.iter().map(|key| (key, key.len())), READ_KEYS);
+    let found: Vec<_> = stream::iter(requests).map(read_some).buffer_unordered(PARALLEL_REQUESTS).try_concat().await?;
+    let mut entries = vec![None; keys.len()];
+    found.into_iter().for_each(|(at, entry)| entries[at] = entry);
+    Ok(entries)
+}
+
+pub(super) fn version_of(StoredValue { revision, value, .. }: StoredValue) -> Result<Version> {
+    if keystead_partition::redis_value::collection_summary(&value).is_some() {
+        return Err(
+            Error::new(Code::WrongCodec, "a key holds a Redis collection").remedy("change it with Redis commands")
+        );
+    }
+    Ok(Version { revision, codec: map_codec(value.codec), value: value.data })
+}
+
+/// A member that has just started has not reported its version, but none is older than the active one.
+fn has_transactions(node: &Node) -> bool {
+    let view = node.directory.view();
+    view.active_version() >= TABLES_VERSION || !view.has_member_before(TABLES_VERSION)
 }
 
 pub(super) fn entry_of(key: Bytes, value: Value) -> Entry {
@@ -141,46 +186,25 @@ pub(super) fn entry_of(key: Bytes, value: Value) -> Entry {
 
 async fn find_in(node: &Node, map: &str, partition: u32, search: &Search) -> Result<Found> {
     let slot = Slot(*ring::slot_range(PartitionId(partition), node.directory.view().partitions()).start());
+    act(node, map, Action::Find(slot, search.clone())).await.map(found_of)
+}
+
+pub(super) fn found_of(found: table::Found) -> Found {
     let entries = |all: Vec<(Bytes, Value)>| all.into_iter().map(|(key, value)| entry_of(key, value)).collect();
-    Ok(match act(node, map, Action::Find(slot, search.clone())).await? {
+    match found {
         table::Found::Entries { sorted, irregular, has_more } => {
             Found::Entries { sorted: entries(sorted), irregular: entries(irregular), has_more }
         }
         table::Found::TooMany => Found::TooMany,
         table::Found::Building(entries) => Found::Building(entries),
-    })
+    }
 }
 
 #[async_trait::async_trait]
 #[keystead_macros::outline]
-impl Store for PeerHost {
-    fn clock_ms(&self) -> u64 {
-        self.ports.clock.unix_ms()
-    }
-
+impl RowStore for PeerHost {
     fn partition_count(&self) -> u32 {
         self.node().map_or(0, |node| node.directory.view().partitions())
-    }
-
-    fn count_cached(&self) {
-        if let Ok(node) = self.node() {
-            node.tables.cached_statements.fetch_add(1, Relaxed);
-        }
-    }
-
-    fn known_version(&self) -> u64 {
-        self.node().map_or(u64::MAX, |node| node.directory.view().version)
-    }
-
-    async fn metadata_version(&self) -> keystead_stream::Result<u64> {
-        if let Ok(node) = self.node()
-            && node.router.is_caught_up()
-        {
-            let view = node.directory.view();
-            node.access.follow(&view);
-            return Ok(view.version);
-        }
-        Ok(Box::pin(self.current_view()).await.map_err(|error| error.lowered())?.version)
     }
 
     async fn entries(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Entry>> {
@@ -219,6 +243,70 @@ impl Store for PeerHost {
         .await
     }
 
+    async fn read(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Option<Version>>> {
+        self.lowered(|node| async move {
+            let entries = read(&node, descriptor(&node.directory.view(), map)?, &keys, None).await?;
+            entries.into_iter().map(|entry| entry.map(version_of).transpose()).collect()
+        })
+        .await
+    }
+
+    async fn change(&self, map: &str, codec: MapCodec, changes: Vec<Change>) -> keystead_stream::Result<Vec<usize>> {
+        self.lowered(|node| async move {
+            let (changes, requests) = divide(&node, map, codec, changes)?;
+            let writes = stream::iter(requests).map(|request| change_some(&node, map, &changes, request));
+            writes.buffer_unordered(PARALLEL_REQUESTS).try_concat().await
+        })
+        .await
+    }
+
+    async fn append(
+        &self,
+        map: &str,
+        codec: MapCodec,
+        shard: u32,
+        changes: Vec<Change>,
+    ) -> keystead_stream::Result<()> {
+        self.lowered(|node| async move {
+            let (mut changes, requests) = divide(&node, map, codec, changes)?;
+            for request in requests {
+                let values = request.into_iter().filter_map(|at| changes[at].value.take()).collect();
+                act::<Vec<u64>>(&node, map, Action::Append(table::shard(map, shard), values)).await?;
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+#[async_trait::async_trait]
+#[keystead_macros::outline]
+impl Store for PeerHost {
+    fn clock_ms(&self) -> u64 {
+        self.ports.clock.unix_ms()
+    }
+
+    fn count_cached(&self) {
+        if let Ok(node) = self.node() {
+            node.tables.cached_statements.fetch_add(1, Relaxed);
+        }
+    }
+
+    fn known_version(&self) -> u64 {
+        self.node().map_or(u64::MAX, |node| node.directory.view().version)
+    }
+
+    async fn metadata_version(&self) -> keystead_stream::Result<u64> {
+        if let Ok(node) = self.node()
+            && node.router.is_caught_up()
+        {
+            let view = node.directory.view();
+            node.access.follow(&view);
+            return Ok(view.version);
+        }
+        Ok(Box::pin(self.current_view()).await.map_err(|error| error.lowered())?.version)
+    }
+
     async fn next_numbers(
         &self,
         map: &str,
@@ -248,41 +336,44 @@ impl Store for PeerHost {
         self.lowered(|node| async move { push::push(&node, map, codec, batch).await }).await
     }
 
-    async fn read(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Option<Version>>> {
-        self.lowered(|node| async move {
-            let (view, mut entries) = (node.directory.view(), vec![None; keys.len()]);
-            let requests = requests(&view, descriptor(&view, map)?, keys.iter().map(|key| (key, key.len())), READ_KEYS);
-            let reads = stream::iter(requests).map(|request| read_some(&node, map, &keys, request));
-            let found = reads.buffer_unordered(PARALLEL_REQUESTS).try_concat().await?;
-            found.into_iter().for_each(|(at, version)| entries[at] = Some(version));
-            Ok(entries)
-        })
-        .await
+    fn begin(&self) -> Option<Arc<dyn Transaction>> {
+        self.node().map_or(true, |node| has_transactions(&node)).then(|| crate::transaction::begin(self.clone()))
     }
 
-    async fn change(&self, map: &str, codec: MapCodec, changes: Vec<Change>) -> keystead_stream::Result<Vec<usize>> {
-        self.lowered(|node| async move {
-            let (changes, requests) = divide(&node, map, codec, changes)?;
-            let writes = stream::iter(requests).map(|request| change_some(&node, map, &changes, request));
-            writes.buffer_unordered(PARALLEL_REQUESTS).try_concat().await
-        })
-        .await
-    }
-
-    async fn append(
+    async fn change_all(
         &self,
         map: &str,
         codec: MapCodec,
-        shard: u32,
+        shard: Option<u32>,
         changes: Vec<Change>,
-    ) -> keystead_stream::Result<()> {
+    ) -> keystead_stream::Result<bool> {
+        let is_blind = changes.iter().all(|change| change.expected == Expected::Any);
+        let node = self.lowered(|node| async { Ok(node) }).await?;
+        let divided = self.lowered(|node| {
+            let changes = changes.clone();
+            async move { divide(&node, map, codec, changes) }
+        });
+        let (divided, requests) = divided.await?;
+        if changes.len() <= 1 || is_blind && (requests.len() == 1 || !has_transactions(&node)) {
+            return match shard {
+                Some(shard) => self.append(map, codec, shard, changes).await.map(|()| true),
+                None => self.change(map, codec, changes).await.map(|failed| failed.is_empty()),
+            };
+        }
         self.lowered(|node| async move {
-            let (mut changes, requests) = divide(&node, map, codec, changes)?;
-            for request in requests {
-                let values = request.into_iter().filter_map(|at| changes[at].value.take()).collect();
-                act::<Vec<u64>>(&node, map, Action::Append(table::shard(map, shard), values)).await?;
+            let (view, mut all) = (node.directory.view(), Changes::new(node.snapshots.links().clone()));
+            let (map, shard) = (descriptor(&view, map)?, shard.map(|shard| table::shard(map, shard)));
+            for change in divided {
+                match (&shard, change) {
+                    (Some(shard), table::Change { value: Some(value), .. }) => all.append(map, shard.clone(), value),
+                    (_, change) => all.change(map, change),
+                }
             }
-            Ok(())
+            let is_written = all.commit(self.random_id()).await?;
+            if !is_written {
+                clock::sleep(Duration::from_micros(self.ports.random.next_u64() % MAX_PAUSE_MICROS)).await;
+            }
+            Ok(is_written)
         })
         .await
     }

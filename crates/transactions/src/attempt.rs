@@ -8,7 +8,7 @@
 use crate::home::{Claim, Decided, Home};
 use crate::limits::{LOCK_WAIT, MAX_FETCHED_BYTES, MAX_FETCHES};
 use crate::links::Links;
-use crate::messages::{ClaimId, Granted, Lock, Message, Room, Writes, decode};
+use crate::messages::{ClaimId, Granted, Lock, Message, Named, Room, Writes, decode};
 use crate::stored::{slot_of, slots_of};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -38,10 +38,10 @@ pub struct Fetched {
 
 /// An attempt.
 pub struct Attempt {
-    links: Arc<dyn Links>,
+    pub(crate) links: Arc<dyn Links>,
     home: Arc<Home>,
     /// A slot of the home.
-    slot: Slot,
+    pub(crate) slot: Slot,
     number: u64,
     maps: Vec<MapDescriptor>,
     /// By number, with the first slot of their partitions.
@@ -72,7 +72,7 @@ fn bytes_of(row: &Bytes, value: Option<&Bytes>) -> usize {
 }
 
 /// Whatever became of a request for locks, the transaction has had no effect and can be sent again.
-fn unavailable(error: Error, slot: Slot) -> Error {
+pub(crate) fn unavailable(error: Error, slot: Slot) -> Error {
     match error.code {
         Code::NoSuchMap | Code::ClockAhead | Code::Overloaded | Code::NoMajority => Error { leader: None, ..error },
         Code::CorruptRow | Code::UnknownFormat | Code::ProtocolMismatch | Code::Internal => error,
@@ -134,6 +134,11 @@ impl Attempt {
     /// The rows so far.
     pub fn fetched(&self) -> &Arc<Fetched> {
         &self.fetched
+    }
+
+    /// The claim that has locked a slot.
+    pub(crate) fn claim_of(&self, slot: Slot) -> Option<ClaimId> {
+        self.claims.get(self.slots.get(&slot)?).map(|(_, claim)| claim.id)
     }
 
     /// Adds a map, before any of its rows are fetched.
@@ -228,7 +233,7 @@ impl Attempt {
                     self.claims.entry(claim.id.number).or_insert((partition, claim)).1.id
                 }
             };
-            let (maps, fetches, time) = (self.maps.clone(), self.fetches, self.fetched.time);
+            let (maps, fetches, time) = (Named(self.maps.clone()), self.fetches, self.fetched.time);
             let lock = Message::Lock(Lock { claim, rows, maps, waits, fetches, time });
             calls.push(self.links.call(lock.to(slots[0]), LOCK_WAIT));
             sent.push((partition, claim.number, slots));
@@ -247,7 +252,7 @@ impl Attempt {
         let (mut calls, mut sent) = (Vec::new(), Vec::new());
         for Request { partition, rows, .. } in requests {
             let (slots, claim) = (slots_of(&rows), ClaimId { home: self.slot, run: self.home.run, number: 0 });
-            let (maps, fetches, time) = (self.maps.clone(), self.fetches, self.fetched.time);
+            let (maps, fetches, time) = (Named(self.maps.clone()), self.fetches, self.fetched.time);
             let read = Message::Read(Lock { claim, rows, maps, waits: true, fetches, time });
             calls.push(self.links.call(read.to(slots[0]), LOCK_WAIT));
             sent.push((partition, slots));
@@ -351,7 +356,7 @@ impl Attempt {
                 .ok_or_else(|| Error::internal("a transaction wrote to a slot without a lock"))
         };
         let mut divided = BTreeMap::<u64, Vec<Writes>>::new();
-        for Writes { entries, pages, appended } in all {
+        for Writes { entries, pages, appended, tables } in all {
             let mut shares = BTreeMap::<u64, Writes>::new();
             for entry in entries {
                 shares.entry(claim_of(slot_of(&entry.0))?).or_default().entries.push(entry);
@@ -361,6 +366,9 @@ impl Attempt {
             }
             for each in appended {
                 shares.entry(claim_of(each.slot)?).or_default().appended.push(each);
+            }
+            for each in tables {
+                shares.entry(claim_of(each.0)?).or_default().tables.push(each);
             }
             shares.into_iter().for_each(|(claim, share)| divided.entry(claim).or_default().push(share));
         }

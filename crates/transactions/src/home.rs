@@ -22,6 +22,8 @@ struct State {
     claims: u64,
     /// The claims that may still get a decision.
     running: BTreeSet<u64>,
+    /// Those of them that snapshots must wait for.
+    sealed: BTreeSet<ClaimId>,
     /// The results that wait for the executor, by the number of their attempt.
     decided: BTreeMap<u64, Decided>,
     /// The decisions that their participants have committed.
@@ -72,6 +74,17 @@ impl Home {
         claim.run == self.run && self.state().running.contains(&claim.number)
     }
 
+    /// Notes that these claims have their place in the order.
+    pub fn seal(&self, claims: Vec<ClaimId>) {
+        let State { running, sealed, .. } = &mut *self.state();
+        sealed.extend(claims.into_iter().filter(|claim| claim.run == self.run && running.contains(&claim.number)));
+    }
+
+    /// The running claims that have their place in the order.
+    pub fn sealed(&self) -> Vec<ClaimId> {
+        self.state().sealed.iter().copied().collect()
+    }
+
     pub(crate) fn put_decided(&self, attempt: u64, decided: Decided) {
         self.state().decided.insert(attempt, decided);
     }
@@ -103,7 +116,9 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         if let Some(home) = self.home.upgrade() {
-            home.state().running.remove(&self.id.number);
+            let mut state = home.state();
+            state.running.remove(&self.id.number);
+            state.sealed.remove(&self.id);
         }
     }
 }

@@ -18,3 +18,15 @@ pub const MAX_FETCHED_BYTES: usize = 64 << 20;
 pub const REPLY_BYTES: usize = 4 << 20;
 /// The attempts that one home runs at a time.
 pub const MAX_ATTEMPTS: usize = 4_096;
+/// How long a snapshot, a read from it, or a commit of tables is tried.
+pub const RETRY_FOR: Duration = Duration::from_secs(30);
+/// How long the parts of a large commit wait for it.
+pub const STAGED_FOR: Duration = Duration::from_secs(300);
+/// The shortest and the longest time for which a snapshot may hold a partition's writes.
+pub const HOLD: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+/// How long a partition keeps a snapshot whose peer has stopped renewing it.
+pub const SNAPSHOT_LEASE: Duration = Duration::from_secs(60);
+/// The snapshots that a partition keeps. Beyond this or the next limit, it drops the oldest.
+pub const MAX_SNAPSHOTS: usize = 256;
+/// Bytes of the former rows that a partition keeps for all its snapshots.
+pub const MAX_SNAPSHOT_BYTES: usize = 64 << 20;

@@ -1,6 +1,6 @@
 //! The way to other partitions, and the two exchanges that are repeated until they succeed.
 
-use crate::limits::{ASK_AFTER, LOCK_WAIT};
+use crate::limits::{ASK_AFTER, LOCK_WAIT, RETRY_FOR};
 use crate::messages::{ClaimId, Message, decode};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -18,6 +18,9 @@ use std::time::Duration;
 pub trait Links: Send + Sync + 'static {
     /// The first slot of a slot's partition. Partitions are locked in this order.
     fn partition_of(&self, slot: Slot) -> Slot;
+
+    /// The first slot of each partition, in order.
+    fn partitions(&self) -> Vec<Slot>;
 
     /// Sends a step to its partition's leader, with retries, and returns the encoded reply.
     fn call(&self, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>>;
@@ -40,6 +43,8 @@ pub struct Stats {
     pub conflicts: AtomicU64,
     /// Locks that were released because their home no longer knew them.
     pub abandoned: AtomicU64,
+    /// Snapshots that were taken.
+    pub snapshots: AtomicU64,
 }
 
 /// A task that ends when this is dropped.
@@ -63,15 +68,32 @@ impl Drop for Background {
     }
 }
 
+/// As [`Links::require_version`], but waits for a member that has just started to report its version.
+pub(crate) async fn await_version(links: &dyn Links) -> Result<()> {
+    let until = clock::Instant::now() + RETRY_FOR;
+    loop {
+        match links.require_version().await {
+            Err(error) if error.code.may_pass() && clock::Instant::now() < until => clock::sleep(ASK_AFTER).await,
+            required => return required,
+        }
+    }
+}
+
 /// Sends a committed decision until its participant has committed it too.
 pub async fn deliver(links: Arc<dyn Links>, finish: Step) {
     let mut backoff = Backoff::new(Duration::from_millis(10), ASK_AFTER);
     // A large decision on a slow link needs more time than the first try allows.
     let mut within = LOCK_WAIT;
-    while let Err(error) = links.call(finish.clone(), within).await {
-        tracing::debug!(%error, slot = finish.slot.0, "a transaction's decision is not delivered yet");
-        within = (2 * within).min(32 * LOCK_WAIT);
-        clock::sleep(backoff.next_delay()).await;
+    loop {
+        match links.call(finish.clone(), within).await.and_then(|has_more| decode(&has_more)) {
+            Ok(false) => return,
+            Ok(true) => {}
+            Err(error) => {
+                tracing::debug!(%error, slot = finish.slot.0, "a transaction's decision is not delivered yet");
+                within = (2 * within).min(32 * LOCK_WAIT);
+                clock::sleep(backoff.next_delay()).await;
+            }
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::links::Background;
 use crate::messages::ClaimId;
 use keystead_base::clock::Instant;
-use keystead_base::types::{HybridTime, Slot};
+use keystead_base::types::{HybridTime, MapId, Slot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The slots that must be free for a command to run.
@@ -23,6 +23,8 @@ pub struct Held {
     pub token: HybridTime,
     /// Whether it has rows. A home's claims on its own slots end with its run, so they need none.
     pub is_stored: bool,
+    /// The maps that it may write, unless an earlier run has granted it.
+    pub maps: Option<Vec<MapId>>,
     /// When this run learned of it.
     pub since: Instant,
     /// The task that asks its home.
@@ -32,7 +34,7 @@ pub struct Held {
 impl Held {
     /// A claim that this run grants or finds now.
     pub fn new(slots: Vec<Slot>, token: HybridTime, is_stored: bool) -> Self {
-        Held { slots, token, is_stored, since: Instant::now(), asking: None }
+        Held { slots, token, is_stored, maps: None, since: Instant::now(), asking: None }
     }
 }
 
@@ -106,6 +108,11 @@ impl<J> Locks<J> {
     /// A granted claim.
     pub fn held(&self, claim: ClaimId) -> Option<&Held> {
         self.held.get(&claim)
+    }
+
+    /// A granted claim, to be changed.
+    pub fn held_mut(&mut self, claim: ClaimId) -> Option<&mut Held> {
+        self.held.get_mut(&claim)
     }
 
     /// All granted claims.

@@ -1,11 +1,13 @@
 //! The messages between partitions. They belong to the grid's format version 3.
 
+use crate::snapshots::Order;
+use crate::tables::{Check, Commit, Parts};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::transaction::Step;
-use keystead_base::types::{HybridTime, MapDescriptor, MapId, RunId, Slot, StoredValue, msgpack};
+use keystead_base::types::{HybridTime, MapDescriptor, MapId, Operation, RunId, Slot, StoredValue, msgpack};
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 const VERSION: u8 = 1;
 
@@ -27,17 +29,20 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     content.ok_or_else(|| Error::new(Code::UnknownFormat, "a transaction's message or row cannot be decoded"))
 }
 
-/// A map's options leave out their defaults, so the positions of their fields say nothing.
-mod by_name {
-    use super::{Bytes, Deserialize, MapDescriptor, msgpack};
-    use serde::{Deserializer, Serializer, de, ser};
+/// Encodes its content with the names of its fields. A map's options leave out their defaults, so the positions of
+/// their fields say nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Named<T>(pub T);
 
-    pub(super) fn serialize<S: Serializer>(maps: &[MapDescriptor], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&rmp_serde::to_vec_named(maps).map_err(ser::Error::custom)?)
+impl<T: Serialize> Serialize for Named<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&rmp_serde::to_vec_named(&self.0).map_err(ser::Error::custom)?)
     }
+}
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<MapDescriptor>, D::Error> {
-        msgpack::from_slice(&Bytes::deserialize(deserializer)?).map_err(de::Error::custom)
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Named<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        msgpack::from_slice(&Bytes::deserialize(deserializer)?).map(Named).map_err(de::Error::custom)
     }
 }
 
@@ -62,7 +67,7 @@ pub enum Message {
     Read(Lock),
     /// Answered with whether these slots are free, and have not been written since the reply with this run and token.
     Unchanged(Vec<Slot>, RunId, HybridTime),
-    /// Writes and unlocks.
+    /// Writes and unlocks. Answered with whether staged parts remain, in which case it is sent again.
     Finish(Finish),
     /// Unlocks without writing. The time is that at which the transaction has read.
     Release(ClaimId, HybridTime),
@@ -70,17 +75,56 @@ pub enum Message {
     Ask(ClaimId),
     /// From the attempt with this number to the executor of its own run: it has a result.
     Decide(RunId, u64),
+    /// Answered with a [`Mark`] and the operation's reply.
+    Look(Box<Look>),
+    /// About the snapshot with this number.
+    Snapshot(u64, Order),
+    /// Stores one part of a large commit.
+    Stage {
+        /// The commit's.
+        id: u128,
+        /// The part's.
+        number: u32,
+        /// The encoded [`Part`](crate::tables::Part).
+        part: Bytes,
+        /// Whether it adds no row.
+        frees: bool,
+    },
+    /// Deletes the parts of a commit that has failed.
+    Discard(u128),
+    /// To the home. Answered with whether it is committed.
+    Commit(Box<Commit>),
+    /// To the home's executor: these claims have their place in the order, although they have no decision yet.
+    Seal(Vec<ClaimId>),
+    /// Answered with a [`Verdict`](crate::tables::Verdict).
+    Check(Box<Check>),
 }
 
 impl Message {
     /// The message as an operation for a slot's partition.
     pub fn to(&self, slot: Slot) -> Step {
-        Step {
-            slot,
-            is_read: matches!(self, Message::Ask(_) | Message::Read(_) | Message::Unchanged(..)),
-            message: encode(self),
-        }
+        use Message::{Ask, Check, Commit, Look, Read, Snapshot, Stage, Unchanged};
+        let is_read = matches!(self, Ask(_) | Read(_) | Unchanged(..) | Look(_) | Snapshot(..) | Check(_));
+        Step { slot, is_read, is_once: matches!(self, Stage { .. } | Commit(_)), message: encode(self) }
     }
+}
+
+/// A moment in the writes of a partition. It is valid for one run of its executor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    /// The run.
+    pub run: RunId,
+    /// Later writes have higher numbers.
+    pub number: u64,
+}
+
+/// A read of one partition whose result a commit may depend on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Look {
+    /// Without one, it waits for the partition's locks and reads the newest rows.
+    pub snapshot: Option<u64>,
+    /// Without one, only the mark is wanted.
+    pub read: Named<Option<(MapDescriptor, Operation)>>,
 }
 
 /// Locks the slots of some rows, all or none, and reads the rows. Sent again, it reads further rows of these slots.
@@ -91,8 +135,7 @@ pub struct Lock {
     /// Rows of one partition, in order.
     pub rows: Vec<Bytes>,
     /// The maps that the transaction uses.
-    #[serde(with = "by_name")]
-    pub maps: Vec<MapDescriptor>,
+    pub maps: Named<Vec<MapDescriptor>>,
     /// Whether it waits for slots that are taken.
     pub waits: bool,
     /// How often the attempt has fetched before. The more often, the more rows are sent ahead.
@@ -149,6 +192,13 @@ pub struct Finish {
     pub writes: Vec<Writes>,
 }
 
+impl Finish {
+    /// Whether it takes several log entries.
+    pub fn is_staged(&self) -> bool {
+        self.writes.iter().flat_map(|writes| &writes.tables).any(|(_, parts)| matches!(parts, Parts::Staged(..)))
+    }
+}
+
 /// The writes of one command. A partition gives its share of them one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writes {
@@ -158,6 +208,9 @@ pub struct Writes {
     pub pages: Vec<(Bytes, Option<Bytes>)>,
     /// What they add to Redis streams.
     pub appended: Vec<Appended>,
+    /// What SQL writes, each with one of its slots.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<(Slot, Parts)>,
 }
 
 /// A new entry of a Redis stream.

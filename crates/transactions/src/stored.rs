@@ -1,10 +1,11 @@
-//! The rows of locks and decisions. They belong to format version 3. Both are partition-wide, so that a new leader
-//! finds them in one scan, and both name the slot to which they belong.
+//! The rows of locks, decisions and staged parts. They belong to format version 3. All are partition-wide, so that a new
+//! leader finds them in one scan, and the first two name the slot to which they belong.
 //!
 //! | table | row | value |
 //! |---|---|---|
 //! | 21 | partition-wide, 21, 0, the slot | the claim and the token |
 //! | 22 | partition-wide, 22, 0, the claim's home, run and number | the message [`Finish`](crate::Message::Finish) |
+//! | 23 | partition-wide, 23, 0, the commit's id, the part's number | when it expires, and the encoded [`Part`](crate::tables::Part) |
 
 use crate::messages::{ClaimId, decode, encode};
 use bytes::Bytes;
@@ -15,6 +16,8 @@ use keystead_base::types::{HybridTime, Slot};
 pub const LOCKS: &[u8] = &[0xff, 0xff, 21, 0, 0, 0, 0];
 /// The prefix of the rows of decisions.
 pub const DECISIONS: &[u8] = &[0xff, 0xff, 22, 0, 0, 0, 0];
+/// The prefix of the rows of staged parts.
+pub const STAGED: &[u8] = &[0xff, 0xff, 23, 0, 0, 0, 0];
 
 /// The slot with which a row begins.
 pub fn slot_of(row: &[u8]) -> Slot {
@@ -52,6 +55,11 @@ pub fn decision_row(claim: ClaimId) -> Bytes {
     [DECISIONS, &claim.home.0.to_be_bytes(), &claim.run.0.to_be_bytes(), &claim.number.to_be_bytes()].concat().into()
 }
 
+/// The row of one part of a large commit.
+pub fn staged_row(id: u128, number: u32) -> Bytes {
+    [STAGED, &id.to_be_bytes(), &number.to_be_bytes()].concat().into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -77,6 +85,7 @@ mod tests {
             entries: vec![("a".into(), Some(StoredValue { revision: 0, value, expires_ms: 9 })), ("b".into(), None)],
             pages: vec![("p".into(), Some("q".into()))],
             appended: vec![Appended { slot: Slot(7), key: "k".into(), id: 1, fields: "f".into() }],
+            tables: Vec::new(),
         };
         let (token, time) = (HybridTime(5), HybridTime(6));
         let finish = Message::Finish(Finish { claim: CLAIM, slot: Slot(7), token, time, writes: vec![writes] });

@@ -1,7 +1,7 @@
 //! `transact`, `scan`, `size`, `clear`, `drop`, `maps`.
 
 use super::entries::{descriptor, key_bytes, value_of};
-use super::scan_args::{ClearArgs, DropArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
+use super::scan_args::{ClearArgs, DropArgs, FullScanArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
 use crate::cli::render::output;
 use crate::cli::render::pipe::Pipe;
 use crate::cli::render::stored;
@@ -9,7 +9,9 @@ use crate::cli::render::stored::Object;
 use crate::cli::security::SecurityArgs;
 use crate::client::{Client, Page, Transacted};
 use crate::error::{Code, Error, Result};
-use crate::types::{Cursor, MapDescriptor, ReadLevel};
+use crate::types::{Cursor, MapDescriptor, ReadLevel, StoredValue};
+use bytes::Bytes;
+use futures::TryStreamExt;
 use keystead_wire::view::MapView;
 use serde_json::json;
 use std::io::Write;
@@ -55,10 +57,35 @@ fn token_text(cursor: &Cursor) -> String {
     hex::encode(cursor.to_token())
 }
 
-pub(crate) async fn scan(args: &ScanArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let client = &security.connect(&args.connection).await?;
+pub(crate) async fn scan(args: &FullScanArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.scan.connection).await?;
     let pipe = Pipe::default();
-    pipe.while_open(print_pages(client, args, &mut pipe.writer(out))).await
+    match args.snapshot {
+        true => pipe.while_open(print_snapshot(client, &args.scan, &mut pipe.writer(out))).await,
+        false => pipe.while_open(print_pages(client, &args.scan, &mut pipe.writer(out))).await,
+    }
+}
+
+/// One object per line, so that a large map does not have to be buffered.
+fn print_entry(
+    (args, map): (&ScanArgs, Option<&MapDescriptor>),
+    (key, entry): (&Bytes, &StoredValue),
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
+    if args.connection.json {
+        return Object::new(json!({})).key(key, map).entry(entry).print(out);
+    }
+    let (key, value) = (stored::key_field(key, map), stored::value_field(&entry.value));
+    output::print(out, format!("{key}\t{value}\n").as_bytes())
+}
+
+async fn print_snapshot(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let map = descriptor(client, &args.map).await?;
+    let mut entries = client.scan_snapshot(&[&args.map], &args.prefix).await?;
+    while let Some((_, key, entry)) = entries.try_next().await? {
+        print_entry((args, map.as_ref()), (&key, &entry), out)?;
+    }
+    Ok(())
 }
 
 async fn print_pages(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Send)) -> Result<()> {
@@ -68,14 +95,8 @@ async fn print_pages(client: &Client, args: &ScanArgs, out: &mut (dyn Write + Se
         let limit = args.limit.unwrap_or(0);
         let page = client.scan_page(&args.map, &args.prefix, from, limit, ReadLevel::Linearizable).await?;
         let Page { entries, next, .. } = page;
-        // One object per line, so that a large map does not have to be buffered.
         for (key, entry) in &entries {
-            if args.connection.json {
-                Object::new(json!({})).key(key, map.as_ref()).entry(entry).print(out)?;
-            } else {
-                let (key, value) = (stored::key_field(key, map.as_ref()), stored::value_field(&entry.value));
-                output::print(out, format!("{key}\t{value}\n").as_bytes())?;
-            }
+            print_entry((args, map.as_ref()), (key, entry), out)?;
         }
         match next {
             Some(next) if args.limit.is_some() => {

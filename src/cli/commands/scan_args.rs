@@ -68,7 +68,7 @@ pub(crate) fn check(text: &str) -> Result<(String, Option<u64>), String> {
 /// `scan`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Entries are ordered by partition, slot and key. Each page is consistent, but the whole scan is not a snapshot. \
+    after_help = "Entries are ordered by partition, slot and key. Each page is consistent, but the whole scan only with --snapshot. \
      With --limit, one page is printed, followed by the token of the next.\n\nExample:\n  keystead scan orders \
      --prefix 2026- --limit 100"
 )]
@@ -87,6 +87,16 @@ pub struct ScanArgs {
     /// Connection and output options.
     #[command(flatten)]
     pub connection: Connection,
+}
+
+// `scan`, with the options that the released `ScanArgs` cannot gain.
+#[derive(Debug, Args)]
+pub(crate) struct FullScanArgs {
+    #[command(flatten)]
+    pub(crate) scan: ScanArgs,
+    /// Read all entries as they were at one moment
+    #[arg(long, conflicts_with_all = ["limit", "token"])]
+    pub(crate) snapshot: bool,
 }
 
 /// Parses a page token from hex.

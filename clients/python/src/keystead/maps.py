@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Any, Generic, TypeVar, overload
 
 from keystead import _pb as pb
+from keystead import _snapshots
 from keystead._routes import slot_of
 from keystead._transport import Transport, in_parallel, milliseconds
 from keystead.encoding import INT, Codec, decode_key, decode_value, encode_key
@@ -226,6 +227,13 @@ class Map(Generic[K, V]):
             if not reply.next_token:
                 return
             request.token = reply.next_token
+
+    def scan_snapshot(self, prefix: K | None = None) -> Iterator[Entry[K, V]]:
+        """As `scan`, but all entries are of one moment. After an error, such as in a failover, begin again."""
+        request = pb.SnapshotScanRequest(maps=[self.name], prefix=self._prefix(prefix))
+        for page in _snapshots.pages(self._transport, request):
+            for found in page.entries:
+                yield self._entry(decode_key(self._keys, found.key), found.entry)
 
     def size(self) -> int:
         """The number of entries."""

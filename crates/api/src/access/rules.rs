@@ -41,7 +41,7 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
     Some(match method {
         "Kv/Exchange" => (Exchange, "map.access"),
         "Transactions/Commit" => (Named, "transaction"),
-        "Watch/GetLocal" => (Named, "map.read"),
+        "Watch/GetLocal" | "Snapshots/Scan" => (Named, "map.read"),
         "Watch/Watch" => (Named, "map.watch"),
 
         // User code may touch any map, and a job's input and result may come from any.
@@ -80,7 +80,7 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
         "Pipelines/RestoreSavepoint" => (Grid(Admin), "savepoint.restore"),
         "Pipelines/DisposeSavepoint" => (Grid(Admin), "savepoint.dispose"),
         "Pipelines/ShowSavepoint" | "Pipelines/ListSavepoints" => (Grid(Admin), "savepoint.read"),
-        "Pipelines/Backup" => (Grid(Admin), "backup"),
+        "Pipelines/Backup" | "Snapshots/Backup" => (Grid(Admin), "backup"),
 
         "Sql/Execute" => (Named, "sql"),
         "Tables/Push" => (Named, "table.push"),

@@ -66,7 +66,7 @@ impl Operation {
 
     /// Whether it can be sent again without a session.
     pub fn is_idempotent(&self) -> bool {
-        matches!(self, Operation::Step(_)) || self.is_read()
+        matches!(self, Operation::Step(step) if !step.is_once) || self.is_read()
     }
 
     /// Whether it runs user code in the executor's turn.

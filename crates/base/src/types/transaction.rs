@@ -136,13 +136,15 @@ impl Transaction {
     }
 }
 
-/// A message of the commit protocol, which travels only between peers. It is idempotent, so it has no session.
+/// A message of the commit protocol, which travels only between peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     /// It goes to this slot's partition.
     pub slot: Slot,
     /// Whether it only reads.
     pub is_read: bool,
+    /// Whether it must take effect only once. The others are idempotent, and have no session.
+    pub is_once: bool,
     /// The encoded message.
     pub message: Bytes,
 }

@@ -4,6 +4,7 @@
 //! read is unchanged; otherwise it runs again.
 
 mod batch;
+mod snapshot;
 mod turns;
 
 pub use batch::{AtomicBatch, BatchOutcome};

@@ -2,6 +2,8 @@
 
 use super::Pipelines;
 use crate::Client;
+use futures::TryFutureExt;
+use grid_proto::keystead::v1::snapshots_client::SnapshotsClient;
 use grid_proto::keystead::v1::{self, BackupAction};
 use keystead_base::error::Result;
 use keystead_wire::error_from_wire;
@@ -49,6 +51,16 @@ impl Backups {
         self.until_done(BackupAction::Create, url).await
     }
 
+    /// As [`Backups::create`], but saves all maps as they were at one moment, so that no transaction is split.
+    ///
+    /// # Errors
+    /// As [`Backups::create`]; `NotReady` if the snapshot is lost again and again.
+    pub async fn create_from_snapshot(&self, url: &str) -> Result<BackupInfo> {
+        let request = &v1::SnapshotBackupRequest { id: self.new_id(), url: url.to_owned() };
+        let send = |mut stub: SnapshotsClient<_>| async move { stub.backup(request.clone()).await };
+        self.poll(|| self.pipelines.call_snapshots(send).map_ok(|(_, status)| status)).await
+    }
+
     /// Reads every file of a backup and checks it.
     ///
     /// # Errors
@@ -65,13 +77,21 @@ impl Backups {
         self.until_done(BackupAction::Restore, url).await
     }
 
+    fn new_id(&self) -> String {
+        format!("{:016x}", self.pipelines.client.shared.random.next_u64())
+    }
+
     async fn until_done(&self, action: BackupAction, url: &str) -> Result<BackupInfo> {
-        let id = format!("{:016x}", self.pipelines.client.shared.random.next_u64());
-        let request = v1::BackupRequest { id, action: action.into(), url: url.to_owned() };
+        let request = v1::BackupRequest { id: self.new_id(), action: action.into(), url: url.to_owned() };
+        self.poll(|| {
+            self.pipelines.call(request.clone(), |mut stub, it, _| Box::pin(async move { stub.backup(it).await }))
+        })
+        .await
+    }
+
+    async fn poll<F: Future<Output = Result<v1::BackupStatus>>>(&self, ask: impl Fn() -> F) -> Result<BackupInfo> {
         loop {
-            let status =
-                self.pipelines.call(request.clone(), |mut stub, it, _| Box::pin(async move { stub.backup(it).await }));
-            match status.await? {
+            match ask().await? {
                 v1::BackupStatus { backup: Some(backup), .. } => return Ok(backup_from_wire(backup)),
                 v1::BackupStatus { error: Some(error), .. } => return Err(error_from_wire(error)),
                 status => self.on_progress.iter().for_each(|report| report(&status.activity)),

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use grid_proto::keystead::v1::PushRowsRequest;
 use grid_proto::keystead::v1::pipelines_client::PipelinesClient;
+use grid_proto::keystead::v1::snapshots_client::SnapshotsClient;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result, Retry};
 use tonic::{Response, Status};
@@ -73,6 +74,22 @@ impl Pipelines {
             pushed.map(|reply| reply.into_inner().next).map_err(|status| failure(&peer, &status, "tables"))
         };
         Ok(peers.call(self.policy(delivery), attempt).await?.1)
+    }
+
+    /// As [`Pipelines::call`], to the service `Snapshots`.
+    pub(crate) async fn call_snapshots<T: Send + 'static, F>(
+        &self,
+        send: impl Fn(SnapshotsClient<GridChannel>) -> F + Sync,
+    ) -> Result<(Peer, T)>
+    where
+        F: Future<Output = Result<Response<T>, Status>> + Send,
+    {
+        let (peers, send) = (&*self.client.shared.peers, &send);
+        let attempt = move |Turn { peer, .. }| async move {
+            let sent = send(peers.snapshots(&peer).await.map_err(Failure::unsent)?).await;
+            sent.map(Response::into_inner).map_err(|status| failure(&peer, &status, "snapshots"))
+        };
+        peers.call(self.policy(Delivery::Read), attempt).await
     }
 
     fn policy(&self, delivery: Delivery) -> Policy<'_> {

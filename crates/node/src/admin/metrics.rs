@@ -256,6 +256,12 @@ fn readings(node: &Node) -> Vec<Reading> {
             transactions(|stats| &stats.abandoned),
             true,
         ),
+        (
+            "read_snapshots",
+            "Snapshots that this peer has taken for reads",
+            transactions(|stats| &stats.snapshots),
+            true,
+        ),
         ("task_cancellations", "Task cancellations received by this peer", node.hosting.cancelled.count(), true),
         ("job_tasks_running", "Job tasks running on this peer", node.jobs.count() as u64, false),
         ("scatter_steps", "Scatter steps run on this peer", node.mapper.steps.load(Relaxed), true),

@@ -22,6 +22,7 @@ use crate::leadership::elections::Elections;
 use crate::leadership::parking::Parking;
 use crate::replicas::hosting::{Hosting, HostingParts};
 use crate::replicas::rollback::Gate;
+use crate::routing::links::RouterLinks;
 use crate::routing::router::Router;
 use crate::tasks::cancelling::Canceller;
 use crate::tasks::jobs::Jobs;
@@ -41,6 +42,8 @@ use keystead_runtime::{Kinds, Runtime, SavepointSettings};
 use keystead_storage::backend::StateBackend;
 use keystead_storage::disk::DirLock;
 use keystead_storage::log::{Recovery, SharedLog};
+use keystead_transactions::Links;
+use keystead_transactions::snapshots::Snapshots;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -123,6 +126,7 @@ struct Core {
     hosting: Arc<Hosting>,
     router: Arc<Router>,
     meta_store: Arc<MetaStore>,
+    links: Arc<dyn Links>,
 }
 
 impl Core {
@@ -130,8 +134,8 @@ impl Core {
         let (directory, transport) = (hosting.parts.directory.clone(), hosting.parts.transport.clone());
         let router = Arc::new(Router::new(hosting.clone(), directory.clone()));
         let meta_store = Arc::new(MetaStore::new(directory.clone(), router.clone(), hosting.clone()));
-        directory.links.get_or_init(|| Arc::new(crate::routing::links::RouterLinks::new(&router, &meta_store)));
-        Core { parts, identity_file, address, directory, transport, hosting, router, meta_store }
+        let links = directory.links.get_or_init(|| Arc::new(RouterLinks::new(&router, &meta_store))).clone();
+        Core { parts, identity_file, address, directory, transport, hosting, router, meta_store, links }
     }
 
     fn into_node(self, access: Arc<Access>, recovery: Recovery, lock: Box<dyn DirLock>) -> Arc<Node> {
@@ -143,13 +147,14 @@ impl Core {
         let mapper = Arc::new(Mapper::new(hosting.clone(), router.clone(), registry.clone()));
         let elections = Arc::new(Elections::new(directory.clone(), hosting.clone(), transport.clone()));
         let jobs = Jobs::new(hosting.clone(), router.clone(), registry.clone());
-        let pipelines = self.pipelines();
+        let (pipelines, random) = (self.pipelines(), hosting.parts.ports.random.clone());
         Arc::new_cyclic(|myself| Node {
             replicated_maps: ReplicatedMaps::new(directory.clone(), watching.clone(), hosting.parts.memory.clone()),
             canceller: self.canceller(),
             housekeeper: self.housekeeper(&clock_watch),
             doctor: self.doctor(&clock_watch, &movement),
             parking: Arc::new(Parking::new(elections.clone(), settings.parking.clone())),
+            snapshots: Snapshots::new(self.links.clone(), move || random.next_u64()),
             throttle: self.throttle(),
             redis: Arc::new(crate::redis::Peers::new(hosting.clone(), router.clone(), watching.clone())),
             stats: Arc::new(Stats::new(hosting.clone(), pipelines.clone())),

@@ -181,6 +181,16 @@ impl GridService for Node {
         token.set_origin(self.watching.origin());
     }
 
+    async fn scan_snapshot(&self, names: Vec<String>, prefix: Bytes) -> Result<crate::service::SnapshotPages> {
+        let known = self.fresh_maps().await?;
+        let find = |name: &String| {
+            let map = known.iter().find(|map| map.name == *name).cloned();
+            map.ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))
+        };
+        let maps = names.iter().map(find).collect::<Result<_>>()?;
+        self.snapshots.scan(maps, prefix).await.map_err(|error| self.router.for_clients(error))
+    }
+
     async fn get_local(&self, map: &str, key: Bytes, at_least: u64, at_most: Duration) -> Result<LocalEntry> {
         self.replicated_maps.get(map, &key, at_least, at_most).await
     }

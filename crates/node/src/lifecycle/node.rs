@@ -81,6 +81,8 @@ pub struct Node {
     pub stats: Arc<Stats>,
     #[doc(hidden)]
     pub tables: crate::admin::metrics::TableStats,
+    #[doc(hidden)]
+    pub snapshots: keystead_transactions::snapshots::Snapshots,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) recover: Arc<Recover>,
     pub(crate) canceller: Arc<Canceller>,

@@ -8,7 +8,7 @@ use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::repeated_step;
 use keystead_base::types::transaction::{FORMAT_VERSION, Step};
-use keystead_base::types::{Command, Operation, ReplyBody, Slot};
+use keystead_base::types::{Command, Operation, PartitionId, ReplyBody, Slot};
 use keystead_meta::pipelines::activate;
 use keystead_meta::{MetaView, ring};
 use keystead_transactions::{Links, Stats};
@@ -44,8 +44,13 @@ impl Links for RouterLinks {
         Slot(*ring::slot_range(ring::partition_of(slot, partitions), partitions).start())
     }
 
+    fn partitions(&self) -> Vec<Slot> {
+        let count = self.view.borrow().partitions();
+        (0..count).map(|partition| Slot(*ring::slot_range(PartitionId(partition), count).start())).collect()
+    }
+
     fn call(&self, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>> {
-        let is_repeated = repeated_step();
+        let is_repeated = repeated_step() && !step.is_once;
         if is_repeated {
             let (router, copy) = (self.router.clone(), Command::new(Operation::Step(step.clone()), within));
             clock::spawn(async move {

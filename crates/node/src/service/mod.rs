@@ -12,7 +12,8 @@ use bytes::Bytes;
 use compute::ComputeService;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    Command, GridId, GroupId, HybridTime, MapDescriptor, MapId, MapSpec, NodeId, Reply, Request, WatchRequest,
+    Command, GridId, GroupId, HybridTime, MapDescriptor, MapId, MapSpec, NodeId, Reply, Request, StoredValue,
+    WatchRequest,
 };
 use keystead_meta::{MemberIntent, Preview, WhatIf};
 use keystead_partition::executor::StreamReply;
@@ -22,6 +23,9 @@ pub use keystead_wire::report::{
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
+
+/// Pages of entries, each with the name of its map.
+pub(crate) type SnapshotPages = futures::stream::BoxStream<'static, Result<(String, Vec<(Bytes, StoredValue)>)>>;
 
 /// A peer, as seen by the API layers.
 #[async_trait::async_trait]
@@ -77,6 +81,12 @@ pub trait GridService: ComputeService {
     /// # Errors
     /// `NoSuchMap`, `WrongCodec`, `InvalidToken`, `TooManyWatches`, `NotReady`.
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream>;
+
+    /// Takes a snapshot, and returns the entries of these maps in it, in pages.
+    #[doc(hidden)]
+    async fn scan_snapshot(&self, _maps: Vec<String>, _prefix: Bytes) -> Result<SnapshotPages> {
+        Err(Error::new(Code::ProtocolMismatch, "this peer does not support snapshots"))
+    }
 
     /// The access control that judges callers; `None` allows everything.
     fn access(&self) -> Option<Arc<Access>> {

@@ -143,6 +143,7 @@ impl Run {
 
     pub(super) fn put(&mut self, turn: &mut Turn, write: RowWrite) {
         turn.bytes += entry::encoded_len(&write);
+        self.note_for_readers(&write);
         self.account(&write);
         self.index(turn, &write);
         self.view.write(self.next, write.row.clone(), write.value().cloned());

@@ -107,9 +107,10 @@ impl Connection {
                     return Ok(Turn::Moves);
                 }
                 Err(failure) if failure.is_fatal() => return Err(failure),
-                Err(failure) => {
+                Err(mut failure) => {
                     self.is_skipping = !is_simple && !is_sync;
                     self.portals.clear();
+                    self.transaction.note_error(&mut *self.session, &mut failure);
                     self.writer.error(failure)?;
                     self.writer.flush().await?;
                 }
@@ -148,7 +149,7 @@ impl Connection {
     }
 
     async fn ready(&mut self) -> Result<()> {
-        let status = if self.transaction.is_open() { TransactionStatus::Transaction } else { TransactionStatus::Idle };
+        let status = self.transaction.status();
         if status == TransactionStatus::Idle {
             self.transaction.settings.end_transaction();
             self.portals.clear();

@@ -12,6 +12,8 @@ use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use tokio::sync::{Notify, mpsc};
 
+pub(super) const CANCELLED: &str = "canceling statement due to user request";
+
 pub type Messages = mpsc::Receiver<Result<Frontend>>;
 
 /// The open connections by their process id and secret key.
@@ -73,7 +75,7 @@ impl Canceller {
 
     /// Handles one message, unless it is cancelled.
     pub(super) async fn run(&self, mut work: impl Future<Output = Result<()>> + Unpin) -> Result<()> {
-        let cancelled = || Failure::new("57014", "canceling statement due to user request");
+        let cancelled = || Failure::new("57014", CANCELLED);
         let notified = self.cancelled.notified();
         let cancellation = {
             let mut state = self.state.lock();

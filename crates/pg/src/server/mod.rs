@@ -22,4 +22,4 @@ pub use connection::{Connection, Spawn};
 pub use inbox::{Cancellers, Messages};
 pub use results::Running;
 pub use session::{Client, Command, Parsed, Session};
-pub use transaction::Transaction;
+pub use transaction::{PARTLY_UNDONE, Transaction};

@@ -31,11 +31,17 @@ pub struct Client<'a> {
     pub transaction: &'a mut Transaction,
 }
 
-/// Only `direct` and `discard` are called outside of the engine's threads.
+/// Only `direct`, `begin`, `end` and `discard` are called outside of the engine's threads.
 #[async_trait::async_trait]
 pub trait Session: Send + 'static {
     /// Unless the session's names may mean something else than in other sessions.
     fn direct(&self) -> Option<&Direct>;
+
+    /// Has the following statements run in a new transaction, unless the grid has none.
+    fn begin(&mut self) -> Option<Arc<dyn keystead_sql_direct::Transaction>>;
+
+    /// Has them run by themselves again.
+    fn end(&mut self);
 
     /// Drops the temporary objects, and perhaps the engine's settings.
     fn discard(&mut self, is_all: bool);

@@ -112,6 +112,15 @@ impl Connection {
     }
 
     pub(super) async fn start(&mut self, statement: &Statement, arguments: &Arguments) -> Result<Running> {
+        if let Some(Command::Control(control)) = statement.command.get() {
+            return self.control(control).await.map(Running::done);
+        }
+        self.transaction.before_statement(&mut *self.session, statement.is_query())?;
+        let running = self.start_other(statement, arguments).await?;
+        self.transaction.after_statement(&mut *self.session).await.map(|()| running)
+    }
+
+    async fn start_other(&mut self, statement: &Statement, arguments: &Arguments) -> Result<Running> {
         if !self.has_declined
             && let Some(plan) = self.plan(statement).await?
             && !(plan.is_write() && self.transaction.settings.is_read_only())
@@ -127,7 +136,7 @@ impl Connection {
             self.has_declined = !self.is_on_session_threads;
         }
         match self.command(statement)? {
-            Command::Control(control) => self.control(control).map(Running::done),
+            Command::Control(_) => Err(Failure::new("XX000", "a statement with a plan manages the connection")),
             Command::Other(command) => {
                 let budget = self.planner()?.budget();
                 let Connection { session, messages, writer, transaction, .. } = self;
@@ -152,16 +161,22 @@ impl Connection {
     }
 
     /// Returns the tag.
-    fn control(&mut self, control: &Control) -> Result<&'static str> {
+    async fn control(&mut self, control: &Control) -> Result<&'static str> {
         let Connection { transaction, writer, statements, portals, session, .. } = self;
+        if !matches!(control, Control::End { .. } | Control::RollbackTo(_)) {
+            transaction.check()?;
+        }
         match control {
-            Control::Begin(modes) => transaction.begin(*modes, writer).map(|()| "BEGIN"),
-            Control::End { is_rollback, is_chained } => transaction
-                .end(*is_rollback, *is_chained, writer)
-                .map(|()| if *is_rollback { "ROLLBACK" } else { "COMMIT" }),
+            Control::Begin(modes) => transaction.begin(*modes, &mut **session, writer).map(|()| "BEGIN"),
+            Control::End { is_rollback, is_chained } => {
+                let has_committed = transaction.end((*is_rollback, *is_chained), &mut **session, writer).await?;
+                Ok(if has_committed { "COMMIT" } else { "ROLLBACK" })
+            }
             Control::Savepoint(name) => transaction.savepoint(name).map(|()| "SAVEPOINT"),
             Control::Release(name) => transaction.release(name).map(|()| "RELEASE"),
-            Control::RollbackTo(name) => transaction.roll_back_to(name, writer).map(|()| "ROLLBACK"),
+            Control::RollbackTo(name) => {
+                transaction.roll_back_to(name, &mut **session, writer).await.map(|()| "ROLLBACK")
+            }
             Control::SetTransaction(modes) => transaction.set(*modes, false, writer).map(|()| "SET"),
             Control::SetCharacteristics(modes) => transaction.set(*modes, true, writer).map(|()| "SET"),
             Control::SetToDefault { key, is_local } => {

@@ -1,16 +1,23 @@
 //! The statements that manage a connection.
 
 use super::Parser;
-use crate::settings::Settings;
+use crate::settings::{LEVELS, Settings, wants_snapshot};
 use crate::{Error, Result};
 
 /// What a client asks of a transaction.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Modes {
-    /// Whether it asks for more than `READ COMMITTED`.
-    pub wants_snapshot: bool,
+    /// The isolation level, in lower case.
+    pub isolation: Option<&'static str>,
     /// `READ ONLY` or `READ WRITE`.
     pub is_read_only: Option<bool>,
+}
+
+impl Modes {
+    /// Whether it asks for more than `READ COMMITTED`.
+    pub fn wants_snapshot(&self) -> bool {
+        self.isolation.is_some_and(wants_snapshot)
+    }
 }
 
 /// A statement that touches no table.
@@ -150,13 +157,12 @@ impl Parser<'_> {
 
     fn modes(&mut self) -> Modes {
         let mut modes = Modes::default();
-        let harmless =
-            [",", "deferrable", "not deferrable", "isolation level read committed", "isolation level read uncommitted"];
+        let harmless = [",", "deferrable", "not deferrable"];
         loop {
             if let Some(access) = self.choose(&["read only", "read write"]) {
                 modes.is_read_only = Some(access == "read only");
-            } else if self.choose(&["isolation level serializable", "isolation level repeatable read"]).is_some() {
-                modes.wants_snapshot = true;
+            } else if self.eat("isolation level") {
+                modes.isolation = LEVELS.iter().copied().find(|level| self.eat(level));
             } else if self.choose(&harmless).is_none() {
                 return modes;
             }

@@ -8,13 +8,20 @@ use super::partition::Job;
 use super::{Activity, below};
 use crate::runtime::Runtime;
 use crate::savepoint::Folder;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryFutureExt, stream};
 use keystead_base::error::{Code, Error, Result};
 use keystead_meta::pipelines::{PIPELINES_VERSION, PipelineRow, PipelineState, activate};
+use keystead_transactions::snapshots::Snapshots;
 use std::collections::BTreeSet;
 
 impl Runtime {
-    pub(super) async fn create_backup(&self, id: &str, url: &str, activity: &Activity) -> Result<Manifest> {
+    pub(super) async fn create_backup(
+        &self,
+        id: &str,
+        url: &str,
+        is_snapshot: bool,
+        activity: &Activity,
+    ) -> Result<Manifest> {
         let (cluster, folder) = (&self.env.cluster, Folder::open(&self.env, url)?);
         match Manifest::find(&folder).await? {
             Some(manifest) if manifest.id == id => return Ok(manifest),
@@ -28,7 +35,8 @@ impl Runtime {
 
         let rows = view.extensions.pipelines.all().map(|each| each.row.clone());
         let rows: Vec<PipelineRow> = rows.filter(|row| !serves_a_client(row)).collect();
-        let (pipelines, files) = self.holding(&rows, self.save_all(id, url, rows.clone(), activity)).await?;
+        let (pipelines, files) =
+            self.holding(&rows, self.save_all(id, (url, is_snapshot), rows.clone(), activity)).await?;
 
         cluster.refresh().await?;
         let view = cluster.view();
@@ -54,7 +62,7 @@ impl Runtime {
     async fn save_all(
         &self,
         id: &str,
-        url: &str,
+        (url, is_snapshot): (&str, bool),
         rows: Vec<PipelineRow>,
         activity: &Activity,
     ) -> Result<(Vec<SavedPipeline>, Vec<DataFile>)> {
@@ -73,7 +81,16 @@ impl Runtime {
         }
 
         let (partitions, mut files) = (cluster.view().partitions(), Vec::new());
-        let save = |partition| self.on_leader(partition, Job::Save { url: url.to_owned(), id: id.to_owned() });
+        let random = self.env.random.clone();
+        let kept = match is_snapshot {
+            true => Some(Snapshots::new(self.links()?, move || random.next_u64()).take().await?),
+            false => None,
+        };
+        let job = Job::Save { url: url.to_owned(), id: id.to_owned(), snapshot: kept.as_ref().map(|kept| kept.id) };
+        // A lost snapshot makes the whole backup begin again.
+        let again =
+            |error: Error| if error.code == Code::Compacted { Error { code: Code::NotReady, ..error } } else { error };
+        let save = |partition| self.on_leader(partition, job.clone()).map_err(again);
         let mut saving = stream::iter(0..partitions).map(save).buffer_unordered(self.parallel_partitions());
         for done in 0..partitions {
             activity.set(format!("saving maps: {done} of {partitions} partitions"));

@@ -85,7 +85,8 @@ impl Runtime {
         let mut until = None;
         loop {
             let outcome = match action {
-                BackupAction::Create => Box::pin(self.create_backup(id, url, activity)).await,
+                BackupAction::Create => Box::pin(self.create_backup(id, url, false, activity)).await,
+                BackupAction::CreateFromSnapshot => Box::pin(self.create_backup(id, url, true, activity)).await,
                 BackupAction::Verify => Box::pin(self.verify_backup(url, activity)).await,
                 BackupAction::Restore => Box::pin(self.restore_backup(url, activity)).await,
             };
@@ -102,6 +103,10 @@ impl Runtime {
 
     fn strong(&self) -> Result<Arc<Runtime>> {
         self.myself.upgrade().ok_or_else(polled::stopping)
+    }
+
+    fn links(&self) -> Result<Arc<dyn keystead_transactions::Links>> {
+        self.env.cluster.maps().links().ok_or_else(|| Error::new(Code::NotReady, "this peer is still starting"))
     }
 
     fn parallel_partitions(&self) -> usize {

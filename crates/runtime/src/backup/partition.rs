@@ -15,6 +15,7 @@ use keystead_base::types::{MapDescriptor, MapId, PartitionId, Slot, StoredValue,
 use keystead_meta::ring::slot_range;
 use keystead_partition::executor::{Commit, RunPort, backup as backed_up};
 use keystead_partition::{Capture, rows};
+use keystead_transactions::snapshots;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,6 +39,8 @@ pub(super) enum Job {
     Save {
         url: String,
         id: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        snapshot: Option<u64>,
     },
     Load(Load),
 }
@@ -120,9 +123,13 @@ impl Runtime {
         match job {
             Job::CheckEmpty if port.rows.map_sizes().iter().all(|(_, size)| size.entries == 0) => Ok(Vec::new()),
             Job::CheckEmpty => Err(super::restore::not_empty("entries")),
-            Job::Save { url, id } => {
+            Job::Save { url, id, snapshot } => {
                 let data = Folder::open(&self.env, &below(&url, DATA))?;
-                let saved = self.save_rows(&port, &data, &format!("{id}-{partition}-{attempt:016x}")).await;
+                let prefix = format!("{id}-{partition}-{attempt:016x}");
+                let saved = match snapshot {
+                    Some(snapshot) => self.save_snapshot((snapshot, partition), &data, &prefix).await,
+                    None => self.save_rows(&port, &data, &prefix).await,
+                };
                 // A replica that has moved away has lost its rows on disk, which is no reason to fail the backup.
                 if saved.is_err() && port.has_ended() {
                     return Err(Error::new(Code::NoLeader, "the partition's leader has changed"));
@@ -156,15 +163,26 @@ impl Runtime {
             (rows, cursor) = scanned.await??;
             let changes = capture.take(if cursor.is_some() { FILE_BYTES } else { 0 })?;
             for rows in [rows, changes.into_iter().collect()] {
-                let slots = || rows.iter().map(|(row, _)| backed_up::slot_of(row));
-                let Some((first, last)) = slots().min().zip(slots().max()) else { continue };
-                let name = format!("{prefix}-{}", files.len());
-                let written = data.with(move |store| {
-                    let content = encode_rows(&rows);
-                    let file = DataFile::of(name, &content, first..=last);
-                    store.put(&file.name, content).map(|()| file)
-                });
-                files.push(written.await?);
+                add_file(&mut files, (data, prefix), rows).await?;
+            }
+            if cursor.is_none() {
+                return Ok(files);
+            }
+        }
+    }
+
+    async fn save_snapshot(&self, (snapshot, partition): (u64, u32), data: &Folder, prefix: &str) -> Result<Done> {
+        let slot = Slot(*slot_range(PartitionId(partition), self.env.cluster.view().partitions()).start());
+        let (links, mut files, mut cursor) = (self.links()?, Vec::new(), None);
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        loop {
+            let found;
+            (found, cursor) = snapshots::save(&*links, (snapshot, slot), cursor).await?;
+            bytes += found.iter().map(|(row, value)| row.len() + value.len()).sum::<usize>();
+            rows.extend(found.into_iter().map(|(row, value)| (row, Some(value))));
+            if cursor.is_none() || bytes >= FILE_BYTES {
+                add_file(&mut files, (data, prefix), std::mem::take(&mut rows)).await?;
+                bytes = 0;
             }
             if cursor.is_none() {
                 return Ok(files);
@@ -204,6 +222,20 @@ impl Runtime {
         }
         commit(port, vec![(loaded, Some(StoredValue::new(0, Value::utf8("")).encode()))], false).await
     }
+}
+
+/// Writes the next file, unless there are no rows.
+async fn add_file(files: &mut Done, (data, prefix): (&Folder, &str), rows: Vec<Row>) -> Result<()> {
+    let slots = || rows.iter().map(|(row, _)| backed_up::slot_of(row));
+    let Some((first, last)) = slots().min().zip(slots().max()) else { return Ok(()) };
+    let name = format!("{prefix}-{}", files.len());
+    let written = data.with(move |store| {
+        let content = encode_rows(&rows);
+        let file = DataFile::of(name, &content, first..=last);
+        store.put(&file.name, content).map(|()| file)
+    });
+    files.push(written.await?);
+    Ok(())
 }
 
 async fn commit(port: &RunPort, restored: Vec<Row>, is_restoring: bool) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use crate::store::{Entry, Found};
 use crate::writer::Work;
-use crate::{Store, Target};
+use crate::{RowStore, Target};
 use keystead_index::Search;
 use keystead_sql_exec::data::{Row, Value};
 use keystead_stream::Result;
@@ -16,7 +16,7 @@ pub type Keep<'a> = &'a (dyn Fn(&[Value]) -> Result<bool> + Sync);
 /// The entries and rows that pass, from all these partitions: all of them, or at least those of the search's top.
 /// `None` if a partition's index is not complete, or would have to give more than `most` entries.
 pub fn search<'a>(
-    (store, target): (&'a dyn Store, &'a Target),
+    (store, target): (&'a dyn RowStore, &'a Target),
     mut partitions: Vec<u32>,
     mut search: Search,
     keep: Keep<'a>,

@@ -133,13 +133,14 @@ impl Direct {
     ) -> Work<'a, Option<Answer>> {
         Box::pin(async move {
             let map = plan.target.map();
-            let store = self.gate.open(if plan.is_write() { Need::Write(map) } else { Need::Read(map) })?;
+            let need = if plan.is_write() { Need::Write(map) } else { Need::Read(map) };
+            let (store, rows) = (self.gate.open(need)?, self.gate.rows(need)?);
             let now = Timestamp(store.clock_ms().cast_signed());
             let arguments = Arguments { template, parameters, now, copied: Room::default() };
             let answer = match &plan.body {
-                Body::Read(read) => read.run(store, &plan.target, &arguments).await?,
+                Body::Read(read) => read.run(rows, &plan.target, &arguments).await?,
                 Body::Write(write) => {
-                    within(Budget::new(self.memory_bytes), write.run(self, store, &plan.target, &arguments)).await?
+                    within(Budget::new(self.memory_bytes), write.run(self, rows, &plan.target, &arguments)).await?
                 }
             };
             Ok(answer.inspect(|_| store.count_cached()))

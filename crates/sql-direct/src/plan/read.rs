@@ -3,7 +3,7 @@
 use super::operand::Arguments;
 use super::{Answer, Operand, Room};
 use crate::access::{Condition, Order, SortKey, Test, exact, search};
-use crate::{Store, Target, bad};
+use crate::{RowStore, Target, bad};
 use keystead_sql_exec::data::{Row, SqlType, Value};
 use keystead_stream::Result;
 
@@ -80,7 +80,7 @@ pub(super) fn conditions(
 
 /// The rows that meet the conditions: all, or at least the first in the order.
 pub(super) async fn select(
-    store: &dyn Store,
+    store: &dyn RowStore,
     target: &Target,
     conditions: &[Condition],
     order: Option<&Order>,
@@ -117,7 +117,7 @@ pub(super) async fn select(
 impl Read {
     pub(super) async fn run(
         &self,
-        store: &dyn Store,
+        store: &dyn RowStore,
         target: &Target,
         arguments: &Arguments<'_>,
     ) -> Result<Option<Answer>> {

@@ -3,7 +3,7 @@
 use super::operand::Arguments;
 use super::read::{MAX_ENTRIES, conditions, select};
 use super::{Answer, Comparison, Direct, Operand};
-use crate::{Assignment, Edit, Fallback, Rule, Store, Target, Writer, check_assignment};
+use crate::{Assignment, Edit, Fallback, RowStore, Rule, Target, Writer, check_assignment};
 use keystead_sql_exec::data::SqlType;
 use keystead_sql_exec::expr::{Expr, RowEvaluator};
 use keystead_sql_exec::functions::Functions;
@@ -64,7 +64,7 @@ impl Write {
     pub(super) async fn run(
         &self,
         session: &Direct,
-        store: &dyn Store,
+        store: &dyn RowStore,
         target: &Arc<Target>,
         arguments: &Arguments<'_>,
     ) -> Result<Option<Answer>> {

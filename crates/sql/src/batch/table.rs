@@ -21,7 +21,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use keystead_index::Search;
 use keystead_sql_direct::access::{self, Condition, Order, Use};
-use keystead_sql_direct::{Gate, Need, Target};
+use keystead_sql_direct::{Gate, Need, Target, store};
 use keystead_sql_exec::batch::step::{self, FORMAT, Fold, Fragment, Step};
 use keystead_sql_exec::budget::{self, size};
 use std::any::Any;
@@ -74,7 +74,7 @@ pub(super) fn can_send(expr: &Expr) -> bool {
 impl GridTable {
     pub(super) fn new(shared: &Shared, functions: &Functions, source: Source, target: Arc<Target>) -> Self {
         GridTable {
-            host: shared.host.clone(),
+            host: shared.host.frozen(),
             functions: functions.clone(),
             source,
             target,
@@ -262,14 +262,23 @@ impl Scan {
         let filters = self.fragment.filters.iter().map(|filter| RowEvaluator::new(filter, &target.types, functions));
         let filters = filters.collect::<Result<Vec<_>, _>>()?;
         let keep = |row: &[Value]| filters.iter().map(|it| it.test(row)).find(|it| *it != Ok(true)).unwrap_or(Ok(true));
-        let source = (host.open(Need::Read(target.map()))?, &**target);
+        let source = (host.rows(Need::Read(target.map()))?, &**target);
         Ok(match access::search(source, vec![partition], search, &keep, MAX_INDEXED).await? {
             Some(found) => {
                 let entries = found.into_iter().map(|(it, _)| Entry { key: it.key, codec: it.codec, value: it.value });
                 stream::iter([self.step_here(entries)]).boxed()
             }
-            None => self.steps(Some(partition)),
+            None => self.partition(partition).await?,
         })
+    }
+
+    /// The outputs of all entries of one partition. A transaction may have to supply those.
+    async fn partition(self: Arc<Self>, partition: u32) -> Result<BoxStream<'static, Result<Bytes>>> {
+        let Some(pages) = self.table.host.scan_in_transaction(self.table.target.map(), partition).await? else {
+            return Ok(self.steps(Some(partition)));
+        };
+        let entry = |it: store::Entry| Entry { key: it.key, codec: it.codec, value: it.value };
+        Ok(pages.map(move |page| self.step_here(page?.into_iter().map(entry))).boxed())
     }
 
     /// The outputs of all steps of one partition, or of a state.
@@ -309,7 +318,7 @@ impl PartitionStream for Reader {
                 searches.buffered(PARALLEL_PARTITIONS as usize).try_flatten().boxed()
             }
             Share::Partitions(all, None) => {
-                stream::iter(all).flat_map(move |partition| scan.clone().steps(Some(partition))).boxed()
+                stream::iter(all).then(move |partition| scan.clone().partition(partition)).try_flatten().boxed()
             }
             Share::Pages => scan.steps(None),
         };

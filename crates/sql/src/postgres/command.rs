@@ -125,12 +125,3 @@ impl Parsed for Command {
         }
     }
 }
-
-/// Whether a statement may do what a `ROLLBACK` would have to undo.
-pub(super) fn is_write(statement: &Statement) -> bool {
-    use Statement::{Describe, Explain, Query, Reset, Set, Show, Transaction};
-    if let Statement::Grid(GridStatement(grid)) = statement {
-        return !grid.only_reads();
-    }
-    !matches!(statement, Query(_) | Explain(_) | Show(_) | Describe(_) | Set(_) | Reset(_) | Transaction(_))
-}

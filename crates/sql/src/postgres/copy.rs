@@ -8,13 +8,13 @@ use keystead_sql_direct::copy::Format;
 use pgwire::messages::copy::CopyInResponse;
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
 
-/// Returns the number of rows.
+/// Returns the number of rows, and whether they were written at once.
 pub(super) async fn receive(
     session: &Session,
     copy: &Copy,
     messages: &mut Messages,
     writer: &mut Writer,
-) -> Result<u64> {
+) -> Result<(u64, bool)> {
     let (mut rows, is_binary) = (session.copy_in(copy).await?, copy.options.format == Format::Binary);
     let formats = vec![is_binary.into(); rows.targets.len()];
     writer.push(Backend::CopyInResponse(CopyInResponse::new(is_binary.into(), formats.len() as i16, formats)))?;

@@ -1,9 +1,9 @@
 //! Runs a Postgres client's statements.
 
-use super::command::{Command, is_write};
+use super::command::Command;
 use super::{catalog, copy, dialect, results};
 use crate::budget::Budget;
-use crate::session::{Outcome, Resource, Role, Rows, Session};
+use crate::session::{Outcome, Resource, Role, Rows, Session, is_permanent, is_write};
 use crate::syntax::{Grid, GridStatement, Statement};
 use keystead_pg::Type;
 use keystead_pg::catalog::{Connection, Snapshot};
@@ -13,6 +13,7 @@ use keystead_pg::server::values::{self, Arguments};
 use keystead_pg::server::wire::{Failure, Result};
 use keystead_pg::server::{self, Client, Parsed, Running};
 use keystead_pg::settings::Settings;
+use keystead_sql_direct::Transaction;
 use keystead_sql_direct::plan::{Direct, Plan, Template};
 use std::any::Any;
 use std::borrow::Cow;
@@ -46,6 +47,14 @@ impl server::Session for Context {
             self.session = Session::open(self.session.shared.clone());
         }
         self.session.drop_temporary();
+    }
+
+    fn begin(&mut self) -> Option<Arc<dyn Transaction>> {
+        self.session.begin()
+    }
+
+    fn end(&mut self) {
+        self.session.enter(None);
     }
 
     fn budget(&self) -> Budget {
@@ -118,10 +127,18 @@ impl server::Session for Context {
                 if let Statement::Grid(GridStatement(grid)) = &**statement
                     && let Grid::Copy(copy) = &**grid
                 {
-                    let count = copy::receive(&self.session, copy, messages, writer).await?;
+                    let (count, is_atomic) = copy::receive(&self.session, copy, messages, writer).await?;
+                    if !is_atomic && !transaction.is_buffered() {
+                        writer
+                            .notice("NOTICE", "this COPY was too large to be atomic outside of a block".to_owned())?;
+                    }
                     return Ok(Running::done(format!("COPY {count}")));
                 }
-                self.session.execute(statement, &arguments.parameters).await?
+                let outcome = self.session.execute(statement, &arguments.parameters).await?;
+                if is_permanent(statement, &outcome) {
+                    transaction.note_permanent();
+                }
+                outcome
             }
             Command::Catalog(query) => {
                 let snapshot = self.snapshot(query, true, &transaction.settings).await?;

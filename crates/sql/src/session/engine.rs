@@ -1,5 +1,6 @@
 //! The SQL engine of one peer: the threads and the memory that its sessions share.
 
+use super::blocks::{self, Block};
 use super::state::State;
 use super::{Caller, Error, Guard, Host, Result, Session};
 use crate::budget::{self, Budget};
@@ -12,6 +13,7 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use keystead_sql_direct::Transaction;
 use keystead_sql_direct::plan::{Direct, Plans, Template};
 use keystead_sql_direct::push::Push;
 use keystead_stream::ErrorKind;
@@ -52,7 +54,7 @@ pub(crate) struct Shared {
     pub(crate) host: Guard,
     pub(crate) functions: Functions,
     pool: Arc<Pool>,
-    _permit: OwnedSemaphorePermit,
+    permit: Arc<OwnedSemaphorePermit>,
 }
 
 /// A script to run.
@@ -160,7 +162,7 @@ impl Engine {
             let cause = format!("this peer runs {MAX_SESSIONS} SQL sessions, its limit");
             Error::new(ErrorKind::Unavailable, cause, "close some, or use another peer")
         })?;
-        Ok(Arc::new(Shared { host, functions: pool.functions.clone(), pool, _permit: permit }))
+        Ok(Arc::new(Shared { host, functions: pool.functions.clone(), pool, permit: Arc::new(permit) }))
     }
 
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Result<()> {
@@ -179,6 +181,13 @@ fn start(threads: usize) -> Result<Runtime> {
 }
 
 impl Shared {
+    /// The same inside a transaction, or outside of any.
+    pub(super) fn within(&self, transaction: Option<Arc<dyn Transaction>>) -> Shared {
+        let mut host = self.host.clone();
+        host.transaction = transaction;
+        Shared { host, functions: self.functions.clone(), pool: self.pool.clone(), permit: self.permit.clone() }
+    }
+
     /// The memory pool and the spill files of batch queries.
     pub(crate) fn resources(&self) -> Result<Arc<RuntimeEnv>> {
         self.pool.resources.get_or_init(|| Ok(crate::batch::resources(self.memory_bytes())?)).clone()
@@ -215,9 +224,11 @@ impl Drop for Pool {
 }
 
 async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sender<Result<Reply>>) -> Result<()> {
-    let templates = Vec::from_iter(syntax::split(&request.script)?.into_iter().map(Template::of));
+    let pieces = syntax::split(&request.script)?;
+    let templates = Vec::from_iter(pieces.iter().copied().map(Template::of));
     let is_valid = templates.iter().all(|it| it.as_ref().is_some_and(|it| shared.pool.plans.last(it).is_some()));
     let mut statements = if is_valid { Vec::new() } else { syntax::parse(&request.script)? };
+    let (controls, mut block) = (blocks::controls(&pieces, &statements)?, Block::default());
     let parameters: Vec<Parameter> = request.parameters.iter().map(|json| parameter(json)).collect::<Result<_>>()?;
     let mut session = Session::new(shared, State::decode(&request.session)?);
     let mut known = session.state.clone();
@@ -225,6 +236,10 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
     let send = |reply| replies.send(Ok(reply)).map(drop);
     for (at, template) in templates.iter().enumerate() {
         let outcome = budget::within(session.shared.budget(), async {
+            if let Some(control) = controls.get(&at) {
+                return block.run(&mut session, control).await;
+            }
+            statements.get(at).into_iter().try_for_each(|statement| block.admit(statement))?;
             if let Some(outcome) = session.execute_cached(template.as_ref(), &parameters).await? {
                 return Ok(outcome);
             } else if statements.is_empty() {
@@ -233,6 +248,7 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
             session.execute(&statements[at], &parameters).await
         });
         let outcome = outcome.await?;
+        block.note(statements.get(at), &outcome);
         let start = Start {
             tag: outcome.tag,
             columns: outcome.rows.as_ref().map(|rows| rows.columns.clone()).unwrap_or_default(),

@@ -10,7 +10,7 @@ use crate::syntax::Statement;
 use crate::syntax::on_large_stack;
 use crate::tables::{MapFormat, Table, managed};
 use bytes::Bytes;
-use keystead_sql_direct::{self as direct, Gate};
+use keystead_sql_direct::{self as direct, Gate, Pages, Transaction};
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::savepoint::Metadata;
 use std::collections::BTreeMap;
@@ -20,6 +20,8 @@ use std::sync::Arc;
 pub(crate) struct Guard {
     host: Arc<dyn Host>,
     caller: Arc<dyn Caller>,
+    /// What reads and writes of maps go through.
+    pub(super) transaction: Option<Arc<dyn Transaction>>,
 }
 
 /// A plan whose tables the caller may use.
@@ -66,7 +68,20 @@ fn pipeline(name: &str) -> Resource {
 
 impl Guard {
     pub(super) fn new(host: Arc<dyn Host>, caller: Arc<dyn Caller>) -> Self {
-        Guard { host, caller }
+        Guard { host, caller, transaction: None }
+    }
+
+    /// A copy for one query, whose scans do not show the writes of later statements.
+    pub(crate) fn frozen(&self) -> Self {
+        Guard { transaction: self.transaction.as_ref().map(|it| it.frozen()), ..self.clone() }
+    }
+
+    /// A job sees no uncommitted rows. In 0.1.1 it saw those of earlier statements, so such rows are committed.
+    async fn before_job(&self) -> Result<()> {
+        match self.transaction.as_ref().filter(|it| !it.is_strict() && it.has_writes()) {
+            Some(transaction) => Ok(transaction.commit().await?),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn check(&self, role: Role, resource: &Resource) -> Result<()> {
@@ -166,6 +181,7 @@ impl Guard {
     ) -> Result<()> {
         self.check_all(&plan.needs)?;
         self.check(Role::Admin, &pipeline(name))?;
+        self.before_job().await?;
         let mut arguments = job::arguments(plan, None)?;
         // A repeated launch must have the job's arguments, also if a peer of 0.1.1 repeats it.
         let is_corrected = match self.host.job_arguments(name) {
@@ -209,6 +225,7 @@ impl Guard {
 
     pub(super) async fn launch_temporary(&self, plan: &Permitted) -> Result<Temporary> {
         self.check_all(&plan.needs)?;
+        self.before_job().await?;
         let name = format!("query-{:016x}", self.host.random());
         let lease = self.host.lease(&name)?;
         self.host.launch(&name, job::arguments(plan, Some(&lease.owner))?).await?;
@@ -338,12 +355,24 @@ impl Guard {
 
     pub(super) async fn drop_map(&self, name: &str) -> Result<()> {
         self.check(Role::Admin, &Resource::Map(name.to_owned()))?;
+        self.transaction.iter().for_each(|transaction| transaction.forget(name));
         self.audited("map.drop", &format!("map:{name}"), self.host.drop_map(name)).await
     }
 
     pub(crate) async fn get(&self, source: &Source, key: Bytes) -> Result<Option<Entry>> {
         self.check_source(source)?;
-        self.host.get(source, key).await
+        let (Source::Map(map), Some(transaction)) = (source, &self.transaction) else {
+            return self.host.get(source, key).await;
+        };
+        let found = transaction.entries(map, vec![key]).await?.pop();
+        Ok(found.map(|it| Entry { key: it.key, codec: it.codec, value: it.value }))
+    }
+
+    /// See [`Transaction::scan`].
+    pub(crate) async fn scan_in_transaction(&self, map: &str, partition: u32) -> Result<Option<Pages>> {
+        let Some(transaction) = &self.transaction else { return Ok(None) };
+        self.check(Role::Read, &Resource::Map(map.to_owned()))?;
+        Ok(transaction.scan(map, partition).await?)
     }
 
     pub(crate) async fn scan(&self, source: &Source, cursor: Option<Bytes>, limit: usize) -> Result<Entries> {
@@ -389,6 +418,10 @@ impl Gate for Guard {
             direct::Need::Write(map) => self.store(Role::Write, map),
         };
         Ok(store.map_err(Error::lowered)?)
+    }
+
+    fn transaction(&self) -> Option<&dyn Transaction> {
+        self.transaction.as_deref()
     }
 }
 

@@ -125,8 +125,18 @@ impl Session {
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
         if is_constant(&plan) {
+            let is_table = |node: &crate::plan::Node| matches!(&node.op, Op::Insert(table) if tables::managed::is_managed(table));
+            if host.transaction.is_some() && plan.nodes.iter().any(is_table) {
+                let cause = "a transaction cannot insert values with a statement set or with hints";
+                return Err(Error::invalid(cause, "use one plain INSERT for each table"));
+            }
             let count = listed_rows(statement).filter(|_| plan.on_error == keystead_stream::ErrorPolicy::Stop);
-            return host.launch_temporary(&plan).await?.complete().await.map(|()| Outcome { warnings, count, ..done });
+            return host.launch_temporary(&plan).await?.complete().await.map(|()| Outcome {
+                warnings,
+                count,
+                is_piped: true,
+                ..done
+            });
         }
         let name = self.state.planning()?.name.as_deref().map(plain).unwrap_or_else(|| {
             let mut tables =

@@ -2,6 +2,7 @@
 //! [`Caller`].
 
 mod access;
+mod blocks;
 mod engine;
 mod error;
 mod guard;
@@ -20,6 +21,7 @@ mod tests;
 mod views;
 
 pub use access::{Caller, Resource, Role};
+pub(crate) use blocks::{is_permanent, is_write};
 pub(crate) use engine::Shared;
 pub use engine::{DEFAULT_MEMORY_BYTES, Engine, Reply, Request, Start};
 pub use error::{ACCESS_DENIED, Error, Result};

@@ -16,6 +16,8 @@ pub(crate) struct Outcome {
     pub(crate) rows: Option<Rows>,
     /// The rows that it has written.
     pub(crate) count: Option<u64>,
+    /// Whether a pipeline has written those.
+    pub(crate) is_piped: bool,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -29,7 +31,7 @@ pub(crate) struct Rows {
 
 impl Outcome {
     pub(crate) fn done(tag: impl Into<String>) -> Self {
-        Outcome { tag: tag.into(), job: None, rows: None, count: None, warnings: Vec::new() }
+        Outcome { tag: tag.into(), job: None, rows: None, count: None, is_piped: false, warnings: Vec::new() }
     }
 
     pub(crate) fn with_rows(tag: &str, rows: Rows) -> Self {

@@ -94,10 +94,12 @@ impl Session {
             Statement::StopJob { job, with_savepoint: true, .. } => self.savepoint(job, None, true).await,
             Statement::StopJob { job, .. } => self.stop(job).await,
             Statement::CreateSavepoint { job, path } => self.savepoint(job, path.as_deref(), false).await,
-            Statement::Transaction(word) => Err(Error::invalid(
-                format!("{word} is not supported"),
-                "leave it out: each statement takes effect by itself",
-            )),
+            Statement::Transaction(word) if matches!(word.as_str(), "DISCARD" | "DEALLOCATE" | "USE") => {
+                Err(Error::invalid(format!("{word} is not supported"), "leave it out"))
+            }
+            Statement::Transaction(word) => {
+                Err(Error::invalid(format!("{word} is not supported here"), super::blocks::OUTSIDE_REMEDY))
+            }
         }
     }
 

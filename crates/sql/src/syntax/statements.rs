@@ -9,7 +9,8 @@ use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use keystead_stream::Result;
 
 const QUERIES: [&str; 4] = ["SELECT", "WITH", "VALUES", "TABLE"];
-const CONNECTION: [&str; 8] = ["BEGIN", "START", "COMMIT", "END", "ROLLBACK", "DISCARD", "DEALLOCATE", "USE"];
+const CONNECTION: [&str; 11] =
+    ["BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SAVEPOINT", "RELEASE", "DISCARD", "DEALLOCATE", "USE"];
 const UNSUPPORTED: [(&str, &str); 5] = [
     ("ALTER", "drop it and create it again"),
     ("MERGE", "use INSERT with ON CONFLICT"),

@@ -26,6 +26,7 @@ pub struct BackupInfo {
 #[doc(hidden)]
 pub enum BackupAction {
     Create,
+    CreateFromSnapshot,
     Verify,
     Restore,
 }

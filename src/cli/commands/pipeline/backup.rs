@@ -19,6 +19,9 @@ pub(crate) struct BackupArgs {
     /// Take no backup, but read and check every file of the one at URL
     #[arg(long)]
     verify: bool,
+    /// Save all maps as they were at one moment, so that no transaction is split
+    #[arg(long, conflicts_with = "verify")]
+    snapshot: bool,
 }
 
 #[derive(Debug, Args)]
@@ -31,12 +34,14 @@ pub(crate) struct BackupTarget {
 
 enum Action {
     Create,
+    CreateFromSnapshot,
     Verify,
     Restore,
 }
 
 pub(crate) async fn backup(args: &BackupArgs, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
-    run(if args.verify { Action::Verify } else { Action::Create }, &args.target, security, out).await
+    let create = if args.snapshot { Action::CreateFromSnapshot } else { Action::Create };
+    run(if args.verify { Action::Verify } else { create }, &args.target, security, out).await
 }
 
 pub(crate) async fn restore(target: &BackupTarget, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
@@ -51,6 +56,7 @@ async fn run(action: Action, target: &BackupTarget, security: &SecurityArgs, out
     let (verb, info) = match action {
         Action::Verify => ("Verified", backups.verify(&url).await?),
         Action::Create => ("Saved", backups.create(&url).await?),
+        Action::CreateFromSnapshot => ("Saved", backups.create_from_snapshot(&url).await?),
         Action::Restore => ("Restored", backups.restore(&url).await?),
     };
     // This ends the line of progress.

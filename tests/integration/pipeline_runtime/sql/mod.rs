@@ -9,6 +9,7 @@ mod jobs;
 mod postgres;
 mod queries;
 mod tables;
+mod transactions;
 mod views;
 
 use crate::common::TIMEOUT;

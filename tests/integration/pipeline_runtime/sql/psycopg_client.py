@@ -16,8 +16,8 @@ db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
 hostile = "'); DROP TABLE stock; --"
 rows = [("mug", 3, Decimal("9.50"), datetime(2025, 3, 3, 8, 0, 0, 250000)), (hostile, None, Decimal("0.05"), None)]
 db.cursor().executemany("INSERT INTO stock VALUES (%s, %s, %s, %s)", rows)
-db.rollback()
-assert "nothing is rolled back" in notices[0], notices
+db.commit()
+assert notices == [], notices
 
 for binary in (False, True):
     for prepare in (False, True):

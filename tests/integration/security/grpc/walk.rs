@@ -97,6 +97,7 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
                 (WRITE, message!(CommitRequest { items: [checked], task: task })),
             ]
         }
+        "Snapshots/Scan" => one(MAP_READ, message!(SnapshotScanRequest { maps: ["m".to_owned()] })),
         "Watch/Watch" => one(MAP_READ, message!(WatchRequest { map: "m" })),
         "Watch/GetLocal" => one(MAP_READ, message!(GetLocalRequest { map: "m", key: "k" })),
 
@@ -152,7 +153,7 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
         "Pipelines/RestoreSavepoint" | "Pipelines/ShowSavepoint" | "Pipelines/DisposeSavepoint" => {
             one(ADMIN, Vec::new())
         }
-        "Pipelines/ListSavepoints" | "Pipelines/Backup" => one(ADMIN, Vec::new()),
+        "Pipelines/ListSavepoints" | "Pipelines/Backup" | "Snapshots/Backup" => one(ADMIN, Vec::new()),
 
         "Sql/Execute" if cfg!(feature = "sql") => {
             one(Serves::UsersWithAGrant, message!(SqlRequest { script: "SHOW TABLES" }))

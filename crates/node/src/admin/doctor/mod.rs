@@ -25,6 +25,7 @@ use keystead_net::peer::{AddressBook, Lane, PeerTransport};
 use keystead_partition::HeatReading;
 use keystead_partition::index::Index;
 use keystead_storage::disk::DiskSpace;
+use keystead_transactions::stored;
 pub use keystead_wire::report::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
 pub use observations::PeerReport;
 use observations::{Busy, GridObservations, MAX_LAGS, Ongoing, PartitionObservations, PeerObservations};
@@ -40,6 +41,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const LED_SAMPLE_EVERY: u32 = 5;
 /// Number of busy partitions in a peer's report and in the final result.
 const BUSIEST: usize = 5;
+/// A lock of this age has outlasted its attempt and a failover.
+const OLD_LOCK_MS: u64 = 20_000;
 
 /// Diagnoses the grid.
 pub struct Doctor {
@@ -100,6 +103,11 @@ impl Doctor {
                 .filter_map(|name| view.map(name))
                 .filter(|map| building.contains(&map.id))
                 .map(|map| map.name.clone())
+                .collect(),
+            locked: led
+                .iter()
+                .filter(|(_, hosted)| has_old_lock(hosted, parts.ports.clock.unix_ms()))
+                .map(|(group, _)| *group)
                 .collect(),
             trouble: self.directory.trouble(),
             clock_offset_ms: self.clock.offset_ms(),
@@ -190,6 +198,14 @@ impl Doctor {
         };
         checkup(&observations)
     }
+}
+
+fn has_old_lock(hosted: &Hosted, now_ms: u64) -> bool {
+    let locks = hosted.state.scan(stored::LOCKS, None, usize::MAX).unwrap_or_default();
+    locks
+        .iter()
+        .flat_map(|(row, value)| stored::read_lock(row, value))
+        .any(|(.., token)| token.ms() + OLD_LOCK_MS < now_ms)
 }
 
 /// The total commands per second of the partitions that this node leads, and the busiest of them.

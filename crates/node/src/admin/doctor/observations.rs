@@ -55,6 +55,9 @@ pub struct PeerReport {
     /// The maps with an index that a partition which it leads is still building.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub indexing: BTreeSet<String>,
+    /// The partitions that it leads in which a transaction has held a lock for long.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub locked: Vec<GroupId>,
 }
 
 /// Maximum number of lagging replicas in a report.

@@ -57,7 +57,12 @@ impl Run {
         for index in of_map.filter(|index| index.phase != Phase::Dropping) {
             let old = old.get_or_insert_with(|| self.view.get_even_expired(&write.row));
             let row_for = |value: Option<&Bytes>| value.map(|value| index.row_for(&write.row, value)).transpose();
-            match (old.as_ref().ok().map(|old| row_for(old.as_ref())), row_for(write.value())) {
+            let rows = (old.as_ref().ok().map(|old| row_for(old.as_ref())), row_for(write.value()));
+            if let ((Some(Ok(old)), Ok(new)), true) = (&rows, self.transactions.marks.is_used()) {
+                let touched = old.iter().filter(|_| old != new).chain(new);
+                touched.for_each(|row| self.transactions.marks.note_indexed(map, row.clone()));
+            }
+            match rows {
                 (Some(Ok(old)), Ok(new)) if old == new && index.phase == Phase::Ready => {}
                 (Some(Ok(old)), Ok(new)) if turn.bytes < MAX_BATCH_BYTES => {
                     let is_kept =
@@ -76,6 +81,7 @@ impl Run {
     }
 
     fn store_index(&mut self, turn: &mut Turn, index: Index) {
+        self.transactions.marks.forget_indexed(index.map);
         self.put(turn, RowWrite::put(index.state_row(), index.encode()));
         self.indexes.all.insert((index.map, index.number), index);
     }

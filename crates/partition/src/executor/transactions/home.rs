@@ -17,6 +17,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{HybridTime, MapDescriptor, ReplyBody, SessionId, Slot};
 use keystead_transactions::limits::{ATTEMPT_TIME, MAX_ATTEMPTS};
+use keystead_transactions::tables::Commit;
 use keystead_transactions::{Attempt, Background, ClaimId, Decided, Fetched, Finish, Message, Writes, deliver, stored};
 
 /// What an attempt runs.
@@ -24,6 +25,7 @@ pub(in crate::executor) enum Work {
     Entries(Plan),
     Task(Box<TaskPlan>),
     Redis(Spanning),
+    Tables(Box<Commit>),
 }
 
 impl Work {
@@ -32,6 +34,7 @@ impl Work {
             Work::Entries(plan) => plan.maps.clone(),
             Work::Task(task) => task.plan.maps.clone(),
             Work::Redis(batch) => vec![batch.map.clone()],
+            Work::Tables(commit) => commit.maps.0.clone(),
         }
     }
 
@@ -40,6 +43,10 @@ impl Work {
             Work::Entries(plan) => plan.run(attempt).await,
             Work::Task(task) => task.run(attempt).await,
             Work::Redis(batch) => batch.run(attempt).await,
+            Work::Tables(commit) => {
+                let writes = commit.run(attempt).await?;
+                Ok((super::step_reply(&writes.is_some())?, Vec::from_iter(writes)))
+            }
         }
     }
 
@@ -142,7 +149,16 @@ impl Run {
             let token = claim.token.filter(|_| commits && !writes.is_empty());
             let finish = token.map(|token| Finish { claim: claim.id, slot: claim.slot, token, time, writes });
             match (finish, self.transactions.locks.held(claim.id).is_some()) {
-                (Some(finish), true) => self.finish(turn, finish),
+                (Some(finish), true) if finish.is_staged() => {
+                    self.store_lock(turn, claim.id);
+                    self.put_decision(turn, finish);
+                }
+                (Some(finish), true) => {
+                    if let Err(error) = self.finish(turn, finish) {
+                        tracing::error!(%error, "a table misses rows of a transaction");
+                        self.unlock(turn, claim.id);
+                    }
+                }
                 (None, true) => self.unlock(turn, claim.id),
                 (Some(finish), false) => self.put_decision(turn, finish),
                 // The transaction has its place in the order now, so what it has only read is free.

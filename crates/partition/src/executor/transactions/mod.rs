@@ -4,7 +4,10 @@
 mod draft;
 mod entries;
 mod home;
+mod marks;
 mod participant;
+mod snapshots;
+mod tables;
 mod task;
 mod written;
 
@@ -45,6 +48,9 @@ pub(super) enum Parked {
 pub(super) struct Transactions {
     pub(super) locks: Locks<Parked>,
     pub(super) written: written::Written,
+    pub(super) marks: marks::Marks,
+    snapshots: snapshots::Snapshots,
+    staged: tables::Staged,
     /// The sessions and numbers of the waiting writes.
     waiting_stamps: BTreeSet<(SessionId, u64)>,
     /// Whether a pipeline's commit waits. It needs a batch of its own.
@@ -82,7 +88,11 @@ impl Transactions {
             };
             if !planted(Bug::ForgetDecision) {
                 decisions.insert(finish.claim, None);
-                proposed.push_back((0, finish.claim, Step { slot: finish.slot, is_read: false, message }));
+                proposed.push_back((
+                    0,
+                    finish.claim,
+                    Step { slot: finish.slot, is_read: false, is_once: false, message },
+                ));
             }
         }
         let ((attempts, stamps), home, next_tick) = (Default::default(), Home::new(run), Instant::now());
@@ -90,6 +100,9 @@ impl Transactions {
         Ok(Transactions {
             locks,
             written: Default::default(),
+            marks: Default::default(),
+            snapshots: Default::default(),
+            staged: tables::rebuild(replica)?,
             waiting_stamps: BTreeSet::new(),
             has_parked_commit,
             home,
@@ -105,12 +118,13 @@ impl Transactions {
     }
 
     fn is_idle(&self) -> bool {
-        self.locks.is_empty() && self.attempts.is_empty() && self.decisions.is_empty()
+        self.locks.is_empty() && self.attempts.is_empty() && self.decisions.is_empty() && self.staged.is_empty()
     }
 
     /// How long until the next tick, if there is anything to look after.
     pub(super) fn next_wake(&self) -> Option<Duration> {
-        (!self.is_idle()).then(|| self.next_tick.saturating_duration_since(Instant::now()))
+        let next = self.snapshots.next_end().into_iter().chain((!self.is_idle()).then_some(self.next_tick)).min();
+        next.map(|next| next.saturating_duration_since(Instant::now()))
     }
 
     /// The commands that have had no effect and no reply.
@@ -172,11 +186,14 @@ impl Run {
         self.maps.links().ok_or_else(not_ready)
     }
 
-    /// Returns the command unless it has to wait: for a lock, or for its session's previous write, which does.
+    /// Returns the command unless it has to wait: for a snapshot's hold, for a lock, or for its session's previous write.
     #[inline]
     pub(super) fn unless_locked(&mut self, job: BoxedJob) -> Option<BoxedJob> {
-        let Transactions { locks, stamps, waiting_stamps, .. } = &self.transactions;
-        if locks.is_empty() && stamps.is_empty() {
+        let Transactions { locks, stamps, waiting_stamps, snapshots, .. } = &self.transactions;
+        if snapshots.is_holding() && !matches!(job.request.op, Operation::Step(Step { is_read: true, .. })) {
+            self.park(job, Needs::Slots(Vec::new()));
+            return None;
+        } else if locks.is_empty() && stamps.is_empty() {
             return Some(job);
         }
         let previous = job.request.stamp.as_ref().and_then(|stamp| Some((stamp.session, stamp.previous?)));
@@ -202,16 +219,17 @@ impl Run {
         );
     }
 
-    /// Returns a pipeline's commit unless it has to wait for a lock.
+    /// Returns a pipeline's commit unless it has to wait for a hold or a lock.
     pub(super) fn commit_unless_locked(&mut self, commit: Commit, waiter: Waiter) -> Option<(Commit, Waiter)> {
-        if self.transactions.locks.is_empty() {
+        let is_held = self.transactions.snapshots.is_holding();
+        if self.transactions.locks.is_empty() && !is_held {
             return Some((commit, waiter));
         }
         let slots = commit.maps.iter().flat_map(|(_, writes)| writes).map(|write| write.slot);
         // A new follower would have decided writes journaled, for which their log entry may have no room.
         let joins = commit.followers.iter().any(|(_, following)| matches!(following, Following::Join(..)));
         let needs = if commit.restored.is_empty() && !joins { Needs::Slots(slots.collect()) } else { Needs::All };
-        if !self.transactions.locks.blocks(&needs) {
+        if !self.transactions.locks.blocks(&needs) && !is_held {
             return Some((commit, waiter));
         }
         self.transactions.has_parked_commit = true;
@@ -260,9 +278,9 @@ impl Run {
                 turn.reads.push(Waiting { job, body: step_reply(&self.is_unchanged(&slots, run, token)) });
             }
             Ok(Message::Finish(finish)) => {
-                self.finish(turn, finish);
+                let has_more = self.finish(turn, finish);
                 // Like a read, this is answered once all that it has seen is committed. That covers a repeated message.
-                turn.reads.push(Waiting { job, body: step_reply(&()) });
+                turn.reads.push(Waiting { job, body: has_more.and_then(|has_more| step_reply(&has_more)) });
             }
             Ok(Message::Release(claim, time)) => {
                 self.advance_time(time);
@@ -279,16 +297,33 @@ impl Run {
                 }
                 self.answer(Waiting { job, body: step_reply(&()) });
             }
+            Ok(Message::Look(look)) => self.look(turn, job, *look),
+            Ok(Message::Snapshot(id, order)) => self.obey(turn, job, id, order),
+            Ok(Message::Stage { id, number, part, frees }) => self.stage(turn, job, (id, number), (&part, frees)),
+            Ok(Message::Discard(id)) => {
+                self.discard(turn, id);
+                turn.reads.push(Waiting { job, body: step_reply(&()) });
+            }
+            Ok(Message::Commit(commit)) => self.coordinate(job, Work::Tables(commit)),
+            Ok(Message::Seal(claims)) => {
+                self.transactions.home.seal(claims);
+                self.answer(Waiting { job, body: step_reply(&()) });
+            }
+            Ok(Message::Check(check)) => {
+                let body = self.check_share(turn, *check).and_then(|verdict| step_reply(&verdict));
+                turn.reads.push(Waiting { job, body });
+            }
             Err(error) => self.answer(Waiting { job, body: Err(error) }),
         }
     }
 
     /// Looks after what is overdue. Called in every turn.
     pub(super) fn tend_transactions(&mut self, turn: &mut Turn) {
-        if self.transactions.is_idle() {
+        if self.transactions.is_idle() && self.transactions.snapshots.is_empty() {
             return;
         }
         let now = Instant::now();
+        self.end_snapshots(now);
         if now < self.transactions.next_tick {
             return;
         }
@@ -296,6 +331,7 @@ impl Run {
         self.deliver_decisions();
         self.delete_delivered(turn);
         self.drop_failed_attempts();
+        self.expire_staged(turn);
         let links = self.links();
         let locks = &mut self.transactions.locks;
         for (claim, held) in locks.all_held().filter(|(_, held)| held.asking.is_none() && held.since + ASK_AFTER <= now)

@@ -40,6 +40,11 @@ impl Run {
             }
             self.transactions.locks.lock(lock.claim, Held::new(slots, self.time, is_stored));
         }
+        if let Some(held) = self.transactions.locks.held_mut(lock.claim) {
+            // A late copy of an earlier request names fewer.
+            let maps = held.maps.get_or_insert_default();
+            maps.extend(Vec::from_iter(lock.maps.0.iter().map(|map| map.id).filter(|map| !maps.contains(map))));
+        }
         if is_own {
             let has_tasks = Arc::strong_count(&self.transactions.locked_view) > 1;
             *super::task::guard(&self.transactions.locked_view) = has_tasks.then(|| self.view.clone());
@@ -83,7 +88,7 @@ impl Run {
             time: self.time,
             revision: self.revision,
             rows: self.read_for(lock)?,
-            rooms: lock.maps.iter().filter_map(|map| self.room(map, slots)).collect(),
+            rooms: lock.maps.0.iter().filter_map(|map| self.room(map, slots)).collect(),
         })
     }
 
@@ -98,7 +103,7 @@ impl Run {
             return Err(Error::new(Code::NotReady, "the slots of a transaction's request are not those of its claim"));
         }
         self.check_time(lock.time)?;
-        lock.maps.iter().try_for_each(|map| self.check_not_dropped(map))
+        lock.maps.0.iter().try_for_each(|map| self.check_not_dropped(map))
     }
 
     /// Refuses the time of another partition if it would drag this one far ahead.
@@ -131,7 +136,7 @@ impl Run {
                 break;
             }
         }
-        for map in lock.maps.iter().filter(|map| map.options.eviction != Eviction::None) {
+        for map in lock.maps.0.iter().filter(|map| map.options.eviction != Eviction::None) {
             found
                 .iter()
                 .filter(|(row, _)| rows::map_of(row) == Some(map.id))
@@ -158,18 +163,49 @@ impl Run {
         is_bounded.then_some(Room { map: map.id, growth, refusal, is_followed, is_mirrored })
     }
 
-    /// Applies a decision, unless that has been done.
-    pub(super) fn finish(&mut self, turn: &mut Turn, Finish { claim, token, time, writes, .. }: Finish) {
-        if self.transactions.locks.held(claim).is_some_and(|held| held.token == token || planted(Bug::NoToken)) {
-            self.advance_time(time);
-            // Still locked, so that these writes evict nothing that later ones build on.
-            writes.into_iter().for_each(|writes| self.put_decided(turn, writes));
+    /// Applies a decision, unless that has been done. Returns whether staged parts remain.
+    ///
+    /// # Errors
+    /// When a staged part cannot be read. The slots stay locked.
+    pub(super) fn finish(
+        &mut self,
+        turn: &mut Turn,
+        Finish { claim, token, time, writes, .. }: Finish,
+    ) -> Result<bool> {
+        if !self.transactions.locks.held(claim).is_some_and(|held| held.token == token || planted(Bug::NoToken)) {
+            return Ok(false);
+        }
+        self.advance_time(time);
+        let mut has_more = false;
+        // Still locked, so that these writes evict nothing that later ones build on.
+        self.on_behalf_of(claim, |run| {
+            for mut writes in writes {
+                for (_, parts) in std::mem::take(&mut writes.tables) {
+                    has_more |= run.put_parts(turn, parts)?;
+                }
+                run.put_decided(turn, writes);
+            }
+            Ok::<_, Error>(())
+        })?;
+        if !has_more {
             self.unlock(turn, claim);
+        }
+        Ok(has_more)
+    }
+
+    /// Gives a claim of this run on its own slots the rows that let it outlast the run.
+    pub(super) fn store_lock(&mut self, turn: &mut Turn, claim: ClaimId) {
+        let Some(held) = self.transactions.locks.held_mut(claim) else { return };
+        held.is_stored = true;
+        let value = stored::lock_value(claim, held.token);
+        for slot in held.slots.clone() {
+            self.put(turn, RowWrite::put(stored::lock_row(slot), value.clone()));
         }
     }
 
     pub(super) fn unlock(&mut self, turn: &mut Turn, claim: ClaimId) {
         let Some(held) = self.transactions.locks.unlock(claim) else { return };
+        self.transactions.snapshots.note_unlocked(claim);
         for slot in held.slots {
             self.direct.set_locked(slot, false);
             if held.is_stored {
@@ -179,7 +215,7 @@ impl Run {
     }
 
     /// No limit refuses these writes: the home has checked them against the room that was left.
-    fn put_decided(&mut self, turn: &mut Turn, mut writes: Writes) {
+    pub(super) fn put_decided(&mut self, turn: &mut Turn, mut writes: Writes) {
         let is_kept = |row: &Bytes| rows::map_of_sequence(row).is_some_and(|map| !self.dropped.contains(&map));
         writes.entries.retain(|(row, _)| is_kept(row));
         writes.pages.retain(|(row, _)| is_kept(row));

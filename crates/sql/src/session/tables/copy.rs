@@ -6,7 +6,7 @@ use keystead_sql_direct::Writer;
 use keystead_sql_direct::copy::Reader;
 use keystead_stream::{Error, ErrorKind};
 
-/// Rows are checked and kept until they take this much memory, so a smaller `COPY` with a bad row writes nothing.
+/// Rows are checked and kept until they take this much memory, so a smaller `COPY` is atomic also outside of a block.
 const PART_BYTES: usize = 64 << 20;
 /// What is decoded at a time, since short rows take many times their size.
 const PIECE_BYTES: usize = 64 << 10;
@@ -26,6 +26,7 @@ impl Session {
         let targets = planner.targets(&copy.columns)?;
         let mut writer = self.writer(&copy.table, &objects, planner.plain_rule(), Vec::new()).await?;
         writer.fallbacks = planner.fallbacks(|at| targets.contains(&at))?;
+        self.shared.host.transaction.iter().for_each(|transaction| transaction.make_strict());
         let columns = targets.iter().map(|at| entry.table.columns[*at].clone()).collect();
         Ok(CopyIn { reader: Reader::new(copy.options.clone(), columns).for_table(&entry.table), writer, targets })
     }
@@ -39,10 +40,10 @@ impl CopyIn {
         Ok(())
     }
 
-    /// Returns the number of rows.
-    pub(crate) async fn finish(mut self) -> Result<u64> {
+    /// Returns the number of rows, and whether they were written at once.
+    pub(crate) async fn finish(mut self) -> Result<(u64, bool)> {
         self.take(None).await.map_err(|error| self.writer.failed(error))?;
-        Ok(self.writer.edit.count())
+        Ok((self.writer.edit.count(), self.writer.is_atomic))
     }
 
     /// The error for a client that gives up.
@@ -54,6 +55,8 @@ impl CopyIn {
         let rows = self.writer.spread(&self.targets, self.reader.read(piece)?);
         self.writer.propose(rows).await?;
         if piece.is_none() || self.writer.edit.bytes() >= PART_BYTES {
+            // Locks would delay other sessions, and could not make the whole atomic.
+            self.writer.is_atomic &= piece.is_none();
             self.writer.commit().await?;
         }
         Ok(())

@@ -115,7 +115,11 @@ impl Session {
             maps.push(map);
         }
         for map in maps {
-            host.store(Role::Write, &map)?.clear(&map).await?;
+            let store = host.store(Role::Write, &map)?;
+            match &host.transaction {
+                Some(transaction) if store.has_map(&map) => transaction.clear(&map).await?,
+                _ => store.clear(&map).await?,
+            }
         }
         Ok(Outcome::done("TRUNCATE TABLE"))
     }

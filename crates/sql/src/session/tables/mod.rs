@@ -49,7 +49,13 @@ impl Session {
             Grid::Truncate(names) => self.truncate(names).await,
             Grid::AddColumns(name, added, skips) => self.add_columns(name, added, *skips).await,
             Grid::Drop { kind, names, if_exists, cascades } => self.drop_all(*kind, names, *if_exists, *cascades).await,
-            Grid::Flush(view) => self.flush(view.as_ref()).await,
+            Grid::Flush(view) => {
+                let mut outcome = self.flush(view.as_ref()).await?;
+                if self.shared.host.transaction.as_ref().is_some_and(|transaction| transaction.has_writes()) {
+                    outcome.warnings.push("views get this transaction's writes only after its COMMIT".to_owned());
+                }
+                Ok(outcome)
+            }
             Grid::ShowDependencies => self.show_dependencies().await,
             Grid::Subscribe(subscribe) => self.subscribe(subscribe).await,
             Grid::Index(statement) => self.execute_on_indexes(statement).await,

@@ -82,3 +82,9 @@ async fn the_tutorial_gives_the_results_on_its_page() {
     assert!(String::from_utf8_lossy(&output.stdout).contains("\"largest\":80.00"), "{output:?}");
     grid.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn psycopg_commits_and_rolls_back_and_conflicts_are_refused() {
+    let Some(grid) = with_both_protocols(|_, _| include_str!("transactions.py").to_owned()).await else { return };
+    grid.shutdown().await;
+}

@@ -166,7 +166,7 @@ def check_rollback() -> None:
             (f"BEGIN; {write}; ABORT", 1),
             (f"BEGIN; {write}; SAVEPOINT a; ROLLBACK TO a; COMMIT", 0),
             (f"BEGIN; SAVEPOINT a; {write}; ROLLBACK TO a; ROLLBACK", 2),
-            (f"BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY; {write}; COMMIT", 2),
+            (f"BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY; {write}; COMMIT", 1),
         ]:
             notices.clear()
             db.execute(script)

@@ -1,4 +1,4 @@
-//! Rules for hot partitions and keys.
+//! Rules for hot partitions and keys, and for locks.
 
 use crate::admin::doctor::observations::{Busy, GridObservations};
 use keystead_partition::HotKey;
@@ -48,4 +48,14 @@ pub(super) fn hot(observations: &GridObservations) -> Vec<Finding> {
         Some(found)
     };
     hot.into_iter().filter_map(finding).collect()
+}
+
+/// Commands wait for a transaction whose outcome does not arrive.
+pub fn locked(observations: &GridObservations) -> Vec<Finding> {
+    let groups = observations.reports().flat_map(|(_, report)| &report.locked);
+    let partitions = Vec::from_iter(groups.filter_map(|group| group.partition()));
+    let what = format!("a transaction has long kept slots locked in partition {}", super::listed(&partitions));
+    let remedy = "restore the quorum of the partition that coordinates it; a large commit ends by itself";
+    let finding = Finding::new(Severity::Warning, "slots_locked", what, remedy).run("keystead partitions");
+    Vec::from_iter((!partitions.is_empty()).then_some(finding))
 }

@@ -40,6 +40,7 @@ const RULES: &[Rule] = &[
     movement::stuck,
     movement::uneven_leaders,
     movement::leaving,
+    load::locked,
     pipelines::failed,
     pipelines::journal_grows,
     sizing::indexing,

@@ -406,3 +406,9 @@ fn an_index_that_is_being_built_is_a_note() {
     let building = |observations: &mut GridObservations| report(observations, 2).indexing = ["t".to_owned()].into();
     check("building", building, &[(Note, "index_building", &["an index of t"])]);
 }
+
+#[test]
+fn an_old_lock_is_a_warning() {
+    let locked = |observations: &mut GridObservations| report(observations, 2).locked = vec![PartitionId(3).group()];
+    check("locked", locked, &[(Warning, "slots_locked", &["locked in partition 3"])]);
+}

@@ -1,7 +1,10 @@
 //! Transactions across partitions, under faults and moves: they are whole and strictly serializable, no lock stays, and
 //! none deadlocks.
 //!
-//! Clients read lists and append to them: in closures, in batches, in tasks with further keys, and one at a time.
+//! Clients read lists and append to them: in closures, in batches, in tasks with further keys, one at a time, and from
+//! snapshots.
+
+mod scans;
 
 use super::clients::{check_error, connect, count_answer, decode_list, is_unknown};
 use super::pipelines::{QUIET_FROM, draw_plan};
@@ -14,7 +17,8 @@ use crate::machine::Life;
 use crate::nemesis::{Fault, Planned};
 use crate::simulation::Simulation;
 use crate::{tally, trace};
-use futures::future::{join_all, try_join_all};
+use futures::future::{self, join_all, try_join_all};
+use futures::{FutureExt, TryStreamExt};
 use keystead::GridBuilder;
 use keystead::client::{BatchOutcome, Client};
 use keystead::clock::sleep;
@@ -25,8 +29,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-const MAPS: [&str; 2] = ["left", "right"];
+const MAPS: [&str; 4] = ["left", "right", "up", "down"];
 const LISTS: usize = 12;
+/// With those of the last two maps, which only [`scans`] write.
+const ALL_LISTS: usize = 18;
 const TASK: &str = "append-to-all";
 const CLIENTS: usize = 3;
 const WORKERS: usize = 3;
@@ -39,7 +45,7 @@ type Reads = Vec<(usize, Vec<u64>)>;
 
 /// Pairs of lists share a slot.
 fn place(list: usize) -> (&'static str, String) {
-    (MAPS[list % 2], format!("{{list {}}}", list / 2))
+    (MAPS[list % 2 + 2 * usize::from(list >= LISTS)], format!("{{list {}}}", list / 2))
 }
 
 fn marks(stored: Option<StoredValue>) -> Vec<u64> {
@@ -78,11 +84,16 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
     let mut simulation = Simulation::new(seed, AT_MOST);
     let endpoints: Vec<String> = shape.names().iter().map(|name| shape::address(&simulation, name)).collect();
     let given = || (shape.clone(), endpoints.clone(), records.clone());
+    let (history, marks) = Default::default();
+    let run = Rc::new(Run { seed, records: records.clone(), history, marks, working: CLIENTS.into() });
     for name in shape.names() {
+        let run = run.clone();
         let ((shape, endpoints, records), register) =
             (given(), |builder: GridBuilder| builder.task(TASK, append_to_all));
         simulation.machine(&name, move |life| {
-            peer::run_with(life, shape.clone(), endpoints.clone(), records.clone(), register)
+            let scans = scans::run(run.clone(), life.name.clone(), life.number).then(|()| future::pending::<()>());
+            let peer = peer::run_with(life, shape.clone(), endpoints.clone(), records.clone(), register);
+            future::select(Box::pin(peer), Box::pin(scans)).map(drop)
         });
     }
     if !shape.removals.is_empty() {
@@ -91,8 +102,6 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
     }
     let (_, seeds, own) = given();
     simulation.client("caretaker", move |life| movement::remove_lost(life, seeds, own));
-    let (history, marks) = Default::default();
-    let run = Rc::new(Run { seed, records: records.clone(), history, marks, working: CLIENTS.into() });
     for number in 0..CLIENTS {
         let (run, endpoints) = (run.clone(), endpoints.clone());
         simulation.client(&format!("t{number}"), move |life| async move { run.work(&life, &endpoints).await });
@@ -137,11 +146,12 @@ impl Run {
         for list in (0..dice.between(2, 4)).map(|_| dice.index(LISTS)) {
             lists.extend((!lists.contains(&list)).then_some(list));
         }
-        let (kind, mark, began) = (dice.below(10), self.marks.replace(self.marks.get() + 1), trace::now());
+        let (kind, mark, began) = (dice.below(11), self.marks.replace(self.marks.get() + 1), trace::now());
         let (map, key) = place(lists[0]);
         let (appends, reads) = match kind {
             0..3 => (Vec::new(), client.get(map, key).await.map(|stored| vec![(lists[0], marks(stored))])),
             3 => (Vec::new(), read_all(client, &lists).await),
+            10 => (Vec::new(), read_snapshot(client).await),
             4 => (vec![lists[0]], client.submit(TASK, key, &(mark, &lists[..1])).await),
             // It only reads the last list, which allows write skew.
             5 | 6 => {
@@ -159,7 +169,7 @@ impl Run {
             Ok(_) => Fate::Committed(trace::now()),
             Err(error) if is_unknown(error) => Fate::Unknown,
             Err(error) => {
-                if error.code != Code::RowChanged {
+                if !matches!(error.code, Code::RowChanged | Code::Compacted) {
                     check_error(error, &self.records);
                 }
                 Fate::Refused
@@ -178,7 +188,7 @@ impl Run {
         while self.working.get() > 0 {
             sleep(Duration::from_millis(50)).await;
         }
-        let (all, until) = (Vec::from_iter(0..LISTS), trace::now() + SETTLES_WITHIN);
+        let (all, until) = (Vec::from_iter(0..ALL_LISTS), trace::now() + SETTLES_WITHIN);
         let finals = loop {
             match read_all(client, &all).await {
                 Ok(finals) => break Vec::from_iter(finals.into_iter().map(|(_, marks)| marks)),
@@ -207,14 +217,25 @@ async fn read_all(client: &Client, lists: &[usize]) -> Result<Reads> {
     }
 }
 
+async fn read_snapshot(client: &Client) -> Result<Reads> {
+    let entries: Vec<_> = client.scan_snapshot(&MAPS, "").await?.try_collect().await?;
+    tally::operations("snapshots checked", 1);
+    let find = |(map, key): (&str, String)| entries.iter().find(|it| it.0 == map && it.1 == key).map(|it| it.2.clone());
+    Ok((0..ALL_LISTS).map(|list| (list, marks(find(place(list))))).collect())
+}
+
+fn with_mark(seen: &[u64], mark: u64) -> Value {
+    let data = rmp_serde::to_vec(&[seen, &[mark]].concat()).unwrap_or_default().into();
+    Value { codec: ValueCodec::Msgpack, schema: 0, data }
+}
+
 async fn append_in_closure(client: &Client, lists: &[usize], appends: &[usize], mark: u64) -> Result<Reads> {
     let body = |transaction: keystead::client::TransactionContext| async move {
         let mut reads = Vec::new();
         for (list, (map, key)) in lists.iter().map(|list| (*list, place(*list))) {
             let seen = marks(transaction.get(map, &key).await?);
             if appends.contains(&list) {
-                let data = rmp_serde::to_vec(&[&seen[..], &[mark]].concat()).unwrap_or_default().into();
-                transaction.put(map, key, Value { codec: ValueCodec::Msgpack, schema: 0, data });
+                transaction.put(map, key, with_mark(&seen, mark));
             }
             reads.push((list, seen));
         }

@@ -1,0 +1,144 @@
+//! Divides a commit among the partitions, and sends it.
+
+use super::{Commit, Part, Parts, Rows, Seen, Share, slot_in};
+use crate::limits::{LOCK_WAIT, RETRY_FOR};
+use crate::links::{Links, await_version};
+use crate::messages::{Message, Named, decode, encode};
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use keystead_base::error::{Code, Error, Result, Retry};
+use keystead_base::types::table::Change;
+use keystead_base::types::{Condition, MapDescriptor, Slot, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A part must fit into a log entry with its rows of indexes and journals. A commit up to this size is not staged.
+const PART_BYTES: usize = 384 << 10;
+/// What a row counts besides its key and value.
+const ROW_BYTES: usize = 64;
+const PARALLEL_PARTS: usize = 8;
+
+#[derive(Default)]
+struct Building {
+    parts: Vec<Part>,
+    /// The size of the last part.
+    bytes: usize,
+    slots: BTreeSet<Slot>,
+    seen: Vec<Seen>,
+}
+
+/// The reads and writes of one commit. A key may occur once.
+pub struct Changes {
+    links: Arc<dyn Links>,
+    /// By the first slots of their partitions.
+    shares: BTreeMap<Slot, Building>,
+    written: Vec<MapDescriptor>,
+    /// A slot that is written.
+    home: Option<Slot>,
+    bytes: usize,
+}
+
+impl Changes {
+    /// A commit without rows.
+    pub fn new(links: Arc<dyn Links>) -> Self {
+        Changes { links, shares: BTreeMap::new(), written: Vec::new(), home: None, bytes: 0 }
+    }
+
+    fn rows(&mut self, map: &MapDescriptor, key: &[u8], value_bytes: usize) -> &mut Rows {
+        let (slot, bytes) = (slot_in(map, key), ROW_BYTES + key.len() + value_bytes);
+        let share = self.shares.entry(self.links.partition_of(slot)).or_default();
+        if share.parts.is_empty() || share.bytes + bytes > PART_BYTES {
+            share.parts.push(Part::new());
+            share.bytes = 0;
+        }
+        share.slots.insert(slot);
+        (share.bytes, self.bytes) = (share.bytes + bytes, self.bytes + bytes);
+        let last = share.parts.len() - 1;
+        let part = &mut share.parts[last];
+        let at = part.iter().position(|rows| rows.map.0.id == map.id).unwrap_or(part.len());
+        if at == part.len() {
+            let (checked, changes, appended) = Default::default();
+            part.push(Rows { map: Named(map.clone()), checked, changes, appended });
+        }
+        &mut part[at]
+    }
+
+    fn note_written(&mut self, map: &MapDescriptor, key: &[u8]) {
+        self.home.get_or_insert_with(|| slot_in(map, key));
+        if self.written.iter().all(|known| known.id != map.id) {
+            self.written.push(map.clone());
+        }
+    }
+
+    /// Requires a condition of an entry.
+    pub fn check(&mut self, map: &MapDescriptor, key: Bytes, condition: Condition) {
+        self.rows(map, &key, 0).checked.push((key, condition));
+    }
+
+    /// Requires that a scan or search of the partition with this first slot would find the same.
+    pub fn require(&mut self, partition: Slot, seen: Seen) {
+        self.shares.entry(partition).or_default().seen.push(seen);
+    }
+
+    /// Adds a put or delete, and requires its condition.
+    pub fn change(&mut self, map: &MapDescriptor, change: Change) {
+        self.note_written(map, &change.key);
+        self.rows(map, &change.key, change.bytes() - change.key.len()).changes.push(change);
+    }
+
+    /// Adds a row to a shard of an append-only table.
+    pub fn append(&mut self, map: &MapDescriptor, shard: Bytes, value: Value) {
+        self.note_written(map, &shard);
+        self.rows(map, &shard, value.data.len()).appended.push((shard, value));
+    }
+
+    /// Writes everything, or after a conflict nothing and returns false. `id` is random.
+    ///
+    /// # Errors
+    /// Why a partition does not take the rows, or is unavailable. The error says if the commit may have taken effect.
+    pub async fn commit(self, id: u128) -> Result<bool> {
+        let Changes { links, shares: built, written, home: Some(home), bytes } = self else { return Ok(true) };
+        let mut commit = Box::new(Commit { id, maps: Named(written), slots: Vec::new(), shares: Vec::new() });
+        let (mut staged, mut stores) = (Vec::new(), Vec::new());
+        for (partition, Building { mut parts, slots, seen, .. }) in built {
+            let slot = slots.first().copied().unwrap_or(partition);
+            let parts = if bytes <= PART_BYTES || parts.is_empty() {
+                Parts::Inline(parts.pop().unwrap_or_default())
+            } else {
+                let count = parts.len() as u32;
+                stores.push(slot);
+                staged.extend((0..).zip(parts).map(|(number, part)| (number, slot, part)));
+                Parts::Staged(id, count)
+            };
+            commit.slots.extend(slots);
+            commit.shares.push((slot, Share { parts, seen }));
+        }
+        // The partitions take turns.
+        staged.sort_by_key(|(number, ..)| *number);
+        let stage = |(number, slot, part): (u32, Slot, Part)| {
+            let adds = |rows: &Rows| !rows.appended.is_empty() || rows.changes.iter().any(|it| it.value.is_some());
+            links.call(
+                Message::Stage { id, number, part: encode(&part), frees: !part.iter().any(adds) }.to(slot),
+                RETRY_FOR,
+            )
+        };
+        await_version(&*links).await?;
+        let stored =
+            stream::iter(staged).map(stage).buffer_unordered(PARALLEL_PARTS).try_for_each(|_| futures::future::ok(()));
+        let committed = match stored.boxed().await {
+            Ok(()) => match links.call(Message::Commit(commit).to(home), RETRY_FOR).await {
+                // Its parts expire, since it may still need them.
+                Err(error) if error.code.retry() != Retry::Never || error.code == Code::SessionEnded => {
+                    return Err(Error { what: format!("{}; the writes may have been committed", error.what), ..error });
+                }
+                reply => reply.and_then(|reply| decode(&reply)),
+            },
+            Err(error) => Err(error),
+        };
+        if committed != Ok(true) {
+            join_all(stores.into_iter().map(|slot| links.call(Message::Discard(id).to(slot), LOCK_WAIT))).await;
+        }
+        committed
+    }
+}

@@ -1,0 +1,190 @@
+"""Interleaves the transactions of several psycopg connections. The first argument is the peer's URL."""
+
+import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+from psycopg.pq import TransactionStatus
+
+one, two, db = (psycopg.connect(sys.argv[1], autocommit=True) for _ in range(3))
+notices = []
+one.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+ACCOUNTS = [(number, f"owner {number % 10}", 100) for number in range(40)]
+SUM = "SELECT count(*), sum(balance) FROM accounts"
+
+
+def rows(session, query):
+    return session.execute(query).fetchall()
+
+
+def state(work: Callable, *arguments):
+    try:
+        work(*arguments)
+    except psycopg.Error as error:
+        return error.sqlstate
+    return None
+
+
+def same(found, expected):
+    assert found == expected, (found, expected)
+
+
+def own_writes_are_seen_only_by_their_session():
+    one.execute("BEGIN")
+    one.execute("INSERT INTO accounts VALUES (100, 'owner 1', 5); UPDATE accounts SET balance = 6 WHERE id = 100")
+    one.execute("UPDATE accounts SET owner = 'owner 2' WHERE id = 1; DELETE FROM accounts WHERE id = 11")
+    one.execute("INSERT INTO log VALUES ('a'), ('b')")
+    by_index = "SELECT id FROM accounts WHERE owner = 'owner 1' ORDER BY id"
+    same(rows(one, by_index), [(21,), (31,), (100,)])
+    same(rows(one, by_index + " LIMIT 1"), [(21,)])
+    same(rows(one, "SELECT balance FROM accounts WHERE id IN (11, 100)"), [(6,)])
+    same((rows(one, SUM), rows(one, "SELECT * FROM log")), ([(40, 3906)], [("a",), ("b",)]))
+    same((rows(two, SUM), rows(two, "SELECT * FROM log")), ([(40, 4000)], []))
+    one.execute("COMMIT")
+    same((rows(two, SUM), rows(two, by_index)), ([(40, 3906)], [(21,), (31,), (100,)]))
+    same(rows(two, "SELECT * FROM log"), [("a",), ("b",)])
+
+
+def rollbacks_undo_rows_and_an_error_aborts_the_block():
+    one.execute("BEGIN; DELETE FROM accounts WHERE id = 0; SAVEPOINT a; TRUNCATE accounts; INSERT INTO log VALUES ('x')")
+    same(rows(one, SUM), [(0, None)])
+    one.execute("ROLLBACK TO a")
+    same(state(one.execute, "INSERT INTO accounts VALUES (200, 'new', 1), (1, 'old', 1)"), "23505")
+    same((one.info.transaction_status, state(one.execute, "SELECT 1")), (TransactionStatus.INERROR, "25P02"))
+    same(state(one.execute, "ROLLBACK TO b"), "3B001")
+    one.execute("ROLLBACK TO a; COMMIT")
+    same((rows(two, SUM), rows(two, "SELECT * FROM log")), ([(39, 3900)], []))
+    for first, second in [("DELETE FROM accounts", "SELECT 1 / 0"), ("SELECT 1 / 0", "DELETE FROM accounts")]:
+        one.execute("BEGIN")
+        assert [state(one.execute, first), state(one.execute, second)][1] in ("22000", "25P02")
+        same(one.execute("COMMIT").statusmessage, "ROLLBACK")
+    same(state(one.execute, "BEGIN READ ONLY; DELETE FROM accounts"), "25006")
+    one.execute("COMMIT")
+    with psycopg.connect(sys.argv[1]) as closed:
+        closed.execute("DELETE FROM accounts")
+        closed.close()
+    same(rows(two, SUM), [(39, 3900)])
+
+
+def what_was_read_must_not_change():
+    for begin in ["BEGIN", "BEGIN ISOLATION LEVEL SERIALIZABLE"]:
+        for read, other, expected in [
+            ("UPDATE accounts SET balance = balance + 1 WHERE id = 1", "UPDATE accounts SET balance = 7 WHERE id = 1", "40001"),
+            ("SELECT * FROM accounts WHERE id = 1", "DELETE FROM accounts WHERE id = 1", "40001"),
+            ("SELECT * FROM accounts WHERE id = 1", "INSERT INTO accounts VALUES (1, 'x', 1)", "40001"),
+            ("INSERT INTO accounts VALUES (50, 'x', 1)", "INSERT INTO accounts VALUES (50, 'y', 1)", "40001"),
+            ("SELECT * FROM accounts WHERE id = 1", "DELETE FROM accounts WHERE id = 50", None),
+            (SUM, "INSERT INTO accounts VALUES (51, 'x', 1)", "40001"),
+            ("SELECT * FROM accounts WHERE owner = 'z'", "UPDATE accounts SET owner = 'z' WHERE id = 51", "40001"),
+            ("SELECT * FROM accounts WHERE owner = 'z'", "UPDATE accounts SET balance = 2 WHERE id = 51", "40001"),
+            ("SELECT * FROM accounts WHERE owner = 'y'", "DELETE FROM accounts WHERE id = 51", None),
+        ]:
+            db.execute("TRUNCATE log")
+            one.execute(begin)
+            one.execute(read)
+            two.execute(other)
+            one.execute("INSERT INTO log VALUES ('decided')")
+            same((begin, read, other, state(one.execute, "COMMIT")), (begin, read, other, expected))
+            same((one.info.transaction_status, len(rows(db, "SELECT * FROM log"))), (TransactionStatus.IDLE, not expected))
+
+
+def only_a_snapshot_keeps_its_moment():
+    for level, expected in [("REPEATABLE READ", 0), ("READ COMMITTED", 1)]:
+        one.execute(f"BEGIN; SET TRANSACTION ISOLATION LEVEL {level}")
+        same(rows(one, "SHOW transaction_isolation"), [(level.lower(),)])
+        one.execute("SELECT * FROM accounts WHERE id = 0")
+        two.execute("INSERT INTO accounts VALUES (60, 'late', 1)")
+        for condition in ["id = 60", "owner = 'late'", "balance = 1"]:
+            same((level, condition, len(rows(one, f"SELECT * FROM accounts WHERE {condition}"))), (level, condition, expected))
+        one.execute("COMMIT")
+        two.execute("DELETE FROM accounts WHERE id = 60")
+
+
+def one_session_never_conflicts_with_itself():
+    for _ in range(10):
+        one.execute("BEGIN ISOLATION LEVEL SERIALIZABLE; UPDATE accounts SET balance = balance + 1; COMMIT")
+    same(rows(two, SUM), [(40, 4400)])
+
+
+def concurrent_blocks_keep_a_limit_and_the_sum():
+    def work(number):
+        with psycopg.connect(sys.argv[1]) as session:
+            for step in range(6):
+                while state(book, session, 1000 + 10 * number + step) == "40001":
+                    pass
+
+    def book(session, key):
+        if rows(session, "SELECT count(*) FROM accounts WHERE owner = 'seat'")[0][0] < 10:
+            session.execute("INSERT INTO accounts VALUES (%s, 'seat', 3)", [key])
+            session.execute("UPDATE accounts SET balance = balance - 3 WHERE id = %s", [key % 40])
+        session.commit()
+
+    two.execute("SET default_transaction_isolation = 'repeatable read'")
+    with ThreadPoolExecutor(4) as pool:
+        running = [pool.submit(work, number) for number in range(4)]
+        while not all(each.done() for each in running):
+            same(rows(two, SUM)[0][1], 4000)
+        [each.result() for each in running]
+    same(rows(two, SUM), [(50, 4000)])
+    two.execute("RESET default_transaction_isolation")
+
+
+def a_transaction_can_be_larger_than_a_log_entry():
+    def load(first):
+        one.execute("BEGIN")
+        with one.cursor().copy("COPY accounts FROM STDIN") as data:
+            for number in range(first, first + 400):
+                data.write_row((number, "x" * 8000, 1))
+        one.execute("INSERT INTO log SELECT owner FROM accounts WHERE id >= %s ON CONFLICT DO NOTHING", [first])
+
+    load(1000)
+    two.execute("INSERT INTO accounts VALUES (1399, 'first', 0)")
+    same((state(one.execute, "COMMIT"), rows(two, SUM)), ("40001", [(41, 4000)]))
+    load(2000)
+    one.execute("COMMIT")
+    same((rows(two, SUM), rows(two, "SELECT count(*) FROM log")), ([(441, 4400)], [(400,)]))
+
+
+def definitions_take_effect_at_once():
+    notices.clear()
+    one.execute("BEGIN; CREATE TABLE made (id INT PRIMARY KEY); INSERT INTO made VALUES (1); DROP TABLE made")
+    one.execute("CREATE TABLE made (id INT PRIMARY KEY); INSERT INTO made VALUES (2); COMMIT")
+    same((rows(two, "SELECT * FROM made"), notices), ([(2,)], []))
+    one.execute("BEGIN; DROP TABLE made; ROLLBACK")
+    same(len(notices), 1)
+
+
+def the_blocks_of_0_1_1_are_still_accepted():
+    one.execute("CREATE TABLE old (k INT, v INT, PRIMARY KEY (k) NOT ENFORCED) WITH ('connector' = 'keystead')")
+    one.execute("BEGIN; INSERT INTO old VALUES (1, 1); ROLLBACK; BEGIN; INSERT INTO old VALUES (2, 2)")
+    same((rows(one, "SELECT * FROM old"), state(one.execute, "SELECT 1 / 0")), ([(2, 2)], "22000"))
+    two.execute("INSERT INTO old VALUES (3, 3)")
+    one.execute("INSERT INTO old VALUES (4, 4); COMMIT")
+    same(rows(two, "SELECT k FROM old ORDER BY k"), [(2,), (3,), (4,)])
+    # The insert into another system commits the rows before it, but not what was read.
+    one.execute("CREATE TABLE away (k INT) WITH ('connector' = 'blackhole')")
+    one.execute("BEGIN; SELECT * FROM accounts WHERE id = 1; INSERT INTO old VALUES (5, 5); INSERT INTO away VALUES (1)")
+    same(rows(two, "SELECT v FROM old WHERE k = 5"), [(5,)])
+    two.execute("DELETE FROM accounts WHERE id = 1")
+    same(state(one.execute, "DELETE FROM accounts WHERE id = 2; COMMIT"), "40001")
+    notices.clear()
+    one.execute("BEGIN; INSERT INTO away VALUES (1); ROLLBACK")
+    same(len(notices), 1)
+
+
+db.execute("CREATE TABLE accounts (id INT PRIMARY KEY, owner TEXT, balance INT); CREATE INDEX ON accounts (owner)")
+db.execute("CREATE TABLE log (line TEXT)")
+for check in [
+    own_writes_are_seen_only_by_their_session,
+    rollbacks_undo_rows_and_an_error_aborts_the_block,
+    what_was_read_must_not_change,
+    only_a_snapshot_keeps_its_moment,
+    one_session_never_conflicts_with_itself,
+    concurrent_blocks_keep_a_limit_and_the_sum,
+    a_transaction_can_be_larger_than_a_log_entry,
+    definitions_take_effect_at_once,
+    the_blocks_of_0_1_1_are_still_accepted,
+]:
+    db.execute("TRUNCATE accounts, log; INSERT INTO accounts VALUES " + ", ".join(map(str, ACCOUNTS)))
+    check()

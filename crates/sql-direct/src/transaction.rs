@@ -14,7 +14,7 @@ pub trait Transaction: RowStore {
     /// From now on it reads from one snapshot.
     fn use_snapshot(&self);
 
-    /// Notes a write that 0.1.1 did not have: any but a plain `INSERT` into a table with a connector.
+    /// Notes what 0.1.1 did not have: a table without a connector, or any write but a plain `INSERT`.
     fn make_strict(&self);
 
     /// Unless it is strict, it refuses nothing that 0.1.1 took: its reads cause no conflict unless they come from a

@@ -163,6 +163,13 @@ impl Connection {
     /// Returns the tag.
     async fn control(&mut self, control: &Control) -> Result<&'static str> {
         let Connection { transaction, writer, statements, portals, session, .. } = self;
+        let control = match control {
+            Control::Followed(control, rest) if !transaction.is_strict() => {
+                writer.notice("WARNING", format!("the words {rest:?} are ignored"))?;
+                control
+            }
+            control => control,
+        };
         if !matches!(control, Control::End { .. } | Control::RollbackTo(_)) {
             transaction.check()?;
         }
@@ -172,6 +179,7 @@ impl Connection {
                 let has_committed = transaction.end((*is_rollback, *is_chained), &mut **session, writer).await?;
                 Ok(if has_committed { "COMMIT" } else { "ROLLBACK" })
             }
+            Control::Followed(_, rest) => Err(Failure::new("42601", format!("syntax error at {rest:?}"))),
             Control::Savepoint(name) => transaction.savepoint(name).map(|()| "SAVEPOINT"),
             Control::Release(name) => transaction.release(name).map(|()| "RELEASE"),
             Control::RollbackTo(name) => {

@@ -66,7 +66,7 @@ impl Transaction {
         self.rows.is_some()
     }
 
-    fn is_strict(&self) -> bool {
+    pub(super) fn is_strict(&self) -> bool {
         self.rows.as_ref().is_some_and(|rows| rows.is_strict())
     }
 

@@ -32,6 +32,8 @@ pub enum Control {
         /// Whether the next transaction begins at once.
         is_chained: bool,
     },
+    /// One of those, or `ROLLBACK TO`, followed by these unknown words. 0.1.1 ignores them.
+    Followed(Box<Control>, String),
     /// `SAVEPOINT`.
     Savepoint(String),
     /// `RELEASE SAVEPOINT`.
@@ -103,6 +105,12 @@ impl Parser<'_> {
             self.at = 0;
             return Ok(control);
         };
+        if let (Control::Begin(_) | Control::End { .. } | Control::RollbackTo(_), Some((_, span)), true) =
+            (&control, self.tokens.get(self.at), is_lenient)
+        {
+            let rest = self.text[span.start..].chars().take(60).collect();
+            return Ok(Some(Control::Followed(Box::new(control), rest)));
+        }
         if is_lenient { Ok(Some(control)) } else { self.whole(|_| Ok(Some(control))) }
     }
 

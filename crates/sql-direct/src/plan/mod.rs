@@ -19,6 +19,7 @@ use crate::writer::Work;
 use crate::{Gate, Need, Target};
 use keystead_sql_exec::budget::{Budget, size, within};
 use keystead_sql_exec::data::{Column, Row, SqlType, Value};
+use keystead_sql_exec::tables::managed;
 use keystead_stream::{Result, Timestamp};
 use operand::Arguments;
 use std::sync::Arc;
@@ -135,6 +136,8 @@ impl Direct {
             let map = plan.target.map();
             let need = if plan.is_write() { Need::Write(map) } else { Need::Read(map) };
             let (store, rows) = (self.gate.open(need)?, self.gate.rows(need)?);
+            let is_table = managed::is_managed(&plan.target.table);
+            self.gate.transaction().into_iter().filter(|_| is_table).for_each(|it| it.make_strict());
             let now = Timestamp(store.clock_ms().cast_signed());
             let arguments = Arguments { template, parameters, now, copied: Room::default() };
             let answer = match &plan.body {

@@ -63,6 +63,8 @@ enum Reads {
 pub(super) struct Buffer {
     pub(super) is_strict: bool,
     pub(super) uses_snapshot: bool,
+    /// Whether a statement has read rows in order to change them.
+    pub(super) will_write: bool,
     tables: BTreeMap<MapId, Table>,
     /// By map and fingerprint. A rollback empties it.
     indexed: BTreeMap<(MapId, u64), Indexed>,
@@ -123,7 +125,7 @@ impl Buffer {
 
     /// Returns whether the read is to be noted.
     fn charge_read(&mut self, bytes: usize) -> Result<bool> {
-        if self.reads == Reads::Noted && self.undo.is_empty() && !self.is_strict && self.bytes > MAX_READ_BYTES {
+        if self.reads == Reads::Noted && self.undo.is_empty() && !self.will_write && self.bytes > MAX_READ_BYTES {
             self.reads = Reads::Forgotten;
             self.reset();
         }

@@ -197,6 +197,7 @@ impl RowStore for Open {
     }
 
     async fn read(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Option<Version>>> {
+        self.shared.buffer.lock().will_write = true;
         self.on(map, |node, map| async move {
             self.stored(&node, &map, &keys).await?.into_iter().map(|it| it.map(version_of).transpose()).collect()
         })

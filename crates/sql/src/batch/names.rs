@@ -39,6 +39,7 @@ pub(super) async fn resolve(
         let Some(target) = objects.target(name)? else { return Ok(None) };
         let map = target.map().to_owned();
         shared.host.check_source(&Source::Map(map.clone()))?;
+        shared.host.note_use(&target.table);
         // The first INSERT creates a table's map.
         if !maps.iter().any(|present| present.name == map) {
             return Ok(Some(Arc::new(EmptyTable::new(arrow::schema(target.table.physical())))));

@@ -95,11 +95,9 @@ impl Normalizer<'_> {
         if query.with.as_ref().is_some_and(|with| with.recursive) {
             return unsupported("RECURSIVE", "");
         }
-        if !query.locks.is_empty() {
-            return unsupported(
-                "FOR UPDATE or FOR SHARE",
-                "put the condition into the UPDATE, which is atomic for each row",
-            );
+        // A transaction checks all that it has read, so plain locks add nothing.
+        if std::mem::take(&mut query.locks).iter().any(|lock| lock.nonblock.is_some()) {
+            return unsupported("NOWAIT or SKIP LOCKED", "leave it out, and repeat a transaction that conflicts");
         }
         if query.for_clause.is_some() {
             return unsupported("FOR at the end of a query", "FOR SYSTEM_TIME AS OF goes before the table's alias");

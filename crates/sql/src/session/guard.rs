@@ -76,6 +76,11 @@ impl Guard {
         Guard { transaction: self.transaction.as_ref().map(|it| it.frozen()), ..self.clone() }
     }
 
+    /// A block that uses a table without a connector does not come from a program for 0.1.1.
+    pub(crate) fn note_use(&self, table: &Table) {
+        self.transaction.iter().filter(|_| managed::is_managed(table)).for_each(|it| it.make_strict());
+    }
+
     /// A job sees no uncommitted rows. In 0.1.1 it saw those of earlier statements, so such rows are committed.
     async fn before_job(&self) -> Result<()> {
         match self.transaction.as_ref().filter(|it| !it.is_strict() && it.has_writes()) {

@@ -125,7 +125,8 @@ impl Session {
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
         if is_constant(&plan) {
-            let is_table = |node: &crate::plan::Node| matches!(&node.op, Op::Insert(table) if tables::managed::is_managed(table));
+            let is_table =
+                |node: &crate::plan::Node| matches!(&node.op, Op::Insert(table) if tables::managed::is_managed(table));
             if host.transaction.is_some() && plan.nodes.iter().any(is_table) {
                 let cause = "a transaction cannot insert values with a statement set or with hints";
                 return Err(Error::invalid(cause, "use one plain INSERT for each table"));

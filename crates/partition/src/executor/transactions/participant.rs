@@ -32,13 +32,11 @@ impl Run {
         let is_own = lock.claim.run == self.run;
         if token.is_none() && granted.is_ok() {
             let is_stored = !is_own && !planted(Bug::LockInMemory);
-            for slot in &slots {
-                self.direct.set_locked(*slot, true);
-                if is_stored {
-                    self.put(turn, RowWrite::put(stored::lock_row(*slot), stored::lock_value(lock.claim, self.time)));
-                }
+            slots.iter().for_each(|slot| self.direct.set_locked(*slot, true));
+            self.transactions.locks.lock(lock.claim, Held::new(slots, self.time, false));
+            if is_stored {
+                self.store_lock(turn, lock.claim);
             }
-            self.transactions.locks.lock(lock.claim, Held::new(slots, self.time, is_stored));
         }
         if let Some(held) = self.transactions.locks.held_mut(lock.claim) {
             // A late copy of an earlier request names fewer.
@@ -193,7 +191,7 @@ impl Run {
         Ok(has_more)
     }
 
-    /// Gives a claim of this run on its own slots the rows that let it outlast the run.
+    /// Gives a claim the rows that let it outlast the run.
     pub(super) fn store_lock(&mut self, turn: &mut Turn, claim: ClaimId) {
         let Some(held) = self.transactions.locks.held_mut(claim) else { return };
         held.is_stored = true;

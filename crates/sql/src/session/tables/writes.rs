@@ -86,6 +86,7 @@ impl Session {
         let wants_job = settings.wants_job() || STREAMING_WORDS.iter().any(|word| insert.query.has_word(word));
         let is_once = settings.is_batch()
             || !suits_job && !wants_job
+            || self.shared.host.transaction.is_some() && managed::is_managed(table) && !wants_job
             || has_values && managed::is_managed(table)
             || reads_itself && !insert.query.has_word("SYSTEM_TIME");
         if read.is_empty() || is_once && !is_streaming(&insert.query, &objects.catalog)? {
@@ -164,6 +165,7 @@ impl Session {
     /// Checks the role before anything is said about the table's columns.
     pub(super) fn writable<'a>(&self, name: &Name, objects: &'a Objects) -> Result<&'a TableEntry> {
         let entry = objects.grid_table(name)?;
+        self.shared.host.note_use(&entry.table);
         self.shared.host.store(Role::Write, MapFormat::new(&entry.table)?.map()).map(|_| entry)
     }
 

@@ -59,6 +59,13 @@ def rollbacks_undo_rows_and_an_error_aborts_the_block():
         one.execute("BEGIN")
         assert [state(one.execute, first), state(one.execute, second)][1] in ("22000", "25P02")
         same(one.execute("COMMIT").statusmessage, "ROLLBACK")
+    for mistake, expected in [("ROLLBACK a", "42601"), ("COMMIT PREPARED 'x'", "42601"), ("SELECT nothing", "42000")]:
+        one.execute("BEGIN; SELECT * FROM accounts WHERE id = 1")
+        same((state(one.execute, mistake), one.execute("COMMIT").statusmessage), (expected, "ROLLBACK"))
+    one.execute("BEGIN; INSERT INTO log VALUES ('x'); CREATE TABLE copied (line TEXT)")
+    same(one.execute("INSERT INTO copied SELECT * FROM log").rowcount, 1)
+    same(state(one.execute, "SELECT * FROM accounts FOR UPDATE SKIP LOCKED"), "42000")
+    one.execute("ROLLBACK")
     same(state(one.execute, "BEGIN READ ONLY; DELETE FROM accounts"), "25006")
     one.execute("COMMIT")
     with psycopg.connect(sys.argv[1]) as closed:
@@ -71,7 +78,7 @@ def what_was_read_must_not_change():
     for begin in ["BEGIN", "BEGIN ISOLATION LEVEL SERIALIZABLE"]:
         for read, other, expected in [
             ("UPDATE accounts SET balance = balance + 1 WHERE id = 1", "UPDATE accounts SET balance = 7 WHERE id = 1", "40001"),
-            ("SELECT * FROM accounts WHERE id = 1", "DELETE FROM accounts WHERE id = 1", "40001"),
+            ("SELECT * FROM accounts WHERE id = 1 FOR UPDATE", "DELETE FROM accounts WHERE id = 1", "40001"),
             ("SELECT * FROM accounts WHERE id = 1", "INSERT INTO accounts VALUES (1, 'x', 1)", "40001"),
             ("INSERT INTO accounts VALUES (50, 'x', 1)", "INSERT INTO accounts VALUES (50, 'y', 1)", "40001"),
             ("SELECT * FROM accounts WHERE id = 1", "DELETE FROM accounts WHERE id = 50", None),
@@ -164,10 +171,15 @@ def the_blocks_of_0_1_1_are_still_accepted():
     same(rows(two, "SELECT k FROM old ORDER BY k"), [(2,), (3,), (4,)])
     # The insert into another system commits the rows before it, but not what was read.
     one.execute("CREATE TABLE away (k INT) WITH ('connector' = 'blackhole')")
-    one.execute("BEGIN; SELECT * FROM accounts WHERE id = 1; INSERT INTO old VALUES (5, 5); INSERT INTO away VALUES (1)")
+    one.execute("CREATE TABLE seen (k INT, PRIMARY KEY (k) NOT ENFORCED) WITH ('connector' = 'keystead')")
+    one.execute("INSERT INTO seen VALUES (1)")
+    one.execute("BEGIN; SELECT * FROM seen WHERE k = 1; INSERT INTO old VALUES (5, 5); INSERT INTO away VALUES (1)")
     same(rows(two, "SELECT v FROM old WHERE k = 5"), [(5,)])
-    two.execute("DELETE FROM accounts WHERE id = 1")
-    same(state(one.execute, "DELETE FROM accounts WHERE id = 2; COMMIT"), "40001")
+    two.execute("DELETE FROM seen WHERE k = 1")
+    one.execute("SAVEPOINT a")
+    same(state(one.execute, "INSERT INTO accounts VALUES (1, 'x', 'no number')"), "22000")
+    same(state(one.execute, "SELECT 1"), "25P02")
+    same(state(one.execute, "ROLLBACK TO a; DELETE FROM accounts WHERE id = 2; COMMIT"), "40001")
     notices.clear()
     one.execute("BEGIN; INSERT INTO away VALUES (1); ROLLBACK")
     same(len(notices), 1)

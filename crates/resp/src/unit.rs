@@ -104,6 +104,58 @@ impl Unit {
     }
 }
 
+/// The long arguments that the commands of one batch have in common. Each run of a script has its whole source, so a few
+/// would otherwise fill a batch. References belong to the grid's format version 3.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Repeated(Vec<Bytes>);
+
+impl Repeated {
+    /// Precedes an argument's position, its number among the repeated ones, and the command without it.
+    const REFERENCE: u8 = 3 << 2;
+    const MIN_BYTES: usize = 512;
+    const MAX_COUNT: usize = 32;
+
+    fn long_argument(unit: &Unit) -> Option<(usize, &[Bytes])> {
+        let Work::Command(args) = &unit.work else { return None };
+        Some((args.iter().position(|arg| arg.len() >= Self::MIN_BYTES)?, args))
+    }
+
+    fn note(&mut self, unit: &Unit) {
+        let long = Self::long_argument(unit).filter(|_| self.0.len() < Self::MAX_COUNT);
+        self.0.extend(long.map(|(at, args)| args[at].clone()));
+    }
+
+    /// As [`Unit::encode`].
+    pub fn encode(&mut self, unit: &Unit, out: &mut Vec<u8>) {
+        let known =
+            |(at, args): (usize, &[Bytes])| Some((at, self.0.iter().position(|it| *it == args[at])?, args.to_vec()));
+        let Some((at, number, mut args)) = Self::long_argument(unit).and_then(known) else {
+            self.note(unit);
+            return unit.encode(out);
+        };
+        args[at] = Bytes::new();
+        out.push(Self::REFERENCE);
+        put_varint(out, at as u64);
+        put_varint(out, number as u64);
+        Unit { work: Work::Command(args), ..*unit }.encode(out);
+    }
+
+    /// As [`Unit::decode`].
+    pub fn decode(&mut self, input: &mut Bytes) -> Option<Unit> {
+        if input.first() != Some(&Self::REFERENCE) {
+            return Unit::decode(input).inspect(|unit| self.note(unit));
+        }
+        input.advance(1);
+        let mut take = || usize::try_from(take_varint(input)?).ok();
+        let (at, argument) = (take()?, self.0.get(take()?)?.clone());
+        let mut unit = Unit::decode(input)?;
+        let Work::Command(args) = &mut unit.work else { return None };
+        *args.get_mut(at)? = argument;
+        Some(unit)
+    }
+}
+
 /// What a unit leaves to its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {

@@ -5,6 +5,7 @@ use super::login::Login;
 use super::peers::Wait;
 use super::{DEADLINE, Server};
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
 use futures::StreamExt;
 use futures::future::{AbortHandle, Abortable};
 use futures::stream::FuturesUnordered;
@@ -28,6 +29,8 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
 
 const READ_BYTES: usize = 16 << 10;
+/// A round waits for no more input, but takes this much if it is there.
+const ROUND_BYTES: usize = 128 << 10;
 /// The most commands of a pipeline that run together.
 const ROUND_COMMANDS: usize = 1024;
 /// Bytes of commands that are read ahead while the client does not read its replies, or is blocked.
@@ -81,7 +84,13 @@ struct Input {
 }
 
 impl Input {
+    /// Also takes what else has arrived, because the commands of one round share their commits.
     async fn read(&mut self) {
+        self.read_once().await;
+        while self.may_read_ahead() && self.buffer.len() < ROUND_BYTES && self.read_once().now_or_never().is_some() {}
+    }
+
+    async fn read_once(&mut self) {
         self.buffer.reserve(if self.buffer.capacity() - self.buffer.len() < 1024 { READ_BYTES } else { 0 });
         self.has_ended = !matches!(self.reader.read_buf(&mut self.buffer).await, Ok(1..));
     }

@@ -12,12 +12,14 @@ use bytes::Bytes;
 use keystead_base::clock::{self, Instant, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::redis::{RedisBatch, Scope};
-use keystead_base::types::{Command, Op, Operation, PartitionId, ReplyBody, SessionId, SessionStamp, Slot, redis};
+use keystead_base::types::{
+    Command, Op, Operation, PartitionId, ReplyBody, SessionId, SessionStamp, Slot, redis, transaction,
+};
 use keystead_meta::ring;
 use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
 use keystead_resp::reply::Reply;
-use keystead_resp::unit::{Answer, Effect, Unit, VERSION, VERSION_WITH_DATABASE};
+use keystead_resp::unit::{Answer, Effect, Repeated, Unit, VERSION, VERSION_WITH_DATABASE};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -193,6 +195,7 @@ impl Server {
             // Lets the connections that are ready add their units first.
             tokio::task::yield_now().await;
             let mut encoded = if database == 0 { vec![VERSION] } else { vec![VERSION_WITH_DATABASE, database] };
+            let may_refer = self.node.directory.view().active_version() >= transaction::FORMAT_VERSION;
             let (count, number, first) = {
                 let mut lane = lock(lane);
                 if lane.queue.is_empty() {
@@ -201,11 +204,15 @@ impl Server {
                     return;
                 }
                 encoded.reserve(64 * lane.queue.len().min(BATCH_UNITS));
-                let mut count = 0;
+                let (mut count, mut repeated) = (0, Repeated::default());
                 while let Some((unit, ..)) =
                     lane.queue.get(count).filter(|_| count < BATCH_UNITS && encoded.len() < BATCH_BYTES)
                 {
-                    unit.encode(&mut encoded);
+                    if may_refer {
+                        repeated.encode(unit, &mut encoded)
+                    } else {
+                        unit.encode(&mut encoded)
+                    }
                     count += 1;
                 }
                 lane.batches += 1;

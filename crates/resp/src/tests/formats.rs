@@ -67,3 +67,20 @@ fn an_origin_has_golden_bytes() {
     assert_eq!(work, Work::Command(words(r#""\x00origin" "\x03\x10\x41\x01\x00\x02" del k"#)));
     assert_eq!(Unit { slot: None, resp3: false, writes: true, work }.keys(), ["k"]);
 }
+
+#[test]
+fn a_batch_has_the_source_of_a_script_once() {
+    use crate::unit::{Repeated, Unit, Work};
+    let run = |letter: &str, key: &'static str| {
+        let args = vec!["eval".into(), letter.repeat(600).into(), "1".into(), key.into()];
+        Unit { slot: Some(1), resp3: false, writes: true, work: Work::Command(args) }
+    };
+    let (units, mut batch) = ([run("x", "a"), run("y", "b"), run("x", "c"), run("y", "d")], Vec::new());
+    let (mut sent, mut received) = (Repeated::default(), Repeated::default());
+    units.iter().for_each(|unit| sent.encode(unit, &mut batch));
+    let last = b"\x0c\x01\x01\x02\x02\x04\x04eval\x00\x011\x01d";
+    assert!(batch.len() < 1_300 && batch.ends_with(last), "{batch:?}");
+    let mut batch = bytes::Bytes::from(batch);
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| received.decode(&mut batch))), units);
+    assert_eq!(Repeated::default().decode(&mut last[..].into()), None);
+}

@@ -107,7 +107,7 @@ async fn sums_are_constant_in_snapshots_while_peers_die_and_join() {
         is_done.store(true, Relaxed);
     };
     let writers = futures::future::join_all((0..6).map(transfer));
-    tokio::time::timeout(4 * crate::common::TIMEOUT, async { tokio::join!(writers, check) }).await.expect("ends");
+    keystead::clock::timeout(4 * crate::common::TIMEOUT, async { tokio::join!(writers, check) }).await.expect("ends");
     for stage in 0..3 {
         let (grid, client) = one_peer(|builder| builder).await;
         client.backups().restore(&url(stage)).await.expect("restored");

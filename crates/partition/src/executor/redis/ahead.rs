@@ -6,7 +6,10 @@ use crate::{View, redis_value, rows};
 use bytes::Bytes;
 use keystead_base::error::Result;
 use keystead_base::types::StoredValue;
-use keystead_resp::stored::{COLLECTION_SCHEMA, pages_below};
+use keystead_resp::stored::{COLLECTION_SCHEMA, Kind, pages_below};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Bound;
 
 /// The pages below the root of a collection up to this size are all sent.
 const SMALL_COLLECTION: u64 = 32 << 10;
@@ -16,23 +19,62 @@ const FIRST_BUDGET: usize = 512 << 10;
 const GREEDY: u32 = 4;
 /// No tree is deeper, unless it is damaged.
 const MAX_DEPTH: usize = 32;
+/// The pages that follow a collection's first leaf. A stream is trimmed by about so many at a time.
+const FRONT_PAGES: usize = 24;
+/// The pages that a partition remembers as lately used, and how many of them it sends with one collection.
+const HOT_PAGES: (usize, usize) = (512, 32);
+
+/// The pages that transactions have lately written or asked for. The next one often needs the same.
+#[derive(Default)]
+pub(in crate::executor) struct HotPages {
+    /// With the number of each one's last use.
+    pages: BTreeMap<Bytes, usize>,
+    uses: usize,
+}
+
+impl HotPages {
+    pub(in crate::executor) fn note(&mut self, row: &[u8]) {
+        if !is_page(row) {
+            return;
+        }
+        self.uses += 1;
+        self.pages.insert(Bytes::copy_from_slice(row), self.uses);
+        if self.pages.len() > HOT_PAGES.0 {
+            self.pages.retain(|_, used| *used + HOT_PAGES.0 / 2 > self.uses);
+        }
+    }
+
+    /// The newest of the collection that `sibling` is a page of.
+    fn beside(&self, sibling: &[u8]) -> Vec<&Bytes> {
+        let prefix = &sibling[..sibling.len() - 8];
+        let all = self.pages.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
+        let mut all = Vec::from_iter(all.take_while(|(row, _)| row.starts_with(prefix)));
+        all.sort_unstable_by_key(|(_, used)| Reverse(**used));
+        all.into_iter().take(HOT_PAGES.1).map(|(row, _)| row).collect()
+    }
+}
 
 struct Ahead<'a> {
     view: &'a View,
-    rows: Vec<(Bytes, Option<Bytes>)>,
+    rows: BTreeMap<Bytes, Option<Bytes>>,
     /// Bytes that may still be added.
     budget: usize,
 }
 
 impl Ahead<'_> {
     fn push(&mut self, row: Bytes, value: Bytes) {
-        self.budget = self.budget.saturating_sub(row.len() + value.len());
-        self.rows.push((row, Some(value)));
+        let bytes = row.len() + value.len();
+        if self.rows.insert(row, Some(value)).is_none() {
+            self.budget = self.budget.saturating_sub(bytes);
+        }
     }
 
     /// Adds a page of the collection that `sibling` is a page of.
     fn add(&mut self, sibling: &[u8], page: u64) -> Result<Option<Bytes>> {
-        let row = Bytes::from([&sibling[..sibling.len() - 8], &page.to_be_bytes()].concat());
+        self.add_row([&sibling[..sibling.len() - 8], &page.to_be_bytes()].concat().into())
+    }
+
+    fn add_row(&mut self, row: Bytes) -> Result<Option<Bytes>> {
         let is_affordable = self.view.row_len(&row).is_some_and(|length| length <= self.budget);
         let value = if is_affordable { self.view.get(&row)? } else { None };
         Ok(value.inspect(|value| self.push(row, value.clone())))
@@ -43,14 +85,20 @@ impl Ahead<'_> {
     }
 
     /// Lists, streams and queues in sorted sets change at their ends.
-    fn add_ends(&mut self, sibling: &[u8], root: &Bytes) -> Result<()> {
-        for end in [<[u64]>::first, <[u64]>::last] {
-            let mut parent = root.clone();
+    fn add_ends(&mut self, sibling: &[u8], root: &Bytes, is_stream: bool) -> Result<()> {
+        for is_front in [true, false] {
+            let (mut parent, mut leaves) = (root.clone(), Vec::new());
             for _ in 0..MAX_DEPTH {
-                let Some(page) = end(&pages_below(&parent)).copied() else { break };
+                let mut below = pages_below(&parent);
+                if !is_front {
+                    below.reverse();
+                }
+                let Some(page) = below.first().copied() else { break };
                 let Some(value) = self.add(sibling, page)? else { break };
-                parent = value;
+                (parent, leaves) = (value, below);
             }
+            let count = if is_front && is_stream { FRONT_PAGES } else { 2 };
+            leaves.into_iter().take(count).try_for_each(|page| self.add(sibling, page).map(drop))?;
         }
         Ok(())
     }
@@ -69,13 +117,13 @@ impl Ahead<'_> {
 
 /// The pages to send with these rows, of about `room` bytes at most.
 pub(in crate::executor) fn rows_ahead(
-    view: &View,
+    (view, hot): (&View, &HotPages),
     found: &[(Bytes, Option<Bytes>)],
     fetches: u32,
     room: usize,
 ) -> Result<Vec<(Bytes, Option<Bytes>)>> {
     let budget = room.min(FIRST_BUDGET << fetches.saturating_sub(GREEDY).min(8));
-    let mut ahead = Ahead { view, rows: Vec::new(), budget };
+    let mut ahead = Ahead { view, rows: BTreeMap::new(), budget };
     for (row, value) in found.iter().filter_map(|(row, value)| Some((row, value.as_ref()?))) {
         if is_page(row) {
             ahead.add_children(row, value)?;
@@ -89,9 +137,10 @@ pub(in crate::executor) fn rows_ahead(
             let sibling = page_row(slot, map, header.id, 0);
             match header.bytes <= SMALL_COLLECTION {
                 true => ahead.add_children(&sibling, &header.root)?,
-                false => ahead.add_ends(&sibling, &header.root)?,
+                false => ahead.add_ends(&sibling, &header.root, header.kind == Kind::Stream)?,
             }
+            hot.beside(&sibling).into_iter().try_for_each(|row| ahead.add_row(row.clone()).map(drop))?;
         }
     }
-    Ok(ahead.rows)
+    Ok(ahead.rows.into_iter().collect())
 }

@@ -13,7 +13,7 @@ mod pages;
 mod spanning;
 mod unit;
 
-pub(super) use ahead::rows_ahead;
+pub(super) use ahead::{HotPages, rows_ahead};
 pub(super) use pages::{Collections, ORPHANS, PAGE_TABLE, weight_of};
 pub(super) use spanning::Spanning;
 pub use unit::error_text;
@@ -163,8 +163,9 @@ impl Run {
             return Err(Error::new(Code::WrongCodec, what).remedy("export and drop that map"));
         }
         let (mut input, mut units) = (batch.units.data.slice_ref(encoded), Vec::new());
+        let mut repeated = keystead_resp::unit::Repeated::default();
         while !input.is_empty() {
-            units.push(Unit::decode(&mut input).filter(|unit| batch.writes || !unit.writes).ok_or_else(invalid)?);
+            units.push(repeated.decode(&mut input).filter(|unit| batch.writes || !unit.writes).ok_or_else(invalid)?);
         }
         Ok((map, units))
     }

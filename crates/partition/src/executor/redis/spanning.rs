@@ -24,9 +24,9 @@ use std::time::Duration;
 /// The most units of one transaction.
 const MAX_UNITS: usize = 256;
 /// It ends after the unit with which its writes or its replies reach this size.
-const MAX_BYTES: usize = 256 << 10;
+const MAX_BYTES: usize = 512 << 10;
 /// After so many fetches, it commits the units that are complete. Their sender submits the others again.
-const PATIENCE: u32 = 4;
+const PATIENCE: u32 = 7;
 /// The guesses after which a unit is stopped, in case it waits for a key to exist.
 const MAX_GUESSES: usize = 1 << 16;
 
@@ -69,7 +69,12 @@ impl Pass {
             && self.missing.iter().all(|row| fetched.rows.get(row) == Some(&None))
     }
 
-    fn into_result(self) -> (ReplyBody, Vec<Writes>) {
+    fn into_result(mut self) -> (ReplyBody, Vec<Writes>) {
+        // Nothing shows the pages between two units.
+        let mut later = BTreeSet::new();
+        for writes in self.writes.iter_mut().rev() {
+            writes.pages.retain(|(row, _)| later.insert(row.clone()));
+        }
         (ReplyBody::Task(redis::payload(self.replies)), self.writes)
     }
 }

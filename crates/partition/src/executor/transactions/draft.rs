@@ -109,8 +109,14 @@ impl<'a> Draft<'a> {
             return Err(Error::new(Code::TooLarge, what));
         }
         self.grown.extend(grown.into_iter().map(|(at, (after, ..))| (at, after)));
+        // Only the last value of a page is committed.
+        let replaced = writes
+            .pages
+            .iter()
+            .filter_map(|(row, _)| Some(row.len() + self.written.get(row)?.as_ref().map_or(0, Bytes::len)));
+        let replaced: usize = replaced.sum();
         rows.extend(writes.pages.iter().cloned());
-        self.bytes += copied;
+        self.bytes = self.bytes.saturating_sub(replaced) + copied;
         self.bytes += rows.iter().map(|(row, value)| row.len() + value.as_ref().map_or(0, Bytes::len)).sum::<usize>();
         self.written.extend(rows);
         self.writes.push(writes);

@@ -51,6 +51,7 @@ pub(super) struct Transactions {
     pub(super) marks: marks::Marks,
     snapshots: snapshots::Snapshots,
     staged: tables::Staged,
+    hot_pages: super::redis::HotPages,
     /// The sessions and numbers of the waiting writes.
     waiting_stamps: BTreeSet<(SessionId, u64)>,
     /// Whether a pipeline's commit waits. It needs a batch of its own.
@@ -101,6 +102,7 @@ impl Transactions {
             locks,
             written: Default::default(),
             marks: Default::default(),
+            hot_pages: Default::default(),
             snapshots: Default::default(),
             staged: tables::rebuild(replica)?,
             waiting_stamps: BTreeSet::new(),

@@ -140,7 +140,13 @@ impl Run {
                 .filter(|(row, _)| rows::map_of(row) == Some(map.id))
                 .for_each(|(row, _)| self.note_read(map, row));
         }
-        let ahead = rows_ahead(&self.view, &found, lock.fetches, REPLY_BYTES.saturating_sub(bytes))?;
+        lock.rows.iter().for_each(|row| self.transactions.hot_pages.note(row));
+        let ahead = rows_ahead(
+            (&self.view, &self.transactions.hot_pages),
+            &found,
+            lock.fetches,
+            REPLY_BYTES.saturating_sub(bytes),
+        )?;
         found.extend(ahead);
         Ok(found)
     }
@@ -217,6 +223,7 @@ impl Run {
         let is_kept = |row: &Bytes| rows::map_of_sequence(row).is_some_and(|map| !self.dropped.contains(&map));
         writes.entries.retain(|(row, _)| is_kept(row));
         writes.pages.retain(|(row, _)| is_kept(row));
+        writes.pages.iter().for_each(|(row, _)| self.transactions.hot_pages.note(row));
         let mut entries = self.entry_rows(writes.entries);
         match self.mirrored(&writes.appended) {
             Ok(mirrored) => entries.extend(mirrored),

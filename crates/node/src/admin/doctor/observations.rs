@@ -228,6 +228,7 @@ mod tests {
             memory_exhausted: false,
             largest_partition: None,
             indexing: BTreeSet::new(),
+            locked: Vec::new(),
             stuck_threads: 13,
             led: vec![GroupId(14)],
             commands_per_second: 15,

@@ -104,11 +104,11 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::UnlockOnTimeout, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::DeposedAnswers, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::IgnoreProposed, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::NeverAsk, scenario: "transactions", checks: &["no lock stays"], quick: false },
+    Mutant { bug: Bug::AnyHome, scenario: "transactions", checks: &["no deadlock"], quick: false },
     Mutant { bug: Bug::SnapshotWithoutDecisions, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::IgnoreExpiredHold, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::CheckThroughLock, scenario: "transactions", checks: TORN, quick: false },
-    Mutant { bug: Bug::NeverAsk, scenario: "transactions", checks: &["no lock stays"], quick: false },
-    Mutant { bug: Bug::AnyHome, scenario: "transactions", checks: &["no deadlock"], quick: false },
 ];
 
 /// Plants a bug in this process.

@@ -332,7 +332,7 @@ mod tests {
             if path.is_dir() {
                 sources
                     .extend(std::fs::read_dir(&path).expect("readable").map(|entry| entry.expect("readable").path()));
-            } else if path.file_name().is_some_and(|name| name == "fuzz.rs") {
+            } else if path.ends_with("fuzz.rs") || path.ends_with("fuzz/mod.rs") {
                 text.push_str(&std::fs::read_to_string(&path).expect("text"));
             }
         }

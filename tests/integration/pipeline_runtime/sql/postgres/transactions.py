@@ -14,11 +14,11 @@ ACCOUNTS = [(number, f"owner {number % 10}", 100) for number in range(40)]
 SUM = "SELECT count(*), sum(balance) FROM accounts"
 
 
-def rows(session, query):
+def rows(session: psycopg.Connection, query: str) -> list[tuple]:
     return session.execute(query).fetchall()
 
 
-def state(work: Callable, *arguments):
+def state(work: Callable, *arguments: object) -> str | None:
     try:
         work(*arguments)
     except psycopg.Error as error:
@@ -26,11 +26,11 @@ def state(work: Callable, *arguments):
     return None
 
 
-def same(found, expected):
+def same(found: object, expected: object) -> None:
     assert found == expected, (found, expected)
 
 
-def own_writes_are_seen_only_by_their_session():
+def own_writes_are_seen_only_by_their_session() -> None:
     one.execute("BEGIN")
     one.execute("INSERT INTO accounts VALUES (100, 'owner 1', 5); UPDATE accounts SET balance = 6 WHERE id = 100")
     one.execute("UPDATE accounts SET owner = 'owner 2' WHERE id = 1; DELETE FROM accounts WHERE id = 11")
@@ -46,8 +46,10 @@ def own_writes_are_seen_only_by_their_session():
     same(rows(two, "SELECT * FROM log"), [("a",), ("b",)])
 
 
-def rollbacks_undo_rows_and_an_error_aborts_the_block():
-    one.execute("BEGIN; DELETE FROM accounts WHERE id = 0; SAVEPOINT a; TRUNCATE accounts; INSERT INTO log VALUES ('x')")
+def rollbacks_undo_rows_and_an_error_aborts_the_block() -> None:
+    one.execute(
+        "BEGIN; DELETE FROM accounts WHERE id = 0; SAVEPOINT a; TRUNCATE accounts; INSERT INTO log VALUES ('x')"
+    )
     same(rows(one, SUM), [(0, None)])
     one.execute("ROLLBACK TO a")
     same(state(one.execute, "INSERT INTO accounts VALUES (200, 'new', 1), (1, 'old', 1)"), "23505")
@@ -74,10 +76,14 @@ def rollbacks_undo_rows_and_an_error_aborts_the_block():
     same(rows(two, SUM), [(39, 3900)])
 
 
-def what_was_read_must_not_change():
+def what_was_read_must_not_change() -> None:
     for begin in ["BEGIN", "BEGIN ISOLATION LEVEL SERIALIZABLE"]:
         for read, other, expected in [
-            ("UPDATE accounts SET balance = balance + 1 WHERE id = 1", "UPDATE accounts SET balance = 7 WHERE id = 1", "40001"),
+            (
+                "UPDATE accounts SET balance = balance + 1 WHERE id = 1",
+                "UPDATE accounts SET balance = 7 WHERE id = 1",
+                "40001",
+            ),
             ("SELECT * FROM accounts WHERE id = 1 FOR UPDATE", "DELETE FROM accounts WHERE id = 1", "40001"),
             ("SELECT * FROM accounts WHERE id = 1", "INSERT INTO accounts VALUES (1, 'x', 1)", "40001"),
             ("INSERT INTO accounts VALUES (50, 'x', 1)", "INSERT INTO accounts VALUES (50, 'y', 1)", "40001"),
@@ -93,35 +99,41 @@ def what_was_read_must_not_change():
             two.execute(other)
             one.execute("INSERT INTO log VALUES ('decided')")
             same((begin, read, other, state(one.execute, "COMMIT")), (begin, read, other, expected))
-            same((one.info.transaction_status, len(rows(db, "SELECT * FROM log"))), (TransactionStatus.IDLE, not expected))
+            same(
+                (one.info.transaction_status, len(rows(db, "SELECT * FROM log"))),
+                (TransactionStatus.IDLE, not expected),
+            )
 
 
-def only_a_snapshot_keeps_its_moment():
+def only_a_snapshot_keeps_its_moment() -> None:
     for level, expected in [("REPEATABLE READ", 0), ("READ COMMITTED", 1)]:
         one.execute(f"BEGIN; SET TRANSACTION ISOLATION LEVEL {level}")
         same(rows(one, "SHOW transaction_isolation"), [(level.lower(),)])
         one.execute("SELECT * FROM accounts WHERE id = 0")
         two.execute("INSERT INTO accounts VALUES (60, 'late', 1)")
         for condition in ["id = 60", "owner = 'late'", "balance = 1"]:
-            same((level, condition, len(rows(one, f"SELECT * FROM accounts WHERE {condition}"))), (level, condition, expected))
+            same(
+                (level, condition, len(rows(one, f"SELECT * FROM accounts WHERE {condition}"))),
+                (level, condition, expected),
+            )
         one.execute("COMMIT")
         two.execute("DELETE FROM accounts WHERE id = 60")
 
 
-def one_session_never_conflicts_with_itself():
+def one_session_never_conflicts_with_itself() -> None:
     for _ in range(10):
         one.execute("BEGIN ISOLATION LEVEL SERIALIZABLE; UPDATE accounts SET balance = balance + 1; COMMIT")
     same(rows(two, SUM), [(40, 4400)])
 
 
-def concurrent_blocks_keep_a_limit_and_the_sum():
-    def work(number):
+def concurrent_blocks_keep_a_limit_and_the_sum() -> None:
+    def work(number: int) -> None:
         with psycopg.connect(sys.argv[1]) as session:
             for step in range(6):
                 while state(book, session, 1000 + 10 * number + step) == "40001":
                     pass
 
-    def book(session, key):
+    def book(session: psycopg.Connection, key: int) -> None:
         if rows(session, "SELECT count(*) FROM accounts WHERE owner = 'seat'")[0][0] < 10:
             session.execute("INSERT INTO accounts VALUES (%s, 'seat', 3)", [key])
             session.execute("UPDATE accounts SET balance = balance - 3 WHERE id = %s", [key % 40])
@@ -137,8 +149,8 @@ def concurrent_blocks_keep_a_limit_and_the_sum():
     two.execute("RESET default_transaction_isolation")
 
 
-def a_transaction_can_be_larger_than_a_log_entry():
-    def load(first):
+def a_transaction_can_be_larger_than_a_log_entry() -> None:
+    def load(first: int) -> None:
         one.execute("BEGIN")
         with one.cursor().copy("COPY accounts FROM STDIN") as data:
             for number in range(first, first + 400):
@@ -153,7 +165,7 @@ def a_transaction_can_be_larger_than_a_log_entry():
     same((rows(two, SUM), rows(two, "SELECT count(*) FROM log")), ([(441, 4400)], [(400,)]))
 
 
-def definitions_take_effect_at_once():
+def definitions_take_effect_at_once() -> None:
     notices.clear()
     one.execute("BEGIN; CREATE TABLE made (id INT PRIMARY KEY); INSERT INTO made VALUES (1); DROP TABLE made")
     one.execute("CREATE TABLE made (id INT PRIMARY KEY); INSERT INTO made VALUES (2); COMMIT")
@@ -162,7 +174,7 @@ def definitions_take_effect_at_once():
     same(len(notices), 1)
 
 
-def the_blocks_of_0_1_1_are_still_accepted():
+def the_blocks_of_0_1_1_are_still_accepted() -> None:
     one.execute("CREATE TABLE old (k INT, v INT, PRIMARY KEY (k) NOT ENFORCED) WITH ('connector' = 'keystead')")
     one.execute("BEGIN; INSERT INTO old VALUES (1, 1); ROLLBACK; BEGIN; INSERT INTO old VALUES (2, 2)")
     same((rows(one, "SELECT * FROM old"), state(one.execute, "SELECT 1 / 0")), ([(2, 2)], "22000"))

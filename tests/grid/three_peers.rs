@@ -98,8 +98,9 @@ async fn a_grid_without_a_meta_leader_serves_its_maps_and_says_what_would_move()
     let client = last.client().await.expect("connects");
     let table = last.node().watch_facts().borrow().table();
     let here = |key: &String| table[partition_of(slot_of(key.as_bytes()), 12).0 as usize] == [last.node().id()];
-    let keys: Vec<String> = (0..100).map(|key| format!("k{key}")).filter(here).collect();
-    assert!(keys.len() > 10);
+    // Its partitions are random, and some have only three of the first hundred keys.
+    let keys: Vec<String> = (0..1_000).map(|key| format!("k{key}")).filter(here).take(30).collect();
+    assert_eq!(keys.len(), 30, "{table:?}");
     for key in &keys {
         client.put("m", key.as_str(), Value::utf8(key.as_str())).await.expect("puts");
         let found = client.get("m", key.as_str()).await.expect("gets").expect("is there");

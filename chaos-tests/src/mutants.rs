@@ -102,7 +102,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::ForgetDecision, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::LockInMemory, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::UnlockOnTimeout, scenario: "transactions", checks: TORN, quick: false },
-    Mutant { bug: Bug::DeposedAnswers, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::DeposedAnswers, scenario: "deposed-home", checks: &["finding"], quick: true },
     Mutant { bug: Bug::IgnoreProposed, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::NeverAsk, scenario: "transactions", checks: &["no lock stays"], quick: false },
     Mutant { bug: Bug::AnyHome, scenario: "transactions", checks: &["no deadlock"], quick: false },

@@ -71,6 +71,7 @@ pub fn findings() -> Vec<Finding> {
             "A-3, rule: what wrote nothing is a read",
             deposed_leader_reads::refused_condition,
         ),
+        finding("deposed-home", "A-3, rule: a home's answer is a read", deposed_leader_reads::asked_about_a_claim),
         finding("voter-starts-again", "A-3, rule: a restarted voter is silent", leases::voter_starts_again),
         finding("handed-over", "A-3, rule: no lease outlives a hand-over", leases::handed_over),
         finding("round-begun-before", "A-3, rule: asked after the read arrived", round_begun_before::scenario),

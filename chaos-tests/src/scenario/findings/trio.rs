@@ -13,9 +13,10 @@ use crate::dice::Dice;
 use crate::disk::SimDisk;
 use crate::ports::SimClock;
 use keystead::clock::{Gate, Instant, sleep};
-use keystead::partition::executor::{Job, ReplyTo};
+use keystead::partition::executor::{QueuedJob, ReplyTo};
 use keystead::raft::GroupConfig;
-use keystead::types::{NodeId, Request};
+use keystead::types::NodeId;
+use keystead_base::types::Command;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -158,13 +159,14 @@ impl Trio {
     }
 
     /// Hands a request to a replica's executor.
-    pub(super) fn ask(&self, id: u64, request: Request) -> Result<Asked, String> {
+    pub(super) fn ask(&self, id: u64, request: impl Into<Command>) -> Result<Asked, String> {
+        let request = request.into();
         let what = format!("{:?} at {id}", request.op);
         crate::event!("ask", "{what}");
         let (sender, answer) = oneshot::channel();
         let (map, expires) = (Some(map()), Instant::now() + Duration::from_secs(60));
-        let job = Job { request, map, hops: 0, expires, flown: false, reply: ReplyTo::Caller(sender) };
-        self.at(id)?.executor.submit(job).map_err(|error| format!("{what}: {error}"))?;
+        let job = QueuedJob { request, map, hops: 0, expires, flown: false, reply: ReplyTo::Caller(sender) };
+        self.at(id)?.executor.enqueue(job).map_err(|error| format!("{what}: {error}"))?;
         Ok(Asked::new(what, answer))
     }
 
